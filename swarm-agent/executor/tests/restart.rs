@@ -96,6 +96,37 @@ fn wait_gone(_directory: &std::fs::File, pid: u32) {
     }
 }
 
+/// The shim is started as containerd does it, and nobody speaks to it afterwards.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_shim_that_an_interrupted_start_left_behind_is_ended() {
+    let world = World::new().await;
+    let folder = tempfile::tempdir().unwrap();
+    let (bundle, socket) = (folder.path(), world.socket().display().to_string());
+    std::fs::write(bundle.join("config.json"), "{}").unwrap();
+    std::fs::write(bundle.join("log"), "").unwrap();
+    let started = std::process::Command::new("containerd-shim-runc-v2")
+        .args([
+            "-namespace",
+            &world.config().namespace,
+            "-address",
+            &socket,
+            "-id",
+            "cut",
+            "start",
+        ])
+        .env("TTRPC_ADDRESS", format!("{socket}.ttrpc"))
+        .current_dir(bundle)
+        .output()
+        .unwrap();
+    assert!(started.status.success(), "{started:?}");
+    let address = support::read(bundle.join("address")).replace("unix://", "");
+    let shim = tokio::net::UnixStream::connect(&address).await.unwrap();
+    std::fs::remove_file(address).unwrap();
+    drop(folder);
+    world.connect().await;
+    within(shim.readable()).await.unwrap(); // its end closes the connection
+}
+
 /// An agent may be ended at any moment of a start. What containerd cleans up then is not the container's end.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_start_that_was_interrupted_is_repeated_by_the_next_agent() {
@@ -105,11 +136,15 @@ async fn a_start_that_was_interrupted_is_repeated_by_the_next_agent() {
     drop(first);
     for milliseconds in [2, 5, 10, 15, 20, 30, 40, 60, 80] {
         let name = id(&format!("cut{milliseconds}"));
-        let agent = world.connect().await;
-        agent.create(&name, &setup).await.unwrap();
-        let until = std::time::Duration::from_millis(milliseconds);
-        let _cut = tokio::time::timeout(until, agent.start(&name)).await;
-        drop(agent);
+        // With a runtime of its own, because a start goes on when its caller is dropped.
+        tokio::task::block_in_place(|| {
+            tokio::runtime::Runtime::new().unwrap().block_on(async {
+                let agent = world.connect().await;
+                agent.create(&name, &setup).await.unwrap();
+                let until = std::time::Duration::from_millis(milliseconds);
+                let _cut = tokio::time::timeout(until, agent.start(&name)).await;
+            });
+        });
         let next = world.connect().await;
         let started = within(next.start(&name)).await;
         assert!(started.is_ok(), "after {milliseconds} ms: {started:?}");

@@ -35,6 +35,7 @@ mod registry;
 mod resolve;
 mod rootfs;
 mod run;
+mod shims;
 mod supervise;
 mod sweep;
 mod unpack;

@@ -184,7 +184,12 @@ impl Engine {
 
     /// If the runtime refused the container, the container has ended. Any other failure says nothing about the container.
     fn start_error(&self, status: tonic::Status) -> Error {
-        if status.code() != Code::Unavailable && std::error::Error::source(&status).is_none() {
+        // tonic's words, without a source, for a call that was never sent because the agent is ending.
+        let is_unsent = status.message().starts_with("Service was not ready");
+        if !is_unsent
+            && status.code() != Code::Unavailable
+            && std::error::Error::source(&status).is_none()
+        {
             let message = status.message().to_owned();
             return Error::Start {
                 exit_code: start_exit_code(&message),
@@ -494,9 +499,11 @@ fn percent_encode(text: &str) -> String {
 
 /// Whether containerd still has what an agent left that ended in the middle of making the same task. It makes the task after all, or cleans up.
 fn is_interrupted(status: &tonic::Status) -> bool {
-    let has_folder = status.message().contains("failed to start shim")
-        && status.message().ends_with("file exists");
-    status.code() == Code::AlreadyExists || has_folder
+    // The cleaning may also remove the folder that the new attempt has made.
+    let has = |text| status.message().contains(text);
+    let is_about_folder = has("failed to start shim");
+    status.code() == Code::AlreadyExists
+        || (is_about_folder && (has("file exists") || has("no such file or directory")))
 }
 
 #[cfg(test)]

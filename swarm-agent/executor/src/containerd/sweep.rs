@@ -8,7 +8,7 @@ use containerd_client::services::v1::{DeleteRequest, ListRequest};
 
 use super::client::unless_missing;
 use super::pull::LEASE_LABEL;
-use super::{Engine, cgroup};
+use super::{Engine, cgroup, shims};
 use crate::Error;
 use crate::spec::ContainerId;
 
@@ -61,7 +61,11 @@ impl Engine {
     }
 
     async fn sweep_tasks(&self, known: &BTreeSet<&str>) -> Result<(), Error> {
-        for name in self.tasks_by_id().await?.into_keys() {
+        let tasks = self.tasks_by_id().await?;
+        shims::end_idle(&self.config.socket, &self.config.namespace, |id| {
+            tasks.contains_key(id)
+        });
+        for name in tasks.into_keys() {
             if known.contains(name.as_str()) {
                 continue;
             }
