@@ -142,6 +142,14 @@ impl DispatcherClient {
         Ok((manager, Self::new(channel)))
     }
 
+    /// Tells the leader that this node's agent is starting.
+    pub async fn starting(&self) -> Result<(), ControlError> {
+        let mut rpc = self.inner.clone();
+        within(CALL_TIMEOUT, rpc.starting(wire::Empty {}))
+            .await
+            .map(drop)
+    }
+
     /// Opens a session: sends the hello and waits for the welcome.
     pub async fn open(
         &self,

@@ -34,18 +34,24 @@ pub fn wait(labels: &Labels) -> Result<Option<Duration>, InvalidWait> {
     if value == ALWAYS {
         return Ok(Some(NO_END));
     }
-    let invalid = || InvalidWait(value.clone());
-    let unit = value.char_indices().next_back().ok_or_else(invalid)?;
+    duration(value)
+        .map(Some)
+        .ok_or_else(|| InvalidWait(value.clone()))
+}
+
+/// Reads the value of a label: a whole number of seconds, minutes or hours.
+pub(crate) fn duration(value: &str) -> Option<Duration> {
+    let unit = value.char_indices().next_back()?;
     let seconds = match unit.1 {
         's' => 1,
         'm' => 60,
         'h' => 3600,
-        _ => return Err(invalid()),
+        _ => return None,
     };
     let number = value.get(..unit.0).and_then(|digits| digits.parse().ok());
-    let number: u32 = number.ok_or_else(invalid)?;
+    let number: u32 = number?;
     let wait = Duration::from_secs(seconds).saturating_mul(number);
-    Ok(Some(wait.min(NO_END)))
+    Some(wait.min(NO_END))
 }
 
 /// Whether tasks that wait so long still belong to this node.

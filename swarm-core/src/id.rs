@@ -2,8 +2,9 @@
 //! the first digit dropped. Randomness comes in from the caller.
 
 use alloc::{borrow::ToOwned, string::String};
-use core::{fmt, str::FromStr};
+use core::{cmp::Ordering, fmt, str::FromStr};
 
+use arrayvec::ArrayString;
 use serde::{Deserialize, Serialize};
 
 /// Length of an identifier in characters.
@@ -32,8 +33,22 @@ pub trait Random {
     }
 }
 
+/// The text of an identifier. It is not on the heap, because identifiers are the keys of all tables and are copied and compared all the time.
+type Text = ArrayString<ID_LEN>;
+
+/// The order of the texts. Their first eight characters nearly always decide it.
+#[inline]
+fn compare(one: &Text, other: &Text) -> Ordering {
+    match (one.as_bytes().first_chunk(), other.as_bytes().first_chunk()) {
+        (Some(one), Some(other)) if one != other => {
+            u64::from_be_bytes(*one).cmp(&u64::from_be_bytes(*other))
+        }
+        _ => one.cmp(other),
+    }
+}
+
 /// Encodes 17 random bytes as an identifier's text.
-fn encode(mut bytes: [u8; 17]) -> String {
+fn encode(mut bytes: [u8; 17]) -> Text {
     const DIGITS: &[u8; 36] = b"0123456789abcdefghijklmnopqrstuvwxyz";
     bytes[0] |= 0x80;
     let mut text = [0u8; ID_LEN];
@@ -48,15 +63,28 @@ fn encode(mut bytes: [u8; 17]) -> String {
         }
         *digit = DIGITS[remainder as usize];
     }
-    text.iter().map(|byte| char::from(*byte)).collect()
+    Text::from_byte_string(&text).expect("digits are ASCII")
 }
 
 macro_rules! id_type {
     ($(#[$doc:meta])* $name:ident) => {
         $(#[$doc])*
-        #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+        #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
         #[serde(transparent)]
-        pub struct $name(String);
+        pub struct $name(Text);
+
+        impl Ord for $name {
+            #[inline]
+            fn cmp(&self, other: &Self) -> Ordering {
+                compare(&self.0, &other.0)
+            }
+        }
+
+        impl PartialOrd for $name {
+            fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+                Some(self.cmp(other))
+            }
+        }
 
         impl $name {
             /// A new identifier from the caller's randomness.
@@ -88,10 +116,9 @@ macro_rules! id_type {
             /// Accepts exactly 25 characters of base 36, or the empty text for "none".
             fn from_str(text: &str) -> Result<Self, InvalidId> {
                 let digits = text.bytes().all(|b| b.is_ascii_digit() || b.is_ascii_lowercase());
-                if digits && (text.is_empty() || text.len() == ID_LEN) {
-                    Ok(Self(text.to_owned()))
-                } else {
-                    Err(InvalidId { text: text.to_owned() })
+                match Text::from(text) {
+                    Ok(text) if digits && (text.is_empty() || text.is_full()) => Ok(Self(text)),
+                    Ok(_) | Err(_) => Err(InvalidId { text: text.to_owned() }),
                 }
             }
         }
@@ -167,6 +194,15 @@ mod tests {
         assert_eq!(one.as_str().len(), ID_LEN);
         assert_eq!(one.to_string().parse::<NodeId>(), Ok(one.clone()));
         assert_eq!(one.short().len(), SHORT_ID_LEN);
+    }
+
+    proptest::proptest! {
+        /// Maps with identifiers as keys are also asked with texts.
+        #[test]
+        fn identifiers_are_ordered_as_their_texts(one in "(0{5}[0z]{20})?", other in "(0{5}[0z]{20})?") {
+            let id = |text: &str| text.parse::<TaskId>().unwrap();
+            assert_eq!(id(&one).cmp(&id(&other)), one.cmp(&other));
+        }
     }
 
     #[test]

@@ -134,6 +134,8 @@ pub(crate) struct Cluster {
     pub(crate) silent: Vec<NodeId>,
     /// Nodes whose kernels are not programmed.
     pub(crate) stuck: Vec<NodeId>,
+    /// Whether the leader looks at all slots of a service in every step.
+    pub(crate) is_forgetful: bool,
 }
 
 impl Cluster {
@@ -151,6 +153,7 @@ impl Cluster {
             conduct: healthy,
             silent: Vec::new(),
             stuck: Vec::new(),
+            is_forgetful: false,
         };
         let first = nodes.first().copied().unwrap_or("n1");
         let request = init_request(first);
@@ -216,6 +219,9 @@ impl Cluster {
     /// Lets the leader decide until it has nothing to write.
     pub(crate) fn settle(&mut self) {
         for _ in 0..1000 {
+            if self.is_forgetful {
+                self.leader.focus.clear();
+            }
             let step = self
                 .leader
                 .step(&self.store, self.now, self.uptime, &mut self.rng);

@@ -5,6 +5,8 @@
 //! | `swarm.traffic.affinity=client-ip` | all connections of a client's address reach the same task |
 //! | `swarm.traffic.return=direct` | the task's node answers the client itself, not through the node that the client speaks to |
 //! | `swarm.traffic.prefer=local` | a node gives connections to its own tasks of the service as long as it has one |
+//! | `swarm.traffic.translate=connect` | tasks' TCP sockets are connected to a backend itself, so that their packets need no translation |
+//! | `swarm.traffic.drain-timeout=30s` | a task is stopped after this time even if some nodes still send it new connections |
 //! | `swarm.traffic.allow=10.0.0.0/8,192.0.2.7` | only these sources reach the service's published ports |
 //! | `swarm.traffic.allow.8080=...`, `swarm.traffic.allow.53/udp=...` | the same for one published port, instead of the list above |
 //!
@@ -13,6 +15,7 @@
 //! A label that begins like these and is none of them is refused: a list with a spelling mistake would protect nothing.
 
 use alloc::{collections::BTreeMap, string::String, vec::Vec};
+use core::time::Duration;
 
 use crate::model::{
     EndpointMode, InvalidSubnet, Labels, NodeNetwork, PortConfig, Protocol, PublishMode,
@@ -31,12 +34,18 @@ const DIRECT: &str = "direct";
 const PREFER: &str = "prefer";
 /// The value of [`PREFER`].
 const LOCAL: &str = "local";
+/// Behind [`PREFIX`]: when the virtual address is translated.
+const TRANSLATE: &str = "translate";
+/// The value of [`TRANSLATE`].
+const CONNECT: &str = "connect";
 /// Behind [`PREFIX`], for nodes: how many connections its tasks get.
 const WEIGHT: &str = "weight";
 /// The highest value of [`WEIGHT`]. A table of backends has ten times as many slots.
 const MOST_WEIGHT: u32 = 100;
 /// Behind [`PREFIX`]: the sources that reach published ports.
 const ALLOW: &str = "allow";
+/// Behind [`PREFIX`]: how long a task that is to stop waits for the nodes.
+const DRAIN_TIMEOUT: &str = "drain-timeout";
 /// The value of [`AFFINITY`].
 const CLIENT_IP: &str = "client-ip";
 
@@ -45,7 +54,7 @@ const CLIENT_IP: &str = "client-ip";
 pub enum InvalidRule {
     /// No label has this name.
     #[error(
-        "label {0} is not known: labels that begin with \"{PREFIX}\" are {PREFIX}{AFFINITY}, {PREFIX}{PREFER}, {PREFIX}{RETURN}, {PREFIX}{ALLOW} and {PREFIX}{ALLOW}.PORT[/tcp|/udp]"
+        "label {0} is not known: labels that begin with \"{PREFIX}\" are {PREFIX}{AFFINITY}, {PREFIX}{PREFER}, {PREFIX}{RETURN}, {PREFIX}{TRANSLATE}, {PREFIX}{DRAIN_TIMEOUT}, {PREFIX}{ALLOW} and {PREFIX}{ALLOW}.PORT[/tcp|/udp]"
     )]
     Unknown(String),
     /// There is one kind of affinity.
@@ -62,6 +71,17 @@ pub enum InvalidRule {
     /// There is one other way.
     #[error("label {PREFIX}{RETURN}: {0:?} is not supported, only \"{DIRECT}\"")]
     Return(String),
+    /// There is one other moment.
+    #[error("label {PREFIX}{TRANSLATE}: {0:?} is not supported, only \"{CONNECT}\"")]
+    Translation(String),
+    /// Clients of published ports have their sockets elsewhere.
+    #[error(
+        "label {PREFIX}{TRANSLATE} needs a network, and can't be used with endpoint mode dnsrr"
+    )]
+    NothingTranslated,
+    /// The value is no duration.
+    #[error("label {PREFIX}{DRAIN_TIMEOUT}: {0:?} is not a duration like 30s or 2m")]
+    DrainTimeout(String),
     /// A source is no subnet.
     #[error("label {label}: {given:?} is not an IPv4 address or subnet (a.b.c.d or a.b.c.d/n)")]
     Source {
@@ -112,6 +132,10 @@ pub struct Rules {
     pub prefer_local: bool,
     /// Whether answers of published ports go straight to the client.
     pub direct: bool,
+    /// Whether the virtual address is translated when a socket connects.
+    pub at_connect: bool,
+    /// How long a task that is to stop waits for the nodes to take it out of service, if not the usual time.
+    pub drain_timeout: Option<Duration>,
     /// Sources that reach the ports without a list of their own. `None`: everybody.
     common: Option<Vec<Subnet>>,
     /// Sources of single ports.
@@ -134,6 +158,12 @@ impl Rules {
                 None if name == PREFER => return Err(InvalidRule::Preference(value.clone())),
                 None if name == RETURN && value == DIRECT => rules.direct = true,
                 None if name == RETURN => return Err(InvalidRule::Return(value.clone())),
+                None if name == TRANSLATE && value == CONNECT => rules.at_connect = true,
+                None if name == TRANSLATE => return Err(InvalidRule::Translation(value.clone())),
+                None if name == DRAIN_TIMEOUT => {
+                    let invalid = || InvalidRule::DrainTimeout(value.clone());
+                    rules.drain_timeout = Some(crate::home::duration(value).ok_or_else(invalid)?);
+                }
                 None if name == ALLOW => rules.common = Some(sources(label, value)?),
                 Some((ALLOW, port)) => {
                     let (port, protocols) = port_and_protocols(port).ok_or_else(unknown)?;
@@ -184,6 +214,9 @@ pub fn check(spec: &ServiceSpec) -> Result<(), InvalidRule> {
         if is_asked && !has_virtual_address(spec) {
             return Err(InvalidRule::NoVirtualAddress(label));
         }
+    }
+    if rules.at_connect && (spec.task.networks.is_empty() || !has_virtual_address(spec)) {
+        return Err(InvalidRule::NothingTranslated);
     }
     let mut published = ports.iter().map(|port| port.publish_mode);
     if rules.direct && !published.any(|mode| mode == PublishMode::Ingress) {

@@ -171,7 +171,7 @@ impl Running {
 
     /// The managers that do not reply to the leader. Works only on the leader.
     pub(crate) fn unreachable_managers(&self, store: &Store) -> BTreeSet<NodeId> {
-        let managers = store.nodes().filter(|node| node.manager.is_some());
+        let managers = store.members();
         let live = managers.map(|node| self.with_live_status(node.clone()));
         live.filter(|node| {
             let manager = node.manager.as_ref();

@@ -101,9 +101,7 @@ pub fn member_fixes(store: &Store, members: &[RaftMember], this: u64) -> Vec<Mem
         raft_id: member.raft_id,
     });
     let kept: BTreeSet<&NodeId> = kept.iter().map(|member| &member.node).collect();
-    let stale = store
-        .nodes()
-        .filter(|node| node.manager.is_some() && !kept.contains(&node.id));
+    let stale = store.members().filter(|node| !kept.contains(&node.id));
     let stale = stale.map(|node| MemberFix::Record {
         node: node.id.clone(),
         manager: None,

@@ -107,7 +107,7 @@ fn step(
 ) -> Transaction {
     let mut draft = Draft::new(world, now);
     let problem = allocate_service(&mut draft, id).err();
-    settle_service(&mut draft, id, &Programmed::default(), rng);
+    settle_service(&mut draft, id, &mut None, &Programmed::default(), rng);
     let new: Vec<TaskId> = draft.new_tasks().collect();
     for task in new {
         // The task's status says why it has no addresses.

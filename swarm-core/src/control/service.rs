@@ -1,7 +1,7 @@
 //! Creating, updating, rolling back and removing services. The specification is checked by itself, and against the store where it
 //! depends on other objects (names, ports, networks).
 
-use alloc::{borrow::ToOwned as _, format, vec::Vec};
+use alloc::{borrow::ToOwned as _, boxed::Box, format, vec::Vec};
 use core::mem::discriminant;
 
 use super::{Code, ControlError, check_version, validate};
@@ -51,7 +51,10 @@ pub fn create_service(
         pending_delete: false,
     };
     let id = service.id.clone();
-    Ok((id, Transaction::new(now).create(Object::Service(service))))
+    Ok((
+        id,
+        Transaction::new(now).create(Object::Service(Box::new(service))),
+    ))
 }
 
 /// Changes a service that the caller saw at `version`. With `rollback` the previous specification comes back and `spec` is
@@ -91,7 +94,7 @@ pub fn update_service(
     });
     service.meta.note_new_spec();
     let current = service.meta.version;
-    Ok(Transaction::new(now).put(Object::Service(service), current))
+    Ok(Transaction::new(now).put(Object::Service(Box::new(service)), current))
 }
 
 /// Removes a service at once, as Docker does. The leader then stops the tasks, because they have no service any more.
@@ -140,12 +143,14 @@ fn check_update(old: &ServiceSpec, new: &ServiceSpec) -> Result<(), ControlError
 /// lose its managers or its networks.
 fn check_own_ports(store: &Store, spec: &ServiceSpec) -> Result<(), ControlError> {
     let is_managers = |port: u16| {
-        let mut managers = store.nodes().filter_map(|node| node.manager.as_ref());
+        let mut managers = store.members().filter_map(|node| node.manager.as_ref());
         managers.any(|manager| manager.addr.port() == port)
     };
     let is_data_path = |port: u16| {
         let cluster = store.cluster();
-        cluster.is_some_and(|cluster| cluster.data_path_port == port)
+        // The two ports after it carry encrypted networks.
+        cluster
+            .is_some_and(|cluster| matches!(port.checked_sub(cluster.data_path_port), Some(0..=2)))
     };
     for config in spec.endpoint.iter().flat_map(|endpoint| &endpoint.ports) {
         let port = config.published_port;

@@ -172,6 +172,8 @@ fn the_swarms_own_ports_cannot_be_published() {
         (2377, Protocol::Udp, None),
         (4789, Protocol::Udp, Some("the swarm's data path")),
         (4789, Protocol::Tcp, None),
+        (4791, Protocol::Udp, Some("the swarm's data path")),
+        (4792, Protocol::Udp, None),
     ] {
         for publish_mode in [PublishMode::Ingress, PublishMode::Host] {
             let spec = changed(|spec| {

@@ -27,7 +27,7 @@ pub use session::{HeartbeatTimes, Left, Lost, Opening, SessionId};
 use crate::{
     ca::{forget_ended, settle_rotation},
     id::{NodeId, Random, ServiceId, TaskId},
-    orchestrator::{Programmed, Wait},
+    orchestrator::{Focus, Programmed, Wait},
     scheduler::Placements,
     store::{Draft, Store, Transaction},
     time::Timestamp,
@@ -49,6 +49,8 @@ pub struct Leader {
     /// Store index up to which changes were read; `None` before the first step.
     seen: Option<u64>,
     dirty: Dirty,
+    /// The dirty slots of services. All slots of the other services are dirty.
+    pub(crate) focus: BTreeMap<ServiceId, Focus>,
     /// The manager's uptime at which to decide about a service again even if nothing changes.
     timers: BTreeMap<ServiceId, Duration>,
     /// What runs where, for the scheduler.
@@ -96,6 +98,9 @@ impl Leader {
         self.look_at_drained();
         let mut draft = Draft::new(store, now);
         let late = self.sessions.detect(&mut draft, uptime);
+        for node in draft.touched_nodes() {
+            self.note_node(store, &node.id);
+        }
         if let Some(cluster) = draft.cluster()
             && let Some(next) = settle_rotation(cluster, draft.nodes(), rng)
         {

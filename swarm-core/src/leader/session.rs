@@ -4,7 +4,7 @@
 //! down after five missed heartbeats: 2.5 s with Docker's default period of 5 s. There are four exceptions:
 //!
 //! - A session that is *closed* shows that the host is alive: its kernel closed the connection, and its agent probably restarts. Such
-//!   a node keeps its tasks for three whole periods.
+//!   a node keeps its tasks for three whole periods. They begin again whenever the next agent says that it is starting.
 //! - A silent node whose own manager was lost, but whose host refuses connections to it, has the same time: its host is alive, and both
 //!   programs probably restart.
 //! - A silent node may have lost its manager: the follower that forwarded its session, or the previous leader. Its agent opens a
@@ -45,6 +45,8 @@ const GRACE_PERIODS: u32 = 3;
 const LOOK: Duration = Duration::from_millis(500);
 /// The most time that counts between two looks. Longer than [`LOOK`], so that a busy processor does not slow down the detection.
 const LONGEST_LOOK: Duration = Duration::from_secs(1);
+/// An agent that has been starting for so long hangs, or dies again and again. Its tasks are better off elsewhere.
+const LONGEST_START: Duration = Duration::from_mins(2);
 /// What `node inspect` says after a change of leader (SwarmKit's text).
 const LEADERSHIP_CHANGED: &str =
     "Node moved to \"unknown\" state due to leadership change in cluster";
@@ -156,6 +158,8 @@ pub(super) struct Sessions {
     /// Nodes without a session whose hosts have refused a connection to their manager since they were heard from. So they are starting again.
     refused: BTreeSet<NodeId>,
     nodes: BTreeMap<NodeId, Session>,
+    /// No node is late before this time. The leader takes a step after every heartbeat, so a look at all nodes in each would cost their square.
+    calm_until: Duration,
 }
 
 #[derive(Debug, Default)]
@@ -168,6 +172,8 @@ struct Session {
     is_expected: bool,
     /// Whether the node has got more time because its manager was lost.
     is_excused: bool,
+    /// When an agent first said that it is starting, since the last heartbeat.
+    starting_since: Option<Duration>,
     /// When the node counts as down unless it is heard from.
     deadline: Duration,
 }
@@ -195,8 +201,26 @@ impl Sessions {
 
     /// Marks late nodes as down. Returns how long it takes until the next look.
     pub(super) fn detect(&mut self, draft: &mut Draft<'_>, uptime: Duration) -> Option<Duration> {
-        let times = HeartbeatTimes::of(draft.cluster());
-        let (now, at) = (draft.now(), self.attention.look(uptime));
+        let at = self.attention.look(uptime);
+        if at < self.calm_until {
+            return Some(self.calm_until.saturating_sub(at));
+        }
+        let (changed, next) = self.look_at_all(draft, at);
+        // Only a step with nothing to write proves that the earlier transaction was applied.
+        if changed.is_empty() {
+            self.took_over = true;
+            // A deadline that is set meanwhile is more than [`LOOK`] away.
+            self.calm_until = at.saturating_add(next.unwrap_or_default());
+        }
+        for node in changed {
+            draft.put_node(node);
+        }
+        next
+    }
+
+    /// The nodes whose state has to change, and the time until the next one may be late.
+    fn look_at_all(&mut self, draft: &Draft<'_>, at: Duration) -> (Vec<Node>, Option<Duration>) {
+        let (now, times) = (draft.now(), HeartbeatTimes::of(draft.cluster()));
         let mut next: Option<Duration> = None;
         let mut changed: Vec<Node> = Vec::new();
         for node in draft.nodes() {
@@ -231,12 +255,7 @@ impl Sessions {
             let rest = session.deadline.saturating_sub(at).min(LOOK);
             next = Some(next.map_or(rest, |next| next.min(rest)));
         }
-        // Only a step with nothing to write proves that the earlier transaction was applied.
-        self.took_over |= changed.is_empty();
-        for node in changed {
-            draft.put_node(node);
-        }
-        next
+        (changed, next)
     }
 
     /// What to expect of a node that has no session with this leader yet.
@@ -358,9 +377,22 @@ impl Leader {
             return false;
         };
         entry.is_excused = false;
+        entry.starting_since = None;
         entry.deadline = at.saturating_add(times.silence);
         self.sessions.refused.remove(node);
         true
+    }
+
+    /// Gives a node whose agent is starting a new grace period. The first heartbeat of its session ends that.
+    pub fn starting(&mut self, store: &Store, node: &NodeId, uptime: Duration) {
+        let at = self.sessions.attention.look(uptime);
+        if let Some(entry) = self.sessions.nodes.get_mut(node) {
+            let since = *entry.starting_since.get_or_insert(at);
+            let counted = at.min(since.saturating_add(LONGEST_START));
+            entry.deadline = entry
+                .deadline
+                .max(counted.saturating_add(HeartbeatTimes::of(store.cluster()).grace));
+        }
     }
 
     /// Ends a session and starts the node's grace period. Returns whether it was the current session; then the caller must add a

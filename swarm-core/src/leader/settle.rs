@@ -119,7 +119,9 @@ impl Leader {
             if let Err(problem) = allocate_service(draft, id) {
                 problems.insert(id.clone(), problem);
             }
-            let settled = settle_service(draft, id, &self.programmed, rng);
+            let mut focus = self.focus.remove(id);
+            let settled = settle_service(draft, id, &mut focus, &self.programmed, rng);
+            self.focus.extend(focus.map(|focus| (id.clone(), focus)));
             match settled.wake {
                 Some(at) => {
                     let due = uptime.saturating_add(at.since(draft.now()));

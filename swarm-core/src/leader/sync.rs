@@ -25,30 +25,47 @@ impl Leader {
 
     fn note(&mut self, store: &Store, touched: &Touched) {
         match &touched.id {
-            ObjectId::Cluster(_) => self.dirty.networks = true,
+            ObjectId::Cluster(_) => {
+                self.dirty.networks = true;
+                self.focus.clear();
+            }
             ObjectId::Network(_) => {
                 self.dirty.networks = true;
                 self.dirty.room = true;
             }
             ObjectId::File(..) => {} // services refer only to existing ones
             ObjectId::Service(id) => {
+                self.focus.remove(id);
                 self.dirty.services.insert(id.clone());
             }
             ObjectId::Node(id) => self.note_node(store, id),
-            ObjectId::Task(id) => self.note_task(store, id, touched.service.as_ref()),
+            ObjectId::Task(id) => {
+                let service = touched.service.as_ref();
+                if let Some(focus) = service.and_then(|service| self.focus.get_mut(service)) {
+                    let node = touched.node.clone().unwrap_or_default();
+                    focus.note_task(id, (touched.slot, &node), store.task(id).is_some());
+                }
+                self.note_task(store, id, service);
+            }
         }
     }
 
-    fn note_node(&mut self, store: &Store, id: &NodeId) {
+    pub(super) fn note_node(&mut self, store: &Store, id: &NodeId) {
         self.dirty.nodes.insert(id.clone());
         self.dirty.room = true;
         for task in store.tasks_of_node(id) {
             self.dirty.services.insert(task.service.clone());
+            if let Some(focus) = self.focus.get_mut(&task.service) {
+                focus.note_task(&task.id, (task.slot, id), true);
+            }
         }
         for service in store.services() {
             match service.spec.mode {
                 ServiceMode::Global | ServiceMode::GlobalJob => {
                     self.dirty.services.insert(service.id.clone());
+                    if let Some(focus) = self.focus.get_mut(&service.id) {
+                        focus.note_node(id);
+                    }
                 }
                 ServiceMode::Replicated { .. } | ServiceMode::ReplicatedJob { .. } => {}
             }
@@ -102,6 +119,7 @@ impl Leader {
     /// Marks everything as dirty: at the first step of a leader, and when the store no longer remembers all changes since the
     /// last step.
     fn note_everything(&mut self, store: &Store) {
+        self.focus.clear();
         self.placements = crate::scheduler::Placements::default();
         self.dirty.networks = true;
         self.dirty.room = true;

@@ -101,6 +101,21 @@ fn a_clock_that_is_set_takes_no_node_down_and_hides_none_that_is() {
     }
 }
 
+#[test]
+fn an_agent_that_never_finishes_its_start_is_given_up_after_two_minutes() {
+    let mut cluster = Cluster::new(&["n1", "n2"]);
+    cluster.silent.push(id("n2"));
+    for (seconds, state) in [(130, NodeState::Ready), (10, NodeState::Down)] {
+        for _ in 0..seconds {
+            cluster
+                .leader
+                .starting(&cluster.store, &id("n2"), cluster.uptime);
+            cluster.pass(SECOND);
+        }
+        assert_eq!(cluster.node_state("n2"), state);
+    }
+}
+
 /// When an agent restarts, its tasks stay on the node for three heartbeat periods.
 #[test]
 fn a_closed_session_has_a_grace_period() {

@@ -4,6 +4,7 @@ use alloc::{borrow::ToOwned as _, vec::Vec};
 
 use super::{
     Action, NewTask, Plan, enforce,
+    focus::{self, Part},
     programmed::Programmed,
     slots::SlotKey,
     stop::{Drain, stop},
@@ -28,7 +29,6 @@ pub(super) fn carry_out(
     rng: &mut dyn Random,
 ) -> Vec<Drain> {
     let mut waits = Vec::new();
-    undrain(draft, service, &plan);
     let serves = !plan.created.is_empty() && has_served(draft, service);
     for action in plan.actions {
         if draft.is_full() {
@@ -126,9 +126,9 @@ fn home_of(draft: &Draft<'_>, service: &Service, slot: u64) -> Option<NodeId> {
 }
 
 /// Lets tasks take connections again that were draining and are no longer to stop.
-fn undrain(draft: &mut Draft<'_>, service: &Service, plan: &Plan) {
-    let kept = draft
-        .tasks_of_service(&service.id)
+pub(super) fn undrain(draft: &mut Draft<'_>, service: &Service, part: Option<&Part>, plan: &Plan) {
+    let kept = focus::tasks(draft, &service.id, part)
+        .into_iter()
         .filter(|task| task.draining && task.is_wanted() && !plan.stopping.contains(&task.id));
     let kept: Vec<TaskId> = kept.map(|task| task.id.clone()).collect();
     for id in kept {

@@ -5,15 +5,22 @@
 use alloc::{collections::BTreeSet, vec::Vec};
 
 use super::{
-    Context, NewTask, Plan, job, restart,
+    Context, NewTask, Plan,
+    focus::Part,
+    job, restart,
     slots::{SlotKey, Slots},
     update,
 };
 use crate::model::{Availability, Node, NodeState, TaskState};
 
-pub(super) fn decide(context: Context<'_>, slots: &Slots<'_>, plan: &mut Plan) {
+pub(super) fn decide(
+    context: Context<'_>,
+    slots: &Slots<'_>,
+    part: Option<&Part>,
+    plan: &mut Plan,
+) {
     let mut updatable = BTreeSet::new();
-    for node in context.draft.nodes() {
+    for node in nodes(context, part) {
         let key = SlotKey::Node(node.id.clone());
         let fits = context.fits(node);
         let may_start = fits && accepts_tasks(node);
@@ -36,14 +43,7 @@ pub(super) fn decide(context: Context<'_>, slots: &Slots<'_>, plan: &mut Plan) {
             Some(_) | None => {}
         }
     }
-    for (key, slot) in &slots.by_key {
-        let SlotKey::Node(node) = key else { continue };
-        if context.node(node).is_none() {
-            for task in &slot.tasks {
-                plan.stop(&task.id, TaskState::Remove);
-            }
-        }
-    }
+    remove_homeless(context, slots, plan);
     if context.service.spec.mode.is_job() {
         return;
     }
@@ -56,6 +56,29 @@ pub(super) fn decide(context: Context<'_>, slots: &Slots<'_>, plan: &mut Plan) {
     update::decide(context, &updatable.collect::<Vec<_>>(), plan);
 }
 
-fn accepts_tasks(node: &Node) -> bool {
+pub(super) fn accepts_tasks(node: &Node) -> bool {
     node.spec.availability == Availability::Active && node.status.state == NodeState::Ready
+}
+
+/// The nodes that a look considers.
+fn nodes<'c>(context: Context<'c>, part: Option<&Part>) -> Vec<&'c Node> {
+    let Some(part) = part else {
+        return context.draft.nodes().collect();
+    };
+    let node = |key: &SlotKey| match key {
+        SlotKey::Node(id) => context.draft.node(id),
+        SlotKey::Number(_) => None,
+    };
+    part.keys.iter().filter_map(node).collect()
+}
+
+/// Removes the tasks of nodes that were removed.
+fn remove_homeless(context: Context<'_>, slots: &Slots<'_>, plan: &mut Plan) {
+    for (key, slot) in &slots.by_key {
+        if matches!(key, SlotKey::Node(node) if context.node(node).is_none()) {
+            for task in &slot.tasks {
+                plan.stop(&task.id, TaskState::Remove);
+            }
+        }
+    }
 }

@@ -1,4 +1,4 @@
-//! Keeps each service's tasks as its specification wants them. One function per service looks at all of its tasks and
+//! Keeps each service's tasks as its specification wants them. One function per service looks at its tasks (`focus` says at which) and
 //! decides what to create, stop, release and forget. It is level-triggered: called again on the same state it decides
 //! the same, so it does not matter how often or why it runs.
 //!
@@ -7,6 +7,7 @@
 
 mod act;
 mod enforce;
+mod focus;
 mod global;
 mod job;
 mod leaving;
@@ -23,6 +24,7 @@ use alloc::{collections::BTreeSet, vec::Vec};
 use core::time::Duration;
 
 pub use enforce::ENFORCED;
+pub(crate) use focus::Focus;
 pub(crate) use programmed::{Programmed, Wait};
 pub(crate) use stop::NOT_ACKNOWLEDGED;
 pub use update::is_task_dirty;
@@ -34,6 +36,7 @@ use crate::{
     store::Draft,
     time::Timestamp,
 };
+use focus::Part;
 use slots::{SlotKey, Slots};
 use stop::Drain;
 
@@ -109,6 +112,13 @@ impl Plan {
         }
     }
 
+    /// Whether an update begins, ends or fails.
+    fn changes_service(&self) -> bool {
+        self.actions
+            .iter()
+            .any(|action| matches!(action, Action::Status(_) | Action::RollBack { .. }))
+    }
+
     fn wake_at(&mut self, at: Timestamp) {
         self.wake = Some(self.wake.map_or(at, |wake| wake.min(at)));
     }
@@ -159,22 +169,25 @@ impl Settled {
 pub(crate) fn settle_service(
     draft: &mut Draft<'_>,
     id: &ServiceId,
+    focus: &mut Option<Focus>,
     programmed: &Programmed,
     rng: &mut dyn Random,
 ) -> Settled {
     let Some(service) = draft.service(id).cloned() else {
         let drains = act::remove_tasks_of_missing_service(draft, id, programmed);
-        reaper::reap(draft, id, None);
+        reaper::reap(draft, id, None, None);
         return Settled::new(None, drains);
     };
-    let plan = decide(draft, &service);
+    let (plan, part) = decide(draft, &service, focus);
+    act::undrain(draft, &service, part.as_ref(), &plan);
     let wake = plan.wake;
     let drains = act::carry_out(draft, &service, plan, programmed, rng);
-    reaper::reap(draft, id, Some(&service));
+    reaper::reap(draft, id, Some(&service), part.as_ref());
     Settled::new(wake, drains)
 }
 
-fn decide(draft: &Draft<'_>, service: &Service) -> Plan {
+/// The plan, and the part of the service that it is about, unless it is about all.
+fn decide(draft: &Draft<'_>, service: &Service, focus: &mut Option<Focus>) -> (Plan, Option<Part>) {
     let constraints = &service.spec.task.placement.constraints;
     let constraints = crate::constraint::Constraint::parse_all(constraints);
     let context = Context {
@@ -184,24 +197,59 @@ fn decide(draft: &Draft<'_>, service: &Service) -> Plan {
         wait: home::wait(&service.spec.annotations.labels).unwrap_or_default(),
         now: draft.now(),
     };
-    let slots = Slots::of(draft, service);
+    if let Some(focus) = focus {
+        let part = focus.part(service);
+        let slots = Slots::of(focus::tasks(draft, &service.id, Some(&part)), service);
+        if let Some(plan) = decide_part(context, &slots, &part) {
+            focus.learn(context, &slots, &plan);
+            return (plan, Some(part));
+        }
+    }
+    let slots = Slots::of(focus::tasks(draft, &service.id, None), service);
+    let plan = decide_all(context, &slots);
+    // While a service is scaled, the next look is at all slots again.
+    let is_worth_it =
+        !service.spec.mode.is_job() && plan.created.is_empty() && !plan.changes_service();
+    *focus = is_worth_it.then(|| Focus::new(draft, service));
+    if let Some(focus) = focus {
+        focus.learn(context, &slots, &plan);
+    }
+    (plan, None)
+}
+
+/// `None` if the decision depends on the other slots.
+fn decide_part(context: Context<'_>, slots: &Slots<'_>, part: &Part) -> Option<Plan> {
+    let mut plan = Plan::default();
+    if let ServiceMode::Replicated { replicas } = context.service.spec.mode {
+        let filled = slots
+            .by_key
+            .values()
+            .filter(|slot| restart::is_filled(slot))
+            .count();
+        if usize::try_from(replicas) != Ok(filled + part.others) {
+            return None;
+        }
+        replicated::decide(context, slots, u64::try_from(filled).ok()?, &mut plan);
+    } else {
+        global::decide(context, slots, Some(part), &mut plan);
+    }
+    (!plan.changes_service()).then_some(plan)
+}
+
+fn decide_all(context: Context<'_>, slots: &Slots<'_>) -> Plan {
     let mut plan = Plan::default();
     job::remove_earlier_runs(context, &mut plan);
-    match service.spec.mode {
+    match context.service.spec.mode {
         ServiceMode::Replicated { replicas } => {
-            replicated::decide(context, &slots, replicas, &mut plan);
+            replicated::decide(context, slots, replicas, &mut plan);
         }
         ServiceMode::ReplicatedJob {
             max_concurrent,
             total_completions,
-        } => job::decide(
-            context,
-            &slots,
-            max_concurrent,
-            total_completions,
-            &mut plan,
-        ),
-        ServiceMode::Global | ServiceMode::GlobalJob => global::decide(context, &slots, &mut plan),
+        } => job::decide(context, slots, max_concurrent, total_completions, &mut plan),
+        ServiceMode::Global | ServiceMode::GlobalJob => {
+            global::decide(context, slots, None, &mut plan);
+        }
     }
     plan
 }

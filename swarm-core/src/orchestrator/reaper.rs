@@ -3,7 +3,10 @@
 
 use alloc::{collections::BTreeMap, vec::Vec};
 
-use super::slots::SlotKey;
+use super::{
+    focus::{self, Part},
+    slots::SlotKey,
+};
 use crate::{
     id::{ServiceId, TaskId},
     model::{ClusterSpec, Service, Task, TaskState},
@@ -11,14 +14,19 @@ use crate::{
 };
 
 /// Deletes the tasks of a service that are no longer needed. `service` is `None` if the service was removed.
-pub(super) fn reap(draft: &mut Draft<'_>, id: &ServiceId, service: Option<&Service>) {
-    let limit = draft.cluster().map_or_else(
-        || ClusterSpec::default().task_history_retention_limit,
-        |cluster| cluster.spec.task_history_retention_limit,
-    );
+pub(super) fn reap(
+    draft: &mut Draft<'_>,
+    id: &ServiceId,
+    service: Option<&Service>,
+    part: Option<&Part>,
+) {
+    let tasks = focus::tasks(draft, id, part);
+    if !tasks.iter().any(|task| task.status.state.is_terminal()) {
+        return;
+    }
     let mut history: BTreeMap<SlotKey, Vec<&Task>> = BTreeMap::new();
     let mut gone: Vec<TaskId> = Vec::new();
-    for task in draft.tasks_of_service(id) {
+    for task in tasks {
         match service {
             Some(service) if task.desired_state != TaskState::Remove => {
                 let slot = history.entry(SlotKey::of(service, task)).or_default();
@@ -30,7 +38,7 @@ pub(super) fn reap(draft: &mut Draft<'_>, id: &ServiceId, service: Option<&Servi
     }
     for mut slot in history.into_values() {
         slot.sort_by_key(|task| (task.meta.age(), task.id.clone()));
-        gone.extend(surplus(&slot, limit));
+        gone.extend(surplus(&slot, limit(draft)));
     }
     for id in gone {
         if draft.is_full() {
@@ -40,12 +48,24 @@ pub(super) fn reap(draft: &mut Draft<'_>, id: &ServiceId, service: Option<&Servi
     }
 }
 
+/// How many tasks a slot keeps.
+pub(super) fn limit(draft: &Draft<'_>) -> i64 {
+    draft.cluster().map_or_else(
+        || ClusterSpec::default().task_history_retention_limit,
+        |cluster| cluster.spec.task_history_retention_limit,
+    )
+}
+
+pub(super) fn is_dead(task: &Task) -> bool {
+    !task.is_wanted() && task.status.state.is_terminal()
+}
+
 fn may_go(task: &Task) -> bool {
     task.desired_state == TaskState::Remove && task.status.state.is_terminal()
 }
 
 /// The oldest dead tasks beyond the limit. With a maximum of restart attempts, as many tasks stay as have to be counted.
-fn surplus(slot: &[&Task], limit: i64) -> Vec<TaskId> {
+pub(super) fn surplus(slot: &[&Task], limit: i64) -> Vec<TaskId> {
     let attempts = slot.last().map(|newest| {
         let policy = newest.spec.restart.as_ref();
         policy.map_or(0, |policy| policy.max_attempts)
@@ -60,8 +80,6 @@ fn surplus(slot: &[&Task], limit: i64) -> Vec<TaskId> {
     let surplus = slot.len().saturating_sub(keep.max(1));
     // The newest task stays: the pause before the next one follows from how it ended.
     let older = slot.split_last().map_or(slot, |(_newest, older)| older);
-    let dead = older
-        .iter()
-        .filter(|task| !task.is_wanted() && task.status.state.is_terminal());
+    let dead = older.iter().filter(|task| is_dead(task));
     dead.take(surplus).map(|task| task.id.clone()).collect()
 }

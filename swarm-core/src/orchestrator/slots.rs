@@ -1,12 +1,14 @@
 //! The tasks of a service, grouped by slot.
 
-use alloc::{collections::BTreeMap, vec::Vec};
+use alloc::{
+    collections::{BTreeMap, BTreeSet},
+    vec::Vec,
+};
 
 use super::job;
 use crate::{
     id::NodeId,
     model::{Service, ServiceMode, Task, TaskState},
-    store::Draft,
 };
 
 /// Identifies a slot of a service.
@@ -46,17 +48,22 @@ impl<'t> Slot<'t> {
     }
 }
 
-/// All slots of a service, without the tasks that are being removed and those of a job's earlier runs.
+/// Slots of a service, without the tasks that are being removed and those of a job's earlier runs.
 #[derive(Debug, Default)]
 pub(super) struct Slots<'t> {
     pub(super) by_key: BTreeMap<SlotKey, Slot<'t>>,
+    /// Slots with tasks that are being removed.
+    pub(super) with_removed: BTreeSet<SlotKey>,
 }
 
 impl<'t> Slots<'t> {
-    pub(super) fn of(draft: &'t Draft<'_>, service: &Service) -> Self {
+    pub(super) fn of(tasks: Vec<&'t Task>, service: &Service) -> Self {
         let mut by_key: BTreeMap<SlotKey, Slot<'t>> = BTreeMap::new();
-        for task in draft.tasks_of_service(&service.id) {
-            if task.desired_state != TaskState::Remove && job::is_of_current_run(service, task) {
+        let mut with_removed = BTreeSet::new();
+        for task in tasks {
+            if task.desired_state == TaskState::Remove {
+                with_removed.insert(SlotKey::of(service, task));
+            } else if job::is_of_current_run(service, task) {
                 let slot = by_key.entry(SlotKey::of(service, task)).or_default();
                 slot.tasks.push(task);
             }
@@ -67,6 +74,9 @@ impl<'t> Slots<'t> {
                 key(a).cmp(&key(b))
             });
         }
-        Self { by_key }
+        Self {
+            by_key,
+            with_removed,
+        }
     }
 }

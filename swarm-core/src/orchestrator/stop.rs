@@ -16,9 +16,10 @@ use crate::{
     },
     store::Draft,
     time::Timestamp,
+    traffic::Rules,
 };
 
-/// Longest time that a task drains before it is stopped. An agent that restarts acknowledges within a second or two. A node that is
+/// Longest time that a task drains before it is stopped, unless its service names another. An agent that restarts acknowledges within a second or two. A node that is
 /// down is not waited for.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(10);
 /// Begin of the error in the status of a task that was stopped before all nodes had acknowledged.
@@ -46,14 +47,15 @@ pub(super) fn stop(
         stop_now(draft, id, desired);
         return None;
     }
+    let timeout = timeout(draft, task);
     if !task.draining {
         draft.edit_task(id, |task| task.draining = true);
-        let until = draft.now() + DRAIN_TIMEOUT;
+        let until = draft.now() + timeout;
         return Some(Drain { until, wait: None });
     }
     if let Some(wait) = programmed.wait(senders(draft, task), task.meta.version.0) {
         let marked_at = task.meta.updated_at;
-        if let Some(until) = draft.now().end_of_pause(marked_at, DRAIN_TIMEOUT) {
+        if let Some(until) = draft.now().end_of_pause(marked_at, timeout) {
             let wait = Some(wait);
             return Some(Drain { until, wait });
         }
@@ -66,6 +68,14 @@ pub(super) fn stop(
     }
     stop_now(draft, id, desired);
     None
+}
+
+fn timeout(draft: &Draft<'_>, task: &Task) -> Duration {
+    let service = draft.service(&task.service);
+    let rules = service.and_then(|service| Rules::read(&service.spec.annotations.labels).ok());
+    rules
+        .and_then(|rules| rules.drain_timeout)
+        .unwrap_or(DRAIN_TIMEOUT)
 }
 
 /// Whether nodes may be sending connections to the task.

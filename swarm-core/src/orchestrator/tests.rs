@@ -2,6 +2,7 @@
 
 mod barrier;
 mod clocks;
+mod focus;
 mod health;
 mod hopeless;
 mod jobs;

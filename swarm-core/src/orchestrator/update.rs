@@ -95,6 +95,15 @@ pub(super) fn is_paused(service: &Service) -> bool {
 }
 
 impl Phase {
+    fn config(&self, service: &Service) -> UpdateConfig {
+        let config = if self.rollback {
+            &service.spec.rollback
+        } else {
+            &service.spec.update
+        };
+        config.clone().unwrap_or_default()
+    }
+
     fn of(service: &Service, now: Timestamp) -> Option<Self> {
         if is_paused(service) {
             return None;
@@ -118,18 +127,12 @@ pub(super) fn decide(context: Context<'_>, slots: &[(&SlotKey, &Slot<'_>)], plan
     let Some(phase) = Phase::of(context.service, context.now) else {
         return;
     };
-    let spec = &context.service.spec;
-    let config = if phase.rollback {
-        &spec.rollback
-    } else {
-        &spec.update
-    };
     let stages = slots
         .iter()
         .map(|(key, slot)| (*key, *slot, stage(context, key, slot, phase.running, plan)));
     let progress = Progress {
         stages: stages.collect(),
-        config: config.clone().unwrap_or_default(),
+        config: phase.config(context.service),
         began: phase.began,
         rollback: phase.rollback,
     };
@@ -147,7 +150,26 @@ pub(super) fn decide(context: Context<'_>, slots: &[(&SlotKey, &Slot<'_>)], plan
     progress.complete(context, plan);
 }
 
-fn dirty(context: Context<'_>, task: &Task) -> bool {
+/// How many slots one look at the service may begin to update.
+pub(super) fn most_begun(service: &Service) -> usize {
+    match Phase::of(service, Timestamp::default()).map(|phase| phase.config(service).parallelism) {
+        None => 0,
+        Some(0) => MAX_BEGUN,
+        Some(limit) => usize::try_from(limit).map_or(MAX_BEGUN, |limit| limit.min(MAX_BEGUN)),
+    }
+}
+
+/// Whether a slot with this running task matters to the update of others: one of its new tasks has ended, or its pause is not over.
+pub(super) fn watches(context: Context<'_>, slot: &Slot<'_>, task: &Task) -> bool {
+    let Some(phase) = Phase::of(context.service, context.now).filter(|phase| phase.running) else {
+        return false;
+    };
+    let delay = phase.config(context.service).delay;
+    let pauses = |at| context.now.end_of_pause(at, delay).is_some();
+    fresh(context, slot).any(|new| new.id != task.id || done_at(new).is_some_and(pauses))
+}
+
+pub(super) fn dirty(context: Context<'_>, task: &Task) -> bool {
     is_task_dirty(context.service, task, context.node(&task.node))
 }
 

@@ -1,7 +1,7 @@
 //! The data types of writes: objects of any kind, changes to them, the transaction in one Raft entry, and the events that
 //! result from applying it.
 
-use alloc::{string::String, vec::Vec};
+use alloc::{boxed::Box, string::String, vec::Vec};
 use core::fmt;
 
 use serde::{Deserialize, Serialize};
@@ -101,8 +101,8 @@ pub enum Object {
     Cluster(Cluster),
     /// A node.
     Node(Node),
-    /// A service.
-    Service(Service),
+    /// A service. With its two specifications it would double the size of every task that is moved as an object.
+    Service(Box<Service>),
     /// A task.
     Task(Task),
     /// A network.

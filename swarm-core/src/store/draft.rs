@@ -1,7 +1,7 @@
 //! Uncommitted changes on top of the store. Each phase of a leader step reads what the earlier phases decided. The result
 //! becomes one transaction, and each of its writes names the version that was read.
 
-use alloc::{collections::BTreeSet, vec::Vec};
+use alloc::{boxed::Box, collections::BTreeSet, vec::Vec};
 use core::net::Ipv4Addr;
 
 use super::{
@@ -171,10 +171,21 @@ impl<'a> Draft<'a> {
     /// The tasks of a service: first the stored ones that the draft does not change, then those in the draft.
     pub(crate) fn tasks_of_service(&self, id: &ServiceId) -> impl Iterator<Item = &Task> {
         let stored = self.base.tasks_of_service(id);
-        let drafted = self.over.task_ids_of_service(id);
         stored
             .filter(|task| self.untouched(&task.id))
-            .chain(drafted.filter_map(|id| self.over.tasks.get(id)))
+            .chain(self.over.tasks_of_service(id))
+    }
+
+    /// The tasks of a service that only the draft has.
+    pub(crate) fn tasks_made_for(&self, id: &ServiceId) -> impl Iterator<Item = &Task> {
+        self.over
+            .tasks_of_service(id)
+            .filter(|task| task.meta.version == Version(0))
+    }
+
+    /// The nodes that the draft changes.
+    pub(crate) fn touched_nodes(&self) -> impl Iterator<Item = &Node> {
+        self.over.nodes.values()
     }
 
     fn untouched(&self, id: &TaskId) -> bool {
@@ -235,7 +246,7 @@ impl<'a> Draft<'a> {
     }
 
     pub(crate) fn put_service(&mut self, service: Service) {
-        self.put(Object::Service(service));
+        self.put(Object::Service(Box::new(service)));
     }
 
     pub(crate) fn put_network(&mut self, network: Network) {
@@ -276,15 +287,7 @@ impl<'a> Draft<'a> {
                 });
             }
         }
-        let over = self.over;
-        let objects = over
-            .cluster
-            .into_iter()
-            .map(Object::Cluster)
-            .chain(over.networks.into_values().map(Object::Network))
-            .chain(over.nodes.into_values().map(Object::Node))
-            .chain(over.services.into_values().map(Object::Service))
-            .chain(over.tasks.into_values().map(Object::Task));
+        let objects = self.over.into_objects();
         let level = self.base.cluster().map(|found| found.feature_level);
         let short = level.is_some_and(|level| level >= ADVANCE);
         changes.extend(objects.filter_map(|object| change(self.base, object, short)));

@@ -2,8 +2,10 @@
 //! reads the indexes of addresses, VNIs and ports to find free ones, so an address is free exactly when no live object has it.
 
 use alloc::{
+    boxed::Box,
     collections::{BTreeMap, BTreeSet},
     string::String,
+    sync::Arc,
 };
 use core::{net::Ipv4Addr, ops::Bound};
 
@@ -27,8 +29,11 @@ pub(crate) struct Tables {
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct Indexes {
-    tasks_by_service: BTreeMap<ServiceId, BTreeSet<TaskId>>,
-    tasks_by_node: BTreeMap<NodeId, BTreeSet<TaskId>>,
+    /// Nodes that are recorded as members of Raft.
+    members: BTreeSet<NodeId>,
+    /// These two share the tasks with the table, so that reading those of a large service takes no look-up for each.
+    tasks_by_service: BTreeMap<ServiceId, Table<TaskId, Task>>,
+    tasks_by_node: BTreeMap<NodeId, Table<TaskId, Task>>,
     services_by_name: BTreeMap<String, ServiceId>,
     services_by_network: BTreeMap<NetworkId, BTreeSet<ServiceId>>,
     networks_by_name: BTreeMap<String, NetworkId>,
@@ -46,8 +51,8 @@ impl Tables {
         match object {
             Object::Cluster(object) => self.cluster = Some(object),
             Object::Node(object) => self.nodes.insert(object.id.clone(), object),
-            Object::Service(object) => self.services.insert(object.id.clone(), object),
-            Object::Task(object) => self.tasks.insert(object.id.clone(), object),
+            Object::Service(object) => self.services.insert(object.id.clone(), *object),
+            Object::Task(object) => self.insert_task(Arc::new(object)),
             Object::Network(object) => self.networks.insert(object.id.clone(), object),
             Object::File(object) => {
                 self.files.insert((object.kind, object.id.clone()), object);
@@ -64,8 +69,8 @@ impl Tables {
                 .take_if(|cluster| cluster.id == *id)
                 .map(Object::Cluster),
             ObjectId::Node(id) => self.nodes.remove(id).map(Object::Node),
-            ObjectId::Service(id) => self.services.remove(id).map(Object::Service),
-            ObjectId::Task(id) => self.tasks.remove(id).map(Object::Task),
+            ObjectId::Service(id) => self.services.remove(id).map(Box::new).map(Object::Service),
+            ObjectId::Task(id) => self.remove_task(id).map(Object::Task),
             ObjectId::Network(id) => self.networks.remove(id).map(Object::Network),
             ObjectId::File(kind, id) => self.files.remove(&(*kind, id.clone())).map(Object::File),
         };
@@ -73,6 +78,42 @@ impl Tables {
             self.indexes.remove(old);
         }
         old
+    }
+
+    fn insert_task(&mut self, task: Arc<Task>) {
+        let of_service = self.indexes.tasks_by_service.entry(task.service.clone());
+        of_service
+            .or_default()
+            .insert(task.id.clone(), Arc::clone(&task));
+        if !task.node.is_empty() {
+            let of_node = self.indexes.tasks_by_node.entry(task.node.clone());
+            of_node
+                .or_default()
+                .insert(task.id.clone(), Arc::clone(&task));
+        }
+        self.tasks.insert(task.id.clone(), task);
+    }
+
+    fn remove_task(&mut self, id: &TaskId) -> Option<Task> {
+        let task = self.tasks.get(id)?;
+        release(&mut self.indexes.tasks_by_service, &task.service, id);
+        release(&mut self.indexes.tasks_by_node, &task.node, id);
+        self.tasks.remove(id)
+    }
+
+    /// All objects but secrets and configs, those first that others refer to.
+    pub(crate) fn into_objects(self) -> impl Iterator<Item = Object> {
+        let cluster = self.cluster.into_iter().map(Object::Cluster);
+        cluster
+            .chain(self.networks.into_values().map(Object::Network))
+            .chain(self.nodes.into_values().map(Object::Node))
+            .chain(
+                self.services
+                    .into_values()
+                    .map(Box::new)
+                    .map(Object::Service),
+            )
+            .chain(self.tasks.into_values().map(Object::Task))
     }
 
     pub(crate) fn get(&self, id: &ObjectId) -> Option<Object> {
@@ -84,19 +125,39 @@ impl Tables {
                 .cloned()
                 .map(Object::Cluster),
             ObjectId::Node(id) => self.nodes.get(id).cloned().map(Object::Node),
-            ObjectId::Service(id) => self.services.get(id).cloned().map(Object::Service),
+            ObjectId::Service(id) => self
+                .services
+                .get(id)
+                .cloned()
+                .map(Box::new)
+                .map(Object::Service),
             ObjectId::Task(id) => self.tasks.get(id).cloned().map(Object::Task),
             ObjectId::Network(id) => self.networks.get(id).cloned().map(Object::Network),
             ObjectId::File(kind, id) => self.file(*kind, id).cloned().map(Object::File),
         }
     }
 
-    pub(crate) fn task_ids_of_service(&self, id: &ServiceId) -> impl Iterator<Item = &TaskId> {
-        self.indexes.tasks_by_service.get(id).into_iter().flatten()
+    pub(crate) fn members(&self) -> impl Iterator<Item = &Node> {
+        self.indexes
+            .members
+            .iter()
+            .filter_map(|id| self.nodes.get(id))
     }
 
-    pub(crate) fn task_ids_of_node(&self, id: &NodeId) -> impl Iterator<Item = &TaskId> {
-        self.indexes.tasks_by_node.get(id).into_iter().flatten()
+    pub(crate) fn tasks_of_service(&self, id: &ServiceId) -> impl Iterator<Item = &Task> {
+        self.indexes
+            .tasks_by_service
+            .get(id)
+            .into_iter()
+            .flat_map(Table::values)
+    }
+
+    pub(crate) fn tasks_of_node(&self, id: &NodeId) -> impl Iterator<Item = &Task> {
+        self.indexes
+            .tasks_by_node
+            .get(id)
+            .into_iter()
+            .flat_map(Table::values)
     }
 
     pub(crate) fn services_with_tasks(&self) -> impl Iterator<Item = &ServiceId> {
@@ -164,7 +225,12 @@ impl Indexes {
     fn add(&mut self, object: &Object) {
         match object {
             Object::Cluster(_) => {}
-            Object::Node(node) => self.add_addresses(object, node.attachment.as_slice()),
+            Object::Node(node) => {
+                if node.manager.is_some() {
+                    self.members.insert(node.id.clone());
+                }
+                self.add_addresses(object, node.attachment.as_slice());
+            }
             Object::Service(service) => self.add_service(object, service),
             Object::Task(task) => self.add_task(object, task),
             Object::Network(network) => self.add_network(network),
@@ -178,9 +244,12 @@ impl Indexes {
     fn remove(&mut self, object: &Object) {
         match object {
             Object::Cluster(_) => {}
-            Object::Node(node) => self.remove_addresses(object, node.attachment.as_slice()),
+            Object::Node(node) => {
+                self.members.remove(&node.id);
+                self.remove_addresses(object, node.attachment.as_slice());
+            }
             Object::Service(service) => self.remove_service(object, service),
-            Object::Task(task) => self.remove_task(object, task),
+            Object::Task(task) => self.remove_addresses(object, &task.attachments),
             Object::Network(network) => self.remove_network(network),
             Object::File(file) => {
                 let key = (file.kind, file.spec.annotations.name.clone());
@@ -235,22 +304,10 @@ impl Indexes {
     }
 
     fn add_task(&mut self, object: &Object, task: &Task) {
-        let of_service = self.tasks_by_service.entry(task.service.clone());
-        of_service.or_default().insert(task.id.clone());
-        if !task.node.is_empty() {
-            let of_node = self.tasks_by_node.entry(task.node.clone());
-            of_node.or_default().insert(task.id.clone());
-        }
         // An ended task keeps its attachments for display, but its addresses are free.
         if !task.status.state.is_terminal() {
             self.add_addresses(object, &task.attachments);
         }
-    }
-
-    fn remove_task(&mut self, object: &Object, task: &Task) {
-        drop_member(&mut self.tasks_by_service, &task.service, &task.id);
-        drop_member(&mut self.tasks_by_node, &task.node, &task.id);
-        self.remove_addresses(object, &task.attachments);
     }
 
     fn add_network(&mut self, network: &Network) {
@@ -294,6 +351,15 @@ fn drop_member<K: Ord, V: Ord>(index: &mut BTreeMap<K, BTreeSet<V>>, key: &K, me
     if let Some(set) = index.get_mut(key) {
         set.remove(member);
         if set.is_empty() {
+            index.remove(key);
+        }
+    }
+}
+
+fn release<K: Ord>(index: &mut BTreeMap<K, Table<TaskId, Task>>, key: &K, task: &TaskId) {
+    if let Some(tasks) = index.get_mut(key) {
+        tasks.release(task);
+        if tasks.len() == 0 {
             index.remove(key);
         }
     }

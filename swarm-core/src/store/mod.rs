@@ -16,6 +16,7 @@ mod size;
 mod table;
 
 use alloc::{
+    boxed::Box,
     collections::{BTreeMap, VecDeque},
     vec::Vec,
 };
@@ -50,6 +51,8 @@ pub struct Touched {
     pub service: Option<ServiceId>,
     /// The node, if the object is a task that has been placed.
     pub node: Option<NodeId>,
+    /// The slot, if the object is a task.
+    pub slot: u64,
 }
 
 /// The replicated state. A clone shares the objects with the original, so that a snapshot can be written from a clone while
@@ -113,7 +116,7 @@ impl Store {
     pub fn objects(&self) -> impl Iterator<Item = Object> {
         let cluster = self.cluster().cloned().map(Object::Cluster);
         let nodes = self.nodes().cloned().map(Object::Node);
-        let services = self.services().cloned().map(Object::Service);
+        let services = self.services().cloned().map(Box::new).map(Object::Service);
         let tasks = self.tasks().cloned().map(Object::Task);
         let networks = self.networks().cloned().map(Object::Network);
         let files = self.files().cloned().map(Object::File);
@@ -154,7 +157,7 @@ impl Store {
     }
 
     fn put(&mut self, index: u64, now: crate::time::Timestamp, mut object: Object) -> Event {
-        let old = self.tables.get(&object.id());
+        let old = self.tables.remove(&object.id());
         let created_at = old.as_ref().map_or(now, |old| old.meta().created_at);
         *object.meta_mut() = Meta {
             version: Version(index),
@@ -272,22 +275,24 @@ impl Store {
             | Event::Updated { new: object, .. }
             | Event::Removed(object) => object,
         };
-        let (service, node) = match object {
+        let (service, node, slot) = match object {
             Object::Task(task) => (
                 Some(task.service.clone()),
                 Some(task.node.clone()).filter(|node| !node.is_empty()),
+                task.slot,
             ),
             Object::Cluster(_)
             | Object::Node(_)
             | Object::Service(_)
             | Object::Network(_)
-            | Object::File(_) => (None, None),
+            | Object::File(_) => (None, None, 0),
         };
         self.recent.push_back(Touched {
             index,
             id: object.id(),
             service,
             node,
+            slot,
         });
         while self.recent.len() > RECENT_CHANGES {
             if let Some(oldest) = self.recent.pop_front() {
@@ -339,8 +344,13 @@ impl Store {
     }
 
     /// All nodes, ordered by identifier.
-    pub fn nodes(&self) -> impl Iterator<Item = &Node> {
+    pub fn nodes(&self) -> impl ExactSizeIterator<Item = &Node> {
         self.tables.nodes.values()
+    }
+
+    /// The nodes that are recorded as members of Raft, ordered by identifier.
+    pub fn members(&self) -> impl Iterator<Item = &Node> {
+        self.tables.members()
     }
 
     /// A service.
@@ -382,14 +392,12 @@ impl Store {
 
     /// The tasks of a service, including ended ones.
     pub fn tasks_of_service(&self, id: &ServiceId) -> impl Iterator<Item = &Task> {
-        let ids = self.tables.task_ids_of_service(id);
-        ids.filter_map(|id| self.tables.tasks.get(id))
+        self.tables.tasks_of_service(id)
     }
 
     /// The tasks placed on a node, including ended ones.
     pub fn tasks_of_node(&self, id: &NodeId) -> impl Iterator<Item = &Task> {
-        let ids = self.tables.task_ids_of_node(id);
-        ids.filter_map(|id| self.tables.tasks.get(id))
+        self.tables.tasks_of_node(id)
     }
 
     /// Services that have tasks, including services that have been removed.

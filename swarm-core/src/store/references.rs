@@ -203,7 +203,7 @@ pub(super) fn check_managers(store: &Store, transaction: &Transaction) -> Result
         })
     };
     let demotes = |node: &Node| put(&node.id).is_some_and(|put| put.spec.role == Role::Worker);
-    let mut members = store.nodes().filter(|node| is_member(node));
+    let mut members = store.members().filter(|node| is_member(node));
     if !members.any(demotes) {
         return Ok(());
     }

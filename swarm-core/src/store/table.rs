@@ -26,7 +26,7 @@ impl<K: Ord, V: Clone> Table<K, V> {
         self.0.len()
     }
 
-    pub(crate) fn values(&self) -> impl Iterator<Item = &V> {
+    pub(crate) fn values(&self) -> impl ExactSizeIterator<Item = &V> {
         self.0.values().map(AsRef::as_ref)
     }
 
@@ -35,8 +35,13 @@ impl<K: Ord, V: Clone> Table<K, V> {
     }
 
     /// Inserts a value and drops the one it replaces.
-    pub(crate) fn insert(&mut self, key: K, value: V) {
-        self.0.insert(key, Arc::new(value));
+    pub(crate) fn insert(&mut self, key: K, value: impl Into<Arc<V>>) {
+        self.0.insert(key, value.into());
+    }
+
+    /// Removes a value that another table keeps.
+    pub(crate) fn release(&mut self, key: &K) {
+        self.0.remove(key);
     }
 
     pub(crate) fn remove(&mut self, key: &K) -> Option<V> {

@@ -1,10 +1,10 @@
 //! Makes snapshots and deletes old log entries according to the cluster's settings. openraft's own policy cannot change after
 //! the start, but the settings can.
 
-use openraft::async_runtime::watch::WatchReceiver as _;
+use openraft::{async_runtime::watch::WatchReceiver as _, type_config::TypeConfigExt as _};
 use swarm_core::compaction::{Compaction, LogExtent, compaction};
 
-use crate::{node::RaftNode, platform::Platform};
+use crate::{node::RaftNode, platform::Platform, timing::METRICS_PAUSE};
 
 /// Watches the log and the settings until Raft stops.
 pub async fn run<P: Platform>(raft: RaftNode<P>) {
@@ -40,6 +40,7 @@ pub async fn run<P: Platform>(raft: RaftNode<P>) {
             tracing::debug!(%error, "compaction of the log has stopped");
             return;
         }
+        P::Types::sleep(METRICS_PAUSE).await;
         if log.changed().await.is_err() {
             return;
         }

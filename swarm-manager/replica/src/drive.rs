@@ -20,7 +20,7 @@ use self::reports::Reports;
 use crate::{
     node::{Leadership, RaftNode},
     platform::Platform,
-    timing::{AWAY_AFTER, RETRY_PAUSE},
+    timing::{AWAY_AFTER, QUORUM_CHECK, RETRY_PAUSE},
 };
 
 /// Maximal number of events that wait during a commit.
@@ -91,7 +91,7 @@ impl<P: Platform> Drive<P> {
     /// Waits until this manager is the leader and returns the term. Events that arrive before then are dropped, which ends the
     /// sessions they belong to.
     async fn await_leadership(&mut self) -> Option<u64> {
-        let mut metrics = self.raft.raft().metrics();
+        let mut metrics = self.raft.raft().server_metrics();
         loop {
             if let Leadership::Here { term } = self.raft.leadership() {
                 return Some(term);
@@ -100,6 +100,8 @@ impl<P: Platform> Drive<P> {
                 biased;
                 changed = metrics.changed() => changed.ok()?,
                 event = self.events.recv() => drop(event?),
+                // A leader may get its majority back.
+                () = P::Types::sleep(QUORUM_CHECK) => {}
             }
         }
     }
@@ -116,15 +118,12 @@ impl<P: Platform> Drive<P> {
         let mut levels = self.raft.store().levels();
         loop {
             applied.mark_unchanged();
-            while !reports.is_full()
-                && let Ok(event) = self.events.try_recv()
-            {
-                self.handle(&mut leader, &mut reports, event);
-            }
+            self.take_events(&mut leader, &mut reports);
             let now = self.raft.now();
             if reports.due(now).is_some_and(|due| due <= now) {
                 reports.write(&self.raft, &mut leader).await;
-                continue;
+                // A step follows even if more reports are due, or a storm of them would hold up all decisions.
+                self.take_events(&mut leader, &mut reports);
             }
             leader.note_lost_managers(self.raft.lost_managers(began));
             let step = self.step(&mut leader);
@@ -157,6 +156,15 @@ impl<P: Platform> Drive<P> {
         }
     }
 
+    /// Handles the events that wait, heartbeats among them.
+    fn take_events(&mut self, leader: &mut Leader, reports: &mut Reports) {
+        while !reports.is_full()
+            && let Ok(event) = self.events.try_recv()
+        {
+            self.handle(leader, reports, event);
+        }
+    }
+
     fn step(&self, leader: &mut Leader) -> swarm_core::leader::Step {
         let mut random = self.raft.platform().random();
         let (now, uptime) = (self.raft.now(), self.raft.uptime());
@@ -181,6 +189,7 @@ impl<P: Platform> Drive<P> {
     fn handle(&self, leader: &mut Leader, reports: &mut Reports, event: Event) {
         let (store, uptime) = (self.raft.store(), self.raft.uptime());
         match event {
+            Event::Starting(node) => leader.starting(&store.read(), &node, uptime),
             Event::Register(registration) => reports.register(*registration),
             Event::Heartbeat {
                 node,

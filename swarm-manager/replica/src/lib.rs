@@ -13,6 +13,7 @@
 #![forbid(unsafe_code)]
 
 mod admit;
+pub mod appends;
 pub mod compaction;
 pub mod content;
 pub mod drive;

@@ -33,8 +33,8 @@ use crate::{
     store::SharedStore,
     timing::{
         AWAY_AFTER, ELECTION_MAX_MS, ELECTION_MIN_MS, HEARTBEAT_MS, LEADER_PATIENCE,
-        LEADER_SILENCE, NEWS_HOLD, QUORUM_CHECK, QUORUM_PROBE_MS, QUORUM_SILENCE, STRANGER_SILENCE,
-        WRITE_TIMEOUT,
+        LEADER_SILENCE, METRICS_PAUSE, NEWS_HOLD, QUORUM_CHECK, QUORUM_PROBE_MS, QUORUM_SILENCE,
+        STRANGER_SILENCE, WRITE_TIMEOUT,
     },
     types::{Command, Member, Membership, RaftId, Vote},
 };
@@ -358,7 +358,7 @@ impl<P: Platform> RaftNode<P> {
         // The hand-over has not begun to wait for this write, so the next leader gets it.
         let _writing = self.writing.try_read().map_err(|_handing_over| moving())?;
         legible::check(&self.store.read(), &transaction)?;
-        let write = self.raft.client_write(Command(transaction));
+        let write = self.raft.client_write(Command::new(transaction));
         match P::Types::timeout(WRITE_TIMEOUT, write).await {
             Ok(Ok(written)) => written.data.map(|()| Some(written.log_id.index)),
             Ok(Err(error)) => Err(refused(&error)),
@@ -509,6 +509,7 @@ impl<P: Platform> RaftNode<P> {
                 }
                 Ok(()) | Err(Fatal::Stopped) => {}
             }
+            P::Types::sleep(METRICS_PAUSE).await;
             if metrics.changed().await.is_err() {
                 return std::future::pending().await; // Raft was stopped on purpose
             }

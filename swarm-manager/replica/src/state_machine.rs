@@ -144,7 +144,7 @@ impl<C: Types, S: Snapshots> RaftStateMachine<C> for StateMachine<S> {
             match entry.payload {
                 EntryPayload::Blank => {}
                 EntryPayload::Normal(command) => {
-                    reply = self.change(index, command.0).await?;
+                    reply = self.change(index, command.into_transaction()).await?;
                 }
                 EntryPayload::Membership(membership) => {
                     self.membership = StoredMembership::new(Some(entry.log_id), membership);

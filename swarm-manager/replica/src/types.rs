@@ -1,6 +1,6 @@
 //! The types that openraft is used with, and their encoding: CBOR with field names, so that fields can be added.
 
-use std::{fmt, io};
+use std::{fmt, io, sync::Arc};
 
 use openraft::{EntryPayload, RaftTypeConfig, impls, impls::leader_id_adv};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
@@ -46,10 +46,22 @@ pub trait Types:
 {
 }
 
-/// A command in the log: one transaction.
+/// A command in the log: one transaction. It is shared, because an entry is copied for the disk and for each follower.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(transparent)]
-pub struct Command(pub Transaction);
+pub struct Command(pub Arc<Transaction>);
+
+impl Command {
+    /// The command that applies a transaction.
+    pub fn new(transaction: Transaction) -> Self {
+        Self(Arc::new(transaction))
+    }
+
+    /// The transaction, to be applied.
+    pub fn into_transaction(self) -> Transaction {
+        Arc::unwrap_or_clone(self.0)
+    }
+}
 
 impl fmt::Display for Command {
     /// Shows only the number of changes, because their content includes secrets.
@@ -70,7 +82,8 @@ pub struct Member {
 
 /// Encodes a value as CBOR.
 pub fn encode<T: Serialize>(value: &T) -> io::Result<Vec<u8>> {
-    let mut bytes = Vec::new();
+    // Enough for an entry with one object, so that the buffer seldom grows.
+    let mut bytes = Vec::with_capacity(1024);
     ciborium::into_writer(value, &mut bytes).map_err(io::Error::other)?;
     Ok(bytes)
 }

@@ -17,6 +17,7 @@ use swarm_core::{
     dispatch::{Cursor, Delta, Progress},
     id::{NodeId, Random as _},
     leader::{HeartbeatTimes, Left, SessionId},
+    level,
     model::{Availability, CertificateIssuer, Role},
 };
 use swarm_manager_replica::drive::{DriveHandle, Event, Registration};
@@ -32,6 +33,7 @@ use tokio::{
         watch,
     },
     task::JoinHandle,
+    time::{Instant, sleep_until},
 };
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
@@ -42,8 +44,11 @@ use crate::{
     daemon::{Manager, Running},
 };
 
-/// Changes within this time are sent together.
-const BATCH: Duration = Duration::from_millis(15);
+/// After a look at the store, a session rests so long for each node of the swarm, and sends the changes of that time together. A message takes the
+/// leader a third of this time, so the sessions leave it time for its decisions however many they are.
+const REST_PER_NODE: Duration = Duration::from_micros(200);
+/// How long a full queue may take to accept the reason why the session ends.
+const LAST_WORDS: Duration = Duration::from_millis(15);
 /// Number of messages that may wait for a slow agent.
 const QUEUE: usize = 64;
 /// How long a full queue may take to accept another message. After that the session is closed, and the agent reconnects for a
@@ -70,6 +75,23 @@ type Outgoing = Pin<Box<dyn Stream<Item = Result<wire::ManagerMessage, Status>> 
 impl Dispatcher for DispatcherApi {
     type SessionStream = Outgoing;
 
+    async fn starting(
+        &self,
+        request: Request<wire::Empty>,
+    ) -> Result<Response<wire::Empty>, Status> {
+        let running = self.manager.running().map_err(refuse)?;
+        let node = caller::of_request(&request)?
+            .node()
+            .map_err(refuse)?
+            .clone();
+        running
+            .drive
+            .send(Event::Starting(node))
+            .await
+            .map_err(refuse)?;
+        Ok(Response::new(wire::Empty {}))
+    }
+
     async fn session(
         &self,
         request: Request<Streaming<wire::AgentMessage>>,
@@ -82,6 +104,8 @@ impl Dispatcher for DispatcherApi {
         // A partitioned manager may believe that it still leads. Its state is older than what the agent has already.
         running.raft.linearize().await.map_err(refuse)?;
         let session = new_session();
+        // An agent of the first release ends its session when it gets a message that it does not know.
+        let answers_heartbeats = hello.description.feature_level > level::FIRST;
         running
             .drive
             .register(|reply| Registration {
@@ -98,23 +122,12 @@ impl Dispatcher for DispatcherApi {
         tracing::info!(%node, "session of an agent begins");
         let (sender, receiver) = mpsc::channel(QUEUE);
         let welcome = Welcome {
-            node_id: node.clone(),
-            session_id: session.0.clone(),
+            node_id: node,
+            session_id: session.0,
             heartbeat_interval: heartbeat_interval(&running),
-            answers_heartbeats: true,
+            answers_heartbeats,
         };
-        let session = Session {
-            applied: running.raft.store().watch(),
-            running,
-            node,
-            id: session,
-            sender,
-            heartbeat: None,
-            sent: Sent {
-                heartbeat: welcome.heartbeat_interval,
-                ..Sent::default()
-            },
-        };
+        let session = Session::new(running, &welcome, sender);
         tokio::spawn(session.run(welcome, incoming));
         Ok(Response::new(Box::pin(ReceiverStream::new(receiver))))
     }
@@ -167,6 +180,8 @@ struct Sent {
 struct News {
     /// Index of the store that this reflects.
     index: u64,
+    /// The size of the swarm.
+    nodes: u32,
     settings: Option<Settings>,
     /// See [`Sent::wishes`].
     wishes: (Role, Availability, Option<u64>),
@@ -187,6 +202,7 @@ struct Session {
     sender: mpsc::Sender<Result<wire::ManagerMessage, Status>>,
     /// The last heartbeat, until the leader's loop has counted it. The loop may have to wait for the disk.
     heartbeat: Option<JoinHandle<bool>>,
+    answers_heartbeats: bool,
     sent: Sent,
 }
 
@@ -199,6 +215,26 @@ enum Over {
 }
 
 impl Session {
+    fn new(
+        running: Arc<Running>,
+        welcome: &Welcome,
+        sender: mpsc::Sender<Result<wire::ManagerMessage, Status>>,
+    ) -> Self {
+        Self {
+            applied: running.raft.store().watch(),
+            running,
+            node: welcome.node_id.clone(),
+            id: SessionId(welcome.session_id.clone()),
+            sender,
+            heartbeat: None,
+            answers_heartbeats: welcome.answers_heartbeats,
+            sent: Sent {
+                heartbeat: welcome.heartbeat_interval,
+                ..Sent::default()
+            },
+        }
+    }
+
     async fn run(mut self, welcome: Welcome, mut incoming: Streaming<wire::AgentMessage>) {
         let over = match self.serve(welcome, &mut incoming).await {
             Ok(never) => match never {},
@@ -208,7 +244,10 @@ impl Session {
             Over::Agent(why) => why,
             Over::Us(error) => {
                 tracing::info!(node = %self.node, %error, "session of an agent is ended");
-                let told = self.sender.send_timeout(Err(refuse(error)), BATCH).await;
+                let told = self
+                    .sender
+                    .send_timeout(Err(refuse(error)), LAST_WORDS)
+                    .await;
                 if told.is_err() {
                     tracing::debug!(node = %self.node, "the agent was not told why");
                 }
@@ -235,8 +274,8 @@ impl Session {
         let mut leading = self.running.drive.leading();
         let stop = self.running.stop.clone();
         let mut awaited = self.running.drive.awaited();
+        let mut rested = self.update().await?;
         loop {
-            self.update().await?;
             let wanted = *awaited.borrow_and_update();
             self.report_programmed(wanted).await?;
             tokio::select! {
@@ -248,9 +287,9 @@ impl Session {
                     }
                 }
                 changed = awaited.changed() => changed.map_err(|_| stopping())?,
-                changed = self.applied.changed() => {
-                    changed.map_err(|_| stopping())?;
-                    tokio::time::sleep(BATCH).await;
+                changed = changed_after(&mut self.applied, rested) => {
+                    changed?;
+                    rested = self.update().await?;
                 }
                 ended = async { leading.wait_for(|leads| !leads).await.map(drop) } => {
                     ended.map_err(|_| stopping())?;
@@ -262,12 +301,9 @@ impl Session {
         }
     }
 
-    /// Sends the agent everything that has changed for it since the last message.
-    async fn update(&mut self) -> Result<(), Over> {
+    /// Sends the agent everything that has changed for it since the last message. Returns when the next look is due at the earliest.
+    async fn update(&mut self) -> Result<Instant, Over> {
         let applied = *self.applied.borrow_and_update();
-        if self.sent.index == Some(applied) {
-            return Ok(());
-        }
         let news = self.look()?;
         if let Some(settings) = news.settings {
             self.tell_settings(settings).await?;
@@ -290,7 +326,7 @@ impl Session {
             self.sent.progress.unchanged(news.index);
         }
         self.sent.index = Some(applied);
-        Ok(())
+        Ok(Instant::now() + REST_PER_NODE * news.nodes)
     }
 
     /// What the agent does not know yet.
@@ -321,6 +357,7 @@ impl Session {
         });
         Ok(News {
             index: store.index(),
+            nodes: u32::try_from(store.nodes().len()).unwrap_or(u32::MAX),
             settings,
             wishes,
             delta,
@@ -404,9 +441,11 @@ impl Session {
 
     /// Answers a heartbeat at once, so that the agent does not take a leader with a slow disk for lost.
     async fn answer_heartbeat(&mut self) -> Result<(), Over> {
-        let answer = wire::HeartbeatAnswer {};
-        self.tell(wire::manager_message::Kind::HeartbeatAnswer(answer))
-            .await?;
+        if self.answers_heartbeats {
+            let answer = wire::HeartbeatAnswer {};
+            self.tell(wire::manager_message::Kind::HeartbeatAnswer(answer))
+                .await?;
+        }
         if self.heartbeat.is_none() {
             let (drive, node) = (self.running.drive.clone(), self.node.clone());
             let session = self.id.clone();
@@ -444,6 +483,14 @@ fn named_issuer(trust: Trust) -> Result<Trust, Over> {
     };
     let issuer = tls::root_issuer(&trust.ca_pem).map_err(unreadable)?;
     Ok(Trust { issuer, ..trust })
+}
+
+/// Returns when the store has changed, but not before a time. Safe to cancel.
+async fn changed_after(applied: &mut watch::Receiver<u64>, rested: Instant) -> Result<(), Over> {
+    if rested > Instant::now() {
+        sleep_until(rested).await;
+    }
+    applied.changed().await.map_err(|_| stopping())
 }
 
 /// Whether the session was the current one when the leader counted its heartbeat.

@@ -382,15 +382,17 @@ impl StateDb {
     pub(crate) fn append(&self, entries: &[Entry]) -> io::Result<Vec<usize>> {
         let keys = self.sealer.keys();
         let mut lengths = Vec::with_capacity(entries.len());
-        self.write(|log, _| {
-            for entry in entries {
-                let index = entry.log_id.index;
-                let sealed = keys.seal(&log_place(index), &encode(entry)?)?;
-                lengths.push(sealed.len());
-                put(log, index, &sealed)?;
-            }
-            Ok(())
-        })?;
+        // Not with `write`: opening the other table as well would delay every commit.
+        let txn = self.database.begin_write().map_err(io::Error::other)?;
+        let mut log = txn.open_table(LOG).map_err(io::Error::other)?;
+        for entry in entries {
+            let index = entry.log_id.index;
+            let sealed = keys.seal(&log_place(index), &encode(entry)?)?;
+            lengths.push(sealed.len());
+            put(&mut log, index, &sealed)?;
+        }
+        drop(log);
+        txn.commit().map_err(io::Error::other)?;
         Ok(lengths)
     }
 

@@ -82,7 +82,7 @@ impl Contents {
         match entry.payload {
             EntryPayload::Blank => {}
             EntryPayload::Normal(command) => {
-                if let Err(refusal) = self.store.apply(index, command.0) {
+                if let Err(refusal) = self.store.apply(index, command.into_transaction()) {
                     tracing::debug!(index, %refusal, "a transaction is refused again, as when it was committed");
                 }
             }

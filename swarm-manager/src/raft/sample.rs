@@ -121,10 +121,10 @@ pub(crate) fn entry(index: u64) -> Entry {
             let members = BTreeMap::from([(this.raft_id, this.member)]);
             EntryPayload::Membership(openraft::Membership::from(members))
         }
-        1 => EntryPayload::Normal(Command(first_transaction())),
+        1 => EntryPayload::Normal(Command::new(first_transaction())),
         index => {
             let create = Transaction::new(Timestamp(index));
-            EntryPayload::Normal(Command(create.create(Object::Network(network(index)))))
+            EntryPayload::Normal(Command::new(create.create(Object::Network(network(index)))))
         }
     };
     Entry {

@@ -21,7 +21,7 @@ use openraft::{
 use serde::{Serialize, de::DeserializeOwned};
 use swarm_core::{id::NodeId, level, store::size_of};
 use swarm_manager_replica::{
-    SharedStore,
+    SharedStore, appends,
     timing::{APPEND_TIMEOUT, STALL},
 };
 use swarm_proto::{
@@ -295,6 +295,17 @@ impl RaftNetworkV2<TypeConfig> for Connection {
             }
             (answer, _) => answer,
         })
+    }
+
+    fn stream_append<S>(
+        &mut self,
+        messages: S,
+        option: RPCOption,
+    ) -> appends::Answers<'_, TypeConfig>
+    where
+        S: futures::Stream<Item = AppendEntriesRequest<TypeConfig>> + Send + Unpin + 'static,
+    {
+        appends::send(self, messages, option)
     }
 
     async fn vote(

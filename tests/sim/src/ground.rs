@@ -29,6 +29,8 @@ pub enum Sabotage {
     RemovalsForgotten,
     /// An agent does not notice that its manager is gone, and waits for its answers.
     SilenceUnnoticed,
+    /// A node acknowledges assignments before it has them.
+    AcknowledgedEarly,
 }
 
 /// Locks; a panic of another task has been reported by then.

@@ -6,13 +6,13 @@ use std::{
     sync::{Arc, Mutex},
 };
 
-use swarm_core::store::Store;
+use swarm_core::{dispatch::Assignments, id::NodeId, store::Store};
 
 use crate::{
     ground::{Ground, lock},
     invariants::{
         acknowledged_writes_stay, addresses_are_unique, heard_are_not_down, linearizable,
-        one_leader, removed_are_unheard, same_state,
+        one_leader, removed_are_unheard, same_state, stopped_get_no_traffic,
     },
     raft::types::{Command, LogId, RaftId},
 };
@@ -46,6 +46,8 @@ pub(crate) struct History {
     pub(crate) acknowledged: acknowledged_writes_stay::Acknowledged,
     pub(crate) removals: removed_are_unheard::Removals,
     reach: Arc<Mutex<heard_are_not_down::Reach>>,
+    /// What each node has in its data path.
+    pub(crate) programmed: BTreeMap<NodeId, Assignments>,
     violation: Option<String>,
 }
 
@@ -65,6 +67,7 @@ impl SharedHistory {
                 acknowledged: acknowledged_writes_stay::Acknowledged::default(),
                 removals: removed_are_unheard::Removals::default(),
                 reach,
+                programmed: BTreeMap::new(),
                 violation: None,
             }),
         })
@@ -110,9 +113,16 @@ impl History {
             let verdict = heard_are_not_down::check(&lock(&self.reach), &self.store, command);
             self.judge(verdict);
             // A transaction may be refused; then it is refused everywhere.
-            let outcome = self.store.apply(id.index, command.0.clone());
+            let outcome = self
+                .store
+                .apply(id.index, command.clone().into_transaction());
             match outcome {
-                Ok(_events) => self.removals.committed(id.index, command),
+                Ok(events) => {
+                    self.removals.committed(id.index, command);
+                    let verdict =
+                        stopped_get_no_traffic::check(&self.store, &events, &self.programmed);
+                    self.judge(verdict);
+                }
                 Err(refusal) => self
                     .ground
                     .trace(format_args!("refused {} {refusal}", id.index)),

@@ -100,7 +100,8 @@ impl Process {
             self.drive.send(event).await.ok()?;
         }
         let (told, reached) = self.update(host, id, report.programmed)?;
-        if let Some(index) = reached {
+        let is_hasty = self.cluster.ground.sabotage == Some(Sabotage::AcknowledgedEarly);
+        if let Some(index) = is_hasty.then_some(u64::MAX).or(reached) {
             let node = node.clone();
             let event = Event::Programmed { node, index };
             self.drive.send(event).await.ok()?;
@@ -319,7 +320,9 @@ async fn exchange(way: &Way, manager: &Process, id: &SessionId) -> Option<()> {
     let verdict = agents_move_forward::check(&mut lock(&this.told), &this.node_id, told.index);
     lock(&cluster.history.inner).judge(verdict);
     if let Some(delta) = told.delta {
-        lock(&this.worker).take(delta);
+        lock(&this.worker).take(delta.clone());
+        let programmed = &mut lock(&cluster.history.inner).programmed;
+        dispatch::apply(programmed.entry(this.node_id.clone()).or_default(), delta);
     }
     Some(())
 }

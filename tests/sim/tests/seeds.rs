@@ -87,7 +87,7 @@ fn another_seed_gives_other_events() {
 /// ones find it too, after a change that gives every seed another run, but a cluster with a bug can take minutes to its end.
 fn found(sabotage: Sabotage) -> String {
     let first = match sabotage {
-        Sabotage::AddressTwice | Sabotage::SilenceUnnoticed => 0,
+        Sabotage::AddressTwice | Sabotage::SilenceUnnoticed | Sabotage::AcknowledgedEarly => 0,
         Sabotage::StaleReads => 4,
         Sabotage::VoteNotSynced => 9,
         Sabotage::RemovalsForgotten => 12,
@@ -131,6 +131,15 @@ fn only_agents_that_wait_for_a_suspended_manager_are_taken_for_dead() {
     let violation = clusters.find_map(sabotaged);
     let violation = violation.expect("the bug is found");
     assert!(violation.contains("is taken for dead"), "{violation}");
+}
+
+#[test]
+fn acknowledging_before_programming_breaks_an_invariant() {
+    let violation = found(Sabotage::AcknowledgedEarly);
+    assert!(
+        violation.contains("sends it new connections"),
+        "{violation}"
+    );
 }
 
 #[test]

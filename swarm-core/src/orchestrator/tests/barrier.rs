@@ -185,3 +185,25 @@ fn an_update_that_is_paused_while_a_task_drains_leaves_one_task_in_each_slot() {
         .map(|task| (task.slot, task.spec_version));
     assert_eq!(running.collect::<Vec<_>>(), [(1, 2), (2, 1)]);
 }
+
+#[test]
+fn a_service_says_how_long_its_tasks_wait_for_late_nodes() {
+    for (timeout, seconds, waits) in [("0s", 0, false), ("1m", 59, true), ("1m", 60, false)] {
+        let mut cluster = Cluster::new(&["n1"]);
+        let mut spec = service_spec("web", 1);
+        spec.endpoint = Some(publish(&[port(8080, 80)]));
+        spec.annotations.labels = [("swarm.traffic.drain-timeout".into(), timeout.into())].into();
+        let service = cluster.create(spec).unwrap();
+        cluster.run();
+        set_replicas(&mut cluster, &service, 0);
+        cluster.now = cluster.now + SECOND * seconds;
+        cluster.uptime += SECOND * seconds;
+        cluster.settle();
+        let table = cluster.table(&service);
+        assert_eq!(
+            table[0].contains("running/running"),
+            waits,
+            "{timeout}: {table:?}"
+        );
+    }
+}

@@ -248,3 +248,35 @@ fn a_task_leaves_a_node_that_no_longer_fits_once_its_replacement_runs() {
         ]
     );
 }
+
+#[test]
+fn constraints_are_enforced_while_an_update_is_paused() {
+    let mut cluster = Cluster::new(&["n1", "n2"]);
+    let mut spec = service_spec("web", 4);
+    spec.task.placement.constraints = ["node.labels.closed!=1".into()].into();
+    let service = cluster.create(spec).unwrap();
+    cluster.run();
+    cluster.conduct = |task, _now| match task.spec.force_update {
+        0 => task.desired_state,
+        _ => TaskState::Failed,
+    };
+    cluster.update(&service, |spec| spec.task.force_update = 1);
+    cluster.pass(Duration::from_secs(1));
+    cluster.conduct = crate::testing::healthy;
+    cluster.edit_node("n2", |node| {
+        node.spec
+            .annotations
+            .labels
+            .extend([("closed".into(), "1".into())]);
+    });
+    cluster.pass(Duration::from_secs(30));
+    assert!(crate::orchestrator::update::is_paused(
+        cluster.service(&service)
+    ));
+    let nodes: Vec<_> = cluster
+        .running(&service)
+        .iter()
+        .map(|task| &task.node.as_str()[..2])
+        .collect();
+    assert_eq!(nodes, ["n1"; 4]);
+}

@@ -13,6 +13,8 @@ use tokio::sync::{mpsc, oneshot, watch};
 /// An event from the session of an agent.
 #[derive(Debug)]
 pub enum Event {
+    /// The agent of a node is starting, and cannot open a session yet.
+    Starting(NodeId),
     /// An agent starts a session.
     Register(Box<Registration>),
     /// An agent sent a heartbeat. The reply says whether its session is still the current one.

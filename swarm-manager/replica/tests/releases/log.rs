@@ -33,7 +33,7 @@ pub(crate) fn log() -> (Vec<Entry>, Vec<u64>) {
     let mut refused = Vec::new();
     for (index, (changes, is_refused)) in (2..).zip(steps()) {
         let now = Timestamp(index * 1_000_000_000);
-        let command = Command(Transaction { now, changes });
+        let command = Command::new(Transaction { now, changes });
         entries.push(entry(index, EntryPayload::Normal(command)));
         refused.extend(is_refused.then_some(index));
     }
@@ -51,14 +51,20 @@ fn steps() -> Vec<Step> {
     let accept = |object| (vec![put(object)], false);
     let mut steps = vec![(all::<ObjectId>().into_iter().map(remove).collect(), false)];
     steps.extend(all().into_iter().map(Object::File).map(accept));
-    steps.push((vec![put(Object::Service(meshed()))], true)); // there is no ingress network yet
+    steps.push((vec![put(Object::Service(Box::new(meshed())))], true)); // there is no ingress network yet
     for mut cluster in all::<Cluster>() {
         // The samples contain any number here, and a manager refuses the state of a later release.
         cluster.feature_level = CURRENT;
         steps.push(accept(Object::Cluster(cluster)));
     }
     steps.extend(all().into_iter().map(Object::Network).map(accept));
-    steps.extend(all().into_iter().map(Object::Service).map(accept));
+    steps.extend(
+        all()
+            .into_iter()
+            .map(Box::new)
+            .map(Object::Service)
+            .map(accept),
+    );
     steps.extend(all().into_iter().map(Object::Task).map(accept));
     for node in all::<Node>() {
         // A change of the role would be a demotion, which a separate rule checks.
@@ -121,11 +127,11 @@ fn networks() -> Vec<Step> {
     ingress.spec.ingress = true;
     let user = attached("user", "app");
     vec![
-        (vec![put(Object::Service(meshed()))], false),
+        (vec![put(Object::Service(Box::new(meshed())))], false),
         (vec![put(Object::Network(overlapping))], true),
         (vec![put(Object::Network(ingress))], true),
         (vec![put(Object::Network(network("app")))], false),
-        (vec![put(Object::Service(user))], false),
+        (vec![put(Object::Service(Box::new(user)))], false),
         (vec![remove(ObjectId::Network(id("app")))], true),
         (vec![remove(ObjectId::Network(ours.id))], true),
     ]
@@ -140,11 +146,14 @@ fn services() -> Vec<Step> {
     heir.spec.annotations.name = String::from("user");
     let handed_over = vec![
         remove(ObjectId::Service(id("user"))),
-        put(Object::Service(heir)),
+        put(Object::Service(Box::new(heir))),
     ];
     vec![
-        (vec![put(Object::Service(same_port))], true),
-        (vec![put(Object::Service(attached("lost", "gone")))], true),
+        (vec![put(Object::Service(Box::new(same_port)))], true),
+        (
+            vec![put(Object::Service(Box::new(attached("lost", "gone"))))],
+            true,
+        ),
         (handed_over, false),
     ]
 }
@@ -161,7 +170,7 @@ fn files() -> Vec<Step> {
     let used = ObjectId::File(taken.kind, one::<StoredFile>().id);
     vec![
         (vec![put(Object::File(taken))], true),
-        (vec![put(Object::Service(user))], true),
+        (vec![put(Object::Service(Box::new(user)))], true),
         (vec![remove(used)], true),
     ]
 }

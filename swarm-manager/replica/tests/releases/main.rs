@@ -33,7 +33,9 @@ fn replay(log: &[Entry]) -> (Store, Vec<u64>) {
     for entry in log {
         let index = entry.log_id.index;
         if let EntryPayload::Normal(command) = &entry.payload
-            && store.apply(index, command.0.clone()).is_err()
+            && store
+                .apply(index, command.clone().into_transaction())
+                .is_err()
         {
             refused.push(index);
         }

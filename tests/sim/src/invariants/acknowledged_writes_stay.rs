@@ -58,7 +58,7 @@ pub(crate) fn confirm(
         .entries
         .get(position)
         .and_then(|entry| entry.command.as_ref());
-    if committed.map(|command| &command.0) == Some(transaction) {
+    if committed.map(|command| &*command.0) == Some(transaction) {
         return Ok(());
     }
     Err(format!(

@@ -11,3 +11,4 @@ pub(crate) mod removed_are_unheard;
 pub(crate) mod same_state;
 pub(crate) mod secrets_stay;
 pub(crate) mod services_run;
+pub(crate) mod stopped_get_no_traffic;

@@ -70,7 +70,8 @@ impl Write {
                 Sabotage::AddressTwice
                 | Sabotage::StaleReads
                 | Sabotage::RemovalsForgotten
-                | Sabotage::SilenceUnnoticed,
+                | Sabotage::SilenceUnnoticed
+                | Sabotage::AcknowledgedEarly,
             )
             | None => false,
         }

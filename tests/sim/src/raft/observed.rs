@@ -74,12 +74,12 @@ impl Observed {
         if let (Some(Sabotage::AddressTwice), EntryPayload::Normal(command)) =
             (self.sabotage, &mut entry.payload)
         {
-            give_address_twice(&mut command.0, &self.shared().read());
+            give_address_twice(Arc::make_mut(&mut command.0), &self.shared().read());
         }
         if let (Some(Sabotage::RemovalsForgotten), EntryPayload::Normal(command)) =
             (self.sabotage, &mut entry.payload)
         {
-            forget_removals(&mut command.0);
+            forget_removals(Arc::make_mut(&mut command.0));
         }
         entry
     }

@@ -15,7 +15,7 @@ use openraft::{
 };
 use openraft_rt_sim::SimRuntime;
 use swarm_core::id::NodeId;
-use swarm_manager_replica::{Message, timing::APPEND_TIMEOUT};
+use swarm_manager_replica::{Message, appends, timing::APPEND_TIMEOUT};
 
 use super::{
     snapshot::SnapshotData,
@@ -162,6 +162,17 @@ impl RaftNetworkV2<TypeConfig> for Connection {
             |raft, rpc| async move { raft.append_entries(rpc).await.ok() },
         )
         .await
+    }
+
+    fn stream_append<S>(
+        &mut self,
+        messages: S,
+        option: RPCOption,
+    ) -> appends::Answers<'_, TypeConfig>
+    where
+        S: futures::Stream<Item = AppendEntriesRequest<TypeConfig>> + Send + Unpin + 'static,
+    {
+        appends::send(self, messages, option)
     }
 
     async fn vote(
