@@ -11,6 +11,7 @@ use clap::{Args, Parser, Subcommand, value_parser};
 use sha2::{Digest as _, Sha256};
 use swarm_agent_datapath::IngressHook;
 use swarm_agent_executor::{Registries, Server};
+use swarm_common::verdict::Program;
 use swarm_core::{model::Subnet, traffic};
 use swarm_proto::{client::LocalClient, tls};
 use tonic::transport::Channel;
@@ -63,17 +64,29 @@ pub(crate) enum DatapathCommand {
         /// Only those to this service
         #[arg(long, value_name = "NAME")]
         service: Option<String>,
+        /// Go on with connections that begin or change, until interrupted
+        #[arg(long)]
+        follow: bool,
     },
     /// Print every second what the services of this node get, until interrupted
     Top {
         /// End after so many seconds
         #[arg(long, value_name = "SECONDS")]
         readings: Option<u32>,
+        /// Also what each task gets
+        #[arg(long)]
+        tasks: bool,
     },
     /// Print every packet that is dropped, with the reason, until interrupted
     Watch,
     /// Print what each program does with packets, until interrupted
-    Trace(Between),
+    Trace {
+        #[command(flatten)]
+        between: Between,
+        /// Also print why a program has decided so
+        #[arg(long)]
+        explain: bool,
+    },
     /// Write the packets that each program sees, as they come and as they go on, as pcapng until interrupted
     Capture {
         #[command(flatten)]
@@ -95,6 +108,19 @@ pub(crate) struct Between {
     /// Only packets to this one, and their answers
     #[arg(long, value_name = "NAME|IP")]
     pub(crate) to: Option<String>,
+    /// Only packets with an address in the subnet of this network
+    #[arg(long, value_name = "NAME")]
+    pub(crate) network: Option<String>,
+    /// Only in this program; may be repeated
+    #[arg(long = "program", value_name = "NAME", value_parser = program)]
+    pub(crate) programs: Vec<Program>,
+}
+
+fn program(name: &str) -> Result<Program, String> {
+    let mut all = Program::ALL.iter().copied();
+    let names: Vec<_> = all.clone().map(Program::text).collect();
+    all.find(|program| program.text() == name)
+        .ok_or_else(|| format!("the programs are {}", names.join(", ")))
 }
 
 /// The address of a node after its host has moved.

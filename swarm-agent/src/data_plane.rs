@@ -5,7 +5,10 @@
 use std::{
     collections::BTreeMap,
     io,
-    sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel},
+    sync::{
+        Arc,
+        mpsc::{Receiver, RecvTimeoutError, Sender, channel},
+    },
     thread,
     time::{Duration, Instant},
 };
@@ -41,12 +44,14 @@ type Reply = oneshot::Sender<Result<(), DataPlaneError>>;
 enum Change {
     Attach(Owner, Vec<LocalInterface>),
     Detach(Owner),
-    Assign(Box<Assignments>),
+    Assign(Arc<Assignments>),
     Network(HostNetwork),
     /// An interface from which nothing may come.
     Bar(u32),
     /// The interfaces that encrypt.
     Secure(BTreeMap<NodeId, u32>),
+    /// Programs that can log their reasons.
+    Log,
 }
 
 #[derive(Debug)]
@@ -119,6 +124,11 @@ impl DataPlane {
         self.change(Change::Secure(ways)).await
     }
 
+    /// Loads programs that can log their reasons.
+    pub(crate) async fn enable_log(&self) -> Result<(), DataPlaneError> {
+        self.change(Change::Log).await
+    }
+
     /// Has everything dropped that arrives through an interface.
     pub(crate) async fn bar(&self, ifindex: u32) -> Result<(), DataPlaneError> {
         self.change(Change::Bar(ifindex)).await
@@ -139,8 +149,8 @@ impl DataPlane {
     }
 
     /// Plans with these assignments from now on. Returns when the kernel's maps hold the plan.
-    pub(crate) async fn assign(&self, assignments: Assignments) -> Result<(), DataPlaneError> {
-        self.change(Change::Assign(Box::new(assignments))).await
+    pub(crate) async fn assign(&self, assignments: Arc<Assignments>) -> Result<(), DataPlaneError> {
+        self.change(Change::Assign(assignments)).await
     }
 
     /// Has the node reached through these interfaces and at these addresses of the host.
@@ -180,7 +190,7 @@ struct Plane {
     interfaces: BTreeMap<Owner, Vec<LocalInterface>>,
     /// `None` until the first ones arrive. Nothing is planned before that, because an empty plan would remove what an earlier agent
     /// programmed.
-    assignments: Option<Assignments>,
+    assignments: Option<Arc<Assignments>>,
     /// Time between two comparisons of the maps with the plan.
     compare_period: Duration,
     /// Entries that were not as planned since the agent has started.
@@ -260,8 +270,9 @@ impl Plane {
                     *known = needs;
                     is_new
                 });
-                self.assignments = Some(*assignments);
+                self.assignments = Some(assignments);
             }
+            Change::Log => self.datapath.enable_log()?,
             Change::Secure(ways) => self.facts.secure = ways,
             Change::Network(network) => {
                 self.facts.network = network;

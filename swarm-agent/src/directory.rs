@@ -6,10 +6,14 @@ use swarm_agent_datapath::{
     DataPathError, Observer,
     tables::{Published, Services},
 };
-use swarm_common::{Addr, maps::PublishedKey};
+use swarm_common::{
+    Addr,
+    maps::{INGRESS_VNI, PublishedKey, ServiceStats},
+};
 use swarm_core::{
-    dispatch::{Assignment, Assignments},
+    dispatch::{Assignment, Assignments, EndpointInfo, ServiceInfo},
     id::NetworkId,
+    model::Subnet,
 };
 
 /// A service on one of its networks.
@@ -17,13 +21,18 @@ use swarm_core::{
 pub(crate) struct ServiceOn {
     pub(crate) service: String,
     pub(crate) network: String,
+    pub(crate) vni: u32,
 }
+
+/// What the programs have counted, by service and address of the backend (network byte order).
+pub(crate) type Counted = BTreeMap<(ServiceOn, u32), ServiceStats>;
 
 /// Names by network number and address.
 #[derive(Debug, Default)]
 pub(crate) struct Directory {
     services: BTreeMap<(u32, Addr), ServiceOn>,
     tasks: BTreeMap<(u32, Addr), String>,
+    subnets: BTreeMap<String, Subnet>,
 }
 
 impl Directory {
@@ -32,33 +41,15 @@ impl Directory {
         let mut directory = Self::default();
         for item in assigned.values() {
             match item {
-                Assignment::Service(service) => {
-                    for vip in &service.virtual_ips {
-                        if let Some((vni, network)) = networks.get(&vip.network) {
-                            let on = ServiceOn {
-                                service: service.name.clone(),
-                                network: network.clone(),
-                            };
-                            let key = (*vni, Addr::from(vip.address));
-                            directory.services.insert(key, on);
-                        }
-                    }
-                }
-                Assignment::Endpoint(endpoint) => {
-                    // The name of its container is the first one: `service.slot.id`.
-                    let name = endpoint
-                        .names
-                        .first()
-                        .and_then(|name| name.rsplit_once('.'));
-                    if let (Some((vni, _)), Some((name, _id))) =
-                        (networks.get(&endpoint.network), name)
-                    {
-                        let key = (*vni, Addr::from(endpoint.address));
-                        directory.tasks.insert(key, name.to_owned());
-                    }
+                Assignment::Service(service) => directory.add_service(service, &networks),
+                Assignment::Endpoint(endpoint) => directory.add_task(endpoint, &networks),
+                Assignment::Network(network) => {
+                    let name = network.spec.annotations.name.clone();
+                    directory
+                        .subnets
+                        .extend(network.allocation.map(|found| (name, found.subnet)));
                 }
                 Assignment::Task(_)
-                | Assignment::Network(_)
                 | Assignment::Peer(_)
                 | Assignment::IngressAddress(_)
                 | Assignment::File(_) => {}
@@ -67,11 +58,54 @@ impl Directory {
         directory
     }
 
+    fn add_service(&mut self, service: &ServiceInfo, networks: &Networks<'_>) {
+        for vip in &service.virtual_ips {
+            if let Some((vni, network)) = networks.get(&vip.network).cloned() {
+                let service = service.name.clone();
+                self.services.insert(
+                    (vni, vip.address.into()),
+                    ServiceOn {
+                        service,
+                        network,
+                        vni,
+                    },
+                );
+            }
+        }
+    }
+
+    fn add_task(&mut self, endpoint: &EndpointInfo, networks: &Networks<'_>) {
+        // The name of its container is the first one: `service.slot.id`.
+        let name = endpoint
+            .names
+            .first()
+            .and_then(|name| name.rsplit_once('.'));
+        if let (Some((vni, _)), Some((name, _id))) = (networks.get(&endpoint.network), name) {
+            self.tasks
+                .insert((*vni, endpoint.address.into()), name.to_owned());
+        }
+    }
+
+    /// The subnet of the network with this name.
+    pub(crate) fn subnet(&self, network: &str) -> Option<Subnet> {
+        self.subnets.get(network).copied()
+    }
+
     /// The service with this virtual address, or the task with this address.
     pub(crate) fn name(&self, vni: u32, addr: Addr) -> Option<&str> {
         let service = self.services.get(&(vni, addr));
         let service = service.map(|on| on.service.as_str());
         service.or_else(|| self.tasks.get(&(vni, addr)).map(String::as_str))
+    }
+
+    /// Name and address of a backend. Two tasks have the same name while one replaces the other.
+    pub(crate) fn backend(&self, of: &ServiceOn, backend_be: u32) -> [String; 2] {
+        if backend_be == 0 {
+            return Default::default();
+        }
+        let addr = Addr::from_be32(backend_be);
+        let name = self.name(of.vni, addr).unwrap_or_default();
+        [name.to_owned(), addr.to_string()]
     }
 
     /// A name for an address of any network: several may have the same subnet.
@@ -105,6 +139,19 @@ impl Directory {
         self.services.get(&(vni, addr))
     }
 
+    /// What was counted for the services. Each has an entry without backend, for what it has refused.
+    pub(crate) fn counted(&self, observer: &Observer) -> Result<Counted, DataPathError> {
+        let numbers = self.numbers(observer)?;
+        let idle = numbers
+            .values()
+            .map(|on| ((on.clone(), 0), ServiceStats::ZERO));
+        let counts = observer.counters()?.services.into_iter();
+        let named = counts.filter_map(|(key, stats)| {
+            Some(((numbers.get(&key.service)?.clone(), key.backend_be), stats))
+        });
+        Ok(idle.chain(named).collect())
+    }
+
     /// What the numbers of services stand for by which the programs count.
     pub(crate) fn numbers(
         &self,
@@ -121,6 +168,7 @@ impl Directory {
             numbers.entry(value.service).or_insert_with(|| ServiceOn {
                 service: port(key),
                 network: "host".to_owned(),
+                vni: INGRESS_VNI,
             });
         }
         Ok(numbers)
@@ -128,7 +176,9 @@ impl Directory {
 }
 
 /// Number and name of each network.
-fn networks(assigned: &Assignments) -> BTreeMap<&NetworkId, (u32, String)> {
+type Networks<'a> = BTreeMap<&'a NetworkId, (u32, String)>;
+
+fn networks(assigned: &Assignments) -> Networks<'_> {
     let networks = assigned.values().filter_map(|item| match item {
         Assignment::Network(network) => Some(network),
         Assignment::Task(_)
@@ -153,7 +203,7 @@ fn port(key: PublishedKey) -> String {
 #[cfg(test)]
 mod tests {
     use swarm_core::{
-        dispatch::{AssignmentKey, EndpointInfo, ServiceInfo},
+        dispatch::AssignmentKey,
         model::{Attachment, Network, NetworkAllocation},
     };
 

@@ -8,6 +8,7 @@ use swarm_agent_net::{
     sockets::{Receiving, Sockets},
     sysctl,
 };
+use swarm_common::notices;
 use swarm_core::{
     model::{HeldPort, Protocol},
     worker::HeldPortReports,
@@ -79,6 +80,8 @@ fn lasting(receiving: &Receiving, first_outgoing: u16) -> BTreeSet<HeldPort> {
         }
     };
     let udp = receiving.udp.range(..first_outgoing);
+    // The agent's own socket has only the address on the ingress network, where no port is published.
+    let udp = udp.filter(|port| **port != notices::PORT);
     let tcp = receiving.tcp.iter().map(held(Protocol::Tcp));
     tcp.chain(udp.map(held(Protocol::Udp))).collect()
 }

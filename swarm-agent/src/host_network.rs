@@ -146,14 +146,9 @@ fn sorted(links: &[Link], addresses: &[InterfaceAddress], own: IpAddr) -> HostNe
         of_link.map(|found| found.address)
     };
     let reachable = |ip: &IpAddr| ip.is_ipv4() && !ip.is_loopback();
-    let is_elsewhere = |link: &Link| {
-        let of_link = addresses.iter().filter(|found| found.ifindex == link.index);
-        let mut of_link = of_link.filter(|found| found.address.is_ipv4()).peekable();
-        // Packets for an address that belongs to no subnet, such as one on a dummy interface, may come through any interface.
-        is_in_subnet(addresses, own)
-            && of_link.peek().is_some()
-            && !of_link.any(|found| found.is_beside(own))
-    };
+    // Linux answers ARP through a macvlan and its parent alike, so other nodes may send to either.
+    let own_links = links.iter().filter(|link| on(link).any(|ip| ip == own));
+    let own_wires: Vec<u32> = own_links.map(|link| link.wire).collect();
     let nic = |link: &Link| Nic {
         ifindex: link.index,
         address: on(link).find_map(|ip| match ip {
@@ -163,7 +158,8 @@ fn sorted(links: &[Link], addresses: &[InterfaceAddress], own: IpAddr) -> HostNe
         mtu: link.mtu,
         has_ethernet: link.framing == Framing::Ethernet,
         is_secure: link.name.starts_with(SECURE_NAME),
-        is_apart: !on(link).any(|ip| ip == own) && (link.is_virtual || is_elsewhere(link)),
+        is_apart: !own_wires.contains(&link.wire)
+            && (link.is_virtual || is_elsewhere(link, addresses, own)),
     };
     let receives =
         |link: &&Link| link.index != LOOPBACK && !link.is_port && link.framing != Framing::Other;
@@ -173,6 +169,16 @@ fn sorted(links: &[Link], addresses: &[InterfaceAddress], own: IpAddr) -> HostNe
             .collect(),
         nics: outside().filter(receives).map(nic).collect(),
     }
+}
+
+/// Whether an interface belongs to another network than the node's address `own`.
+fn is_elsewhere(link: &Link, addresses: &[InterfaceAddress], own: IpAddr) -> bool {
+    let of_link = addresses.iter().filter(|found| found.ifindex == link.index);
+    let mut of_link = of_link.filter(|found| found.address.is_ipv4()).peekable();
+    // Packets for an address that belongs to no subnet, such as one on a dummy interface, may come through any interface.
+    is_in_subnet(addresses, own)
+        && of_link.peek().is_some()
+        && !of_link.any(|found| found.is_beside(own))
 }
 
 /// Whether other hosts share a subnet with this address of the host.
@@ -304,6 +310,7 @@ mod tests {
             is_virtual: false,
             is_veth: false,
             peer_index: None,
+            wire: index,
         }
     }
 

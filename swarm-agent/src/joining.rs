@@ -9,6 +9,7 @@ use std::{
 };
 
 use swarm_agent_engine_api::{HostError, HostJoin};
+use swarm_agent_session::Sessions;
 use swarm_api::Refusal;
 use swarm_core::{
     ca::JoinToken,
@@ -29,7 +30,6 @@ use crate::{
     membership::{Member, READY_DEADLINE, failed, failed_text, until_ready},
     node::Node,
     phase::Phase,
-    session::Sessions,
     state::{KnownManager, NodeState},
 };
 

@@ -1,6 +1,5 @@
 //! The agent of a host. This file reads the command line and starts what it asks for.
 
-mod backoff;
 mod certificates;
 mod config;
 mod data_plane;
@@ -23,7 +22,6 @@ mod phase;
 mod remains;
 mod roles;
 mod serve;
-mod session;
 mod stand_in;
 mod state;
 mod supervisor;

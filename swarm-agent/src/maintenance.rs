@@ -15,9 +15,11 @@ use crate::membership::Member;
 /// Name of the socket in the run directory.
 pub(crate) const SOCKET: &str = "maintenance.sock";
 /// Compare the kernel's maps with the plan and repair them.
-const VERIFY: &str = "verify";
+pub(crate) const VERIFY: &str = "verify";
 /// Change to new keys of encrypted networks.
-const RENEW_KEYS: &str = "renew-keys";
+pub(crate) const RENEW_KEYS: &str = "renew-keys";
+/// Load programs that can log their reasons.
+pub(crate) const ENABLE_LOG: &str = "enable-log";
 /// Longest request.
 const MAX_REQUEST_BYTES: u64 = 64;
 /// How long a client may take to send its word.
@@ -54,32 +56,29 @@ async fn answer(member: &Member, mut stream: UnixStream) -> io::Result<()> {
     let mut request = String::new();
     let mut word = (&mut stream).take(MAX_REQUEST_BYTES);
     timeout(REQUEST_DEADLINE, word.read_to_string(&mut request)).await??;
-    let result = match request.as_str() {
-        VERIFY => member
-            .verify_data_path()
-            .await
-            .map_err(|error| error.to_string()),
-        RENEW_KEYS => member.renew_keys().await.map_err(|error| error.to_string()),
-        other => Err(format!("unknown request {other:?}")),
-    };
-    let text = match result {
+    let text = match carry_out(member, &request).await {
         Ok(report) => format!(" {report}"),
         Err(error) => format!("{}{error}\n", char::from(FAILED)),
     };
     stream.write_all(text.as_bytes()).await
 }
 
-/// Asks the running agent to compare and repair.
-pub(crate) async fn ask_verify(path: &Path) -> io::Result<Report> {
-    ask(path, VERIFY).await
+async fn carry_out(member: &Member, request: &str) -> anyhow::Result<String> {
+    Ok(match request {
+        VERIFY => member.plane().await?.verify().await?,
+        RENEW_KEYS => member.renew_keys().await?,
+        ENABLE_LOG => member
+            .plane()
+            .await?
+            .enable_log()
+            .await
+            .map(|()| String::new())?,
+        other => anyhow::bail!("unknown request {other:?}"),
+    })
 }
 
-/// Asks the running agent for new keys.
-pub(crate) async fn ask_new_keys(path: &Path) -> io::Result<Report> {
-    ask(path, RENEW_KEYS).await
-}
-
-async fn ask(path: &Path, word: &str) -> io::Result<Report> {
+/// Sends a request to the running agent.
+pub(crate) async fn ask(path: &Path, word: &str) -> io::Result<Report> {
     let mut stream = UnixStream::connect(path).await?;
     stream.write_all(word.as_bytes()).await?;
     stream.shutdown().await?;

@@ -4,6 +4,7 @@
 use std::{sync::Arc, time::Duration};
 
 use swarm_agent_engine_api::{HostError, HostInit};
+use swarm_agent_session::{Sessions, WantedRole};
 use swarm_api::{Refusal, info::Membership};
 use swarm_core::{control::ControlError, id::NodeId, lock::SecretKey, model::Role};
 use swarm_proto::{
@@ -17,12 +18,12 @@ use tokio::{
 use tracing::{info, warn};
 
 use crate::{
+    data_plane::DataPlane,
     host_network,
     moving::{News, successor},
     node::{Node, NodeError, Parts},
     phase::{Phase, SharedPhase},
     remains,
-    session::{Sessions, WantedRole},
     state::{NodeState, make_dir},
     supervisor::{ManagerCommand, Supervisor},
 };
@@ -114,13 +115,10 @@ impl Member {
         self.parts.options.local_manager()
     }
 
-    /// Compares the kernel's maps with the plan and repairs them.
-    pub(crate) async fn verify_data_path(&self) -> Result<String, HostError> {
+    /// The data plane of this node.
+    pub(crate) async fn plane(&self) -> Result<DataPlane, HostError> {
         match &*self.phase.lock().await {
-            Phase::Active(node) => {
-                let verified = node.verify_data_path().await;
-                verified.map_err(|error| failed("verifying the data path", &error))
-            }
+            Phase::Active(node) => Ok(node.plane()),
             Phase::Inactive | Phase::Pending(_) | Phase::Error { .. } => Err(HostError::NotMember),
         }
     }

@@ -8,6 +8,7 @@ use swarm_agent_executor::Executor;
 use swarm_agent_net::{
     NetError, Netlink, Sandboxes, dns::Upstreams, files::nameservers, netns::current_cookie,
 };
+use swarm_agent_session::{Session, Sessions, WantedRole, announce_start};
 use swarm_common::{Addr, hdr::SECURE_LEN};
 use swarm_core::{
     datapath::LocalFacts,
@@ -33,7 +34,6 @@ use crate::{
     logs::LogPublishing,
     moving,
     node_key::{IdentityError, NodeKey},
-    session::{Session, Sessions, WantedRole},
     stand_in::StandIn,
     state::{KnownManager, NodeState, StateDir, StateError},
     supervisor::{ManagerCommand, Supervisor, SupervisorError},
@@ -131,21 +131,13 @@ impl Node {
         roles: mpsc::UnboundedSender<WantedRole>,
     ) -> Result<Self, NodeError> {
         let role = certified_role(&parts.key)?;
-        let supervisor = match (role, manager) {
-            (Role::Manager, None) => {
-                let command = ManagerCommand::new(&parts.options, &parts.state)?;
-                Some(Supervisor::start(command).await?)
-            }
-            (Role::Manager, manager) => manager,
-            (Role::Worker, _) => {
-                end_manager(parts, None).await?; // a demotion that an earlier agent began
-                None
-            }
-        };
+        let _until_started = give_signs_of_life(parts, &state, role);
+        let supervisor = supervise(parts, role, manager).await?;
         let underlay = host_network::underlay(&parts.netlink, state.announced()).await?;
         let tunnel_ifindex = tunnel::prepare(&parts.netlink, state.data_path_port).await;
         let plane = open_data_plane(parts, &state, underlay.address, tunnel_ifindex).await?;
         let host = Arc::new(HostServices {
+            address: underlay.address,
             description: parts.facts.description(NodeTls::default()),
             executor: Arc::clone(&parts.executor),
             sandboxes: Sandboxes::open(parts.options.namespaces_dir())?,
@@ -296,9 +288,43 @@ impl Node {
         self.renew.send_replace(());
     }
 
-    /// Compares the kernel's maps with the plan and repairs them.
-    pub(crate) async fn verify_data_path(&self) -> Result<String, NodeError> {
-        Ok(self.plane.verify().await?)
+    /// The node's data plane.
+    pub(crate) fn plane(&self) -> DataPlane {
+        self.plane.clone()
+    }
+}
+
+/// Keeps the managers waiting for this node until the handle is dropped.
+fn give_signs_of_life(parts: &Parts, state: &NodeState, role: Role) -> AbortOnDropHandle<()> {
+    let (key, own_manager) = (Arc::clone(&parts.key), parts.options.local_manager());
+    let managers = state.managers.iter().map(|manager| manager.addr).collect();
+    AbortOnDropHandle::new(tokio::spawn(async move {
+        tokio::select! {
+            biased;
+            Ok((identity, _ca_pem)) = key.unlocked() => announce_start(managers, identity).await,
+            // With autolock, the manager on this host has what opens the node's key.
+            () = Arc::clone(&key).follow(own_manager), if role == Role::Manager => {}
+            else => {}
+        }
+    }))
+}
+
+/// The manager's process, if the role has one.
+async fn supervise(
+    parts: &Parts,
+    role: Role,
+    running: Option<Supervisor>,
+) -> Result<Option<Supervisor>, NodeError> {
+    match (role, running) {
+        (Role::Manager, None) => {
+            let command = ManagerCommand::new(&parts.options, &parts.state)?;
+            Ok(Some(Supervisor::start(command).await?))
+        }
+        (Role::Manager, running) => Ok(running),
+        (Role::Worker, _) => {
+            end_manager(parts, None).await?; // a demotion that an earlier agent began
+            Ok(None)
+        }
     }
 }
 
@@ -446,7 +472,8 @@ async fn open_data_plane(
         nics: network.nics.clone(),
         idle_connections: parts.options.idle_connections(),
     };
-    let datapath = DataPath::open(config)?;
+    let opened = tokio::task::spawn_blocking(|| DataPath::open(config)).await;
+    let datapath = opened.map_err(io::Error::other)??;
     let facts = LocalFacts {
         node: state.node_id.clone(),
         network,

@@ -6,6 +6,7 @@ use std::{
     sync::{Arc, PoisonError},
 };
 
+use swarm_agent_session::Sessions;
 use swarm_api::info::{Membership, MembershipState};
 use swarm_core::model::Role;
 use tokio::sync::{Mutex, MutexGuard, watch};
@@ -15,7 +16,6 @@ use crate::{
     certificates::Certificates,
     joining::Attempt,
     node::{Node, NodeError},
-    session::Sessions,
     state::{KnownManager, NodeState},
 };
 

@@ -5,6 +5,7 @@
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
 use swarm_agent_engine_api::HostError;
+use swarm_agent_session::{Backoff, WantedRole};
 use swarm_core::{
     control::{Code, ControlError},
     lock,
@@ -15,11 +16,9 @@ use tokio::{sync::mpsc, time::timeout};
 use tracing::{error, info, warn};
 
 use crate::{
-    backoff::Backoff,
     membership::{Member, failed, failed_text},
     node::Node,
     phase::Phase,
-    session::WantedRole,
     supervisor::Supervisor,
 };
 

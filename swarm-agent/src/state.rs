@@ -10,6 +10,7 @@ use std::{
 };
 
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
+pub(crate) use swarm_agent_session::KnownManager;
 use swarm_core::{
     dispatch::{Assignment, AssignmentKey, Assignments},
     id::NodeId,
@@ -103,15 +104,6 @@ impl NodeState {
             manager.addr = addr;
         }
     }
-}
-
-/// A manager of the cluster.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct KnownManager {
-    /// Its node; empty until a session told.
-    pub(crate) node_id: NodeId,
-    /// Where it is reached.
-    pub(crate) addr: SocketAddr,
 }
 
 /// New content of a file. Writing it blocks until the disk has it.

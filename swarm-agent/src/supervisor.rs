@@ -21,6 +21,7 @@ use nix::{
     unistd::{Pid, User},
 };
 use rustix::{io::Errno, process};
+use swarm_agent_session::Backoff;
 use tokio::{
     io::{Interest, unix::AsyncFd},
     sync::watch,
@@ -30,7 +31,6 @@ use tokio::{
 use tracing::{debug, info, warn};
 
 use crate::{
-    backoff::Backoff,
     config::Options,
     state::{StateDir, StateError, make_dir, write_atomic},
 };

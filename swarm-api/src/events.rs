@@ -299,11 +299,11 @@ mod tests {
     use crate::filters;
 
     fn service(replicas: u64) -> Object {
-        Object::Service(Service {
+        Object::Service(Box::new(Service {
             id: "bbbbbbbbbbbbbbbbbbbbbbbbb".parse().unwrap(),
             spec: ServiceSpec::replicated("web", "web:1", replicas),
             ..Service::default()
-        })
+        }))
     }
 
     #[test]

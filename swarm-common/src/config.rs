@@ -50,7 +50,9 @@ pub struct Config {
     /// because no NAT sees them.
     pub announced_addr: Addr,
     /// Whether flows other than TCP's get random source ports. 0 if somebody compares what two kernels do.
-    pub random_ports: u32,
+    pub random_ports: u16,
+    /// Whether the programs can log their reasons. With 0 the verifier removes that code.
+    pub logs: u16,
 }
 
 /// Offsets in the kernel's `struct sk_buff`, in bits. They differ from kernel to kernel, and the loader reads them from its type information.
@@ -94,5 +96,6 @@ impl Config {
         flows_per_client: u32::MAX,
         announced_addr: Addr::NONE,
         random_ports: 0,
+        logs: 0,
     };
 }

@@ -9,12 +9,12 @@ use crate::allowed::{AllowedClient, AllowedKey, AllowedValue};
 use crate::config::{Config, SkbLayout};
 use crate::flow::Half;
 use crate::maps::{
-    BackendKey, BackendValue, Counter, DropCount, EndpointKey, EndpointValue, Event, FRAME_BYTES,
-    FlowKey, FlowValue, Frame, HostFlowKey, HostFlowValue, InterfaceKey, InterfaceValue,
-    LocalAddressKey, LocalAddressValue, MAGLEV_SIZE, MaglevKey, MaglevTable, Meta, NicKey,
-    NicValue, PeerKey, PeerValue, PublishedKey, PublishedValue, ServiceKey, ServiceStats,
-    ServiceStatsKey, ServiceValue, Share, ShareKey, SourceKey, SourceValue, Step, Traced, Turnover,
-    VipClient,
+    BackendKey, BackendValue, Connected, Counter, DropCount, EndpointKey, EndpointValue, Event,
+    FRAME_BYTES, FlowKey, FlowValue, Frame, HostFlowKey, HostFlowValue, InterfaceKey,
+    InterfaceValue, LocalAddressKey, LocalAddressValue, MAGLEV_SIZE, MaglevKey, MaglevTable, Meta,
+    NicKey, NicValue, PeerKey, PeerValue, PublishedKey, PublishedValue, ServiceKey, ServiceStats,
+    ServiceStatsKey, ServiceValue, Share, ShareKey, ShortcutKey, ShortcutValue, SiteKey, SiteValue,
+    SourceKey, SourceValue, Step, Traced, Turnover, VipClient,
 };
 use crate::paths::{PathIn, PathOut, Stamp};
 use crate::verdict;
@@ -65,6 +65,9 @@ layout! { LAYOUT:
     SourceValue { vni: u32 = 0 } = 4;
     ServiceKey { vni: u32 = 0, addr: Addr = 4, port_be: u16 = 20, proto: u8 = 22, pad: u8 = 23 } = 24;
     ServiceValue { service: u32 = 0, backend_count: u32 = 4, flags: u32 = 8 } = 12;
+    ShortcutKey { netns: u64 = 0, addr: Addr = 8 } = 24;
+    ShortcutValue { service: ServiceValue = 0, client: Addr = 12 } = 28;
+    Connected { asked: Addr = 0, backend: Addr = 16, former: Addr = 32, number: u32 = 48, slot: u16 = 52, port_be: u16 = 54 } = 56;
     BackendKey { backend: u32 = 0 } = 4;
     BackendValue { vni: u32 = 0, addr: Addr = 4, flags: u32 = 20 } = 24;
     MaglevKey { service: u32 = 0 } = 4;
@@ -78,6 +81,8 @@ layout! { LAYOUT:
     AllowedClient { port_be: u16 = 0, proto: u8 = 2, pad: u8 = 3, addr: Addr = 4 } = 20;
     AllowedKey { prefix_len: u32 = 0, client: AllowedClient = 4 } = 24;
     AllowedValue { flags: u32 = 0 } = 4;
+    SiteKey { service: u32 = 0, position: u32 = 4 } = 8;
+    SiteValue { node: Addr = 0 } = 16;
     PeerKey { node: Addr = 0 } = 16;
     PeerValue { flags: u32 = 0, secure_ifindex: u32 = 4 } = 8;
     LocalAddressKey { addr: Addr = 0 } = 16;
@@ -97,8 +102,11 @@ layout! { LAYOUT:
     } = 104;
     HostFlowKey { cookie: u64 = 0, addr: Addr = 8, port_be: u16 = 24, proto: u8 = 26, pad: [u8; 5] = 27 } = 32;
     HostFlowValue { addr: Addr = 0, port_be: u16 = 16, pad: u16 = 18 } = 20;
-    ServiceStatsKey { service: u32 = 0 } = 4;
-    ServiceStats { packets: u64 = 0, bytes: u64 = 8, new_flows: u64 = 16, no_backend: u64 = 24 } = 32;
+    ServiceStatsKey { service: u32 = 0, backend_be: u32 = 4 } = 8;
+    ServiceStats {
+        packets: u64 = 0, bytes: u64 = 8, new_flows: u64 = 16, no_backend: u64 = 24, requests: u64 = 32, handshakes: u64 = 40,
+        handshake_ns: u64 = 48,
+    } = 56;
     DropCount { packets: u64 = 0, last: Event = 8 } = 80;
     Counter { packets: u64 = 0, bytes: u64 = 8 } = 16;
     Turnover { added: u64 = 0, removed: u64 = 8 } = 16;
@@ -106,7 +114,7 @@ layout! { LAYOUT:
         time_ns: u64 = 0, program: u32 = 8, reason: u32 = 12, ifindex: u32 = 16, length: u32 = 20,
         flow: FlowKey = 24, pad: u32 = 68,
     } = 72;
-    Traced { wanted: u32 = 0, one: Addr = 4, other: Addr = 20 } = 36;
+    Traced { wanted: u32 = 0, one: Addr = 4, other: Addr = 20, programs: u32 = 36, subnet_be: u32 = 40, netmask_be: u32 = 44 } = 48;
     Step {
         time_ns: u64 = 0, program: u32 = 8, verdict: u32 = 12, reason: u32 = 16, ifindex: u32 = 20, length: u32 = 24,
         before: FlowKey = 28, after: FlowKey = 72, pad: u32 = 116,
@@ -119,7 +127,7 @@ layout! { LAYOUT:
         host_netns_cookie: u64 = 0, node_addr: Addr = 8, route_flags: u32 = 24, data_path_port: u16 = 28,
         masquerade_port_min: u16 = 30, masquerade_port_max: u16 = 32, packet_id: u16 = 34, skb: SkbLayout = 36, tunnel_ifindex: u32 = 44,
         flows_per_client: u32 = 48,
-        announced_addr: Addr = 52, random_ports: u32 = 68,
+        announced_addr: Addr = 52, random_ports: u16 = 68, logs: u16 = 70,
     } = 72;
 }
 

@@ -149,6 +149,16 @@ pub const fn is_established(state: u8, proto: u8, flags: u8) -> bool {
     is_kept && state & (FLOW_ANSWERED | CLOSING) == FLOW_ANSWERED
 }
 
+/// Whether the numbers of a client's segment continue those that its flow has seen. If not, the flow may be that of an earlier connection with the same ports.
+#[inline(always)]
+pub const fn continues(flow: &FlowValue, flags: u8, seq: u32, acked: u32) -> bool {
+    if flow.state & FLOW_UNSEEN == 0 {
+        flags & tcp::ACK == 0 || is_credible(acked, flow.acked)
+    } else {
+        is_credible(seq, flow.acked)
+    }
+}
+
 /// All states of a closing connection.
 const CLOSING: u8 = FLOW_FIN_FORWARD | FLOW_FIN_REPLY | FLOW_RST;
 

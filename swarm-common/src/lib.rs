@@ -23,6 +23,7 @@ pub mod layout;
 pub mod lb;
 pub mod mac;
 pub mod maps;
+pub mod notices;
 pub mod paths;
 pub mod resolver;
 pub mod verdict;

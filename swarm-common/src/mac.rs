@@ -19,6 +19,42 @@ pub const fn address(mac: [u8; 6]) -> Option<[u8; 4]> {
     }
 }
 
+/// A step in the search for the task that has a connection. It stands in the place of the task's hardware address in a client's packet between nodes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Search {
+    /// Does the receiver have the connection? The number is the position in `sites` at which the sender would go on.
+    Question(u32),
+    /// It does not. The number is that of the question.
+    Unknown(u32),
+    /// The task with this address, in network byte order, has it.
+    Found(u32),
+}
+
+impl Search {
+    /// The step that a hardware address stands for.
+    #[inline(always)]
+    pub const fn read([_, kind, number @ ..]: [u8; 6]) -> Option<Self> {
+        match kind {
+            0x50 => Some(Self::Question(u32::from_ne_bytes(number))),
+            0x51 => Some(Self::Unknown(u32::from_ne_bytes(number))),
+            0x52 => Some(Self::Found(u32::from_ne_bytes(number))),
+            _ => None,
+        }
+    }
+
+    /// The hardware address that stands for this step.
+    #[inline(always)]
+    pub const fn mac(self) -> [u8; 6] {
+        let (kind, number) = match self {
+            Self::Question(position) => (0x50, position),
+            Self::Unknown(position) => (0x51, position),
+            Self::Found(task_be) => (0x52, task_be),
+        };
+        let [a, b, c, d] = number.to_ne_bytes();
+        [0x02, kind, a, b, c, d]
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

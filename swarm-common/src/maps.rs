@@ -10,6 +10,7 @@
 
 mod counts;
 mod flows;
+mod shortcuts;
 
 pub use counts::{
     Counter, DropCount, Event, FRAME_BYTES, Frame, ServiceStats, ServiceStatsKey, Step, Traced,
@@ -19,6 +20,7 @@ pub use flows::{
     FLOW_ANSWERED, FLOW_FIN_FORWARD, FLOW_FIN_REPLY, FLOW_FORWARD, FLOW_REPLY, FLOW_RST,
     FLOW_UNSEEN, FlowKey, FlowValue, HostFlowKey, HostFlowValue, Share, ShareKey,
 };
+pub use shortcuts::{Connected, ShortcutKey, ShortcutValue};
 
 use crate::addr::Addr;
 
@@ -32,12 +34,16 @@ pub mod names {
     pub const SOURCES: &str = "sources";
     /// `Hash<ServiceKey, ServiceValue>`: virtual addresses. Agent.
     pub const SERVICES: &str = "services";
+    /// `Hash<ShortcutKey, ShortcutValue>`: virtual addresses that are translated when a socket connects. Agent.
+    pub const SHORTCUTS: &str = "shortcuts";
     /// `Hash<BackendKey, BackendValue>`: what the numbers in a Maglev table mean. Agent.
     pub const BACKENDS: &str = "backends";
     /// `Hash<MaglevKey, MaglevTable>`, not preallocated: one update swaps a whole table. Agent.
     pub const MAGLEV: &str = "maglev";
     /// `Hash<PublishedKey, PublishedValue>`: published ports of the cluster. Agent.
     pub const PUBLISHED: &str = "published";
+    /// `Hash<SiteKey, SiteValue>`: the other nodes with tasks of each published service. Agent.
+    pub const SITES: &str = "sites";
     /// `LpmTrie<AllowedClient, AllowedValue>`: who may reach the published ports that not everybody may reach. Agent.
     pub const ALLOWED: &str = "allowed";
     /// `Hash<PeerKey, PeerValue>`: nodes whose VXLAN is accepted. Agent.
@@ -74,6 +80,8 @@ pub mod names {
     pub const PATHS_IN: &str = "paths_in";
     /// `LruHash<HostFlowKey, HostFlowValue>`: what the node's own sockets asked for. Programs.
     pub const HOST_FLOWS: &str = "host_flows";
+    /// `SkStorage<Connected>`: what the sockets of tasks asked for. Programs.
+    pub const CONNECTED: &str = "connected";
     /// `PerCpuHash<ServiceStatsKey, ServiceStats>`. Programs.
     pub const SERVICE_STATS: &str = "service_stats";
     /// `PerCpuArray<DropCount>`, index [`crate::verdict::DropReason`]. Programs.
@@ -88,6 +96,8 @@ pub mod names {
     pub const STEPS: &str = "steps";
     /// Ring buffer of [`super::Frame`]. Programs.
     pub const FRAMES: &str = "frames";
+    /// Ring buffer of `aya-log`, which has chosen the name. Programs.
+    pub const LOGS: &str = "AYA_LOGS";
 
     /// The maps that hold established flows.
     pub const ESTABLISHED: [&str; 3] = [VIP_FLOWS, PORT_FLOWS, NAT_FLOWS];
@@ -104,14 +114,16 @@ pub mod names {
     ];
 
     /// Every map, in the order above: what the loader pins.
-    pub const ALL: [&str; 31] = [
+    pub const ALL: [&str; 35] = [
         ENDPOINTS,
         INTERFACES,
         SOURCES,
         SERVICES,
+        SHORTCUTS,
         BACKENDS,
         MAGLEV,
         PUBLISHED,
+        SITES,
         ALLOWED,
         PEERS,
         LOCAL_ADDRESSES,
@@ -129,6 +141,7 @@ pub mod names {
         PATHS_OUT,
         PATHS_IN,
         HOST_FLOWS,
+        CONNECTED,
         SERVICE_STATS,
         DROPS,
         COUNTERS,
@@ -136,6 +149,7 @@ pub mod names {
         TRACED,
         STEPS,
         FRAMES,
+        LOGS,
     ];
 }
 
@@ -149,12 +163,16 @@ pub mod capacity {
     pub const SOURCES: usize = 8_192;
     /// Entries of `services`.
     pub const SERVICES: usize = 16_384;
+    /// Entries of `shortcuts`.
+    pub const SHORTCUTS: usize = 65_536;
     /// Entries of `backends`.
     pub const BACKENDS: usize = 65_536;
     /// Entries of `maglev`.
     pub const MAGLEV: usize = 16_384;
     /// Entries of `published`.
     pub const PUBLISHED: usize = 16_384;
+    /// Entries of `sites`.
+    pub const SITES: usize = ENDPOINTS;
     /// Entries of `allowed`: one for each source of each port.
     pub const ALLOWED: usize = 65_536;
     /// Entries of `peers`.
@@ -177,7 +195,7 @@ pub mod capacity {
     /// Entries of `host_flows`.
     pub const HOST_FLOWS: usize = 16_384;
     /// Entries of `service_stats`.
-    pub const SERVICE_STATS: usize = 16_384;
+    pub const SERVICE_STATS: usize = SERVICES + BACKENDS;
     /// Bytes of `events` (a power of two of pages).
     pub const EVENTS_BYTES: usize = 262_144;
     /// Bytes of `steps` (a power of two of pages).
@@ -244,7 +262,7 @@ pub const ENDPOINT_HOST: u32 = 1;
 /// all other published services, only nodes reach it.
 pub const ENDPOINT_GUARDED: u32 = 4;
 
-/// [`EndpointValue::flags`]: a task that gets no new connections, because it is about to stop.
+/// [`EndpointValue::flags`]: a task that gets no new connections and no datagrams, because it is about to stop.
 pub const ENDPOINT_RETIRED: u32 = 8;
 
 /// [`InterfaceValue::flags`]: the network is internal. Packets reach its endpoints and virtual addresses, and nothing else.
@@ -408,6 +426,24 @@ pub const OF_ONE_NODE: u32 = 4;
 /// it with each packet ([`crate::mac::DIRECT`]).
 pub const DIRECT: u32 = 8;
 
+/// `sites` key: a place in the list of the other nodes on which a published service has tasks.
+#[repr(C)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
+pub struct SiteKey {
+    /// [`PublishedValue::service`].
+    pub service: u32,
+    /// From 0, without gaps.
+    pub position: u32,
+}
+
+/// `sites` value.
+#[repr(C)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
+pub struct SiteValue {
+    /// Underlay address of the node.
+    pub node: Addr,
+}
+
 /// `peers` key.
 #[repr(C)]
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
@@ -512,66 +548,4 @@ const _: () = assert!(capacity::VIP_CLIENTS.is_power_of_two());
 
 #[cfg(feature = "user")]
 #[expect(unsafe_code, reason = "aya's marker for plain data")]
-mod pod {
-    use super::{
-        BackendKey, BackendValue, Counter, DropCount, EndpointKey, EndpointValue, Event, FlowKey,
-        FlowValue, HostFlowKey, HostFlowValue, InterfaceKey, InterfaceValue, LocalAddressKey,
-        LocalAddressValue, MaglevKey, MaglevTable, Meta, NicKey, NicValue, PeerKey, PeerValue,
-        PublishedKey, PublishedValue, ServiceKey, ServiceStats, ServiceStatsKey, ServiceValue,
-        Share, ShareKey, SourceKey, SourceValue, Step, Traced, Turnover, VipClient,
-    };
-
-    macro_rules! pod {
-        ($($name:ty),* $(,)?) => {$(
-            // SAFETY: repr(C), integers and byte arrays only, no implicit padding (asserted in
-            // `layout`), every bit pattern is valid.
-            unsafe impl aya::Pod for $name {}
-        )*};
-    }
-
-    pod!(
-        BackendKey,
-        BackendValue,
-        Counter,
-        DropCount,
-        EndpointKey,
-        EndpointValue,
-        Event,
-        FlowKey,
-        FlowValue,
-        HostFlowKey,
-        HostFlowValue,
-        VipClient,
-        InterfaceKey,
-        InterfaceValue,
-        LocalAddressKey,
-        LocalAddressValue,
-        MaglevKey,
-        MaglevTable,
-        Meta,
-        NicKey,
-        NicValue,
-        PeerKey,
-        PeerValue,
-        PublishedKey,
-        PublishedValue,
-        ServiceKey,
-        ServiceStats,
-        ServiceStatsKey,
-        ServiceValue,
-        Share,
-        ShareKey,
-        SourceKey,
-        SourceValue,
-        Step,
-        Traced,
-        Turnover,
-        crate::allowed::AllowedClient,
-        crate::allowed::AllowedKey,
-        crate::allowed::AllowedValue,
-        crate::paths::PathIn,
-        crate::paths::PathOut,
-        crate::config::Config,
-        crate::Addr,
-    );
-}
+mod pod;

@@ -70,6 +70,16 @@ numbered! {
     }
 }
 
+impl Program {
+    /// Whether it makes choices. The others only undo a translation.
+    pub const fn decides(self) -> bool {
+        !matches!(
+            self,
+            Self::Recvmsg4 | Self::Recvmsg6 | Self::Getpeername4 | Self::Getpeername6
+        )
+    }
+}
+
 numbered! {
     /// What a program did with a packet.
     Verdict {
@@ -113,6 +123,10 @@ numbered! {
         FragNeeded = "frag-needed sent to the sender",
         /// The service has no backend, and the client was told.
         Refused = "refused: no backend, reset or port unreachable sent",
+        /// Client's packet of an unknown connection, sent to another node with the question for its task, or back with the answer.
+        PublishedSearch = "published connection searched on other nodes",
+        /// A task's socket was connected to a backend instead of its virtual address.
+        Shortcut = "virtual address translated at connect",
     }
 }
 

@@ -37,6 +37,9 @@ const FILES: FeatureLevel = FeatureLevel(2);
 /// The first level whose agents have the kernel merge what other nodes send, see [`swarm_common::maps::PEER_MERGES`].
 pub const MERGING: FeatureLevel = FeatureLevel(2);
 
+/// The first level whose nodes tell each other which task has a connection, see [`swarm_common::mac::Search`].
+pub const SEARCHING: FeatureLevel = FeatureLevel(2);
+
 /// The first level with encrypted networks.
 pub const ENCRYPTION: FeatureLevel = FeatureLevel(2);
 

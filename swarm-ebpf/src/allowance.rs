@@ -22,6 +22,13 @@ const FLOWS: u32 = ALL + 1;
 /// How many of those are remembered in a second. Their map has room for three times as many.
 const FLOWS_REMEMBERED: u32 = 10_000;
 
+/// The first place of the questions for connections that the first node did not know (`search`).
+const QUESTIONS: u32 = FLOWS + 1;
+/// Services with the same number modulo this one share a place. So a flood at one service leaves most others their questions.
+const SERVICES: u32 = 64;
+/// How many questions are asked for one place in a second.
+const QUESTIONS_ASKED: u32 = 10_000;
+
 /// Who gets the answers.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Asker {
@@ -38,7 +45,7 @@ struct Sent {
 }
 
 #[btf_map(name = "answers")]
-static ANSWERS: PerCpuArray<Sent, { PLACES + 2 }> = PerCpuArray::new();
+static ANSWERS: PerCpuArray<Sent, { PLACES + 2 + SERVICES as usize }> = PerCpuArray::new();
 
 /// Counts an answer, unless there were too many in this second.
 #[inline(always)]
@@ -61,6 +68,12 @@ pub fn has_room() -> bool {
 #[inline(never)]
 extern "C" fn has_room_for_flow() -> u32 {
     count(FLOWS, second(), FLOWS_REMEMBERED).into()
+}
+
+/// Counts a further question for a connection, unless there were too many in this second. Otherwise each packet of a flood would visit all nodes.
+#[inline(always)]
+pub fn may_ask(service: u32) -> bool {
+    count(QUESTIONS + service % SERVICES, second(), QUESTIONS_ASKED)
 }
 
 #[inline(always)]

@@ -1,16 +1,22 @@
 //! Selects the backend of a new flow.
 
+use swarm_common::hdr::ipv4;
 use swarm_common::lb;
-use swarm_common::maps::{BackendKey, BackendValue, EndpointKey, EndpointValue, MaglevKey};
+use swarm_common::maps::{
+    BackendKey, BackendValue, ENDPOINT_RETIRED, EndpointKey, EndpointValue, MaglevKey, OF_ONE_NODE,
+    PublishedValue,
+};
 use swarm_common::verdict::DropReason;
 
 use crate::maps;
+use crate::reasons::Reason;
 
 /// The backend that a service's table has for this hash. Nobody gets a new connection where the service is reached no more (`backends` is 0), although others
 /// use the table.
 #[inline(always)]
 pub fn choose(service: u32, backends: u32, hash: u32) -> Result<BackendValue, DropReason> {
     if backends == 0 {
+        Reason::NoBackend.note();
         return Err(DropReason::NoBackend);
     }
     // Without `black_box` the compiler merges this computation with the address arithmetic, and the verifier cannot prove that the slot
@@ -20,6 +26,7 @@ pub fn choose(service: u32, backends: u32, hash: u32) -> Result<BackendValue, Dr
     if backend == 0 {
         return Err(DropReason::NoBackend);
     }
+    Reason::Selected.note_with(slot as u32, backend);
     maps::backend(&BackendKey { backend }).ok_or(DropReason::NoBackend)
 }
 
@@ -31,4 +38,17 @@ pub fn locate(backend: &BackendValue) -> Result<EndpointValue, DropReason> {
         addr: backend.addr,
     })
     .ok_or(DropReason::NoBackend)
+}
+
+/// Whether a flow should get another backend because its own is about to stop. Datagrams have no connection that the task could close, so their client
+/// would go on sending until it is refused.
+#[inline(always)]
+pub fn is_left(backend: &EndpointValue, proto: u8) -> bool {
+    proto == ipv4::UDP && backend.flags & ENDPOINT_RETIRED != 0
+}
+
+/// Whether a port can lead to another task. A port that was withdrawn cannot, and neither can that of a single task.
+#[inline(always)]
+pub fn has_choice(port: &PublishedValue) -> bool {
+    port.backend_count != 0 && port.flags & OF_ONE_NODE == 0
 }

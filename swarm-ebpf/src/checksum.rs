@@ -53,8 +53,15 @@ extern "C" fn is_misplaced(skb: *mut __sk_buff, proto: u32) -> u32 {
     if layout.ip_summed == 0 {
         return 0;
     }
-    // SAFETY: the element of this CPU is as long as said. For the kernel the context is the packet's description.
-    let read = unsafe { bpf_probe_read_kernel(place.cast(), SkbLayout::BYTES as u32, skb.cast()) };
+    // The kernel copies word by word, so only those with the members are read. The verifier knows the configuration, and with it these bounds.
+    let first = usize::from(layout.ip_summed.min(layout.csum_start) / 64);
+    let length = (usize::from(layout.head.max(layout.data) / 64) + 1).saturating_sub(first) * 8;
+    let (to, from) = (
+        place.cast::<u64>().wrapping_add(first),
+        skb.cast::<u64>().wrapping_add(first),
+    );
+    // SAFETY: the element of this CPU contains all members. For the kernel the context is the packet's description.
+    let read = unsafe { bpf_probe_read_kernel(to.cast(), length as u32, from.cast()) };
     // SAFETY: this CPU's own element; programs of one CPU do not interrupt each other here.
     let words = unsafe { &*place };
     if read != 0 {

@@ -114,3 +114,9 @@ pub fn masquerade_ports() -> (u16, u16) {
 pub fn host_netns_cookie() -> u64 {
     read!(host_netns_cookie)
 }
+
+/// Whether the programs can log their reasons.
+#[inline(always)]
+pub fn logs() -> bool {
+    read!(logs) != 0
+}

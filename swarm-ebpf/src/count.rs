@@ -2,10 +2,10 @@
 
 use aya_ebpf::bindings::tcx_action_base::{TCX_DROP, TCX_NEXT, TCX_REDIRECT};
 use aya_ebpf::helpers::bpf_ktime_get_ns;
-use swarm_common::maps::{FlowKey, META_EVENTS, ServiceStats, ServiceStatsKey};
+use swarm_common::maps::{FlowKey, META_EVENTS};
 use swarm_common::verdict::{DropReason, Program, Verdict};
 
-use crate::maps::{COUNTERS, DROPS, EVENTS, META, SERVICE_STATS};
+use crate::maps::{COUNTERS, DROPS, EVENTS, META};
 use crate::packet::Packet;
 
 /// Counts the outcome of a program and returns the corresponding action for the kernel.
@@ -48,7 +48,6 @@ pub fn verdict(program: Program, verdict: Verdict, length: u32) {
 /// Counts a reason for which a process was refused to send to an address.
 #[inline(always)]
 pub fn refused(program: Program, reason: DropReason, to: &FlowKey) {
-    verdict(program, Verdict::Drop, 0);
     let Some(count) = DROPS.get_ptr_mut(reason.index()) else {
         return;
     };
@@ -87,40 +86,5 @@ fn dropped(packet: Packet, program: Program, reason: DropReason) {
     if is_watched && let Some(mut slot) = EVENTS.reserve(0) {
         slot.write(count.last);
         slot.submit(0);
-    }
-}
-
-/// How a packet to a service is counted.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Served {
-    /// A packet of a known flow.
-    Known,
-    /// The first packet of a flow.
-    New,
-    /// There was no backend.
-    Refused,
-}
-
-/// Counts a packet of a service.
-#[inline(always)]
-pub fn service(service: u32, length: u32, served: Served) {
-    let key = ServiceStatsKey { service };
-    let stats = SERVICE_STATS.get_ptr_mut(key).or_else(|| {
-        // This fails if another CPU was faster, or if the map is full. In that case the service has no statistics.
-        let _full = SERVICE_STATS.insert(key, ServiceStats::default(), 1);
-        SERVICE_STATS.get_ptr_mut(key)
-    });
-    if let Some(stats) = stats {
-        // SAFETY: this CPU's own element.
-        let stats = unsafe { &mut *stats };
-        if served == Served::Refused {
-            stats.no_backend += 1;
-            return;
-        }
-        stats.packets += 1;
-        stats.bytes += u64::from(length);
-        if served == Served::New {
-            stats.new_flows += 1;
-        }
     }
 }

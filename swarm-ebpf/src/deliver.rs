@@ -18,8 +18,7 @@ use swarm_common::verdict::{DropReason, Verdict};
 use crate::allowance::Asker;
 use crate::packet::Packet;
 use crate::parse::{self, Parsed};
-use crate::route::{self, Hop};
-use crate::{config, flows, maps, own_node, path_mtu};
+use crate::{config, flows, maps, own_node, path_mtu, route};
 
 /// Delivers to an endpoint of this node.
 #[inline(always)]
@@ -121,10 +120,10 @@ extern "C" fn send_to_node(
     let (packet, vni) = (Packet::new(black_box(skb)), black_box(vni));
     let mac = whole(black_box(mac), black_box(rest_of_mac));
     let node = Addr::from_be32(black_box(node_be));
-    let (Ok(parsed), Ok(hop)) = (parse::ipv4(packet), route::remembered(node)) else {
+    let Ok(parsed) = parse::ipv4(packet) else {
         return 1;
     };
-    u32::from(wrap_and_send::<false>(packet, &parsed, vni, node, hop, mac).is_err())
+    u32::from(wrap_and_send::<false>(packet, &parsed, vni, node, mac).is_err())
 }
 
 /// Sends a packet that was not translated to another node, in a network that is not encrypted. If it is too long, the sender gets an ICMP message with the length that fits.
@@ -139,8 +138,8 @@ pub fn at_once(
     if path_mtu::is_too_long(packet, parsed, vni, node)? {
         return path_mtu::refuse(packet, parsed, vni, node, Asker::Task);
     }
-    let hop = route::to_node(packet, node)?;
-    if wrap_and_send::<true>(packet, parsed, vni, node, hop, inner_dst).is_err() {
+    let _remembered = route::to_node(packet, node)?;
+    if wrap_and_send::<true>(packet, parsed, vni, node, inner_dst).is_err() {
         leave_to_kernel(packet, vni, node, inner_dst)?;
     }
     Ok(Verdict::Encapsulate)
@@ -153,7 +152,6 @@ fn wrap_and_send<const PLAIN: bool>(
     parsed: &Parsed,
     vni: u32,
     node: Addr,
-    hop: &Hop,
     inner_dst: [u8; 6],
 ) -> Result<(), DropReason> {
     let secure = !PLAIN && is_encrypted(vni);
@@ -178,7 +176,7 @@ fn wrap_and_send<const PLAIN: bool>(
         let next_hop_be = [node.to_be32(), 0, 0, 0];
         Packet::redirect_to_neighbour(peer.secure_ifindex, route::AF_INET.into(), next_hop_be);
     } else {
-        hop.take();
+        route::send_to_node(packet, node)?;
     }
     Ok(())
 }
@@ -296,7 +294,7 @@ pub fn out(packet: Packet, parsed: &Parsed, sent: Verdict) -> Result<Verdict, Dr
     }
     let length = path_mtu::segment_len(packet, parsed)?;
     let longest = route::send(packet, &parsed.tuple, length)?;
-    if longest != 0 && path_mtu::report(packet, parsed, longest)? {
+    if longest != 0 && path_mtu::report(packet, parsed, length, longest)? {
         return Ok(Verdict::FragNeeded);
     }
     Ok(sent)

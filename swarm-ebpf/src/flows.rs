@@ -11,6 +11,7 @@
 //!
 //! When the established map is full, further flows remain in the opening map.
 
+mod numbers;
 mod room;
 
 use aya_ebpf::bindings::{__sk_buff, bpf_sock_tuple};
@@ -28,6 +29,8 @@ use swarm_common::maps::{
 };
 use swarm_common::verdict::DropReason;
 
+pub use self::numbers::Segment;
+use self::numbers::{acknowledge, is_answering};
 use crate::fragments::{self, Fragments};
 use crate::maps::{
     Established, NAT_FLOWS, NAT_OPENING, Opening, PORT_FLOWS, PORT_OPENING, VIP_FLOWS, VIP_OPENING,
@@ -35,7 +38,8 @@ use crate::maps::{
 use crate::packet::Packet;
 use crate::parse::Parsed;
 use crate::ports::Part;
-use crate::{followers, opening, ports, shares, sockets};
+use crate::reasons::Reason;
+use crate::{followers, opening, ports, shares, sockets, stats};
 
 const NANOSECONDS: u64 = 1_000_000_000;
 /// How many ports are tried for one flow before its packet is dropped.
@@ -144,14 +148,6 @@ kind!(
     Nat, 2, NAT_FLOWS, NAT_OPENING, false, nat_forward, nat_reply, nat_open, nat_follow
 );
 
-/// What a TCP header says about the state of its connection; zero for other protocols.
-#[derive(Clone, Copy)]
-struct Segment {
-    flags: u8,
-    seq: u32,
-    acked: u32,
-}
-
 /// Memory for keys and values under construction. They would take half of a program's stack of 512 bytes.
 pub struct Scratch {
     /// The entry for the direction in which the current packet goes.
@@ -165,7 +161,7 @@ pub struct Scratch {
     /// Whose flow it is (`shares`).
     pub client: ShareKey,
     /// The packet that is looked at.
-    segment: Segment,
+    pub segment: Segment,
     /// Where its port is from, if it gets one of the node's.
     part: Part,
     /// Whether the last packet that [`forward`] has seen begins a new connection with the addresses and ports of one that was closing.
@@ -177,8 +173,9 @@ static SCRATCH: PerCpuArray<Scratch, 1> = PerCpuArray::new();
 
 impl Scratch {
     #[inline(always)]
-    fn note_segment(&mut self, parsed: &Parsed) {
+    pub fn note_segment(&mut self, parsed: &Parsed) {
         self.segment.flags = parsed.tcp_flags;
+        self.segment.is_request = parsed.is_request;
         self.segment.seq = parsed.seq;
         self.segment.acked = parsed.acked;
     }
@@ -285,6 +282,10 @@ fn find_forward<K: Kind>(scratch: &mut Scratch) -> bool {
     // Tasks cannot forge their addresses.
     let is_outside = K::NUMBER == Port::NUMBER;
     if let Some(entry) = read_established(K::established(), &mut scratch.this) {
+        if is_outside && numbers::is_forged::<K>(scratch) {
+            Reason::Forged.note_with(scratch.segment.seq, scratch.segment.acked);
+            return true;
+        }
         let state = scratch.this.value.state;
         scratch.begins_anew = !is_outside && lb::reselect(state, tcp_flags, false);
         if !scratch.begins_anew {
@@ -337,23 +338,6 @@ fn find_forward<K: Kind>(scratch: &mut Scratch) -> bool {
     true
 }
 
-/// Whether a client's segment can follow the answers that it has got. Strangers who have not seen them could otherwise open or close a connection in its name.
-#[inline(always)]
-fn is_answering(scratch: &Scratch, before: u8) -> bool {
-    let Segment { flags, seq, acked } = scratch.segment;
-    if scratch.this.key.proto != ipv4::TCP {
-        return true;
-    }
-    if before & FLOW_UNSEEN != 0 {
-        let is_credible = flags & tcp::FIN == 0 || lb::is_credible(seq, scratch.this.value.acked);
-        return flags & tcp::RST == 0 && is_credible;
-    }
-    if before & FLOW_ANSWERED == 0 {
-        return flags & tcp::RST == 0; // about a segment that was no answer
-    }
-    flags & tcp::ACK == 0 || lb::is_credible(acked, scratch.this.value.acked)
-}
-
 #[inline(always)]
 fn find_reply<K: Kind>(scratch: &mut Scratch) -> bool {
     let now_s = now_s();
@@ -381,6 +365,7 @@ fn find_reply<K: Kind>(scratch: &mut Scratch) -> bool {
         return true;
     }
     if lb::accepts(tcp_flags) {
+        stats::accepted(scratch.segment.acked);
         // The client's next segment has to acknowledge this one.
         scratch.this.reverse_into(&mut scratch.other);
         if let Some(there) = K::opening().get_ptr_mut(&scratch.other.key) {
@@ -421,18 +406,6 @@ fn set(entry: &mut FlowValue, state: u8, now_s: u32) {
     }
     if entry.seen_s != now_s {
         entry.seen_s = now_s;
-    }
-}
-
-/// Records what a packet has acknowledged, or where its own side is, if the other one is not seen.
-#[inline(always)]
-fn acknowledge(entry: &mut FlowValue, segment: &Segment) {
-    if entry.state & FLOW_UNSEEN != 0 {
-        if lb::is_credible(segment.seq, entry.acked) {
-            entry.acked = segment.seq;
-        }
-    } else if segment.flags & tcp::ACK != 0 {
-        entry.acked = segment.acked;
     }
 }
 
@@ -485,6 +458,7 @@ fn establish<K: Kind>(scratch: &mut Scratch, state: u8, now_s: u32) {
         shares::completed(scratch);
     }
     if !shares::take(scratch, K::NUMBER) {
+        Reason::NoShare.note();
         return;
     }
     let (this, other) = (&scratch.this, &scratch.other);
@@ -498,6 +472,7 @@ fn establish<K: Kind>(scratch: &mut Scratch, state: u8, now_s: u32) {
     }
     opening::remove::<K>(&other.key);
     opening::remove::<K>(&this.key);
+    Reason::Established.note();
 }
 
 /// Moves both directions back to the opening map, where retransmitted packets still find them.
@@ -512,16 +487,16 @@ fn release<K: Kind>(scratch: &mut Scratch, state: u8, now_s: u32) {
     let _moved = established.remove(&other.key);
     let _moved = established.remove(&this.key);
     shares::give(scratch, K::NUMBER);
+    Reason::Closed.note();
 }
 
 /// Records that the client of a known flow now sends through another node. The answers must return through the same node.
 #[inline(always)]
 pub fn move_to<K: Kind>(scratch: &mut Scratch, node: Addr) {
-    let state = scratch.this.value.state;
-    scratch.this.value.node = node;
-    scratch.this.reverse_into(&mut scratch.other);
-    // The next packet moves the flow back to the established map.
-    release::<K>(scratch, state, now_s());
+    if find::<K>(scratch) {
+        scratch.this.value.node = node;
+        room::replace::<K>(scratch);
+    }
 }
 
 /// Creates the flow in `scratch.this`. It gets another source port if its answers could not be told apart from those of an existing flow.
@@ -540,6 +515,7 @@ pub fn open<K: Kind>(
     if K::open(packet.skb(), parsed.tcp_flags.into()) == 0 {
         return Err(DropReason::PortsExhausted);
     }
+    Reason::Opened.note_with(u16::from_be(scratch.this.value.sport_be).into(), 0);
     if parsed.fragment {
         fragments::lead(scratch, parsed, K::NUMBER);
     }

@@ -7,6 +7,7 @@ use swarm_common::flow::Half;
 use swarm_common::maps::{FlowKey, FlowValue, INGRESS_FORWARD_VNI};
 
 use crate::flows::{self, Scratch, now_s};
+use crate::maps;
 use crate::parse::Parsed;
 
 /// The agent does not use this map.
@@ -24,7 +25,7 @@ pub fn lead(scratch: &mut Scratch, parsed: &Parsed, kind: u32) {
     scratch.other.value.state = translated_by(kind, key.direction);
     scratch.other.value.seen_s = now_s();
     // A full map evicts.
-    let _full = FRAGMENTS.insert(&scratch.other.key, &scratch.other.value, 0);
+    let _full = maps::remember(&FRAGMENTS, &scratch.other.key, &scratch.other.value, 0);
 }
 
 /// [`FlowValue::state`] of the translation of a first fragment.

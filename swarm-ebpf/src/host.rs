@@ -1,5 +1,5 @@
 //! Connections of the node's own processes to published ports: `localhost:PORT` and the node's own
-//! addresses. Questions of tasks for names are in `resolver`.
+//! addresses. Questions of tasks for names are in `resolver`, their connections to virtual addresses in `shortcut`.
 //!
 //! The root cgroup sees every process of the machine, containers and other nodes on it included; what
 //! counts is the network namespace of the socket. Without a backend the address stays as it is and
@@ -19,9 +19,9 @@ use swarm_common::hdr::ipv4;
 use swarm_common::maps::{BY_CLIENT, FlowKey, HostFlowKey, HostFlowValue, INGRESS_VNI};
 use swarm_common::verdict::{DropReason, Program, Verdict};
 
-use crate::count::{self, Served};
 use crate::maps::{self, HOST_FLOWS};
-use crate::{balance, config, published, resolver, sockets};
+use crate::reasons::Reason;
+use crate::{balance, config, count, published, resolver, sockets, stats, trace};
 
 /// A socket address a program may rewrite.
 #[derive(Clone, Copy)]
@@ -85,7 +85,7 @@ impl SockAddr {
     }
 
     #[inline(always)]
-    fn set(self, addr: Addr, port_be: u16) {
+    pub fn set(self, addr: Addr, port_be: u16) {
         if self.is_v6 {
             let [first, second, third, fourth] = addr.words_be;
             self.set_word(0, first);
@@ -116,28 +116,43 @@ impl SockAddr {
         unsafe { bpf_get_socket_cookie(self.context.cast()) }
     }
 
+    #[inline(always)]
+    fn socket(self) -> Option<&'static bpf_sock> {
+        // SAFETY: the kernel passes a valid context.
+        let place = unsafe { &raw const (*self.context).__bindgen_anon_1 };
+        // SAFETY: as above; this pointer is all that the union has, and it is null or valid while the program runs.
+        unsafe { *place.cast::<Option<&bpf_sock>>() }
+    }
+
     /// Whether the process has bound its socket to an address.
     #[inline(always)]
     fn has_source(self) -> bool {
-        // SAFETY: the kernel passes a valid context.
-        let place = unsafe { &raw const (*self.context).__bindgen_anon_1 };
-        // SAFETY: as above; this pointer is all that the union has.
-        let socket = unsafe { *place.cast::<*const bpf_sock>() };
-        if socket.is_null() {
-            return false;
+        match self.socket() {
+            Some(socket) if self.is_v6 => socket.src_ip6 != [0; 4],
+            Some(socket) => socket.src_ip4 != 0,
+            None => false,
         }
-        if self.is_v6 {
-            // SAFETY: valid, as it is not null.
-            return unsafe { (*socket).src_ip6 } != [0; 4];
-        }
-        // SAFETY: as above.
-        (unsafe { (*socket).src_ip4 }) != 0
+    }
+
+    /// Whether a datagram socket takes answers from any address, and is not itself a server on the port that it names.
+    #[cfg(target_arch = "bpf")]
+    #[inline(always)]
+    pub fn is_open_client(self) -> bool {
+        let port = u16::from_be(self.port_be());
+        self.socket()
+            .is_some_and(|socket| socket.dst_ip4 == 0 && socket.src_port != port.into())
+    }
+
+    /// Cookie of the socket's network namespace.
+    #[inline(always)]
+    pub fn netns(self) -> u64 {
+        // SAFETY: valid context.
+        unsafe { bpf_get_netns_cookie(self.context.cast()) }
     }
 
     #[inline(always)]
     fn is_of_this_node(self) -> bool {
-        // SAFETY: valid context.
-        (unsafe { bpf_get_netns_cookie(self.context.cast()) }) == config::host_netns_cookie()
+        self.netns() == config::host_netns_cookie()
     }
 }
 
@@ -158,9 +173,12 @@ fn is_for_the_data_path(sock: SockAddr) -> bool {
 #[inline(always)]
 pub fn to_backend(sock: SockAddr, program: Program) -> i32 {
     if resolver::is_asked(sock) || !sock.is_of_this_node() {
+        #[cfg(target_arch = "bpf")]
+        crate::shortcut::take(sock, program);
         return ALLOWED;
     }
-    if is_for_the_data_path(sock) {
+    let asked = (sock.addr(), sock.port_be());
+    let verdict = if is_for_the_data_path(sock) {
         let to = FlowKey {
             dst: sock.addr(),
             dport_be: sock.port_be(),
@@ -168,15 +186,19 @@ pub fn to_backend(sock: SockAddr, program: Program) -> i32 {
             ..FlowKey::default()
         };
         count::refused(program, DropReason::DataPathPort, &to);
-        return REFUSED;
-    }
-    let verdict = if rewrite(sock) {
+        Verdict::Drop
+    } else if rewrite(sock) {
         Verdict::HostRewrite
     } else {
         Verdict::Pass
     };
     count::verdict(program, verdict, 0);
-    ALLOWED
+    trace::socket(sock, program, config::node_addr(), asked, verdict);
+    if verdict == Verdict::Drop {
+        REFUSED
+    } else {
+        ALLOWED
+    }
 }
 
 #[inline(always)]
@@ -184,7 +206,8 @@ fn rewrite(sock: SockAddr) -> bool {
     let (asked, port_be, proto) = (sock.addr(), sock.port_be(), sock.proto());
     // `localhost` may be either address. A socket for IPv6 takes both, unless its process has said otherwise.
     let is_localhost = asked == Addr::LOOPBACK && !sock.has_source();
-    let addr = if is_localhost {
+    // Linux takes 0.0.0.0 for the host itself.
+    let addr = if is_localhost || asked == Addr::v4([0; 4]) {
         Addr::v4([127, 0, 0, 1])
     } else {
         asked
@@ -199,11 +222,12 @@ fn rewrite(sock: SockAddr) -> bool {
     if sockets::receives(sock.context(), proto, &mut ends)
         || (is_localhost && sockets::receives_v6(sock.context(), proto, port_be))
     {
-        return false; // a process of the node has the port
+        Reason::OwnSocket.note();
+        return false;
     }
     let cookie = sock.cookie();
     let tuple = FiveTuple {
-        src: Addr::NONE,
+        src: config::announced_addr(), // as other nodes see this client
         dst: addr,
         sport_be: (cookie as u16).to_be(),
         dport_be: port_be,
@@ -215,12 +239,12 @@ fn rewrite(sock: SockAddr) -> bool {
         tuple.hash_client()
     };
     let Ok(backend) = balance::choose(published.service, published.backend_count, hash) else {
-        count::service(published.service, 0, Served::Refused);
+        stats::refused(published.service);
         return false;
     };
     let is_direct = backend.vni == INGRESS_VNI && proto == ipv4::TCP && !sock.has_source();
     let (to, to_port_be) = if is_direct {
-        count::service(published.service, 0, Served::New);
+        stats::connected(published.service, backend.addr.to_be32());
         (backend.addr, published.target_port_be)
     } else if let Some(own) = maps::own_interface() {
         (own.gateway, port_be)
@@ -240,7 +264,7 @@ fn rewrite(sock: SockAddr) -> bool {
         pad: 0,
     };
     // A full map evicts; then the process sees the backend's address as its peer.
-    let _full = HOST_FLOWS.insert(key, asked, 0);
+    let _full = maps::remember(&HOST_FLOWS, &key, &asked, 0);
     sock.set(to, to_port_be);
     true
 }
@@ -249,6 +273,8 @@ fn rewrite(sock: SockAddr) -> bool {
 #[inline(always)]
 pub fn from_backend(sock: SockAddr, program: Program) {
     if resolver::answers(sock) || !sock.is_of_this_node() {
+        #[cfg(target_arch = "bpf")]
+        crate::shortcut::hide(sock);
         return;
     }
     let key = HostFlowKey {
@@ -266,4 +292,11 @@ pub fn from_backend(sock: SockAddr, program: Program) {
         None => Verdict::Pass,
     };
     count::verdict(program, verdict, 0);
+    trace::socket(
+        sock,
+        program,
+        config::node_addr(),
+        (key.addr, key.port_be),
+        verdict,
+    );
 }

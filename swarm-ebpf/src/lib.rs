@@ -67,13 +67,19 @@ mod paths;
 mod ports;
 pub mod programs;
 mod published;
+mod reasons;
 mod refuse;
 mod resolver;
 mod rewrite;
 mod route;
+mod search;
 mod shares;
+#[cfg(target_arch = "bpf")]
+mod shortcut;
 mod sockets;
+mod stats;
 mod trace;
+mod transit;
 mod vip;
 #[cfg(target_arch = "bpf")]
 mod ways;

@@ -8,12 +8,12 @@ use core::ptr;
 use swarm_common::Addr;
 use swarm_common::allowed::{AllowedClient, AllowedValue, CLIENT_BITS};
 use swarm_common::maps::{
-    BackendKey, BackendValue, Counter, DropCount, EndpointKey, EndpointValue, Event, FlowKey,
-    FlowValue, Frame, HostFlowKey, HostFlowValue, InterfaceKey, InterfaceValue, LocalAddressKey,
-    LocalAddressValue, MaglevKey, MaglevTable, Meta, NIC_SECURE, NicKey, NicValue, PeerKey,
-    PeerValue, PublishedKey, PublishedValue, ServiceKey, ServiceStats, ServiceStatsKey,
-    ServiceValue, Share, ShareKey, SourceKey, SourceValue, Step, Traced, Turnover, VipClient,
-    capacity, vip_client,
+    BackendKey, BackendValue, Counter, DropCount, ENDPOINT_HOST, EndpointKey, EndpointValue, Event,
+    FlowKey, FlowValue, Frame, HostFlowKey, HostFlowValue, INGRESS_VNI, InterfaceKey,
+    InterfaceValue, LocalAddressKey, LocalAddressValue, MaglevKey, MaglevTable, Meta, NIC_SECURE,
+    NicKey, NicValue, PeerKey, PeerValue, PublishedKey, PublishedValue, ServiceKey, ServiceStats,
+    ServiceStatsKey, ServiceValue, Share, ShareKey, ShortcutKey, ShortcutValue, SiteKey, SiteValue,
+    SourceKey, SourceValue, Step, Traced, Turnover, VipClient, capacity, vip_client,
 };
 use swarm_common::paths::{self, PathIn, PathOut};
 use swarm_common::verdict;
@@ -36,6 +36,10 @@ pub static SOURCES: HashMap<SourceKey, SourceValue, { capacity::SOURCES }, SPARS
 pub static SERVICES: HashMap<ServiceKey, ServiceValue, { capacity::SERVICES }, SPARSE> =
     HashMap::new();
 
+#[btf_map(name = "shortcuts")]
+pub static SHORTCUTS: HashMap<ShortcutKey, ShortcutValue, { capacity::SHORTCUTS }, SPARSE> =
+    HashMap::new();
+
 #[btf_map(name = "backends")]
 pub static BACKENDS: HashMap<BackendKey, BackendValue, { capacity::BACKENDS }, SPARSE> =
     HashMap::new();
@@ -46,6 +50,9 @@ pub static MAGLEV: HashMap<MaglevKey, MaglevTable, { capacity::MAGLEV }, SPARSE>
 #[btf_map(name = "published")]
 pub static PUBLISHED: HashMap<PublishedKey, PublishedValue, { capacity::PUBLISHED }, SPARSE> =
     HashMap::new();
+
+#[btf_map(name = "sites")]
+pub static SITES: HashMap<SiteKey, SiteValue, { capacity::SITES }, SPARSE> = HashMap::new();
 
 #[btf_map(name = "allowed")]
 pub static ALLOWED: LpmTrie<AllowedClient, AllowedValue, { capacity::ALLOWED }> = LpmTrie::new();
@@ -71,6 +78,20 @@ pub static META: Array<Meta, 1> = Array::new();
 pub type Established = HashMap<FlowKey, FlowValue, { capacity::FLOWS }, SPARSE>;
 /// A map of flows that are not confirmed yet, or closed.
 pub type Opening = LruHashMap<FlowKey, FlowValue, { capacity::OPENING }>;
+
+/// Writes an entry of an LRU map and reads it at once. The kernel prefers to evict entries that nothing has read since it last looked at them. While a
+/// flood reads all others, the newest entry is the only such one, and it would be gone before the answer that needs it.
+#[inline(always)]
+pub fn remember<K: Copy + Ord + 'static, V: Copy + 'static, const N: usize>(
+    map: &LruHashMap<K, V, N>,
+    key: &K,
+    value: &V,
+    flags: u64,
+) -> Result<(), i32> {
+    map.insert(key, value, flags)?;
+    let _read = map.get_ptr(key);
+    Ok(())
+}
 
 #[btf_map(name = "vip_flows")]
 pub static VIP_FLOWS: Established = Established::new();
@@ -193,6 +214,8 @@ getter!(
     LocalAddressKey,
     LocalAddressValue
 );
+getter!(site, SITES, SiteKey, SiteValue);
+getter!(shortcut, SHORTCUTS, ShortcutKey, ShortcutValue);
 getter!(nic, NICS, NicKey, NicValue);
 getter!(host_flow, HOST_FLOWS, HostFlowKey, HostFlowValue);
 
@@ -221,6 +244,13 @@ pub fn own_interface() -> Option<InterfaceValue> {
 #[inline(never)]
 pub fn is_on_ingress_network(addr_be: u32) -> bool {
     own_interface().is_some_and(|own| (addr_be ^ own.addr.to_be32()) & own.netmask_be == 0)
+}
+
+/// Whether an address of the ingress network is a node's. Not inlined, for the same reason.
+#[inline(never)]
+pub fn is_node(addr_be: u32) -> bool {
+    let (vni, addr) = (INGRESS_VNI, Addr::from_be32(addr_be));
+    endpoint(&EndpointKey { vni, addr }).is_some_and(|found| found.flags & ENDPOINT_HOST != 0)
 }
 
 /// The address by which a task knows a client: its own, or the network's gateway if the client's address also belongs to a network of this node's tasks.

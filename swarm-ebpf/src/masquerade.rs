@@ -15,7 +15,12 @@ use crate::allowance::Asker;
 use crate::flows::{self, Nat, Scratch};
 use crate::packet::Packet;
 use crate::parse::Parsed;
-use crate::{config, deliver, followers, maps, own_node, path_mtu, refuse, rewrite, route};
+use crate::{
+    config, deliver, followers, maps, own_node, path_mtu, published, refuse, rewrite, route,
+};
+
+/// Release 0.1.0 used the ports from this one on, and its connections outlive an upgrade.
+const FORMER_FIRST_PORT: u16 = 61_000;
 
 /// Handles a packet from a task to the outside, or from a process of this node to a published port (`is_own`).
 #[inline(always)]
@@ -42,9 +47,7 @@ pub fn outgoing(
         && is_outdated(packet.skb(), opens.into()) == 0
         && !(opens && is_rerouted(packet, parsed, &scratch.this.value));
     if !is_known {
-        // A process of the node may have asked a port before an upgrade, or may answer a task whose flow is unknown.
-        let asks = is_own && !is_in_range(parsed.tuple.dport_be);
-        if !opens && (is_remembered || asks) {
+        if !opens && (is_remembered || asks_own_node(parsed, is_own)) {
             return refuse::answer(packet, parsed, Asker::Task);
         }
         if !opens {
@@ -72,6 +75,16 @@ pub fn outgoing(
     rewrite::decrement_ttl(packet, parsed)?;
     rewrite::translate(packet, parsed, value)?;
     deliver::out(packet, parsed, Verdict::MasqueradeOut)
+}
+
+/// Whether a packet is for a published port of this node. Without a flow its connection has lost its backend, or is from before an upgrade.
+#[inline(always)]
+fn asks_own_node(parsed: &Parsed, is_own: bool) -> bool {
+    let tuple = &parsed.tuple;
+    if is_own {
+        return !is_in_range(tuple.dport_be); // otherwise a process answers a task
+    }
+    maps::is_local_address(tuple.dst) && published::is_published(tuple.proto, tuple.dport_be)
 }
 
 /// Whether the known flow in the scratch memory leads nowhere any more: its backend is gone, or an address has moved to this node or away from
@@ -133,7 +146,9 @@ pub fn incoming(
     if parsed.is_follower() {
         return followers::masqueraded(packet, parsed, vni);
     }
-    if !is_in_range(parsed.tuple.dport_be) || !parsed.has_ends() {
+    let port_be = parsed.tuple.dport_be;
+    let may_be_ours = is_in_range(port_be) || u16::from_be(port_be) >= FORMER_FIRST_PORT;
+    if !may_be_ours || !parsed.has_ends() {
         return None;
     }
     let scratch = match flows::scratch() {

@@ -5,7 +5,7 @@ use swarm_common::flow::Half;
 use swarm_common::maps::{FlowKey, FlowValue, Turnover};
 
 use crate::flows::Kind;
-use crate::maps::TURNOVER;
+use crate::maps::{self, TURNOVER};
 
 /// `BPF_NOEXIST` (linux/bpf.h): the insertion fails if the key exists.
 const NEW: u64 = 1;
@@ -13,7 +13,7 @@ const NEW: u64 = 1;
 /// Writes an entry whose key must be new. Returns `false` if it exists. A full map evicts other entries.
 #[inline(always)]
 pub fn add<K: Kind>(key: &FlowKey, value: &FlowValue) -> bool {
-    let is_new = K::opening().insert(key, value, NEW).is_ok();
+    let is_new = maps::remember(K::opening(), key, value, NEW).is_ok();
     if is_new {
         count::<K>(|turnover| turnover.added += 1);
     }
@@ -24,7 +24,7 @@ pub fn add<K: Kind>(key: &FlowKey, value: &FlowValue) -> bool {
 #[inline(always)]
 pub fn put<K: Kind>(half: &Half) {
     if !add::<K>(&half.key, &half.value) {
-        let _full = K::opening().insert(&half.key, &half.value, 0);
+        let _full = maps::remember(K::opening(), &half.key, &half.value, 0);
     }
 }
 

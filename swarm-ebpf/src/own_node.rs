@@ -11,17 +11,16 @@
 
 use aya_ebpf::bindings::__sk_buff;
 use core::hint::black_box;
-use swarm_common::flow::Half;
+use swarm_common::flow::{FiveTuple, Half};
 use swarm_common::hdr::ipv4;
 use swarm_common::maps::{EndpointKey, EndpointValue, FlowValue, INGRESS_VNI};
 use swarm_common::verdict::{DropReason, Verdict};
 use swarm_common::{Addr, mac};
 
-use crate::count::{self, Served};
 use crate::flows::{self, Scratch};
 use crate::packet::Packet;
 use crate::parse::Parsed;
-use crate::{balance, config, deliver, maps, published, sockets};
+use crate::{balance, config, deliver, maps, published, sockets, stats};
 
 /// [`FlowValue::mac`] of a flow to the node's own network stack. A flow to a backend has the backend's.
 const TO_ITSELF: [u8; 6] = [0; 6];
@@ -71,7 +70,9 @@ extern "C" fn choose_for_own_node(skb: *mut __sk_buff) -> u32 {
     let Some(published) = published::lookup(key.proto, key.dport_be) else {
         return 0;
     };
-    let hash = published::hash(&published, &key.tuple());
+    // As other nodes see this client, so that it keeps its backend whichever node it asks.
+    let src = config::announced_addr();
+    let hash = published::hash(&published, &FiveTuple { src, ..key.tuple() });
     let Ok(backend) = balance::choose(published.service, published.backend_count, hash) else {
         return 2;
     };
@@ -94,9 +95,13 @@ pub fn is_outdated(packet: Packet, scratch: &mut Scratch, opens: bool) -> bool {
         && !maps::is_on_ingress_network(key.dst.to_be32());
     if value.mac != TO_ITSELF {
         let (vni, addr) = (value.vni, value.dst);
-        return has_moved
-            || scratch.begins_anew
-            || maps::endpoint(&EndpointKey { vni, addr }).is_none();
+        let Some(task) = maps::endpoint(&EndpointKey { vni, addr }) else {
+            return true;
+        };
+        let is_left = balance::is_left(&task, key.proto)
+            && published::lookup(key.proto, key.dport_be)
+                .is_some_and(|port| balance::has_choice(&port));
+        return has_moved || scratch.begins_anew || is_left;
     }
     if !opens || has_moved {
         return has_moved;
@@ -133,8 +138,12 @@ extern "C" fn admit(length: u32, is_new: u32) -> u32 {
     let is_allowed = published::is_allowed(&port, key.proto, key.dport_be, key.dst)
         || !maps::is_local_address(key.dst);
     if is_allowed {
-        let served = if is_new { Served::New } else { Served::Known };
-        count::service(port.service, length, served);
+        stats::segment(
+            stats::key(port.service, value.mac),
+            length,
+            is_new,
+            &scratch.segment,
+        );
     }
     is_allowed.into()
 }

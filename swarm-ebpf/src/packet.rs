@@ -139,6 +139,16 @@ impl Packet {
         (unsafe { (*self.skb).pkt_type }) == PACKET_HOST
     }
 
+    /// Whether a socket has sent the packet. One that a host has forwarded has none, whatever addresses it was given (`ip_forward`,
+    /// net/ipv4/ip_forward.c).
+    #[inline(always)]
+    pub fn has_socket(self) -> bool {
+        // SAFETY: the kernel passes a valid context.
+        let place = unsafe { &raw const (*self.skb).__bindgen_anon_2 };
+        // SAFETY: as above; this pointer is all that the union has.
+        !unsafe { *place.cast::<*const c_void>() }.is_null()
+    }
+
     /// EtherType, network byte order.
     #[inline(always)]
     pub fn protocol_be(self) -> u16 {
@@ -210,7 +220,7 @@ impl Packet {
         }
         // SAFETY: inside the packet, as the verifier proves again; headers start at even addresses, and
         // `Wire` has no padding.
-        unsafe { ptr::write(at as *mut T, *value) };
+        unsafe { ptr::copy_nonoverlapping(value, at as *mut T, 1) };
         Ok(())
     }
 

@@ -32,6 +32,8 @@ pub struct Parsed {
     pub ttl: u8,
     /// TCP flags; 0 for other protocols.
     pub tcp_flags: u8,
+    /// A datagram, or a TCP segment that ends a write of its sender.
+    pub is_request: bool,
     /// TCP sequence number.
     pub seq: u32,
     /// TCP acknowledgement number.
@@ -137,6 +139,7 @@ pub fn ipv4(packet: impl Bytes) -> Result<Parsed, DropReason> {
         id_be: ip.id_be,
         ttl: ip.ttl,
         tcp_flags: 0,
+        is_request: ip.proto != ipv4::TCP,
         seq: 0,
         acked: 0,
         icmp_kind: 255,
@@ -188,6 +191,7 @@ fn transport(packet: impl Bytes, parsed: &mut Parsed) -> Result<(), DropReason> 
         parsed.tuple.sport_be = header.sport_be;
         parsed.tuple.dport_be = header.dport_be;
         parsed.tcp_flags = header.flags & (tcp::FIN | tcp::SYN | tcp::RST | tcp::ACK);
+        parsed.is_request = header.flags & tcp::PSH != 0;
         parsed.seq = u32::from_be_bytes(header.seq);
         parsed.acked = u32::from_be_bytes(header.ack);
     } else if parsed.tuple.proto == ipv4::UDP {

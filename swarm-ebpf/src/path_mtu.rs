@@ -16,7 +16,8 @@ use swarm_common::verdict::{DropReason, Verdict};
 use crate::allowance::{self, Asker};
 use crate::packet::Packet;
 use crate::parse::{self, L3, L4, Parsed, QUOTED};
-use crate::{config, frag_needed, route};
+use crate::reasons::Reason;
+use crate::{config, frag_needed, maps, route};
 
 /// The smallest path MTU that is believed. Linux sends no TCP segments that would fit a smaller one: it takes no MTU below 552
 /// (`net.ipv4.route.min_pmtu`), the wrapping adds 50, and encryption 80.
@@ -97,7 +98,11 @@ pub fn is_too_long(
     if parsed.ip_len <= ALWAYS_FITS {
         return Ok(false);
     }
-    Ok(segment_len(packet, parsed)? > longest(packet, vni, node)?)
+    let (length, fits) = (segment_len(packet, parsed)?, longest(packet, vni, node)?);
+    if length > fits {
+        Reason::TooLong.note_with(length, fits);
+    }
+    Ok(length > fits)
 }
 
 /// Length of the IP packet, or of each segment of a segmentation-offloaded one.
@@ -140,12 +145,21 @@ pub fn refuse(
 /// Has this node treat a packet that is too long for the way out as a router there would: the error goes to the packet's source, which is this
 /// node. It comes in through the interface by which the packet would have left, and is translated like any other error from outside.
 ///
-/// Returns `false` if the packet leaves as it is. A router would cut one without DF, whose sender may ignore errors. The length
-/// need not be true: anybody can make the kernel believe that a path is narrow.
+/// Returns `false` if the packet leaves as it is: it has no DF, so its sender may ignore errors, and the interface takes it. The route's length
+/// need not be true, because anybody can make the kernel believe that a path is narrow.
 #[inline(always)]
-pub fn report(packet: Packet, parsed: &Parsed, longest: u32) -> Result<bool, DropReason> {
+pub fn report(
+    packet: Packet,
+    parsed: &Parsed,
+    length: u32,
+    longest: u32,
+) -> Result<bool, DropReason> {
     let may_be_cut = !parsed.dont_fragment && parsed.tuple.proto != ipv4::TCP;
-    if may_be_cut || parsed.is_later_fragment || frag_needed::answer(packet, longest) != 0 {
+    let may_leave = may_be_cut && length <= route::interface_mtu();
+    if !may_leave && parsed.is_later_fragment {
+        return Err(DropReason::TooBig); // the first fragment has caused an error
+    }
+    if may_leave || frag_needed::answer(packet, longest) != 0 {
         route::go_on()?;
         return Ok(false);
     }
@@ -193,7 +207,7 @@ extern "C" fn learn_from_error(skb: *mut __sk_buff) -> u32 {
         };
         let key = PeerKey { node: wrapped.dst };
         // A full map evicts.
-        let _full = PATH_MTUS.insert(&key, &learnt, 0);
+        let _full = maps::remember(&PATH_MTUS, &key, &learnt, 0);
     }
     1
 }

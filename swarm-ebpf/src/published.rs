@@ -15,20 +15,20 @@ use swarm_common::hdr::ipv4;
 use swarm_common::lb;
 use swarm_common::mac;
 use swarm_common::maps::{
-    BY_CLIENT, BackendValue, DIRECT, ENDPOINT_RETIRED, EndpointKey, EndpointValue, FLOW_UNSEEN,
-    FlowValue, INGRESS_FORWARD_VNI, INGRESS_RETURN_VNI, INGRESS_VNI, MASQUERADE_VNI, OF_ONE_NODE,
-    PublishedKey, PublishedValue, RESTRICTED,
+    BY_CLIENT, BackendValue, DIRECT, ENDPOINT_RETIRED, EndpointKey, EndpointValue, FLOW_ANSWERED,
+    FLOW_UNSEEN, FlowValue, INGRESS_FORWARD_VNI, INGRESS_RETURN_VNI, INGRESS_VNI, MASQUERADE_VNI,
+    OF_ONE_NODE, PublishedKey, PublishedValue, RESTRICTED,
 };
 use swarm_common::verdict::{DropReason, Verdict};
 
 use crate::allowance::Asker;
-use crate::count::{self, Served};
 use crate::flows::{self, Kind as _, Port, Scratch};
 use crate::packet::Packet;
 use crate::parse::Parsed;
+use crate::reasons::Reason;
 use crate::{
     allowance, balance, cut, deliver, followers, fragments, maps, masquerade, path_mtu, refuse,
-    rewrite, route,
+    rewrite, route, search, stats,
 };
 
 /// What a port of this cluster leads to.
@@ -55,9 +55,10 @@ pub fn from_client(
     parsed: &mut Parsed,
     published: &PublishedValue,
 ) -> Result<Verdict, DropReason> {
-    let length = packet.len();
     let scratch = flows::scratch()?;
-    let mut is_known = flows::forward::<Port>(scratch, parsed, INGRESS_FORWARD_VNI);
+    let is_doubted =
+        published.backend_count != 0 && search::doubts(scratch, parsed, published.service);
+    let mut is_known = !is_doubted && flows::forward::<Port>(scratch, parsed, INGRESS_FORWARD_VNI);
     if is_known && scratch.this.value.vni == MASQUERADE_VNI {
         if !lb::opens(parsed.tcp_flags) {
             return Ok(Verdict::Pass);
@@ -65,7 +66,8 @@ pub fn from_client(
         // A client. Whoever made the entry may have forged its address, to keep it from the port.
         is_known = false;
     }
-    if !is_known && flows::is_for_the_node(packet, parsed)? {
+    if !is_known && !is_doubted && flows::is_for_the_node(packet, parsed)? {
+        Reason::OwnSocket.note();
         return Ok(Verdict::Pass);
     }
     if !is_known && lb::accepts(parsed.tcp_flags) {
@@ -74,20 +76,36 @@ pub fn from_client(
     }
     check_client(parsed)?;
     check_allowed(parsed, published)?;
+    if !is_known && let Some(question) = search::begin(parsed, published) {
+        if path_mtu::is_too_long(packet, parsed, INGRESS_VNI, question.node)? {
+            return path_mtu::refuse(packet, parsed, INGRESS_VNI, question.node, Asker::Client);
+        }
+        return search::send(packet, parsed, &question);
+    }
+    serve(packet, scratch, parsed, published, is_known)
+}
+
+/// Brings a client's packet to the task of its flow, or to a new one.
+#[inline(always)]
+fn serve(
+    packet: Packet,
+    scratch: &mut Scratch,
+    parsed: &mut Parsed,
+    published: &PublishedValue,
+    is_known: bool,
+) -> Result<Verdict, DropReason> {
     let known = if is_known {
         backend_of(&scratch.this.value)
     } else {
         None
     };
-    // Perhaps a new connection from the port of one that is closing. Its task would take it, unless it is about to stop.
-    let begins_anew = lb::reselect(scratch.this.value.state, parsed.tcp_flags, false);
-    let known = known.filter(|task| !(begins_anew && task.flags & ENDPOINT_RETIRED != 0));
-    let (endpoint, served) = match known {
-        Some(endpoint) => (endpoint, Served::Known),
+    let known = known.filter(|task| stays(&scratch.this.value, parsed, published, task));
+    let (endpoint, is_new) = match known {
+        Some(endpoint) => (endpoint, false),
         None => match open(packet, scratch, parsed, published) {
-            Ok(endpoint) => (endpoint, Served::New),
+            Ok(endpoint) => (endpoint, true),
             Err(reason) => {
-                count::service(published.service, length, Served::Refused);
+                stats::refused(published.service);
                 if published.backend_count == 0 {
                     return refuse::answer(packet, parsed, Asker::Client);
                 }
@@ -95,7 +113,9 @@ pub fn from_client(
             }
         },
     };
-    count::service(published.service, length, served);
+    let backend = stats::key(published.service, endpoint.mac);
+    scratch.note_segment(parsed);
+    stats::segment(backend, packet.len(), is_new, &scratch.segment);
     if endpoint.node.is_none() {
         if !scratch.this.value.node.is_none() {
             flows::move_to::<Port>(scratch, Addr::NONE);
@@ -104,6 +124,18 @@ pub fn from_client(
         deliver::local(packet, parsed, &endpoint)?;
         return Ok(Verdict::PublishedLocal);
     }
+    forward(packet, scratch, parsed, published, &endpoint)
+}
+
+/// Sends a client's packet unchanged to the node of its task.
+#[inline(always)]
+fn forward(
+    packet: Packet,
+    scratch: &mut Scratch,
+    parsed: &mut Parsed,
+    published: &PublishedValue,
+    endpoint: &EndpointValue,
+) -> Result<Verdict, DropReason> {
     if path_mtu::is_too_long(packet, parsed, INGRESS_VNI, endpoint.node)? {
         if parsed.dont_fragment || parsed.tuple.proto == ipv4::TCP {
             return path_mtu::refuse(packet, parsed, INGRESS_VNI, endpoint.node, Asker::Client);
@@ -120,6 +152,26 @@ pub fn from_client(
     }
     deliver::remote(packet, parsed, INGRESS_FORWARD_VNI, endpoint.node, mac)?;
     Ok(Verdict::PublishedForward)
+}
+
+/// Whether a known flow keeps its task.
+#[inline(always)]
+pub fn stays(
+    flow: &FlowValue,
+    parsed: &Parsed,
+    port: &PublishedValue,
+    task: &EndpointValue,
+) -> bool {
+    if balance::is_left(task, parsed.tuple.proto) {
+        return !balance::has_choice(port);
+    }
+    keeps(task, flow, parsed)
+}
+
+/// Whether a task gets what may be a new connection from the port of one that is closing. It does unless it is about to stop.
+#[inline(always)]
+fn keeps(task: &EndpointValue, flow: &FlowValue, parsed: &Parsed) -> bool {
+    task.flags & ENDPOINT_RETIRED == 0 || !lb::reselect(flow.state, parsed.tcp_flags, false)
 }
 
 /// Remembers that the node's own network stack gets the packets of a connection. A machine or container behind the node has opened it, and the node has
@@ -159,27 +211,47 @@ fn open(
     parsed: &Parsed,
     published: &PublishedValue,
 ) -> Result<EndpointValue, DropReason> {
-    let hash = hash(published, &parsed.tuple);
-    let backend = balance::choose(published.service, published.backend_count, hash)?;
+    let backend = choose(parsed, published)?;
     let endpoint = balance::locate(&backend)?;
     if endpoint.node.is_none() {
         let client = client_of(parsed, &endpoint);
         translate_to(scratch, parsed, client, &backend, published);
+        flows::open::<Port>(packet, scratch, parsed)?;
     } else {
-        let tuple = &parsed.tuple;
-        let ports_be = (tuple.sport_be, tuple.dport_be);
-        scratch.translate_to(INGRESS_RETURN_VNI, (tuple.src, tuple.dst), ports_be);
-        scratch.this.value.node = endpoint.node;
-        scratch.this.value.mac = endpoint.mac;
-        if published.flags & DIRECT != 0 {
-            scratch.this.value.state = FLOW_UNSEEN;
-        }
-        if !parsed.fragment && !allowance::has_room() {
-            return Ok(endpoint);
-        }
+        open_remote(packet, scratch, parsed, published, &endpoint)?;
     }
-    flows::open::<Port>(packet, scratch, parsed)?;
     Ok(endpoint)
+}
+
+/// The backend that the hash of a packet names.
+#[inline(always)]
+pub fn choose(parsed: &Parsed, published: &PublishedValue) -> Result<BackendValue, DropReason> {
+    let hash = hash(published, &parsed.tuple);
+    balance::choose(published.service, published.backend_count, hash)
+}
+
+/// Remembers a flow to a task of another node, unless there is a flood.
+#[inline(always)]
+pub fn open_remote(
+    packet: Packet,
+    scratch: &mut Scratch,
+    parsed: &Parsed,
+    published: &PublishedValue,
+    task: &EndpointValue,
+) -> Result<(), DropReason> {
+    let tuple = &parsed.tuple;
+    let ports_be = (tuple.sport_be, tuple.dport_be);
+    scratch.translate_to(INGRESS_RETURN_VNI, (tuple.src, tuple.dst), ports_be);
+    scratch.this.value.node = task.node;
+    scratch.this.value.mac = task.mac;
+    if published.flags & DIRECT != 0 {
+        scratch.this.value.state = FLOW_UNSEEN;
+    }
+    if !parsed.fragment && !allowance::has_room() {
+        Reason::Flood.note();
+        return Ok(());
+    }
+    flows::open::<Port>(packet, scratch, parsed)
 }
 
 /// The client's address as the task sees it. A client may have an address elsewhere that belongs to one of the task's networks as well: the task would look
@@ -227,25 +299,18 @@ pub fn forwarded(
     if parsed.is_follower() {
         return followers::forwarded(packet, parsed);
     }
-    let backend = BackendValue {
-        vni: INGRESS_VNI,
-        addr: Addr::v4(mac::address(backend_mac).ok_or(DropReason::NoEndpoint)?),
-        flags: 0,
-    };
-    let endpoint = balance::locate(&backend).map_err(|_| DropReason::NoEndpoint)?;
-    if !endpoint.node.is_none() {
-        return Err(DropReason::NotLocal);
-    }
     let published = lookup(parsed.tuple.proto, parsed.tuple.dport_be);
     if let Some(published) = &published {
         check_allowed(parsed, published)?;
     }
+    let scratch = flows::scratch()?;
+    let (backend, is_known) = named_or_known(scratch, parsed, backend_mac)?;
+    let endpoint = balance::locate(&backend).map_err(|_| DropReason::NoEndpoint)?;
+    if !endpoint.node.is_none() {
+        return Err(DropReason::NotLocal);
+    }
     // Without a node to return through, an answer goes to the client.
     let node = if is_direct { Addr::NONE } else { node };
-    let scratch = flows::scratch()?;
-    let is_known = flows::forward::<Port>(scratch, parsed, INGRESS_FORWARD_VNI)
-        && scratch.this.value.vni == INGRESS_VNI
-        && scratch.this.value.dst == backend.addr;
     if !is_known {
         let published = published.ok_or(DropReason::NotPublished)?;
         let client = client_of(parsed, &endpoint);
@@ -258,6 +323,35 @@ pub fn forwarded(
     rewrite::translate(packet, parsed, &scratch.this.value)?;
     deliver::local(packet, parsed, &endpoint)?;
     Ok(Verdict::PublishedDeliver)
+}
+
+/// The task for a forwarded packet, and whether the packet's flow leads to it. An open connection keeps its task, whichever the other node names: that one
+/// may have chosen for a forged packet.
+#[inline(always)]
+fn named_or_known(
+    scratch: &mut Scratch,
+    parsed: &Parsed,
+    named: [u8; 6],
+) -> Result<(BackendValue, bool), DropReason> {
+    let named = Addr::v4(mac::address(named).ok_or(DropReason::NoEndpoint)?);
+    let has_flow = flows::forward::<Port>(scratch, parsed, INGRESS_FORWARD_VNI);
+    let flow = &scratch.this.value;
+    let is_open = parsed.tuple.proto == ipv4::TCP
+        && flow.state & FLOW_ANSWERED != 0
+        && !lb::is_closed(flow.state);
+    let is_known = has_flow
+        && flow.vni == INGRESS_VNI
+        && (flow.dst == named
+            || (is_open && backend_of(flow).is_some_and(|task| keeps(&task, flow, parsed))));
+    let addr = if is_known { flow.dst } else { named };
+    Ok((
+        BackendValue {
+            vni: INGRESS_VNI,
+            addr,
+            flags: 0,
+        },
+        is_known,
+    ))
 }
 
 /// A client is outside. One that gives an address of the ingress network would speak for an endpoint, or make a service answer itself.
@@ -343,6 +437,11 @@ pub fn reply(packet: Packet, parsed: &mut Parsed, vni: u32) -> Option<Result<Ver
     };
     if !flows::reply::<Port>(scratch, parsed, vni) {
         return None;
+    }
+    let value = &mut scratch.this.value;
+    if !value.node.is_none() && !maps::is_peer(value.node) {
+        // That node is lost. Another one may have its address by now, and will tell when the client answers.
+        value.node = Addr::NONE;
     }
     Some(send_reply(packet, parsed, &scratch.this.value))
 }

@@ -16,7 +16,7 @@ use core::hint::black_box;
 use core::ptr;
 use swarm_common::Addr;
 use swarm_common::flow::FiveTuple;
-use swarm_common::hdr::ipv4;
+use swarm_common::hdr::{EthHdr, eth, ipv4};
 use swarm_common::maps::{LocalAddressKey, NIC_APART, NicKey};
 use swarm_common::verdict::DropReason;
 
@@ -53,12 +53,10 @@ pub struct Hop {
     src_be: u32,
     /// Longest IP packet.
     pub mtu: u32,
-    /// Whether the hardware addresses are there. Only XDP needs them: elsewhere the kernel fills them in.
+    /// Whether the hardware addresses are there. XDP needs them. Elsewhere the kernel can fill them in.
     is_addressed: u32,
-    /// Hardware address of the next hop.
-    pub dst: [u8; 6],
-    /// Hardware address of the interface.
-    pub src: [u8; 6],
+    /// From the interface to the next hop.
+    pub ethernet: EthHdr,
 }
 
 impl Hop {
@@ -147,7 +145,11 @@ fn answer(context: *mut c_void, hop: &mut Hop, addressed: bool) -> Result<(), Dr
     hop.ifindex = question.ifindex;
     hop.is_addressed = addressed.into();
     if addressed {
-        (hop.dst, hop.src) = (question.dmac, question.smac);
+        hop.ethernet = EthHdr {
+            dst: question.dmac,
+            src: question.smac,
+            ether_type_be: eth::IPV4_BE,
+        };
     }
     hop.family = question.family.into();
     // SAFETY: every content is valid.
@@ -251,6 +253,12 @@ fn found() -> Result<&'static Hop, DropReason> {
     Ok(unsafe { &*hop })
 }
 
+/// The MTU of that route's interface. Not inlined: the callers' stacks have no room for the entry.
+#[inline(never)]
+pub fn interface_mtu() -> u32 {
+    found().map_or(USUAL_MTU, |hop| of_interface(hop.ifindex).1)
+}
+
 /// Sends a packet although it is too long for the route.
 #[inline(always)]
 pub fn go_on() -> Result<(), DropReason> {
@@ -285,6 +293,8 @@ extern "C" fn is_own_by_route(skb: *mut __sk_buff, addr_be: u32) -> u32 {
 /// A cached route to another node.
 struct Known {
     node_be: u32,
+    /// Whether the kernel has sent a packet to the next hop in this moment. It checks only neighbours that it knows to be in use.
+    is_in_use: bool,
     moment: u64,
     hop: Hop,
 }
@@ -311,10 +321,19 @@ fn moment() -> u64 {
     (unsafe { bpf_jiffies64() }) >> 5
 }
 
-/// The cached route to the node for which [`to_node`] was called last.
+/// Redirects a packet along the route that [`to_node`] has found for a node. Writing the Ethernet header here is quicker than leaving it to the kernel.
 #[inline(always)]
-pub fn remembered(node: Addr) -> Result<&'static Hop, DropReason> {
-    Ok(&place(node.to_be32())?.hop)
+pub fn send_to_node(packet: Packet, node: Addr) -> Result<(), DropReason> {
+    let Known { hop, is_in_use, .. } = place(node.to_be32())?;
+    // Interfaces without Ethernet have shorter hardware addresses, or none.
+    if *is_in_use && hop.is_addressed != 0 && hop.ethernet.src[4] | hop.ethernet.src[5] != 0 {
+        packet.store(0, &hop.ethernet)?;
+        Packet::redirect(hop.ifindex);
+    } else {
+        *is_in_use = true;
+        hop.take();
+    }
+    Ok(())
 }
 
 /// The route to another node with hardware addresses. `context`: of the running program.
@@ -354,7 +373,7 @@ pub fn to_node(packet: Packet, node: Addr) -> Result<&'static Hop, DropReason> {
 #[inline(never)]
 extern "C" fn learn_way(skb: *mut __sk_buff, node_be: u32) -> u32 {
     let (context, node_be) = (black_box(skb).cast(), black_box(node_be));
-    u32::from(learn(context, node_be, false).is_err())
+    u32::from(learn(context, node_be, true).is_err() && learn(context, node_be, false).is_err())
 }
 
 /// Looks up the route for VXLAN packets to another node.
@@ -368,6 +387,7 @@ fn learn(context: *mut c_void, node_be: u32, addressed: bool) -> Result<(), Drop
     // into the tunnel, and the kernel would have that shorten the tunnel itself. `path_mtu` knows what routers report.
     (_, known.hop.mtu) = of_interface(known.hop.ifindex);
     known.node_be = node_be;
+    known.is_in_use = false;
     known.moment = moment();
     Ok(())
 }

@@ -10,7 +10,7 @@ use swarm_common::maps::{FLOW_FORWARD, Share, ShareKey};
 
 use crate::config;
 use crate::flows::{Kind as _, Nat, Scratch};
-use crate::maps::SHARES;
+use crate::maps::{self, SHARES};
 use crate::ports;
 
 /// Writes the client of the flow in the scratch memory beside it, because the stack has no room.
@@ -34,7 +34,7 @@ pub fn take(scratch: &mut Scratch, kind: u32) -> bool {
     let client = client(scratch, kind);
     let Some(share) = SHARES.get_ptr_mut(client) else {
         // A full map evicts.
-        let _full = SHARES.insert(client, &Share { flows: 1 }, 0);
+        let _full = maps::remember(&SHARES, client, &Share { flows: 1 }, 0);
         return true;
     };
     // SAFETY: plain data; the element lives as long as the map.
@@ -65,7 +65,7 @@ pub fn give(scratch: &mut Scratch, kind: u32) {
 pub fn begin(scratch: &mut Scratch) -> bool {
     let client = client(scratch, ShareKey::OPENING);
     let Some(share) = SHARES.get_ptr_mut(client) else {
-        let _full = SHARES.insert(client, &Share { flows: 1 }, 0);
+        let _full = maps::remember(&SHARES, client, &Share { flows: 1 }, 0);
         return false;
     };
     // SAFETY: as above.

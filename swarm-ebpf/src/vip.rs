@@ -5,21 +5,22 @@
 //! not remembered can be given the backend its hash stands for: the same, unless the service has changed meanwhile.
 //!
 //! What the node itself sends on the ingress network is remembered here as well, translated into itself: behind the node's
-//! address is the whole host with every listener on 0.0.0.0, past the host's firewall, so nothing comes in but answers.
+//! address is the whole host with every listener on 0.0.0.0, past the host's firewall, so nothing comes in but answers, and the notices
+//! of other agents.
 
-use swarm_common::flow;
+use swarm_common::hdr::ipv4;
 use swarm_common::maps::{
     BY_CLIENT, ENDPOINT_GUARDED, ENDPOINT_HOST, EndpointKey, EndpointValue, FLOW_REPLY,
     InterfaceValue, ServiceValue,
 };
 use swarm_common::verdict::{DropReason, Verdict};
+use swarm_common::{flow, notices};
 
 use crate::allowance::Asker;
-use crate::count::{self, Served};
 use crate::flows::{self, Scratch, Vip};
 use crate::packet::Packet;
 use crate::parse::Parsed;
-use crate::{balance, deliver, followers, maps, masquerade, path_mtu, refuse, rewrite};
+use crate::{balance, deliver, followers, maps, masquerade, path_mtu, refuse, rewrite, stats};
 
 /// A packet from a client to a virtual address.
 #[inline(always)]
@@ -35,14 +36,15 @@ pub fn to_backend(
     if !parsed.has_ends() {
         return Err(DropReason::NoFlow);
     }
-    let length = packet.len();
     let scratch = flows::scratch()?;
-    let (endpoint, served) = match known(scratch, parsed, interface.vni) {
-        Some(endpoint) => (endpoint, Served::Known),
+    let known = known(scratch, parsed, interface.vni)
+        .filter(|task| service.backend_count == 0 || !balance::is_left(task, parsed.tuple.proto));
+    let (endpoint, is_new) = match known {
+        Some(endpoint) => (endpoint, false),
         None => match open(packet, scratch, parsed, interface, service) {
-            Ok(endpoint) => (endpoint, Served::New),
+            Ok(endpoint) => (endpoint, true),
             Err(reason) => {
-                count::service(service.service, length, Served::Refused);
+                stats::refused(service.service);
                 if service.backend_count == 0 {
                     return refuse::answer(packet, parsed, Asker::Task);
                 }
@@ -50,7 +52,8 @@ pub fn to_backend(
             }
         },
     };
-    count::service(service.service, length, served);
+    let backend = stats::key(service.service, endpoint.mac);
+    stats::segment(backend, packet.len(), is_new, &scratch.segment);
     if !endpoint.node.is_none()
         && path_mtu::is_too_long(packet, parsed, interface.vni, endpoint.node)?
     {
@@ -160,15 +163,25 @@ pub fn deliver(
     })
 }
 
-/// Lets only answers to the node itself pass, and errors about what it has sent.
+/// Lets only answers to the node itself pass, errors about what it has sent, and notices.
 #[inline(always)]
 fn to_node(packet: Packet, parsed: &mut Parsed, vni: u32) -> Result<(), DropReason> {
     // A later fragment is worth nothing without the first one.
-    if translate_reply(packet, parsed, vni)? || parsed.is_later_fragment {
+    if translate_reply(packet, parsed, vni)? || parsed.is_later_fragment || is_notice(parsed) {
         Ok(())
     } else {
         Err(DropReason::Unasked)
     }
+}
+
+/// Whether the agent of another node sends this packet to the agent of this one.
+#[inline(always)]
+fn is_notice(parsed: &Parsed) -> bool {
+    let tuple = &parsed.tuple;
+    tuple.proto == ipv4::UDP
+        && tuple.sport_be == notices::PORT.to_be()
+        && tuple.dport_be == notices::PORT.to_be()
+        && maps::is_node(tuple.src.to_be32())
 }
 
 /// Gives an answer its virtual source address back. `false`: the packet answers no flow.

@@ -8,6 +8,7 @@ use aya_ebpf::helpers::bpf_jiffies64;
 use aya_ebpf::macros::btf_map;
 use swarm_common::flow::FiveTuple;
 use swarm_common::hdr::Encap;
+use swarm_common::maps::ServiceStatsKey;
 use swarm_common::paths::Stamp;
 
 use crate::maps::META;
@@ -53,8 +54,8 @@ pub struct Way {
     pub src: [u8; 6],
     /// Length of the longest IP packet that may take it.
     pub longest: u32,
-    /// The service that the packets are counted for.
-    pub service: u32,
+    /// The backend that the packets are counted for.
+    pub backend: ServiceStatsKey,
     /// The other headers around a client's packet.
     pub encap: Encap,
 }
@@ -116,7 +117,7 @@ pub fn remember(packets: &Packets<'_>, stamp: Stamp, hop: &Hop) -> Option<&'stat
     way.ends_be = [tuple.src.to_be32(), tuple.dst.to_be32()];
     way.ports_be = [tuple.sport_be, tuple.dport_be];
     way.proto = tuple.proto;
-    (way.dst, way.src) = (hop.dst, hop.src);
+    (way.dst, way.src) = (hop.ethernet.dst, hop.ethernet.src);
     way.longest = hop.mtu;
     Some(way)
 }

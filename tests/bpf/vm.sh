@@ -21,13 +21,17 @@ add() {
     done
 }
 for tool in busybox ethtool ip modprobe; do add "$(command -v $tool)" bin/$tool; done
-for test in "$@"; do add "$test" tests/; done
+for test in "$@"; do
+    add "$test" tests/
+    strip "$root/tests/${test##*/}"
+done
 # Programs that tests start, in the places where these look for them.
 for helper in ${HELPERS:-}; do
     mkdir -p "$root/${helper%/*}"
     add "$helper" "$helper"
 done
-strip "$root"/tests/*
+# What else the machine runs.
+echo "${COMMAND:-}" > "$root/command"
 cp /etc/protocols "$root/etc/"
 
 release=$(ls "$kernel/lib/modules")
@@ -51,7 +55,8 @@ for module in veth bridge sch_ingress cls_bpf tun wireguard; do modprobe $module
 ip link set lo up
 uname -r
 cut -d ' ' -f 1 /proc/modules | tr '\n' ' '; echo
-for test in /tests/*; do
+sh /command
+for test in $(find /tests -type f | sort); do
     echo "$test"
     "$test" --test-threads=1
 done

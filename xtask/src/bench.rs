@@ -1,18 +1,20 @@
 //! `cargo xtask bench NAME`: builds ours optimised, then becomes the measurement of that name
 //! in `tests/bench`.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use clap::Args;
 
 use crate::{
     build::{self, Compiler},
-    process, setup, workspace,
+    process,
+    setup::{self, debian},
+    test::kernels,
 };
 
 #[derive(Debug, Args)]
 pub(crate) struct Options {
-    /// Which measurement: overlay, datapath, xdp, failover, raft, control, no-loss, scale
+    /// Which measurement: overlay, datapath, xdp, ipvs, encrypted, failover, raft, control, no-loss, scale
     name: String,
     /// Also write the rows as JSON, one object per line
     #[arg(long, value_name = "FILE")]
@@ -38,19 +40,62 @@ pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
     setup::require_root()?;
     setup::run()?;
     // Packets pass only the eBPF object, which is always optimised. In the other measurements the programs do the measured work.
-    let managers_work = !["overlay", "datapath", "xdp"].contains(&options.name.as_str());
+    let managers_work = !["overlay", "datapath", "xdp", "ipvs"].contains(&options.name.as_str());
     let by = if managers_work && !options.debug {
         Compiler::Optimising
     } else {
         Compiler::Plain
     };
-    let binaries = build::build(by, &[])?;
-    let packages = [
-        "--package=swarm-tests-bench",
-        "--package=swarm-tests-netns", // the server of `no-loss`
-    ];
-    process::run(process::cargo().args(["build", "--bins"]).args(packages))?;
-    let mut bench = process::command(workspace::target().join("debug").join("swarm-bench"));
+    // The clients and simulated agents share the processors with what they measure, so they are compiled in the same way.
+    // `swarm-tests-netns` has the server of `no-loss`.
+    let binaries = build::build(by, &["swarm-tests-bench", "swarm-tests-netns"])?;
+    let program = binaries.agent.with_file_name("swarm-bench");
+    match options.name.as_str() {
+        "ipvs" => return beside_ipvs(&program, options),
+        "encrypted" => {
+            debian::ensure("wireguard-tools", "wg")?;
+            debian::ensure("wireguard-go", "wireguard-go")?;
+        }
+        _ => {}
+    }
+    become_bench(&program, binaries, options)
+}
+
+/// Measures under an emulated kernel, because not every machine's own has IPVS.
+fn beside_ipvs(program: &Path, options: &Options) -> anyhow::Result<()> {
+    let tool = debian::ensure("ipvsadm", "ipvsadm")?;
+    let (program, tool, rounds) = (program.display(), tool.display(), options.rounds);
+    let script = format!(
+        "modprobe -a vxlan ip_vs_rr; ln -s {tool} /bin/; {program} ipvs --supervised --agent - --manager - --rounds {rounds} --json /dev/console"
+    );
+    let mut machine = kernels::machine("bookworm-backports")?;
+    let text = process::output(
+        machine
+            .env("HELPERS", format!("{program} {tool}"))
+            .env("COMMAND", script),
+    )?;
+    let (json, rest): (Vec<&str>, Vec<&str>) = text.lines().partition(|line| line.starts_with('{'));
+    anyhow::ensure!(!json.is_empty(), "nothing was measured:\n{text}");
+    for line in rest
+        .iter()
+        .skip_while(|line| !line.starts_with("row "))
+        .take(1 + json.len())
+    {
+        println!("{line}");
+    }
+    if let Some(file) = &options.json {
+        std::fs::write(file, json.join("\n") + "\n")?;
+    }
+    anyhow::ensure!(!text.contains("MISSED"), "a target was missed");
+    Ok(())
+}
+
+fn become_bench(
+    program: &Path,
+    binaries: build::Binaries,
+    options: &Options,
+) -> anyhow::Result<()> {
+    let mut bench = process::command(program);
     bench.arg(&options.name).arg("--agent").arg(binaries.agent);
     bench.arg("--manager").arg(binaries.manager);
     bench.arg("--rounds").arg(options.rounds.to_string());
@@ -59,7 +104,7 @@ pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
     if let Some(path) = &options.other {
         bench.arg("--other").arg(std::path::absolute(path)?);
     }
-    if options.name == "control" {
+    if ["control", "no-loss"].contains(&options.name.as_str()) {
         bench
             .arg("--dockerd")
             .arg(setup::foreign::ensure_dockerd()?);

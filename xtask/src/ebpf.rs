@@ -37,6 +37,9 @@ pub(crate) fn cargo(verb: &str) -> Command {
     let mut cargo = process::cargo();
     cargo
         .env("RUSTC_BOOTSTRAP", "1")
+        // bpf-linker optimises over all crates itself.
+        .env("CARGO_PROFILE_RELEASE_LTO", "false")
+        .env("CARGO_PROFILE_RELEASE_CODEGEN_UNITS", "16")
         .args([verb, "--package", "swarm-ebpf", "--target", TARGET])
         .args(["-Z", "build-std=core"])
         .arg("--target-dir")

@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use swarm_common::maps::{Counter, DropCount, ServiceStats};
+use swarm_common::Addr;
+use swarm_common::maps::{Counter, DropCount, ServiceStats, ServiceStatsKey};
 use swarm_common::verdict::{DropReason, Program, Verdict};
 
 /// All counters at one moment; entries that are zero are left out.
@@ -12,8 +13,8 @@ pub struct Counters {
     pub verdicts: BTreeMap<(Program, Verdict), Counter>,
     /// Packets per reason, with the last one.
     pub drops: BTreeMap<DropReason, DropCount>,
-    /// Per service number.
-    pub services: BTreeMap<u32, ServiceStats>,
+    /// Per service number and backend.
+    pub services: BTreeMap<ServiceStatsKey, ServiceStats>,
 }
 
 impl Counters {
@@ -50,19 +51,21 @@ impl fmt::Display for Counters {
         }
         writeln!(
             f,
-            "\n{:<12} {:>14} {:>18} {:>14} {:>14}",
-            "SERVICE", "PACKETS", "BYTES", "NEW FLOWS", "NO BACKEND"
+            "\n{:<12} {:<15} {:>14} {:>18} {:>14} {:>14}",
+            "SERVICE", "BACKEND", "PACKETS", "BYTES", "NEW FLOWS", "NO BACKEND"
         )?;
-        for (service, stats) in &self.services {
+        for (key, stats) in &self.services {
+            let (service, backend) = (key.service, Addr::from_be32(key.backend_be).to_string());
             let ServiceStats {
                 packets,
                 bytes,
                 new_flows,
                 no_backend,
+                ..
             } = stats;
             writeln!(
                 f,
-                "{service:<12} {packets:>14} {bytes:>18} {new_flows:>14} {no_backend:>14}"
+                "{service:<12} {backend:<15} {packets:>14} {bytes:>18} {new_flows:>14} {no_backend:>14}"
             )?;
         }
         Ok(())

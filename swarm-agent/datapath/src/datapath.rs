@@ -22,6 +22,7 @@ use crate::counters::Counters;
 use crate::drivers::{self, IngressHook};
 use crate::error::DataPathError;
 use crate::fill::{self, Fills};
+use crate::first_release;
 use crate::kernel::KernelMaps;
 use crate::links::{self, AttachMode, Hook, Links};
 use crate::loader;
@@ -116,6 +117,23 @@ impl DataPath {
             datapath.activate()?;
         }
         Ok(datapath)
+    }
+
+    /// Replaces the programs in place by ones that can log their reasons. These take several times as long to load, so an agent starts without them.
+    pub fn enable_log(&mut self) -> Result<(), DataPathError> {
+        if self.config.programs.logs != 0 {
+            return Ok(());
+        }
+        let programs = Config {
+            logs: 1,
+            ..self.config.programs
+        };
+        self.ebpf = loader::load(&self.config.bpffs, &programs)?;
+        if self.active {
+            self.activate()?;
+        }
+        self.config.programs = programs;
+        Ok(())
     }
 
     /// The maps of the data path that an agent of this version runs, without its programs.
@@ -315,7 +333,16 @@ impl DataPath {
 
     /// Replaces the program of every link with this agent's and removes the maps of other layouts.
     fn activate(&mut self) -> Result<(), DataPathError> {
-        if !self.knows_clients {
+        let mut former = layouts(&self.config.bpffs)?;
+        former.retain(|name| !LAYOUTS.contains(&name.as_str()));
+        for layout in &former {
+            if let Err(error) =
+                first_release::take_over(&self.config.bpffs.join(layout), &mut self.maps)
+            {
+                tracing::warn!(%error, "connections that were opened before the upgrade may be reset");
+            }
+        }
+        if !self.knows_clients || !former.is_empty() {
             vip_clients::restore(&mut self.maps)?;
             self.knows_clients = true;
         }
@@ -336,10 +363,7 @@ impl DataPath {
             self.links.attach_cgroup(program, name, &cgroup)?;
         }
         self.active = true;
-        for layout in layouts(&self.config.bpffs)?
-            .iter()
-            .filter(|name| !LAYOUTS.contains(&name.as_str()))
-        {
+        for layout in former {
             remove_pins(&self.config.bpffs.join(layout))?;
         }
         Ok(())

@@ -66,6 +66,12 @@ pub enum DataPathError {
     /// The cgroup to attach to cannot be opened.
     #[error("open the cgroup {}: {source}", path.display())]
     Cgroup { path: PathBuf, source: io::Error },
+    /// The programs report to one watcher at a time.
+    #[error("another `datapath trace` or `datapath capture` runs on this node; end it first")]
+    Watched,
+    /// The messages of the programs cannot be read.
+    #[error("read the log of the programs: {0}")]
+    Log(#[from] aya_log::Error),
     /// A map could not be read or written.
     #[error(transparent)]
     Store(#[from] StoreError),

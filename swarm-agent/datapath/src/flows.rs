@@ -3,7 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use swarm_common::flow::Half;
-use swarm_common::maps::{EndpointKey, FlowKey, INGRESS_VNI};
+use swarm_common::maps::{
+    EndpointKey, FLOW_FORWARD, FlowKey, INGRESS_RETURN_VNI, INGRESS_VNI, MASQUERADE_VNI, names,
+};
 use swarm_common::{Addr, lb::Expiry, mac};
 
 /// Collects the flows to remove while all flows of one map are read.
@@ -54,6 +56,18 @@ impl<'a> Ending<'a> {
     }
 }
 
+/// The task to which an entry of a map of established flows leads its client. `None` for the way back, the outside and the node's own processes.
+pub(crate) fn backend(map: &str, Half { key, value }: &Half) -> Option<EndpointKey> {
+    let named = mac::address(value.mac).map(Addr::v4);
+    let (vni, addr) = match value.vni {
+        MASQUERADE_VNI => return None,
+        INGRESS_RETURN_VNI => (INGRESS_VNI, named?),
+        vni if map == names::NAT_FLOWS => (vni, named?),
+        vni => (vni, value.dst),
+    };
+    (key.direction == FLOW_FORWARD).then_some(EndpointKey { vni, addr })
+}
+
 /// Whether one of the removed endpoints is the client or the backend of a flow. The result is the same for both directions.
 fn touches(gone: &BTreeSet<EndpointKey>, Half { key, value }: &Half) -> bool {
     let is_gone = |vni: u32, addr: Addr| gone.contains(&EndpointKey { vni, addr });
@@ -69,7 +83,7 @@ fn touches(gone: &BTreeSet<EndpointKey>, Half { key, value }: &Half) -> bool {
 mod tests {
     use std::convert::Infallible;
 
-    use swarm_common::maps::{FlowValue, INGRESS_RETURN_VNI, MASQUERADE_VNI};
+    use swarm_common::maps::FlowValue;
 
     use super::*;
 

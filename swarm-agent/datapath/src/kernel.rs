@@ -54,7 +54,7 @@ impl KernelMaps {
         HashMap::try_from(self.map(name)?).map_err(failed(name, "open"))
     }
 
-    fn hash_mut<K: Pod, V: Pod>(
+    pub(crate) fn hash_mut<K: Pod, V: Pod>(
         &mut self,
         name: &'static str,
     ) -> Result<HashMap<&mut MapData, K, V>, StoreError> {
@@ -125,22 +125,17 @@ impl KernelMaps {
         Ok(drops)
     }
 
-    fn services(&self) -> Result<BTreeMap<u32, ServiceStats>, StoreError> {
+    fn services(&self) -> Result<BTreeMap<ServiceStatsKey, ServiceStats>, StoreError> {
         let name = names::SERVICE_STATS;
         let map: PerCpuHashMap<_, ServiceStatsKey, ServiceStats> =
             PerCpuHashMap::try_from(self.map(name)?).map_err(failed(name, "open"))?;
         let mut services = BTreeMap::new();
         for entry in &map {
             let (key, per_cpu) = entry.map_err(failed(name, "read"))?;
-            let sum = per_cpu
-                .iter()
-                .fold(ServiceStats::default(), |sum, one| ServiceStats {
-                    packets: sum.packets + one.packets,
-                    bytes: sum.bytes + one.bytes,
-                    new_flows: sum.new_flows + one.new_flows,
-                    no_backend: sum.no_backend + one.no_backend,
-                });
-            services.insert(key.service, sum);
+            services.insert(
+                key,
+                per_cpu.iter().fold(ServiceStats::ZERO, ServiceStats::plus),
+            );
         }
         Ok(services)
     }
@@ -242,12 +237,11 @@ impl MapStore for KernelMaps {
         })
     }
 
-    fn remove_service_stats(&mut self, service: u32) -> Result<(), StoreError> {
+    fn remove_service_stats(&mut self, key: ServiceStatsKey) -> Result<(), StoreError> {
         let name = names::SERVICE_STATS;
         let mut map: PerCpuHashMap<_, ServiceStatsKey, ServiceStats> =
             PerCpuHashMap::try_from(self.map_mut(name)?).map_err(failed(name, "open"))?;
-        absent_is_fine(map.remove(&ServiceStatsKey { service }))
-            .map_err(failed(name, "remove from"))
+        absent_is_fine(map.remove(&key)).map_err(failed(name, "remove from"))
     }
 }
 

@@ -8,7 +8,7 @@ use std::io;
 use aya::maps::MapError;
 use nix::libc;
 use swarm_common::flow::Half;
-use swarm_common::maps::{FlowKey, Meta, Share, ShareKey, names};
+use swarm_common::maps::{FlowKey, Meta, ServiceStatsKey, Share, ShareKey, names};
 use swarm_core::datapath::DesiredMaps;
 
 use crate::counters::Counters;
@@ -120,8 +120,8 @@ impl MapStore for MemoryStore {
         Ok(self.counters.clone())
     }
 
-    fn remove_service_stats(&mut self, service: u32) -> Result<(), StoreError> {
-        self.counters.services.remove(&service);
+    fn remove_service_stats(&mut self, key: ServiceStatsKey) -> Result<(), StoreError> {
+        self.counters.services.remove(&key);
         Ok(())
     }
 }
@@ -214,8 +214,8 @@ impl MapStore for FailingStore {
         self.inner.counters()
     }
 
-    fn remove_service_stats(&mut self, service: u32) -> Result<(), StoreError> {
+    fn remove_service_stats(&mut self, key: ServiceStatsKey) -> Result<(), StoreError> {
         self.spend(names::SERVICE_STATS, "remove from")?;
-        self.inner.remove_service_stats(service)
+        self.inner.remove_service_stats(key)
     }
 }

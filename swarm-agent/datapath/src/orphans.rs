@@ -22,8 +22,7 @@ use swarm_common::flow::Half;
 use swarm_common::hdr::{Ipv4Hdr, eth, ipv4, tcp};
 use swarm_common::lb::Expiry;
 use swarm_common::maps::{
-    EndpointKey, FLOW_FIN_FORWARD, FLOW_FIN_REPLY, FLOW_FORWARD, FLOW_RST, INGRESS_FORWARD_VNI,
-    INGRESS_VNI,
+    EndpointKey, FLOW_FIN_REPLY, FLOW_FORWARD, INGRESS_FORWARD_VNI, INGRESS_VNI,
 };
 use swarm_common::{Addr, csum, mac};
 use swarm_core::datapath::DesiredMaps;
@@ -44,9 +43,10 @@ pub(crate) fn find(
     half: &Half,
     maps: &DesiredMaps,
 ) -> Option<Orphan> {
-    const CLOSING: u8 = FLOW_FIN_FORWARD | FLOW_FIN_REPLY | FLOW_RST;
     let Half { key, value } = half;
-    if key.proto != ipv4::TCP || key.direction != FLOW_FORWARD || value.state & CLOSING != 0 {
+    // A client that has closed its own side still waits for the answer.
+    if key.proto != ipv4::TCP || key.direction != FLOW_FORWARD || value.state & FLOW_FIN_REPLY != 0
+    {
         return None;
     }
     let is_gone = |vni: u32, addr: Addr| gone.contains(&EndpointKey { vni, addr });

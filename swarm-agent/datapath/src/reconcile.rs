@@ -14,7 +14,7 @@ use swarm_common::maps::{EndpointKey, Meta, names};
 use swarm_core::datapath::{DesiredMaps, diff};
 
 use crate::census::Census;
-use crate::flows::Ending;
+use crate::flows::{self, Ending};
 use crate::orphans::{self, Orphan};
 use crate::report::{ApplyReport, Crowded, Difference, DifferenceKind, VerifyReport};
 use crate::store::{MapStore, StoreError};
@@ -33,6 +33,8 @@ pub struct Reconciler {
     gone: BTreeSet<EndpointKey>,
     /// Clients of flows that were removed, to be told that their backend is gone.
     orphans: Vec<Orphan>,
+    /// The clients that were told after the last sweep.
+    told: Vec<Orphan>,
     /// See [`Self::crowded`].
     crowded: Vec<Crowded>,
 }
@@ -47,9 +49,26 @@ impl Reconciler {
         // `take` leaves `None` if this plan fails. The next plan then reads the maps first.
         let current = match self.known.take() {
             Some(known) => known,
-            None => read(store)?,
+            None => self.recall(store, desired)?,
         };
         self.transform(store, current, desired)
+    }
+
+    /// Reads the store, and finds the backends that an earlier agent has removed without their flows: it ended before its next sweep.
+    fn recall(
+        &mut self,
+        store: &mut impl MapStore,
+        desired: &DesiredMaps,
+    ) -> Result<DesiredMaps, StoreError> {
+        // Judged by the plan, because after an upgrade the maps may be new and empty beside old flows.
+        for map in names::ESTABLISHED {
+            store.for_each_flow(map, &mut |half| {
+                let backend = flows::backend(map, &half);
+                self.gone
+                    .extend(backend.filter(|backend| !desired.endpoints.contains_key(backend)));
+            })?;
+        }
+        read(store)
     }
 
     /// Compares the real contents of the store with `desired`, and repairs them if `repair` is set.
@@ -88,7 +107,26 @@ impl Reconciler {
         self.gone.clear();
         self.crowded = census.crowded(store)?;
         store.set_shares(&census.shares)?;
+        self.sweep_statistics(store)?;
         Ok(removed)
+    }
+
+    /// Removes what was counted for services and backends that are gone.
+    fn sweep_statistics(&self, store: &mut impl MapStore) -> Result<(), StoreError> {
+        let Some(maps) = &self.known else {
+            return Ok(());
+        };
+        let addresses = maps.endpoints.keys().map(|key| key.addr.to_be32());
+        let addresses: BTreeSet<u32> = addresses.chain([0]).collect();
+        let services = maps.services.values().map(|value| value.service);
+        let ports = maps.published.values().map(|value| value.service);
+        let services: BTreeSet<u32> = services.chain(ports).collect();
+        for key in store.counters()?.services.into_keys() {
+            if !services.contains(&key.service) || !addresses.contains(&key.backend_be) {
+                store.remove_service_stats(key)?;
+            }
+        }
+        Ok(())
     }
 
     /// The maps of established flows that were almost full at the last call of [`Self::sweep_flows`].
@@ -96,9 +134,11 @@ impl Reconciler {
         &self.crowded
     }
 
-    /// Clients whose backends are gone, since the last call.
+    /// Clients whose backends are gone, since the last call. Those of the last call are named once more, because a packet may be lost.
     pub(crate) fn take_orphans(&mut self) -> Vec<Orphan> {
-        std::mem::take(&mut self.orphans)
+        let mut all = std::mem::replace(&mut self.told, std::mem::take(&mut self.orphans));
+        all.extend(&self.told);
+        all
     }
 
     /// Removes the flows of endpoints that are gone from one map, and the silent ones if `expiry` is given.
@@ -139,9 +179,6 @@ impl Reconciler {
         let endpoints = current.endpoints.keys();
         let absent = endpoints.filter(|key| !desired.endpoints.contains_key(key));
         self.gone.extend(absent.copied());
-        let services = current.maglev.keys();
-        let absent = services.filter(|service| !desired.maglev.contains_key(service));
-        let services: Vec<u32> = absent.copied().collect();
         let mut change = Change {
             store,
             desired,
@@ -155,9 +192,6 @@ impl Reconciler {
             mut report,
             ..
         } = change;
-        for service in services {
-            store.remove_service_stats(service)?;
-        }
         report.generation = raise_generation(store)?;
         self.known = Some(reached);
         Ok(report)

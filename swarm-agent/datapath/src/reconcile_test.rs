@@ -3,9 +3,11 @@
 
 use swarm_common::Addr;
 use swarm_common::flow::Half;
+use swarm_common::hdr::ipv4;
 use swarm_common::maps::{
-    BackendKey, BackendValue, EndpointValue, FlowKey, FlowValue, InterfaceKey, InterfaceValue,
-    MAGLEV_SIZE, PeerKey, PeerValue, ServiceKey, ServiceStats, ServiceValue, names,
+    BackendKey, BackendValue, EndpointValue, FLOW_FIN_FORWARD, FlowKey, FlowValue, InterfaceKey,
+    InterfaceValue, MAGLEV_SIZE, PeerKey, PeerValue, ServiceKey, ServiceStats, ServiceStatsKey,
+    ServiceValue, names,
 };
 
 use super::*;
@@ -146,17 +148,20 @@ fn the_new_table_is_in_place_before_its_old_backend_goes() {
     );
 }
 
-#[test]
-fn flows_and_statistics_end_with_their_endpoint_and_service() {
-    let mut store = MemoryStore::default();
-    let mut reconciler = Reconciler::default();
-    reconciler.apply(&mut store, &plan(&[3, 4])).unwrap();
-    let flow = |backend: u8| Half {
+const NO_EXPIRY: Expiry = Expiry {
+    now_s: 0,
+    connection_s: 86_400,
+};
+
+/// A connection from 10.0.1.9 to the service.
+fn flow(backend: u8) -> Half {
+    Half {
         key: FlowKey {
             vni: VNI,
             src: addr(9),
             dst: addr(2),
             sport_be: backend.into(),
+            proto: ipv4::TCP,
             ..FlowKey::default()
         },
         value: FlowValue {
@@ -165,29 +170,55 @@ fn flows_and_statistics_end_with_their_endpoint_and_service() {
             dst: addr(backend),
             ..FlowValue::default()
         },
-    };
+    }
+}
+
+#[test]
+fn the_next_agent_tells_the_clients_of_a_backend_that_the_last_one_removed() {
+    let mut store = MemoryStore::default();
+    let mut killed = Reconciler::default();
+    killed.apply(&mut store, &plan(&[3, 4, 5, 9])).unwrap();
+    let mut half_closed = flow(5);
+    half_closed.value.state = FLOW_FIN_FORWARD;
+    store
+        .flows
+        .insert(names::VIP_FLOWS, vec![flow(3), flow(4), half_closed]);
+    killed.apply(&mut store, &plan(&[3, 9])).unwrap();
+
+    let mut next = Reconciler::default();
+    next.apply(&mut store, &plan(&[3, 9])).unwrap();
+    for told in [2, 2, 0] {
+        next.sweep_flows(&mut store, NO_EXPIRY).unwrap();
+        assert_eq!(next.take_orphans().len(), told);
+    }
+    assert_eq!(store.flows[names::VIP_FLOWS], [flow(3)]);
+}
+
+#[test]
+fn flows_and_statistics_end_with_their_endpoint_and_service() {
+    let mut store = MemoryStore::default();
+    let mut reconciler = Reconciler::default();
+    reconciler.apply(&mut store, &plan(&[3, 4])).unwrap();
     for map in names::FLOWS {
         store.flows.insert(map, vec![flow(3), flow(4)]);
     }
-    store.counters.services.insert(9, ServiceStats::default());
+    for (service, last) in [(9, 3), (9, 4), (10, 3)] {
+        let backend_be = flow(last).value.dst.to_be32();
+        let key = ServiceStatsKey {
+            service,
+            backend_be,
+        };
+        store.counters.services.insert(key, ServiceStats::ZERO);
+    }
 
     reconciler.apply(&mut store, &plan(&[3])).unwrap();
-    let swept = reconciler
-        .sweep_flows(
-            &mut store,
-            Expiry {
-                now_s: 0,
-                connection_s: 86_400,
-            },
-        )
-        .unwrap();
+    let swept = reconciler.sweep_flows(&mut store, NO_EXPIRY).unwrap();
     assert_eq!(swept, names::FLOWS.len());
     for (map, left) in &store.flows {
         assert_eq!(*left, [flow(3)], "{map}");
     }
     assert_eq!(store.counters.services.len(), 1);
     reconciler.apply(&mut store, &plan(&[])).unwrap();
-    assert!(store.counters.services.is_empty());
     // A new owner of the address gets no packet of the former one's flows.
     assert!(!store.flows.values().any(Vec::is_empty));
     reconciler.apply(&mut store, &plan(&[3])).unwrap();

@@ -1,14 +1,15 @@
 //! Reports what the programs do with chosen packets, or copies these, while somebody watches.
 
 use std::fmt;
+use std::fs::File;
 use std::marker::PhantomData;
 use std::os::fd::{AsFd, BorrowedFd};
 use std::path::Path;
 
 use aya::maps::{Array, Map, MapData, RingBuf};
-use swarm_common::Addr;
 use swarm_common::maps::{Frame, Step, Traced, names};
 
+use crate::bpffs;
 use crate::error::DataPathError;
 use crate::kernel::{KernelMaps, failed};
 use crate::store::StoreError;
@@ -17,18 +18,14 @@ use crate::store::StoreError;
 pub trait Record: Copy {
     /// The ring buffer that the programs write it to.
     const MAP: &'static str;
-    /// [`Traced::wanted`].
-    const WANTED: u32;
 }
 
 impl Record for Step {
     const MAP: &'static str = names::STEPS;
-    const WANTED: u32 = 1;
 }
 
 impl Record for Frame {
     const MAP: &'static str = names::FRAMES;
-    const WANTED: u32 = Traced::COPIED;
 }
 
 /// What the programs of this host do with packets, or the packets, while this exists. Its file descriptor is readable when there is something new.
@@ -36,11 +33,17 @@ pub struct Watch<R> {
     traced: Map,
     records: RingBuf<MapData>,
     kind: PhantomData<R>,
+    /// Two watchers would take each other's records.
+    _lock: File,
 }
 
 impl<R: Record> Watch<R> {
-    /// Has the programs report the packets between two addresses; [`Addr::NONE`] stands for any.
-    pub fn open(bpffs: &Path, one: Addr, other: Addr) -> Result<Self, DataPathError> {
+    /// Has the programs report the chosen packets.
+    pub fn open(bpffs: &Path, wanted: Traced) -> Result<Self, DataPathError> {
+        let lock = File::open(bpffs).map_err(|source| bpffs::failed("open", bpffs, source))?;
+        if lock.try_lock().is_err() {
+            return Err(DataPathError::Watched);
+        }
         let records = KernelMaps::open_one(bpffs, R::MAP)?;
         let records = RingBuf::try_from(records).map_err(failed(R::MAP, "open"))?;
         let traced = KernelMaps::open_one(bpffs, names::TRACED)?;
@@ -49,9 +52,12 @@ impl<R: Record> Watch<R> {
             traced,
             records,
             kind,
+            _lock: lock,
         };
-        let wanted = R::WANTED;
-        report(&mut watch.traced, Traced { wanted, one, other })?;
+        // An earlier watcher may have been killed.
+        report(&mut watch.traced, Traced::default())?;
+        watch.by_ref().for_each(drop);
+        report(&mut watch.traced, wanted)?;
         Ok(watch)
     }
 }

@@ -8,7 +8,7 @@ use nix::libc;
 use swarm_common::flow::Half;
 #[cfg(doc)]
 use swarm_common::maps::names;
-use swarm_common::maps::{FlowKey, Meta, Share, ShareKey};
+use swarm_common::maps::{FlowKey, Meta, ServiceStatsKey, Share, ShareKey};
 
 use crate::counters::Counters;
 use crate::tables::Table;
@@ -77,6 +77,6 @@ pub trait MapStore {
     /// What the programs have counted, summed over the CPUs.
     fn counters(&self) -> Result<Counters, StoreError>;
 
-    /// Removes what was counted for a service; a missing one is fine.
-    fn remove_service_stats(&mut self, service: u32) -> Result<(), StoreError>;
+    /// Removes what was counted for a backend; a missing one is fine.
+    fn remove_service_stats(&mut self, key: ServiceStatsKey) -> Result<(), StoreError>;
 }

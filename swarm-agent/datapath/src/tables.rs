@@ -9,8 +9,8 @@ use swarm_common::allowed::{AllowedKey, AllowedValue};
 use swarm_common::maps::{
     BackendKey, BackendValue, EndpointKey, EndpointValue, InterfaceKey, InterfaceValue,
     LocalAddressKey, LocalAddressValue, MAGLEV_SIZE, MaglevKey, MaglevTable, NicKey, NicValue,
-    PeerKey, PeerValue, PublishedKey, PublishedValue, ServiceKey, ServiceValue, SourceKey,
-    SourceValue, names,
+    PeerKey, PeerValue, PublishedKey, PublishedValue, ServiceKey, ServiceValue, ShortcutKey,
+    ShortcutValue, SiteKey, SiteValue, SourceKey, SourceValue, names,
 };
 use swarm_core::datapath::DesiredMaps;
 
@@ -81,10 +81,14 @@ plain_tables! {
     Sources: sources = SOURCES, SourceKey => SourceValue;
     /// Virtual addresses.
     Services: services = SERVICES, ServiceKey => ServiceValue;
+    /// Virtual addresses that are translated when a socket connects.
+    Shortcuts: shortcuts = SHORTCUTS, ShortcutKey => ShortcutValue;
     /// What the numbers in a Maglev table mean.
     Backends: backends = BACKENDS, BackendKey => BackendValue;
     /// Published ports.
     Published: published = PUBLISHED, PublishedKey => PublishedValue;
+    /// The other nodes with tasks of each published service.
+    Sites: sites = SITES, SiteKey => SiteValue;
     /// Who reaches the published ports that not everybody reaches.
     Allowed: allowed = ALLOWED, AllowedKey => AllowedValue;
     /// Nodes whose VXLAN is accepted.
@@ -153,6 +157,8 @@ pub(crate) trait ForEachTable {
         self.visit::<Backends>()?;
         self.visit::<Maglev>()?;
         self.visit::<Services>()?;
+        self.visit::<Shortcuts>()?;
+        self.visit::<Sites>()?;
         self.visit::<Allowed>()?;
         self.visit::<Published>()?;
         self.visit::<LocalAddresses>()
@@ -163,6 +169,8 @@ pub(crate) trait ForEachTable {
         self.visit::<LocalAddresses>()?;
         self.visit::<Published>()?;
         self.visit::<Allowed>()?;
+        self.visit::<Sites>()?;
+        self.visit::<Shortcuts>()?;
         self.visit::<Services>()?;
         self.visit::<Maglev>()?;
         self.visit::<Backends>()?;
@@ -205,6 +213,6 @@ mod tests {
         removals.referring_first().unwrap();
         removals.0.reverse();
         assert_eq!(additions.0, removals.0);
-        assert_eq!(additions.0.len(), 11);
+        assert_eq!(additions.0.len(), 13);
     }
 }

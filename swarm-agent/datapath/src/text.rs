@@ -71,6 +71,10 @@ impl Tables<'_> {
                 key.vni, key.addr
             )?;
         }
+        writeln!(f, "shortcuts ({})", self.0.shortcuts.len())?;
+        for (key, value) in &self.0.shortcuts {
+            writeln!(f, "  {:<16} for sockets of {}", key.addr, value.client)?;
+        }
         writeln!(f, "backends ({})", self.0.backends.len())?;
         for (key, value) in &self.0.backends {
             writeln!(f, "  {:>10} {:>6} {}", key.backend, value.vni, value.addr)?;
@@ -121,6 +125,10 @@ impl Tables<'_> {
     }
 
     fn nodes(self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        writeln!(f, "sites ({})", self.0.sites.len())?;
+        for (key, value) in &self.0.sites {
+            writeln!(f, "  {:>10} has tasks on {}", key.service, value.node)?;
+        }
         writeln!(f, "peers ({})", self.0.peers.len())?;
         for key in self.0.peers.keys() {
             writeln!(f, "  {}", key.node)?;

@@ -6,7 +6,11 @@
     reason = "a panic shows the line of the failed step"
 )]
 
-use std::{net::SocketAddr, path::Path, time::Duration};
+use std::{
+    net::{SocketAddr, UdpSocket},
+    path::Path,
+    time::Duration,
+};
 
 use anyhow::ensure;
 use swarm_agent_encryption::{Remote, Tunnel};
@@ -83,6 +87,18 @@ fn until_answered(host: &Host, tunnel: &Tunnel, by: &str) {
     .unwrap();
 }
 
+/// The end of an agent closes its files at once. Here the threads of a dropped tunnel do that, a little later.
+fn until_released(host: &Host, interface: &str) {
+    wait::until("the interface and its port to be free", AT_MOST, || {
+        let links = ip(&host.name, "-brief link")?;
+        ensure!(!links.contains(interface), "{links}");
+        // A socket for both families needs the port in both.
+        host.netns
+            .run(|| Ok(UdpSocket::bind(("::", PORT)).map(drop)?))
+    })
+    .unwrap();
+}
+
 #[test]
 fn two_nodes_answer_each_other_also_after_a_restart_of_one() {
     let (one, two) = (Host::new("a", "192.0.2.1"), Host::new("b", "192.0.2.2"));
@@ -109,6 +125,9 @@ fn two_nodes_answer_each_other_also_after_a_restart_of_one() {
 
     let key = second.key();
     two.run(async { drop(second) });
+    if !is_in_kernel {
+        until_released(&two, "swcryptb");
+    }
     let mut second = two.open("swcryptb", &folder);
     assert_eq!(second.key(), key);
     two.run(second.set_remotes(&[remote(&one, &first)]))

@@ -3,11 +3,11 @@
 //! `swhost0` has the node's address on the ingress network, so that the host itself is a member of that
 //! network. The data path receives its packets on `swhost1`.
 
-use std::net::{IpAddr, Ipv4Addr};
+use std::net::{IpAddr, Ipv4Addr, UdpSocket};
 
 use crate::addr::InterfaceAddress;
 use crate::error::NetError;
-use crate::link::{Mac, VethPair};
+use crate::link::{Link, Mac, VethPair};
 use crate::netlink::Netlink;
 use crate::sysctl;
 
@@ -44,7 +44,11 @@ pub async fn ensure(netlink: &Netlink, wanted: HostPair) -> Result<HostPairIndex
         mtu: wanted.mtu,
         peer_namespace: None,
     };
-    let ends = netlink.ensure_veth(pair, netlink).await?;
+    let mut ends = netlink.ensure_veth(pair, netlink).await?;
+    if ends.host.is_port || ends.peer.is_port {
+        remove(netlink).await?;
+        ends = netlink.ensure_veth(pair, netlink).await?;
+    }
     settle_sysctls().await?;
     netlink.configure_link(&ends.host, wanted.mtu, None).await?;
     netlink
@@ -61,6 +65,61 @@ pub async fn ensure(netlink: &Netlink, wanted: HostPair) -> Result<HostPairIndex
         host: ends.peer.index,
         datapath: ends.host.index,
     })
+}
+
+/// Whether the pair is still as [`ensure`] has left it. Unlike that function, this one causes no news of the kernel.
+pub async fn is_intact(
+    netlink: &Netlink,
+    wanted: HostPair,
+    indexes: HostPairIndexes,
+) -> Result<bool, NetError> {
+    let is_usable = |link: &Link| {
+        let has_address = link.name != HOST_NAME || link.mac == Some(Mac::of(wanted.address));
+        link.up && !link.is_port && link.mtu == wanted.mtu && has_address
+    };
+    for (name, index) in [(HOST_NAME, indexes.host), (DATAPATH_NAME, indexes.datapath)] {
+        let link = netlink.link_by_name(name).await?;
+        if !link.is_some_and(|link| link.index == index && is_usable(&link)) {
+            return Ok(false);
+        }
+    }
+    let mut addresses = netlink.addresses().await?.into_iter();
+    Ok(addresses.any(|found| found.ifindex == indexes.host && found.address == wanted.address))
+}
+
+/// Adds the routes through the pair that are missing.
+///
+/// The host sees its tasks come from the `gateway`. A UDP server on 0.0.0.0 answers from the source of the route there, which therefore has to be
+/// the address that tasks ask: the `node`'s.
+pub async fn ensure_routes(
+    netlink: &Netlink,
+    wanted: HostPair,
+    ifindex: u32,
+    gateway: Ipv4Addr,
+    node: IpAddr,
+) -> Result<(), NetError> {
+    let hosts = u32::MAX.unbounded_shr(wanted.prefix_len.into());
+    let subnet = (wanted.address & !Ipv4Addr::from(hosts), wanted.prefix_len);
+    netlink
+        .ensure_link_route(subnet, ifindex, wanted.address)
+        .await?;
+    // Otherwise the route exists, or the host's own network has the same subnet and keeps its router.
+    if let IpAddr::V4(node) = node
+        && source_for(gateway).is_ok_and(|source| source == wanted.address)
+    {
+        netlink
+            .ensure_link_route((gateway, 32), ifindex, node)
+            .await?;
+    }
+    Ok(())
+}
+
+/// The address from which the host would send to another one. Nothing is sent.
+fn source_for(to: Ipv4Addr) -> std::io::Result<IpAddr> {
+    const DISCARD: u16 = 9;
+    let socket = UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0))?;
+    socket.connect((to, DISCARD))?;
+    Ok(socket.local_addr()?.ip())
 }
 
 /// Removes the pair. Does nothing if it does not exist.

@@ -67,6 +67,8 @@ pub struct Link {
     pub is_veth: bool,
     /// Index of the other end of a veth pair, in the other end's namespace.
     pub peer_index: Option<u32>,
+    /// Index of the interface whose wire this one uses: the parent of a macvlan or ipvlan in the same namespace, or else its own.
+    pub wire: u32,
 }
 
 /// A veth pair to create: the end on the host and the end in the task.
@@ -242,6 +244,7 @@ impl Link {
             is_virtual: false,
             is_veth: false,
             peer_index: None,
+            wire: parent(message).unwrap_or(message.header.index),
         };
         for attribute in &message.attributes {
             link.read_attribute(attribute);
@@ -277,6 +280,22 @@ impl Link {
             self.is_port = false;
         }
     }
+}
+
+/// The parent of a macvlan or ipvlan, if it is in the same namespace.
+fn parent(message: &LinkMessage) -> Option<u32> {
+    let kinds = [InfoKind::MacVlan, InfoKind::IpVlan].map(LinkInfo::Kind);
+    let (mut lower, mut shares_wire) = (None, false);
+    for attribute in &message.attributes {
+        if let LinkAttribute::Link(index) = attribute {
+            lower = Some(*index);
+        } else if let LinkAttribute::LinkInfo(infos) = attribute {
+            shares_wire = infos.iter().any(|info| kinds.contains(info));
+        } else if let LinkAttribute::LinkNetNsId(_) = attribute {
+            return None;
+        }
+    }
+    lower.filter(|_| shares_wire)
 }
 
 impl Framing {

@@ -1,8 +1,10 @@
-//! Default routes, which the agent sets inside tasks.
+//! Routes that the agent sets: default routes inside tasks, and the host's routes to the ingress network.
 
 use std::net::Ipv4Addr;
 
-use netlink_packet_route::route::{RouteAddress, RouteAttribute, RouteHeader, RouteMessage};
+use netlink_packet_route::route::{
+    RouteAddress, RouteAttribute, RouteHeader, RouteMessage, RouteScope,
+};
 use rtnetlink::RouteMessageBuilder;
 
 use crate::error::NetError;
@@ -38,6 +40,26 @@ impl Netlink {
             .execute()
             .await
             .map_err(failed("set default route via", gateway))
+    }
+
+    /// Adds a route to neighbours on an interface, unless the host has any route for exactly these addresses.
+    pub(crate) async fn ensure_link_route(
+        &self,
+        (to, prefix_len): (Ipv4Addr, u8),
+        ifindex: u32,
+        source: Ipv4Addr,
+    ) -> Result<(), NetError> {
+        let route = RouteMessageBuilder::<Ipv4Addr>::new()
+            .destination_prefix(to, prefix_len)
+            .output_interface(ifindex)
+            .pref_source(source)
+            .scope(RouteScope::Link)
+            .build();
+        let added = self.handle().route().add(route).execute().await;
+        match added.map_err(failed("add route to", to)) {
+            Err(error) if !error.is_existing() => Err(error),
+            Ok(()) | Err(_) => Ok(()),
+        }
     }
 
     /// The IPv4 default route with the smallest metric.

@@ -43,6 +43,8 @@ pub struct Attachment {
 pub struct AppliedSandbox {
     /// Path of the namespace. The container's runtime joins it.
     pub netns_path: PathBuf,
+    /// See [`Netns::cookie`].
+    pub cookie: u64,
     /// The interfaces, in the order of the attachments.
     pub interfaces: Vec<AppliedInterface>,
 }
@@ -125,6 +127,9 @@ impl Sandboxes {
         let own: Vec<_> = wanted.sysctls.clone().into_iter().collect();
         sysctl::write_in(&namespace, own).await?;
         Ok(AppliedSandbox {
+            cookie: namespace
+                .run_in_async(crate::netns::current_cookie)
+                .await??,
             netns_path: namespace.path().to_owned(),
             interfaces,
         })

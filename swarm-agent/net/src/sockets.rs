@@ -1,17 +1,23 @@
-//! The ports on which processes of a namespace receive from other hosts, by the kernel's own list (sock_diag(7)).
+//! The ports on which processes of a namespace receive from other hosts, and their connections, by the kernel's own list (sock_diag(7)).
 
-use std::collections::BTreeSet;
+use std::{
+    collections::BTreeSet,
+    fs::File,
+    io::{self, Read as _, Write as _},
+    net::Ipv4Addr,
+};
 
 use futures::StreamExt as _;
-use netlink_packet_core::{NLM_F_DUMP, NLM_F_REQUEST, NetlinkMessage, NetlinkPayload};
+use netlink_packet_core::{NLM_F_ACK, NLM_F_DUMP, NLM_F_REQUEST, NetlinkMessage, NetlinkPayload};
 use netlink_packet_sock_diag::{
-    AF_INET, AF_INET6, IPPROTO_TCP, IPPROTO_UDP, SockDiagMessage,
+    AF_INET, AF_INET6, IPPROTO_TCP, IPPROTO_UDP, SOCK_DESTROY, SockDiagMessage,
     inet::{ExtensionFlags, InetRequest, InetResponse, SocketId, StateFlags, nlas::Nla},
 };
 use netlink_proto::{
     ConnectionHandle, NetlinkProtoError, new_connection,
     sys::{SocketAddr, protocols::NETLINK_SOCK_DIAG},
 };
+use nix::sys::socket::{self, AddressFamily, SockFlag, SockProtocol, SockType};
 
 use crate::{error::NetError, netns::Netns};
 
@@ -58,10 +64,10 @@ impl Sockets {
         let mut found = Receiving::default();
         for family in [AF_INET, AF_INET6] {
             let listening = self.list(family, IPPROTO_TCP, StateFlags::LISTEN);
-            found.tcp.extend(listening.await?);
+            found.tcp.extend(reachable_ports(&listening.await?));
             // A datagram socket that is not connected to anybody counts as closed.
             let unconnected = self.list(family, IPPROTO_UDP, StateFlags::CLOSE);
-            found.udp.extend(unconnected.await?);
+            found.udp.extend(reachable_ports(&unconnected.await?));
         }
         Ok(found)
     }
@@ -71,7 +77,7 @@ impl Sockets {
         family: u8,
         protocol: u8,
         states: StateFlags,
-    ) -> Result<Vec<u16>, NetError> {
+    ) -> Result<Vec<InetResponse>, NetError> {
         let failed = |source| NetError::System {
             action: "list sockets",
             source,
@@ -86,22 +92,86 @@ impl Sockets {
         request.header.flags = NLM_F_REQUEST | NLM_F_DUMP;
         let kernel = SocketAddr::new(0, 0);
         let answers = self.handle.request(request, kernel);
-        let closed = |error: NetlinkProtoError| failed(std::io::Error::other(error));
+        let closed = |error: NetlinkProtoError| failed(io::Error::other(error));
         let mut answers = answers.map_err(closed)?;
-        let mut ports = Vec::new();
+        let mut sockets = Vec::new();
         while let Some(answer) = answers.next().await {
             if let NetlinkPayload::Error(error) = &answer.payload {
                 return Err(failed(error.to_io()));
             }
             if let NetlinkPayload::InnerMessage(SockDiagMessage::InetResponse(socket)) =
                 answer.payload
-                && is_reachable(&socket)
             {
-                ports.push(socket.header.socket_id.source_port);
+                sockets.push(*socket);
             }
         }
-        Ok(ports)
+        Ok(sockets)
     }
+}
+
+/// Aborts the TCP connections of a namespace that wait for one of these peers. Their processes get `ECONNABORTED`. They can still read
+/// what has arrived, and its end if the peer has closed the connection.
+pub async fn abort_connections(namespace: &Netns, peers: &[Ipv4Addr]) -> Result<(), NetError> {
+    let waiting = StateFlags::SYN_SENT
+        | StateFlags::ESTABLISHED
+        | StateFlags::CLOSE_WAIT
+        | StateFlags::FIN_WAIT1
+        | StateFlags::FIN_WAIT2;
+    let sockets = Sockets::open_in(namespace).await?;
+    let mut found = sockets.list(AF_INET, IPPROTO_TCP, waiting.clone()).await?;
+    found.extend(sockets.list(AF_INET6, IPPROTO_TCP, waiting).await?);
+    found.retain(|socket| {
+        let peer = socket.header.socket_id.destination_address.to_canonical();
+        socket.header.inode != 0 && peers.iter().any(|lost| peer == *lost)
+    });
+    let aborted = namespace
+        .run_in_async(|| found.into_iter().try_for_each(abort))
+        .await?;
+    aborted.map_err(|source| NetError::System {
+        action: "abort a connection (needs CONFIG_INET_DIAG_DESTROY)",
+        source,
+    })
+}
+
+/// The library has no message for this. It differs from a question for the socket only by its type.
+fn abort(socket: InetResponse) -> io::Result<()> {
+    let mut request = NetlinkMessage::from(SockDiagMessage::InetRequest(InetRequest {
+        family: socket.header.family,
+        protocol: IPPROTO_TCP,
+        extensions: ExtensionFlags::empty(),
+        states: StateFlags::all(),
+        socket_id: socket.header.socket_id,
+    }));
+    request.finalize();
+    (request.header.message_type, request.header.flags) = (SOCK_DESTROY, NLM_F_REQUEST | NLM_F_ACK);
+    let mut bytes = vec![0; request.buffer_len()];
+    request.serialize(&mut bytes);
+    let mut kernel = File::from(socket::socket(
+        AddressFamily::Netlink,
+        SockType::Datagram,
+        SockFlag::SOCK_CLOEXEC,
+        SockProtocol::NetlinkSockDiag,
+    )?);
+    kernel.write_all(&bytes)?;
+    let mut answer = [0; 1024];
+    let length = kernel.read(&mut answer)?;
+    let answer = NetlinkMessage::<SockDiagMessage>::deserialize(&answer[..length])
+        .map_err(io::Error::other)?;
+    // A socket that is not found was closed meanwhile.
+    if let NetlinkPayload::Error(error) = answer.payload
+        && error.code.is_some()
+        && error.to_io().kind() != io::ErrorKind::NotFound
+    {
+        return Err(error.to_io());
+    }
+    Ok(())
+}
+
+fn reachable_ports(sockets: &[InetResponse]) -> impl Iterator<Item = u16> {
+    sockets
+        .iter()
+        .filter(|socket| is_reachable(socket))
+        .map(|socket| socket.header.socket_id.source_port)
 }
 
 /// Whether the socket takes packets that another host sends over IPv4.

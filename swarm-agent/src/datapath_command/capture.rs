@@ -12,14 +12,15 @@ use std::{
 
 use anyhow::{Context as _, bail};
 use nix::time::{ClockId, clock_gettime};
+use swarm_agent_datapath::steps::Watch;
 use swarm_common::{
-    maps::{FRAME_BYTES, Frame},
+    maps::{FRAME_BYTES, Frame, Traced},
     verdict::Program,
 };
 
 use super::{
     ReaderGone, follow, signals,
-    trace::{ends, watch},
+    trace::{chosen, ends},
 };
 use crate::{config::Between, directory::Directory};
 
@@ -37,8 +38,11 @@ pub(super) fn run(
     if ends.iter().any(|end| end.len() > 1) {
         bail!("a capture is of single addresses: name a task, or an address");
     }
+    if let Some(other) = between.programs.iter().find(|one| !PROGRAMS.contains(one)) {
+        bail!("{other} copies no packets; `datapath trace` shows what it decides");
+    }
     let ended = signals()?;
-    let frames = watch::<Frame>(bpffs, &ends)?;
+    let frames = Watch::<Frame>::open(bpffs, chosen(directory, between, Traced::COPIED)?)?;
     let mut out: Box<dyn Write> = match file {
         Some(path) => Box::new(File::create(path).with_context(|| path.display().to_string())?),
         None if io::stdout().is_terminal() => {

@@ -107,14 +107,14 @@ fn advice(reason: DropReason) -> &'static str {
             "Another node did not know yet that the port is not published any more. The number should stop growing within seconds."
         }
         R::DataPathPort => {
-            "A task or process tried to speak to the port that carries the overlay. No ordinary program does that: find out who it is."
+            "A task, a process or a machine behind this host tried to speak to the port that carries the overlay. No ordinary program does that: find out who it is."
         }
         R::Unasked => {
             "A task tried to reach a program of the node through the ingress network. It has to use an address of the node."
         }
         R::NoRoute => "The node has no route to this address: `ip route get ADDRESS`.",
         R::NotAllowed => {
-            "The published port or the node has a list of allowed clients, and this one is not on it: see docs/operating.md."
+            "The published port or the node has a list of allowed clients, and this one is not on it: see docs/operating.md. Or a machine behind this host has sent into the ingress network: it has to use a published port."
         }
         R::Internal => {
             "The network was created with `--internal`: its tasks reach only each other."

@@ -7,10 +7,10 @@ use swarm_agent_datapath::{
     connections::{Connection, End, Kind, State},
     tables::Published,
 };
-use swarm_api::traffic::Connection as Row;
+use swarm_api::traffic::{Changes, Connection as Row};
 
-use super::Seen;
-use crate::directory::ServiceOn;
+use super::{Seen, goes_on, put, signals};
+use crate::{config::Options, directory::ServiceOn};
 
 /// The services of published ports, by protocol and port.
 pub(super) type Ports = BTreeMap<(u8, u16), ServiceOn>;
@@ -73,12 +73,27 @@ pub(super) fn rows(seen: &Seen, service: Option<&str>) -> Result<Vec<Row>, DataP
     Ok(rows)
 }
 
-/// A line for each connection.
-pub(super) fn table(rows: &[Row]) -> String {
-    let mut text = row(
+/// Prints the connections. `follow`: then those that begin or change, until interrupted.
+pub(super) fn run(options: &Options, service: Option<&str>, follow: bool) -> anyhow::Result<()> {
+    let ended = signals()?;
+    let mut header = row(
         ["PROTOCOL", "CLIENT", "ASKS FOR", "SERVED BY", "STATE"],
         "IDLE",
     );
+    let mut changes = Changes::default();
+    loop {
+        let mut rows = rows(&Seen::of(options)?, service)?;
+        changes.retain(&mut rows, |one| ("", one));
+        put(std::mem::take(&mut header) + &lines(&rows))?;
+        if !follow || !goes_on(&ended)? {
+            return Ok(());
+        }
+    }
+}
+
+/// A line for each connection.
+fn lines(rows: &[Row]) -> String {
+    let mut text = String::new();
     for one in rows {
         let cells = [
             &one.protocol,

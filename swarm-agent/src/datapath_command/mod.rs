@@ -1,5 +1,5 @@
-//! `swarm-agent datapath ...`: shows the pinned data plane of this host, which needs no running agent. Only `verify` asks the agent:
-//! what the maps should hold follows from its assignments.
+//! `swarm-agent datapath ...`: shows the pinned data plane of this host, which needs no running agent. Only `verify`, `renew-keys`
+//! and `trace --explain` ask the agent.
 
 mod capture;
 mod drops;
@@ -11,11 +11,11 @@ use std::{
     fmt::Display,
     io::{self, Write},
     os::fd::AsFd,
-    path::Path,
 };
 
 use anyhow::{Context, bail};
 use nix::{
+    errno::Errno,
     poll::{PollFd, PollFlags, PollTimeout, poll},
     sys::{
         signal::{SigSet, Signal},
@@ -28,7 +28,7 @@ use swarm_api::traffic::{Connection, ServiceTraffic};
 use crate::{
     config::{DatapathCommand, Options},
     directory::Directory,
-    maintenance::{self, Report},
+    maintenance,
     state::StateDir,
 };
 
@@ -65,20 +65,17 @@ pub(crate) fn run(command: DatapathCommand, options: &Options) -> anyhow::Result
                 .context("is this host a member of a swarm?")?;
             put(Tables(&observer.contents()?))
         }
-        DatapathCommand::Flows { service } => {
-            let seen = Seen::of(options)?;
-            put(flows::table(&flows::rows(&seen, service.as_deref())?))
+        DatapathCommand::Flows { service, follow } => {
+            flows::run(options, service.as_deref(), follow)
         }
-        DatapathCommand::Top { readings } => top::run(&Seen::of(options)?, readings),
-        DatapathCommand::Trace(between) => {
-            trace::run(&options.bpffs, &Seen::of(options)?, &between)
-        }
+        DatapathCommand::Top { readings, tasks } => top::run(options, readings, tasks),
+        DatapathCommand::Trace { between, explain } => trace::run(options, &between, explain),
         DatapathCommand::Capture { between, write } => {
             let seen = Seen::of(options)?;
             capture::run(&options.bpffs, &seen.directory, &between, write.as_deref())
         }
-        DatapathCommand::Verify => ask(options, maintenance::ask_verify),
-        DatapathCommand::RenewKeys => ask(options, maintenance::ask_new_keys),
+        DatapathCommand::Verify => ask(options, maintenance::VERIFY),
+        DatapathCommand::RenewKeys => ask(options, maintenance::RENEW_KEYS),
         DatapathCommand::Watch => {
             let drops =
                 Drops::watch(&options.bpffs).context("is this host a member of a swarm?")?;
@@ -141,6 +138,16 @@ fn follow<R: Iterator + AsFd>(
     }
 }
 
+/// Waits a second. Returns `false` as soon as the process is asked to end.
+fn goes_on(ended: &SignalFd) -> anyhow::Result<bool> {
+    let mut waiting = [PollFd::new(ended.as_fd(), PollFlags::POLLIN)];
+    match poll(&mut waiting, PollTimeout::from(1000_u16)) {
+        Ok(0) | Err(Errno::EINTR) => Ok(true),
+        Ok(_signal) => Ok(false),
+        Err(error) => Err(error.into()),
+    }
+}
+
 /// Readable once the process is asked to end.
 fn signals() -> anyhow::Result<SignalFd> {
     let mut ends = SigSet::empty();
@@ -151,16 +158,13 @@ fn signals() -> anyhow::Result<SignalFd> {
 }
 
 /// Sends a request to the running agent and prints its answer.
-fn ask(
-    options: &Options,
-    request: impl AsyncFnOnce(&Path) -> io::Result<Report>,
-) -> anyhow::Result<()> {
+fn ask(options: &Options, request: &str) -> anyhow::Result<()> {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()?;
     let socket = options.run_dir.join(maintenance::SOCKET);
     let report = runtime
-        .block_on(request(&socket))
+        .block_on(maintenance::ask(&socket, request))
         .with_context(|| format!("is the agent running? Its socket is {}", socket.display()))?;
     put(&report.text)?;
     if report.failed {

@@ -1,38 +1,52 @@
 //! `swarm-agent datapath trace`: what each program decides about live packets.
 
-use std::{collections::BTreeSet, path::Path};
+use std::collections::BTreeSet;
 
-use anyhow::bail;
-use swarm_agent_datapath::{
-    DataPathError,
-    steps::{Record, Watch},
-};
+use anyhow::{Context as _, bail};
+use swarm_agent_datapath::{reasons::Reasons, steps::Watch};
 use swarm_common::{
     Addr,
-    maps::{FlowKey, Step},
+    maps::{FlowKey, Step, Traced},
     verdict::{DropReason, Program, Verdict},
 };
 
-use super::{Seen, flows::protocol, follow, put, signals};
-use crate::{config::Between, directory::Directory};
+use super::{Seen, ask, flows::protocol, follow, put, signals};
+use crate::{
+    config::{Between, Options},
+    directory::Directory,
+    maintenance,
+};
 
 /// One side of the traced packets: the addresses of a task or service, or a single one. Empty for all.
 pub(super) type End = BTreeSet<Addr>;
 
 /// Prints until interrupted.
-pub(super) fn run(bpffs: &Path, seen: &Seen, between: &Between) -> anyhow::Result<()> {
-    let directory = &seen.directory;
+pub(super) fn run(options: &Options, between: &Between, explain: bool) -> anyhow::Result<()> {
+    let (bpffs, directory) = (&options.bpffs, &Seen::of(options)?.directory);
     let ends = ends(directory, between)?;
+    if explain {
+        ask(options, maintenance::ENABLE_LOG)?;
+    }
     let ended = signals()?;
-    let steps = watch::<Step>(bpffs, &ends)?;
+    let wanted = if explain {
+        Traced::EXPLAINED
+    } else {
+        Traced::REPORTED
+    };
+    let steps = Watch::<Step>::open(bpffs, chosen(directory, between, wanted)?)?;
+    let mut log = explain.then(|| Reasons::open(bpffs)).transpose()?;
     put("tracing packets:\n")?;
     let mut first = None;
     follow(&ended, steps, |step| {
+        let reasons = log.as_mut().map(|log| log.of(&step)).unwrap_or_default();
         if !covers(&ends, &step.before) && !covers(&ends, &step.after) {
             return Ok(());
         }
         let start = *first.get_or_insert(step.time_ns);
-        put(line(directory, &step, step.time_ns.saturating_sub(start)))
+        put(line(directory, &step, step.time_ns.saturating_sub(start)))?;
+        reasons
+            .iter()
+            .try_for_each(|reason| put(format_args!("{:17}{reason}\n", "")))
     })
 }
 
@@ -46,12 +60,31 @@ pub(super) fn ends(directory: &Directory, between: &Between) -> anyhow::Result<[
 }
 
 /// The programs look for one address on each side; the rest is left to this process.
-pub(super) fn watch<R: Record>(bpffs: &Path, ends: &[End; 2]) -> Result<Watch<R>, DataPathError> {
-    let [one, other] = ends.each_ref().map(|end| match end.first() {
+pub(super) fn chosen(
+    directory: &Directory,
+    between: &Between,
+    wanted: u32,
+) -> anyhow::Result<Traced> {
+    let [one, other] = ends(directory, between)?.map(|end| match end.first() {
         Some(only) if end.len() == 1 => *only,
         Some(_) | None => Addr::NONE,
     });
-    Watch::open(bpffs, one, other)
+    let programs = (between.programs.iter()).fold(0, |bits, program| bits | 1 << program.index());
+    let mut traced = Traced {
+        wanted,
+        one,
+        other,
+        programs,
+        ..Traced::default()
+    };
+    if let Some(name) = &between.network {
+        let unknown =
+            || format!("no network {name} is known to this node; it knows those of its tasks");
+        let subnet = directory.subnet(name).with_context(unknown)?;
+        traced.subnet_be = subnet.address.to_bits().to_be();
+        traced.netmask_be = subnet.mask().to_be();
+    }
+    Ok(traced)
 }
 
 fn end(directory: &Directory, name: &str) -> anyhow::Result<End> {
@@ -88,11 +121,13 @@ fn line(directory: &Directory, step: &Step, since_ns: u64) -> String {
         format!("; went on as {}", packet(directory, &step.after))
     };
     let before = packet(directory, &step.before);
-    let (millis, length) = (since_ns / 1_000_000, step.length);
+    let length = match step.length {
+        0 => String::new(), // a socket
+        bytes => format!(", {bytes} bytes"),
+    };
+    let millis = since_ns / 1_000_000;
     let micros = since_ns / 1000 % 1000;
-    format!(
-        "{millis:>7}.{micros:03} ms {program}: {before}, {length} bytes: {verdict}{reason}{became}\n"
-    )
+    format!("{millis:>7}.{micros:03} ms {program}: {before}{length}: {verdict}{reason}{became}\n")
 }
 
 /// The ends of a packet, with their names.

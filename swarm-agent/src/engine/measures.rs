@@ -1,19 +1,55 @@
 //! Measures what only the agent of this node knows: its data path, and the log of its manager.
 
-use std::{collections::BTreeMap, path::Path};
+use std::{path::Path, time::Duration};
 
 use swarm_agent_datapath::{Counters, DataPath, DataPathError, fill::Fills};
 use swarm_agent_engine_api::HostError;
 use swarm_api::metrics::{Kind, Metrics};
-use swarm_common::verdict::DropReason;
+use swarm_common::{maps::ServiceStats, verdict::DropReason};
 
 use crate::{
-    directory::{Directory, ServiceOn},
+    directory::Directory,
     membership::{Member, failed},
 };
 
-/// Which service a number of the data path stands for, and on which network.
-type Names = BTreeMap<u32, ServiceOn>;
+/// The labels of each backend, and what was counted for it.
+type Backends = Vec<([(&'static str, String); 4], ServiceStats)>;
+
+/// Name, description and value of a counter.
+type OfBackend = (&'static str, &'static str, fn(&ServiceStats) -> u64);
+
+const OF_BACKENDS: [OfBackend; 6] = [
+    (
+        "swarm_service_packets_total",
+        "Packets of clients that this node has balanced",
+        |stats| stats.packets,
+    ),
+    (
+        "swarm_service_bytes_total",
+        "Bytes of these packets",
+        |stats| stats.bytes,
+    ),
+    (
+        "swarm_service_connections_total",
+        "New connections, and first datagrams, that this node has balanced",
+        |stats| stats.new_flows,
+    ),
+    (
+        "swarm_service_requests_total",
+        "Datagrams, and writes of clients to their connections",
+        |stats| stats.requests,
+    ),
+    (
+        "swarm_service_refused_total",
+        "Packets to the service while no task could take them",
+        |stats| stats.no_backend,
+    ),
+    (
+        "swarm_service_handshakes_total",
+        "Connections whose beginning was timed",
+        |stats| stats.handshakes,
+    ),
+];
 
 /// Adds all of it. A host that is in no swarm has neither.
 pub(super) async fn add(member: &Member, metrics: &mut Metrics) -> Result<(), HostError> {
@@ -26,10 +62,10 @@ pub(super) async fn add(member: &Member, metrics: &mut Metrics) -> Result<(), Ho
     let (bpffs, directory) = (parts.options.bpffs.clone(), Directory::of(&assigned));
     let read = tokio::task::spawn_blocking(move || read(&bpffs, &directory)).await;
     let read = read.map_err(|error| failed("measuring the data path", &error))?;
-    let (counters, fills, names) =
+    let (counters, fills, backends) =
         read.map_err(|error| failed("measuring the data path", &error))?;
     add_packets(&counters, metrics);
-    add_services(&counters, &names, metrics);
+    add_services(&backends, metrics);
     add_fill(&fills, metrics);
     if membership.manager {
         add_log(member, metrics).await?;
@@ -37,10 +73,20 @@ pub(super) async fn add(member: &Member, metrics: &mut Metrics) -> Result<(), Ho
     Ok(())
 }
 
-fn read(bpffs: &Path, directory: &Directory) -> Result<(Counters, Fills, Names), DataPathError> {
+fn read(bpffs: &Path, directory: &Directory) -> Result<(Counters, Fills, Backends), DataPathError> {
     let observer = DataPath::attach_existing(bpffs)?;
-    let names = directory.numbers(&observer)?;
-    Ok((observer.counters()?, observer.fills()?, names))
+    let counted = directory.counted(&observer)?.into_iter();
+    let backends = counted.map(|((on, backend_be), stats)| {
+        let [task, address] = directory.backend(&on, backend_be);
+        let labels = [
+            ("service", on.service),
+            ("network", on.network),
+            ("task", task),
+            ("address", address),
+        ];
+        (labels, stats)
+    });
+    Ok((observer.counters()?, observer.fills()?, backends.collect()))
 }
 
 fn add_packets(counters: &Counters, metrics: &mut Metrics) {
@@ -82,41 +128,22 @@ fn add_packets(counters: &Counters, metrics: &mut Metrics) {
     );
 }
 
-fn add_services(counters: &Counters, names: &Names, metrics: &mut Metrics) {
-    let named = || {
-        let services = counters.services.iter();
-        services.filter_map(|(number, stats)| {
-            let on = names.get(number)?;
-            let labels = [
-                ("service", on.service.clone()),
-                ("network", on.network.clone()),
-            ];
-            Some((labels, stats))
-        })
-    };
+fn add_services(backends: &Backends, metrics: &mut Metrics) {
+    let all = || backends.iter().cloned();
+    for (name, help, value) in OF_BACKENDS {
+        metrics.add(
+            Kind::Counter,
+            name,
+            help,
+            all().map(|(labels, stats)| (labels, value(&stats))),
+        );
+    }
+    let seconds = |stats: ServiceStats| Duration::from_nanos(stats.handshake_ns).as_secs_f64();
     metrics.add(
         Kind::Counter,
-        "swarm_service_packets_total",
-        "Packets of clients that this node has balanced",
-        named().map(|(labels, stats)| (labels, stats.packets)),
-    );
-    metrics.add(
-        Kind::Counter,
-        "swarm_service_bytes_total",
-        "Bytes of these packets",
-        named().map(|(labels, stats)| (labels, stats.bytes)),
-    );
-    metrics.add(
-        Kind::Counter,
-        "swarm_service_connections_total",
-        "New connections, and first datagrams, that this node has balanced",
-        named().map(|(labels, stats)| (labels, stats.new_flows)),
-    );
-    metrics.add(
-        Kind::Counter,
-        "swarm_service_refused_total",
-        "Packets to the service while no task could take them",
-        named().map(|(labels, stats)| (labels, stats.no_backend)),
+        "swarm_service_handshake_seconds_total",
+        "Sum of the times from SYN to SYN+ACK of those connections",
+        all().map(|(labels, stats)| (labels, seconds(stats))),
     );
 }
 

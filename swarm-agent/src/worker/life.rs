@@ -4,11 +4,11 @@
 use std::time::Duration;
 
 use swarm_agent_executor::{Error as ExecutorError, Exit, Status};
+use swarm_agent_session::Backoff;
 use swarm_core::worker::{Health, HealthStatus, Outcome};
 use tokio::{sync::watch, time::sleep};
 
 use super::{Report, runner::Runner, spec::uses_host_network};
-use crate::backoff::Backoff;
 
 /// Pauses before the executor is asked again after it failed.
 pub(super) const RETRY: Backoff = Backoff::new(Duration::from_millis(200), Duration::from_secs(5));

@@ -4,12 +4,12 @@
 use std::{io::ErrorKind, time::Duration};
 
 use swarm_agent_net::{NetError, sockets::Sockets};
+use swarm_agent_session::Backoff;
 use swarm_core::worker::{Listening, Look, OpenPorts, Outcome};
 use tokio::time::{Instant, sleep};
 use tracing::warn;
 
 use super::{Report, runner::Runner};
-use crate::backoff::Backoff;
 
 /// Pauses between looks at a task that was just started.
 const STARTING: Backoff = Backoff::new(Duration::from_millis(10), Duration::from_millis(100));

@@ -2,46 +2,56 @@
 //! task follow them. It saves what must survive a restart, and reports the tasks' states. While no manager answers, it continues
 //! with the last assignments.
 
+mod adoption;
 mod life;
 mod listening;
 mod local;
 mod memory;
+mod notices;
+mod presence;
 mod runner;
 pub(crate) mod spec;
 mod sweep;
 #[cfg(test)]
 mod tests;
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{
+    collections::BTreeMap,
+    net::{IpAddr, Ipv4Addr},
+    sync::Arc,
+    time::Duration,
+};
 
 pub(crate) use local::LocalTasks;
 use local::{LocalTask, free_local_address};
 use memory::Memory;
+use presence::{HostPairError, Presence};
 use runner::{Runner, rejected};
-use swarm_agent_executor::{Container, ContainerFile, ContainerId, Executor, Status};
+use swarm_agent_executor::{Container, ContainerFile, ContainerId, Executor};
 use swarm_agent_net::{
-    NetError, Netlink, Sandboxes,
+    Netlink, Sandboxes,
     dns::{NameTable, NetworkNames, SharedNames, Upstreams},
-    host_pair::{self, HostPair},
+    sockets::abort_connections,
 };
+pub(crate) use swarm_agent_session::WorkerCommand as Command;
 use swarm_core::{
-    datapath::{self, LocalInterface, Owner},
-    dispatch::{self, Assignment, AssignmentKey, Assignments, Delta},
+    datapath,
+    dispatch::{self, Assignment, AssignmentKey, Assignments, Delta, Heard, Notice},
     id::{NetworkId, TaskId},
-    model::{Attachment, Network, NodeDescription, Task, TaskState},
-    worker::{ContainerState, adopt},
+    model::{Network, NodeDescription, Task, TaskState},
+    worker::adopt,
 };
 use swarm_proto::client::AgentEvent;
 pub(crate) use sweep::{remove_containers, remove_namespaces};
 use tokio::{
     sync::{mpsc, oneshot, watch},
-    time::{MissedTickBehavior, interval},
+    time::{Instant, MissedTickBehavior, interval},
 };
 use tokio_util::task::AbortOnDropHandle;
-use tracing::{debug, error, info, warn};
+use tracing::{debug, error, warn};
 
 use crate::{
-    data_plane::{DataPlane, DataPlaneError},
+    data_plane::DataPlane,
     stand_in::StandIn,
     state::{StateDir, StateError},
 };
@@ -49,7 +59,7 @@ use crate::{
 /// Time between two looks for containers that belong to no task.
 const SWEEP_PERIOD: Duration = Duration::from_mins(1);
 
-/// Most commands that are taken at once.
+/// Most commands, or notices, that are taken at once.
 const MAX_COMMANDS: usize = 64;
 
 /// What runners use of the host.
@@ -57,6 +67,8 @@ const MAX_COMMANDS: usize = 64;
 pub(crate) struct HostServices {
     /// The host, as templates of services name it.
     pub(crate) description: NodeDescription,
+    /// The host's address for packets between nodes.
+    pub(crate) address: IpAddr,
     /// Runs containers.
     pub(crate) executor: Arc<dyn Executor>,
     /// Makes task networks.
@@ -71,28 +83,6 @@ pub(crate) struct HostServices {
     pub(crate) stand_in: StandIn,
     /// Longest IP packet of a task, in bytes.
     pub(crate) task_mtu: u32,
-}
-
-/// Why the host itself is not connected to the ingress network.
-#[derive(Debug, thiserror::Error)]
-enum HostPairError {
-    /// Its interfaces could not be made.
-    #[error(transparent)]
-    Network(#[from] NetError),
-    /// The data path did not take them.
-    #[error(transparent)]
-    Plane(#[from] DataPlaneError),
-}
-
-/// What the worker is told.
-#[derive(Debug)]
-pub(crate) enum Command {
-    /// A session was opened and takes the reports from now on.
-    Connected(mpsc::UnboundedSender<AgentEvent>),
-    /// The next change of the assignments.
-    Assignments(Delta),
-    /// End and forget every task. The answer comes when the last one has ended.
-    Clear(oneshot::Sender<()>),
 }
 
 /// What runners and the sweep tell the worker.
@@ -128,8 +118,15 @@ pub(crate) struct Worker {
     running: BTreeMap<TaskId, Handle>,
     reports: mpsc::UnboundedSender<Report>,
     session: Option<mpsc::UnboundedSender<AgentEvent>>,
-    /// The host's own address on the ingress network, once its interface exists.
-    host_pair: Option<Attachment>,
+    /// The host's own address on the ingress network, once its interface exists, and what keeps it.
+    host_pair: Option<(datapath::LocalInterface, AbortOnDropHandle<()>)>,
+    /// The tasks of this node that have ended without the managers' knowledge.
+    notice: watch::Sender<Notice>,
+    /// Those of other nodes.
+    heard: Heard,
+    received: mpsc::Sender<notices::Received>,
+    started: Instant,
+    shortcuts: datapath::Shortcuts,
     /// The sweep that is under way, or was last.
     sweep: Option<AbortOnDropHandle<()>>,
     /// Answered when the last runner has ended.
@@ -145,6 +142,7 @@ impl Worker {
     ) -> mpsc::UnboundedSender<Command> {
         let (commands, inbox) = mpsc::unbounded_channel();
         let (reports, outcomes) = mpsc::unbounded_channel();
+        let (received, notices) = mpsc::channel(MAX_COMMANDS);
         let assignments = readable(state.assignments(), "the last assignments").flatten();
         let mut worker = Self {
             assigned: assignments.is_some(),
@@ -158,6 +156,11 @@ impl Worker {
             reports,
             session: None,
             host_pair: None,
+            notice: watch::Sender::default(),
+            heard: Heard::default(),
+            received,
+            started: Instant::now(),
+            shortcuts: datapath::Shortcuts::default(),
             sweep: None,
             clearing: None,
         };
@@ -165,36 +168,19 @@ impl Worker {
         if worker.assigned {
             worker.adopt_tasks().await;
         }
-        tokio::spawn(worker.run(inbox, outcomes));
+        tokio::spawn(worker.run(inbox, outcomes, notices));
         commands
-    }
-
-    /// Takes over the tasks of an earlier agent. The data path learns every interface before it gets its first plan; otherwise
-    /// entries would vanish and come back while packets use them. Returns whether the kernel's maps are programmed.
-    async fn adopt_tasks(&mut self) -> bool {
-        let tasks: Vec<Task> = dispatch::tasks(&self.assignments).cloned().collect();
-        let mut runners: Vec<Runner> = tasks
-            .into_iter()
-            .filter_map(|task| self.runner(task))
-            .collect();
-        for runner in &mut runners {
-            runner.adopt().await;
-        }
-        let programmed = self.follow().await;
-        for runner in runners {
-            tokio::spawn(runner.run());
-        }
-        programmed
     }
 
     async fn run(
         mut self,
         mut inbox: mpsc::UnboundedReceiver<Command>,
         mut outcomes: mpsc::UnboundedReceiver<Report>,
+        mut notices: mpsc::Receiver<notices::Received>,
     ) {
         let mut sweeps = interval(SWEEP_PERIOD);
         sweeps.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let mut commands = Vec::new();
+        let (mut commands, mut heard) = (Vec::new(), Vec::new());
         loop {
             self.memory.save(&self.assignments, &self.local);
             tokio::select! {
@@ -203,7 +189,13 @@ impl Worker {
                     _ => self.follow_commands(commands.drain(..)).await,
                 },
                 Some(report) = outcomes.recv() => self.report(report).await,
-                _ = sweeps.tick() => self.start_sweep(),
+                _ = notices.recv_many(&mut heard, MAX_COMMANDS) => self.hear(heard.drain(..)).await,
+                _ = sweeps.tick() => {
+                    self.start_sweep();
+                    if self.heard.expire(self.started.elapsed()) {
+                        self.follow().await;
+                    }
+                }
                 () = self.memory.written() => {}
             }
         }
@@ -238,6 +230,7 @@ impl Worker {
             Command::Clear(done) => {
                 self.assignments.clear();
                 self.session = None;
+                self.host_pair = None;
                 self.follow().await;
                 self.clearing = Some(done);
                 self.finish_clearing().await;
@@ -280,7 +273,13 @@ impl Worker {
                     task.id.clone(),
                     local.status.clone(),
                 )]));
+                let has_ended = local.status.state.is_terminal();
+                // The managers have taken a task out of service before they stop it.
+                let is_unplanned = has_ended && local.status.state != TaskState::Shutdown;
                 self.local.insert(task.id, local);
+                if is_unplanned && !task.attachments.is_empty() {
+                    self.follow().await;
+                }
             }
             Report::Forgotten(task) => {
                 self.local.remove(&task.id);
@@ -296,6 +295,17 @@ impl Worker {
         }
         self.memory.tasks_changed();
         self.finish_clearing().await;
+    }
+
+    /// Takes the tasks out of service of which other nodes say that they have ended.
+    async fn hear(&mut self, notices: impl Iterator<Item = notices::Received>) {
+        let (mut is_news, uptime) = (false, self.started.elapsed());
+        for (sender, tasks) in notices {
+            is_news |= self.heard.hear(&self.assignments, sender, &tasks, uptime);
+        }
+        if is_news {
+            self.follow().await;
+        }
     }
 
     async fn finish_clearing(&mut self) {
@@ -315,20 +325,24 @@ impl Worker {
         if let Err(problem) = self.follow_host_pair().await {
             error!(error = %problem, "processes of this host do not reach published ports");
         }
-        let programmed = match self.host.plane.assign(self.assignments.clone()).await {
+        let in_service = Arc::new(self.in_service());
+        let programmed = match self.host.plane.assign(Arc::clone(&in_service)).await {
             Ok(()) => true,
             Err(problem) => {
                 error!(error = %problem, "data path not programmed");
                 false
             }
         };
+        for (task, backends) in self.shortcuts.follow(&self.assignments) {
+            tokio::spawn(abort_connections_to(backends, task, Arc::clone(&self.host)));
+        }
         let tasks: Vec<Task> = dispatch::tasks(&self.assignments).cloned().collect();
         for task in tasks {
             self.order(task);
         }
         for (id, handle) in &self.running {
             match self.assignments.get(&AssignmentKey::Task(id.clone())) {
-                Some(Assignment::Task(task)) => handle.names.replace(self.names(task)),
+                Some(Assignment::Task(task)) => handle.names.replace(names(&in_service, task)),
                 Some(_) | None => {
                     handle.orders.send_replace(TaskState::Remove);
                 }
@@ -338,41 +352,40 @@ impl Worker {
         programmed
     }
 
+    /// The assignments without the tasks that are known to have ended. The other nodes are told of this node's.
+    fn in_service(&self) -> Assignments {
+        let state = |task: &TaskId| Some(self.local.get(task)?.status.state);
+        let has_ended = |task: &TaskId| state(task).is_some_and(TaskState::is_terminal);
+        self.notice
+            .send_replace(Notice::of(&self.assignments, has_ended));
+        dispatch::withdraw(&self.assignments, |task| {
+            has_ended(task) || self.heard.has_ended(task)
+        })
+    }
+
     /// Gives the host its address on the ingress network, through which its own processes reach published ports.
     async fn follow_host_pair(&mut self) -> Result<(), HostPairError> {
-        let wanted = match self.assignments.get(&AssignmentKey::IngressAddress) {
-            Some(Assignment::IngressAddress(attachment)) => Some(attachment.clone()),
-            Some(_) | None => None,
+        let Some(interface) = presence::wanted(&self.assignments) else {
+            return match self.host_pair.take().map(drop) {
+                Some(()) => presence::end(&self.host).await,
+                None => Ok(()),
+            };
         };
-        let Some(attachment) = wanted.filter(|wanted| self.host_pair.as_ref() != Some(wanted))
-        else {
+        if self
+            .host_pair
+            .as_ref()
+            .is_some_and(|(present, _)| *present == interface)
+        {
             return Ok(());
+        }
+        let presence = Presence {
+            host: Arc::clone(&self.host),
+            interface: interface.clone(),
+            notice: self.notice.subscribe(),
+            received: self.received.clone(),
         };
-        let key = AssignmentKey::Network(attachment.network.clone());
-        let Some(Assignment::Network(Network {
-            allocation: Some(allocation),
-            ..
-        })) = self.assignments.get(&key)
-        else {
-            return Ok(()); // the network comes with a later delta
-        };
-        let (subnet, gateway) = (allocation.subnet, allocation.gateway);
-        let pair = HostPair {
-            address: attachment.address,
-            prefix_len: attachment.prefix_len,
-            mtu: self.host.task_mtu,
-        };
-        let indexes = host_pair::ensure(&self.host.netlink, pair).await?;
-        let interface = LocalInterface {
-            owner: Owner::Host,
-            network: Some(attachment.network.clone()),
-            address: attachment.address,
-            subnet,
-            gateway,
-            ifindex: indexes.datapath,
-        };
-        self.host.plane.attach(Owner::Host, vec![interface]).await?;
-        self.host_pair = Some(attachment);
+        self.host_pair = None; // or the former address would be put back
+        self.host_pair = Some((interface, presence.start().await?));
         Ok(())
     }
 
@@ -410,7 +423,7 @@ impl Worker {
             }
         };
         let (orders, inbox) = watch::channel(task.desired_state);
-        let names = Arc::new(SharedNames::new(self.names(&task)));
+        let names = Arc::new(SharedNames::new(names(&self.assignments, &task)));
         self.running.insert(
             task.id.clone(),
             Handle {
@@ -475,26 +488,6 @@ impl Worker {
         of_task.collect()
     }
 
-    fn names(&self, task: &Task) -> NameTable {
-        let views = datapath::names(&self.assignments, task).into_iter();
-        let networks = views.map(|view| NetworkNames {
-            network: view.network,
-            names: view
-                .names
-                .into_iter()
-                .map(|(name, addresses)| (name, addresses.into_iter().map(Into::into).collect()))
-                .collect(),
-            reverse: view
-                .reverse
-                .into_iter()
-                .map(|(address, name)| (address.into(), name))
-                .collect(),
-        });
-        NameTable {
-            networks: networks.collect(),
-        }
-    }
-
     fn tell(&self, event: AgentEvent) {
         if let Some(session) = &self.session
             && session.send(event).is_err()
@@ -502,56 +495,6 @@ impl Worker {
             // The session has ended. The next one starts with a report of all tasks.
             debug!("report kept for the next session");
         }
-    }
-
-    /// Finds out what became of the tasks' containers while no agent ran.
-    async fn adopt_containers(&mut self) {
-        let containers = match self.host.executor.list().await {
-            Ok(containers) => containers,
-            Err(problem) => {
-                error!(error = %problem, "containers not listed, tasks keep their last known state");
-                self.unseen = true;
-                return;
-            }
-        };
-        let mut found = BTreeMap::new();
-        for container in containers {
-            let state = match container.status {
-                Status::Created => ContainerState::Created,
-                Status::Running { .. } => ContainerState::Running,
-                // Waiting for the container returns its exit code, or that this is not known.
-                Status::Exited { .. } | Status::Lost { .. } => ContainerState::Exited { code: 0 },
-            };
-            found.insert(container.id.to_string(), state);
-            self.recognise(&container);
-        }
-        for local in self.local.values_mut() {
-            let container = found.get(&local.container_id).copied();
-            let state = adopt(local.status.state, container);
-            if state == TaskState::Failed && local.status.state != TaskState::Failed {
-                local.status.err = String::from("container vanished while the agent was away");
-            }
-            local.status.state = state;
-        }
-    }
-
-    /// Takes a container as its task's if nothing else is known of the task, because the file with the tasks' states was lost.
-    fn recognise(&mut self, container: &Container) {
-        let label = container.spec.labels.get(spec::TASK_LABEL);
-        let Some(task) = label.and_then(|id| id.parse::<TaskId>().ok()) else {
-            return;
-        };
-        if self.assigned
-            && !self
-                .assignments
-                .contains_key(&AssignmentKey::Task(task.clone()))
-        {
-            return; // the sweep ends it
-        }
-        self.local.entry(task).or_insert_with_key(|task| {
-            info!(%task, container = %container.id, "container recognised by its label");
-            LocalTask::new(container.id.to_string())
-        });
     }
 
     /// Looks for containers that belong to no task, unless the last look still goes on.
@@ -576,6 +519,36 @@ impl Worker {
             warn!(problem, "something of a removed task stays");
         }
         sweep::strays(found, &self.local)
+    }
+}
+
+/// Tells the processes of a task that wait for lost backends.
+async fn abort_connections_to(backends: Vec<Ipv4Addr>, task: TaskId, host: Arc<HostServices>) {
+    if let Ok(Some(namespace)) = host.sandboxes.namespace(task.as_str())
+        && let Err(error) = abort_connections(&namespace, &backends).await
+    {
+        warn!(%task, %error, "connections to a lost backend stay open");
+    }
+}
+
+/// The names that a task resolves.
+fn names(assignments: &Assignments, task: &Task) -> NameTable {
+    let views = datapath::names(assignments, task).into_iter();
+    let networks = views.map(|view| NetworkNames {
+        network: view.network,
+        names: view
+            .names
+            .into_iter()
+            .map(|(name, addresses)| (name, addresses.into_iter().map(Into::into).collect()))
+            .collect(),
+        reverse: view
+            .reverse
+            .into_iter()
+            .map(|(address, name)| (address.into(), name))
+            .collect(),
+    });
+    NameTable {
+        networks: networks.collect(),
     }
 }
 

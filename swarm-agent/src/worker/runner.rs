@@ -281,6 +281,7 @@ impl Runner {
                     subnet,
                     gateway,
                     ifindex: interface.host_ifindex,
+                    netns: applied.cookie,
                 },
             )
             .collect()

@@ -7,7 +7,7 @@ use nix::{
     sched::{CloneFlags, unshare},
 };
 use swarm_agent_executor::{
-    Behaviour, ContainerSetup, FailingExecutor, FakeExecutor, Health, PullRequest, Reaction,
+    Behaviour, ContainerSetup, FailingExecutor, FakeExecutor, Health, PullRequest, Reaction, Status,
 };
 use swarm_core::{
     model::{Endpoint, Healthcheck, PortConfig, TaskStatus},
@@ -65,6 +65,7 @@ impl Bench {
     fn host(&self) -> Arc<HostServices> {
         let plane = DataPlane::scripted(std::iter::repeat_n(Ok(()), 1000));
         Arc::new(HostServices {
+            address: [127, 0, 0, 1].into(),
             description: NodeDescription::default(),
             executor: Arc::new(self.containerd.clone()),
             sandboxes: Sandboxes::open(self.dir.path().join("netns")).unwrap(),

@@ -15,6 +15,8 @@ pub const SYN: u8 = 0x02;
 /// Flag bits of [`TcpHdr::flags`].
 pub const RST: u8 = 0x04;
 /// Flag bits of [`TcpHdr::flags`].
+pub const PSH: u8 = 0x08;
+/// Flag bits of [`TcpHdr::flags`].
 pub const ACK: u8 = 0x10;
 
 /// The header.

@@ -11,6 +11,8 @@ use crate::maps::ServiceValue;
 pub struct ServiceStatsKey {
     /// [`ServiceValue::service`].
     pub service: u32,
+    /// IPv4 address of the backend; 0 for packets that found none.
+    pub backend_be: u32,
 }
 
 /// `service_stats` value, per CPU.
@@ -25,6 +27,39 @@ pub struct ServiceStats {
     pub new_flows: u64,
     /// Packets refused because there was no backend.
     pub no_backend: u64,
+    /// Datagrams, and TCP segments that end a write of the client (PSH).
+    pub requests: u64,
+    /// SYNs whose answer was timed.
+    pub handshakes: u64,
+    /// Sum of the times from those SYNs to their SYN+ACK, in nanoseconds.
+    pub handshake_ns: u64,
+}
+
+impl ServiceStats {
+    /// Nothing was counted.
+    pub const ZERO: Self = Self {
+        packets: 0,
+        bytes: 0,
+        new_flows: 0,
+        no_backend: 0,
+        requests: 0,
+        handshakes: 0,
+        handshake_ns: 0,
+    };
+
+    /// The sum of two counts.
+    #[must_use]
+    pub fn plus(self, other: &Self) -> Self {
+        Self {
+            packets: self.packets + other.packets,
+            bytes: self.bytes + other.bytes,
+            new_flows: self.new_flows + other.new_flows,
+            no_backend: self.no_backend + other.no_backend,
+            requests: self.requests + other.requests,
+            handshakes: self.handshakes + other.handshakes,
+            handshake_ns: self.handshake_ns + other.handshake_ns,
+        }
+    }
 }
 
 /// `drops` value, per CPU.
@@ -61,12 +96,18 @@ pub struct Turnover {
 #[repr(C)]
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
 pub struct Traced {
-    /// 1 if any are reported, 2 if they are copied as well.
+    /// 0 while nobody watches, else [`Self::REPORTED`], [`Self::COPIED`] or [`Self::EXPLAINED`].
     pub wanted: u32,
     /// An end of the packets, or [`Addr::NONE`] for all packets.
     pub one: Addr,
     /// Their other end, or [`Addr::NONE`].
     pub other: Addr,
+    /// A bit for the number of each program that reports; 0 for all.
+    pub programs: u32,
+    /// A subnet in which an end must be.
+    pub subnet_be: u32,
+    /// Its mask; 0 for all packets.
+    pub netmask_be: u32,
 }
 
 /// A record of the `steps` ring buffer: what a program did with a packet.
@@ -117,12 +158,32 @@ pub struct Frame {
 impl Traced {
     /// [`Self::wanted`] if packets are copied.
     pub const COPIED: u32 = 2;
+    /// [`Self::wanted`] if programs report their decisions.
+    pub const REPORTED: u32 = 1;
+    /// [`Self::wanted`] if they log their reasons as well.
+    pub const EXPLAINED: u32 = 3;
+
+    /// Whether the program with this number reports.
+    #[inline(always)]
+    fn has(&self, program: u32) -> bool {
+        self.programs == 0 || self.programs.wrapping_shr(program) & 1 != 0
+    }
 
     /// Whether a packet is between the two ends, in either direction.
     #[inline(always)]
-    pub fn covers(&self, packet: &FlowKey) -> bool {
+    fn covers(&self, packet: &FlowKey) -> bool {
         let touches = |end: Addr| end.is_none() || packet.src == end || packet.dst == end;
         touches(self.one) && touches(self.other)
+    }
+
+    /// Whether a program reports a packet that came as `before` and went on as `after`.
+    #[inline(always)]
+    pub fn selects(&self, program: u32, before: &FlowKey, after: &FlowKey) -> bool {
+        let is_inside = |end: Addr| end.to_be32() & self.netmask_be == self.subnet_be;
+        let has_end_inside = |packet: &FlowKey| is_inside(packet.src) || is_inside(packet.dst);
+        self.has(program)
+            && (self.covers(before) || self.covers(after))
+            && (has_end_inside(before) || has_end_inside(after))
     }
 }
 

@@ -1,7 +1,10 @@
 //! The part of a node's plan that spreads connections: virtual addresses, published ports, their tables of backends, and who may
 //! reach a port.
 
-use alloc::{collections::BTreeMap, vec::Vec};
+use alloc::{
+    collections::{BTreeMap, BTreeSet},
+    vec::Vec,
+};
 use core::net::Ipv4Addr;
 
 use swarm_common::{
@@ -10,7 +13,7 @@ use swarm_common::{
     maps::{
         BY_CLIENT, BackendKey, BackendValue, DIRECT, ENDPOINT_GUARDED, ENDPOINT_RETIRED,
         EndpointKey, INGRESS_VNI, LOCAL_VNI, MAGLEV_SIZE, OF_ONE_NODE, PublishedKey,
-        PublishedValue, RESTRICTED, ServiceKey, ServiceValue,
+        PublishedValue, RESTRICTED, ServiceKey, ServiceValue, SiteKey, SiteValue,
     },
 };
 
@@ -21,7 +24,8 @@ use super::{
 };
 use crate::{
     dispatch::{EndpointInfo, ServiceInfo},
-    id::{NetworkId, ServiceId, TaskId},
+    id::{NetworkId, NodeId, ServiceId, TaskId},
+    level,
     model::{Attachment, Labels, PortConfig, Protocol, PublishMode, Subnet, Task},
     traffic::{Rules, in_both},
 };
@@ -138,18 +142,37 @@ fn mesh_port(
     // Labels are checked before they are stored. Should they say nothing after all, then nobody reaches the ports.
     let rules = Rules::read(labels).ok();
     let sources = sources(view, rules.as_ref(), port);
+    let tasks = view.endpoints.iter().filter(|endpoint| {
+        endpoint.service.as_ref() == Some(&service.id) && endpoint.network == *ingress
+    });
     if sources.is_some() {
-        let endpoints = view.endpoints.iter().filter(|endpoint| {
-            endpoint.service.as_ref() == Some(&service.id) && endpoint.network == *ingress
-        });
-        endpoints.for_each(|endpoint| guard((INGRESS_VNI, endpoint.address), maps));
+        tasks
+            .clone()
+            .for_each(|task| guard((INGRESS_VNI, task.address), maps));
     }
     let (number, backends) = *table;
+    sites(view, number, tasks.map(|task| &task.node).collect(), maps);
     let flags = by_client(labels) | direct(rules.as_ref());
     if !is_former {
         publish(port, (number, backends), flags, sources, maps);
     } else if !is_published(port, maps) {
         publish(port, (number, 0), flags, sources, maps);
+    }
+}
+
+/// Lists the other nodes that may have a connection of a service. The list is empty while one of them would not answer the question for it.
+fn sites(view: &View<'_>, service: u32, mut nodes: BTreeSet<&NodeId>, maps: &mut DesiredMaps) {
+    nodes.remove(&view.facts.node);
+    let peers = nodes.iter().filter_map(|node| view.peers.get(node));
+    if peers
+        .clone()
+        .all(|peer| peer.feature_level >= level::SEARCHING)
+    {
+        for (position, peer) in (0..).zip(peers) {
+            let node = Addr::from(peer.data_path_addr);
+            maps.sites
+                .insert(SiteKey { service, position }, SiteValue { node });
+        }
     }
 }
 

@@ -7,6 +7,7 @@ mod maglev;
 mod names;
 mod numbers;
 mod plan;
+mod shortcuts;
 mod upkeep;
 
 pub use diff::{MapDelta, diff};
@@ -14,4 +15,5 @@ pub use maglev::maglev;
 pub use names::{NetworkNames, names};
 pub use numbers::numbers;
 pub use plan::{DesiredMaps, HostNetwork, LocalFacts, LocalInterface, Nic, Owner, plan};
+pub use shortcuts::Shortcuts;
 pub use upkeep::{Chore, Upkeep};

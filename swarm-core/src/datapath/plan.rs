@@ -14,14 +14,15 @@ use swarm_common::{
     allowed::{AllowedKey, AllowedValue},
     mac,
     maps::{
-        BackendKey, BackendValue, ENDPOINT_HOST, EndpointKey, EndpointValue, INTERNAL,
+        BackendKey, BackendValue, ENDPOINT_HOST, EndpointKey, EndpointValue, INGRESS_VNI, INTERNAL,
         InterfaceKey, InterfaceValue, LOCAL_VNI, LocalAddressKey, LocalAddressValue, NIC_APART,
         NIC_SECURE, NicKey, NicValue, PEER_MERGES, PeerKey, PeerValue, PublishedKey,
-        PublishedValue, ServiceKey, ServiceValue, SourceKey, SourceValue,
+        PublishedValue, ServiceKey, ServiceValue, ShortcutKey, ShortcutValue, SiteKey, SiteValue,
+        SourceKey, SourceValue,
     },
 };
 
-use super::balancing::balancing;
+use super::{balancing::balancing, shortcuts::shortcuts};
 use crate::{
     dispatch::{Assignment, AssignmentKey, Assignments, EndpointInfo, Peer, ServiceInfo},
     id::{NetworkId, NodeId, TaskId},
@@ -40,12 +41,16 @@ pub struct DesiredMaps {
     pub sources: BTreeMap<SourceKey, SourceValue>,
     /// `services`
     pub services: BTreeMap<ServiceKey, ServiceValue>,
+    /// `shortcuts`
+    pub shortcuts: BTreeMap<ShortcutKey, ShortcutValue>,
     /// `backends`
     pub backends: BTreeMap<BackendKey, BackendValue>,
     /// `maglev`: service number to one backend number per slot
     pub maglev: BTreeMap<u32, Vec<u32>>,
     /// `published`
     pub published: BTreeMap<PublishedKey, PublishedValue>,
+    /// `sites`
+    pub sites: BTreeMap<SiteKey, SiteValue>,
     /// `allowed`
     pub allowed: BTreeMap<AllowedKey, AllowedValue>,
     /// `peers`
@@ -121,6 +126,8 @@ pub struct LocalInterface {
     pub gateway: Ipv4Addr,
     /// Index of the side that carries the program.
     pub ifindex: u32,
+    /// Cookie of the network namespace of a task; 0 for the host.
+    pub netns: u64,
 }
 
 /// The owner of a veth.
@@ -139,6 +146,7 @@ pub fn plan(assignments: &Assignments, facts: &LocalFacts) -> DesiredMaps {
     local_endpoints(&view, &mut maps);
     remote_endpoints(&view, &mut maps);
     balancing(&view, &mut maps);
+    shortcuts(&view, &mut maps);
     for peer in view.peers.values() {
         let node = Addr::from(peer.data_path_addr);
         let merges = peer.feature_level >= level::MERGING;
@@ -185,7 +193,7 @@ pub(super) struct View<'a> {
     pub(super) endpoints: Vec<&'a EndpointInfo>,
     pub(super) services: Vec<&'a ServiceInfo>,
     pub(super) tasks: BTreeMap<&'a TaskId, &'a Task>,
-    peers: BTreeMap<&'a NodeId, &'a Peer>,
+    pub(super) peers: BTreeMap<&'a NodeId, &'a Peer>,
 }
 
 impl<'a> View<'a> {
@@ -252,7 +260,9 @@ impl<'a> View<'a> {
 
 fn local_endpoints(view: &View<'_>, maps: &mut DesiredMaps) {
     for interface in &view.facts.interfaces {
-        let Some(vni) = view.vni(interface.network.as_ref()) else {
+        // The programs find the host under the number of the ingress network, also in a swarm that has none.
+        let of_host = (interface.owner == Owner::Host).then_some(INGRESS_VNI);
+        let Some(vni) = of_host.or_else(|| view.vni(interface.network.as_ref())) else {
             continue; // the last task on this network is being removed, and its assignment has gone already
         };
         let is_internal = view.is_internal(interface.network.as_ref());

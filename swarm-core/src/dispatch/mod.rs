@@ -5,6 +5,7 @@ mod assignment;
 mod diff;
 mod feed;
 mod follow;
+mod notices;
 mod progress;
 mod topic;
 mod view;
@@ -15,6 +16,7 @@ pub use assignment::{
 };
 pub use diff::{apply, key_of, snapshot};
 pub use feed::{Cursor, Feed, assignments_for};
+pub use notices::{Heard, Notice, withdraw};
 pub use progress::Progress;
 
 #[cfg(test)]

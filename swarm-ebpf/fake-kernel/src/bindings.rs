@@ -2,7 +2,7 @@
 
 pub use aya_ebpf_bindings::bindings::*;
 
-/// What a program sees of a packet: the kernel's struct without the fields for sockets. The two addresses of the packet's memory are
+/// What a program sees of a packet: the kernel's struct without most fields for sockets. The two addresses of the packet's memory are
 /// as long as the host's pointers.
 #[repr(C)]
 #[derive(Debug, Clone, Copy, Default)]
@@ -28,5 +28,11 @@ pub struct __sk_buff {
     /// Address after the last byte that is in one piece with the first.
     pub data_end: u64,
     pub gso_segs: u32,
+    /// Address of the socket that has sent it. Programs only ask whether there is one.
+    #[expect(
+        clippy::pub_underscore_fields,
+        reason = "its name in the kernel's bindings"
+    )]
+    pub __bindgen_anon_2: usize,
     pub gso_size: u32,
 }

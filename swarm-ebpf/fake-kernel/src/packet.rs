@@ -24,6 +24,9 @@ pub struct Frame {
 }
 
 impl Frame {
+    /// The hardware address of every interface.
+    pub const RECEIVER: [u8; 6] = [2, 0, 0, 0, 0, 1];
+
     /// In one piece, with complete checksums.
     pub fn new(bytes: Vec<u8>, ifindex: u32) -> Self {
         Self {
@@ -88,10 +91,15 @@ impl Packet {
         });
         let mut packet = Self {
             context: __sk_buff {
-                pkt_type: OTHER_HOST,
+                pkt_type: if frame.bytes.starts_with(&Frame::RECEIVER) {
+                    0
+                } else {
+                    OTHER_HOST
+                },
                 protocol: ether_type,
                 ifindex: frame.ifindex,
                 ingress_ifindex: frame.ifindex,
+                __bindgen_anon_2: 1, // as in the kernel's test runs
                 ..__sk_buff::default()
             },
             first_piece: frame.first_piece.max(ETHERNET).min(frame.bytes.len()),

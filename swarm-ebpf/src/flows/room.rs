@@ -1,22 +1,50 @@
 //! Makes room for a new flow: its answers must not look like those of another one.
 
+use swarm_common::hdr::ipv4;
 use swarm_common::lb;
+use swarm_common::maps::INGRESS_RETURN_VNI;
 
-use super::{Kind, Scratch, read_established};
+use super::{Kind, Scratch, read_established, read_opening};
 use crate::packet::Packet;
 use crate::{opening, published, sockets};
 
 /// [`FlowKey::direction`](swarm_common::maps::FlowKey::direction) of the entry that serves as a lock in [`take_over`].
 const TAKING: u8 = 2;
 
-/// Removes an established flow with the same key as the new one. Its connection is closing, or its backend no longer exists.
+/// Removes an established flow with the same key as the new one. Its connection is closing, or it gets another backend.
 #[inline(always)]
 pub(super) fn forget<K: Kind>(scratch: &mut Scratch) {
     scratch.former.key = scratch.this.key;
     if read_established(K::established(), &mut scratch.former).is_some() {
         scratch.former.reverse_into(&mut scratch.other);
+        if scratch.this.key.proto == ipv4::UDP || scratch.former.value.vni == INGRESS_RETURN_VNI {
+            opening::put::<K>(&scratch.other); // for the answers that the former backend still owes
+        }
         let _gone = K::established().remove(&scratch.other.key);
         let _gone = K::established().remove(&scratch.this.key);
+    }
+}
+
+/// Writes the flow in `scratch.this` over its entries, in the map that has them.
+#[inline(never)]
+pub(super) fn replace<K: Kind>(scratch: &mut Scratch) {
+    /// `BPF_EXIST` (linux/bpf.h): the update fails if the key is missing.
+    const EXISTING: u64 = 2;
+    scratch.this.reverse_into(&mut scratch.other);
+    let node = scratch.this.value.node;
+    // The answers have numbers of their own.
+    if read_established(K::established(), &mut scratch.other).is_some()
+        || read_opening(K::opening(), &mut scratch.other).is_some()
+    {
+        scratch.other.value.node = node;
+    }
+    for half in [&scratch.other, &scratch.this] {
+        if K::established()
+            .insert(&half.key, &half.value, EXISTING)
+            .is_err()
+        {
+            opening::put::<K>(half);
+        }
     }
 }
 

@@ -1,6 +1,6 @@
 //! Sends a connection of a node's own process to a backend of the published port it names.
 //!
-//! - acts only on sockets of the agent's network namespace, and on questions of tasks to their resolver;
+//! - acts only on sockets of the agent's network namespace, on questions of tasks to their resolver, and on their shortcuts to services;
 //! - refuses datagrams to the data path port of another node, and nothing else;
 //! - one program for IPv4 sockets and one for IPv6 sockets, with which many runtimes speak IPv4 as well.
 

@@ -1,6 +1,6 @@
 //! Shows an answered datagram as coming from the address the process had sent to.
 //!
-//! - acts only on sockets of the agent's network namespace, and on questions of tasks to their resolver;
+//! - acts only on sockets of the agent's network namespace, on questions of tasks to their resolver, and on their shortcuts to services;
 //! - never refuses: 1 is the only result;
 //! - one program for IPv4 sockets and one for IPv6 sockets, with which many runtimes speak IPv4 as well.
 

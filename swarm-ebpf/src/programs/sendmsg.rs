@@ -1,6 +1,6 @@
 //! Sends a datagram of an unconnected socket to a backend of the published port it names.
 //!
-//! - acts only on sockets of the agent's network namespace, and on questions of tasks to their resolver;
+//! - acts only on sockets of the agent's network namespace, on questions of tasks to their resolver, and on their shortcuts to services;
 //! - refuses datagrams to the data path port of another node, and nothing else;
 //! - IPv6 sockets that send to an IPv4 address come here as well, and the kernel does not let a program change an IPv6 address to one.
 

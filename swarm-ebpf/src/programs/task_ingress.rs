@@ -3,7 +3,7 @@
 //! - ARP: answered for every address that exists in the network;
 //! - a checksum that the network card would write over the headers is refused;
 //! - a pair of addresses that goes to another node and was met before takes the short way (`paths`);
-//! - the source must be an address of the sender;
+//! - the source must be an address of the sender, and what a host forwards must be an answer (`transit`);
 //! - to the gateway: ping is answered, hairpinned replies go back, so do the node's answers to a task of its own, and the node's own
 //!   connections go on to published ports;
 //! - to a virtual address: backend chosen, remembered, translated;
@@ -27,7 +27,7 @@ use crate::packet::Packet;
 use crate::parse::{self, Parsed};
 use crate::{
     arp, checksum, count, deliver, echo, followers, maps, masquerade, path_mtu, paths, published,
-    refuse, trace, vip,
+    refuse, trace, transit, vip,
 };
 
 #[classifier]
@@ -70,6 +70,9 @@ fn handle(packet: Packet) -> Result<Verdict, DropReason> {
     let source_vni = check_source(parsed, ifindex, interface)?;
     if ipv4::is_multicast(parsed.tuple.dst.v4_octets()) {
         return Err(DropReason::Multicast);
+    }
+    if interface.flags & ENDPOINT_HOST != 0 && !packet.has_socket() {
+        return transit::into_overlay(packet, parsed, interface.vni);
     }
     route(packet, parsed, stamp, interface, source_vni)
 }

@@ -7,22 +7,25 @@ use swarm_common::Addr;
 use swarm_common::hdr::{EthHdr, Ipv4Hdr, eth};
 
 use crate::packet::Packet;
-use crate::{config, maps};
+use crate::reasons::Reason;
+use crate::{config, maps, transit};
 
 #[classifier]
 #[inline(always)]
 pub fn tc_tunnel_ingress(context: TcContext) -> i32 {
     let packet = Packet::new(context.skb.skb);
     // What is for others stays as the programs of others expect it.
-    if is_for_node(packet) {
+    if is_for_next_program(packet) {
         // Without memory the next program leaves the packet to the kernel, which sends it again if it is one of TCP's.
         let _no_memory = add_ethernet(packet);
+        Reason::Framed.note();
     }
     TCX_NEXT
 }
 
+/// Whether the packet is for this node, or has to be dropped.
 #[inline(always)]
-fn is_for_node(packet: Packet) -> bool {
+fn is_for_next_program(packet: Packet) -> bool {
     if packet.protocol_be() != eth::IPV4_BE {
         return false;
     }
@@ -30,7 +33,7 @@ fn is_for_node(packet: Packet) -> bool {
     packet.load::<Ipv4Hdr>(0).is_ok_and(|header| {
         let dst = Addr::v4(header.dst);
         dst == config::announced_addr() || maps::is_local_address(dst)
-    })
+    }) || transit::check(packet, false).is_err()
 }
 
 #[inline(always)]

@@ -4,13 +4,14 @@
 //!   endpoint behind it may have sent; unwrapped and delivered, replies translated back to their virtual address; forwarded and
 //!   returned packets of published ports by their reserved network;
 //! - to one of this node's addresses: answers to masqueraded flows, then published ports that no process of the node has;
-//! - everything else is not ours and passes.
+//! - everything else is not ours and passes, unless the host would forward it into the overlay (`transit`).
 
 use aya_ebpf::macros::classifier;
 use aya_ebpf::programs::TcContext;
 use swarm_common::Addr;
 use swarm_common::hdr::{ENCAP_LEN, EthHdr, VxlanHdr, eth, icmp, ipv4, tcp, udp};
 use swarm_common::lb;
+use swarm_common::mac::Search;
 use swarm_common::maps::{
     ENDPOINT_GUARDED, ENDPOINT_HOST, EndpointKey, EndpointValue, INGRESS_FORWARD_VNI,
     INGRESS_RETURN_VNI, MASQUERADE_VNI, is_encrypted,
@@ -20,8 +21,10 @@ use swarm_common::verdict::{DropReason, Program, Verdict};
 
 use crate::packet::Packet;
 use crate::parse::{self, L4, Parsed};
+use crate::search::{self, Next};
 use crate::{
-    config, count, cut, followers, fragments, maps, masquerade, paths, published, route, trace, vip,
+    config, count, cut, followers, fragments, maps, masquerade, paths, published, route, trace,
+    transit, vip,
 };
 
 #[classifier]
@@ -37,14 +40,8 @@ pub fn tc_underlay_ingress(context: TcContext) -> i32 {
 
 #[inline(always)]
 fn handle(packet: Packet) -> Result<Verdict, DropReason> {
-    if packet.is_tagged() {
-        if packet.vlan() != 0 {
-            return Ok(Verdict::Pass); // the VLAN's own interface gets it next
-        }
-        packet.remove_tag()?;
-        if packet.is_tagged() {
-            return Ok(Verdict::Pass); // the first tag was only a priority, and the next one names a VLAN
-        }
+    if is_of_vlan(packet)? {
+        return Ok(Verdict::Pass);
     }
     cut::take_rest(packet)?;
     packet.make_linear(parse::HEADERS);
@@ -55,7 +52,7 @@ fn handle(packet: Packet) -> Result<Verdict, DropReason> {
         return Ok(Verdict::Pass);
     }
     let Ok(parsed) = parse::ipv4(packet) else {
-        return Ok(Verdict::Pass);
+        return transit::check(packet, true);
     };
     let tuple = &parsed.tuple;
     if tuple.proto == ipv4::UDP
@@ -63,17 +60,31 @@ fn handle(packet: Packet) -> Result<Verdict, DropReason> {
         && (tuple.dst == config::node_addr() || tuple.dst == config::announced_addr())
         && !parsed.fragment
     {
+        // An interface on top of this one (macvlan) may have the frame's hardware address. Its own program comes next.
+        if !packet.is_for_host() {
+            return Ok(Verdict::Pass);
+        }
         return unwrap(packet, tuple.src);
     }
     let parsed = parsed.keep()?;
-    if !maps::is_local_address(parsed.tuple.dst) {
-        return to_new_address(packet, parsed);
+    if parsed.tuple.proto == ipv4::UDP {
+        transit::check(packet, true)?;
     }
-    if parsed.is_follower() {
-        return followers::incoming(packet, parsed);
-    }
-    if let Some(outcome) = masquerade::incoming(packet, parsed, MASQUERADE_VNI) {
-        return outcome;
+    to_address(packet, parsed)
+}
+
+/// Handles a packet that is not VXLAN.
+#[inline(always)]
+fn to_address(packet: Packet, parsed: &mut Parsed) -> Result<Verdict, DropReason> {
+    if maps::is_local_address(parsed.tuple.dst) {
+        if parsed.is_follower() {
+            return followers::incoming(packet, parsed);
+        }
+        if let Some(outcome) = masquerade::incoming(packet, parsed, MASQUERADE_VNI) {
+            return outcome;
+        }
+    } else if !is_for_new_address(packet, parsed) {
+        return Ok(Verdict::Pass);
     }
     let outcome = match published::lookup(parsed.tuple.proto, parsed.tuple.dport_be) {
         Some(published) => published::from_client(packet, parsed, &published),
@@ -85,16 +96,26 @@ fn handle(packet: Packet) -> Result<Verdict, DropReason> {
     outcome
 }
 
-/// For another host, or for an address that the node has got so lately that the agent's table does not have it. Of the latter only new
-/// connections to published ports matter: the node's stack would refuse them.
+/// Whether the interface of a VLAN gets the frame next. A tag that only gives a priority is removed.
 #[inline(always)]
-fn to_new_address(packet: Packet, parsed: &mut Parsed) -> Result<Verdict, DropReason> {
-    match published::lookup(parsed.tuple.proto, parsed.tuple.dport_be) {
-        Some(published) if packet.is_for_host() && route::is_own(packet, parsed.tuple.dst) => {
-            published::from_client(packet, parsed, &published)
+fn is_of_vlan(packet: Packet) -> Result<bool, DropReason> {
+    if packet.is_tagged() && packet.vlan() == 0 {
+        packet.remove_tag()?;
+        if packet.is_tagged() && packet.vlan() == 0 {
+            // The kernel would remove any number of such tags, and no program would have seen what is behind them.
+            return Err(DropReason::Protocol);
         }
-        Some(_) | None => Ok(Verdict::Pass),
     }
+    Ok(packet.is_tagged())
+}
+
+/// Whether a packet is for a published port at an address that the node has got so lately that the agent's table does not have it. The node's stack
+/// would refuse it.
+#[inline(always)]
+fn is_for_new_address(packet: Packet, parsed: &Parsed) -> bool {
+    published::is_published(parsed.tuple.proto, parsed.tuple.dport_be)
+        && packet.is_for_host()
+        && route::is_own(packet, parsed.tuple.dst)
 }
 
 #[inline(always)]
@@ -131,9 +152,21 @@ fn unwrap(packet: Packet, node: Addr) -> Result<Verdict, DropReason> {
     }
     let parsed = parsed.keep()?;
     if vni == INGRESS_FORWARD_VNI {
-        return published::forwarded(packet, parsed, mac, node);
+        return of_client(packet, parsed, Next { node, mac });
     }
     published::returned(packet, parsed)
+}
+
+/// Handles a client's packet that another node has sent, for a task or in search of one.
+#[inline(always)]
+fn of_client(packet: Packet, parsed: &mut Parsed, mut way: Next) -> Result<Verdict, DropReason> {
+    if let Some(step) = Search::read(way.mac) {
+        way = search::go_on(packet, parsed, step, way.node)?;
+        if !way.node.is_none() {
+            return search::send(packet, parsed, &way);
+        }
+    }
+    published::forwarded(packet, parsed, way.mac, way.node)
 }
 
 /// What a wrapping says about its content.

@@ -18,12 +18,16 @@ use swarm_common::maps::{DIRECT, INGRESS_FORWARD_VNI, INGRESS_RETURN_VNI};
 use swarm_common::paths::Stamp;
 use swarm_common::verdict::{DropReason, Program, Verdict};
 
-use crate::count::{self, Served};
 use crate::flows::{self, Port};
 use crate::packet::{Bytes, Wire};
 use crate::parse::{self, L4, Parsed};
+use crate::reasons::Reason;
 use crate::ways::{self, Packets, Way};
-use crate::{config, deliver, maps, masquerade, path_mtu, published, route, trace};
+use crate::{
+    config, count, deliver, maps, masquerade, path_mtu, published, route, search, stats, trace,
+};
+
+const PROGRAM: Program = Program::XdpUnderlayIngress;
 
 #[xdp(frags)]
 #[inline(always)]
@@ -32,12 +36,26 @@ pub fn xdp_underlay_ingress(context: XdpContext) -> u32 {
         context: context.ctx,
     };
     let length = frame.len();
+    let traced = trace::wanted();
+    if let Some(traced) = traced {
+        // Whoever watches packets wants to see all of them in the other program, unless this one is named.
+        if traced.programs >> PROGRAM.index() & 1 == 0 {
+            count::verdict(PROGRAM, Verdict::Pass, length);
+            return XDP_PASS;
+        }
+        trace::keep_ends(frame, trace::BEFORE);
+    }
     let (verdict, action) = match handle(frame) {
         Ok(verdict) => (verdict, XDP_TX),
         Err(Left::ToKernel) => (Verdict::Pass, XDP_PASS),
         Err(Left::Broken) => (Verdict::Drop, XDP_ABORTED),
     };
-    count::verdict(Program::XdpUnderlayIngress, verdict, length);
+    if traced.is_some() {
+        trace::keep_ends(frame, trace::AFTER);
+        let outcome = (verdict.index(), DropReason::Rewrite.index());
+        trace::report(PROGRAM, frame.ifindex(), length, outcome);
+    }
+    count::verdict(PROGRAM, verdict, length);
     action
 }
 
@@ -148,8 +166,6 @@ impl Bytes for Inner {
 
 #[inline(always)]
 fn handle(frame: Frame) -> Result<Verdict, Left> {
-    // Whoever watches packets wants to see them in the other program.
-    only_if(!trace::is_on())?;
     let header: EthHdr = frame.load(0)?;
     only_if(header.ether_type_be == eth::IPV4_BE)?;
     let parsed = parse::ipv4(frame)?;
@@ -173,8 +189,11 @@ fn is_in_the_middle(parsed: &Parsed) -> bool {
 /// A client's packet to a published port: on to the backend's node.
 #[inline(always)]
 fn forward(frame: Frame, parsed: Parsed) -> Result<Verdict, Left> {
-    only_if(is_in_the_middle(&parsed))?;
-    let length = parsed.ip_len;
+    if !is_in_the_middle(&parsed) {
+        Reason::NotInTheMiddle.note();
+        return Err(Left::ToKernel);
+    }
+    let (length, is_request) = (parsed.ip_len, parsed.is_request);
     let packets = Packets::new(frame.ifindex(), 0, &parsed.tuple);
     let stamp = ways::stamp();
     let way = match ways::find(&packets, stamp) {
@@ -186,7 +205,7 @@ fn forward(frame: Frame, parsed: Parsed) -> Result<Verdict, Left> {
     frame.cut_head(-(ENCAP_LEN as i32))?;
     frame.store(eth::LEN, &OuterHdr::new(&way.encap))?;
     frame.address_to(way)?;
-    count::service(way.service, frame.len(), Served::Known);
+    stats::packet(way.backend, frame.len(), false, is_request);
     Ok(Verdict::PublishedForward)
 }
 
@@ -203,9 +222,16 @@ fn find_forward(frame: Frame, parsed: &Parsed, stamp: Stamp) -> Result<&'static 
         tuple.src,
     ))?;
     let scratch = flows::scratch()?;
+    only_if(!search::doubts(scratch, parsed, published.service))?;
     only_if(flows::forward::<Port>(scratch, parsed, INGRESS_FORWARD_VNI))?;
     only_if(scratch.this.value.vni == INGRESS_RETURN_VNI)?;
     let endpoint = published::backend_of(&scratch.this.value).ok_or(Left::ToKernel)?;
+    only_if(published::stays(
+        &scratch.this.value,
+        parsed,
+        &published,
+        &endpoint,
+    ))?;
     let hop = route::addressed_to_node(frame.context.cast(), endpoint.node)?;
     only_if(hop.ifindex == frame.ifindex())?;
     let mut mac = endpoint.mac;
@@ -214,7 +240,7 @@ fn find_forward(frame: Frame, parsed: &Parsed, stamp: Stamp) -> Result<&'static 
     }
     let way = ways::remember(&packets, stamp, hop).ok_or(Left::ToKernel)?;
     way.longest = path_mtu::fits(endpoint.node, hop);
-    way.service = published.service;
+    way.backend = stats::key(published.service, endpoint.mac);
     way.encap = deliver::encap(parsed, INGRESS_FORWARD_VNI, endpoint.node, mac);
     Ok(way)
 }

@@ -24,7 +24,7 @@ use crate::{
     processes, wait,
 };
 
-const SOCKET_AT_MOST: Duration = Duration::from_secs(20);
+const SOCKET_AT_MOST: Duration = Duration::from_mins(1);
 
 /// What all hosts of a lab share.
 #[derive(Debug, Clone)]

@@ -35,7 +35,7 @@ const MANY: usize = 1_000;
 
 /// A way to a task, and all its measurements.
 #[derive(Debug)]
-struct Measured {
+pub(crate) struct Measured {
     name: &'static str,
     door: Door,
     exchange_us: Vec<f64>,
@@ -45,8 +45,9 @@ struct Measured {
 }
 
 /// Which way is compared with which, and the ratio to reach.
-const COMPARED: [(&str, &str, Option<f64>); 4] = [
+const COMPARED: [(&str, &str, Option<f64>); 5] = [
     ("virtual address", "task's address", Some(1.02)),
+    ("vip at connect", "task's address", Some(1.02)),
     ("port, task here", "nftables, here", Some(1.0)),
     ("port, elsewhere", "nftables, VXLAN", Some(1.0)),
     ("port, direct return", "nftables, VXLAN", Some(1.0)),
@@ -69,7 +70,7 @@ pub(crate) fn measure(agent: PathBuf, manager: PathBuf, rounds: u32) -> anyhow::
         wait::until(&what, CONVERGED_AT_MOST, || one.exchange(100))?;
     }
     repeat(&mut all, rounds)?;
-    let mut found = rows(&all)?;
+    let mut found = rows(&all, &COMPARED)?;
     add_services(&swarm)?;
     let mut crowded: Vec<Measured> = all.into_iter().filter_map(Measured::again).collect();
     repeat(&mut crowded, rounds)?;
@@ -77,7 +78,7 @@ pub(crate) fn measure(agent: PathBuf, manager: PathBuf, rounds: u32) -> anyhow::
     Ok(found)
 }
 
-fn repeat(all: &mut [Measured], rounds: u32) -> anyhow::Result<()> {
+pub(crate) fn repeat(all: &mut [Measured], rounds: u32) -> anyhow::Result<()> {
     for round in 1..=rounds {
         println!("round {round} of {rounds}");
         for _ in 0..TURNS {
@@ -110,7 +111,7 @@ fn add_services(swarm: &Swarm) -> anyhow::Result<()> {
 }
 
 impl Measured {
-    fn new(name: &'static str, door: Door) -> Self {
+    pub(crate) fn new(name: &'static str, door: Door) -> Self {
         Self {
             name,
             door,
@@ -166,14 +167,17 @@ fn middle(rounds: &Rounds) -> f64 {
     time.as_secs_f64() * 1e6
 }
 
-fn rows(all: &[Measured]) -> anyhow::Result<Vec<Row>> {
+pub(crate) fn rows(
+    all: &[Measured],
+    compared: &[(&'static str, &'static str, Option<f64>)],
+) -> anyhow::Result<Vec<Row>> {
     let find = |name| {
         let mut all = all.iter();
         all.find(|one| one.name == name)
             .with_context(|| format!("no way is called `{name}`"))
     };
     let mut rows = Vec::new();
-    for (ours, peer, ratio) in COMPARED {
+    for &(ours, peer, ratio) in compared {
         let (one, other) = (find(ours)?, find(peer)?);
         let row = |unit, pick: fn(&Measured) -> &Vec<f64>| Row {
             name: ours,
@@ -191,52 +195,71 @@ fn rows(all: &[Measured]) -> anyhow::Result<Vec<Row>> {
     Ok(rows)
 }
 
-/// A client on host 1 and a task on host 2, and a client outside.
+/// All ways to tasks on host 2.
 fn ours(swarm: &Swarm) -> anyhow::Result<Vec<Measured>> {
     let manager = swarm.manager();
     manager.swarm(&["network", "create", "--driver", "overlay", "app"])?;
     let many = ["--driver", "overlay", "--subnet", "10.128.0.0/16", "many"];
     manager.swarm(&[&["network", "create"], &many[..]].concat())?;
+    let mut all = from_task(swarm)?;
+    // Each port has a task of its own: connections of one client through two nodes to one task get in each other's way.
+    for (name, host, port, flags) in [
+        ("port, task here", 2, 9001, &[][..]),
+        ("port, elsewhere", 1, 9002, &[]),
+        (
+            "port, direct return",
+            1,
+            9003,
+            &["--label=swarm.traffic.return=direct"],
+        ),
+    ] {
+        let publish = format!("--publish={port}:{PORT}");
+        let task = on_host(
+            swarm,
+            &format!("port{port}"),
+            2,
+            &[flags, &[&publish]].concat(),
+        )?;
+        all.push(Measured::new(
+            name,
+            door(swarm.lab.client(), (swarm.lab.host(host).ip(), port), &task),
+        ));
+    }
+    Ok(all)
+}
+
+/// The ways of a task on host 1.
+fn from_task(swarm: &Swarm) -> anyhow::Result<Vec<Measured>> {
     let asker = on_host(swarm, "asker", 1, &[])?;
     let server = on_host(swarm, "server", 2, &[])?;
-    // Each port has a task of its own: connections of one client through two nodes to one task get in each other's way.
-    let here = on_host(swarm, "here", 2, &["--publish", "9001:7000"])?;
-    let elsewhere = on_host(swarm, "elsewhere", 2, &["--publish", "9003:7000"])?;
-    let direct = [
-        "--publish",
-        "9002:7000",
-        "--label",
-        "swarm.traffic.return=direct",
-    ];
-    let direct = on_host(swarm, "direct", 2, &direct)?;
-    let vip = wait::until("the service's name", CONVERGED_AT_MOST, || {
-        let found = asker.resolve("server")?;
-        found.first().copied().context("no address")
-    })?;
-    let inside = server.on_app()?;
-    let to = |address: Ipv4Addr, port| Way {
-        port: PORT,
-        asked: SocketAddr::from((address, port)),
-    };
-    let from_task = |way| Door {
-        from: asker.netns(),
-        way,
-        to: everywhere(server.netns()),
-    };
-    let from_outside = |host: usize, port, task: &Task| -> anyhow::Result<Door> {
-        Ok(Door {
-            from: swarm.lab.client(),
-            way: to(swarm.lab.host(host).ip(), port),
-            to: everywhere(task.netns()),
+    let short = on_host(
+        swarm,
+        "short",
+        2,
+        &["--label=swarm.traffic.translate=connect"],
+    )?;
+    let vip = |name| {
+        wait::until("the service's name", CONVERGED_AT_MOST, || {
+            asker.resolve(name)?.first().copied().context("no address")
         })
     };
+    let way = |name, address, task| Measured::new(name, door(asker.netns(), (address, PORT), task));
     Ok(vec![
-        Measured::new("task's address", from_task(to(inside.address, PORT))),
-        Measured::new("virtual address", from_task(to(vip, PORT))),
-        Measured::new("port, task here", from_outside(2, 9001, &here)?),
-        Measured::new("port, elsewhere", from_outside(1, 9003, &elsewhere)?),
-        Measured::new("port, direct return", from_outside(1, 9002, &direct)?),
+        way("task's address", server.on_app()?.address, &server),
+        way("virtual address", vip("server")?, &server),
+        way("vip at connect", vip("short")?, &short),
     ])
+}
+
+fn door(from: Netns, asked: (Ipv4Addr, u16), to: &Task) -> Door {
+    Door {
+        from,
+        way: Way {
+            port: PORT,
+            asked: SocketAddr::from(asked),
+        },
+        to: everywhere(to.netns()),
+    }
 }
 
 /// A published port leads to the task's address on the ingress network, and a name to any of the networks that both tasks have.

@@ -8,7 +8,9 @@
 mod control;
 mod datapath;
 mod dockerd;
+mod encrypted;
 mod failover;
+mod ipvs;
 mod managers;
 mod no_loss;
 mod overlay;
@@ -26,10 +28,7 @@ use nix::{
     sched::{CpuSet, sched_setaffinity},
     unistd::Pid,
 };
-use swarm_testkit::{
-    lab::{Plan, Underlay},
-    supervise,
-};
+use swarm_testkit::supervise;
 
 #[derive(Debug, Parser)]
 #[command(name = "swarm-bench", about = "Ours beside its peers in one run")]
@@ -41,7 +40,7 @@ struct Options {
     /// The manager's binary
     #[arg(long)]
     manager: PathBuf,
-    /// The folder of dockerd's programs (control)
+    /// The folder of dockerd's programs (control, no-loss)
     #[arg(long)]
     dockerd: Option<PathBuf>,
     /// Another XDP program, pinned, that balances packets to 192.0.2.1:8080 (xdp)
@@ -72,6 +71,10 @@ enum Name {
     Datapath,
     /// One forwarded packet on one core, beside nftables
     Xdp,
+    /// A virtual address beside one of IPVS
+    Ipvs,
+    /// An encrypted network beside plain WireGuard
+    Encrypted,
     /// A write after the leader was killed, frozen or cut off
     Failover,
     /// Committed writes beside a bare loop of syncs
@@ -89,50 +92,13 @@ fn main() -> anyhow::Result<ExitCode> {
     if !options.supervised {
         return supervise::this_program();
     }
-    let (text, json, met) = match options.name {
-        Name::Overlay => {
-            stay_on_one_core()?;
-            let rows = overlay::measure(options.agent, options.manager, options.rounds)?;
-            report("overlay", &rows)
-        }
-        Name::Datapath => {
-            stay_on_one_core()?;
-            let rows = datapath::measure(options.agent, options.manager, options.rounds)?;
-            report("datapath", &rows)
-        }
-        Name::Xdp => {
-            stay_on_one_core()?;
-            let rows = xdp::measure(options.other.as_deref(), options.rounds)?;
-            report("xdp", &rows)
-        }
-        Name::Failover => {
-            let all = failover::measure(&options.manager, options.trials)?;
-            let met = all.iter().all(failover::Series::is_met);
-            (failover::text(&all), failover::json(&all), met)
-        }
-        Name::Control => {
-            let dockerd = options.dockerd.context("where is dockerd? --dockerd")?;
-            let (agent, manager) = (options.agent, options.manager);
-            let rows = control::measure(agent, manager, &dockerd, options.rounds)?;
-            report("control", &rows)
-        }
-        Name::NoLoss => {
-            let rows = no_loss::measure(&Plan {
-                hosts: 3,
-                underlay: Underlay::Switch,
-                agent: options.agent,
-                manager: options.manager,
-            })?;
-            let met = rows.iter().all(no_loss::Row::is_met);
-            (no_loss::text(&rows), no_loss::json(&rows), met)
-        }
-        Name::Raft => report("raft", &raft::measure(&options.manager, options.rounds)?),
-        Name::Scale => {
-            let all = scale::measure(&options.manager, &options.nodes)?;
-            let met = all.iter().all(scale::Figure::is_met);
-            (scale::text(&all), scale::json(&all), met)
-        }
-    };
+    if matches!(
+        options.name,
+        Name::Overlay | Name::Datapath | Name::Xdp | Name::Ipvs
+    ) {
+        stay_on_one_core()?;
+    }
+    let (text, json, met) = measure(&options)?;
     print!("{text}");
     if let Some(file) = options.json {
         std::fs::write(file, json)?;
@@ -141,6 +107,40 @@ fn main() -> anyhow::Result<ExitCode> {
         ExitCode::SUCCESS
     } else {
         ExitCode::from(3)
+    })
+}
+
+/// The results as a table and as JSON, and whether all targets are met.
+fn measure(options: &Options) -> anyhow::Result<(String, String, bool)> {
+    let (agent, manager) = (options.agent.clone(), options.manager.clone());
+    let rounds = options.rounds;
+    let dockerd = options.dockerd.as_ref().context("--dockerd is missing");
+    Ok(match options.name {
+        Name::Overlay => report("overlay", &overlay::measure(agent, manager, rounds)?),
+        Name::Datapath => report("datapath", &datapath::measure(agent, manager, rounds)?),
+        Name::Xdp => report("xdp", &xdp::measure(options.other.as_deref(), rounds)?),
+        Name::Ipvs => report("ipvs", &ipvs::measure(rounds)?),
+        Name::Encrypted => report("encrypted", &encrypted::measure(agent, manager, rounds)?),
+        Name::Raft => report("raft", &raft::measure(&manager, rounds)?),
+        Name::Control => report(
+            "control",
+            &control::measure(agent, manager, dockerd?, rounds)?,
+        ),
+        Name::Failover => {
+            let all = failover::measure(&manager, options.trials)?;
+            let met = all.iter().all(failover::Series::is_met);
+            (failover::text(&all), failover::json(&all), met)
+        }
+        Name::NoLoss => {
+            let rows = no_loss::measure(agent, manager, dockerd?)?;
+            let met = rows.iter().all(no_loss::Row::is_met);
+            (no_loss::text(&rows), no_loss::json(&rows), met)
+        }
+        Name::Scale => {
+            let all = scale::measure(&manager, &options.nodes)?;
+            let met = all.iter().all(scale::Figure::is_met);
+            (scale::text(&all), scale::json(&all), met)
+        }
     })
 }
 

@@ -172,7 +172,7 @@ impl Samples {
 }
 
 /// Two tasks of one service on two hosts.
-fn ours(swarm: &Swarm) -> anyhow::Result<Path> {
+pub(crate) fn ours(swarm: &Swarm) -> anyhow::Result<Path> {
     let tasks = swarm.create_web(2)?;
     let task = |host| {
         tasks

@@ -9,6 +9,18 @@ use swarm_testkit::{
     traffic::{Place, Way},
 };
 
+/// Makes namespaces and removes them at its end.
+pub(crate) trait Namespaces {
+    /// A new one, with its name.
+    fn namespace(&self, role: &str) -> anyhow::Result<(String, Netns)>;
+}
+
+impl Namespaces for Lab {
+    fn namespace(&self, role: &str) -> anyhow::Result<(String, Netns)> {
+        Self::namespace(self, role)
+    }
+}
+
 /// Two places that talk to each other.
 #[derive(Debug)]
 pub(crate) struct Path {
@@ -43,7 +55,7 @@ pub(crate) fn cable(lab: &Lab) -> anyhow::Result<Path> {
 }
 
 /// Two hosts on a cable, each with bridge and VXLAN device, each with a container, MTU 1450.
-pub(crate) fn vxlan_on_bridge(lab: &Lab) -> anyhow::Result<Path> {
+pub(crate) fn vxlan_on_bridge(lab: &impl Namespaces) -> anyhow::Result<Path> {
     let underlay = [Ipv4Addr::new(10, 78, 2, 1), Ipv4Addr::new(10, 78, 2, 2)];
     let hosts = joined(lab, ["vxlan-a", "vxlan-b"], underlay)?;
     let mut places = Vec::new();
@@ -114,14 +126,14 @@ pub(crate) fn translated(lab: &Lab) -> anyhow::Result<[Door; 2]> {
     Ok([door(PORTS[0], here), door(PORTS[1], elsewhere)])
 }
 
-fn execute(netns: &Netns, words: &str) -> anyhow::Result<String> {
+pub(crate) fn execute(netns: &Netns, words: &str) -> anyhow::Result<String> {
     let mut words = words.split(' ');
     run(netns.command(words.next().unwrap_or_default()).args(words))
 }
 
 /// Two namespaces with a cable between them.
 fn joined(
-    lab: &Lab,
+    lab: &impl Namespaces,
     roles: [&str; 2],
     addresses: [Ipv4Addr; 2],
 ) -> anyhow::Result<[(String, Place); 2]> {

@@ -161,9 +161,15 @@ fn rows(loops: &[Sample], ones: &[Sample], manys: &[Sample]) -> Vec<Row> {
     };
     // One write is a sync of the leader beside one of a follower; many share theirs.
     let shares = Some((Wanted::AtLeast, 1.0));
+    let mut latency = row("1 writer, p50", "ms", ones, |s| s.p50_ms, None);
+    latency.peers.push(Peer {
+        name: "target",
+        value: 1.0,
+        target: Some((Wanted::AtMost, 1.0)),
+    });
     vec![
         row("1 writer", "/s", ones, |s| s.per_second, None),
-        row("1 writer, p50", "ms", ones, |s| s.p50_ms, None),
+        latency,
         row("1 writer, p99", "ms", ones, |s| s.p99_ms, None),
         row("64 writers", "/s", manys, |s| s.per_second, shares),
         row("64 writers, p50", "ms", manys, |s| s.p50_ms, None),

@@ -275,6 +275,7 @@ impl Fixture {
             | Map::Array(data)
             | Map::PerCpuArray(data)
             | Map::LpmTrie(data)
+            | Map::SkStorage(data)
             | Map::RingBuf(data) => data,
             other => return Err(anyhow!("unexpected kind of map {name}: {other:?}")),
         };

@@ -11,8 +11,7 @@ use std::os::fd::{AsRawFd as _, FromRawFd as _, OwnedFd};
 use anyhow::{Context as _, Result, ensure};
 use nix::errno::Errno;
 use nix::libc;
-
-use crate::netns::Netns;
+use swarm_testkit::netns::Netns;
 
 /// `struct virtio_net_hdr` (linux/virtio_net.h), little-endian on the machines we build for.
 type VirtioHeader = [u8; 10];
@@ -65,8 +64,8 @@ pub fn send_with_checksum_at(
 
 fn send(netns: &Netns, interface: &str, header: VirtioHeader, frame: &[u8]) -> Result<()> {
     let message = [&header[..], frame].concat();
-    let ifindex = netns.ifindex(interface)?;
     netns.run(move || {
+        let ifindex = nix::net::if_::if_nametoindex(interface)?;
         let mut socket = File::from(packet_socket(ifindex)?);
         let sent = socket.write(&message).context("sending a frame")?;
         ensure!(

@@ -5,14 +5,16 @@
 )]
 
 use aya_obj::btf::BtfKind;
+use swarm_common::Addr;
 use swarm_common::allowed::{AllowedKey, AllowedValue};
-use swarm_common::config::Config;
+use swarm_common::config::{Config, ROUTE_WITH_SOURCE, SkbLayout};
 use swarm_common::maps::{
-    BackendKey, BackendValue, Counter, DropCount, EndpointKey, EndpointValue, FlowKey, FlowValue,
-    HostFlowKey, HostFlowValue, InterfaceKey, InterfaceValue, LocalAddressKey, LocalAddressValue,
-    MaglevKey, MaglevTable, Meta, NicKey, NicValue, PeerKey, PeerValue, PublishedKey,
-    PublishedValue, ServiceKey, ServiceStats, ServiceStatsKey, ServiceValue, Share, ShareKey,
-    SourceKey, SourceValue, Traced, Turnover, VipClient, names,
+    BackendKey, BackendValue, Connected, Counter, DropCount, EndpointKey, EndpointValue, FlowKey,
+    FlowValue, HostFlowKey, HostFlowValue, InterfaceKey, InterfaceValue, LocalAddressKey,
+    LocalAddressValue, MaglevKey, MaglevTable, Meta, NicKey, NicValue, PeerKey, PeerValue,
+    PublishedKey, PublishedValue, ServiceKey, ServiceStats, ServiceStatsKey, ServiceValue, Share,
+    ShareKey, ShortcutKey, ShortcutValue, SiteKey, SiteValue, SourceKey, SourceValue, Traced,
+    Turnover, VipClient, names,
 };
 use swarm_common::paths::{PathIn, PathOut};
 use swarm_tests_bpf::fixture::{CGROUP, CLASSIFIERS, Fixture, OBJECT};
@@ -31,9 +33,11 @@ fn every_program_loads_and_every_map_has_its_sizes() {
         (names::INTERFACES, sizes::<InterfaceKey, InterfaceValue>()),
         (names::SOURCES, sizes::<SourceKey, SourceValue>()),
         (names::SERVICES, sizes::<ServiceKey, ServiceValue>()),
+        (names::SHORTCUTS, sizes::<ShortcutKey, ShortcutValue>()),
         (names::BACKENDS, sizes::<BackendKey, BackendValue>()),
         (names::MAGLEV, sizes::<MaglevKey, MaglevTable>()),
         (names::PUBLISHED, sizes::<PublishedKey, PublishedValue>()),
+        (names::SITES, sizes::<SiteKey, SiteValue>()),
         (names::ALLOWED, sizes::<AllowedKey, AllowedValue>()),
         (names::PEERS, sizes::<PeerKey, PeerValue>()),
         (
@@ -54,6 +58,7 @@ fn every_program_loads_and_every_map_has_its_sizes() {
         (names::PATHS_OUT, sizes::<u32, PathOut>()),
         (names::PATHS_IN, sizes::<u32, PathIn>()),
         (names::HOST_FLOWS, sizes::<HostFlowKey, HostFlowValue>()),
+        (names::CONNECTED, sizes::<i32, Connected>()),
         (
             names::SERVICE_STATS,
             sizes::<ServiceStatsKey, ServiceStats>(),
@@ -64,6 +69,7 @@ fn every_program_loads_and_every_map_has_its_sizes() {
         (names::TRACED, sizes::<u32, Traced>()),
         (names::STEPS, (0, 0)),
         (names::FRAMES, (0, 0)),
+        (names::LOGS, (0, 0)),
     ];
     assert_eq!(rows.map(|(name, _)| name), names::ALL);
     for (name, expected) in rows {
@@ -156,4 +162,32 @@ fn the_licence_lets_programs_use_every_helper() {
         aya_obj::Object::parse(OBJECT).unwrap().license.to_str(),
         Ok("Dual MIT/GPL")
     );
+}
+
+/// Verifiers differ from kernel to kernel, and each start of an agent waits for one. With the configuration of a node, because code that
+/// a configuration rules out is not checked.
+#[test]
+fn no_program_takes_more_than_two_fifths_of_the_verifiers_limit() {
+    const LIMIT: u32 = 1_000_000;
+    let addr = Addr::v4([192, 0, 2, 1]);
+    let config = Config {
+        node_addr: addr,
+        announced_addr: addr,
+        host_netns_cookie: 1,
+        route_flags: ROUTE_WITH_SOURCE,
+        tunnel_ifindex: 2,
+        random_ports: 1,
+        logs: 1,
+        flows_per_client: 1_000,
+        skb: SkbLayout::of_running_kernel().unwrap(),
+        ..Config::UNSET
+    };
+    for (name, program) in Fixture::load(&config).unwrap().ebpf.programs() {
+        let checked = program
+            .info()
+            .unwrap()
+            .verified_instruction_count()
+            .unwrap();
+        assert!(checked <= LIMIT / 5 * 2, "{name}: {checked} instructions");
+    }
 }

@@ -107,7 +107,7 @@ fn a_published_port_of_its_own_node_leads_a_task_to_a_backend() {
     let mut seen = BTreeSet::new();
     for (port, sport) in (FIRST_PORT..FIRST_PORT + 16).zip(5000..) {
         let packet = ip(ONE, NODE_A, tcp(sport, PUBLISHED, SYN));
-        let hash = packet.tuple().hash_published();
+        let hash = packet.from(NODE_A).tuple().hash_published();
         let translated = packet.from(HOST_A).with(tcp(port, TARGET, SYN));
         let expected = if lb::maglev_slot(hash).is_multiple_of(2) {
             translated.to(TWO_INGRESS).delivered()

@@ -144,8 +144,7 @@ fn a_lookup_for_a_packet_from_a_peer_is_cached() {
     };
     assert_eq!(path, expected);
     arrive(&mut bench, "second");
-    let mut stranger = from_far().wrapped(VNI, CLIENT, NODE_A, TWO);
-    stranger[..12].fill(2);
+    let stranger = from_far().wrapped(VNI, CLIENT, NODE_A, TWO);
     bench.drops(
         "a stranger to the same task",
         &stranger,

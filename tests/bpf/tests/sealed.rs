@@ -273,11 +273,19 @@ fn a_task_cannot_have_the_network_card_write_into_the_headers() {
     };
     // The protocol, both addresses, the ports and the length.
     let places = [IP + 8, IP + 12, IP + 18, UDP, UDP + 2, UDP + 4];
-    for (already, place) in (0..).step_by(2).zip(places) {
-        for to in [FAR, NODE_B] {
-            send_with_checksum_at(&cluster.one, "eth0", &frame(to), (place, 0)).unwrap();
+    for (place, to) in places
+        .into_iter()
+        .flat_map(|place| [(place, FAR), (place, NODE_B)])
+    {
+        let before = dropped();
+        match send_with_checksum_at(&cluster.one, "eth0", &frame(to), (place, 0)) {
+            Ok(()) => assert_eq!(dropped(), before + 1, "checksum at byte {place}"),
+            // Linux 7.3 refuses places in the IP header itself.
+            Err(error) => assert!(
+                place < UDP && format!("{error:#}").contains("Invalid argument"),
+                "{error:#}"
+            ),
         }
-        assert_eq!(dropped(), already + 2, "checksum at byte {place}");
     }
     // The packet that an error quotes, and the ports of a first fragment that has none.
     let quoted = ip(FAR, ONE, Body::Udp(PORT, 4000)).bytes();

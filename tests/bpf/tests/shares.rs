@@ -1,10 +1,10 @@
-//! A client cannot fill the maps of established flows, which evict nothing.
+//! A client cannot fill the maps of established flows, which evict nothing, and its flows do not keep others out of the maps that do.
 
 use swarm_common::config::{Config, DEFAULT_MASQUERADE_PORT_MIN as FIRST_PORT};
-use swarm_common::maps::{FlowKey, FlowValue, names};
+use swarm_common::maps::{FlowKey, FlowValue, capacity, names};
 use swarm_common::verdict::Program;
 use swarm_tests_bpf::golden::Bench;
-use swarm_tests_bpf::packet::{Body, ip};
+use swarm_tests_bpf::packet::{ACK, Body, Ip, SYN, ip};
 use swarm_tests_bpf::world::{self, CLIENT, NODE_A, ONE, TARGET, TWO, VIP, VNI};
 
 /// Established flows that a client may have here.
@@ -66,4 +66,41 @@ fn the_flows_of_a_client_beyond_its_share_stay_where_they_can_be_evicted() {
     // Another client has a share of its own.
     exchange(&mut bench, OTHER, 1);
     assert_eq!(established(&mut bench), 4);
+}
+
+/// The kernel prefers to evict entries that nothing has read lately. While a flood reads almost all entries again and again, that is the newest one.
+#[test]
+fn new_connections_are_answered_while_a_flood_uses_almost_all_entries() {
+    const CONNECTIONS: u16 = 4_000;
+    const BETWEEN_TWO: usize = 50;
+    let mut bench = Bench::new(Program::TaskIngress);
+    world::table(&mut bench.fixture, 7, &[1]).unwrap();
+    let flows = u16::try_from(capacity::OPENING / 2 - 768).unwrap();
+    let mut ports = (1..=flows).cycle();
+    let mut flood = |bench: &mut Bench, datagrams| {
+        for port in ports.by_ref().take(datagrams) {
+            let datagram = ip(ONE, VIP, Body::Udp(port, TARGET));
+            pass_from(bench, datagram);
+        }
+    };
+    flood(&mut bench, flows.into());
+    let is_lost = |sport: &u16| {
+        flood(&mut bench, BETWEEN_TWO);
+        let seen = pass_from(&mut bench, ip(OTHER, VIP, Body::Tcp(*sport, TARGET, SYN)));
+        let sport = u16::from_be_bytes([seen[34], seen[35]]);
+        let answer = ip(TWO, OTHER, Body::Tcp(TARGET, sport, SYN | ACK));
+        pass_from(&mut bench, answer)[26..30] != VIP
+    };
+    assert_eq!((1..=CONNECTIONS).filter(is_lost).count(), 0);
+}
+
+/// The packet as it leaves the program. Does not read the counters, which takes a hundred times as long.
+fn pass_from(bench: &mut Bench, packet: Ip) -> Vec<u8> {
+    bench.send_as(VNI, packet.src);
+    let program = Program::TaskIngress.text();
+    bench
+        .fixture
+        .pass(program, &packet.sent())
+        .expect("the program runs")
+        .1
 }

@@ -282,14 +282,13 @@ fn stats(bench: &mut Bench, service: u32) -> ServiceStats {
     let map = bench.fixture.ebpf.map(names::SERVICE_STATS).unwrap();
     let map: PerCpuHashMap<_, ServiceStatsKey, ServiceStats> =
         PerCpuHashMap::try_from(map).unwrap();
-    let mut sum = ServiceStats::default();
-    for cpu in map.get(&ServiceStatsKey { service }, 0).unwrap().iter() {
-        sum.packets += cpu.packets;
-        sum.bytes += cpu.bytes;
-        sum.new_flows += cpu.new_flows;
-        sum.no_backend += cpu.no_backend;
-    }
-    sum
+    let of_service = map
+        .iter()
+        .flatten()
+        .filter(|(key, _)| key.service == service);
+    of_service.fold(ServiceStats::ZERO, |sum, (_, cpus)| {
+        cpus.iter().fold(sum, ServiceStats::plus)
+    })
 }
 
 fn stats_no_backend(bench: &mut Bench) -> u64 {

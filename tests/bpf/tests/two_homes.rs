@@ -14,6 +14,8 @@ use swarm_tests_bpf::world;
 use swarm_tests_engine::cluster::{self, Event};
 use swarm_tests_engine::talks::Talks;
 
+/// The hardware address of every interface on the host.
+const RECEIVER: &str = "02:00:00:00:00:01";
 const PACKETS: usize = 30_000;
 /// Few enough to be over in a fraction of a second: some flows give their port away after two, and the kernel has its own clock.
 const STEPS: u32 = 2_000;
@@ -25,7 +27,7 @@ fn the_same_packets_have_the_same_fate_in_the_kernel_and_on_the_host() {
         let index = ifindex.to_string();
         let name = format!("port{index}");
         ip(&[
-            "link", "add", "name", &name, "index", &index, "type", "bridge",
+            "link", "add", "name", &name, "index", &index, "address", RECEIVER, "type", "bridge",
         ])
         .unwrap();
     }

@@ -385,6 +385,25 @@ fn a_returned_answer_goes_out_to_the_client() {
     bench.sends(name, &forged, Verdict::PublishedReply, &expected);
 }
 
+/// The address has moved to the other node, which has chosen a task of this one for a forged packet.
+#[test]
+fn answers_still_return_through_a_node_whose_flow_was_replaced() {
+    let mut bench = bench();
+    let asked = ip(CLIENT, NODE_B, tcp(6000, PUBLISHED, ACK));
+    let key = asked.tuple().forward_key(INGRESS_FORWARD_VNI);
+    bench.know(
+        names::PORT_FLOWS,
+        key,
+        INGRESS_RETURN_VNI,
+        &asked,
+        Addr::v4(NODE_B),
+    );
+    bench.run(&asked.tunnelled(INGRESS_FORWARD_VNI, TWO_INGRESS));
+    let answer = ip(NODE_B, CLIENT, tcp(PUBLISHED, 6000, ACK));
+    let outcome = bench.run(&answer.tunnelled(INGRESS_RETURN_VNI, CLIENT));
+    assert_eq!(outcome.verdicts[0].1, Verdict::PublishedReply);
+}
+
 #[test]
 fn masqueraded_answers_reach_their_task() {
     let mut bench = bench();

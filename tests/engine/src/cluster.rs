@@ -150,7 +150,12 @@ impl Cluster {
     ///
     /// # Panics
     /// As [`Self::send`].
-    pub fn enter(&mut self, node: usize, program: Program, frame: Frame) -> Fate {
+    pub fn enter(&mut self, node: usize, program: Program, mut frame: Frame) -> Fate {
+        if frame.ifindex == UNDERLAY
+            && let Some(dst) = frame.bytes.first_chunk_mut()
+        {
+            *dst = Frame::RECEIVER; // as its sender has learnt by ARP
+        }
         let before = self.nodes[node].counted();
         let ifindex = frame.ifindex;
         let sent = self.events.is_some().then(|| frame.clone());

@@ -174,10 +174,10 @@ impl Ip {
         [&vxlan_header(vni)[..], &self.sent()].concat()
     }
 
-    /// As it arrives from another node.
+    /// As it arrives from another node at the loopback interface, where test runs take place and whose hardware address is zero.
     pub fn tunnelled(&self, vni: u32, inner_dst: [u8; 4]) -> Vec<u8> {
         let mut packet = self.wrapped(vni, world::NODE_B, world::NODE_A, inner_dst);
-        packet[0..12].copy_from_slice(&[2, 0, 0, 0, 0, 1, 2, 0, 0, 0, 0, 2]);
+        packet[0..12].copy_from_slice(&[0, 0, 0, 0, 0, 0, 2, 0, 0, 0, 0, 2]);
         packet
     }
 }

@@ -85,6 +85,7 @@ pub struct Attachment {
 pub fn config(node: [u8; 4], host_netns_cookie: u64) -> Config {
     Config {
         node_addr: Addr::v4(node),
+        announced_addr: Addr::v4(node),
         host_netns_cookie,
         ..Config::UNSET
     }

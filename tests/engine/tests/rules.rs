@@ -15,10 +15,11 @@ use std::thread;
 use swarm_common::maps::{
     DIRECT, ENDPOINT_RETIRED, EndpointValue, INGRESS_VNI, PublishedKey, PublishedValue, names,
 };
-use swarm_common::{Addr, mac};
+use swarm_common::{Addr, mac, notices};
 use swarm_tests_engine::cluster::{Cluster, Fate, Party};
 use swarm_tests_engine::maps::Maps as _;
 use swarm_tests_engine::packet::{ACK, Body, FIN, Ip, RST, SYN, ip};
+use swarm_tests_engine::seen::Ends;
 use swarm_tests_engine::talks::Talks;
 use swarm_tests_engine::world::{self, CLIENT, NODE_A, PUBLISHED, VIP_EMPTY};
 
@@ -233,15 +234,76 @@ fn a_forged_syn_does_not_move_a_connection_to_another_task() {
     assert!(outsider.asks(ACK));
     // If its task is about to stop, it is more likely that the client has begun anew.
     assert!(outsider.asks(FIN | ACK));
+    retire(&mut outsider.cluster, INGRESS_VNI, world::FAR_INGRESS);
+    assert!(!outsider.asks(SYN), "it was sent to a task that stops");
+}
+
+/// Tells the first node that a task of the second one is about to stop.
+fn retire(cluster: &mut Cluster, vni: u32, addr: [u8; 4]) {
     let value = EndpointValue {
         node: Addr::v4(world::NODE_B),
         flags: ENDPOINT_RETIRED,
-        mac: mac::of(world::FAR_INGRESS),
+        mac: mac::of(addr),
         ..EndpointValue::default()
     };
-    let task = world::endpoint(INGRESS_VNI, world::FAR_INGRESS);
-    let node = &mut outsider.cluster.nodes[0];
-    node.put(names::ENDPOINTS, task, value)
-        .expect("maps take the endpoint");
-    assert!(!outsider.asks(SYN), "it was sent to a task that stops");
+    let retired = cluster.nodes[0].put(names::ENDPOINTS, world::endpoint(vni, addr), value);
+    retired.expect("maps take the endpoint");
+}
+
+/// Who gets a datagram, and what it sees of it.
+fn datagram(cluster: &mut Cluster, from: Party, ends: Ends) -> Option<(Party, Ends)> {
+    let packet = ip(ends.src, ends.dst, Body::Udp(ends.sport, ends.dport));
+    match cluster.send(from, &packet.bytes()) {
+        Fate::Arrived(to, frame) => Some((to, Ends::seen(&frame)?)),
+        Fate::Dropped => None,
+    }
+}
+
+#[test]
+fn datagrams_leave_a_task_that_is_about_to_stop() {
+    let (old, new) = (Party::Task(2), Party::Task(1));
+    for (client, src, dst, dport) in [
+        (Party::Task(0), world::ONE, world::VIP, world::TARGET),
+        (Party::Outside(CLIENT), CLIENT, NODE_A, PUBLISHED),
+        (Party::Task(0), world::ONE, NODE_A, PUBLISHED),
+    ] {
+        let cluster = &mut Cluster::new(|config| config);
+        cluster.set_backends(7, &[2]);
+        cluster.set_backends(9, &[4]);
+        let question = Ends::of(&ip(src, dst, Body::Udp(5000, dport)));
+        let answered = Some((client, question.reversed()));
+        let (_, seen) = datagram(cluster, client, question).unwrap();
+        assert_eq!(datagram(cluster, old, seen.reversed()), answered);
+        cluster.set_backends(7, &[1]);
+        cluster.set_backends(9, &[3]);
+        assert_eq!(datagram(cluster, client, question), Some((old, seen)));
+
+        retire(cluster, world::VNI, world::FAR);
+        retire(cluster, INGRESS_VNI, world::FAR_INGRESS);
+        let (task, moved) = datagram(cluster, client, question).unwrap();
+        assert_eq!(task, new, "{question:?}");
+        assert_eq!(datagram(cluster, old, seen.reversed()), answered, "late");
+        assert_eq!(datagram(cluster, new, moved.reversed()), answered);
+    }
+}
+
+#[test]
+fn only_the_agents_of_other_nodes_can_send_notices() {
+    const PORT: u16 = notices::PORT;
+    for (from, src, sport, dport, arrives) in [
+        (Party::Own(1), world::HOST_B, PORT, PORT, true),
+        (Party::Own(1), world::HOST_B, 5000, PORT, false),
+        (Party::Own(1), world::HOST_B, PORT, 53, false),
+        (Party::Task(1), world::TWO_INGRESS, PORT, PORT, false),
+        (Party::Task(2), world::FAR_INGRESS, PORT, PORT, false),
+        (Party::Task(2), world::HOST_B, PORT, PORT, false),
+    ] {
+        let ends = Ends::of(&ip(src, world::HOST_A, Body::Udp(sport, dport)));
+        let found = datagram(&mut Cluster::new(|config| config), from, ends);
+        assert_eq!(
+            found,
+            arrives.then_some((Party::Own(0), ends)),
+            "{from:?} {ends:?}"
+        );
+    }
 }

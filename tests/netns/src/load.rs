@@ -138,16 +138,16 @@ impl Load {
         std::mem::take(&mut tally.0)
     }
 
-    /// Ends the clients.
-    pub fn stop(self) -> anyhow::Result<()> {
+    /// Ends the clients. Returns what became of the last requests, those included that were under way.
+    pub fn stop(mut self) -> anyhow::Result<Tally> {
         self.shared.stop.store(true, Ordering::Relaxed);
-        for client in self.clients {
+        for client in self.clients.drain(..) {
             match client.join() {
                 Ok(ended) => ended?,
                 Err(panic) => std::panic::resume_unwind(panic),
             }
         }
-        Ok(())
+        Ok(self.take())
     }
 }
 

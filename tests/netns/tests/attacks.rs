@@ -10,15 +10,15 @@ use swarm_tests_engine::packet::{Body, ip};
 use swarm_tests_netns::{CONVERGED_AT_MOST, Swarm, Task};
 
 /// Port on which nodes accept VXLAN.
-const DATA_PATH: u16 = 4789;
+pub(crate) const DATA_PATH: u16 = 4789;
 /// The port of every listener.
 const PORT: u16 = 7000;
 /// Prefix of the addresses on the second network that a user creates.
 const SECRET: &str = "10.0.1.";
 /// How long a connection is tried that must not open.
-const REFUSED_AFTER: Duration = Duration::from_millis(500);
+pub(crate) const REFUSED_AFTER: Duration = Duration::from_millis(500);
 
-fn datagrams(netns: &Netns, port: u16) -> UdpSocket {
+pub(crate) fn datagrams(netns: &Netns, port: u16) -> UdpSocket {
     let socket = netns.run(|| Ok(UdpSocket::bind((Ipv4Addr::UNSPECIFIED, port))?));
     let socket = socket.unwrap();
     socket.set_read_timeout(Some(CONVERGED_AT_MOST)).unwrap();
@@ -26,7 +26,7 @@ fn datagrams(netns: &Netns, port: u16) -> UdpSocket {
 }
 
 /// The number of a network on the wire.
-fn vni(swarm: &Swarm, network: &str) -> u32 {
+pub(crate) fn vni(swarm: &Swarm, network: &str) -> u32 {
     let option = r#"{{index .Options "com.docker.network.driver.overlay.vxlanid_list"}}"#;
     let words = ["network", "inspect", "--format", option, network];
     let text = swarm.manager().swarm(&words).unwrap();

@@ -107,6 +107,42 @@ fn a_leader_and_its_agent_can_be_killed_and_return_without_the_loss_of_a_task() 
     assert_eq!(swarm.tasks().unwrap(), tasks);
 }
 
+/// The agent of host 2 waits for a file for longer than a killed agent has for its return, which host 3 shows.
+#[test]
+fn an_agent_that_starts_slowly_keeps_its_tasks() {
+    let mut swarm = Swarm::up(3).unwrap();
+    let place = format!("--constraint=node.hostname=={}", swarm.lab.host(2).name());
+    let tasks = swarm.create("web", 1, &[&place]).unwrap();
+    let [manager, slow, killed] = swarm.lab.hosts_mut() else {
+        panic!("three hosts");
+    };
+    slow.kill_agent().unwrap();
+    killed.kill_agent().unwrap();
+    let file = slow.state_dir().join("tasks.json");
+    let content = fs::read(&file).unwrap();
+    fs::remove_file(&file).unwrap();
+    slow.exec("mkfifo", &[&file]).unwrap();
+    let (slow_down, killed_down) = (
+        format!("{} Down", slow.name()),
+        format!("{} Down", killed.name()),
+    );
+    let blamed = thread::scope(|scope| {
+        let starting = scope.spawn(|| slow.spawn_agent());
+        let blamed = wait::until("the other node to be down", CONVERGED_AT_MOST, || {
+            let troubled = troubled(manager)?;
+            anyhow::ensure!(troubled.contains(&killed_down), "{troubled:?}");
+            Ok(troubled)
+        });
+        fs::write(&file, content).unwrap();
+        starting.join().unwrap().unwrap();
+        blamed.unwrap()
+    });
+    assert!(!blamed.contains(&slow_down), "{blamed:?}");
+    let is_back = || troubled(swarm.manager()).is_ok_and(|troubled| troubled.len() == 1);
+    wait::until_true("the node to be ready", CONVERGED_AT_MOST, is_back).unwrap();
+    assert_eq!(swarm.tasks().unwrap(), tasks);
+}
+
 #[expect(clippy::print_stderr, reason = "the figure for the documentation")]
 fn report(replaced: Duration) {
     eprintln!("the task of the lost leader's host runs elsewhere after {replaced:?}");

@@ -11,12 +11,15 @@ use std::{
 
 use anyhow::{Context as _, ensure};
 use swarm_testkit::{
+    connection::{at, connect_from, listen},
     lab::{Host, Lab, Plan},
     netns::{Netns, shorten_frames},
     traffic::{Place, bulk, seen_source},
     tunnel, wait,
 };
-use swarm_tests_netns::{CONVERGED_AT_MOST, PUBLISHED, Page, Swarm, page};
+use swarm_tests_bpf::raw::send_frame;
+use swarm_tests_engine::packet::{self, ACK, Body, FIN, RST, SYN};
+use swarm_tests_netns::{CONVERGED_AT_MOST, PUBLISHED, Page, Swarm, Task, page};
 
 use crate::refusal;
 
@@ -27,13 +30,13 @@ const INTERNET: Ipv4Addr = Ipv4Addr::new(203, 0, 113, 9);
 /// A bridge on host 1 for containers that the swarm knows nothing of.
 const BRIDGE: Ipv4Addr = Ipv4Addr::new(172, 30, 0, 1);
 
-fn ip(netns: &Netns, words: &str) {
+pub(crate) fn ip(netns: &Netns, words: &str) {
     let mut ip = netns.command("ip");
     swarm_testkit::netns::run(ip.args(words.split(' '))).unwrap();
 }
 
 /// Waits until a machine gets the published page from an address.
-fn until_page(from: &Netns, address: Ipv4Addr) -> Page {
+pub(crate) fn until_page(from: &Netns, address: Ipv4Addr) -> Page {
     let server = SocketAddr::from((address, PUBLISHED));
     let what = format!("{server} to serve the page");
     wait::until(&what, CONVERGED_AT_MOST, || from.run(|| page(server))).unwrap()
@@ -229,8 +232,134 @@ fn no_connection_is_lost_when_an_address_moves_to_another_host() {
     });
 }
 
-/// What keepalived does: the address leaves one host, comes to the other one, and a gratuitous ARP tells the neighbours.
-fn move_to(swarm: &Swarm, host: usize, address: Ipv4Addr) {
+#[test]
+fn a_moving_address_takes_connections_along_that_began_when_the_service_had_other_tasks() {
+    let swarm = Swarm::up(3).unwrap();
+    let publish = format!("--publish={ECHO}:81");
+    let first = swarm.create("echo", 3, &["--detach", &publish]).unwrap();
+    serve(&swarm, &first, 3);
+    let [a, b, c, _] = swarm.lab.client_ip().octets();
+    let moving = Ipv4Addr::new(a, b, c, 100);
+    move_to(&swarm, 1, moving);
+    let open = |_| {
+        swarm
+            .lab
+            .client()
+            .run(|| connect((moving, ECHO).into()))
+            .unwrap()
+    };
+    let lasting: Vec<TcpStream> = (0..60).map(open).collect();
+    swarm
+        .manager()
+        .swarm(&["service", "scale", "--detach", "echo=7"])
+        .unwrap();
+    let mut added = swarm.until_tasks(7).unwrap();
+    added.retain(|task| !first.contains(task));
+    serve(&swarm, &added, 7);
+    for host in [2, 1, 2] {
+        move_to(&swarm, host, moving);
+        let lost = lasting.iter().filter(|stream| exchange(stream).is_err());
+        assert_eq!(lost.count(), 0, "on host {host}");
+    }
+}
+
+/// Each host prefers its own tasks, so the flow of one connection is wrong for another.
+#[test]
+fn neither_old_flows_nor_forged_ones_capture_the_connections_of_a_moving_address() {
+    let swarm = Swarm::up(2).unwrap();
+    let publish = format!("--publish={ECHO}:81");
+    let flags = ["--detach", &publish, "--label=swarm.traffic.prefer=local"];
+    serve(&swarm, &swarm.create("echo", 2, &flags).unwrap(), 1);
+    let (client, [a, b, c, d]) = (swarm.lab.client(), swarm.lab.client_ip().octets());
+    let moving = [a, b, c, 100];
+    let go = |host| move_to(&swarm, host, moving.into());
+    let open = |port| client.run(|| connect_from(port, at(moving, ECHO))).unwrap();
+    for (port, closed_on) in [(5000, None), (5001, Some(1)), (5002, Some(2))] {
+        go(1);
+        let mut earlier = open(port);
+        go(closed_on.unwrap_or(1));
+        earlier.write_all(b"x").unwrap();
+        earlier.peek(&mut [0]).unwrap();
+        // With unread data it is reset, and its port is free. Without a route nobody hears of that.
+        let (kind, way) = closed_on.map_or(("blackhole", ""), |_| ("unicast", " dev eth0"));
+        ip(&client, &format!("route add {kind} {a}.{b}.{c}.100{way}"));
+        drop(earlier);
+        ip(&client, &format!("route del {a}.{b}.{c}.100"));
+        go(2);
+        let later = open(port);
+        go(1);
+        exchange(&later).unwrap();
+    }
+    for (port, flags) in (5003..).zip([SYN, SYN | ACK, ACK, FIN | ACK, RST | ACK]) {
+        let forged = packet::ip([a, b, c, d], moving, Body::Tcp(port, ECHO, flags)).bytes();
+        go(1);
+        let victim = open(port);
+        for host in [1, 2] {
+            let frame = packet::ethernet(go(host), [2; 6], 0x0800, &forged);
+            send_frame(&client, "eth0", &frame).unwrap();
+        }
+        exchange(&victim)
+            .with_context(|| format!("flags {flags}"))
+            .unwrap();
+    }
+}
+
+#[test]
+fn a_task_reaches_its_silent_client_after_the_host_with_the_address_was_lost() {
+    let swarm = Swarm::up(3).unwrap();
+    let publish = format!("--publish={ECHO}:81");
+    let place = format!("--constraint=node.hostname=={}", swarm.lab.host(3).name());
+    let tasks = swarm
+        .create("echo", 1, &["--detach", &publish, &place])
+        .unwrap();
+    let listener = listen(&tasks[0].netns(), 81).unwrap();
+    serve(&swarm, &[], 1);
+    let [a, b, c, _] = swarm.lab.client_ip().octets();
+    let moving = Ipv4Addr::new(a, b, c, 100);
+    move_to(&swarm, 2, moving);
+    let mut client = swarm
+        .lab
+        .client()
+        .run(|| connect((moving, ECHO).into()))
+        .unwrap();
+    let (mut server, _) = listener.accept().unwrap();
+    ip(swarm.lab.host(2).netns(), "link set eth0 down");
+    move_to(&swarm, 1, moving);
+    server.write_all(b"x").unwrap();
+    client.read_exact(&mut [0]).unwrap();
+    client.write_all(b"x").unwrap();
+    server.set_read_timeout(Some(CONVERGED_AT_MOST)).unwrap();
+    server.read_exact(&mut [0]).unwrap();
+}
+
+/// Starts servers in these tasks, and waits until the published port has so many backends on every host.
+fn serve(swarm: &Swarm, tasks: &[Task], backends: usize) {
+    for task in tasks {
+        echo_in(&task.netns());
+    }
+    let all = format!(" {0}/{0} ", swarm.tasks().unwrap().len());
+    let run = || {
+        swarm
+            .manager()
+            .swarm(&["service", "ls"])
+            .is_ok_and(|table| table.contains(&all))
+    };
+    wait::until_true("all tasks to serve", CONVERGED_AT_MOST, run).unwrap();
+    for host in swarm.lab.hosts() {
+        wait::until("the backends", CONVERGED_AT_MOST, || {
+            let maps = host.datapath(&["show"])?;
+            ensure!(
+                maps.contains(&format!("backends {backends}\nallowed")),
+                "{maps}"
+            );
+            Ok(())
+        })
+        .unwrap();
+    }
+}
+
+/// What keepalived does: the address leaves one host, comes to the other one, and a gratuitous ARP tells the neighbours its hardware address, which is returned.
+fn move_to(swarm: &Swarm, host: usize, address: Ipv4Addr) -> [u8; 6] {
     let (to, from) = (swarm.lab.host(host), swarm.lab.host(3 - host));
     if from
         .exec("ip", &["addr", "show", "dev", "eth0"])
@@ -239,7 +368,7 @@ fn move_to(swarm: &Swarm, host: usize, address: Ipv4Addr) {
     {
         ip(from.netns(), &format!("addr del {address}/24 dev eth0"));
     }
-    ip(to.netns(), &format!("addr add {address}/24 dev eth0"));
+    ip(to.netns(), &format!("addr replace {address}/24 dev eth0"));
     // A host of the lab has a network of its own, but reads the `/sys` of this machine.
     let link = to.exec("ip", &["-o", "link", "show", "dev", "eth0"]);
     let link = link.unwrap();
@@ -247,6 +376,7 @@ fn move_to(swarm: &Swarm, host: usize, address: Ipv4Addr) {
     let mac = after.split(' ').next().unwrap();
     let words = format!("neigh replace {address} lladdr {mac} nud reachable dev eth0");
     ip(&swarm.lab.client(), &words);
+    std::array::from_fn(|octet| u8::from_str_radix(&mac[3 * octet..][..2], 16).unwrap())
 }
 
 #[test]

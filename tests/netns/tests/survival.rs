@@ -77,6 +77,7 @@ fn clients_that_wait_for_a_lost_host_are_reset() {
     let published = SocketAddr::from((swarm.lab.host(1).ip(), PUBLISHED));
     let waiting = [
         ask(swarm.lab.client(), published).unwrap(),
+        ask(tasks[0].netns(), published).unwrap(),
         ask(tasks[0].netns(), SocketAddr::from((vip, 80))).unwrap(),
     ];
     let cut = ["link", "set", "eth0", "down"];
@@ -301,4 +302,32 @@ fn a_worker_keeps_serving_without_any_manager() {
         Ok(())
     })
     .unwrap();
+}
+
+#[test]
+fn without_managers_a_task_that_dies_is_taken_out_of_service_on_all_nodes() {
+    let mut swarm = Swarm::up(3).unwrap();
+    let tasks = swarm.create_web(3).unwrap();
+    swarm.until_served().unwrap();
+    let (asking, dying) = (&tasks[1], &tasks[2]);
+    let until_named = |count| {
+        wait::until("the names to follow", CONVERGED_AT_MOST, || {
+            let addresses = asking.resolve("tasks.web")?;
+            anyhow::ensure!(addresses.len() == count, "{addresses:?}");
+            Ok(())
+        })
+    };
+    until_named(3).unwrap();
+    let virtual_ip = SocketAddr::from((asking.resolve("web").unwrap()[0], 80));
+    let manager = swarm.manager().manager_pid().unwrap();
+    swarm.lab.host_mut(1).kill_agent().unwrap();
+    for pid in [manager, dying.pid.cast_signed()] {
+        kill(Pid::from_raw(pid), Signal::SIGKILL).unwrap();
+    }
+    until_named(2).unwrap();
+    for _ in 0..30 {
+        swarm.page_from_outside(asking.host).unwrap();
+        swarm.page_from_outside(dying.host).unwrap();
+        asking.netns().run(|| page(virtual_ip)).unwrap();
+    }
 }

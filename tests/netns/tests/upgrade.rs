@@ -1,6 +1,6 @@
 //! Two releases in one swarm, with the programs of both: a rolling upgrade, and what an older program may not do after it.
 
-use std::fs;
+use std::{fs, net::SocketAddr, path::Path, sync::mpsc};
 
 use nix::{
     sys::signal::{Signal, kill},
@@ -8,9 +8,13 @@ use nix::{
 };
 use swarm_testkit::{
     lab::{Lab, Plan},
+    traffic::{UdpEcho, ping_until},
     wait,
 };
-use swarm_tests_netns::{CONVERGED_AT_MOST, Swarm, Task};
+use swarm_tests_netns::{
+    CONVERGED_AT_MOST, PUBLISHED, Swarm, Task,
+    load::{Connections, Load, SERVER, push_server},
+};
 
 /// Managers; one more host is a worker and keeps the previous release.
 const MANAGERS: usize = 3;
@@ -111,6 +115,11 @@ fn a_swarm_is_upgraded_host_by_host_while_it_serves() {
         .unwrap();
     }
     write(&swarm, 2, "all-upgraded");
+    let older = fs::read_to_string(swarm.lab.host(MANAGERS + 1).log()).unwrap();
+    assert!(
+        !older.contains("cannot be read"),
+        "the older agent was sent something new"
+    );
     an_older_manager_may_not_join(&swarm);
     a_downgrade_is_refused_and_undone(&mut swarm, &old, &new);
 }
@@ -162,4 +171,106 @@ fn a_downgrade_is_refused_and_undone(swarm: &mut Swarm, old: &Plan, new: &Plan) 
     })
     .unwrap();
     assert_eq!(swarm.tasks().unwrap(), tasks);
+}
+
+/// The recipe of `docs/upgrades.md`, with clients that ask all the time and a task on each host that counts into its log.
+#[test]
+fn an_upgrade_loses_no_packet_no_connection_and_no_line_of_a_log() {
+    let old = Plan::of_previous_release(2).unwrap();
+    let mut swarm = Swarm::on(Lab::start(&old).unwrap()).unwrap();
+    let (tasks, loads) = put_under_load(&swarm);
+    let echo = UdpEcho::start(&tasks[1].on_app().unwrap(), 0).unwrap();
+    let (stop, stopped) = mpsc::channel();
+    let pinging = ping_until(&tasks[0].netns(), echo.address, stopped);
+    for number in [1, 2] {
+        let host = swarm.lab.host_mut(number);
+        host.install(&Plan::from_environment(2).unwrap());
+        host.end_agent().unwrap();
+        host.spawn_agent().unwrap();
+        wait::until("the node to be back", CONVERGED_AT_MOST, || {
+            let nodes = swarm.nodes()?;
+            let is_back =
+                |line: &&str| line.contains("Ready") && line.contains(env!("CARGO_PKG_VERSION"));
+            anyhow::ensure!(nodes.lines().filter(is_back).count() == number, "{nodes}");
+            Ok(())
+        })
+        .unwrap();
+    }
+    drop(stop);
+    assert_eq!(pinging.join().unwrap().unwrap().lost, 0);
+    for load in loads {
+        let name = load.name().to_owned();
+        let tally = load.stop().unwrap();
+        assert!(tally.sent > 0 && tally.failed == 0, "{name}: {tally}");
+    }
+    for task in tasks {
+        let counted = task.exec(&["busybox", "tail", "-n1", "/counted"]).unwrap();
+        let log = swarm
+            .lab
+            .host(task.host)
+            .swarm(&["logs", &task.container])
+            .unwrap();
+        let numbers: Vec<usize> = log.lines().map(|line| line.parse().unwrap()).collect();
+        assert!(numbers.iter().copied().eq(1..=numbers.len()), "{numbers:?}");
+        assert!(
+            numbers.len() >= counted.trim().parse().unwrap(),
+            "the log has ended"
+        );
+    }
+}
+
+/// A server on each host, and its clients outside and in a task.
+fn put_under_load(swarm: &Swarm) -> (Vec<Task>, Vec<Load>) {
+    const COUNTING: &str =
+        "server & i=0; while sleep 0.05; do echo $i >> /counted; echo $((i += 1)); done";
+    let (manager, publish) = (swarm.manager(), format!("--publish={PUBLISHED}:80"));
+    push_server(
+        &swarm.lab,
+        Path::new(env!("CARGO_BIN_EXE_swarm-test-server")),
+    )
+    .unwrap();
+    manager
+        .swarm(&["network", "create", "--driver=overlay", "app"])
+        .unwrap();
+    let image = format!("{}/library/{SERVER}", swarm.lab.registry());
+    let create = [
+        "service",
+        "create",
+        "--name=web",
+        "--replicas=2",
+        "--network=app",
+        &publish,
+    ];
+    manager
+        .swarm(&[&create[..], &[&image, "sh", "-c", COUNTING]].concat())
+        .unwrap();
+    let tasks = swarm.until_tasks(2).unwrap();
+    let virtual_ip = tasks[0].resolve("web").unwrap()[0];
+    let mut loads = Vec::new();
+    for (from, to) in [
+        (
+            swarm.lab.client(),
+            SocketAddr::from((manager.ip(), PUBLISHED)),
+        ),
+        (tasks[0].netns(), SocketAddr::from((virtual_ip, 80))),
+    ] {
+        for kind in [Connections::New, Connections::Kept] {
+            loads.push(Load::start(
+                &format!("{to}, {kind:?}"),
+                &from,
+                to,
+                kind,
+                (8, 100),
+            ));
+        }
+    }
+    let outside = SocketAddr::from((swarm.lab.host(2).ip(), PUBLISHED));
+    loads.push(Load::start(
+        "masqueraded",
+        &tasks[0].netns(),
+        outside,
+        Connections::Kept,
+        (8, 100),
+    ));
+    (tasks, loads)
 }

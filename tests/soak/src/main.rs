@@ -205,16 +205,21 @@ fn report(name: &str, tally: &Tally) -> anyhow::Result<()> {
     let Tally {
         opened,
         failed,
+        late,
         slowest,
         first_error,
     } = tally;
     println!(
-        "  {name}: {opened} short connections, {failed} failed, the slowest took {slowest:.1?}"
+        "  {name}: {opened} short connections, {failed} failed, {late} lost a packet, the slowest took {slowest:.1?}"
     );
     ensure!(
         *failed == 0,
         "{name}: {failed} of {opened} connections failed, the first one: {}",
         first_error.as_deref().unwrap_or_default()
+    );
+    ensure!(
+        *late == 0,
+        "{name}: {late} of {opened} connections had to repeat a packet"
     );
     Ok(())
 }

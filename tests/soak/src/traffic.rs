@@ -13,6 +13,8 @@ use swarm_testkit::netns::Netns;
 
 /// How long one step of a connection may take. A lost packet is repeated within it.
 const STEP_AT_MOST: Duration = Duration::from_secs(5);
+/// A lost packet costs a new connection one second at least before it is sent again.
+const REPEATED: Duration = Duration::from_millis(900);
 /// The byte after which the server closes. Whoever closes first keeps the port for a minute, and servers have one port only.
 const LAST: u8 = b'q';
 /// Threads that accept connections, or open them.
@@ -113,6 +115,8 @@ impl Steady {
 pub(crate) struct Tally {
     pub(crate) opened: u64,
     pub(crate) failed: u64,
+    /// How many have lost a packet.
+    pub(crate) late: u64,
     pub(crate) slowest: Duration,
     pub(crate) first_error: Option<String>,
 }
@@ -120,6 +124,7 @@ pub(crate) struct Tally {
 impl Tally {
     fn note(&mut self, outcome: &anyhow::Result<()>, took: Duration) {
         self.opened += 1;
+        self.late += u64::from(took > REPEATED);
         self.slowest = self.slowest.max(took);
         if let Err(error) = outcome {
             self.failed += 1;

@@ -91,6 +91,14 @@ pub(crate) fn install_plain(package: &str) -> anyhow::Result<()> {
     output(&mut apt_get(&[], &words)).map(drop)
 }
 
+/// The path of a program. Its package is installed if it is missing.
+pub(crate) fn ensure(package: &str, program: &str) -> anyhow::Result<PathBuf> {
+    if find(program).is_none() {
+        install_plain(package)?;
+    }
+    find(program).with_context(|| format!("package {package} has no program {program}"))
+}
+
 fn apt_get(options: &[String], words: &[&str]) -> Command {
     let mut apt = command("apt-get");
     apt.env("DEBIAN_FRONTEND", "noninteractive")

@@ -19,6 +19,8 @@ use crate::{
 
 /// Debian's suites, each with a kernel: 6.1, the oldest that is supported, and a newer one.
 const SUITES: [&str; 2] = ["bookworm", "bookworm-backports"];
+/// A suite whose kernel, 5.10, is not supported.
+const TOO_OLD: &str = "bullseye";
 /// A package that depends on the suite's newest kernel.
 const NEWEST: &str = "linux-image-cloud-amd64";
 /// (package, its program)
@@ -34,31 +36,53 @@ const PROGRAMS: [&str; 5] = ["load", "host", "outdated", "sealed", "tunnels"];
 const AT_MOST_S: &str = "1800";
 
 pub(super) fn run(programs: &[Program]) -> anyhow::Result<Count> {
-    for (package, program) in TOOLS {
-        if process::find(program).is_none() {
-            debian::install_plain(package)?;
-        }
-    }
     let wanted = |program: &&Program| PROGRAMS.contains(&program.name());
     let executables: Vec<&Path> = programs
         .iter()
         .filter(wanted)
         .map(Program::executable)
         .collect();
-    let mut total = Count::default();
+    let mut total = refusal()?;
     for suite in SUITES {
-        let kernel = phase(suite, || kernel(suite))?;
-        let mut machine = process::command("timeout");
         let client = workspace::target().join("debug").join("swarm-bpf-client");
-        machine
-            .env("HELPERS", client)
-            .arg(AT_MOST_S)
-            .arg("tests/bpf/vm.sh")
-            .arg(kernel)
-            .args(&executables);
+        let mut machine = machine(suite)?;
+        machine.env("HELPERS", client).args(&executables);
         total.add(results(&mut machine, executables.len())?);
     }
     Ok(total)
+}
+
+/// Whether an agent says why it does not start under a kernel that is too old.
+fn refusal() -> anyhow::Result<Count> {
+    let agent = workspace::target().join("debug").join("swarm-agent");
+    let mut count = results(
+        machine(TOO_OLD)?
+            .env("HELPERS", &agent)
+            .env("COMMAND", &agent),
+        0,
+    )?;
+    if count.text.lines().any(|line| {
+        ["ERROR", "5.10", "5.15"]
+            .iter()
+            .all(|word| line.contains(word))
+    }) {
+        count.passed += 1;
+    } else {
+        count.failed += 1;
+    }
+    Ok(count)
+}
+
+/// The command that starts a virtual machine with a suite's kernel. `tests/bpf/vm.sh` says what else it takes.
+pub(crate) fn machine(suite: &str) -> anyhow::Result<Command> {
+    for (package, program) in TOOLS {
+        debian::ensure(package, program)?;
+    }
+    let mut machine = process::command("timeout");
+    machine
+        .args([AT_MOST_S, "tests/bpf/vm.sh"])
+        .arg(phase(suite, || kernel(suite))?);
+    Ok(machine)
 }
 
 /// The folder with a suite's newest kernel.

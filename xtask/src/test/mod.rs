@@ -1,7 +1,7 @@
 //! `cargo xtask test`: every kind of test with the rights it needs, then the time of each kind, the slowest tests and a closing count.
 //! A kind that cannot run is a failure, not a skip.
 
-mod kernels;
+pub(crate) mod kernels;
 mod lint;
 mod programs;
 mod report;

@@ -13,8 +13,8 @@ use swarm_common::allowed::{AllowedKey, AllowedValue};
 use swarm_common::layout::{LAYOUT_HASH, SCHEMA_VERSION};
 use swarm_common::maps::{
     BackendKey, BackendValue, FlowKey, LocalAddressKey, LocalAddressValue, MAGLEV_SIZE, PeerKey,
-    PeerValue, PublishedKey, PublishedValue, ServiceKey, ServiceValue, SourceKey, SourceValue,
-    names,
+    PeerValue, PublishedKey, PublishedValue, ServiceKey, ServiceStatsKey, ServiceValue, SourceKey,
+    SourceValue, names,
 };
 
 /// Every map has something in it.
@@ -114,7 +114,9 @@ fn contract(store: &mut impl MapStore) {
         store.remove_flows(map, &[FlowKey::default()]).unwrap();
         assert!(flows(store, map).is_empty());
     }
-    store.remove_service_stats(4711).unwrap();
+    store
+        .remove_service_stats(ServiceStatsKey::default())
+        .unwrap();
     assert!(store.counters().unwrap().verdicts.is_empty());
 
     let report = reconciler.apply(store, &DesiredMaps::default()).unwrap();

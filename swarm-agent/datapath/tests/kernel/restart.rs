@@ -195,6 +195,8 @@ fn insert_datagram_flows(host: &Host, map: &'static str, silent_s: &[u32]) {
                 ..FlowKey::default()
             },
             value: FlowValue {
+                vni: VNI,
+                dst: Addr::v4([10, 0, 1, 4]),
                 sport_be: u16::try_from(*silent_s).unwrap(),
                 seen_s: now_s - silent_s,
                 ..FlowValue::default()

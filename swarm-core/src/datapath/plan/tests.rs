@@ -171,6 +171,7 @@ fn facts() -> LocalFacts {
         },
         gateway: Ipv4Addr::new(10, 0, third, 1),
         ifindex,
+        netns: 0,
     };
     LocalFacts {
         node: id('a'),

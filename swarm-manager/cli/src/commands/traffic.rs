@@ -1,11 +1,10 @@
 //! `flows` and `top`: what passes all nodes of the swarm. Docker has no such commands.
 
-use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use serde_json::Value;
-use swarm_api::traffic::{self, Connection, OfNode, Report, ServiceTraffic};
+use swarm_api::traffic::{self, Changes, Connection, OfNode, Report, ServiceTraffic};
 
 use super::{Arguments, Command, handler, leaf, list_format};
 use crate::app::App;
@@ -52,25 +51,39 @@ const CONNECTIONS: Columns = Columns {
 const SERVICES: Columns = Columns {
     headers: &[
         ("Bytes", "BYTES/S"),
+        ("Handshake", "HANDSHAKE"),
+        ("Name", "SERVICE"),
         ("Network", "NETWORK"),
         ("New", "NEW/S"),
         ("Open", "OPEN"),
         ("Packets", "PACKETS/S"),
         ("Refused", "REFUSED/S"),
+        ("Requests", "REQUESTS/S"),
         ("Service", "SERVICE"),
+        ("Task", "TASK"),
     ],
-    table: "table {{.Service}}\\t{{.Network}}\\t{{.Open}}\\t{{.New}}\\t{{.Packets}}\\t{{.Bytes}}\\t{{.Refused}}",
+    table: "table {{.Name}}\\t{{.Network}}\\t{{.Open}}\\t{{.New}}\\t{{.Requests}}\\t{{.Packets}}\\t{{.Bytes}}\\t{{.Refused}}\\t{{.Handshake}}",
     raw: "",
 };
 
 fn flows_flags() -> Vec<Flag> {
     let service = "Only connections to this service";
-    vec![flag("service", Kind::Text, service), list_format()]
+    let follow = "Go on with connections that begin or change, until interrupted";
+    vec![
+        flag("follow", Kind::Bool, follow),
+        flag("service", Kind::Text, service),
+        list_format(),
+    ]
 }
 
 fn top_flags() -> Vec<Flag> {
     let readings = "End after so many tables";
-    vec![flag("readings", Kind::Uint, readings), list_format()]
+    let tasks = "Also show what each task gets";
+    vec![
+        flag("tasks", Kind::Bool, tasks),
+        flag("readings", Kind::Uint, readings),
+        list_format(),
+    ]
 }
 
 async fn flows(app: &mut App, matches: &Matches) -> Outcome {
@@ -78,13 +91,24 @@ async fn flows(app: &mut App, matches: &Matches) -> Outcome {
     if !service.is_empty() {
         let _exists: Value = app.client.get(&format!("/services/{service}"), &[]).await?;
     }
-    let report: Report<Connection> = app.client.get(traffic::CONNECTIONS, &[]).await?;
-    let wanted = |one: &&OfNode<Connection>| {
-        service.is_empty() || one.row.service.as_deref() == Some(service)
-    };
-    let rows: Vec<Row> = report.rows.iter().filter(wanted).map(connection).collect();
-    app.put(&render(&CONNECTIONS, matches.text("format"), false, &rows)?)?;
-    warn(app, report.warning)
+    let mut changes = Changes::default();
+    let mut is_first = true;
+    loop {
+        let mut report: Report<Connection> = app.client.get(traffic::CONNECTIONS, &[]).await?;
+        report
+            .rows
+            .retain(|of| service.is_empty() || of.row.service.as_deref() == Some(service));
+        changes.retain(&mut report.rows, |of| (&of.node, &of.row));
+        let rows: Vec<Row> = report.rows.iter().map(connection).collect();
+        if std::mem::take(&mut is_first) || !rows.is_empty() {
+            app.put(&render(&CONNECTIONS, matches.text("format"), false, &rows)?)?;
+        }
+        warn(app, report.warning)?;
+        if !matches.on("follow") {
+            return Ok(());
+        }
+        tokio::time::sleep(PERIOD).await;
+    }
 }
 
 fn connection(of: &OfNode<Connection>) -> Row {
@@ -114,7 +138,7 @@ async fn top(app: &mut App, matches: &Matches) -> Outcome {
         if app.terminal.interactive {
             app.put(CLEAR)?;
         }
-        let rows: Vec<Row> = together(&before.rows, &now.rows)
+        let rows: Vec<Row> = together(&before.rows, &now.rows, matches.on("tasks"))
             .iter()
             .map(service)
             .collect();
@@ -129,47 +153,36 @@ async fn top(app: &mut App, matches: &Matches) -> Outcome {
 fn together(
     before: &[OfNode<ServiceTraffic>],
     now: &[OfNode<ServiceTraffic>],
+    with_tasks: bool,
 ) -> Vec<ServiceTraffic> {
-    let key = |of: &OfNode<ServiceTraffic>| {
-        let OfNode { node, row } = of;
-        (node.clone(), row.service.clone(), row.network.clone())
-    };
     // A node that has not answered before tells what it has counted since its agent was installed.
     let known: BTreeSet<&str> = before.iter().map(|of| of.node.as_str()).collect();
-    let before: BTreeMap<_, _> = before.iter().map(|of| (key(of), &of.row)).collect();
-    let mut sums: BTreeMap<(String, String), ServiceTraffic> = BTreeMap::new();
-    for of in now {
-        let earlier = match before.get(&key(of)) {
+    let before: BTreeMap<_, _> = before
+        .iter()
+        .map(|of| ((&of.node, of.row.key()), &of.row))
+        .collect();
+    let added = now.iter().map(|of| {
+        of.row.since(match before.get(&(&of.node, of.row.key())) {
             None if !known.contains(of.node.as_str()) => Some(&of.row),
             found => found.copied(),
-        };
-        let one = of.row.since(earlier);
-        let sum = sums.entry((one.service.clone(), one.network.clone()));
-        let sum = sum.or_insert_with(|| ServiceTraffic {
-            service: one.service.clone(),
-            network: one.network.clone(),
-            ..ServiceTraffic::default()
-        });
-        sum.open += one.open;
-        sum.new += one.new;
-        sum.packets += one.packets;
-        sum.bytes += one.bytes;
-        sum.refused += one.refused;
-    }
-    let mut sums: Vec<_> = sums.into_values().collect();
-    sums.sort_by_key(|one| Reverse((one.bytes, one.open)));
-    sums
+        })
+    });
+    ServiceTraffic::table(added, with_tasks)
 }
 
 fn service(one: &ServiceTraffic) -> Row {
     table::row([
         ("Bytes", one.bytes.to_string()),
+        ("Handshake", one.handshake()),
+        ("Name", one.name()),
         ("Network", one.network.clone()),
         ("New", one.new.to_string()),
         ("Open", one.open.to_string()),
         ("Packets", one.packets.to_string()),
         ("Refused", one.refused.to_string()),
+        ("Requests", one.requests.to_string()),
         ("Service", one.service.clone()),
+        ("Task", one.task.clone()),
     ])
 }
 
@@ -195,7 +208,7 @@ mod tests {
             of("two", "db", 1, 10),
             of("three", "db", 0, 900),
         ];
-        let sums = together(&before, &now);
+        let sums = together(&before, &now, false);
         let seen: Vec<_> = sums
             .iter()
             .map(|one| (one.service.as_str(), one.open, one.bytes))

@@ -1,38 +1,33 @@
-//! A simulated agent: a node with a certificate of its own and a real session over gRPC and TLS. Its containers start and stop at once, and
+//! A simulated agent: a node with a certificate of its own and the real agent's session, over gRPC and TLS. Its containers start and stop at once, and
 //! its data path takes everything; it reports and acknowledges what a real agent does.
 
 use std::{
     collections::BTreeMap,
     net::{IpAddr, Ipv4Addr, SocketAddr},
     sync::{Arc, PoisonError, RwLock},
-    time::Duration,
 };
 
+use swarm_agent_session::{KnownManager, Session, WorkerCommand};
 use swarm_core::{
-    control::ControlError,
     dispatch::{Assignment, AssignmentKey, Delta},
-    id::TaskId,
+    id::{NodeId, TaskId},
     model::{ContainerStatus, NodeDescription, Resources, Task, TaskState, TaskStatus},
     worker::{Outcome, conclude, task_step},
 };
 use swarm_proto::{
-    client::{AgentEvent, DispatcherClient, Hello, ManagerEvent, SessionReceiver, SessionSender},
+    client::{AgentEvent, Hello},
     now,
-    tls::{self, Identity},
+    tls::Identity,
 };
 use tokio::{
     sync::{mpsc, oneshot, watch},
     task::JoinHandle,
-    time::{interval, sleep},
 };
-
-/// Pause before a session is opened again.
-const RECONNECT: Duration = Duration::from_millis(200);
 
 /// What all agents together have seen.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Counts {
-    /// Open sessions.
+    /// Sessions that were opened since the start.
     pub(super) sessions: usize,
     /// Tasks that were assigned since the start.
     pub(super) assigned: usize,
@@ -108,9 +103,10 @@ impl Agent {
         board: Arc<Board>,
     ) -> Self {
         let (orders, inbox) = mpsc::unbounded_channel();
+        let (worker, commands) = mpsc::unbounded_channel();
+        let session = session(identity, manager, number, worker);
         let life = Life {
-            identity,
-            manager,
+            reports: None,
             number,
             board,
             orders: inbox,
@@ -118,7 +114,7 @@ impl Agent {
         };
         Self {
             orders,
-            life: tokio::spawn(life.live()),
+            life: tokio::spawn(life.live(session, commands)),
         }
     }
 
@@ -134,9 +130,10 @@ impl Agent {
     }
 }
 
+/// Takes the place of the agent's worker.
 struct Life {
-    identity: Arc<Identity>,
-    manager: SocketAddr,
+    /// Leads to the last session.
+    reports: Option<mpsc::UnboundedSender<AgentEvent>>,
     number: usize,
     board: Arc<Board>,
     orders: mpsc::UnboundedReceiver<Order>,
@@ -150,87 +147,88 @@ struct Running {
     has_endpoint: bool,
 }
 
-impl Life {
-    async fn live(mut self) {
-        let mut last = None;
-        loop {
-            let error = self.session().await.err();
-            if let Some(error) = error.as_ref().filter(|_| error != last) {
-                note(self.number, error);
-            }
-            last = error;
-            sleep(RECONNECT).await;
-        }
-    }
-
-    fn hello(&self) -> Hello {
-        let host = u32::try_from(self.number).unwrap_or(u32::MAX);
-        let address = Ipv4Addr::from(u32::from(Ipv4Addr::new(172, 20, 0, 0)).saturating_add(host));
-        Hello {
-            description: NodeDescription {
-                hostname: format!("node-{}", self.number),
-                resources: Resources {
-                    nano_cpus: 64_000_000_000,
-                    memory_bytes: 256 << 30,
-                },
-                engine_version: env!("CARGO_PKG_VERSION").to_owned(),
-                tls: self.identity.facts(),
-                ..NodeDescription::default()
+fn hello(identity: &Identity, number: usize) -> Hello {
+    let host = u32::try_from(number).unwrap_or(u32::MAX);
+    let address = Ipv4Addr::from(u32::from(Ipv4Addr::new(172, 20, 0, 0)).saturating_add(host));
+    Hello {
+        description: NodeDescription {
+            hostname: format!("node-{number}"),
+            resources: Resources {
+                nano_cpus: 64_000_000_000,
+                memory_bytes: 256 << 30,
             },
-            data_path_addr: Some(IpAddr::V4(address)),
-        }
+            engine_version: env!("CARGO_PKG_VERSION").to_owned(),
+            feature_level: swarm_core::level::CURRENT,
+            tls: identity.facts(),
+            ..NodeDescription::default()
+        },
+        data_path_addr: Some(IpAddr::V4(address)),
     }
+}
 
-    async fn session(&mut self) -> Result<(), ControlError> {
-        let channel = tls::any_manager(self.manager.to_string(), &self.identity);
-        let channel = channel.map_err(|error| {
-            ControlError::new(
-                swarm_core::control::Code::Unauthenticated,
-                error.to_string(),
-            )
-        })?;
-        let client = DispatcherClient::new(channel);
-        let (welcome, sender, receiver) = client.open(self.hello()).await?;
-        self.count(|counts| counts.sessions += 1);
-        let over = self
-            .exchange(&sender, receiver, welcome.heartbeat_interval)
-            .await;
-        self.count(|counts| counts.sessions -= 1);
-        over
+/// The session of a host on which nothing changes but its tasks.
+fn session(
+    identity: Arc<Identity>,
+    addr: SocketAddr,
+    number: usize,
+    worker: mpsc::UnboundedSender<WorkerCommand>,
+) -> Session {
+    let node_id = NodeId::default();
+    Session {
+        hello: hello(&identity, number),
+        facts: watch::channel(identity.facts()).1,
+        identity,
+        managers: watch::Sender::new(vec![KnownManager { node_id, addr }]),
+        worker,
+        held_ports: watch::channel(Vec::new()).1,
+        warnings: watch::channel(Vec::new()).1,
+        tunnel_keys: watch::channel(Vec::new()).1,
+        trust: watch::Sender::default(),
+        roles: mpsc::unbounded_channel().0,
+        sessions: watch::Sender::default(),
+        stop: watch::channel(false).1,
     }
+}
 
-    async fn exchange(
-        &mut self,
-        sender: &SessionSender,
-        mut receiver: SessionReceiver,
-        heartbeat_interval: Duration,
-    ) -> Result<(), ControlError> {
-        let known = self.tasks.iter();
-        let known = known.map(|(id, task)| (id.clone(), task.status.clone()));
-        sender
-            .send(&AgentEvent::TaskStatuses(known.collect()))
-            .await?;
-        let mut heartbeat = interval(heartbeat_interval);
+impl Life {
+    async fn live(
+        mut self,
+        session: Session,
+        mut commands: mpsc::UnboundedReceiver<WorkerCommand>,
+    ) {
+        let mut open = Box::pin(session.keep_open());
         loop {
             tokio::select! {
-                _ = heartbeat.tick() => sender.send(&AgentEvent::Heartbeat).await?,
+                () = &mut open => return,
                 Some(order) = self.orders.recv() => match order {
-                    Order::Health { unhealthy } => self.report_health(sender, unhealthy).await?,
+                    Order::Health { unhealthy } => self.report_health(unhealthy),
                     Order::Die(reply) => {
                         // The task of the global service, the only one with an endpoint, belongs to this node alone.
                         let runs = |task: &&Running| !task.has_endpoint && task.status.state == TaskState::Running;
-                        let lost = self.tasks.values().filter(runs).count();
-                        let _waits = reply.send(lost);
+                        let _waits = reply.send(self.tasks.values().filter(runs).count());
                         std::future::pending::<()>().await;
                     }
                 },
-                event = receiver.next() => match event {
-                    Ok(Some(ManagerEvent::Assignments(delta))) => self.follow(sender, delta).await?,
-                    Ok(Some(_)) => {}
-                    Ok(None) => return Ok(()),
-                    Err(error) => return Err(error),
+                Some(command) = commands.recv() => match command {
+                    WorkerCommand::Connected(reports) => self.connect(reports),
+                    WorkerCommand::Assignments(delta) => self.follow(delta),
+                    WorkerCommand::Clear(_done) => return,
                 },
             }
+        }
+    }
+
+    fn connect(&mut self, reports: mpsc::UnboundedSender<AgentEvent>) {
+        self.reports = Some(reports);
+        self.count(|counts| counts.sessions += 1);
+        let known = self.tasks.iter();
+        let known = known.map(|(id, task)| (id.clone(), task.status.clone()));
+        self.tell(AgentEvent::TaskStatuses(known.collect()));
+    }
+
+    fn tell(&self, report: AgentEvent) {
+        if let Some(reports) = &self.reports {
+            drop(reports.send(report)); // the next session begins with all states
         }
     }
 
@@ -238,9 +236,9 @@ impl Life {
         self.board.counts.send_modify(change);
     }
 
-    async fn follow(&mut self, sender: &SessionSender, delta: Delta) -> Result<(), ControlError> {
+    fn follow(&mut self, delta: Delta) {
         let is_watched = self.board.is_watched(&delta);
-        sender.send(&AgentEvent::Programmed(delta.index)).await?;
+        self.tell(AgentEvent::Programmed(delta.index));
         if is_watched {
             self.count(|counts| counts.acknowledged += 1);
         }
@@ -251,14 +249,13 @@ impl Life {
         }
         for item in delta.upserts {
             if let Assignment::Task(task) = item {
-                self.run(sender, &task).await?;
+                self.run(&task);
             }
         }
-        Ok(())
     }
 
     /// Takes a task to the state that the managers want. Each state on the way is a report of its own, as it is of a real agent.
-    async fn run(&mut self, sender: &SessionSender, task: &Task) -> Result<(), ControlError> {
+    fn run(&mut self, task: &Task) {
         let known = self.tasks.get(&task.id).map(|known| known.status.clone());
         if known.is_none() {
             self.count(|counts| counts.assigned += 1);
@@ -280,27 +277,22 @@ impl Life {
                 self.count(|counts| counts.started += 1);
             }
             let report = vec![(task.id.clone(), status.clone())];
-            sender.send(&AgentEvent::TaskStatuses(report)).await?;
+            self.tell(AgentEvent::TaskStatuses(report));
         }
         let running = Running {
             status,
             has_endpoint: !task.attachments.is_empty(),
         };
         self.tasks.insert(task.id.clone(), running);
-        Ok(())
     }
 
-    async fn report_health(
-        &mut self,
-        sender: &SessionSender,
-        unhealthy: bool,
-    ) -> Result<(), ControlError> {
+    fn report_health(&mut self, unhealthy: bool) {
         let serves =
             |task: &&mut Running| task.has_endpoint && task.status.state == TaskState::Running;
         let mut tasks = self.tasks.iter_mut();
         let Some((id, task)) = tasks.find(|(_, task)| serves(task)) else {
             note(self.number, &"no task with an endpoint runs here");
-            return Ok(());
+            return;
         };
         task.status.container = Some(ContainerStatus {
             unhealthy,
@@ -308,7 +300,7 @@ impl Life {
         });
         self.board.watch(id.clone(), unhealthy);
         let report = vec![(id.clone(), task.status.clone())];
-        sender.send(&AgentEvent::TaskStatuses(report)).await
+        self.tell(AgentEvent::TaskStatuses(report));
     }
 }
 

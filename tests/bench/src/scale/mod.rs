@@ -89,6 +89,7 @@ impl Swarm<'_> {
         };
         let joined = self.grow(nodes).await?;
         add("nodes that join", "/s", joined);
+        let sessions = self.board.counts.borrow().sessions;
         let (placed, started) = self.place(nodes).await?;
         add(figures::PLACEMENTS, "/s", placed);
         add("tasks that start", "/s", started);
@@ -109,12 +110,15 @@ impl Swarm<'_> {
         add(figures::ENDPOINT_P99, "ms", figures::percentile(&times, 99));
         let lost = self.lose_a_node().await?;
         add("node lost until its tasks run elsewhere", "ms", ms(lost));
+        let reopened = self.board.counts.borrow().sessions - sessions;
+        add("sessions that were opened again", "", count(reopened));
         Ok(figures)
     }
 
     /// Adds nodes until there are `size`. Returns how many joined per second.
     async fn grow(&mut self, size: usize) -> anyhow::Result<f64> {
         let began = Instant::now();
+        let before = *self.board.counts.borrow();
         let new = size - self.agents.len();
         let mut numbers = self.agents.len()..size;
         let mut joining: JoinSet<anyhow::Result<(usize, Arc<Identity>)>> = JoinSet::new();
@@ -138,10 +142,8 @@ impl Swarm<'_> {
             self.agents
                 .push(Agent::start(identity, manager, number, board));
         }
-        let sessions = self.agents.len();
-        self.wait("all sessions", |seen| seen.sessions >= sessions)
-            .await?;
-        self.wait("the tasks of the mesh", |seen| seen.started >= sessions)
+        let all = before.started + new;
+        self.wait("the tasks of the mesh", |seen| seen.started >= all)
             .await?;
         Ok(count(new) / began.elapsed().as_secs_f64())
     }

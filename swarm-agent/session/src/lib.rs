@@ -1,12 +1,18 @@
 //! The agent's session with a manager: a stream that brings assignments to the worker and takes its reports back. When it ends, or when
 //! heartbeats stay without an answer, the next one is opened with whichever manager answers. Decides nothing about tasks.
 
+mod backoff;
+mod outbox;
 mod pulse;
+mod starting;
 
 use std::{future::pending, io, net::SocketAddr, sync::Arc, thread, time::Duration};
 
+use serde::{Deserialize, Serialize};
 use swarm_core::{
     control::{Code, ControlError, Reason},
+    dispatch::Delta,
+    id::NodeId,
     model::{HeldPort, NodeTls, Role, TunnelKey},
 };
 use swarm_proto::{
@@ -23,8 +29,8 @@ use tokio::{
 };
 use tracing::{info, warn};
 
-use self::pulse::Pulse;
-use crate::{backoff::Backoff, state::KnownManager, worker};
+pub use self::{backoff::Backoff, starting::announce_start};
+use self::{outbox::Outbox, pulse::Pulse};
 
 /// Pauses between attempts. SwarmKit waits up to 8 s. A manager that restarts is back in less than one, and its nodes count as
 /// unknown until their agents are connected again.
@@ -42,20 +48,40 @@ fn is_removal(error: &ControlError) -> bool {
     error.reason == Some(Reason::NotMember)
 }
 
+/// A manager of the cluster.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct KnownManager {
+    /// Its node; empty until a session told.
+    pub node_id: NodeId,
+    /// Where it is reached.
+    pub addr: SocketAddr,
+}
+
+/// What the worker is told.
+#[derive(Debug)]
+pub enum WorkerCommand {
+    /// A session was opened and takes the reports from now on.
+    Connected(mpsc::UnboundedSender<AgentEvent>),
+    /// The next change of the assignments.
+    Assignments(Delta),
+    /// End and forget every task. The answer comes when the last one has ended.
+    Clear(oneshot::Sender<()>),
+}
+
 /// How this node's sessions go.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Sessions {
+pub struct Sessions {
     /// Sessions opened since the node was started. A manager opens one only after it is committed that the node is ready.
-    pub(crate) opened: u64,
+    pub opened: u64,
     /// Whether the last one lasts.
-    pub(crate) open: bool,
+    pub open: bool,
     /// Why there is none; empty while one lasts and before the first attempt.
-    pub(crate) trouble: String,
+    pub trouble: String,
 }
 
 /// What the session tells the membership.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum WantedRole {
+pub enum WantedRole {
     /// The operator wants the node to have this role.
     Role(Role),
     /// The node was removed from the swarm.
@@ -64,36 +90,36 @@ pub(crate) enum WantedRole {
 
 /// What a session needs.
 #[derive(Debug)]
-pub(crate) struct Session {
+pub struct Session {
     /// Our certificate.
-    pub(crate) identity: Arc<Identity>,
+    pub identity: Arc<Identity>,
     /// What the managers are told of this host.
-    pub(crate) hello: Hello,
+    pub hello: Hello,
     /// Managers to try, in this order. A manager sends the list whenever it changes.
-    pub(crate) managers: watch::Sender<Vec<KnownManager>>,
+    pub managers: watch::Sender<Vec<KnownManager>>,
     /// Where assignments go.
-    pub(crate) worker: mpsc::UnboundedSender<worker::Command>,
+    pub worker: mpsc::UnboundedSender<WorkerCommand>,
     /// What the managers are told of our certificate.
-    pub(crate) facts: watch::Receiver<NodeTls>,
+    pub facts: watch::Receiver<NodeTls>,
     /// The ports of the host's processes that the managers are told of.
-    pub(crate) held_ports: watch::Receiver<Vec<HeldPort>>,
+    pub held_ports: watch::Receiver<Vec<HeldPort>>,
     /// What operators should know about this host.
-    pub(crate) warnings: watch::Receiver<Vec<String>>,
-    pub(crate) tunnel_keys: watch::Receiver<Vec<TunnelKey>>,
+    pub warnings: watch::Receiver<Vec<String>>,
+    pub tunnel_keys: watch::Receiver<Vec<TunnelKey>>,
     /// Takes the roots to trust and the issuer that our certificate must have, as the managers say.
-    pub(crate) trust: watch::Sender<Option<Trust>>,
+    pub trust: watch::Sender<Option<Trust>>,
     /// Takes changes of the node's role.
-    pub(crate) roles: mpsc::UnboundedSender<WantedRole>,
+    pub roles: mpsc::UnboundedSender<WantedRole>,
     /// Shows how the sessions go.
-    pub(crate) sessions: watch::Sender<Sessions>,
+    pub sessions: watch::Sender<Sessions>,
     /// Becomes true when the node leaves the swarm.
-    pub(crate) stop: watch::Receiver<bool>,
+    pub stop: watch::Receiver<bool>,
 }
 
 impl Session {
     /// Keeps a session open until the node leaves the swarm. It has a thread of its own: the rest of the agent may wait for a slow disk, and
     /// the managers would take a node without heartbeats for dead.
-    pub(crate) async fn run(self) -> io::Result<()> {
+    pub async fn run(self) -> io::Result<()> {
         let runtime = runtime::Builder::new_current_thread()
             .enable_all()
             .build()?;
@@ -119,7 +145,8 @@ impl Session {
         Ok(())
     }
 
-    async fn keep_open(&self) {
+    /// The work of [`Self::run`], on the thread of the caller.
+    pub async fn keep_open(&self) {
         let (mut pauses, mut patience) = (RECONNECT, WELCOME);
         let mut opened = None;
         let mut last = None;
@@ -267,8 +294,8 @@ impl Session {
 
     /// Sends heartbeats, the worker's reports and facts about the host until the session ends.
     async fn speak(&self, sender: &SessionSender, pulse: &Pulse) -> ControlError {
-        let (reports, mut outbox) = mpsc::unbounded_channel();
-        let connected = worker::Command::Connected(reports);
+        let (reports, mut outbox) = Outbox::new();
+        let connected = WorkerCommand::Connected(reports);
         if self.worker.send(connected).is_err() {
             return closed();
         }
@@ -285,10 +312,10 @@ impl Session {
                 Ok(()) = held_ports.changed() => AgentEvent::Description(self.hello().description),
                 Ok(()) = warnings.changed() => AgentEvent::Description(self.hello().description),
                 Ok(()) = tunnel_keys.changed() => AgentEvent::Description(self.hello().description),
-                Some(report) = outbox.recv() => report,
+                Some(report) = outbox.next() => report,
                 // Without it, the managers would wait for the node, and send connections to its tasks.
                 // An agent that only ends drops the sender, and the node stays a member.
-                Ok(_stopped) = stop.wait_for(|stop| *stop) => AgentEvent::Goodbye,
+                Ok(()) = async { stop.wait_for(|stop| *stop).await.map(drop) } => AgentEvent::Goodbye,
             };
             if let Err(error) = sender.send(&send).await {
                 return error;
@@ -315,11 +342,7 @@ impl Session {
     fn deliver(&self, event: ManagerEvent) {
         match event {
             ManagerEvent::Assignments(delta) => {
-                if self
-                    .worker
-                    .send(worker::Command::Assignments(delta))
-                    .is_err()
-                {
+                if self.worker.send(WorkerCommand::Assignments(delta)).is_err() {
                     warn!("assignments arrived after the worker ended");
                 }
             }

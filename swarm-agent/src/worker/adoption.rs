@@ -1,0 +1,84 @@
+//! How a worker continues with the containers and tasks of an earlier agent.
+
+use std::collections::BTreeMap;
+
+use swarm_agent_executor::{Container, Status};
+use swarm_core::{
+    dispatch::{self, AssignmentKey},
+    id::TaskId,
+    model::{Task, TaskState},
+    worker::{ContainerState, adopt},
+};
+use tracing::{error, info};
+
+use super::{Worker, local::LocalTask, runner::Runner, spec};
+
+impl Worker {
+    /// Takes over the tasks of an earlier agent. The data path learns every interface before it gets its first plan; otherwise
+    /// entries would vanish and come back while packets use them. Returns whether the kernel's maps are programmed.
+    pub(super) async fn adopt_tasks(&mut self) -> bool {
+        let tasks: Vec<Task> = dispatch::tasks(&self.assignments).cloned().collect();
+        let mut runners: Vec<Runner> = tasks
+            .into_iter()
+            .filter_map(|task| self.runner(task))
+            .collect();
+        for runner in &mut runners {
+            runner.adopt().await;
+        }
+        let programmed = self.follow().await;
+        for runner in runners {
+            tokio::spawn(runner.run());
+        }
+        programmed
+    }
+
+    /// Finds out what became of the tasks' containers while no agent ran.
+    pub(super) async fn adopt_containers(&mut self) {
+        let containers = match self.host.executor.list().await {
+            Ok(containers) => containers,
+            Err(problem) => {
+                error!(error = %problem, "containers not listed, tasks keep their last known state");
+                self.unseen = true;
+                return;
+            }
+        };
+        let mut found = BTreeMap::new();
+        for container in containers {
+            let state = match container.status {
+                Status::Created => ContainerState::Created,
+                Status::Running { .. } => ContainerState::Running,
+                // Waiting for the container returns its exit code, or that this is not known.
+                Status::Exited { .. } | Status::Lost { .. } => ContainerState::Exited { code: 0 },
+            };
+            found.insert(container.id.to_string(), state);
+            self.recognise(&container);
+        }
+        for local in self.local.values_mut() {
+            let container = found.get(&local.container_id).copied();
+            let state = adopt(local.status.state, container);
+            if state == TaskState::Failed && local.status.state != TaskState::Failed {
+                local.status.err = String::from("container vanished while the agent was away");
+            }
+            local.status.state = state;
+        }
+    }
+
+    /// Takes a container as its task's if nothing else is known of the task, because the file with the tasks' states was lost.
+    fn recognise(&mut self, container: &Container) {
+        let label = container.spec.labels.get(spec::TASK_LABEL);
+        let Some(task) = label.and_then(|id| id.parse::<TaskId>().ok()) else {
+            return;
+        };
+        if self.assigned
+            && !self
+                .assignments
+                .contains_key(&AssignmentKey::Task(task.clone()))
+        {
+            return; // the sweep ends it
+        }
+        self.local.entry(task).or_insert_with_key(|task| {
+            info!(%task, container = %container.id, "container recognised by its label");
+            LocalTask::new(container.id.to_string())
+        });
+    }
+}

@@ -1,0 +1,87 @@
+//! Sends and receives the notices of [`swarm_core::dispatch::Notice`]. A notice is a datagram with identifiers of tasks, separated by spaces.
+//! The data path lets only those of other nodes' agents in.
+
+use std::{
+    io,
+    net::{Ipv4Addr, SocketAddr},
+    time::Duration,
+};
+
+use swarm_agent_net::host_pair;
+use swarm_common::notices::PORT;
+use swarm_core::{
+    dispatch::Notice,
+    id::{ID_LEN, TaskId},
+};
+use tokio::{
+    net::UdpSocket,
+    sync::{mpsc, watch},
+    time::{sleep, timeout},
+};
+use tracing::{debug, warn};
+
+/// Managers that work have told all nodes within this time, and no notice is sent.
+const HEAD_START: Duration = Duration::from_millis(500);
+/// Time between repetitions, for lost datagrams and for agents that have restarted.
+const PERIOD: Duration = Duration::from_secs(1);
+/// So many fit into a datagram on the narrowest path between nodes.
+const TASKS_PER_DATAGRAM: usize = 16;
+
+/// A notice that has arrived: its sender, and the tasks.
+pub(super) type Received = (Ipv4Addr, Vec<TaskId>);
+
+/// Serves the node's address on the ingress network until the worker has ended.
+pub(super) async fn exchange(
+    address: Ipv4Addr,
+    own: watch::Receiver<Notice>,
+    received: &mpsc::Sender<Received>,
+) {
+    let served = async {
+        let socket = UdpSocket::bind((address, PORT)).await?;
+        // A neighbour could reach the address through another interface, where no program checks the sender.
+        socket.bind_device(Some(host_pair::HOST_NAME.as_bytes()))?;
+        tokio::select! {
+            () = send(&socket, own) => Ok(()),
+            failed = receive(&socket, received) => failed,
+        }
+    };
+    if let Err(error) = served.await {
+        warn!(%error, port = PORT, "without managers, this node and the others do not tell each other of tasks that end");
+    }
+}
+
+async fn send(socket: &UdpSocket, mut own: watch::Receiver<Notice>) {
+    while own
+        .wait_for(|notice| !notice.tasks.is_empty())
+        .await
+        .is_ok()
+    {
+        let waiting = own.borrow_and_update().tasks.clone();
+        sleep(HEAD_START).await;
+        let notice = own.borrow().clone();
+        let tasks = notice.tasks.intersection(&waiting);
+        let tasks: Vec<&str> = tasks.map(TaskId::as_str).collect();
+        for text in tasks.chunks(TASKS_PER_DATAGRAM).map(|some| some.join(" ")) {
+            for node in &notice.receivers {
+                if let Err(error) = socket.send_to(text.as_bytes(), (*node, PORT)).await {
+                    debug!(%node, %error, "a notice was not sent");
+                }
+            }
+        }
+        let _due_or_changed = timeout(PERIOD, own.changed()).await;
+    }
+}
+
+async fn receive(socket: &UdpSocket, received: &mpsc::Sender<Received>) -> io::Result<()> {
+    let mut datagram = [0; TASKS_PER_DATAGRAM * (ID_LEN + 1)];
+    loop {
+        let (length, SocketAddr::V4(sender)) = socket.recv_from(&mut datagram).await? else {
+            continue;
+        };
+        let text = String::from_utf8_lossy(&datagram[..length]);
+        let tasks = text.split(' ').filter_map(|id| id.parse().ok()).collect();
+        if sender.port() == PORT && received.send((*sender.ip(), tasks)).await.is_err() {
+            return Ok(());
+        }
+    }
+}

@@ -1,0 +1,42 @@
+//! Entries for virtual addresses that are translated once, when a task's socket connects.
+
+use super::ServiceValue;
+use crate::addr::Addr;
+
+/// `shortcuts` key: a virtual address as one task knows it.
+#[repr(C)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
+pub struct ShortcutKey {
+    /// Cookie of the task's network namespace.
+    pub netns: u64,
+    /// The virtual address.
+    pub addr: Addr,
+}
+
+/// `shortcuts` value.
+#[repr(C)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
+pub struct ShortcutValue {
+    /// As in `services`.
+    pub service: ServiceValue,
+    /// The task's address on the service's network.
+    pub client: Addr,
+}
+
+/// `connected` value, which the kernel keeps with a socket.
+#[repr(C)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
+pub struct Connected {
+    /// The virtual address that the process has named.
+    pub asked: Addr,
+    /// The address that the socket has got.
+    pub backend: Addr,
+    /// The backend that its datagrams had before, which may still answer.
+    pub former: Addr,
+    /// Number of the backend of datagrams.
+    pub number: u32,
+    /// A slot in which the service's table had that number.
+    pub slot: u16,
+    /// The port that the process has named; 0 once its datagrams take no shortcut any more.
+    pub port_be: u16,
+}

@@ -1,0 +1,89 @@
+//! Services whose virtual addresses are translated when a task's socket connects (`swarm.traffic.translate=connect`). Such a connection has no flow, so
+//! nothing but the agent can tell its client that the backend is lost.
+
+use alloc::{
+    collections::{BTreeMap, BTreeSet},
+    vec::Vec,
+};
+use core::net::Ipv4Addr;
+
+use swarm_common::{
+    Addr,
+    maps::{ServiceKey, ShortcutKey, ShortcutValue},
+};
+
+use super::plan::{DesiredMaps, View};
+use crate::{
+    dispatch::{self, Assignment, AssignmentKey, Assignments, ServiceInfo},
+    id::{NetworkId, ServiceId, TaskId},
+    traffic::Rules,
+};
+
+fn has_shortcut(service: &ServiceInfo) -> bool {
+    Rules::read(&service.labels).is_ok_and(|rules| rules.at_connect)
+}
+
+/// Plans an entry for each task of this node and each such address on its networks. On the ingress network every packet has to be checked.
+pub(super) fn shortcuts(view: &View<'_>, maps: &mut DesiredMaps) {
+    let services = view
+        .services
+        .iter()
+        .filter(|service| !service.removed && has_shortcut(service));
+    let addresses = services.flat_map(|service| &service.virtual_ips);
+    for vip in addresses.filter(|vip| Some(&vip.network) != view.ingress) {
+        let addr = Addr::from(vip.address);
+        let key = view.vni(Some(&vip.network)).map(|vni| ServiceKey {
+            vni,
+            addr,
+            ..ServiceKey::default()
+        });
+        let Some(&service) = key.and_then(|key| maps.services.get(&key)) else {
+            continue;
+        };
+        for task in view
+            .facts
+            .interfaces
+            .iter()
+            .filter(|task| task.network.as_ref() == Some(&vip.network))
+        {
+            let (netns, client) = (task.netns, Addr::from(task.address));
+            maps.shortcuts.insert(
+                ShortcutKey { netns, addr },
+                ShortcutValue { service, client },
+            );
+        }
+    }
+}
+
+/// The backends to which sockets of this node's tasks may have been connected, also before their service lost its label.
+#[derive(Debug, Default)]
+pub struct Shortcuts(BTreeSet<(NetworkId, Ipv4Addr)>);
+
+impl Shortcuts {
+    /// Takes the next assignments. Returns for each task of this node the backends that it has lost since the last ones.
+    pub fn follow(&mut self, assignments: &Assignments) -> BTreeMap<TaskId, Vec<Ipv4Addr>> {
+        let is_gone = |(network, address): &(NetworkId, Ipv4Addr)| {
+            !assignments.contains_key(&AssignmentKey::Endpoint(network.clone(), *address))
+        };
+        let mut lost: BTreeMap<TaskId, Vec<Ipv4Addr>> = BTreeMap::new();
+        for (network, address) in self.0.extract_if(.., is_gone) {
+            for task in dispatch::tasks(assignments) {
+                if task.attachments.iter().any(|on| on.network == network) {
+                    lost.entry(task.id.clone()).or_default().push(address);
+                }
+            }
+        }
+        let is_chosen = |id: &ServiceId| {
+            let found = assignments.get(&AssignmentKey::Service(id.clone()));
+            matches!(found, Some(Assignment::Service(service)) if has_shortcut(service))
+        };
+        for item in assignments.values() {
+            if let Assignment::Endpoint(endpoint) = item
+                && endpoint.service.as_ref().is_some_and(is_chosen)
+            {
+                self.0.insert((endpoint.network.clone(), endpoint.address));
+            }
+        }
+        lost
+    }
+}

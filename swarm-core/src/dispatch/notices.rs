@@ -1,0 +1,183 @@
+//! Tasks that have ended, although the assignments say that they serve. Without managers the assignments stay as they are, so the task's node
+//! takes it out of service by itself and tells the other nodes.
+
+use alloc::{
+    collections::{BTreeMap, BTreeSet},
+    vec::Vec,
+};
+use core::{net::Ipv4Addr, time::Duration};
+
+use super::{Assignment, AssignmentKey, Assignments, EndpointInfo, Phase};
+use crate::id::{NodeId, TaskId};
+
+/// How long a notice counts. Its sender repeats it, and may restart within this time. A forged notice does no lasting harm.
+const VALID_FOR: Duration = Duration::from_secs(30);
+
+/// What a node has to tell the others.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Notice {
+    /// Its tasks that have ended and still get connections.
+    pub tasks: BTreeSet<TaskId>,
+    /// The other nodes' addresses on the ingress network.
+    pub receivers: Vec<Ipv4Addr>,
+}
+
+impl Notice {
+    /// The notice of the node with these assignments. It is empty once the managers know of every end.
+    pub fn of(set: &Assignments, has_ended: impl Fn(&TaskId) -> bool) -> Self {
+        let ended = serving(set).filter(|(task, _)| has_ended(task));
+        let tasks: BTreeSet<TaskId> = ended.map(|(task, _)| task.clone()).collect();
+        let is_peer = |node: &NodeId| set.contains_key(&AssignmentKey::Peer(node.clone()));
+        let peers = nodes(set).filter(|endpoint| !tasks.is_empty() && is_peer(&endpoint.node));
+        let receivers = peers.map(|endpoint| endpoint.address).collect();
+        Self { tasks, receivers }
+    }
+}
+
+/// The tasks of other nodes that have ended, each with the uptime at which that was heard last.
+#[derive(Debug, Default)]
+pub struct Heard(BTreeMap<TaskId, Duration>);
+
+impl Heard {
+    /// Takes a notice. A node speaks only for its own tasks. Returns whether one of them has to be taken out of service.
+    pub fn hear(
+        &mut self,
+        set: &Assignments,
+        sender: Ipv4Addr,
+        tasks: &[TaskId],
+        uptime: Duration,
+    ) -> bool {
+        let Some(sender) = nodes(set).find(|endpoint| endpoint.address == sender) else {
+            return false;
+        };
+        let before = self.0.len();
+        let ended =
+            serving(set).filter(|(task, node)| **node == sender.node && tasks.contains(task));
+        self.0.extend(ended.map(|(task, _)| (task.clone(), uptime)));
+        self.0.len() > before
+    }
+
+    /// Forgets notices that were not repeated. Returns whether there were any.
+    pub fn expire(&mut self, uptime: Duration) -> bool {
+        let before = self.0.len();
+        self.0
+            .retain(|_, heard| uptime.saturating_sub(*heard) < VALID_FOR);
+        self.0.len() < before
+    }
+
+    /// Whether the task's node has said that it has ended.
+    pub fn has_ended(&self, task: &TaskId) -> bool {
+        self.0.contains_key(task)
+    }
+}
+
+/// The assignments in which tasks that have ended get no connections and are in no answer for a service's name.
+pub fn withdraw(set: &Assignments, has_ended: impl Fn(&TaskId) -> bool) -> Assignments {
+    let mut set = set.clone();
+    for item in set.values_mut() {
+        if let Assignment::Endpoint(endpoint) = item
+            && endpoint.task.as_ref().is_some_and(&has_ended)
+        {
+            endpoint.serving = false;
+        }
+    }
+    set
+}
+
+fn endpoints(set: &Assignments) -> impl Iterator<Item = &EndpointInfo> {
+    set.values().filter_map(|item| {
+        let Assignment::Endpoint(endpoint) = item else {
+            return None;
+        };
+        Some(endpoint)
+    })
+}
+
+fn nodes(set: &Assignments) -> impl Iterator<Item = &EndpointInfo> {
+    endpoints(set).filter(|endpoint| endpoint.task.is_none())
+}
+
+fn serving(set: &Assignments) -> impl Iterator<Item = (&TaskId, &NodeId)> {
+    let serving = endpoints(set).filter(|endpoint| endpoint.phase() == Phase::Serving);
+    serving.filter_map(|endpoint| Some((endpoint.task.as_ref()?, &endpoint.node)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{
+        dispatch::{Peer, key_of},
+        testing::id,
+    };
+
+    fn address(last: u8) -> Ipv4Addr {
+        Ipv4Addr::new(10, 255, 0, last)
+    }
+
+    /// The assignments of node n1. Each node has one task.
+    fn assignments() -> Assignments {
+        let endpoints = [
+            (1, "n1", None),
+            (2, "n2", None),
+            (11, "n1", Some("t1")),
+            (12, "n2", Some("t2")),
+        ];
+        let endpoints = endpoints.map(|(last, node, task)| {
+            Assignment::Endpoint(EndpointInfo {
+                address: address(last),
+                node: id(node),
+                task: task.map(id),
+                serving: true,
+                ..EndpointInfo::default()
+            })
+        });
+        let peer = Assignment::Peer(Peer {
+            node: id("n2"),
+            ..Peer::default()
+        });
+        let items = endpoints.into_iter().chain([peer]);
+        items.map(|item| (key_of(&item), item)).collect()
+    }
+
+    #[test]
+    fn a_node_tells_its_peers_of_an_end_until_the_assignments_have_it() {
+        let has_ended = |task: &TaskId| *task == id("t1");
+        let expected = Notice {
+            tasks: [id("t1")].into(),
+            receivers: [address(2)].into(),
+        };
+        assert_eq!(Notice::of(&assignments(), has_ended), expected);
+        let known = withdraw(&assignments(), has_ended);
+        assert_eq!(serving(&known).count(), 1);
+        assert_eq!(Notice::of(&known, has_ended), Notice::default());
+    }
+
+    #[test]
+    fn a_node_speaks_only_for_its_own_tasks() {
+        for (sender, task, counts) in [
+            (2, "t2", true),
+            (2, "t1", false),
+            (2, "t9", false),
+            (12, "t2", false),
+            (99, "t2", false),
+        ] {
+            let mut heard = Heard::default();
+            let is_news = heard.hear(&assignments(), address(sender), &[id(task)], Duration::ZERO);
+            assert_eq!(
+                (is_news, heard.has_ended(&id(task))),
+                (counts, counts),
+                "{sender} {task}"
+            );
+        }
+    }
+
+    #[test]
+    fn a_notice_counts_as_long_as_it_is_repeated() {
+        let (mut heard, tasks) = (Heard::default(), [id("t2")]);
+        assert!(heard.hear(&assignments(), address(2), &tasks, Duration::ZERO));
+        assert!(!heard.hear(&assignments(), address(2), &tasks, VALID_FOR / 2));
+        assert!(!heard.expire(VALID_FOR));
+        assert!(heard.expire(VALID_FOR * 2));
+        assert!(!heard.has_ended(&tasks[0]));
+    }
+}
