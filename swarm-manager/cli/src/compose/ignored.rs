@@ -84,6 +84,7 @@ pub(super) fn remove(document: &mut Value) -> Result<Vec<String>, String> {
         .filter_map(Value::as_object_mut)
         .collect();
     let mut notes = below(&mut services);
+    notes.extend(services.iter_mut().flat_map(|service| of_deploy(service)));
     let mut take = |field: &str| {
         let taken = services.iter_mut().map(|service| service.remove(field));
         taken.fold(false, |any, value| any | value.is_some())
@@ -161,6 +162,32 @@ fn below(services: &mut [&mut Map<String, Value>]) -> Vec<String> {
                 ));
             }
         }
+    }
+    notes
+}
+
+/// Removes what is ignored of restarts and resources, and returns the texts that name it.
+fn of_deploy(service: &mut Map<String, Value>) -> Vec<String> {
+    let mut notes = Vec::new();
+    let policy = service
+        .get("deploy")
+        .map(|deploy| &deploy["restart_policy"]);
+    if policy.is_none_or(Value::is_null) && service.get("restart").is_some_and(|it| it == "no") {
+        let note = "Ignoring restart: \"no\": tasks are restarted unless deploy.restart_policy.condition is none\n";
+        notes.push(note.to_owned());
+    }
+    let mut ignored = Vec::new();
+    for (kind, field) in [("limits", "generic_resources"), ("reservations", "pids")] {
+        let deploy = service.get_mut("deploy");
+        let amounts = deploy.and_then(|deploy| deploy.get_mut("resources")?.get_mut(kind));
+        let removed = amounts.and_then(|amounts| amounts.as_object_mut()?.remove(field));
+        ignored.extend(removed.map(|_| format!("{kind}.{field}")));
+    }
+    if !ignored.is_empty() {
+        let ignored = ignored.join(", ");
+        notes.push(format!(
+            "Ignoring unsupported options of deploy.resources: {ignored}\n"
+        ));
     }
     notes
 }

@@ -20,6 +20,7 @@ type Long = fn(Value) -> Result<Value, String>;
 const SERVICE: &[(&str, Long)] = &[
     ("command", words),
     ("configs", sources),
+    ("configs", modes),
     ("depends_on", keys),
     ("dns", list),
     ("dns_opt", list),
@@ -32,11 +33,14 @@ const SERVICE: &[(&str, Long)] = &[
     ("labels", pairs),
     ("networks", names),
     ("ports", ports),
+    ("ports", port_ranges),
     ("secrets", sources),
+    ("secrets", modes),
     ("sysctls", pairs),
     ("tmpfs", list),
     ("ulimits", limits),
     ("volumes", volumes),
+    ("volumes", modes),
 ];
 
 /// Gives every field of a file its long form. `folder` is where relative paths begin.
@@ -183,6 +187,27 @@ fn sources(value: Value) -> Result<Value, String> {
     each(value, |name| Ok(vec![json!({"source": name})]))
 }
 
+/// Makes numbers of the modes that are texts. They are octal; YAML has read those without quotes.
+fn modes(mut value: Value) -> Result<Value, String> {
+    for item in value.as_array_mut().into_iter().flatten() {
+        for place in ["/mode", "/tmpfs/mode"] {
+            let Some(mode) = item.pointer_mut(place) else {
+                continue;
+            };
+            // Variables are left if they are not to be replaced.
+            if let Some(text) = mode
+                .as_str()
+                .filter(|text| !text.is_empty() && !text.contains('$'))
+            {
+                let number = u32::from_str_radix(text.trim_start_matches("0o"), 8);
+                let number = number.map_err(|_| format!("mode {text:?} is not an octal number"))?;
+                *mode = number.into();
+            }
+        }
+    }
+    Ok(value)
+}
+
 fn limits(value: Value) -> Result<Value, String> {
     let Value::Object(limits) = value else {
         return Ok(value);
@@ -250,6 +275,29 @@ fn ports(value: Value) -> Result<Value, String> {
     })
 }
 
+/// A range in the long form stands for all of its ports, as in the short form.
+fn port_ranges(value: Value) -> Result<Value, String> {
+    let Value::Array(items) = value else {
+        return Ok(value);
+    };
+    let mut ports = Vec::new();
+    for item in items {
+        let number = |field| item.get(field).and_then(scalar).unwrap_or_default();
+        let short = format!("{}:{}", number("published"), number("target"));
+        if !short.contains('-') || short.contains('$') {
+            ports.push(item);
+            continue;
+        }
+        for port in publish::parse(&short)? {
+            let mut single = item.clone();
+            single["published"] = port.published_port.into();
+            single["target"] = port.target_port.into();
+            ports.push(single);
+        }
+    }
+    Ok(ports.into())
+}
+
 fn volumes(value: Value) -> Result<Value, String> {
     each(value, |text| volume(text).map(|volume| vec![volume]))
 }
@@ -303,7 +351,7 @@ fn full_path(object: &mut Value, field: &str, folder: &Path, variables: &Variabl
     }
 }
 
-/// Completes the variables of a service: those of its files come first, and one without a value has that of this process.
+/// Replaces `env_file` by the variables in its files. A variable without a value has that of this process.
 fn environment(service: &mut Value, folder: &Path, variables: &Variables) -> Result<(), String> {
     let mut all = Map::new();
     let files = service
@@ -320,18 +368,33 @@ fn environment(service: &mut Value, folder: &Path, variables: &Variables) -> Res
             all.insert(key(&line).to_owned(), value.into());
         }
     }
-    if let Some(Value::Object(own)) = service.get_mut("environment").map(Value::take) {
-        all.extend(own);
+    if !all.is_empty() {
+        service["env_file"] = all.into();
     }
-    for (name, value) in &mut all {
-        if let (true, Some(outer)) = (value.is_null() || *value == "", variables.get(name)) {
-            *value = outer.as_str().into();
+    for field in ["env_file", "environment"] {
+        let given = service.get_mut(field).and_then(Value::as_object_mut);
+        for (name, value) in given.into_iter().flatten() {
+            if let (true, Some(outer)) = (value.is_null() || *value == "", variables.get(name)) {
+                *value = outer.as_str().into();
+            }
         }
     }
-    if !all.is_empty() {
-        service["environment"] = all.into();
-    }
     Ok(())
+}
+
+/// Lays the `environment` of every service over the variables of its files. This is the last step, because a later document can
+/// reset one of them and keep the other.
+pub(super) fn join_environments(document: &mut Value) {
+    for (_, service) in objects(document, "services") {
+        let fields = service.as_object_mut();
+        let files = fields.and_then(|fields| fields.shift_remove("env_file"));
+        if let Some(Value::Object(mut all)) = files {
+            if let Value::Object(own) = service["environment"].take() {
+                all.extend(own);
+            }
+            service["environment"] = all.into();
+        }
+    }
 }
 
 #[cfg(test)]

@@ -2,6 +2,36 @@
 
 use serde_json::{Map, Value};
 
+use super::long::scalar;
+use super::yaml::Document;
+
+/// Changes `base` to what it is with a whole file on top.
+pub(super) fn lay_file(base: &mut Value, over: Document) {
+    for path in &over.cleared {
+        clear(base, path);
+    }
+    lay(base, over.value, "");
+}
+
+/// Removes the field at a path, if it is there.
+pub(super) fn clear(base: &mut Value, path: &[String]) {
+    let Some((name, parents)) = path.split_last() else {
+        return;
+    };
+    let parent = parents
+        .iter()
+        .try_fold(base, |value, name| value.get_mut(name));
+    match parent {
+        Some(Value::Object(fields)) => drop(fields.shift_remove(name)),
+        // The long form of a map of hosts is a list of `name:address`.
+        Some(Value::Array(items)) => items.retain(|item| {
+            let own = item.as_str().and_then(|text| text.split(':').next());
+            own != Some(name)
+        }),
+        Some(_) | None => {}
+    }
+}
+
 /// Changes `base` to what it is with `over` on top. `name` is the field that both are values of.
 pub(super) fn lay(base: &mut Value, over: Value, name: &str) {
     match (base, over) {
@@ -26,6 +56,12 @@ fn lay_fields(base: &mut Map<String, Value>, over: Map<String, Value>, name: &st
     {
         base.clear();
     }
+    // The variables in the files of a later document replace those that an earlier one has written out.
+    if let (Some(Value::Object(later)), Some(Value::Object(earlier))) =
+        (over.get("env_file"), base.get_mut("environment"))
+    {
+        earlier.retain(|name, _| !later.contains_key(name));
+    }
     for (field, value) in over {
         // A command is replaced as a whole.
         let known = base.get_mut(&field);
@@ -48,13 +84,25 @@ fn lay_item(items: &mut Vec<Value>, item: Value, name: &str) {
 fn is_same(a: &Value, b: &Value, name: &str) -> bool {
     let equal = |field: &str| a.get(field) == b.get(field);
     match name {
-        "ports" if a.get("published").is_some_and(|port| *port != 0) => {
-            equal("published") && equal("protocol")
-        }
+        "ports" => port_identity(a) == port_identity(b),
         "volumes" => equal("target"),
         "secrets" | "configs" => equal("source") && equal("target"),
         _ => a == b,
     }
+}
+
+/// The protocol and the published number of a port. One whose number the swarm chooses is known by its target and mode.
+fn port_identity(port: &Value) -> Vec<String> {
+    let field = |name: &str, default: &str| {
+        let given = port.get(name).and_then(scalar);
+        let given = given.filter(|text| !text.is_empty());
+        given.unwrap_or_else(|| default.to_owned())
+    };
+    let mut identity = vec![field("protocol", "tcp"), field("published", "0")];
+    if identity[1] == "0" {
+        identity.extend([field("target", "0"), field("mode", "ingress")]);
+    }
+    identity
 }
 
 #[cfg(test)]

@@ -10,6 +10,7 @@ mod merge;
 mod model;
 mod mounts;
 mod stack;
+mod yaml;
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -20,6 +21,7 @@ use serde_json::{Map, Value, json};
 
 pub(crate) use model::Project;
 pub(crate) use stack::{IMAGE, NAMESPACE, Stack, is_predefined};
+use yaml::Document;
 
 /// The variables that files can refer to.
 pub(crate) type Variables = BTreeMap<String, String>;
@@ -50,13 +52,14 @@ impl Loader {
                 fs::read_to_string(file).map(|read| text = read)
             };
             read.map_err(|error| format!("open {file}: {error}"))?;
-            merge::lay(&mut whole, self.document(&text, folder)?, "");
+            merge::lay_file(&mut whole, self.document(&text, folder)?);
         }
+        long::join_environments(&mut whole);
         Ok(whole)
     }
 
     /// Reads a file that another one names. Its relative paths begin in `folder`, or else where it is.
-    fn file(&self, path: &Path, folder: Option<&Path>) -> Result<Value, String> {
+    fn file(&self, path: &Path, folder: Option<&Path>) -> Result<Document, String> {
         let shown = path.display();
         if self.open.iter().any(|open| open == path) {
             return Err(format!("{shown} includes or extends itself"));
@@ -69,22 +72,22 @@ impl Loader {
         document.map_err(|problem| format!("{shown}: {problem}"))
     }
 
-    fn document(&self, text: &str, folder: &Path) -> Result<Value, String> {
-        let mut document = parse(text)?;
+    fn document(&self, text: &str, folder: &Path) -> Result<Document, String> {
+        let mut document = yaml::parse(text)?;
         if self.interpolates {
-            interpolate::all(&mut document, "", &self.variables)?;
+            interpolate::all(&mut document.value, "", &self.variables)?;
         }
-        long::document(&mut document, folder, &self.variables)?;
-        let include = document
-            .as_object_mut()
-            .and_then(|fields| fields.remove("include"));
-        let mut whole = self.included(include.as_ref(), folder)?;
-        for name in service_names(&document) {
+        long::document(&mut document.value, folder, &self.variables)?;
+        let fields = document.value.as_object_mut();
+        let include = fields.and_then(|fields| fields.remove("include"));
+        let mut value = self.included(include.as_ref(), folder)?;
+        for name in service_names(&document.value) {
             let service = self.extended(&document, &name, folder, &mut Vec::new())?;
-            document["services"][&name] = service;
+            document.value["services"][&name] = service;
         }
-        merge::lay(&mut whole, document, "");
-        Ok(whole)
+        let cleared = document.cleared.clone();
+        merge::lay_file(&mut value, document);
+        Ok(Document { value, cleared })
     }
 
     /// The files that `include` lists, laid over each other.
@@ -109,7 +112,7 @@ impl Loader {
             let project = project.map(|project| folder.join(project));
             for path in texts(&entry["path"]) {
                 let file = loader.file(&folder.join(path), project.as_deref())?;
-                merge::lay(&mut whole, file, "");
+                merge::lay_file(&mut whole, file);
             }
         }
         Ok(whole)
@@ -118,12 +121,12 @@ impl Loader {
     /// A service on top of the one that it extends. `below` are the services that extend it.
     fn extended(
         &self,
-        document: &Value,
+        document: &Document,
         name: &str,
         folder: &Path,
         below: &mut Vec<String>,
     ) -> Result<Value, String> {
-        let service = document["services"].get(name);
+        let service = document.value["services"].get(name);
         let mut service = service.cloned().ok_or_else(|| {
             let user = below.last().map_or("", String::as_str);
             format!("cannot extend service {name:?} in service {user:?}: service not found")
@@ -144,6 +147,14 @@ impl Loader {
                 self.extended(&other, base, folder, below)?
             }
         };
+        for path in &document.cleared {
+            if let [kind, own, field @ ..] = path.as_slice()
+                && kind == "services"
+                && own == name
+            {
+                merge::clear(&mut base, field);
+            }
+        }
         merge::lay(&mut base, service, "");
         Ok(base)
     }
@@ -160,23 +171,6 @@ fn texts(value: &Value) -> Vec<&str> {
         Some(items) => items.iter().filter_map(Value::as_str).collect(),
         None => value.as_str().into_iter().collect(),
     }
-}
-
-fn parse(text: &str) -> Result<Value, String> {
-    let options = serde_saphyr::options! {
-        // As in Docker, `yes` is a text and `0440` a number with base 8.
-        strict_booleans: true,
-        legacy_octal_numbers: true,
-        // `!reset` and `!override` would have no effect.
-        reject_unsupported_tags: true,
-        with_snippet: false,
-    };
-    let document: Value = serde_saphyr::from_str_with_options(text, options)
-        .map_err(|error| format!("yaml: {error}"))?;
-    if !document.is_object() {
-        return Err("Top-level object must be a mapping".to_owned());
-    }
-    Ok(document)
 }
 
 /// The version that Docker's client takes for files without one.
@@ -261,18 +255,40 @@ services:
 
     /// Loads the first of some files, which may name the others.
     fn load(files: &[(&str, &str)]) -> Result<Value, String> {
+        load_first(1, files)
+    }
+
+    fn load_first(count: usize, files: &[(&str, &str)]) -> Result<Value, String> {
         let folder = tempfile::tempdir().map_err(|error| error.to_string())?;
         for (name, text) in files {
             fs::write(folder.path().join(name), text).map_err(|error| error.to_string())?;
         }
-        let (first, _) = files[0];
-        let first = folder.path().join(first).display().to_string();
+        let path = |(name, _): &(&str, &str)| folder.path().join(name).display().to_string();
+        let first: Vec<String> = files[..count].iter().map(path).collect();
         let loader = Loader {
             variables: Variables::new(),
             interpolates: true,
             open: Vec::new(),
         };
-        loader.load(&[first], &mut std::io::empty())
+        loader.load(&first, &mut std::io::empty())
+    }
+
+    /// The service `web` with the fields of a second file laid over those of a first.
+    fn overlaid(base: &str, over: &str) -> Value {
+        let [base, over] = [base, over].map(|fields| format!("services: {{web: {{{fields}}}}}"));
+        let files = [
+            ("base.yml", base.as_str()),
+            ("over.yml", over.as_str()),
+            ("a.env", "A=file\n"),
+        ];
+        load_first(2, &files).unwrap()["services"]["web"].take()
+    }
+
+    /// The request for a service with these fields.
+    fn requested(fields: &str) -> Result<Value, String> {
+        let rest = "secrets: {s: {external: true}}, configs: {c: {external: true}}";
+        let text = format!("{{services: {{web: {{image: a, {fields}}}}}, {rest}}}");
+        Ok(json!(deploy(&text)?.0.services()?[0]))
     }
 
     fn deploy(text: &str) -> Result<(Stack, Vec<String>), String> {
@@ -357,7 +373,6 @@ services:
         ] {
             assert_eq!(deploy(text).unwrap_err(), error, "{text}");
         }
-        assert!(deploy("services: {web: {ports: !reset []}}").is_err());
     }
 
     #[test]
@@ -377,5 +392,137 @@ services:
         }
         let (stack, _) = deploy("services: {web: {image: a, networks: [x]}}").unwrap();
         assert_eq!(stack.networks().unwrap_err(), "undefined network \"x\"");
+    }
+
+    #[test]
+    fn tags_reset_and_override_what_was_said_before() {
+        for (base, over, expected) in [
+            (
+                "ports: [80], user: u",
+                "ports: !reset []",
+                json!({"user": "u"}),
+            ),
+            ("dns: [a]", "dns: !override [b]", json!({"dns": ["b"]})),
+            (
+                "labels: [a=1, b=2]",
+                "labels: {a: !reset null}",
+                json!({"labels": {"b": "2"}}),
+            ),
+            (
+                "extra_hosts: {a: x, b: y}",
+                "extra_hosts: {a: !override z}",
+                json!({"extra_hosts": ["b:y", "a:z"]}),
+            ),
+            (
+                "env_file: a.env, environment: [B=b]",
+                "environment: !override {C: c}",
+                json!({"environment": {"A": "file", "C": "c"}}),
+            ),
+            (
+                "env_file: a.env, environment: [B=b]",
+                "env_file: !reset []",
+                json!({"environment": {"B": "b"}}),
+            ),
+        ] {
+            assert_eq!(overlaid(base, over), expected, "{over}");
+        }
+        let text = "services: {a: {dns: [x], user: u}, b: {extends: a, dns: !override [y], user: !reset ''}}";
+        let services = &load(&[("stack.yml", text)]).unwrap()["services"];
+        let expected = json!({"a": {"dns": ["x"], "user": "u"}, "b": {"dns": ["y"]}});
+        assert_eq!(*services, expected);
+    }
+
+    #[test]
+    fn tags_without_an_effect_are_refused() {
+        for (fields, tag) in [("dns: !other [a]", "!other"), ("dns: [!reset a]", "!reset")] {
+            let error = format!("yaml: the tag {tag} is not supported in \"services.web.dns\"");
+            assert_eq!(requested(fields).unwrap_err(), error);
+        }
+    }
+
+    #[test]
+    fn the_variables_of_a_later_file_win_wherever_they_are_written() {
+        let (file, own) = ("env_file: a.env", "environment: [A=own]");
+        let both = format!("{file}, {own}");
+        for (base, over, value) in [(file, own, "own"), (own, file, "file"), (own, &both, "own")] {
+            assert_eq!(overlaid(base, over), json!({"environment": {"A": value}}));
+        }
+    }
+
+    #[test]
+    fn a_port_replaces_the_same_port_in_another_form() {
+        for (base, over, count) in [
+            ("'80:80'", "{published: 80, target: 8080}", 1),
+            (
+                "{published: '80', target: 80}",
+                "{published: 80, target: 8080}",
+                1,
+            ),
+            ("8080", "{target: '8080'}", 1),
+            ("'80:80/udp'", "{published: 80, target: 8080}", 2),
+            ("80", "8080", 2),
+        ] {
+            let web = overlaid(&format!("ports: [{base}]"), &format!("ports: [{over}]"));
+            let ports = web["ports"].as_array().unwrap();
+            assert_eq!(ports.len(), count, "{base} and {over}");
+            assert_eq!(long::scalar(&ports[count - 1]["target"]).unwrap(), "8080");
+        }
+    }
+
+    #[test]
+    fn a_port_in_the_long_form_can_be_a_range() {
+        let web = requested("ports: [{published: 8000-8001, target: 80, protocol: udp}]").unwrap();
+        let port = |published: u16| json!({"Protocol": "udp", "TargetPort": 80, "PublishedPort": published, "PublishMode": "ingress"});
+        assert_eq!(
+            web["EndpointSpec"]["Ports"],
+            json!([port(8000), port(8001)])
+        );
+        let error = requested("ports: [{published: 9-8, target: 80}]").unwrap_err();
+        assert_eq!(error, "services.web.ports: invalid hostPort: 9-8");
+    }
+
+    #[test]
+    fn a_mode_is_octal_with_and_without_quotes() {
+        for mode in ["0440", "'0440'", "'440'", "'0o440'", "'${MODE:-0440}'"] {
+            let fields = format!(
+                "secrets: [{{source: s, mode: {mode}}}], configs: [{{source: c, mode: {mode}}}], \
+                 volumes: [{{type: tmpfs, target: /t, tmpfs: {{mode: {mode}}}}}]"
+            );
+            let container = &requested(&fields).unwrap()["TaskTemplate"]["ContainerSpec"];
+            for place in [
+                "/Secrets/0/File",
+                "/Configs/0/File",
+                "/Mounts/0/TmpfsOptions",
+            ] {
+                let found = &container.pointer(place).unwrap()["Mode"];
+                assert_eq!(*found, 0o440, "{mode} of {place}");
+            }
+        }
+        let error = requested("secrets: [{source: s, mode: '0980'}]").unwrap_err();
+        assert_eq!(
+            error,
+            "services.web.secrets: mode \"0980\" is not an octal number"
+        );
+    }
+
+    #[test]
+    fn an_anonymous_volume_keeps_its_options() {
+        let web = requested("volumes: [{target: /v, volume: {nocopy: true}}]").unwrap();
+        let mount = &web["TaskTemplate"]["ContainerSpec"]["Mounts"][0];
+        assert_eq!(mount["VolumeOptions"]["NoCopy"], true);
+    }
+
+    #[test]
+    fn restarts_and_resources_without_an_effect_are_named() {
+        let notes = |fields: &str| {
+            let text = format!("services: {{web: {{image: a, {fields}}}}}");
+            deploy(&text).unwrap().1.concat()
+        };
+        assert!(notes("restart: 'no'").starts_with("Ignoring restart: \"no\""));
+        let policy = "restart: 'no', deploy: {restart_policy: {condition: none}}";
+        assert_eq!(notes(policy), "");
+        let resources = "deploy: {resources: {reservations: {pids: 5}, limits: {pids: 9, generic_resources: []}}}";
+        let named = "Ignoring unsupported options of deploy.resources: limits.generic_resources, reservations.pids\n";
+        assert_eq!(notes(resources), named);
     }
 }

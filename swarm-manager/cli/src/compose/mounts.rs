@@ -42,7 +42,7 @@ fn convert(stack: &Stack, given: &model::Mount) -> Result<Mount, String> {
         ..Mount::default()
     };
     match (kind, given.source.as_str()) {
-        ("volume", "") => {}
+        ("volume", "") => mount.volume_options = given.volume.as_ref().map(own_options),
         ("volume", source) => {
             let volumes = &stack.project.volumes;
             let volume = volumes.get(source);
@@ -67,12 +67,16 @@ fn convert(stack: &Stack, given: &model::Mount) -> Result<Mount, String> {
     Ok(mount)
 }
 
-fn volume_options(stack: &Stack, given: &model::Mount, volume: &model::Volume) -> VolumeOptions {
-    let mut options = VolumeOptions::default();
-    if let Some(own) = &given.volume {
-        options.no_copy = own.nocopy.unwrap_or_default();
-        options.subpath.clone_from(&own.subpath);
+fn own_options(own: &model::VolumeMount) -> VolumeOptions {
+    VolumeOptions {
+        no_copy: own.nocopy.unwrap_or_default(),
+        subpath: own.subpath.clone(),
+        ..VolumeOptions::default()
     }
+}
+
+fn volume_options(stack: &Stack, given: &model::Mount, volume: &model::Volume) -> VolumeOptions {
+    let mut options = given.volume.as_ref().map(own_options).unwrap_or_default();
     if volume.external != Some(true) {
         options.labels = stack.labels(&volume.labels);
         let has_driver = !volume.driver.is_empty() || !volume.driver_opts.is_empty();
@@ -90,7 +94,7 @@ fn volume_options(stack: &Stack, given: &model::Mount, volume: &model::Volume) -
 fn tmpfs_options(given: &model::Tmpfs) -> Result<TmpfsOptions, String> {
     let mode = match given.mode.as_str() {
         "" => 0,
-        // YAML has read the octal number.
+        // The octal number was read with the file.
         mode => mode
             .parse()
             .map_err(|_| format!("invalid tmpfs mode: {mode}"))?,

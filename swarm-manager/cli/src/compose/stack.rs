@@ -455,7 +455,7 @@ fn restart(service: &Service) -> Result<Option<RestartPolicy>, String> {
         .unwrap_or((&service.restart, ""));
     let invalid = || format!("invalid restart policy: {:?}", service.restart);
     let condition = match name {
-        // Without a policy, Docker restarts the tasks of services as well.
+        // Without a policy, Docker restarts the tasks of services as well. `ignored.rs` says so.
         "" | "no" => return Ok(None),
         "always" | "unless-stopped" => "any",
         "on-failure" => "on-failure",
