@@ -287,7 +287,10 @@ fn a_stack_is_deployed_with_the_recorded_requests() {
         lines
     };
     // The stock client creates services in no particular order.
-    assert_eq!(sorted(&format!("{}{}", ran.err, ran.out)), sorted(&text));
+    // It does not say that the registry gave no digest, as it does for `service create`.
+    let unpinned = ran.err.find("image busybox:latest could not be accessed");
+    let err = &ran.err[..unpinned.unwrap()];
+    assert_eq!(sorted(&format!("{err}{}", ran.out)), sorted(&text));
     let differs = |complaint: &&String| {
         let (sent, recorded) = complaint.split_once(", recorded ").unwrap();
         let sent = sent.split_once(": sent ").unwrap().1;

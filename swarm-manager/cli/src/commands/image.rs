@@ -217,12 +217,16 @@ async fn pull(app: &mut App, matches: &Matches) -> Outcome {
         app.say("Using default tag: latest")?;
     }
     let auth = credentials(&matches.args[0]);
+    if let Err(error) = &auth {
+        // A public image needs none.
+        app.warn(error)?;
+    }
     let name = image.clone().with_digest(None).familiar_name();
     let version = image.digest().or_else(|| image.tag()).unwrap_or_default();
     let query = [("fromImage", name.as_str()), ("tag", version)];
     let answer = app
         .client
-        .post_stream("/images/create", &query, &headers(Some(&auth)))
+        .post_stream("/images/create", &query, &headers(auth.as_deref().ok()))
         .await?;
     let mut screen = Screen::new(app.terminal.screen);
     let quiet = matches.on("quiet");

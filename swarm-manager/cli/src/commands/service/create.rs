@@ -25,7 +25,8 @@ pub(super) async fn run(app: &mut App, matches: &Matches) -> Outcome {
     files::identify(app, container(&mut spec)).await?;
     let auth = matches
         .on("with-registry-auth")
-        .then(|| registry::credentials(&matches.args[0]));
+        .then(|| registry::credentials(&matches.args[0]))
+        .transpose()?;
     let pin = !matches.on("no-resolve-image");
     let warning = registry::resolve(app, &mut spec, pin, auth.as_deref()).await;
     let headers = registry::headers(auth.as_deref());

@@ -25,7 +25,8 @@ pub(super) async fn run(app: &mut App, matches: &Matches) -> Outcome {
     let image = container.map_or("", |container| container.image.as_str());
     let auth = matches
         .on("with-registry-auth")
-        .then(|| registry::credentials(image));
+        .then(|| registry::credentials(image))
+        .transpose()?;
     let pin = matches.changed("image") && !matches.on("no-resolve-image");
     let warning = registry::resolve(app, &mut service.spec, pin, auth.as_deref()).await;
     let mut extras = Extras {

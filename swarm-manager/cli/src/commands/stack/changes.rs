@@ -3,12 +3,51 @@
 use std::collections::BTreeSet;
 
 use serde_json::{Map, Value};
+use swarm_api::network::{NetworkCreate, NetworkResource};
+
+/// The option that the managers add to every network.
+const VNI_OPTION: &str = "com.docker.network.driver.overlay.vxlanid_list";
 
 /// The paths of all fields that have another value, such as `TaskTemplate.ContainerSpec.Env`. A missing field equals an empty one.
 pub(super) fn between(old: &Value, new: &Value) -> Vec<String> {
     let mut paths = Vec::new();
     compare(old, new, "", &mut paths);
     paths
+}
+
+/// The fields of a Compose file in which a network differs from the one that exists. Addresses that the file leaves out are the
+/// swarm's choice.
+pub(super) fn of_network(known: &NetworkResource, wanted: &NetworkCreate) -> Vec<&'static str> {
+    let mut options = known.options.clone().unwrap_or_default();
+    options.retain(|name, _| name != VNI_OPTION || wanted.options.contains_key(name));
+    let pools = known.ipam.config.as_deref().unwrap_or_default();
+    let fits = |wanted: &str, known: &str| wanted.is_empty() || wanted == known;
+    let has_pools = wanted.ipam.config.iter().flatten().all(|pool| {
+        pools.iter().any(|known| {
+            fits(&pool.subnet, &known.subnet)
+                && fits(&pool.gateway, &known.gateway)
+                && pool.ip_range == known.ip_range
+        })
+    });
+    let labels = known.labels.clone().unwrap_or_default();
+    let same = [
+        ("attachable", known.attachable == wanted.attachable),
+        // A network shows no driver until it has its addresses.
+        ("driver", fits(&known.driver, &wanted.driver)),
+        ("driver_opts", options == wanted.options),
+        (
+            "enable_ipv6",
+            known.enable_ipv6 == wanted.enable_ipv6.unwrap_or_default(),
+        ),
+        ("internal", known.internal == wanted.internal),
+        (
+            "ipam",
+            has_pools && fits(&wanted.ipam.driver, &known.ipam.driver),
+        ),
+        ("labels", labels == wanted.labels),
+    ];
+    let differing = same.into_iter().filter(|(_, same)| !same);
+    differing.map(|(field, _)| field).collect()
 }
 
 fn compare(old: &Value, new: &Value, path: &str, paths: &mut Vec<String>) {
@@ -59,5 +98,25 @@ mod tests {
         let new = json!({"Name": "a", "Labels": {"x": "1", "y": "2"}, "Mode": {"Replicas": 2}, "Env": ["A=c"], "Tty": false});
         assert_eq!(between(&old, &new), ["Env", "Labels.y", "Mode.Replicas"]);
         assert!(between(&new, &new).is_empty());
+    }
+
+    #[test]
+    fn a_network_differs_only_in_what_the_file_says() {
+        let known = json!({
+            "Driver": "overlay", "Options": {VNI_OPTION: "4097"}, "Labels": {"a": "b"},
+            "IPAM": {"Driver": "default", "Config": [{"Subnet": "10.0.1.0/24", "Gateway": "10.0.1.1"}]},
+        });
+        let known = serde_json::from_value(known).unwrap();
+        let differing = |wanted| of_network(&known, &serde_json::from_value(wanted).unwrap());
+        let same = json!({"Driver": "overlay", "Labels": {"a": "b"}, "IPAM": {"Config": [{"Subnet": "10.0.1.0/24"}]}});
+        assert!(differing(same).is_empty());
+        let other = json!({
+            "Driver": "overlay", "Internal": true, "Options": {"encrypted": ""},
+            "IPAM": {"Config": [{"Subnet": "10.0.2.0/24"}]},
+        });
+        assert_eq!(
+            differing(other),
+            ["driver_opts", "internal", "ipam", "labels"]
+        );
     }
 }

@@ -171,7 +171,14 @@ async fn create_networks(app: &mut App, stack: &Stack, networks: &[NetworkCreate
     let known: Vec<NetworkResource> = app.client.get("/networks", &[("filters", &wanted)]).await?;
     for network in networks {
         let name = &network.name;
-        if known.iter().any(|known| known.name == *name) {
+        if let Some(known) = known.iter().find(|known| known.name == *name) {
+            let changed = changes::of_network(known, network).join(", ");
+            if !changed.is_empty() {
+                app.warn(format_args!(
+                    "Ignoring changed options of network {name}: {changed}. A network cannot be changed: \
+                     give it another name, or remove the stack first"
+                ))?;
+            }
             continue;
         }
         app.say(format_args!("Creating network {name}"))?;
@@ -259,23 +266,26 @@ async fn deploy_service(
         return Ok(known.id.clone());
     }
     let name = spec.name.clone();
-    let auth = credentials(matches, &spec);
+    let auth = credentials(matches, &spec)?;
     let resolve = matches.text("resolve-image") != "never";
     app.say(format_args!("Creating service {name}"))?;
-    registry::resolve(app, &mut spec, resolve, auth.as_deref()).await;
+    let warning = registry::resolve(app, &mut spec, resolve, auth.as_deref()).await;
     let headers = registry::headers(auth.as_deref());
     let created = app
         .client
         .post_with("/services/create", &[], &spec, &headers);
     let created: ServiceCreated = created.await.map_err(failed("create service", &name))?;
+    for text in created.warnings.into_iter().flatten().chain(warning) {
+        app.warn(text)?;
+    }
     Ok(created.id)
 }
 
 /// What the registry of the service's image is told, if the nodes are to know it.
-fn credentials(matches: &Matches, spec: &ServiceSpec) -> Option<String> {
+fn credentials(matches: &Matches, spec: &ServiceSpec) -> Result<Option<String>, CliError> {
     let image = spec.labels.get(IMAGE).map_or("", String::as_str);
     let wanted = matches.on("with-registry-auth");
-    wanted.then(|| registry::credentials(image))
+    wanted.then(|| registry::credentials(image)).transpose()
 }
 
 async fn update_service(
@@ -285,7 +295,7 @@ async fn update_service(
     known: &Service,
 ) -> Outcome {
     let (name, id) = (spec.name.clone(), &known.id);
-    let auth = credentials(matches, &spec);
+    let auth = credentials(matches, &spec)?;
     let resolve = matches.text("resolve-image");
     app.say(format_args!("Updating service {name} (id: {id})"))?;
     let same_image = known.spec.labels.get(IMAGE) == spec.labels.get(IMAGE);
