@@ -156,6 +156,23 @@ pub struct RegistryCredentials {
     pub password: String,
 }
 
+/// The user whose password is an identity token, as Docker's credential helpers name it.
+const TOKEN_USER: &str = "<token>";
+
+impl RegistryCredentials {
+    /// The token that a registry has given at `docker login`, to be used instead of the password.
+    pub fn of_identity_token(token: String) -> Self {
+        Self {
+            username: TOKEN_USER.to_owned(),
+            password: token,
+        }
+    }
+
+    pub(crate) fn identity_token(&self) -> Option<&str> {
+        (self.username == TOKEN_USER).then_some(&self.password)
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -7,6 +7,8 @@
     reason = "a test fails by panicking and tells its story in one piece"
 )]
 
+#[path = "images/credentials.rs"]
+mod credentials;
 mod support;
 
 use std::sync::Arc;
@@ -107,6 +109,33 @@ async fn tags_and_digests_are_pulled_and_kept_while_the_registry_is_down() {
         error.to_string(),
         format!("No such image: {}", by_tag.image)
     );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn cached_images_wait_for_a_silent_registry_together_and_then_start() {
+    let mut world = World::new().await;
+    let executor = world.connect().await;
+    let names = ["app:exit7", "app:server", "app:stubborn"];
+    for name in names {
+        world.setup(&executor, name).await;
+    }
+    world.stop_registry();
+    let silent = TcpListener::bind(&world.registry).await.unwrap();
+    let start = async |name: &str| {
+        let image = world.image(name);
+        let outcome = executor.pull(&request(image.clone())).await.unwrap();
+        assert!(matches!(outcome, PullOutcome::Kept { .. }), "{outcome:?}");
+        run_script(&executor, &name[4..], &setup_of(&image), "echo ok").await
+    };
+    // After the first pull has given up, no other one asks. So three connections are those of pulls that wait together.
+    let asked = async move {
+        let mut waiting = Vec::new();
+        while waiting.len() < names.len() {
+            waiting.push(within(silent.accept()).await.unwrap());
+        }
+    };
+    let (started, ()) = tokio::join!(join_all(names.map(start)), asked);
+    assert_eq!(started, vec![(0, "ok\n".to_owned()); 3]);
 }
 
 /// Listens at the address and accepts no connection, as if the machine were gone. Lasts as long as the value.

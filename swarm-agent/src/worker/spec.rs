@@ -281,22 +281,27 @@ fn extra_hosts(lines: &[String]) -> Vec<(String, String)> {
         .collect()
 }
 
-/// Decodes what the docker client sends as X-Registry-Auth; without a user name the registry is asked anonymously.
+/// Decodes what the docker client sends as X-Registry-Auth; without a user name or a token the registry is asked anonymously.
 pub(crate) fn credentials(encoded: &str) -> Option<RegistryCredentials> {
     let bytes = URL_SAFE
         .decode(encoded)
         .or_else(|_| BASE64_STANDARD.decode(encoded))
         .ok()?;
     let fields: serde_json::Value = serde_json::from_slice(&bytes).ok()?;
+    // Go reads names in any capitals, and clients rely on it.
     let text = |name: &str| {
-        fields
-            .get(name)
-            .and_then(|value| value.as_str())
+        let mut fields = fields.as_object()?.iter();
+        let (_, value) = fields.find(|(field, _)| field.eq_ignore_ascii_case(name))?;
+        value
+            .as_str()
+            .filter(|text| !text.is_empty())
             .map(str::to_owned)
     };
-    let username = text("username").filter(|name| !name.is_empty())?;
+    if let Some(token) = text("identitytoken") {
+        return Some(RegistryCredentials::of_identity_token(token));
+    }
     Some(RegistryCredentials {
-        username,
+        username: text("username")?,
         password: text("password").unwrap_or_default(),
     })
 }
@@ -496,5 +501,16 @@ mod tests {
             log_driver: None,
             generic_resources: Vec::new(),
         }
+    }
+
+    #[test]
+    fn an_identity_token_goes_before_the_password() {
+        let sent = |json: &str| credentials(&URL_SAFE.encode(json));
+        let token = Some(RegistryCredentials::of_identity_token("t".to_owned()));
+        assert_eq!(sent(r#"{"username":"u","identitytoken":"t"}"#), token);
+        assert_eq!(sent(r#"{"IdentityToken":"t"}"#), token);
+        let user = sent(r#"{"Username":"u","Password":"p","identitytoken":""}"#).unwrap();
+        assert_eq!((&*user.username, &*user.password), ("u", "p"));
+        assert_eq!(sent("{}"), None);
     }
 }

@@ -38,6 +38,7 @@ mod run;
 mod shims;
 mod supervise;
 mod sweep;
+mod token;
 mod unpack;
 
 use std::collections::BTreeMap;

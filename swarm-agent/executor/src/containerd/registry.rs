@@ -16,6 +16,7 @@ use reqwest::StatusCode;
 use super::client::root_cause;
 use super::content::Body;
 use super::registries::{Registries, Server};
+use super::token;
 use crate::image::sha256_digest;
 use crate::spec::{PullRequest, RegistryCredentials};
 use crate::{ImageReference, PullFailure};
@@ -40,7 +41,7 @@ pub(crate) struct Repository {
     /// For manifests: `client` reads answers of any length into memory.
     http: reqwest::Client,
     server: Server,
-    auth: RegistryAuth,
+    credentials: Option<RegistryCredentials>,
     reference: ImageReference,
 }
 
@@ -100,14 +101,11 @@ impl Repository {
             .map_err(|error| failure(domain, &error.into()))?;
         let client =
             oci_client::Client::try_from(config).map_err(|error| failure(domain, &error))?;
-        let auth = credentials.map_or(RegistryAuth::Anonymous, |credentials| {
-            RegistryAuth::Basic(credentials.username.clone(), credentials.password.clone())
-        });
         Ok(Self {
             client,
             http,
             server,
-            auth,
+            credentials: credentials.cloned(),
             reference: reference.clone(),
         })
     }
@@ -201,6 +199,29 @@ impl Repository {
         Err(self.failure(&error))
     }
 
+    /// The user's password, or the access token that the user's identity token is worth.
+    async fn auth(&self, reference: &Reference) -> Result<RegistryAuth, PullFailure> {
+        let Some(user) = &self.credentials else {
+            return Ok(RegistryAuth::Anonymous);
+        };
+        let Some(identity) = user.identity_token() else {
+            return Ok(RegistryAuth::Basic(
+                user.username.clone(),
+                user.password.clone(),
+            ));
+        };
+        let failed = |error: reqwest::Error| self.failure(&error.into());
+        let api = self.url(reference, "");
+        let request = token::request(&self.http, &api, reference.repository(), identity).await;
+        let Some(request) = request.map_err(failed)? else {
+            return Ok(RegistryAuth::Anonymous);
+        };
+        let answer = request.send().await.map_err(failed)?;
+        let answer = read_short("access token", answer.bytes_stream().map_err(failed)).await?;
+        // A public image can be pulled with a token that has expired.
+        Ok(token::granted(&answer).map_or(RegistryAuth::Anonymous, RegistryAuth::Bearer))
+    }
+
     /// Adds what the registry demands of this user.
     async fn authorize(
         &self,
@@ -208,10 +229,8 @@ impl Repository {
         request: reqwest::RequestBuilder,
     ) -> Result<reqwest::RequestBuilder, PullFailure> {
         let pull = RegistryOperation::Pull;
-        match (
-            self.client.auth(reference, &self.auth, pull).await,
-            &self.auth,
-        ) {
+        let auth = self.auth(reference).await?;
+        match (self.client.auth(reference, &auth, pull).await, &auth) {
             (Ok(Some(token)), _) => Ok(request.bearer_auth(token)),
             (Ok(None), RegistryAuth::Basic(name, password)) => {
                 Ok(request.basic_auth(name, Some(password)))
