@@ -1,7 +1,7 @@
 //! Log drivers: checks what a user asks of one, with Docker's texts, and prepares it for the node that runs the container.
 
 use alloc::{borrow::ToOwned, collections::BTreeMap, format, string::String, vec::Vec};
-use core::net::SocketAddr;
+use core::net::Ipv6Addr;
 
 use serde::{Deserialize, Serialize};
 
@@ -21,7 +21,7 @@ pub enum LogTarget {
     Journald,
     /// To a syslog server.
     Syslog {
-        /// `unixgram:///path` or `udp://address:port`. Empty means the node's own server.
+        /// `unixgram:///path`, `unix:///path`, `udp://host:port` or `tcp://host:port`. Empty means the node's own server.
         address: String,
         /// The facility's number (RFC 5424 section 6.2.1).
         facility: u8,
@@ -235,7 +235,7 @@ fn target(
     })
 }
 
-/// Checks the address of a syslog server. TCP is not offered: a server that does not read would stop the container.
+/// Checks the address of a syslog server.
 fn syslog_address(text: &str) -> Result<String, LogRefusal> {
     let refuse = |reason: String| LogRefusal::Value {
         option: "syslog-address".to_owned(),
@@ -243,17 +243,29 @@ fn syslog_address(text: &str) -> Result<String, LogRefusal> {
     };
     let (scheme, rest) = text.split_once("://").unwrap_or(("", text));
     match scheme {
-        "unixgram" if rest.starts_with('/') => Ok(text.to_owned()),
-        "unixgram" => Err(refuse(format!("'{rest}' is not an absolute path"))),
-        "udp" => {
-            // Docker's default port (RFC 5426 section 3.3).
-            let without_port = || rest.parse().map(|address| SocketAddr::new(address, 514));
-            let server = rest.parse::<SocketAddr>().or_else(|_| without_port());
-            let server = server.map_err(|_| refuse(format!("'{rest}' is not an IP address")))?;
-            Ok(format!("udp://{server}"))
-        }
+        "unix" | "unixgram" if rest.starts_with('/') => Ok(text.to_owned()),
+        "unix" | "unixgram" => Err(refuse(format!("'{rest}' is not an absolute path"))),
+        "tcp" | "udp" => match with_port(rest) {
+            Some(server) => Ok(format!("{scheme}://{server}")),
+            None => Err(refuse(format!("'{rest}' is not a host with a port"))),
+        },
         _ => Err(refuse(format!("unsupported scheme: '{scheme}'"))),
     }
+}
+
+/// `HOST:PORT` of a name or an address, with or without a port.
+fn with_port(server: &str) -> Option<String> {
+    // Docker's default (RFC 5426 section 3.3).
+    const PORT: &str = "514";
+    let ipv6 = |host: &str| host.trim_matches(['[', ']']).parse::<Ipv6Addr>().ok();
+    let parts = server.rsplit_once(':').filter(|_| ipv6(server).is_none());
+    let (host, port) = parts.unwrap_or((server, PORT));
+    let port: u16 = port.parse().ok()?;
+    if let Some(address) = ipv6(host) {
+        return Some(format!("[{address}]:{port}"));
+    }
+    let of_name = |letter: char| letter.is_ascii_alphanumeric() || "-._".contains(letter);
+    (!host.is_empty() && host.chars().all(of_name)).then(|| format!("{host}:{port}"))
 }
 
 fn syslog_facility(text: &str) -> Result<u8, LogRefusal> {
@@ -348,8 +360,13 @@ mod tests {
             ),
             (
                 "syslog",
-                &[("syslog-address", "tcp://192.0.2.1:514")],
-                "invalid log opt 'syslog-address': unsupported scheme: 'tcp'",
+                &[("syslog-address", "tcp+tls://192.0.2.1:514")],
+                "invalid log opt 'syslog-address': unsupported scheme: 'tcp+tls'",
+            ),
+            (
+                "syslog",
+                &[("syslog-address", "tcp://logs:many")],
+                "invalid log opt 'syslog-address': 'logs:many' is not a host with a port",
             ),
             (
                 "syslog",
@@ -396,6 +413,11 @@ mod tests {
             ("", "", ("", 3)),
             ("udp://192.0.2.1", "local7", ("udp://192.0.2.1:514", 23)),
             ("udp://192.0.2.1:99", "0", ("udp://192.0.2.1:99", 0)),
+            ("tcp://logs.example", "", ("tcp://logs.example:514", 3)),
+            ("tcp://[::1]:99", "", ("tcp://[::1]:99", 3)),
+            ("udp://[::1]", "", ("udp://[::1]:514", 3)),
+            ("udp://::1", "", ("udp://[::1]:514", 3)),
+            ("unix:///run/log", "", ("unix:///run/log", 3)),
             ("unixgram:///dev/log", "mail", ("unixgram:///dev/log", 2)),
         ] {
             let options = [("syslog-address", address), ("syslog-facility", facility)];

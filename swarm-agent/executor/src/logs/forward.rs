@@ -3,22 +3,19 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use std::net::{Ipv4Addr, SocketAddr, UdpSocket};
 use std::os::unix::net::UnixDatagram;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use swarm_core::logs::{LogPlan, LogTarget};
 use swarm_core::model::LogDriver;
 
 use super::LogSource;
+use super::connection::{Connection, PATIENCE};
 use crate::{Error, Timestamp, time};
 
 const JOURNAL: &str = "/run/systemd/journal/socket";
 const SYSLOG: &str = "/dev/log";
-/// How long a server may take for a line before it is no longer waited for.
-const PATIENCE: Duration = Duration::from_secs(1);
 /// Severities of syslog (RFC 5424 section 6.2.1), which the journal has too.
 const ERROR: u8 = 3;
 const INFORMATIONAL: u8 = 6;
@@ -31,10 +28,13 @@ pub(crate) fn check_logger(driver: Option<&LogDriver>) -> Result<(), Error> {
             PathBuf::from(JOURNAL),
             "journald is not enabled on this host",
         ),
-        LogTarget::Syslog { address, .. } => match local_server(&address) {
-            Some(path) => (path, "Unix syslog delivery error"),
-            None => return Ok(()),
-        },
+        LogTarget::Syslog { address, .. } => {
+            let stream = address.strip_prefix("unix://").map(PathBuf::from);
+            match stream.or_else(|| local_server(&address)) {
+                Some(path) => (path, "Unix syslog delivery error"),
+                None => return Ok(()),
+            }
+        }
     };
     if path.exists() {
         Ok(())
@@ -43,7 +43,7 @@ pub(crate) fn check_logger(driver: Option<&LogDriver>) -> Result<(), Error> {
     }
 }
 
-/// The socket of a syslog server on this host; `None` for one that is reached over the network.
+/// The datagram socket of a syslog server on this host; `None` for a server that needs a connection.
 fn local_server(address: &str) -> Option<PathBuf> {
     if address.is_empty() {
         return Some(PathBuf::from(SYSLOG));
@@ -74,7 +74,7 @@ pub(crate) struct Forward {
 enum Server {
     /// Named with every line, so that a restarted server gets them too.
     Local(UnixDatagram, PathBuf),
-    Remote(UdpSocket),
+    Connected(Connection),
 }
 
 #[derive(Debug)]
@@ -90,6 +90,10 @@ enum Form {
 impl Forward {
     /// `None` if lines are only written to files, or nowhere.
     pub(crate) fn open(target: &LogTarget, origin: &Origin) -> io::Result<Option<Self>> {
+        Self::open_with(Path::new(JOURNAL), target, origin)
+    }
+
+    fn open_with(journal: &Path, target: &LogTarget, origin: &Origin) -> io::Result<Option<Self>> {
         let (server, form) = match target {
             LogTarget::Files | LogTarget::Discard => return Ok(None),
             LogTarget::Journald => {
@@ -97,12 +101,12 @@ impl Forward {
                 for (name, value) in journal_fields(origin) {
                     add_field(&mut fields, &name, value.as_bytes());
                 }
-                (Server::local(Path::new(JOURNAL))?, Form::Journal(fields))
+                (Server::local(journal)?, Form::Journal(fields))
             }
             LogTarget::Syslog { address, facility } => {
                 let server = match local_server(address) {
                     Some(path) => Server::local(&path)?,
-                    None => Server::remote(address)?,
+                    None => Server::Connected(Connection::to(address)),
                 };
                 let (facility, tag) = (*facility, origin.tag.clone());
                 (server, Form::Syslog { facility, tag })
@@ -119,9 +123,9 @@ impl Forward {
     pub(crate) fn send(&mut self, source: LogSource, time: Timestamp, text: &[u8]) {
         let text = text.strip_suffix(b"\n").unwrap_or(text);
         let bytes = self.form.entry(source, time, text);
-        let taken = match &self.server {
+        let taken = match &mut self.server {
             Server::Local(socket, path) => socket.send_to(&bytes, path),
-            Server::Remote(socket) => socket.send(&bytes),
+            Server::Connected(connection) => return connection.send(&bytes),
         };
         let late = matches!(&taken, Err(error) if error.kind() == io::ErrorKind::WouldBlock);
         if let Server::Local(socket, _) = &self.server
@@ -138,22 +142,6 @@ impl Server {
         let socket = UnixDatagram::unbound()?;
         socket.set_write_timeout(Some(PATIENCE))?;
         Ok(Self::Local(socket, path.to_owned()))
-    }
-
-    fn remote(address: &str) -> io::Result<Self> {
-        let invalid = |_| io::Error::from(io::ErrorKind::InvalidInput);
-        let server: SocketAddr = address
-            .trim_start_matches("udp://")
-            .parse()
-            .map_err(invalid)?;
-        let own: SocketAddr = if server.is_ipv4() {
-            (Ipv4Addr::UNSPECIFIED, 0).into()
-        } else {
-            (std::net::Ipv6Addr::UNSPECIFIED, 0).into()
-        };
-        let socket = UdpSocket::bind(own)?;
-        socket.connect(server)?;
-        Ok(Self::Remote(socket))
     }
 }
 
@@ -235,11 +223,16 @@ mod tests {
 
     #[test]
     fn journal_entries_have_dockers_fields() {
-        let mut fields = Vec::new();
-        for (name, value) in journal_fields(&origin()) {
-            add_field(&mut fields, &name, value.as_bytes());
-        }
-        let entry = Form::Journal(fields).entry(LogSource::Stderr, Timestamp(0), b"hello");
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("socket");
+        let journal = UnixDatagram::bind(&path).unwrap();
+        journal.set_nonblocking(true).unwrap();
+        let forward = Forward::open_with(&path, &LogTarget::Journald, &origin());
+        let mut forward = forward.unwrap().unwrap();
+        forward.send(LogSource::Stderr, Timestamp(0), b"hello\n");
+        let mut entry = vec![0; 1000];
+        let length = journal.recv(&mut entry).unwrap();
+        entry.truncate(length);
         let expected = b"CONTAINER_ID=0123456789ab\nCONTAINER_ID_FULL=0123456789abcdef\nCONTAINER_NAME=web.1.t\n\
             CONTAINER_TAG=web\nIMAGE_NAME=nginx:1\nSYSLOG_IDENTIFIER=web\nMY_LABEL\n\x03\0\0\0\0\0\0\0a\nb\n\
             PRIORITY=3\nSYSLOG_TIMESTAMP=1970-01-01T00:00:00Z\nMESSAGE=hello\n";

@@ -11,6 +11,7 @@
 //! The writer is a process of its own, started by containerd's shim (`binary://`), because then the
 //! agent may be killed at any instant: nothing that a container wrote ever passes through the agent.
 
+mod connection;
 pub(crate) mod files;
 pub(crate) mod format;
 pub(crate) mod forward;

@@ -46,6 +46,11 @@ async fn the_options_of_json_file_bound_the_log_and_mark_its_lines() {
     let expected = [("COLOUR", "blue"), ("tag", "web.1!"), ("tier", "front")];
     let expected = expected.map(|(name, value)| (name.to_owned(), value.to_owned()));
     assert_eq!(line.attributes, expected.into());
+
+    setup.log_driver = Some(driver("local", &options[..2]));
+    let (_code, printed) = run_script(&executor, "local", &setup, script).await;
+    assert!(printed.ends_with("line 98\nline 99\n"), "{printed}");
+    assert!(!printed.contains("line 1\n"), "`local` has the same bounds");
 }
 
 #[tokio::test(flavor = "multi_thread")]
