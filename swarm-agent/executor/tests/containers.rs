@@ -16,6 +16,8 @@ mod files;
 mod health;
 #[path = "containers/limits.rs"]
 mod limits;
+#[path = "containers/process.rs"]
+mod process;
 mod support;
 #[path = "containers/transfer.rs"]
 mod transfer;

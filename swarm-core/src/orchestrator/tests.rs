@@ -10,6 +10,7 @@ mod leaving;
 mod monitor;
 mod returns;
 mod rollback;
+mod settings;
 
 use alloc::{string::String, vec::Vec};
 use core::time::Duration;
