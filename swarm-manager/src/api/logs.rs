@@ -12,14 +12,15 @@ use futures::Stream;
 use swarm_core::{
     control::{Code, ControlError, Reason},
     id::{NodeId, Random as _},
-    output::LogQuery,
+    model::{NodeState, Task},
+    output::{LogQuery, LogSource},
     store::Store,
     time::Timestamp,
 };
 use swarm_proto::{
     Wire,
     convert::required,
-    logs::{LogBatch, LogPublication, LogSelector, LogSubscription},
+    logs::{LogBatch, LogMessage, LogPublication, LogSelector, LogSubscription},
     wire::{self, logs_server::Logs},
 };
 use tokio::sync::mpsc;
@@ -39,6 +40,8 @@ const READER_QUEUE: usize = 16;
 const AGENT_QUEUE: usize = 256;
 /// How long an agent may take to send its first output.
 const FIRST_ANSWER: Duration = Duration::from_secs(5);
+/// How often a log that is followed is checked for nodes that are down.
+const GAP_CHECK: Duration = Duration::from_secs(1);
 
 /// The requests of this leader and the agents that listen. Cheap to clone.
 #[derive(Clone, Debug, Default)]
@@ -172,14 +175,18 @@ impl LogsApi {
     }
 }
 
-/// The nodes with output of the selected tasks.
-fn nodes_of(store: &Store, selector: &LogSelector) -> BTreeSet<NodeId> {
+fn tasks_of<'a>(store: &'a Store, selector: &'a LogSelector) -> impl Iterator<Item = &'a Task> {
     let services = selector
         .services
         .iter()
         .flat_map(|service| store.tasks_of_service(service));
     let tasks = selector.tasks.iter().filter_map(|task| store.task(task));
-    let placed = services.chain(tasks).map(|task| task.node.clone());
+    services.chain(tasks)
+}
+
+/// The nodes with output of the selected tasks.
+fn nodes_of(store: &Store, selector: &LogSelector) -> BTreeSet<NodeId> {
+    let placed = tasks_of(store, selector).map(|task| task.node.clone());
     let asked = selector.nodes.iter().chain(&selector.connections_of);
     placed
         .chain(asked.chain(&selector.services_of).cloned())
@@ -208,6 +215,7 @@ impl Logs for LogsApi {
         let id = hex::encode(bytes);
         let broker = running.logs.clone();
         let over = CancellationToken::new();
+        let followed = (options.follow && options.stderr).then(|| selector.clone());
         let subscription = LogSubscription {
             id: id.clone(),
             selector,
@@ -215,12 +223,14 @@ impl Logs for LogsApi {
             close: false,
         };
         let absent = open_request(&broker, subscription, &nodes, reader.clone(), over.clone());
-        for warning in absent {
-            send_warning(&reader, warning).await;
-        }
         let stop = running.stop.clone();
         tokio::spawn(async move {
+            // There may be more of them than the reader's queue holds, and it is read only after this call has returned.
+            for warning in absent {
+                send_warning(&reader, warning).await;
+            }
             tokio::select! {
+                () = state_gaps(&running, followed, &reader) => broker.end(&id),
                 () = watch_request(&broker, &id, &reader) => {}
                 () = over.cancelled() => {}
                 () = deposed(&running) => broker.end(&id),
@@ -427,6 +437,63 @@ async fn watch_request(
     }
     reader.closed().await;
     broker.end(id);
+}
+
+/// Says which nodes of a followed log are down, once for each time, until nobody reads any more. Docker's clients stop reading at an
+/// error, and take only lines of tasks. So this is a line on the standard error of the node's newest task.
+async fn state_gaps(
+    running: &Running,
+    followed: Option<LogSelector>,
+    reader: &mpsc::Sender<Result<wire::LogBatch, Status>>,
+) {
+    let Some(selector) = followed else {
+        return reader.closed().await;
+    };
+    let mut stated = BTreeSet::new();
+    loop {
+        let batch = LogBatch {
+            messages: new_gaps(&running.raft.store().read(), &selector, &mut stated),
+            warning: None,
+        };
+        if !batch.messages.is_empty() && reader.send(Ok(batch.to_wire())).await.is_err() {
+            return;
+        }
+        tokio::time::sleep(GAP_CHECK).await;
+    }
+}
+
+/// A line for each node with selected tasks that is down and not among the `stated` ones.
+fn new_gaps(
+    store: &Store,
+    selector: &LogSelector,
+    stated: &mut BTreeSet<NodeId>,
+) -> Vec<LogMessage> {
+    let is_down = |node: &NodeId| {
+        let node = store.node(node);
+        node.is_some_and(|node| node.status.state == NodeState::Down)
+    };
+    stated.retain(is_down);
+    let mut tasks: Vec<&Task> = tasks_of(store, selector)
+        .filter(|task| is_down(&task.node))
+        .collect();
+    tasks.sort_by_key(|task| std::cmp::Reverse(task.meta.created_at));
+    tasks.retain(|task| stated.insert(task.node.clone()));
+    let line = |task: &Task| {
+        let node = task.node.clone();
+        let text = format!(
+            "warning: incomplete log stream. node {node} is down, and the output of its tasks is missing\n"
+        );
+        LogMessage {
+            service: task.service.clone(),
+            task: task.id.clone(),
+            node,
+            timestamp: now(),
+            stream: LogSource::Stderr,
+            data: text.into_bytes(),
+            attributes: BTreeMap::new(),
+        }
+    };
+    tasks.into_iter().map(line).collect()
 }
 
 async fn send_warning(reader: &mpsc::Sender<Result<wire::LogBatch, Status>>, warning: String) {

@@ -13,6 +13,7 @@ mod certificates;
 mod commands;
 mod crowds;
 mod encryption;
+mod flags;
 mod interfaces;
 mod liveness;
 mod managers;

@@ -1,0 +1,277 @@
+//! Flags and commands of our command line whose effect only whole hosts show.
+
+use std::{
+    fs::{self, File},
+    net::SocketAddr,
+    path::{Path, PathBuf},
+    process::{Child, Command, Stdio},
+};
+
+use anyhow::ensure;
+use swarm_testkit::{
+    http,
+    lab::{Host, write_program},
+    netns::run,
+    wait,
+};
+use swarm_tests_netns::{CONVERGED_AT_MOST, Swarm, Task, page};
+
+use crate::refusal;
+
+/// Runs a command whose words have no spaces.
+fn ours(host: &Host, line: &str) -> String {
+    host.swarm(&line.split(' ').collect::<Vec<_>>()).unwrap()
+}
+
+/// Waits until what `read` returns has a text.
+fn until_shown(text: &str, mut read: impl FnMut() -> anyhow::Result<String>) {
+    let shown = wait::until(text, CONVERGED_AT_MOST, || {
+        let shown = read()?;
+        ensure!(shown.contains(text), "{shown}");
+        Ok(())
+    });
+    shown.unwrap();
+}
+
+/// Waits until a command prints a text.
+fn until_said(host: &Host, line: &str, text: &str) {
+    until_shown(text, || host.swarm(&line.split(' ').collect::<Vec<_>>()));
+}
+
+/// A process that writes to a file, and is killed with this value.
+struct Background {
+    process: Child,
+    output: PathBuf,
+}
+
+impl Background {
+    fn start(command: &mut Command, output: PathBuf) -> Self {
+        let file = File::create(&output).unwrap();
+        command
+            .stdin(Stdio::null())
+            .stdout(file.try_clone().unwrap());
+        let process = command.stderr(file).spawn().unwrap();
+        Self { process, output }
+    }
+
+    fn until_printed(&self, text: &str) {
+        until_shown(text, || Ok(fs::read_to_string(&self.output)?));
+    }
+}
+
+impl Drop for Background {
+    fn drop(&mut self) {
+        drop(self.process.kill());
+        drop(self.process.wait());
+    }
+}
+
+#[test]
+fn a_service_has_its_variables_ports_and_networks_and_its_log_names_a_lost_node() {
+    let mut swarm = Swarm::up(2).unwrap();
+    let variables = swarm.lab.folder().join("web.env");
+    fs::write(&variables, "# of the server\nPORT=81\n").unwrap();
+    let flags = [
+        &format!("--env-file={}", variables.display()),
+        "--publish=8080-8082:81",
+        "--constraint=node.hostname==host2",
+        "--update-monitor=1ms",
+    ];
+    swarm.create("web", 1, &flags).unwrap();
+    for port in 8080..=8082 {
+        let server = SocketAddr::from((swarm.manager().ip(), port));
+        let answer = || swarm.lab.client().run(|| page(server));
+        wait::until("every port of the range", CONVERGED_AT_MOST, answer).unwrap();
+    }
+    networks_are_added_and_removed(&swarm);
+    a_lost_node_is_a_stated_gap(&mut swarm);
+}
+
+/// Changes the service `web`, and returns the task that replaces the one before.
+fn replaced(swarm: &Swarm, flag: &str) -> Task {
+    let before = swarm.tasks().unwrap();
+    ours(
+        swarm.manager(),
+        &format!("service update --detach {flag} web"),
+    );
+    let new = wait::until("a new task", CONVERGED_AT_MOST, || {
+        let mut tasks = swarm.tasks()?;
+        ensure!(tasks.len() == 1 && tasks != before, "{tasks:?}");
+        // The process exists before it is in the task's namespaces.
+        ensure!(tasks[0].exec(&["cat", "/bin/start"]).is_ok(), "{tasks:?}");
+        Ok(tasks.remove(0))
+    });
+    new.unwrap()
+}
+
+fn networks_are_added_and_removed(swarm: &Swarm) {
+    let host = swarm.manager();
+    ours(
+        host,
+        "network create --driver=overlay --subnet=10.88.0.0/24 back",
+    );
+    let task = replaced(swarm, "--network-add=name=back,alias=pages");
+    let own = task.address("10.88.0.").unwrap();
+    let reached = wait::until("the alias to answer", CONVERGED_AT_MOST, || {
+        let alias = task.resolve("pages")?;
+        ensure!(alias.len() == 1 && alias != [own], "{alias:?}");
+        ensure!(alias == task.resolve("web")?, "the virtual address");
+        task.netns().run(|| page((alias[0], 81).into()))
+    });
+    assert!(task.container.starts_with(&reached.unwrap().hostname));
+    let task = replaced(swarm, "--network-rm=back");
+    let missing = task.address("10.88.0.").unwrap_err().to_string();
+    assert!(missing.starts_with("no address"), "{missing}");
+}
+
+fn a_lost_node_is_a_stated_gap(swarm: &mut Swarm) {
+    let node = ours(swarm.manager(), "node inspect --format={{.ID}} host2");
+    let node = format!("node {}", node.trim());
+    let mut follow = swarm.manager().swarm_command();
+    follow.args(["service", "logs", "--follow", "web"]);
+    let follow = Background::start(&mut follow, swarm.lab.folder().join("followed"));
+    follow.until_printed("serves port 81");
+    // A node that leaves is down at once.
+    ours(swarm.lab.host(2), "swarm leave");
+    swarm.lab.host_mut(2).kill_agent().unwrap();
+    follow.until_printed(&format!(
+        "@host2    | warning: incomplete log stream. {node} is down"
+    ));
+    let ended = refusal(swarm.manager(), &["service", "logs", "web"]);
+    assert!(ended.contains(&format!("reasons: {node} ")), "{ended}");
+}
+
+/// A second registry on the host, with the images of the lab's. It wants a password.
+const PRIVATE: &str = "127.0.0.1:5001";
+/// The password is `sesame`.
+const USERS: &str = "user:$2b$04$abcdefghijklmnopqrstuuinwY/tkBVrn3xrxQI/TgnMHhkvl85RW\n";
+const HELPER: &str = "#!/bin/sh\necho '{\"Username\":\"user\",\"Secret\":\"sesame\"}'\n";
+
+/// Starts the registry, and writes a client's configuration whose credential helper knows the password.
+fn private_registry(host: &Host, folder: &Path) -> Background {
+    let shown = folder.display();
+    let settings = format!(
+        "version: 0.1\nstorage: {{filesystem: {{rootdirectory: {shown}/registry/blobs}}}}\n\
+         auth: {{htpasswd: {{realm: lab, path: {shown}/users}}}}\nhttp: {{addr: '{PRIVATE}'}}\n"
+    );
+    fs::write(folder.join("private.yml"), settings).unwrap();
+    fs::write(folder.join("users"), USERS).unwrap();
+    fs::write(folder.join("config.json"), r#"{"credsStore": "lab"}"#).unwrap();
+    write_program(folder, "docker-credential-lab", HELPER).unwrap();
+    let mut registry = host.netns().command("docker-registry");
+    registry.arg("serve").arg(folder.join("private.yml"));
+    let registry = Background::start(&mut registry, folder.join("private.log"));
+    let ask = || http::request("GET", PRIVATE.parse()?, "/v2/", &[], &[]);
+    let answer = wait::until("the registry", CONVERGED_AT_MOST, || host.netns().run(ask));
+    assert_eq!(answer.unwrap().status, 401);
+    registry
+}
+
+/// Runs a command of the user who knows the password.
+fn logged_in(swarm: &Swarm, line: &str) -> String {
+    let folder = swarm.lab.folder();
+    let mut client = swarm.manager().swarm_command();
+    client.env("DOCKER_CONFIG", folder).env("PATH", folder);
+    run(client.current_dir(folder).args(line.split(' '))).unwrap()
+}
+
+#[test]
+fn private_images_need_credentials_and_a_node_shows_and_removes_what_it_stores() {
+    let swarm = Swarm::up(1).unwrap();
+    let host = swarm.manager();
+    let _registry = private_registry(host, swarm.lab.folder());
+    let image = format!("{PRIVATE}/web:1");
+    let denied = refusal(host, &["pull", &image]);
+    assert!(denied.contains("pull access denied"), "{denied}");
+    let create = "service create --detach --restart-condition=none";
+    logged_in(&swarm, &format!("{create} --name=denied {image}"));
+    until_said(host, "service ps --no-trunc denied", "pull access denied");
+
+    let flags = "--name=allowed --with-registry-auth --mount=src=data,dst=/data";
+    ours(host, "volume create --label=kept=yes data");
+    logged_in(&swarm, &format!("{create} {flags} {image}"));
+    until_said(
+        host,
+        "service ps --format={{.CurrentState}} allowed",
+        "Running",
+    );
+    what_is_used_is_shown_and_stays(host);
+    ours(host, "service rm denied allowed");
+    what_is_unused_is_removed(host);
+
+    stacks_pin_images_and_send_credentials(&swarm, &image);
+    let pulled = logged_in(&swarm, &format!("pull {image}"));
+    assert!(pulled.ends_with(&format!("{image}\n")), "{pulled}");
+    let listed = ours(host, "image ls --format={{.Repository}}:{{.Tag}}");
+    assert!(listed.lines().any(|line| line == image), "{listed}");
+    events_are_told(&swarm);
+}
+
+fn events_are_told(swarm: &Swarm) {
+    let host = swarm.manager();
+    let mut events = host.swarm_command();
+    events.args(["events", "--filter=type=service"]);
+    events.arg("--format={{.Action}} {{.Actor.Attributes.name}}");
+    let events = Background::start(&mut events, swarm.lab.folder().join("events"));
+    // Only an event shows that the client listens, and that the agent of a new manager does.
+    let mut changes = 0;
+    until_shown("update shop_web\n", || {
+        changes += 1;
+        let label = format!("--label-add=change={changes}");
+        host.swarm(&["service", "update", "--detach", &label, "shop_web"])?;
+        Ok(fs::read_to_string(&events.output)?)
+    });
+    ours(host, "service rm shop_web");
+    events.until_printed("remove shop_web\n");
+}
+
+const USAGE: &str = "system df --format={{.Type}}:{{.TotalCount}}:{{.Active}}";
+
+fn what_is_used_is_shown_and_stays(host: &Host) {
+    ours(host, "volume create spare");
+    let labelled = ours(host, "volume ls --quiet --filter=label=kept=yes");
+    assert_eq!(labelled, "data\n");
+    assert_eq!(
+        ours(host, "volume inspect --format={{.Driver}} data"),
+        "local\n"
+    );
+    let usage = "Images:1:1\nContainers:1:1\nLocal Volumes:2:1\nBuild Cache:0:0\n";
+    assert_eq!(ours(host, USAGE), usage);
+    let used = refusal(host, &["volume", "rm", "data"]);
+    assert!(used.contains("in use"), "{used}");
+    let pruned = ours(host, "volume prune --all --force");
+    assert!(
+        pruned.starts_with("Deleted Volumes:\nspare\n\n"),
+        "{pruned}"
+    );
+    let pruned = ours(host, "image prune --all --force");
+    assert_eq!(pruned, "Total reclaimed space: 0B\n");
+}
+
+fn what_is_unused_is_removed(host: &Host) {
+    until_said(
+        host,
+        USAGE,
+        "Images:1:0\nContainers:0:0\nLocal Volumes:1:0\n",
+    );
+    assert_eq!(ours(host, "volume rm data"), "data\n");
+    let pruned = ours(host, "system prune --all --force");
+    assert!(pruned.contains("Deleted Images:\n"), "{pruned}");
+    assert_eq!(ours(host, "images --quiet"), "");
+}
+
+fn stacks_pin_images_and_send_credentials(swarm: &Swarm, image: &str) {
+    let host = swarm.manager();
+    let file = format!("services: {{web: {{image: '{image}'}}}}");
+    fs::write(swarm.lab.folder().join("shop.yml"), file).unwrap();
+    let deploy = "stack deploy --compose-file=shop.yml --with-registry-auth shop";
+    let stored = "service inspect --format={{.Spec.TaskTemplate.ContainerSpec.Image}} shop_web";
+    logged_in(swarm, &format!("{deploy} --resolve-image=never"));
+    assert_eq!(ours(host, stored).trim(), image);
+    until_said(host, "stack ps --format={{.CurrentState}} shop", "Running");
+    logged_in(swarm, &format!("{deploy} --resolve-image=changed"));
+    assert_eq!(ours(host, stored).trim(), image);
+    logged_in(swarm, &format!("{deploy} --resolve-image=always"));
+    let pinned = ours(host, stored);
+    assert!(pinned.starts_with(&format!("{image}@sha256:")), "{pinned}");
+}
