@@ -254,6 +254,11 @@ impl Node {
         self.supervisor = supervisor;
     }
 
+    /// On managers: why the manager could not be started again.
+    pub(crate) fn manager_trouble(&self) -> Option<watch::Receiver<String>> {
+        Some(self.supervisor.as_ref()?.trouble.clone())
+    }
+
     /// Ends the manager and removes its Raft state, because a node that is promoted again joins as a new member. The node counts as a
     /// worker only after that, so a demotion that fails half-way is tried again.
     pub(crate) async fn demote(&mut self, parts: &Parts) -> Result<(), StateError> {

@@ -47,6 +47,7 @@ impl Phase {
                 managers: node.managers.subscribe(),
                 certificates: node.certificates.clone(),
                 sessions: node.sessions.clone(),
+                manager_trouble: node.manager_trouble(),
             })),
             Self::Error { text, expired } => View::Error {
                 text: text.clone(),
@@ -70,6 +71,7 @@ struct ActiveView {
     managers: watch::Receiver<Vec<KnownManager>>,
     certificates: watch::Receiver<Option<Arc<Certificates>>>,
     sessions: watch::Receiver<Sessions>,
+    manager_trouble: Option<watch::Receiver<String>>,
 }
 
 impl View {
@@ -99,6 +101,9 @@ impl View {
                 managers: (node.managers.borrow().iter())
                     .map(|manager| (manager.node_id.clone(), manager.addr))
                     .collect(),
+                error: (node.manager_trouble.as_ref())
+                    .map(|trouble| trouble.borrow().clone())
+                    .unwrap_or_default(),
                 ..Membership::default()
             },
         }

@@ -264,6 +264,8 @@ fn open_log(path: &Path) -> io::Result<fs::File> {
 pub(crate) struct Supervisor {
     stop: watch::Sender<bool>,
     task: JoinHandle<()>,
+    /// Why the manager could not be started again. Empty while it runs.
+    pub(crate) trouble: watch::Receiver<String>,
 }
 
 impl Supervisor {
@@ -271,8 +273,13 @@ impl Supervisor {
     pub(crate) async fn start(command: ManagerCommand) -> Result<Self, SupervisorError> {
         let first = command.adopt_or_spawn().await?;
         let (stop, stopped) = watch::channel(false);
-        let task = tokio::spawn(supervise(command, first, stopped));
-        Ok(Self { stop, task })
+        let (troubles, trouble) = watch::channel(String::new());
+        let task = tokio::spawn(supervise(command, first, stopped, troubles));
+        Ok(Self {
+            stop,
+            task,
+            trouble,
+        })
     }
 
     /// Ends the manager and waits until it is gone.
@@ -284,7 +291,12 @@ impl Supervisor {
     }
 }
 
-async fn supervise(command: ManagerCommand, first: Pid, mut stopped: watch::Receiver<bool>) {
+async fn supervise(
+    command: ManagerCommand,
+    first: Pid,
+    mut stopped: watch::Receiver<bool>,
+    trouble: watch::Sender<String>,
+) {
     let mut running = Some(first);
     let mut pauses = RESTART;
     loop {
@@ -307,13 +319,11 @@ async fn supervise(command: ManagerCommand, first: Pid, mut stopped: watch::Rece
         {
             break;
         }
-        running = match command.spawn() {
-            Ok(pid) => Some(pid),
-            Err(error) => {
-                warn!(%error, "manager not restarted");
-                None
-            }
-        };
+        let started = command.spawn();
+        let failure = started.as_ref().err();
+        let failure = failure.inspect(|error| warn!(%error, "manager not restarted"));
+        trouble.send_replace(failure.map(ToString::to_string).unwrap_or_default());
+        running = started.ok();
     }
     remove_pid_file(&command.pid_file);
 }

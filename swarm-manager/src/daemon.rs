@@ -426,7 +426,7 @@ impl Manager {
         tokio::spawn(running.stop.clone().run_until_cancelled_owned(keep));
         let (manager, raft) = (Arc::clone(self), running.raft.clone());
         let watch = async move {
-            manager.fail(raft.failure().await);
+            manager.fail(raft.until_failed().await);
         };
         tokio::spawn(running.stop.clone().run_until_cancelled_owned(watch));
         Ok(running)

@@ -10,7 +10,7 @@ use swarm_core::model::{Node, Reachability};
 use crate::{HostError, error::ApiError};
 
 /// Why this node cannot answer questions about the cluster.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum NotManager {
     /// It is in no swarm.
     #[error(
@@ -22,11 +22,15 @@ pub enum NotManager {
         "This node is not a swarm manager. Worker nodes can't be used to view or modify cluster state. Please run this command on a manager node or promote the current node to a manager."
     )]
     Worker,
-    /// Its manager does not answer.
+    /// Its manager does not answer. The reason is empty if none is known.
     #[error(
-        "This node is not a swarm manager. Manager is being prepared or has trouble connecting to the cluster."
+        "This node is not a swarm manager. Manager is being prepared or has trouble connecting to the cluster.{}{reason}",
+        if reason.is_empty() { "" } else { " Reason: " }
     )]
-    NotReady,
+    NotReady {
+        /// What `info` shows as the swarm's error.
+        reason: String,
+    },
     /// Its manager has not been unlocked.
     #[error(
         "Swarm is encrypted and needs to be unlocked before it can be used. Please use \"docker swarm unlock\" to unlock it."
@@ -52,7 +56,9 @@ pub fn check_manager(membership: &Membership) -> Result<(), NotManager> {
         MembershipState::Pending | MembershipState::Active | MembershipState::Error => {
             match (membership.control_available, membership.manager) {
                 (true, _) => Ok(()),
-                (false, true) => Err(NotManager::NotReady),
+                (false, true) => Err(NotManager::NotReady {
+                    reason: membership.error.clone(),
+                }),
                 (false, false) if membership.state == MembershipState::Active => {
                     Err(NotManager::Worker)
                 }
@@ -186,14 +192,17 @@ mod tests {
     #[test]
     fn who_answers_for_the_cluster() {
         use MembershipState::{Active, Error, Inactive, Locked, Pending};
+        let not_ready = || NotManager::NotReady {
+            reason: String::new(),
+        };
         for (membership, expected) in [
             (at(Inactive, false, false), Err(NotManager::NoSwarm)),
             (at(Pending, false, false), Err(NotManager::NoSwarm)),
             (at(Active, false, false), Err(NotManager::Worker)),
-            (at(Active, true, false), Err(NotManager::NotReady)),
+            (at(Active, true, false), Err(not_ready())),
             (at(Active, true, true), Ok(())),
             (at(Locked, true, false), Err(NotManager::Locked)),
-            (at(Error, true, false), Err(NotManager::NotReady)),
+            (at(Error, true, false), Err(not_ready())),
         ] {
             assert_eq!(check_manager(&membership), expected, "{membership:?}");
         }

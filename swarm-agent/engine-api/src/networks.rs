@@ -40,9 +40,10 @@ async fn swarm_networks(api: &Api) -> Result<Vec<Network>, ApiError> {
 async fn assigned(api: &Api, refusal: &NotManager) -> Result<Vec<Network>, ApiError> {
     match refusal {
         NotManager::Worker => Ok(api.host.assigned_networks().await?),
-        NotManager::NoSwarm | NotManager::NotReady | NotManager::Locked | NotManager::Expired => {
-            Ok(Vec::new())
-        }
+        NotManager::NoSwarm
+        | NotManager::NotReady { .. }
+        | NotManager::Locked
+        | NotManager::Expired => Ok(Vec::new()),
     }
 }
 
@@ -223,7 +224,7 @@ fn refuse_creation(refusal: NotManager) -> Refusal {
             403,
             "Cannot create a multi-host network from a worker node. Please create the network from a manager node.",
         ),
-        NotManager::NotReady | NotManager::Locked | NotManager::Expired => refusal.into(),
+        NotManager::NotReady { .. } | NotManager::Locked | NotManager::Expired => refusal.into(),
     }
 }
 

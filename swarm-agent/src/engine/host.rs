@@ -136,7 +136,9 @@ impl Host for LocalHost {
                     }
                     membership.error = manager.error.unwrap_or_default();
                 }
-                Err(error) => membership.error = error.to_string(),
+                Err(error) if membership.error.is_empty() => membership.error = error.to_string(),
+                // The supervisor knows why no manager runs.
+                Err(_) => {}
             }
         }
         membership

@@ -499,15 +499,20 @@ impl<P: Platform> RaftNode<P> {
         metrics.membership_config.membership().clone()
     }
 
-    /// Returns the reason when Raft stops because of an error: the disk refused a write, or its data is damaged.
-    pub async fn failure(&self) -> String {
+    /// The reason, if Raft has stopped because of an error: the disk refused a write, or its data is damaged.
+    pub fn failure(&self) -> Option<String> {
+        match &self.raft.metrics().borrow_watched().running_state {
+            Err(fatal @ (Fatal::StorageError(_) | Fatal::Panicked)) => Some(fatal.to_string()),
+            Ok(()) | Err(Fatal::Stopped) => None,
+        }
+    }
+
+    /// Returns the reason when Raft stops because of an error.
+    pub async fn until_failed(&self) -> String {
         let mut metrics = self.raft.metrics();
         loop {
-            match &metrics.borrow_watched().running_state {
-                Err(fatal @ (Fatal::StorageError(_) | Fatal::Panicked)) => {
-                    return fatal.to_string();
-                }
-                Ok(()) | Err(Fatal::Stopped) => {}
+            if let Some(reason) = self.failure() {
+                return reason;
             }
             P::Types::sleep(METRICS_PAUSE).await;
             if metrics.changed().await.is_err() {

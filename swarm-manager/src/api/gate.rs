@@ -209,7 +209,7 @@ impl GateLayer {
                 Ok(Way::Leader(channel, member))
             }
             // A manager that does not know of the new leader yet forwarded the call to this one.
-            Leadership::Elsewhere(_) | Leadership::Nobody => Err(ControlError::no_leader()),
+            Leadership::Elsewhere(_) | Leadership::Nobody => Err(leaderless(&running)),
         }
     }
 
@@ -244,8 +244,15 @@ async fn await_lead(running: &Running, term: u64, patience: Duration) -> Result<
     };
     match tokio::time::timeout(patience, begun).await {
         Ok(true) => Ok(()),
-        Ok(false) | Err(_) => Err(ControlError::no_leader()),
+        Ok(false) | Err(_) => Err(leaderless(running)),
     }
+}
+
+/// The refusal of a manager that knows no leader. If its own Raft has failed, the operator needs that reason instead.
+fn leaderless(running: &Running) -> ControlError {
+    let failed = |reason| ControlError::new(Code::Unavailable, format!("raft: {reason}"));
+    let failure = running.raft.failure();
+    failure.map_or_else(ControlError::no_leader, failed)
 }
 
 /// Refuses calls of nodes that this manager knows to be removed, and calls that such a node forwards, without asking the leader. A removed

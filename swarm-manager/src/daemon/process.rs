@@ -115,25 +115,35 @@ pub(crate) async fn run(
     let serving = serve(Arc::clone(&manager), incoming, NODE_CALLS, closing.clone());
     tracing::info!(socket = %socket.display(), "manager is ready");
     tokio::pin!(serving);
-    let mut failure = None;
-    tokio::select! {
-        ended = &mut serving => ended?,
-        reason = manager.failed() => failure = Some(reason),
-        () = stop.cancelled() => {
-            hand_over(&manager).await;
+    let outcome = tokio::select! {
+        ended = &mut serving => ended.map_err(DaemonError::from),
+        outcome = until_end(&manager, &stop) => {
+            // Also after a failure, because the answers to the open calls name its reason.
             closing.cancel();
             manager.servers.close();
             let answered = async { tokio::join!(&mut serving, manager.servers.wait()) };
             if tokio::time::timeout(STOP_PATIENCE, answered).await.is_err() {
                 tracing::debug!("open calls were aborted");
             }
+            outcome
         }
-    }
+    };
     manager.halt(false).await;
     if let Err(error) = fs::remove_file(socket) {
         tracing::debug!(%error, "the unix socket could not be removed");
     }
-    failure.map_or(Ok(()), Err)
+    outcome
+}
+
+/// Returns when the process has to end: Raft has failed, or the manager was told to stop and has handed over.
+async fn until_end(manager: &Manager, stop: &CancellationToken) -> Result<(), DaemonError> {
+    tokio::select! {
+        reason = manager.failed() => Err(reason),
+        () = stop.cancelled() => {
+            hand_over(manager).await;
+            Ok(())
+        }
+    }
 }
 
 /// Hands over the leadership before the process stops, so that the cluster need not wait for an election.

@@ -255,7 +255,8 @@ async fn a_full_disk_is_reported_and_loses_no_confirmed_write() {
     })
     .await;
     disk.fill();
-    within("the refusal", writer).await.unwrap();
+    let refusal = within("the refusal", writer).await.unwrap();
+    assert!(refusal.message.contains("No space left"), "{refusal}");
     let (code, log, dir) = host.ended().await;
     assert_eq!(code, Some(1), "{log}");
     assert!(log.contains("No space left on device"), "{log}");

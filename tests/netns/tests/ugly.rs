@@ -10,7 +10,7 @@ use std::{
     process::Command,
 };
 
-use anyhow::ensure;
+use anyhow::{Context as _, ensure};
 use nix::mount::{MsFlags, mount};
 use swarm_testkit::{
     lab::{Host, Lab, Plan},
@@ -202,18 +202,13 @@ fn full_disk(swarm: &Swarm) {
             name,
         ])
     };
-    let refused = (0..).find_map(|number| write(&format!("lost{number}")).err());
-    let refused = format!("{:#}", refused.unwrap());
-    // The manager ends with the first write that fails, and that may be one of its own.
-    let reasons = ["No space left on device", "not a swarm manager"];
-    assert!(
-        reasons.iter().any(|reason| refused.contains(reason)),
-        "{refused}"
-    );
-    // The manager starts again and again meanwhile.
+    // The manager ends with the first write that fails. That may be one of its own, so the first refusal can be a broken connection.
+    assert!((0..100_000).any(|number| write(&format!("lost{number}")).is_err()));
     wait::until("the agent to say why", CONVERGED_AT_MOST, || {
-        let log = fs::read_to_string(host.log())?;
-        ensure!(log.contains("manager not restarted"), "{log}");
+        let refused = host.swarm(&["node", "ls"]).err().context("no refusal")?;
+        let refused = format!("{refused:#}");
+        let texts = ["Manager is being prepared", "No space left on device"];
+        ensure!(texts.iter().all(|text| refused.contains(text)), "{refused}");
         Ok(())
     })
     .unwrap();
