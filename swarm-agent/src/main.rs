@@ -12,6 +12,7 @@ mod host_facts;
 mod host_network;
 mod joining;
 mod logs;
+mod long_sends;
 mod maintenance;
 mod making;
 mod membership;

@@ -32,7 +32,7 @@ use crate::{
     host_facts::HostFacts,
     host_network::{self, Unsuited},
     logs::LogPublishing,
-    moving,
+    long_sends, moving,
     node_key::{IdentityError, NodeKey},
     stand_in::StandIn,
     state::{KnownManager, NodeState, StateDir, StateError},
@@ -159,6 +159,7 @@ impl Node {
         let follow =
             host_network::follow(parts.netlink.clone(), plane, underlay.address, advertised);
         tokio::spawn(until(node.stop.subscribe(), follow));
+        tokio::spawn(until(node.stop.subscribe(), long_sends::follow(host)));
         node.notice_moves(parts);
         node.manage(parts, supervisor);
         Ok(node)

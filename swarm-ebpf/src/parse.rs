@@ -25,7 +25,7 @@ pub const HEADERS: usize = L4 + size_of::<TcpHdr>();
 /// An IPv4 packet's properties.
 pub struct Parsed {
     pub tuple: FiveTuple,
-    /// Total length of the IP packet, native byte order.
+    /// Total length of the IP packet, native byte order. 0 in a segmentation-offloaded packet beyond 64 KiB.
     pub ip_len: u16,
     /// Identification: the same in all fragments of a packet.
     pub id_be: u16,

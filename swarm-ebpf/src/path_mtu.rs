@@ -95,7 +95,7 @@ pub fn is_too_long(
     vni: u32,
     node: Addr,
 ) -> Result<bool, DropReason> {
-    if parsed.ip_len <= ALWAYS_FITS {
+    if (1..=ALWAYS_FITS).contains(&parsed.ip_len) {
         return Ok(false);
     }
     let (length, fits) = (segment_len(packet, parsed)?, longest(packet, vni, node)?);

@@ -1,5 +1,5 @@
-//! Decides which network cards run the XDP program in their driver. It forwards packets that only pass this node, and `tc_underlay_ingress` does the same
-//! more slowly.
+//! What depends on the drivers of network cards: which of them run the XDP program, and how much TCP tasks may send at once. The XDP program forwards
+//! packets that only pass this node, and `tc_underlay_ingress` does the same more slowly.
 
 use std::io;
 use std::net::{Ipv4Addr, UdpSocket};
@@ -9,6 +9,15 @@ use std::str::FromStr;
 use nix::errno::Errno;
 use nix::libc;
 use nix::net::if_::if_nameindex;
+
+use crate::probe::{is_at_least, release};
+
+/// What Linux sends in one piece by default, in bytes (`GSO_LEGACY_MAX_SIZE`).
+const USUAL_SEND: u32 = 65_536;
+/// Three times as much. More gains nothing: a piece has at most 17 parts of 32 KiB.
+const LONG_SEND: u32 = 3 * USUAL_SEND;
+/// From this version on, Linux cuts a piece that is too long for a driver, also one that a program has redirected (`gso_features_check`).
+const CUTS_LONG_SENDS: (u32, u32) = (6, 7);
 
 /// Where packets for published ports are forwarded.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -72,32 +81,52 @@ impl IngressHook {
     }
 }
 
+/// How many bytes of TCP a task may send in one piece when packets between nodes leave through this interface. A card that cuts TCP into frames takes
+/// only the usual length, and is faster than the kernel.
+pub fn longest_send(interface: &str) -> u32 {
+    /// `ETHTOOL_GTSO` (linux/ethtool.h). Its `struct ethtool_value` has the command and the answer.
+    const SEGMENTS_TCP: u32 = 0x1e;
+    let leaves_it_to_kernel =
+        ask::<8>(interface, SEGMENTS_TCP).is_ok_and(|answer| answer[4..] == [0; 4]);
+    if leaves_it_to_kernel && is_at_least(&release(), CUTS_LONG_SENDS) {
+        LONG_SEND
+    } else {
+        USUAL_SEND
+    }
+}
+
 /// The name of an interface's driver in the calling thread's namespace; empty if it has none.
-#[expect(unsafe_code, reason = "no crate here wraps this call")]
 pub(crate) fn driver_of(interface: &str) -> io::Result<String> {
-    /// `SIOCETHTOOL` (linux/sockios.h).
-    const ETHTOOL: libc::c_ulong = 0x8946;
     /// `ETHTOOL_GDRVINFO` (linux/ethtool.h).
     const DRIVER_INFO: u32 = 3;
     /// Size of `struct ethtool_drvinfo`, which starts with the command and the driver's name.
     const INFO_BYTES: usize = 196;
     const NAME: std::ops::Range<usize> = 4..36;
-    let socket = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0))?;
-    let mut info = [0_u8; INFO_BYTES];
-    info[..4].copy_from_slice(&DRIVER_INFO.to_ne_bytes());
-    // SAFETY: integers and pointers, for which zero is valid.
-    let mut request: libc::ifreq = unsafe { std::mem::zeroed() };
-    for (to, from) in request.ifr_name.iter_mut().zip(interface.bytes()) {
-        *to = from.cast_signed();
-    }
-    request.ifr_ifru.ifru_data = info.as_mut_ptr().cast();
-    // SAFETY: the descriptor is open; the request and what it points to live longer than the call.
-    Errno::result(unsafe { libc::ioctl(socket.as_raw_fd(), ETHTOOL, &raw mut request) })?;
+    let info = ask::<INFO_BYTES>(interface, DRIVER_INFO)?;
     let name = info[NAME]
         .split(|byte| *byte == 0)
         .next()
         .unwrap_or_default();
     Ok(String::from_utf8_lossy(name).into_owned())
+}
+
+/// Sends a command of ethtool to an interface's driver. `BYTES` must be the size of the command's struct.
+#[expect(unsafe_code, reason = "no crate here wraps this call")]
+fn ask<const BYTES: usize>(interface: &str, command: u32) -> io::Result<[u8; BYTES]> {
+    /// `SIOCETHTOOL` (linux/sockios.h).
+    const ETHTOOL: libc::c_ulong = 0x8946;
+    let socket = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0))?;
+    let mut answer = [0_u8; BYTES];
+    answer[..4].copy_from_slice(&command.to_ne_bytes());
+    // SAFETY: integers and pointers, for which zero is valid.
+    let mut request: libc::ifreq = unsafe { std::mem::zeroed() };
+    for (to, from) in request.ifr_name.iter_mut().zip(interface.bytes()) {
+        *to = from.cast_signed();
+    }
+    request.ifr_ifru.ifru_data = answer.as_mut_ptr().cast();
+    // SAFETY: the descriptor is open; the request and what it points to live longer than the call, and the answer has the size that the kernel writes.
+    Errno::result(unsafe { libc::ioctl(socket.as_raw_fd(), ETHTOOL, &raw mut request) })?;
+    Ok(answer)
 }
 
 /// The names of the interfaces whose drivers get the program, each with its driver's name.

@@ -48,9 +48,7 @@ pub struct Probe {
 
 /// Looks at the running kernel. `bpffs` is the directory for pins.
 pub fn probe(bpffs: &Path) -> Probe {
-    let kernel = uname()
-        .map(|names| names.release().to_string_lossy().into_owned())
-        .unwrap_or_default();
+    let kernel = release();
     let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
     let mounts = fs::read_to_string("/proc/self/mounts").unwrap_or_default();
     Probe {
@@ -145,7 +143,13 @@ impl fmt::Display for Probe {
     }
 }
 
-fn is_at_least(release: &str, wanted: (u32, u32)) -> bool {
+/// The release of the running kernel; empty if it is unknown.
+pub(crate) fn release() -> String {
+    let release = uname().map(|names| names.release().to_string_lossy().into_owned());
+    release.unwrap_or_default()
+}
+
+pub(crate) fn is_at_least(release: &str, wanted: (u32, u32)) -> bool {
     let mut numbers = release
         .split(|c: char| !c.is_ascii_digit())
         .map(str::parse::<u32>);

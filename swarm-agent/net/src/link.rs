@@ -143,6 +143,14 @@ impl Netlink {
             .map_err(failed("configure link", &link.name))
     }
 
+    /// Sets how many bytes of TCP over IPv4 the kernel passes to an interface in one piece. Linux before 6.3 ignores it.
+    pub(crate) async fn limit_sends(&self, link: &Link, bytes: u32) -> Result<(), NetError> {
+        let limit = LinkAttribute::GsoIpv4MaxSize(bytes);
+        let change = LinkUnspec::new_with_index(link.index).append_extra_attribute(limit);
+        let changed = self.handle().link().change(change.build()).execute().await;
+        changed.map_err(failed("limit the sends of link", &link.name))
+    }
+
     /// Activates the interface `name`.
     pub async fn set_up(&self, name: &str) -> Result<(), NetError> {
         let change = LinkUnspec::new_with_name(name).up().build();

@@ -6,6 +6,9 @@
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr};
 use std::path::PathBuf;
+use std::sync::Arc;
+
+use tokio::sync::RwLock;
 
 use crate::addr::InterfaceAddress;
 use crate::error::NetError;
@@ -82,6 +85,8 @@ pub struct Sandboxes {
     /// interfaces are removed with the task.
     shared: NetnsDir,
     host: Netlink,
+    /// See [`Sandboxes::limit_sends`]. Locked while interfaces get it, so that none keeps an earlier value.
+    longest_send: Arc<RwLock<Option<u32>>>,
 }
 
 impl Sandboxes {
@@ -92,7 +97,27 @@ impl Sandboxes {
             shared: NetnsDir::open(directory.path_of(".host"))?,
             directory,
             host: Netlink::open()?,
+            longest_send: Arc::default(),
         })
+    }
+
+    /// Sets how many bytes of TCP present and future tasks send in one piece; open connections keep their value. Returns whether that is a change.
+    pub async fn limit_sends(&self, bytes: u32) -> Result<bool, NetError> {
+        let mut longest = self.longest_send.write().await;
+        if *longest == Some(bytes) {
+            return Ok(false);
+        }
+        for name in self.directory.list()? {
+            let Some(namespace) = self.directory.find(&name)? else {
+                continue;
+            };
+            let task = Netlink::open_in(&namespace).await?;
+            for link in task.links().await?.iter().filter(|link| link.is_veth) {
+                task.limit_sends(link, bytes).await?;
+            }
+        }
+        *longest = Some(bytes);
+        Ok(true)
     }
 
     /// The path of the host's own namespace for a task that uses it.
@@ -195,6 +220,9 @@ impl Sandboxes {
             .await?;
         task.configure_link(&ends.peer, attachment.mtu, Some(attachment.mac))
             .await?;
+        if let Some(bytes) = *self.longest_send.read().await {
+            task.limit_sends(&ends.peer, bytes).await?;
+        }
         set_address(task, &ends.peer, attachment).await?;
         if let Some(gateway) = attachment.default_gateway {
             task.ensure_default_route(gateway, ends.peer.index).await?;

@@ -2,15 +2,22 @@
 
 use std::{
     io::{Read as _, Write as _},
+    iter,
     net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream},
+    os::fd::AsRawFd as _,
     thread,
     time::{Duration, Instant},
 };
 
+use anyhow::{Context as _, ensure};
+use nix::sys::socket::{
+    AddressFamily, MsgFlags, SockFlag, SockProtocol, SockType, recv, setsockopt, socket,
+    sockopt::RcvBufForce,
+};
 use swarm_testkit::{
     lab::Host,
-    netns::{Netns, run},
-    traffic::{Place, bulk, bulk_through},
+    netns::{Netns, offload, run},
+    traffic::{Place, bulk, bulk_through, bulk_unchecked},
     wait,
 };
 use swarm_tests_netns::{CONVERGED_AT_MOST, Swarm, Task};
@@ -52,6 +59,49 @@ fn the_kernel_merges_short_frames_before_they_reach_a_task() {
     let packets = unwrapped(swarm.lab.host(2)) - before;
     let frames = LONG as u64 / 1398;
     assert!(packets < frames / 4, "{packets} packets of {frames} frames");
+}
+
+/// The length of the longest packet that a task sends during a long transfer.
+fn longest_packet(from: &Netns, to: &Place) -> anyhow::Result<usize> {
+    let (kind, all) = (SockType::Datagram, SockProtocol::EthAll);
+    let open = || socket(AddressFamily::Packet, kind, SockFlag::empty(), all);
+    let tap = from.run(|| Ok(open()?))?;
+    setsockopt(&tap, RcvBufForce, &(2 * LONG))?;
+    bulk_unchecked(from, to, LONG as u64 / 2)?;
+    let flags = MsgFlags::MSG_TRUNC | MsgFlags::MSG_DONTWAIT;
+    let lengths = iter::from_fn(|| recv(tap.as_raw_fd(), &mut [0], flags).ok());
+    lengths.max().context("no packet was sent")
+}
+
+#[test]
+fn tasks_send_longer_pieces_while_the_card_leaves_the_cutting_to_the_kernel() {
+    let swarm = Swarm::up(2).unwrap();
+    let tasks = swarm.create_web(2).unwrap();
+    let [from, to] = [1, 2].map(|host| on(&tasks, host).on_app().unwrap());
+    let outside = Place {
+        netns: swarm.lab.client(),
+        address: swarm.lab.client_ip(),
+    };
+    let expect = |from: &Netns, to: &Place, is_long: bool| {
+        wait::until("the length of the pieces", CONVERGED_AT_MOST, || {
+            let longest = longest_packet(from, to)?;
+            ensure!((longest > 65_536) == is_long, "{longest} bytes");
+            Ok(())
+        })
+        .unwrap();
+        bulk(from, to, LONG as u64 / 2).unwrap();
+    };
+    swarm.lab.shorten_frames().unwrap();
+    expect(&from.netns, &to, true);
+    expect(&from.netns, &outside, true);
+    let host = swarm.manager();
+    host.swarm(&["service", "scale", "--detach", "web=3"])
+        .unwrap();
+    let mut later = swarm.until_tasks(3).unwrap();
+    later.retain(|task| tasks.iter().all(|earlier| earlier.pid != task.pid));
+    expect(&later[0].netns(), &outside, true);
+    offload(host.netns(), "eth0", "tso on").unwrap();
+    expect(&from.netns, &to, false);
 }
 
 /// The answers come from a task of one node through the other to the client. There they must not stay marked as a tunnel's.
