@@ -58,7 +58,7 @@ pub struct Leader {
     /// The store states that the nodes' kernels reflect.
     programmed: Programmed,
     /// Services with tasks that are to stop, and the nodes that have yet to take them out of traffic.
-    draining: BTreeMap<ServiceId, Vec<Wait>>,
+    pub(crate) draining: BTreeMap<ServiceId, Vec<Wait>>,
 }
 
 /// Objects that changed since the controllers last had nothing to write.
@@ -93,6 +93,7 @@ impl Leader {
         uptime: Duration,
         rng: &mut dyn Random,
     ) -> Step {
+        self.programmed.begin_step(uptime);
         self.sync(store);
         self.expire_timers(uptime);
         self.look_at_drained();

@@ -80,6 +80,7 @@ impl Leader {
         self.dirty.services.extend(service.cloned());
         self.dirty.unallocated.remove(id);
         self.dirty.unplaced.remove(id);
+        self.programmed.note_task(id, store.task(id));
         let Some(task) = store.task(id) else {
             self.dirty.room |= self.placements.forget(id);
             return;
@@ -120,6 +121,7 @@ impl Leader {
     /// last step.
     fn note_everything(&mut self, store: &Store) {
         self.focus.clear();
+        self.programmed.forget_deleted_tasks(store);
         self.placements = crate::scheduler::Placements::default();
         self.dirty.networks = true;
         self.dirty.room = true;

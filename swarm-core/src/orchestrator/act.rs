@@ -1,13 +1,12 @@
 //! Carries out decisions on the draft: makes tasks, releases and stops them.
 
-use alloc::{borrow::ToOwned as _, vec::Vec};
+use alloc::{borrow::ToOwned as _, collections::BTreeMap, vec::Vec};
 
 use super::{
     Action, NewTask, Plan, enforce,
     focus::{self, Part},
-    programmed::Programmed,
     slots::SlotKey,
-    stop::{Drain, stop},
+    stop::Barrier,
 };
 use crate::{
     constraint::Constraint,
@@ -20,26 +19,32 @@ use crate::{
     store::Draft,
 };
 
-/// Applies a plan. Returns what the tasks wait for that are to stop.
+/// Applies a plan.
 pub(super) fn carry_out(
     draft: &mut Draft<'_>,
     service: &Service,
     plan: Plan,
-    programmed: &Programmed,
+    barrier: &mut Barrier<'_>,
     rng: &mut dyn Random,
-) -> Vec<Drain> {
-    let mut waits = Vec::new();
-    let serves = !plan.created.is_empty() && has_served(draft, service);
+) {
+    let past = if plan.created.is_empty() {
+        Past::default()
+    } else {
+        Past {
+            serves: has_served(draft, service),
+            homes: homes(draft, service),
+        }
+    };
     for action in plan.actions {
         if draft.is_full() {
             break;
         }
         match action {
             Action::Create(new) => {
-                let task = make_task(draft, service, new, serves, rng);
+                let task = make_task(draft, service, new, &past, rng);
                 draft.put_task(task);
             }
-            Action::Stop { task, desired } => waits.extend(stop(draft, &task, desired, programmed)),
+            Action::Stop { task, desired } => barrier.stop(draft, &task, desired),
             Action::Release { task } => {
                 let goal = service.spec.mode.goal();
                 draft.edit_task(&task, |task| task.desired_state = goal);
@@ -52,7 +57,13 @@ pub(super) fn carry_out(
             Action::RollBack { message } => roll_back(draft, &service.id, message),
         }
     }
-    waits
+}
+
+/// What new tasks take over from the service's earlier ones.
+#[derive(Default)]
+struct Past {
+    serves: bool,
+    homes: BTreeMap<u64, NodeId>,
 }
 
 /// Whether processes of the service's tasks have listened on a port.
@@ -68,14 +79,14 @@ fn make_task(
     draft: &Draft<'_>,
     service: &Service,
     new: NewTask,
-    serves: bool,
+    past: &Past,
     rng: &mut dyn Random,
 ) -> Task {
     let default_driver = draft
         .cluster()
         .and_then(|cluster| cluster.spec.task_log_driver.clone());
     let (slot, node) = match new.slot {
-        SlotKey::Number(slot) => (slot, home_of(draft, service, slot).unwrap_or_default()),
+        SlotKey::Number(slot) => (slot, past.homes.get(&slot).cloned().unwrap_or_default()),
         SlotKey::Node(node) => (0, node),
     };
     Task {
@@ -104,25 +115,34 @@ fn make_task(
         start_after: new.start_after,
         started: None,
         early_ends: new.early_ends,
-        serves,
+        serves: past.serves,
         job_iteration: service.job_status.map(|job| job.iteration),
         log_driver: service.spec.task.log_driver.clone().or(default_driver),
         generic_resources: Vec::new(),
     }
 }
 
-/// The node that has the data of a slot, if the service's tasks wait for it.
-fn home_of(draft: &Draft<'_>, service: &Service, slot: u64) -> Option<NodeId> {
-    let wait = home::wait(&service.spec.annotations.labels).ok()??;
+/// The node that has the data of each slot, if the service's tasks wait for it.
+fn homes(draft: &Draft<'_>, service: &Service) -> BTreeMap<u64, NodeId> {
+    let Ok(Some(wait)) = home::wait(&service.spec.annotations.labels) else {
+        return BTreeMap::new();
+    };
     let tasks = draft.tasks_of_service(&service.id);
-    let ran = tasks.filter(|task| {
-        task.slot == slot && task.started.is_some() && task.desired_state != TaskState::Remove
-    });
-    let last = ran.max_by_key(|task| task.meta.age())?;
-    let node = draft.node(&last.node)?;
+    let ran =
+        tasks.filter(|task| task.started.is_some() && task.desired_state != TaskState::Remove);
+    let mut ran: Vec<&Task> = ran.collect();
+    ran.sort_by_key(|task| task.meta.age());
+    // A later task of a slot replaces an earlier one.
+    let last = ran.iter().map(|task| (task.slot, task.node.clone()));
+    let mut homes: BTreeMap<u64, NodeId> = last.collect();
     let constraints = Constraint::parse_all(&service.spec.task.placement.constraints);
-    let fits = constraints.iter().all(|found| found.matches(node));
-    (fits && home::is_home(node, wait, draft.now())).then(|| node.id.clone())
+    homes.retain(|_, id| {
+        draft.node(id).is_some_and(|node| {
+            constraints.iter().all(|found| found.matches(node))
+                && home::is_home(node, wait, draft.now())
+        })
+    });
+    homes
 }
 
 /// Lets tasks take connections again that were draining and are no longer to stop.
@@ -177,25 +197,23 @@ fn roll_back(draft: &mut Draft<'_>, id: &ServiceId, message: alloc::string::Stri
     draft.put_service(service);
 }
 
-/// Removes the tasks of a service that was removed. Returns what they wait for.
+/// Removes the tasks of a service that was removed.
 pub(super) fn remove_tasks_of_missing_service(
     draft: &mut Draft<'_>,
     id: &ServiceId,
-    programmed: &Programmed,
-) -> Vec<Drain> {
+    barrier: &mut Barrier<'_>,
+) {
     let tasks: Vec<(TaskId, bool)> = draft
         .tasks_of_service(id)
         .map(|task| (task.id.clone(), draft.node(&task.node).is_none()))
         .collect();
-    let mut waits = Vec::new();
     for (task, homeless) in tasks {
         if draft.is_full() {
             break;
         }
-        waits.extend(stop(draft, &task, TaskState::Remove, programmed));
+        barrier.stop(draft, &task, TaskState::Remove);
         if homeless {
             orphan(draft, &task);
         }
     }
-    waits
 }

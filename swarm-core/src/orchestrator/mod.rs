@@ -26,7 +26,7 @@ use core::time::Duration;
 pub use enforce::ENFORCED;
 pub(crate) use focus::Focus;
 pub(crate) use programmed::{Programmed, Wait};
-pub(crate) use stop::NOT_ACKNOWLEDGED;
+pub use stop::NOT_ACKNOWLEDGED;
 pub use update::is_task_dirty;
 
 use crate::{
@@ -38,7 +38,7 @@ use crate::{
 };
 use focus::Part;
 use slots::{SlotKey, Slots};
-use stop::Drain;
+use stop::Barrier;
 
 /// One decision about a service's tasks.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -151,18 +151,8 @@ impl Context<'_> {
 pub(crate) struct Settled {
     /// When to look at the service again even if nothing happens.
     pub(crate) wake: Option<Timestamp>,
-    /// The nodes that have yet to take tasks out of traffic, for each task that is to stop.
+    /// The nodes that have yet to take tasks out of traffic.
     pub(crate) waits: Vec<Wait>,
-}
-
-impl Settled {
-    fn new(wake: Option<Timestamp>, drains: Vec<Drain>) -> Self {
-        let ends = drains.iter().map(|drain| drain.until);
-        Self {
-            wake: wake.into_iter().chain(ends).min(),
-            waits: drains.into_iter().filter_map(|drain| drain.wait).collect(),
-        }
-    }
 }
 
 /// Decides about one service and carries the decisions out on the draft.
@@ -173,17 +163,18 @@ pub(crate) fn settle_service(
     programmed: &Programmed,
     rng: &mut dyn Random,
 ) -> Settled {
+    let mut barrier = Barrier::new(programmed);
     let Some(service) = draft.service(id).cloned() else {
-        let drains = act::remove_tasks_of_missing_service(draft, id, programmed);
+        act::remove_tasks_of_missing_service(draft, id, &mut barrier);
         reaper::reap(draft, id, None, None);
-        return Settled::new(None, drains);
+        return barrier.settled(None);
     };
     let (plan, part) = decide(draft, &service, focus);
     act::undrain(draft, &service, part.as_ref(), &plan);
     let wake = plan.wake;
-    let drains = act::carry_out(draft, &service, plan, programmed, rng);
+    act::carry_out(draft, &service, plan, &mut barrier, rng);
     reaper::reap(draft, id, Some(&service), part.as_ref());
-    Settled::new(wake, drains)
+    barrier.settled(wake)
 }
 
 /// The plan, and the part of the service that it is about, unless it is about all.

@@ -2,8 +2,13 @@
 //! send the task connections reached the state in which it gets no new ones?
 
 use alloc::{collections::BTreeMap, vec::Vec};
+use core::time::Duration;
 
-use crate::id::NodeId;
+use crate::{
+    id::{NodeId, TaskId},
+    model::Task,
+    store::Store,
+};
 
 /// Nodes that have to reach a state of the store.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -20,9 +25,41 @@ pub(crate) struct Programmed {
     nodes: BTreeMap<NodeId, u64>,
     /// Whether a node has advanced since the last call of [`Self::take_news`].
     news: bool,
+    /// For each task that drains: the index of a state in which it does, and the uptime at which this leader first saw that. The task's own version and
+    /// time would not do, because every report about it changes them, and because the clock may be set.
+    marks: BTreeMap<TaskId, (u64, Duration)>,
+    /// The manager's uptime in the present step.
+    uptime: Duration,
 }
 
 impl Programmed {
+    pub(crate) fn begin_step(&mut self, uptime: Duration) {
+        self.uptime = uptime;
+    }
+
+    /// Notes whether a task drains; `None` for one that was deleted.
+    pub(crate) fn note_task(&mut self, id: &TaskId, task: Option<&Task>) {
+        match task.filter(|task| task.draining && task.is_wanted()) {
+            Some(task) => {
+                let mark = (task.meta.version.0, self.uptime);
+                self.marks.entry(id.clone()).or_insert(mark);
+            }
+            None => drop(self.marks.remove(id)),
+        }
+    }
+
+    /// Forgets tasks whose deletion was missed.
+    pub(crate) fn forget_deleted_tasks(&mut self, store: &Store) {
+        self.marks.retain(|id, _| store.task(id).is_some());
+    }
+
+    /// The state that nodes have to reach for a task that drains, and for how long it has drained.
+    pub(super) fn mark(&self, task: &Task) -> (u64, Duration) {
+        let unseen = (task.meta.version.0, self.uptime);
+        let (index, since) = self.marks.get(&task.id).copied().unwrap_or(unseen);
+        (index, self.uptime.saturating_sub(since))
+    }
+
     /// Notes that a node's kernel reflects the store at `index`.
     pub(crate) fn note(&mut self, node: &NodeId, index: u64) {
         if self.reached(node) < index {

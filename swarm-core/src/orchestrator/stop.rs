@@ -4,12 +4,21 @@
 //! connections. The second changes its desired state, when every node that may send it connections has programmed the first, or
 //! after a timeout. The agent sends the stop signal only then, and the task finishes its connections in its grace period.
 
-use alloc::{borrow::ToOwned as _, collections::BTreeSet, format, string::String, vec::Vec};
+use alloc::{
+    borrow::ToOwned as _,
+    collections::{BTreeMap, BTreeSet},
+    format,
+    string::String,
+    vec::Vec,
+};
 use core::time::Duration;
 
-use super::programmed::{Programmed, Wait};
+use super::{
+    Settled,
+    programmed::{Programmed, Wait},
+};
 use crate::{
-    id::{NodeId, TaskId},
+    id::{NetworkId, NodeId, TaskId},
     model::{
         Node, NodeState, Task, TaskState, TaskStatus,
         transition::{self, Component},
@@ -23,51 +32,76 @@ use crate::{
 /// down is not waited for.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(10);
 /// Begin of the error in the status of a task that was stopped before all nodes had acknowledged.
-pub(crate) const NOT_ACKNOWLEDGED: &str =
-    "stopped while it may still have got new connections from";
+pub const NOT_ACKNOWLEDGED: &str = "stopped while it may still have got new connections from";
 
-/// What a task waits for that is to stop.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Drain {
-    /// It is stopped then in any case.
-    pub(super) until: Timestamp,
-    /// The nodes that have not acknowledged yet. `None` while the mark itself is not committed.
-    pub(super) wait: Option<Wait>,
+/// Stops tasks in one look at a service, and collects what they wait for.
+#[derive(Debug)]
+pub(super) struct Barrier<'p> {
+    programmed: &'p Programmed,
+    /// The nodes of a network that have not reached an index. Tasks that began to drain together share the answer, so removing a large service
+    /// does not cost the square of its size.
+    waits: BTreeMap<(NetworkId, u64), Option<Wait>>,
+    /// When the first task is stopped in any case.
+    until: Option<Timestamp>,
 }
 
-/// Takes a task out of traffic, and sets its desired state when it gets no new connections. Returns what it waits for until then.
-pub(super) fn stop(
-    draft: &mut Draft<'_>,
-    id: &TaskId,
-    desired: TaskState,
-    programmed: &Programmed,
-) -> Option<Drain> {
-    let task = draft.task(id)?;
-    if !task.is_wanted() || !takes_traffic(draft, task) {
-        stop_now(draft, id, desired);
-        return None;
-    }
-    let timeout = timeout(draft, task);
-    if !task.draining {
-        draft.edit_task(id, |task| task.draining = true);
-        let until = draft.now() + timeout;
-        return Some(Drain { until, wait: None });
-    }
-    if let Some(wait) = programmed.wait(senders(draft, task), task.meta.version.0) {
-        let marked_at = task.meta.updated_at;
-        if let Some(until) = draft.now().end_of_pause(marked_at, timeout) {
-            let wait = Some(wait);
-            return Some(Drain { until, wait });
+impl<'p> Barrier<'p> {
+    pub(super) fn new(programmed: &'p Programmed) -> Self {
+        Self {
+            programmed,
+            waits: BTreeMap::new(),
+            until: None,
         }
-        let problem = format!("{NOT_ACKNOWLEDGED} {}", names(draft, &wait.nodes));
-        draft.edit_task(id, |task| {
-            if task.status.err.is_empty() {
-                task.status.err = problem;
-            }
-        });
     }
-    stop_now(draft, id, desired);
-    None
+
+    /// Takes a task out of traffic, and sets its desired state when it gets no new connections.
+    pub(super) fn stop(&mut self, draft: &mut Draft<'_>, id: &TaskId, desired: TaskState) {
+        let Some(task) = draft.task(id) else {
+            return;
+        };
+        if !task.is_wanted() || !takes_traffic(draft, task) {
+            return stop_now(draft, id, desired);
+        }
+        if !task.draining {
+            // The commit of the mark is the cause of the next look.
+            return draft.edit_task(id, |task| task.draining = true);
+        }
+        let (index, drained) = self.programmed.mark(task);
+        let rest = timeout(draft, task).saturating_sub(drained);
+        let late = self.late(draft, task, index);
+        if !late.is_empty() {
+            if !rest.is_zero() {
+                self.until = self.until.into_iter().chain([draft.now() + rest]).min();
+                return;
+            }
+            let problem = format!("{NOT_ACKNOWLEDGED} {}", names(draft, &late));
+            draft.edit_task(id, |task| {
+                if task.status.err.is_empty() {
+                    task.status.err = problem;
+                }
+            });
+        }
+        stop_now(draft, id, desired);
+    }
+
+    /// The nodes that may still send connections to a task.
+    fn late(&mut self, draft: &Draft<'_>, task: &Task, index: u64) -> Vec<&Wait> {
+        let keys = task.attachments.iter();
+        let keys = keys.map(|attachment| (attachment.network.clone(), index));
+        for key in keys.clone() {
+            let wait = |(network, _): &_| self.programmed.wait(senders(draft, network), index);
+            self.waits.entry(key).or_insert_with_key(wait);
+        }
+        keys.filter_map(|key| self.waits[&key].as_ref()).collect()
+    }
+
+    /// What is left to wait for. `wake` is when the service needs a look for other reasons.
+    pub(super) fn settled(self, wake: Option<Timestamp>) -> Settled {
+        Settled {
+            wake: wake.into_iter().chain(self.until).min(),
+            waits: self.waits.into_values().flatten().collect(),
+        }
+    }
 }
 
 fn timeout(draft: &Draft<'_>, task: &Task) -> Duration {
@@ -89,20 +123,17 @@ fn is_up(node: &Node) -> bool {
     node.status.state != NodeState::Down
 }
 
-/// The nodes that may send connections to the task: those with a task on one of its networks. Every node carries the ingress network.
-fn senders(draft: &Draft<'_>, task: &Task) -> Vec<NodeId> {
+/// The nodes that may send connections on a network: those with a task on it. Every node carries the ingress network.
+fn senders(draft: &Draft<'_>, network: &NetworkId) -> Vec<NodeId> {
     let ingress = draft.ingress_network().map(|network| &network.id);
-    let mut nodes: BTreeSet<&NodeId> = BTreeSet::new();
-    for attachment in &task.attachments {
-        if Some(&attachment.network) == ingress {
-            nodes.extend(draft.nodes().map(|node| &node.id));
-        } else {
-            let live = draft.tasks_on(&attachment.network).filter(|task| {
-                task.status.state >= TaskState::Assigned && !task.status.state.is_terminal()
-            });
-            nodes.extend(live.map(|task| &task.node));
-        }
-    }
+    let nodes: BTreeSet<&NodeId> = if Some(network) == ingress {
+        draft.nodes().map(|node| &node.id).collect()
+    } else {
+        let live = draft.tasks_on(network).filter(|task| {
+            task.status.state >= TaskState::Assigned && !task.status.state.is_terminal()
+        });
+        live.map(|task| &task.node).collect()
+    };
     let up = nodes
         .into_iter()
         .filter(|id| draft.node(id).is_some_and(is_up));
@@ -110,9 +141,10 @@ fn senders(draft: &Draft<'_>, task: &Task) -> Vec<NodeId> {
 }
 
 /// The nodes by their hostnames, the first few of them.
-fn names(draft: &Draft<'_>, nodes: &[NodeId]) -> String {
+fn names(draft: &Draft<'_>, waits: &[&Wait]) -> String {
     const NAMED: usize = 5;
-    let name = |id: &NodeId| {
+    let nodes: BTreeSet<&NodeId> = waits.iter().flat_map(|wait| &wait.nodes).collect();
+    let name = |id: &&NodeId| {
         let description = draft.node(id).and_then(|node| node.description.as_ref());
         description.map_or_else(|| id.as_str().to_owned(), |found| found.hostname.clone())
     };

@@ -207,3 +207,41 @@ fn a_service_says_how_long_its_tasks_wait_for_late_nodes() {
         );
     }
 }
+
+#[test]
+fn a_clock_that_is_set_neither_shortens_nor_lengthens_the_wait() {
+    for seconds in [-3600, 3600] {
+        let (mut cluster, service) = serving(&["n1", "n2"]);
+        cluster.stuck = [id("n1")].into();
+        set_replicas(&mut cluster, &service, 1);
+        cluster.set_clock(seconds);
+        // Any change of the service has the leader look at it.
+        set_replicas(&mut cluster, &service, 1);
+        cluster.pass(9 * SECOND);
+        assert_eq!(cluster.running(&service).len(), 2, "{seconds}");
+        cluster.pass(2 * SECOND);
+        assert_eq!(cluster.running(&service).len(), 1, "{seconds}");
+    }
+}
+
+#[test]
+fn reports_about_a_draining_task_do_not_lengthen_the_wait() {
+    let (mut cluster, service) = serving(&["n1", "n2"]);
+    cluster.stuck = [id("n1")].into();
+    set_replicas(&mut cluster, &service, 1);
+    let draining = cluster.store.tasks().find(|task| task.draining);
+    let draining = draining.unwrap().id.clone();
+    cluster.pass(8 * SECOND);
+    cluster.report(&draining, TaskState::Running, "a probe has failed");
+    cluster.pass(3 * SECOND);
+    assert_eq!(cluster.running(&service).len(), 1);
+}
+
+#[test]
+fn tasks_that_drain_together_wait_for_one_list_of_nodes() {
+    let (mut cluster, service) = serving(&["n1", "n2", "n3"]);
+    set_replicas(&mut cluster, &service, 30);
+    cluster.run();
+    set_replicas(&mut cluster, &service, 0);
+    assert_eq!(cluster.leader.draining[&service].len(), 1);
+}
