@@ -96,6 +96,10 @@ fn progress<'t>(slot: &Slot<'t>, leaving: &Task) -> Move<'t> {
     {
         return Move::Over;
     }
+    // A replacement may have got one of its own, which was stopped when its node became fit again.
+    let live = slot.live().filter(|task| task.id != leaving.id);
+    let is_present = |task: &&Task| !task.status.state.is_terminal();
+    let newest = live.filter(is_present).last().unwrap_or(newest);
     match newest.status.state {
         TaskState::Rejected => Move::Waits(Some(newest)),
         TaskState::Complete
