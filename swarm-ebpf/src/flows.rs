@@ -398,6 +398,18 @@ pub fn find<K: Kind>(scratch: &mut Scratch) -> bool {
         || read_opening(K::opening(), &mut scratch.this).is_some()
 }
 
+/// Whether the flow that [`find`] has found was answered. Until the client's next packet only the entry of the answers says so.
+#[inline(always)]
+pub fn is_answered<K: Kind>(scratch: &mut Scratch) -> bool {
+    if scratch.this.value.state & FLOW_ANSWERED != 0 {
+        return true;
+    }
+    scratch.this.reverse_into(&mut scratch.other);
+    read_opening(K::opening(), &mut scratch.other).is_some()
+        && scratch.other.value.answers(&scratch.this.key)
+        && scratch.other.value.state & FLOW_ANSWERED != 0
+}
+
 /// Writes only fields that differ, because all CPUs that handle the flow share the cache line.
 #[inline(always)]
 fn set(entry: &mut FlowValue, state: u8, now_s: u32) {

@@ -27,8 +27,8 @@ use crate::packet::Packet;
 use crate::parse::Parsed;
 use crate::reasons::Reason;
 use crate::{
-    allowance, balance, cut, deliver, followers, fragments, maps, masquerade, path_mtu, refuse,
-    rewrite, route, search, stats,
+    allowance, balance, cut, deliver, followers, fragments, maps, masquerade, opening, path_mtu,
+    refuse, rewrite, route, search, stats,
 };
 
 /// What a port of this cluster leads to.
@@ -65,6 +65,10 @@ pub fn from_client(
         }
         // A client. Whoever made the entry may have forged its address, to keep it from the port.
         is_known = false;
+    }
+    if !is_known && lb::opens(parsed.tcp_flags) {
+        // The new connection may get no entry, and its next packets must not follow that of an earlier one.
+        opening::remove::<Port>(&scratch.this.key);
     }
     if !is_known && !is_doubted && flows::is_for_the_node(packet, parsed)? {
         Reason::OwnSocket.note();
@@ -182,7 +186,9 @@ fn leave_to_node(packet: Packet, scratch: &mut Scratch, parsed: &Parsed) {
     let ports_be = (tuple.sport_be, tuple.dport_be);
     scratch.translate_to(MASQUERADE_VNI, (tuple.src, tuple.dst), ports_be);
     // Without room for it, the next packet finds no flow and goes to the published port.
-    let _crowded = flows::open::<Port>(packet, scratch, parsed);
+    if allowance::has_room_for_own() {
+        let _crowded = flows::open::<Port>(packet, scratch, parsed);
+    }
 }
 
 /// Where the backend of a known flow is; `None` when it is gone.
@@ -356,7 +362,7 @@ fn named_or_known(
 
 /// A client is outside. One that gives an address of the ingress network would speak for an endpoint, or make a service answer itself.
 #[inline(always)]
-fn check_client(parsed: &Parsed) -> Result<(), DropReason> {
+pub fn check_client(parsed: &Parsed) -> Result<(), DropReason> {
     let src_be = parsed.tuple.src.to_be32();
     let is_datagram = parsed.tuple.proto == ipv4::UDP;
     if maps::is_on_ingress_network(src_be)

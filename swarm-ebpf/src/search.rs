@@ -7,8 +7,7 @@
 use swarm_common::hdr::{ipv4, tcp};
 use swarm_common::mac::Search;
 use swarm_common::maps::{
-    BackendValue, FLOW_ANSWERED, INGRESS_FORWARD_VNI, INGRESS_VNI, MASQUERADE_VNI, PublishedValue,
-    SiteKey,
+    BackendValue, INGRESS_FORWARD_VNI, INGRESS_VNI, MASQUERADE_VNI, PublishedValue, SiteKey,
 };
 use swarm_common::verdict::{DropReason, Verdict};
 use swarm_common::{Addr, lb};
@@ -30,7 +29,7 @@ pub struct Next {
 
 /// Whether a client's packet may belong to a connection that began on another node.
 #[inline(always)]
-fn may_have_moved(parsed: &Parsed) -> bool {
+pub fn may_have_moved(parsed: &Parsed) -> bool {
     let is_under_way = parsed.tuple.proto == ipv4::TCP && parsed.tcp_flags & tcp::SYN == 0;
     is_under_way && !parsed.fragment && parsed.tuple.dst != config::node_addr()
 }
@@ -103,7 +102,7 @@ pub fn go_on(
         }
         (_, None) => return Err(DropReason::NotPublished),
         (Search::Unknown(position), Some(port)) => match question(port, position) {
-            Some(next) if allowance::may_ask(port.service) => return Ok(next),
+            Some(next) if allowance::may_ask(port.service, packet.len()) => return Ok(next),
             Some(_) => return Err(DropReason::Suppressed),
             None => match known_task(parsed)? {
                 Some(task) => return Ok(task),
@@ -136,13 +135,11 @@ fn question(port: &PublishedValue, position: u32) -> Option<Next> {
 #[inline(always)]
 fn own_task(parsed: &Parsed) -> Option<u32> {
     let scratch = flows::scratch().ok()?;
-    let is_known = find(scratch, parsed) && is_certain(scratch, parsed);
+    let is_known =
+        find(scratch, parsed) && is_certain(scratch, parsed) && flows::is_answered::<Port>(scratch);
     let flow = &scratch.this.value;
-    (is_known
-        && flow.state & FLOW_ANSWERED != 0
-        && flow.vni == INGRESS_VNI
-        && published::backend_of(flow).is_some())
-    .then(|| flow.dst.to_be32())
+    (is_known && flow.vni == INGRESS_VNI && published::backend_of(flow).is_some())
+        .then(|| flow.dst.to_be32())
 }
 
 /// The task of the flow that this node has for the packet. It stays if no other node knows better.

@@ -60,6 +60,14 @@ pub struct Way {
     pub encap: Encap,
 }
 
+impl Way {
+    /// Has the next packet look for its way again.
+    #[inline(always)]
+    pub fn use_once(&mut self) {
+        self.uses = 0;
+    }
+}
+
 #[btf_map(name = "ways")]
 static WAYS: PerCpuArray<Way, CAPACITY> = PerCpuArray::new();
 

@@ -1,7 +1,8 @@
 //! The short way of packets that only pass this node: clients' packets to published ports whose tasks are elsewhere, and the answers that
 //! come back. The network card's driver sends them on before the kernel has made a socket buffer.
 //!
-//! This program begins nothing, ends nothing and drops nothing. It knows the middle of flows that `tc_underlay_ingress` has opened.
+//! This program begins nothing, ends nothing and drops nothing. It knows the middle of flows that `tc_underlay_ingress` has opened, and it
+//! balances by the hash alone while a flood of new flows leaves no room for entries.
 //! Everything else goes on to that program, which does the same for it and all the rest.
 
 use aya_ebpf::bindings::xdp_action::{XDP_ABORTED, XDP_PASS, XDP_TX};
@@ -13,18 +14,21 @@ use core::ptr;
 use swarm_common::Addr;
 use swarm_common::flow::FiveTuple;
 use swarm_common::hdr::{ENCAP_LEN, EthHdr, OuterHdr, VxlanHdr, eth, ipv4, tcp, udp};
-use swarm_common::mac;
-use swarm_common::maps::{DIRECT, INGRESS_FORWARD_VNI, INGRESS_RETURN_VNI};
+use swarm_common::maps::{
+    DIRECT, EndpointValue, INGRESS_FORWARD_VNI, INGRESS_RETURN_VNI, PublishedValue,
+};
 use swarm_common::paths::Stamp;
 use swarm_common::verdict::{DropReason, Program, Verdict};
+use swarm_common::{lb, mac};
 
-use crate::flows::{self, Port};
+use crate::flows::{self, Port, Scratch};
 use crate::packet::{Bytes, Wire};
 use crate::parse::{self, L4, Parsed};
 use crate::reasons::Reason;
 use crate::ways::{self, Packets, Way};
 use crate::{
-    config, count, deliver, maps, masquerade, path_mtu, published, route, search, stats, trace,
+    allowance, balance, config, count, deliver, maps, masquerade, path_mtu, published, route,
+    search, sockets, stats, trace,
 };
 
 const PROGRAM: Program = Program::XdpUnderlayIngress;
@@ -189,23 +193,25 @@ fn is_in_the_middle(parsed: &Parsed) -> bool {
 /// A client's packet to a published port: on to the backend's node.
 #[inline(always)]
 fn forward(frame: Frame, parsed: Parsed) -> Result<Verdict, Left> {
-    if !is_in_the_middle(&parsed) {
+    let is_edge = !is_in_the_middle(&parsed);
+    if is_edge && !allowance::is_flooded() {
         Reason::NotInTheMiddle.note();
         return Err(Left::ToKernel);
     }
     let (length, is_request) = (parsed.ip_len, parsed.is_request);
+    let is_new = lb::opens(parsed.tcp_flags);
     let packets = Packets::new(frame.ifindex(), 0, &parsed.tuple);
     let stamp = ways::stamp();
     let way = match ways::find(&packets, stamp) {
-        Some(way) => way,
-        None => find_forward(frame, parsed.keep()?, stamp)?,
+        Some(way) if !is_edge => way,
+        _ => find_forward(frame, parsed.keep()?, stamp)?,
     };
     only_if(u32::from(length) <= way.longest)?;
     way.encap.inner_len = length;
     frame.cut_head(-(ENCAP_LEN as i32))?;
     frame.store(eth::LEN, &OuterHdr::new(&way.encap))?;
     frame.address_to(way)?;
-    stats::packet(way.backend, frame.len(), false, is_request);
+    stats::packet(way.backend, frame.len(), is_new, is_request);
     Ok(Verdict::PublishedForward)
 }
 
@@ -222,16 +228,13 @@ fn find_forward(frame: Frame, parsed: &Parsed, stamp: Stamp) -> Result<&'static 
         tuple.src,
     ))?;
     let scratch = flows::scratch()?;
-    only_if(!search::doubts(scratch, parsed, published.service))?;
-    only_if(flows::forward::<Port>(scratch, parsed, INGRESS_FORWARD_VNI))?;
-    only_if(scratch.this.value.vni == INGRESS_RETURN_VNI)?;
-    let endpoint = published::backend_of(&scratch.this.value).ok_or(Left::ToKernel)?;
-    only_if(published::stays(
-        &scratch.this.value,
-        parsed,
-        &published,
-        &endpoint,
-    ))?;
+    scratch.this.key = tuple.forward_key(INGRESS_FORWARD_VNI);
+    let is_of_flood = allowance::is_flooded() && !flows::find::<Port>(scratch);
+    let endpoint = if is_of_flood {
+        task_of_hash(frame, scratch, parsed, &published)?
+    } else {
+        task_of_flow(scratch, parsed, &published)?
+    };
     let hop = route::addressed_to_node(frame.context.cast(), endpoint.node)?;
     only_if(hop.ifindex == frame.ifindex())?;
     let mut mac = endpoint.mac;
@@ -242,7 +245,44 @@ fn find_forward(frame: Frame, parsed: &Parsed, stamp: Stamp) -> Result<&'static 
     way.longest = path_mtu::fits(endpoint.node, hop);
     way.backend = stats::key(published.service, endpoint.mac);
     way.encap = deliver::encap(parsed, INGRESS_FORWARD_VNI, endpoint.node, mac);
+    if is_of_flood {
+        way.use_once();
+    }
     Ok(way)
+}
+
+/// The task on another node that a known flow leads to.
+#[inline(always)]
+fn task_of_flow(
+    scratch: &mut Scratch,
+    parsed: &Parsed,
+    port: &PublishedValue,
+) -> Result<EndpointValue, Left> {
+    only_if(is_in_the_middle(parsed) && !search::doubts(scratch, parsed, port.service))?;
+    only_if(flows::forward::<Port>(scratch, parsed, INGRESS_FORWARD_VNI))?;
+    only_if(scratch.this.value.vni == INGRESS_RETURN_VNI)?;
+    let task = published::backend_of(&scratch.this.value).ok_or(Left::ToKernel)?;
+    only_if(published::stays(&scratch.this.value, parsed, port, &task))?;
+    Ok(task)
+}
+
+/// The task on another node that `tc_underlay_ingress` would choose, without remembering it, for a packet that has no flow.
+#[inline(always)]
+fn task_of_hash(
+    frame: Frame,
+    scratch: &mut Scratch,
+    parsed: &Parsed,
+    port: &PublishedValue,
+) -> Result<EndpointValue, Left> {
+    only_if(!lb::accepts(parsed.tcp_flags) && !search::may_have_moved(parsed))?;
+    published::check_client(parsed)?;
+    let task = balance::locate(&published::choose(parsed, port)?)?;
+    only_if(!task.node.is_none())?;
+    let tuple = &parsed.tuple;
+    scratch.ends = sockets::ends(tuple.src, tuple.dst, tuple.sport_be, tuple.dport_be);
+    let context = frame.context.cast();
+    only_if(!sockets::receives(context, tuple.proto, &mut scratch.ends))?;
+    Ok(task)
 }
 
 /// An answer from a backend's node: without its wrapping on to the client.

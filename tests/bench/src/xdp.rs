@@ -82,7 +82,7 @@ pub(crate) fn measure(other: Option<&Path>, rounds: u32) -> Result<Vec<Row>> {
         let program = Xdp::from_pin(path, XdpAttachType::Interface)?;
         all.push(contender("other program", &cluster.a, wire, program));
     }
-    let frame = ip(CLIENT, NODE_A, Body::Tcp(PORT, PUBLISHED, ACK)).sent();
+    let frame = [ip(CLIENT, NODE_A, Body::Tcp(PORT, PUBLISHED, ACK)).sent()];
     for _ in 0..rounds {
         for one in &mut all {
             one.measure(&frame).context(one.name)?;
@@ -92,7 +92,7 @@ pub(crate) fn measure(other: Option<&Path>, rounds: u32) -> Result<Vec<Row>> {
 }
 
 impl Contender<'_> {
-    fn measure(&mut self, frame: &[u8]) -> Result<()> {
+    fn measure(&mut self, frame: &[Vec<u8>]) -> Result<()> {
         let link = attach(self.host, "under0", &mut self.program)?;
         let time = per_frame(self.wire.0, self.wire.1, frame, FRAMES)?;
         self.samples[Part::All as usize].push(nanoseconds(time));
@@ -143,7 +143,19 @@ fn rows(all: &[Contender<'_>]) -> Vec<Row> {
         value: TARGET_NS,
         target: Some((Wanted::AtMost, 1.0)),
     });
-    vec![row("a forwarded packet", whole, Part::All), inside]
+    let time = row("a forwarded packet", whole, Part::All);
+    let per_second = |peer: &Peer| Peer {
+        name: peer.name,
+        value: 1e3 / peer.value,
+        target: None,
+    };
+    let rate = Row {
+        name: "forwarded packets",
+        unit: "M/s",
+        ours: 1e3 / time.ours,
+        peers: time.peers.iter().map(per_second).collect(),
+    };
+    vec![time, rate, inside]
 }
 
 /// Two nodes and a client; all backends of the published port are on node b.

@@ -35,31 +35,38 @@ pub fn attach(netns: &Netns, interface: &str, program: &mut Xdp) -> Result<XdpLi
     netns.run(|| Ok(program.attach_to_if_index(ifindex, XdpMode::Driver)?))
 }
 
-/// Sends a frame `count` times through an interface. Gives the time that each took, with all that its receivers do for it on this core.
+/// Sends `count` frames through an interface, the given ones in turn. Gives the time that each took, with all that its receivers do for it on this core.
 #[expect(unsafe_code, reason = "no crate here sends many frames at once")]
-pub fn per_frame(netns: &Netns, interface: &str, frame: &[u8], count: u32) -> Result<Duration> {
+pub fn per_frame(
+    netns: &Netns,
+    interface: &str,
+    frames: &[Vec<u8>],
+    count: u32,
+) -> Result<Duration> {
     const BATCH: usize = 64;
     let ifindex = netns.ifindex(interface)?;
     netns.run(|| {
         let socket = packet_socket(ifindex)?;
-        let mut message = [&raw::PLAIN[..], frame].concat();
-        let mut piece = libc::iovec {
-            iov_base: message.as_mut_ptr().cast(),
-            iov_len: message.len(),
-        };
-        // SAFETY: all zero is an empty message.
-        let mut one: libc::mmsghdr = unsafe { std::mem::zeroed() };
-        one.msg_hdr.msg_iov = &raw mut piece;
-        one.msg_hdr.msg_iovlen = 1;
-        let mut batch = [one; BATCH];
+        let frames = frames
+            .iter()
+            .cycle()
+            .take(frames.len().next_multiple_of(BATCH));
+        let mut messages: Vec<_> = frames
+            .map(|frame| [&raw::PLAIN[..], frame].concat())
+            .collect();
+        let mut pieces: Vec<_> = messages.iter_mut().map(|message| piece(message)).collect();
+        let mut all: Vec<_> = pieces.iter_mut().map(message).collect();
         let mut sent = 0;
         let start = Instant::now();
-        while sent < count {
+        for first in (0..all.len()).step_by(BATCH).cycle() {
+            if sent >= count {
+                break;
+            }
             // SAFETY: each of the messages names one piece of memory, which lives longer than the loop.
             let code = unsafe {
                 libc::sendmmsg(
                     socket.as_raw_fd(),
-                    batch.as_mut_ptr(),
+                    all[first..].as_mut_ptr(),
                     u32::try_from(BATCH)?,
                     0,
                 )
@@ -73,6 +80,22 @@ pub fn per_frame(netns: &Netns, interface: &str, frame: &[u8], count: u32) -> Re
         }
         Ok(start.elapsed() / sent)
     })
+}
+
+fn piece(bytes: &mut [u8]) -> libc::iovec {
+    libc::iovec {
+        iov_base: bytes.as_mut_ptr().cast(),
+        iov_len: bytes.len(),
+    }
+}
+
+#[expect(unsafe_code, reason = "the struct has private fields")]
+fn message(piece: &mut libc::iovec) -> libc::mmsghdr {
+    // SAFETY: all zero is an empty message.
+    let mut message: libc::mmsghdr = unsafe { std::mem::zeroed() };
+    message.msg_hdr.msg_iov = piece;
+    message.msg_hdr.msg_iovlen = 1;
+    message
 }
 
 /// A program of two instructions.

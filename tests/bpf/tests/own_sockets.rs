@@ -1,5 +1,7 @@
 //! A node's own sockets and published ports: what a process of the node has is never taken from it.
 
+use std::io::Read as _;
+
 use swarm_testkit::connection::{Connection, at, listen};
 use swarm_tests_bpf::cluster::Cluster;
 use swarm_tests_bpf::world::{CLIENT, NODE_A, PUBLISHED, TARGET, publish};
@@ -34,4 +36,19 @@ fn a_node_connects_from_a_port_that_is_published() {
     let to = at(CLIENT, TARGET);
     let mut connection = Connection::open(&cluster.a, PUBLISHED, to, &outside).unwrap();
     connection.check(1).unwrap();
+}
+
+#[test]
+fn a_client_reaches_a_process_of_the_node_from_a_port_that_it_has_used_for_the_mesh() {
+    let mut cluster = Cluster::new("w").unwrap();
+    publish(&mut cluster.node_a, SERVICE.0, &[SERVICE.1]).unwrap();
+    let to = at(NODE_A, PUBLISHED);
+    for (server, port) in [(&cluster.two, TARGET), (&cluster.a, PUBLISHED)] {
+        let listener = listen(server, port).unwrap();
+        let mut connection = Connection::open(&cluster.client, 40_000, to, &listener).unwrap();
+        connection.check(1).unwrap();
+        // Whoever closes first keeps the port for a minute.
+        drop(connection.server);
+        assert_eq!(connection.client.read(&mut [0]).unwrap(), 0);
+    }
 }

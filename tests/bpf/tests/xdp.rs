@@ -8,12 +8,15 @@ use std::io::{Read as _, Write as _};
 use std::net::{TcpStream, UdpSocket};
 
 use aya::programs::{Xdp, XdpMode};
-use swarm_common::maps::PublishedKey;
+use swarm_common::maps::{DIRECT, PublishedKey, PublishedValue, names};
 use swarm_common::verdict::{Program, Verdict};
 use swarm_testkit::connection::{Connection, DEADLINE, at, listen};
 use swarm_testkit::netns::offload;
+use swarm_testkit::wait;
 use swarm_tests_bpf::cluster::Cluster;
 use swarm_tests_bpf::fixture::XDP;
+use swarm_tests_bpf::live::per_frame;
+use swarm_tests_bpf::packet::{Body, SYN, ip};
 use swarm_tests_bpf::world::{CLIENT, NODE_A, PUBLISHED, TARGET, publish};
 
 const MANY: usize = 4 << 20;
@@ -129,4 +132,83 @@ fn a_changed_list_of_clients_counts_on_the_short_way_too() {
     server.set_read_timeout(Some(timeout)).unwrap();
     client.write_all(b"x").unwrap();
     server.read(&mut [0]).unwrap_err();
+}
+
+/// Sends more SYNs than a node remembers in a second, each from another port of an address that nobody has.
+fn flood(cluster: &Cluster, stranger: u8) {
+    let syn = |port| {
+        ip(
+            [198, 51, 100, stranger],
+            NODE_A,
+            Body::Tcp(port, PUBLISHED, SYN),
+        )
+        .sent()
+    };
+    let frames: Vec<_> = (1024..=u16::MAX).map(syn).collect();
+    per_frame(&cluster.bridge, "to-a", &frames, 64_000).unwrap();
+}
+
+#[test]
+fn a_flood_of_new_flows_is_balanced_in_the_driver() {
+    let cluster = cluster("f");
+    let early = || {
+        packets(
+            &cluster,
+            Program::XdpUnderlayIngress,
+            Verdict::PublishedForward,
+        )
+    };
+    let mut strangers = 1..=u8::MAX;
+    wait::until_true("a SYN to take the short way", 6 * DEADLINE, || {
+        flood(&cluster, strangers.next().unwrap());
+        early() > 0
+    })
+    .unwrap();
+    let listener = listen(&cluster.far, TARGET).unwrap();
+    let opened = Connection::open(&cluster.client, 0, at(NODE_A, PUBLISHED), &listener);
+    let mut connection = opened.unwrap();
+    connection.check(1).unwrap();
+}
+
+#[test]
+fn answers_go_straight_to_the_client_after_the_short_way_too() {
+    let mut cluster = cluster("d");
+    let port = PublishedKey {
+        port_be: PUBLISHED.to_be(),
+        proto: 6,
+        pad: 0,
+    };
+    let mut ports = (cluster.node_a.map::<_, PublishedValue>(names::PUBLISHED)).unwrap();
+    let mut value = ports.get(&port, 0).unwrap();
+    value.flags |= DIRECT;
+    ports.insert(port, value, 0).unwrap();
+    let listener = listen(&cluster.far, TARGET).unwrap();
+    let opened = Connection::open(&cluster.client, 0, at(NODE_A, PUBLISHED), &listener);
+    let mut connection = opened.unwrap();
+    transfer(&mut connection.client, &mut connection.server);
+    transfer(&mut connection.server, &mut connection.client);
+    let count = |program, verdict| packets(&cluster, program, verdict);
+    assert!(count(Program::XdpUnderlayIngress, Verdict::PublishedForward) > 1000);
+    for program in [Program::XdpUnderlayIngress, Program::UnderlayIngress] {
+        assert_eq!(count(program, Verdict::PublishedReply), 0, "{program:?}");
+    }
+}
+
+#[test]
+fn fragments_of_a_known_flow_take_the_long_way() {
+    let cluster = cluster("g");
+    let server = cluster.far.run(|| Ok(UdpSocket::bind(at([0; 4], TARGET))?));
+    let client = cluster.client.run(|| Ok(UdpSocket::bind(at(CLIENT, 0))?));
+    let (server, client) = (server.unwrap(), client.unwrap());
+    server.set_read_timeout(Some(DEADLINE)).unwrap();
+    for length in [1, 1, 4000] {
+        let sent = client.send_to(&vec![7; length], at(NODE_A, PUBLISHED));
+        assert_eq!(server.recv(&mut [0; 8000]).unwrap(), sent.unwrap());
+    }
+    let early = packets(
+        &cluster,
+        Program::XdpUnderlayIngress,
+        Verdict::PublishedForward,
+    );
+    assert_eq!(early, 1, "the second datagram");
 }

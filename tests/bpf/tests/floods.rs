@@ -1,0 +1,106 @@
+//! What floods of single segments at a published port achieve, and what they must leave to real clients.
+#![expect(
+    clippy::unwrap_used,
+    reason = "helpers of tests: a failure ends the test"
+)]
+
+use std::ops::Range;
+use std::time::Instant;
+
+use nix::sched::{CpuSet, sched_getcpu, sched_setaffinity};
+use nix::unistd::Pid;
+use swarm_common::Addr;
+use swarm_common::mac::Search;
+use swarm_common::maps::{
+    FlowKey, FlowValue, INGRESS_FORWARD_VNI, INGRESS_VNI, SiteKey, SiteValue, names,
+};
+use swarm_common::verdict::Program;
+use swarm_tests_bpf::golden::Bench;
+use swarm_tests_bpf::packet::{ACK, Body, Ip, SYN, ip};
+use swarm_tests_bpf::world::{CLIENT, NODE_A, NODE_B, PUBLISHED, TARGET, TWO_INGRESS};
+
+/// The inner destination's hardware address in a frame between nodes.
+const INNER_MAC: Range<usize> = 50..56;
+/// `TCX_REDIRECT` (linux/bpf.h).
+const SENT_ON: i32 = 7;
+const UNDERLAY: &str = Program::UnderlayIngress.text();
+
+/// Node a on one CPU, because each CPU has limits of its own.
+fn bench() -> Bench {
+    let mut cpus = CpuSet::new();
+    cpus.set(sched_getcpu().unwrap()).unwrap();
+    sched_setaffinity(Pid::from_raw(0), &cpus).unwrap();
+    Bench::new(Program::UnderlayIngress)
+}
+
+/// At most so many different seconds of the clock have begun or gone on since.
+fn seconds_since(start: Instant) -> usize {
+    usize::try_from(start.elapsed().as_secs()).unwrap() + 2
+}
+
+/// A client's packet as a step of the search that node b sends.
+fn step(packet: &Ip, step: Search) -> Vec<u8> {
+    let mut frame = packet.tunnelled(INGRESS_FORWARD_VNI, TWO_INGRESS);
+    frame[INNER_MAC].copy_from_slice(&step.mac());
+    frame
+}
+
+/// During a flood the other node has not remembered the SYN, so it asks with the client's next segment.
+#[test]
+fn a_node_knows_a_connection_that_its_task_has_only_just_accepted() {
+    let mut bench = bench();
+    bench.send_as(INGRESS_VNI, TWO_INGRESS);
+    let syn = ip(CLIENT, [192, 0, 2, 99], Body::Tcp(6000, PUBLISHED, SYN));
+    let question = step(
+        &syn.with(Body::Tcp(6000, PUBLISHED, ACK)),
+        Search::Question(0),
+    );
+    let answer = |bench: &mut Bench| {
+        let frame = bench.run(&question).packet;
+        Search::read(frame[INNER_MAC].try_into().unwrap())
+    };
+    bench.run(&syn.tunnelled(INGRESS_FORWARD_VNI, TWO_INGRESS));
+    assert_eq!(answer(&mut bench), Some(Search::Unknown(0)));
+    let accepted = ip(TWO_INGRESS, CLIENT, Body::Tcp(TARGET, 6000, SYN | ACK));
+    let (action, _) = (bench.fixture)
+        .pass(Program::TaskIngress.text(), &accepted.sent())
+        .unwrap();
+    assert_eq!(action, SENT_ON);
+    let task_be = Addr::v4(TWO_INGRESS).to_be32();
+    assert_eq!(answer(&mut bench), Some(Search::Found(task_be)));
+}
+
+#[test]
+fn a_flood_of_segments_that_accept_a_connection_takes_few_entries() {
+    let mut bench = bench();
+    let start = Instant::now();
+    for port in 1024..31_024 {
+        let accepts = ip(CLIENT, NODE_A, Body::Tcp(port, PUBLISHED, SYN | ACK));
+        bench.fixture.pass(UNDERLAY, &accepts.sent()).unwrap();
+    }
+    let seconds = seconds_since(start);
+    let opening = bench.fixture.map::<FlowKey, FlowValue>(names::PORT_OPENING);
+    let flows = opening.unwrap().keys().count() / 2;
+    assert!((1_000..=1_000 * seconds).contains(&flows), "{flows}");
+}
+
+#[test]
+fn long_segments_of_unknown_connections_visit_fewer_nodes() {
+    let mut bench = bench();
+    let site = SiteKey {
+        service: 9,
+        position: 0,
+    };
+    let node = Addr::v4(NODE_B);
+    (bench.fixture.put(names::SITES, site, SiteValue { node })).unwrap();
+    let long = Ip {
+        payload: 1_300,
+        ..ip(CLIENT, NODE_A, Body::Tcp(6000, PUBLISHED, ACK))
+    };
+    let unknown = step(&long, Search::Unknown(0));
+    let start = Instant::now();
+    let passed = (0..10_000).map(|_| bench.fixture.pass(UNDERLAY, &unknown).unwrap().0);
+    let asked = passed.filter(|action| *action == SENT_ON).count();
+    let most = 3_334 * seconds_since(start);
+    assert!((3_334..=most).contains(&asked), "{asked}");
+}
