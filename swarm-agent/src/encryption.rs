@@ -22,7 +22,10 @@ use tokio::{
 };
 use tracing::{info, warn};
 
-use crate::data_plane::{DataPlane, DataPlaneError};
+use crate::{
+    data_plane::{DataPlane, DataPlaneError},
+    state::StateDir,
+};
 
 /// How often it is looked who has answered, while a node has not and otherwise.
 const LOOKS: [Duration; 2] = [Duration::from_millis(200), Duration::from_secs(10)];
@@ -80,11 +83,11 @@ struct Made {
 pub(crate) struct Encryption {
     settings: Settings,
     netlink: Netlink,
-    plane: DataPlane,
+    pub(crate) plane: DataPlane,
     /// Takes the public keys, which the managers tell the other nodes.
-    told: watch::Sender<Vec<TunnelKey>>,
+    pub(crate) told: watch::Sender<Vec<TunnelKey>>,
     /// Changes when an operator wants new keys.
-    renewals: watch::Receiver<()>,
+    pub(crate) renew: watch::Sender<()>,
     tunnels: BTreeMap<u64, Made>,
     /// The interface that each node is spoken to through.
     ways: BTreeMap<NodeId, u32>,
@@ -93,30 +96,35 @@ pub(crate) struct Encryption {
 }
 
 impl Encryption {
-    pub(crate) fn new(
-        settings: Settings,
-        netlink: Netlink,
-        plane: DataPlane,
-        told: watch::Sender<Vec<TunnelKey>>,
-        renewals: watch::Receiver<()>,
-    ) -> Self {
+    pub(crate) fn new(settings: Settings, netlink: Netlink, plane: DataPlane) -> Self {
         Self {
             settings,
             netlink,
             plane,
-            told,
-            renewals,
+            told: watch::Sender::default(),
+            renew: watch::Sender::default(),
             tunnels: BTreeMap::new(),
             ways: BTreeMap::new(),
             is_asked: false,
         }
     }
 
-    /// Keeps the tunnels until the data plane is taken down.
-    pub(crate) async fn run(mut self) {
-        let mut needs = self.plane.needs();
+    /// Continues where the agent before this one has ended. Call it before the data plane gets a plan and before a session is opened: both would
+    /// otherwise say that this node has no tunnels, and packets would be lost.
+    pub(crate) async fn resume(&mut self, state: &StateDir) {
         self.take_over().await;
         self.tell();
+        if !self.tunnels.is_empty()
+            && let Ok(Some(assignments)) = state.assignments()
+            && let Err(error) = self.keep(Needs::of(&assignments)).await
+        {
+            warn!(%error, "encrypted networks are interrupted");
+        }
+    }
+
+    /// Keeps the tunnels until the data plane is taken down.
+    pub(crate) async fn run(mut self) {
+        let (mut needs, mut renewals) = (self.plane.needs(), self.renew.subscribe());
         loop {
             let wanted = needs.borrow_and_update().clone();
             let rest = match self.keep(wanted).await {
@@ -129,7 +137,7 @@ impl Encryption {
             };
             tokio::select! {
                 changed = needs.changed() => if changed.is_err() { return },
-                Ok(()) = self.renewals.changed() => self.is_asked = true,
+                Ok(()) = renewals.changed() => self.is_asked = true,
                 () = sleep(rest) => {}
             }
         }
@@ -233,9 +241,10 @@ impl Encryption {
         let link = link.ok_or(NetError::Vanished { object: name })?;
         let configured = self.netlink.configure_link(&link, settings.mtu, None);
         configured.await?;
+        let now = Instant::now();
         let made = Made {
+            at: now.checked_sub(tunnel.age()).unwrap_or(now),
             tunnel,
-            at: Instant::now(),
             port,
             ifindex: link.index,
         };

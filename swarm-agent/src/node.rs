@@ -116,8 +116,6 @@ pub(crate) struct Node {
     worker: mpsc::UnboundedSender<worker::Command>,
     session: JoinHandle<()>,
     stop: watch::Sender<bool>,
-    /// The node's keys for encrypted networks, which the session tells the managers.
-    tunnel_keys: watch::Sender<Vec<TunnelKey>>,
     /// Asks for new keys of encrypted networks.
     renew: watch::Sender<()>,
 }
@@ -147,10 +145,11 @@ impl Node {
             stand_in: StandIn::start(&parts.options),
             task_mtu: task_mtu(underlay.mtu),
         });
+        let mut encryption = encryption(parts, &state, plane.clone(), underlay.mtu);
+        encryption.resume(&parts.state).await;
         let worker = Worker::start(parts.state.clone(), Arc::clone(&host)).await;
         host.stand_in.dismiss_earlier().await;
-        let mut node = Self::connect(parts, state, role, plane.clone(), worker, roles);
-        node.encrypt(parts, underlay.mtu);
+        let mut node = Self::connect(parts, state, role, worker, roles, encryption);
         if let Some(ifindex) = tunnel_ifindex {
             let follow = tunnel::follow(parts.netlink.clone(), plane.clone(), ifindex);
             tokio::spawn(until(node.stop.subscribe(), follow));
@@ -170,9 +169,9 @@ impl Node {
         parts: &Parts,
         state: NodeState,
         role: Role,
-        plane: DataPlane,
         worker: mpsc::UnboundedSender<worker::Command>,
         roles: mpsc::UnboundedSender<WantedRole>,
+        encryption: Encryption,
     ) -> Self {
         let managers = watch::Sender::new(state.managers.clone());
         let (stop, stopped) = watch::channel(false);
@@ -180,14 +179,16 @@ impl Node {
         tokio::spawn(until(stop.subscribe(), remember));
         let (opened, certificates) = watch::channel(None);
         let (progress, sessions) = watch::channel(Sessions::default());
-        let tunnel_keys = watch::Sender::default();
+        let plane = encryption.plane.clone();
+        let (tunnel_keys, renew) = (encryption.told.subscribe(), encryption.renew.clone());
+        tokio::spawn(until(stop.subscribe(), encryption.run()));
         let connection = Connection {
             key: Arc::clone(&parts.key),
             options: parts.options.clone(),
             opened,
             facts: parts.facts.clone(),
             warnings: plane.warnings(),
-            tunnel_keys: tunnel_keys.subscribe(),
+            tunnel_keys,
             state: state.clone(),
             executor: Arc::clone(&parts.executor),
             managers: managers.clone(),
@@ -207,28 +208,8 @@ impl Node {
             worker,
             session: tokio::spawn(connection.run(stopped)),
             stop,
-            tunnel_keys,
-            renew: watch::Sender::new(()),
+            renew,
         }
-    }
-
-    /// Keeps tunnels to the other nodes for encrypted networks. `mtu` is that of the underlay.
-    fn encrypt(&self, parts: &Parts, mtu: u32) {
-        let settings = encryption::Settings {
-            run_dir: parts.options.run_dir.clone(),
-            suffix: parts.options.interface_suffix(),
-            port: self.state.data_path_port.saturating_add(1),
-            mtu: mtu.saturating_sub(SECURE_LEN),
-            period: parts.options.encryption_key_period(),
-        };
-        let encryption = Encryption::new(
-            settings,
-            parts.netlink.clone(),
-            self.plane.clone(),
-            self.tunnel_keys.clone(),
-            self.renew.subscribe(),
-        );
-        tokio::spawn(until(self.stop.subscribe(), encryption.run()));
     }
 
     /// Has the agent start again when the host has another address, unless an operator has chosen one.
@@ -298,6 +279,18 @@ impl Node {
     pub(crate) fn plane(&self) -> DataPlane {
         self.plane.clone()
     }
+}
+
+/// What keeps tunnels to the other nodes for encrypted networks. `mtu` is that of the underlay.
+fn encryption(parts: &Parts, state: &NodeState, plane: DataPlane, mtu: u32) -> Encryption {
+    let settings = encryption::Settings {
+        run_dir: parts.options.run_dir.clone(),
+        suffix: parts.options.interface_suffix(),
+        port: state.data_path_port.saturating_add(1),
+        mtu: mtu.saturating_sub(SECURE_LEN),
+        period: parts.options.encryption_key_period(),
+    };
+    Encryption::new(settings, parts.netlink.clone(), plane)
 }
 
 /// Keeps the managers waiting for this node until the handle is dropped.
@@ -444,7 +437,9 @@ async fn until(mut stop: watch::Receiver<bool>, work: impl Future<Output = ()>) 
 async fn remember_managers(state: StateDir, mut managers: watch::Receiver<Vec<KnownManager>>) {
     while managers.changed().await.is_ok() {
         let known = managers.borrow_and_update().clone();
-        if let Err(error) = state.save_managers(&known) {
+        let state = state.clone();
+        let saved = tokio::task::spawn_blocking(move || state.save_managers(&known)).await;
+        if let Ok(Err(error)) = saved {
             warn!(%error, "where the managers are is not remembered");
         }
     }
@@ -523,7 +518,6 @@ impl Node {
             worker,
             session: tokio::spawn(async {}),
             stop: watch::Sender::default(),
-            tunnel_keys: watch::Sender::default(),
             renew: watch::Sender::new(()),
         }
     }

@@ -253,7 +253,7 @@ pub fn ask_udp_with(from: &Netns, to: SocketAddr, words: &[u8]) -> anyhow::Resul
         socket.connect(to)?;
         socket.set_read_timeout(Some(MESSAGE_AT_MOST))?;
         socket.send(words)?;
-        let mut answer = [0; 64];
+        let mut answer = [0; 2048];
         let size = socket
             .recv(&mut answer)
             .with_context(|| format!("datagram to {to}"))?;

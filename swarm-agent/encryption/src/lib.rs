@@ -124,6 +124,13 @@ impl Tunnel {
         self.name.to_string()
     }
 
+    /// How long ago the key was made, which may have been by an earlier process. Zero if that is not known.
+    pub fn age(&self) -> Duration {
+        let made = fs::metadata(&self.keys).and_then(|file| file.modified());
+        let age = made.ok().and_then(|at| at.elapsed().ok());
+        age.unwrap_or_default()
+    }
+
     /// The public key, base64.
     pub fn key(&self) -> String {
         self.public.to_base64()
@@ -246,13 +253,12 @@ fn key(path: &Path) -> io::Result<Key> {
         Ok(text) => Key::from_base64(text.trim()).map_err(|_| invalid()),
         Err(error) if error.kind() == io::ErrorKind::NotFound => {
             let key = Key::generate_private();
+            // An empty file, after a kill or on a full disk, would never become a key.
+            let unfinished = path.with_extension("new");
             let mut options = fs::OpenOptions::new();
-            let mut file = options
-                .write(true)
-                .create_new(true)
-                .mode(0o600)
-                .open(path)?;
-            io::Write::write_all(&mut file, key.to_base64().as_bytes())?;
+            options.write(true).create(true).truncate(true).mode(0o600);
+            io::Write::write_all(&mut options.open(&unfinished)?, key.to_base64().as_bytes())?;
+            fs::rename(unfinished, path)?;
             Ok(key)
         }
         Err(error) => Err(error),

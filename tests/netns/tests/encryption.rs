@@ -1,12 +1,15 @@
 //! Networks that are encrypted between nodes.
 
 use std::{
+    net::UdpSocket,
     process::{Child, Command, Stdio},
     sync::mpsc,
-    time::Duration,
+    thread,
+    time::{Duration, Instant},
 };
 
 use anyhow::{Context as _, ensure};
+use swarm_common::verdict::DropReason;
 use swarm_testkit::{
     lab::Host,
     netns::run,
@@ -18,6 +21,8 @@ use swarm_tests_netns::{CONVERGED_AT_MOST, Swarm, Task};
 /// Prefixes of the addresses on the two networks.
 const OPEN: &str = "10.0.0.";
 const SECRET: &str = "10.0.1.";
+/// Between two datagrams that nobody answers.
+const PAUSE: Duration = Duration::from_millis(1);
 /// What the tasks say on each of them.
 const WORDS: [&[u8]; 2] = [b"everybody may read this", b"nobody may read that"];
 
@@ -139,10 +144,71 @@ fn survives_the_agent(swarm: &mut Swarm, tasks: &[Task]) {
     let (from, to) = (on(tasks, 1, SECRET), on(tasks, 2, SECRET));
     let echo = UdpEcho::start(&to, 0).unwrap();
     let host = swarm.lab.host_mut(2);
-    host.kill_agent().unwrap();
-    host.spawn_agent().unwrap();
-    let ask = || ask_udp_with(&from.netns, echo.address, WORDS[1]);
-    wait::until("the tunnel to be back", Duration::from_secs(15), ask)
-        .context("after the agent's restart")
-        .unwrap();
+    let before = without_tunnel(host);
+    let (stop, stopped) = mpsc::channel::<()>();
+    let sender = to.netns.run(|| Ok(UdpSocket::bind((to.address, 0))?));
+    let sender = sender.unwrap();
+    thread::scope(|scope| {
+        scope.spawn(move || {
+            while stopped.recv_timeout(PAUSE) == Err(mpsc::RecvTimeoutError::Timeout) {
+                sender.send_to(b"x", (from.address, 9)).unwrap();
+            }
+        });
+        host.kill_agent().unwrap();
+        let killed = Instant::now();
+        host.spawn_agent().unwrap();
+        let ask = || ask_udp_with(&from.netns, echo.address, WORDS[1]);
+        wait::until("the tunnel to be back", CONVERGED_AT_MOST, ask)
+            .context("after the agent's restart")
+            .unwrap();
+        report(killed.elapsed());
+        drop(stop);
+    });
+    // Such a drop would be a loss with a tunnel of the kernel, too.
+    assert_eq!(without_tunnel(host), before);
+}
+
+/// What `datapath counters` says about packets that were dropped because the maps had no tunnel.
+fn without_tunnel(host: &Host) -> Option<String> {
+    let counters = host.datapath(&["counters"]).unwrap();
+    let mut lines = counters.lines();
+    let line = lines.find(|line| line.contains(DropReason::NoTunnel.text()))?;
+    line.split_whitespace().last().map(str::to_owned)
+}
+
+#[expect(clippy::print_stderr, reason = "the figure for the documentation")]
+fn report(interrupted: Duration) {
+    eprintln!("the tunnel is back {interrupted:?} after its agent was killed");
+}
+
+#[test]
+fn a_node_that_joins_and_leaves_an_encrypted_network_disturbs_no_other() {
+    let swarm = Swarm::up(3).unwrap();
+    let (manager, third) = (swarm.manager(), swarm.lab.host(3));
+    let create = "network create --driver overlay --opt encrypted app";
+    (manager.swarm(&create.split(' ').collect::<Vec<_>>())).unwrap();
+    let flags = ["--network=app", "--constraint=node.hostname!=host3"];
+    let tasks = swarm.create("two", 2, &flags).unwrap();
+    let [from, to] = [1, 2].map(|host| on(&tasks, host, OPEN));
+    let echo = UdpEcho::start(&to, 0).unwrap();
+    // The longest datagram that is not cut, and the shortest that is.
+    let link = run(from.netns.command("ip").args(["link", "show", "eth0"])).unwrap();
+    assert!(link.contains("mtu 1370"), "{link}");
+    for length in [1370 - 28, 1371 - 28] {
+        let ask = || ask_udp_with(&from.netns, echo.address, &vec![7; length]);
+        wait::until("an answer", CONVERGED_AT_MOST, ask).unwrap();
+    }
+    let (stop, stopped) = mpsc::channel();
+    let pings = ping_until(&from.netns, echo.address, stopped);
+    let flags = ["--network=app", "--constraint=node.hostname==host3"];
+    let newcomer = on(&swarm.create("third", 1, &flags).unwrap(), 3, OPEN);
+    let ask = || ask_udp_with(&newcomer.netns, echo.address, WORDS[1]);
+    wait::until("an answer to the third node", CONVERGED_AT_MOST, ask).unwrap();
+    assert_eq!(tunnels(third).unwrap().len(), 1);
+    manager.swarm(&["service", "rm", "third"]).unwrap();
+    let has_left = || tunnels(third).unwrap().is_empty();
+    wait::until_true("the third tunnel to go", CONVERGED_AT_MOST, has_left).unwrap();
+    stop.send(()).unwrap();
+    let rounds = pings.join().unwrap().unwrap();
+    assert_eq!(rounds.lost, 0, "of {}", rounds.times.len());
 }
