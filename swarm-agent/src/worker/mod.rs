@@ -113,6 +113,8 @@ pub(crate) struct Worker {
     /// neither its containers nor the kernel's maps.
     assigned: bool,
     local: LocalTasks,
+    /// Whether a manager has sent the assignments to this agent. Saved ones lack secrets and configs.
+    has_files: bool,
     /// Whether an earlier agent may have started containers that this one has not seen, because they could not be listed.
     unseen: bool,
     running: BTreeMap<TaskId, Handle>,
@@ -149,6 +151,7 @@ impl Worker {
             assignments: assignments.unwrap_or_default(),
             local: readable(state.local_tasks(), "the last states of the tasks")
                 .unwrap_or_default(),
+            has_files: false,
             unseen: false,
             memory: Memory::new(state),
             host,
@@ -243,6 +246,7 @@ impl Worker {
             return;
         };
         let snapshot = deltas.iter().any(|delta| delta.snapshot);
+        self.has_files |= snapshot;
         let is_task = |item: &Assignment| matches!(item, Assignment::Task(_));
         let tasks = deltas.iter().any(|delta| delta.upserts.iter().any(is_task));
         for delta in deltas {
@@ -273,9 +277,8 @@ impl Worker {
                     task.id.clone(),
                     local.status.clone(),
                 )]));
-                let has_ended = local.status.state.is_terminal();
                 // The managers have taken a task out of service before they stop it.
-                let is_unplanned = has_ended && local.status.state != TaskState::Shutdown;
+                let is_unplanned = is_finished(&local) && local.status.state != TaskState::Shutdown;
                 self.local.insert(task.id, local);
                 if is_unplanned && !task.attachments.is_empty() {
                     self.follow().await;
@@ -354,8 +357,7 @@ impl Worker {
 
     /// The assignments without the tasks that are known to have ended. The other nodes are told of this node's.
     fn in_service(&self) -> Assignments {
-        let state = |task: &TaskId| Some(self.local.get(task)?.status.state);
-        let has_ended = |task: &TaskId| state(task).is_some_and(TaskState::is_terminal);
+        let has_ended = |task: &TaskId| self.local.get(task).is_some_and(is_finished);
         self.notice
             .send_replace(Notice::of(&self.assignments, has_ended));
         dispatch::withdraw(&self.assignments, |task| {
@@ -408,7 +410,7 @@ impl Worker {
     /// come from a manager.
     fn runner(&mut self, mut task: Task) -> Option<Runner> {
         let files = self.complete(&mut task);
-        if files.is_err() && self.session.is_none() {
+        if files.is_err() && !self.has_files {
             return None;
         }
         let taken = files.and_then(|files| Ok((self.take_on(&task)?, files)));
@@ -520,6 +522,12 @@ impl Worker {
         }
         sweep::strays(found, &self.local)
     }
+}
+
+/// Whether a task serves no more: it has ended, or it is unhealthy and has its grace period.
+fn is_finished(task: &LocalTask) -> bool {
+    let container = task.status.container.as_ref();
+    task.status.state.is_terminal() || container.is_some_and(|container| container.unhealthy)
 }
 
 /// Tells the processes of a task that wait for lost backends.
