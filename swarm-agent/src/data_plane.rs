@@ -249,6 +249,9 @@ impl Plane {
                 if let Err(error) = self.datapath.sweep_flows() {
                     warn!(%error, "connections that ended long ago are still remembered");
                 }
+                if let Err(error) = self.datapath.end_abandoned_watch() {
+                    warn!(%error, "the programs may still report packets to nobody");
+                }
                 self.warn();
             }
             Chore::Compare => match self.compare() {
@@ -304,10 +307,11 @@ impl Plane {
         }
     }
 
-    /// Tells operators which maps are almost full.
+    /// Tells operators which maps are almost full, and which drivers have refused the XDP program.
     fn warn(&self) {
         let crowded = self.crowded.iter().chain(self.datapath.crowded_flows());
-        let warnings: Vec<String> = crowded.map(ToString::to_string).collect();
+        let refusals = self.datapath.refusals().cloned();
+        let warnings: Vec<String> = crowded.map(ToString::to_string).chain(refusals).collect();
         self.warned.send_if_modified(|known| {
             let is_new = *known != warnings;
             if is_new {

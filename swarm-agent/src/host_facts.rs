@@ -97,14 +97,16 @@ impl HostFacts {
     }
 }
 
-/// Where packets for published ports are forwarded, unless it is the usual place.
+/// Where packets for published ports are forwarded, and why. A driver that refuses the program is named in the node's warnings.
 fn ingress_hook(hook: IngressHook, cards: Vec<(String, String)>) -> Labels {
     let cards = cards.into_iter().filter(|(name, _)| !is_of_overlay(name));
     let cards: Vec<_> = cards
         .map(|(name, driver)| format!("{name} ({driver})"))
         .collect();
     let text = match hook {
-        IngressHook::Tc => return Labels::new(),
+        IngressHook::Tc => {
+            String::from("tc: drivers are used only with --ingress-hook auto or xdp")
+        }
         IngressHook::Auto | IngressHook::Xdp if cards.is_empty() => {
             String::from("tc: no driver of this host is known to be faster")
         }
@@ -155,7 +157,7 @@ mod tests {
     }
 
     #[test]
-    fn the_hook_of_published_ports_is_shown_if_an_operator_has_chosen_one() {
+    fn the_hook_of_published_ports_is_shown_with_its_reason() {
         let cards = |all: &[(&str, &str)]| {
             let all = all.iter();
             all.map(|(name, driver)| ((*name).to_owned(), (*driver).to_owned()))
@@ -163,7 +165,8 @@ mod tests {
         };
         let shown = |hook, all| ingress_hook(hook, cards(all)).into_values().next();
         let real = [("eth0", "mlx5_core"), ("swhost1", "veth")];
-        assert_eq!(shown(IngressHook::Tc, &[]), None);
+        let text = shown(IngressHook::Tc, &[]).unwrap();
+        assert!(text.starts_with("tc: drivers are used only"), "{text}");
         let text = shown(IngressHook::Xdp, &real);
         assert_eq!(text.as_deref(), Some("xdp: eth0 (mlx5_core)"));
         let text = shown(IngressHook::Auto, &[]).unwrap();

@@ -2,7 +2,10 @@
 
 use core::fmt::Display;
 
-use swarm_core::model::{Node, NodeState, Task, TaskState};
+use swarm_core::{
+    model::{Node, NodeState, Task, TaskState},
+    orchestrator::NOT_ACKNOWLEDGED,
+};
 
 use crate::{
     container::{Container, ContainerState},
@@ -139,6 +142,33 @@ impl Metrics {
                 ([("state", state.word().to_owned())], count.count())
             }),
         );
+        self.add_waits(tasks);
+    }
+
+    /// Adds how many tasks wait for the scheduler or at the barrier before their end, and for how many a node was late there.
+    fn add_waits(&mut self, tasks: &[Task]) {
+        let count = |is_one: fn(&Task) -> bool| tasks.iter().filter(|task| is_one(task)).count();
+        self.one(
+            Kind::Gauge,
+            "swarm_scheduler_unplaceable_tasks",
+            "Tasks for which the scheduler has found no suitable node",
+            count(|task| {
+                let status = &task.status;
+                task.is_wanted() && status.state == TaskState::Pending && !status.err.is_empty()
+            }),
+        );
+        self.one(
+            Kind::Gauge,
+            "swarm_barrier_draining_tasks",
+            "Tasks that are stopped once no node sends them new connections",
+            count(|task| task.draining && task.is_wanted()),
+        );
+        self.one(
+            Kind::Gauge,
+            "swarm_barrier_overdue_tasks",
+            "Tasks in the history that were stopped before all nodes had acknowledged",
+            count(|task| task.status.err.starts_with(NOT_ACKNOWLEDGED)),
+        );
     }
 }
 
@@ -176,6 +206,31 @@ mod tests {
             "# HELP a How many\n# TYPE a gauge\na 1.5\n\
              # HELP b_total By place\n# TYPE b_total counter\nb_total{place=\"a \\\"b\\\\c\\\"\\n\"} 3\n"
         );
+    }
+
+    #[test]
+    fn tasks_that_wait_for_a_node_or_at_the_barrier_are_counted() {
+        let task = |state, err: &str, draining| {
+            let mut task = Task {
+                desired_state: TaskState::Running,
+                draining,
+                ..Task::default()
+            };
+            (task.status.state, task.status.err) = (state, err.to_owned());
+            task
+        };
+        let tasks = [
+            task(TaskState::Pending, "", false),
+            task(TaskState::Pending, "no suitable node", false),
+            task(TaskState::Running, "", true),
+            task(TaskState::Shutdown, NOT_ACKNOWLEDGED, false),
+        ];
+        let mut metrics = Metrics::default();
+        metrics.add_states(&[], &tasks);
+        for name in ["unplaceable", "draining", "overdue"] {
+            let line = format!("_{name}_tasks 1\n");
+            assert!(metrics.to_string().contains(&line), "{metrics}");
+        }
     }
 
     #[test]

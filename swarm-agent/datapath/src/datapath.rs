@@ -32,6 +32,7 @@ use crate::probe::probe;
 use crate::reconcile::{self, Reconciler};
 use crate::report::{ApplyReport, Crowded, VerifyReport};
 use crate::routes;
+use crate::steps;
 use crate::store::MapStore;
 use crate::sys;
 use crate::tables::Table;
@@ -68,6 +69,8 @@ pub struct DataPath {
     /// Whether the map of those who use virtual addresses is as old as their flows.
     knows_clients: bool,
     published: ports::Published,
+    /// For each interface whose driver has refused the XDP program, a sentence for the operator.
+    refusals: BTreeMap<u32, String>,
 }
 
 /// The maps of a running data path, for a process that did not load it.
@@ -111,6 +114,7 @@ impl DataPath {
             active: false,
             knows_clients,
             published: ports::Published::default(),
+            refusals: BTreeMap::new(),
         };
         datapath.links.sweep()?;
         if filled || datapath.links.is_empty()? {
@@ -183,6 +187,7 @@ impl DataPath {
     /// Attaching again replaces the program in place, and finds out whether the interface still is the one that had it.
     fn attach_nics(&mut self) -> Result<(), DataPathError> {
         routes::allow_questions();
+        self.refusals.clear();
         for nic in self.config.nics.clone() {
             if let Err(error) = self.attach_nic(nic) {
                 tracing::warn!(%error, ifindex = nic.ifindex, "nobody reaches this node's tasks through an interface");
@@ -234,12 +239,10 @@ impl DataPath {
             }
             Ok(()) => {}
             Err(error) => {
-                let error = &error as &dyn std::error::Error;
-                tracing::info!(
-                    interface,
-                    error,
-                    "its driver cannot forward packets for published ports (XDP)"
+                let text = format!(
+                    "published ports of {interface} are forwarded by tc, because its driver refuses the XDP program: {error}"
                 );
+                self.refusals.insert(ifindex, text);
             }
         }
         Ok(())
@@ -290,6 +293,16 @@ impl DataPath {
     /// The maps of established flows that were almost full when [`Self::sweep_flows`] was called last.
     pub fn crowded_flows(&self) -> &[Crowded] {
         self.reconciler.crowded()
+    }
+
+    /// The interfaces that should have the XDP program and do not, a sentence each.
+    pub fn refusals(&self) -> impl Iterator<Item = &String> {
+        self.refusals.values()
+    }
+
+    /// Ends the reports of packets that a killed trace or capture has left on.
+    pub fn end_abandoned_watch(&self) -> Result<(), DataPathError> {
+        steps::end_abandoned(&self.config.bpffs)
     }
 
     /// What the programs have counted since the maps were made.

@@ -40,10 +40,7 @@ pub struct Watch<R> {
 impl<R: Record> Watch<R> {
     /// Has the programs report the chosen packets.
     pub fn open(bpffs: &Path, wanted: Traced) -> Result<Self, DataPathError> {
-        let lock = File::open(bpffs).map_err(|source| bpffs::failed("open", bpffs, source))?;
-        if lock.try_lock().is_err() {
-            return Err(DataPathError::Watched);
-        }
+        let lock = lock(bpffs)?.ok_or(DataPathError::Watched)?;
         let records = KernelMaps::open_one(bpffs, R::MAP)?;
         let records = RingBuf::try_from(records).map_err(failed(R::MAP, "open"))?;
         let traced = KernelMaps::open_one(bpffs, names::TRACED)?;
@@ -60,6 +57,26 @@ impl<R: Record> Watch<R> {
         report(&mut watch.traced, wanted)?;
         Ok(watch)
     }
+}
+
+/// The right to watch; `None` while another process has it.
+fn lock(bpffs: &Path) -> Result<Option<File>, DataPathError> {
+    let lock = File::open(bpffs).map_err(|source| bpffs::failed("open", bpffs, source))?;
+    Ok(lock.try_lock().is_ok().then_some(lock))
+}
+
+/// Ends the reports if their watcher is gone. They cost every packet time, and keep the XDP program from forwarding.
+pub(crate) fn end_abandoned(bpffs: &Path) -> Result<(), DataPathError> {
+    let mut traced = KernelMaps::open_one(bpffs, names::TRACED)?;
+    let map: Result<Array<_, Traced>, _> = (&traced).try_into();
+    let now = map.and_then(|map| map.get(&0, 0));
+    // The lock is taken only then, or a watcher that begins at this moment would be refused.
+    if now.map_err(failed(names::TRACED, "read"))?.wanted != 0
+        && let Some(_lock) = lock(bpffs)?
+    {
+        report(&mut traced, Traced::default())?;
+    }
+    Ok(())
 }
 
 fn report(traced: &mut Map, wanted: Traced) -> Result<(), StoreError> {

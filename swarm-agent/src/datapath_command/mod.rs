@@ -153,6 +153,7 @@ fn signals() -> anyhow::Result<SignalFd> {
     let mut ends = SigSet::empty();
     ends.add(Signal::SIGINT);
     ends.add(Signal::SIGTERM);
+    ends.add(Signal::SIGHUP);
     ends.thread_block()?;
     Ok(SignalFd::new(&ends)?)
 }

@@ -75,6 +75,7 @@ impl ControlApi {
     ) -> Result<T, Status> {
         let running = self.manager.running().map_err(refuse)?;
         let written = write(&running.raft, decide).await;
+        let written = written.inspect_err(|reason| tracing::info!(%reason, "a change is refused"));
         Ok(written.map_err(refuse)?.result)
     }
 

@@ -9,6 +9,11 @@ use std::{
 };
 
 use anyhow::{Context as _, ensure};
+use aya::maps::{Array, Map, MapData};
+use swarm_common::{
+    layout::PIN_DIRECTORY,
+    maps::{Traced, names},
+};
 use swarm_testkit::{
     lab::{Lab, Plan},
     netns::{offload, run},
@@ -107,6 +112,28 @@ fn a_trace_explains_decisions_and_keeps_to_its_program_and_network() {
             .unwrap()
             .starts_with("HTTP/")
     );
+}
+
+#[test]
+fn the_agent_ends_the_reports_for_a_trace_that_was_killed_and_the_manager_logs_refusals() {
+    let swarm = Swarm::up(1).unwrap();
+    let host = swarm.manager();
+    let pin = host.bpffs().join(PIN_DIRECTORY).join(names::TRACED);
+    let map = Map::from_map_data(MapData::from_pin(pin).unwrap()).unwrap();
+    let traced: Array<_, Traced> = map.try_into().unwrap();
+    let is_on = || traced.get(&0, 0).unwrap().wanted != 0;
+    let trace = Running::datapath(&swarm, "trace", &[]);
+    wait::until_true("the trace to begin", CONVERGED_AT_MOST, is_on).unwrap();
+    drop(trace);
+
+    let image = swarm.lab.web_image();
+    let own_port = ["service", "create", "--publish=2377:80", &image];
+    host.swarm(&own_port).unwrap_err();
+    let log = fs::read_to_string(host.state_dir().join("manager.log")).unwrap();
+    let mut refusals = log.lines().filter(|line| line.contains("is refused"));
+    assert!(refusals.any(|line| line.contains("2377")), "{log}");
+
+    wait::until_true("the reports to end", 2 * CONVERGED_AT_MOST, || !is_on()).unwrap();
 }
 
 #[test]
