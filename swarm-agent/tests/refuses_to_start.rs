@@ -83,10 +83,7 @@ fn on_a_kernel_that_is_too_old() {
     assert_refuses(
         &["setarch", "--uname-2.6"],
         &[],
-        &[
-            "kernel 2.6",
-            "is too old: the data path needs 5.15 or later",
-        ],
+        &["kernel 2.6", "is too old: the data path needs 6.1 or later"],
     );
 }
 

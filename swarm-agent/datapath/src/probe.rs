@@ -12,9 +12,9 @@ use crate::bpffs;
 use crate::drivers::fast_cards;
 use crate::error::DataPathError;
 
-/// The oldest kernel the programs are made for: atomics, timers and bounded loops of 5.15.
-const OLDEST: (u32, u32) = (5, 15);
-const OLDEST_TEXT: &str = "5.15";
+/// The oldest kernel under which the programs are tested.
+const OLDEST: (u32, u32) = (6, 1);
+const OLDEST_TEXT: &str = "6.1";
 /// The first kernel whose routing table tells programs the source address of a route.
 const ROUTE_SOURCE: (u32, u32) = (6, 7);
 
@@ -92,7 +92,7 @@ impl Probe {
         let usable = either(
             is_at_least(&self.kernel, OLDEST),
             "supported",
-            "too old: 5.15 needed",
+            "too old: 6.1 needed",
         );
         let attach = either(self.tcx, "tcx links", "clsact filters (tcx needs 6.6)");
         let source = either(
@@ -191,7 +191,8 @@ mod tests {
     fn releases_are_compared_by_number() {
         for (release, expected) in [
             ("6.18.44-fc-v595", true),
-            ("5.15.0-91-generic", true),
+            ("6.1.0-28-amd64", true),
+            ("5.15.0-91-generic", false),
             ("5.14.0-427.el9.x86_64", false),
             ("5.4", false),
             ("10.0-rc1", true),
@@ -234,7 +235,7 @@ mod tests {
         let error = old.require().unwrap_err().to_string();
         assert_eq!(
             error,
-            "kernel 5.4.0 is too old: the data path needs 5.15 or later"
+            "kernel 5.4.0 is too old: the data path needs 6.1 or later"
         );
         assert!(old.to_string().contains("clsact filters (tcx needs 6.6)"));
     }

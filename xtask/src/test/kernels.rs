@@ -17,8 +17,8 @@ use crate::{
     workspace,
 };
 
-/// Debian's suites, each with a kernel: 6.1, the oldest that is supported, and a newer one.
-const SUITES: [&str; 2] = ["bookworm", "bookworm-backports"];
+/// Debian's suites, each with a kernel: 6.1, the oldest that is supported, 6.12, and the newest that Debian has for a release.
+const SUITES: [&str; 3] = ["bookworm", "bookworm-backports", "trixie-backports"];
 /// A suite whose kernel, 5.10, is not supported.
 const TOO_OLD: &str = "bullseye";
 /// A package that depends on the suite's newest kernel.
@@ -31,7 +31,16 @@ const TOOLS: [(&str, &str); 4] = [
     ("kmod", "modprobe"),
 ];
 /// The test programs that run, by their names.
-const PROGRAMS: [&str; 5] = ["load", "host", "outdated", "sealed", "tunnels"];
+const PROGRAMS: [&str; 8] = [
+    "load",
+    "task_ingress",
+    "underlay_ingress",
+    "host",
+    "own_sockets",
+    "outdated",
+    "sealed",
+    "tunnels",
+];
 /// Seconds after which a virtual machine is ended.
 const AT_MOST_S: &str = "1800";
 
@@ -62,7 +71,7 @@ fn refusal() -> anyhow::Result<Count> {
         0,
     )?;
     if count.text.lines().any(|line| {
-        ["ERROR", "5.10", "5.15"]
+        ["ERROR", "5.10", "needs 6.1"]
             .iter()
             .all(|word| line.contains(word))
     }) {
