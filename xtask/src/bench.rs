@@ -14,7 +14,7 @@ use crate::{
 
 #[derive(Debug, Args)]
 pub(crate) struct Options {
-    /// Which measurement: overlay, datapath, xdp, ipvs, encrypted, failover, raft, control, no-loss, scale
+    /// Which measurement: datapath (the next four), overlay, addresses, programs, xdp, ipvs, encrypted, failover, raft, control, no-loss, scale
     name: String,
     /// Also write the rows as JSON, one object per line
     #[arg(long, value_name = "FILE")]
@@ -40,7 +40,15 @@ pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
     setup::require_root()?;
     setup::run()?;
     // Packets pass only the eBPF object, which is always optimised. In the other measurements the programs do the measured work.
-    let managers_work = !["overlay", "datapath", "xdp", "ipvs"].contains(&options.name.as_str());
+    let managers_work = ![
+        "datapath",
+        "overlay",
+        "addresses",
+        "programs",
+        "xdp",
+        "ipvs",
+    ]
+    .contains(&options.name.as_str());
     let by = if managers_work && !options.debug {
         Compiler::Optimising
     } else {

@@ -3,25 +3,15 @@
 
 use std::{cell::RefCell, process::Command};
 
-use swarm_testkit::{
-    netns::{Netns, run},
-    traffic::{Place, Way},
-};
-use swarm_tests_bpf::{
-    cluster::Cluster,
-    netns,
-    world::{self, FAR, VIP, VNI},
-};
+use swarm_testkit::netns::{Netns, run};
+use swarm_tests_bpf::{cluster::Cluster, netns};
 
 use crate::{
-    datapath::{Measured, repeat, rows},
+    addresses::{Measured, repeat, rows},
     peers::{self, Door, Namespaces},
+    programs,
     table::Row,
 };
-
-const PORT: u16 = 7000;
-/// The number of the service and of its only backend.
-const NUMBER: u32 = 77;
 
 /// Namespaces without a lab, for which the emulated machine has no containerd.
 impl Namespaces for RefCell<Vec<netns::Netns>> {
@@ -34,21 +24,9 @@ impl Namespaces for RefCell<Vec<netns::Netns>> {
 }
 
 pub(crate) fn measure(rounds: u32) -> anyhow::Result<Vec<Row>> {
-    let way = Way {
-        port: PORT,
-        asked: (VIP, PORT).into(),
-    };
     let mut cluster = Cluster::new("v")?;
-    world::backend(&mut cluster.node_a, NUMBER, VNI, FAR)?;
-    world::service(&mut cluster.node_a, VIP, NUMBER, &[NUMBER])?;
-    let ours = Door {
-        from: cluster.one.clone(),
-        way,
-        to: Place {
-            netns: cluster.far.clone(),
-            address: FAR.into(),
-        },
-    };
+    let ours = programs::to_virtual_address(&mut cluster)?;
+    let way = ours.way;
     let namespaces = RefCell::default();
     let path = peers::vxlan_on_bridge(&namespaces)?;
     for words in [

@@ -5,8 +5,8 @@
     reason = "the table is what a measurement is for"
 )]
 
+mod addresses;
 mod control;
-mod datapath;
 mod dockerd;
 mod encrypted;
 mod failover;
@@ -15,6 +15,7 @@ mod managers;
 mod no_loss;
 mod overlay;
 mod peers;
+mod programs;
 mod raft;
 mod scale;
 mod table;
@@ -67,8 +68,12 @@ struct Options {
 enum Name {
     /// Task to task across two hosts
     Overlay,
-    /// Virtual addresses and published ports beside a task's own address and the kernel's NAT
+    /// All of overlay, addresses, programs and xdp
     Datapath,
+    /// Virtual addresses and published ports beside a task's own address and the kernel's NAT
+    Addresses,
+    /// A packet in each program, with many services, and with the log
+    Programs,
     /// One forwarded packet on one core, beside nftables
     Xdp,
     /// A virtual address beside one of IPVS
@@ -94,7 +99,7 @@ fn main() -> anyhow::Result<ExitCode> {
     }
     if matches!(
         options.name,
-        Name::Overlay | Name::Datapath | Name::Xdp | Name::Ipvs
+        Name::Overlay | Name::Datapath | Name::Addresses | Name::Programs | Name::Xdp | Name::Ipvs
     ) {
         stay_on_one_core()?;
     }
@@ -117,7 +122,9 @@ fn measure(options: &Options) -> anyhow::Result<(String, String, bool)> {
     let dockerd = options.dockerd.as_ref().context("--dockerd is missing");
     Ok(match options.name {
         Name::Overlay => report("overlay", &overlay::measure(agent, manager, rounds)?),
-        Name::Datapath => report("datapath", &datapath::measure(agent, manager, rounds)?),
+        Name::Datapath => report("datapath", &whole_data_path(options)?),
+        Name::Addresses => report("addresses", &addresses::measure(agent, manager, rounds)?),
+        Name::Programs => report("programs", &programs::measure(rounds)?),
         Name::Xdp => report("xdp", &xdp::measure(options.other.as_deref(), rounds)?),
         Name::Ipvs => report("ipvs", &ipvs::measure(rounds)?),
         Name::Encrypted => report("encrypted", &encrypted::measure(agent, manager, rounds)?),
@@ -142,6 +149,15 @@ fn measure(options: &Options) -> anyhow::Result<(String, String, bool)> {
             (scale::text(&all), scale::json(&all), met)
         }
     })
+}
+
+fn whole_data_path(options: &Options) -> anyhow::Result<Vec<table::Row>> {
+    let (agent, manager, rounds) = (&options.agent, &options.manager, options.rounds);
+    let mut rows = overlay::measure(agent.clone(), manager.clone(), rounds)?;
+    rows.extend(addresses::measure(agent.clone(), manager.clone(), rounds)?);
+    rows.extend(programs::measure(rounds)?);
+    rows.extend(xdp::measure(options.other.as_deref(), rounds)?);
+    Ok(rows)
 }
 
 /// Rows as a table and as JSON, and whether all targets are met.

@@ -29,6 +29,8 @@ use crate::dockerd::Dockerd;
 
 /// Clients and requests per second of each of the four kinds.
 const RATE: (u32, u32) = (16, 550);
+/// Requests per second of all kinds together, below which a phase proves nothing.
+const LEAST_RATE: u128 = 2_000;
 /// All are managers.
 const HOSTS: usize = 3;
 /// How long the load goes on after a change, so that what it broke shows.
@@ -376,7 +378,12 @@ fn print_progress(row: &Row) {
 
 impl Row {
     pub(crate) fn is_met(&self) -> bool {
-        self.tally.sent > 0 && (self.may_lose || self.tally.failed == 0)
+        let is_lossless = self.tally.failed == 0 && self.per_second() >= LEAST_RATE;
+        self.tally.sent > 0 && (self.may_lose || is_lossless)
+    }
+
+    fn per_second(&self) -> u128 {
+        u128::from(self.tally.sent) * 1000 / self.took.as_millis().max(1)
     }
 }
 
@@ -397,7 +404,7 @@ pub(crate) fn text(rows: &[Row]) -> String {
             row.server,
             row.phase,
             row.tally.sent,
-            u128::from(row.tally.sent) * 1000 / row.took.as_millis().max(1),
+            row.per_second(),
             row.tally.failed,
             row.tally.gap.as_millis()
         )

@@ -20,6 +20,7 @@ use crate::{
 
 /// Length of a transfer, divided among its streams.
 const BULK_BYTES: u64 = 1 << 30;
+const BULK_GIGABITS: f64 = 8.589_934_592;
 /// Exchanges per turn. A turn takes a tenth of a second, so that other load on the machine affects all paths alike.
 const EXCHANGES: usize = 5_000;
 /// How often each path exchanges in a round.
@@ -36,13 +37,15 @@ struct Samples([Vec<f64>; 3]);
 struct Measured {
     one_stream: Samples,
     four_streams: Samples,
+    /// Processor time for a gigabit of the one stream, of both ends together.
+    cpu_ms: Samples,
     p50_us: Samples,
     p99_us: Samples,
 }
 
 /// Names of the rows and the ratios to reach, each for [`PEERS`].
 struct Goals {
-    names: [&'static str; 4],
+    names: [&'static str; 5],
     one_stream: [Option<f64>; 2],
     four_streams: [Option<f64>; 2],
     p50: [Option<f64>; 2],
@@ -52,6 +55,7 @@ const WHOLE: Goals = Goals {
     names: [
         "one stream",
         "four streams",
+        "processor time",
         "request/response p50",
         "request/response p99",
     ],
@@ -64,6 +68,7 @@ const SHORT: Goals = Goals {
     names: [
         "1500: one stream",
         "1500: four streams",
+        "1500: processor time",
         "1500: request/resp. p50",
         "1500: request/resp. p99",
     ],
@@ -104,7 +109,9 @@ fn measure_frames(paths: &[Path; 3], rounds: u32) -> anyhow::Result<Measured> {
     for round in 1..=rounds {
         println!("round {round} of {rounds}");
         for (index, path) in paths.iter().enumerate() {
+            let before = busy_ms()?;
             measured.one_stream.0[index].push(gigabits(path, 1)?);
+            measured.cpu_ms.0[index].push((busy_ms()? - before) / BULK_GIGABITS);
             measured.four_streams.0[index].push(gigabits(path, 4)?);
         }
         for index in (0..TURNS).flat_map(|_| 0..paths.len()) {
@@ -115,6 +122,16 @@ fn measure_frames(paths: &[Path; 3], rounds: u32) -> anyhow::Result<Measured> {
         }
     }
     Ok(measured)
+}
+
+/// For how long all processors together have worked. proc_stat(5) counts in hundredths of a second.
+fn busy_ms() -> anyhow::Result<f64> {
+    /// The columns user, nice, system, irq and softirq.
+    const BUSY: [usize; 5] = [1, 2, 3, 6, 7];
+    let text = std::fs::read_to_string("/proc/stat")?;
+    let columns: Vec<&str> = text.split_whitespace().take(8).collect();
+    let ticks = BUSY.iter().map(|column| columns[*column].parse::<f64>());
+    Ok(ticks.sum::<Result<f64, _>>()? * 10.0)
 }
 
 /// What all streams together carry in a second.
@@ -135,7 +152,7 @@ fn gigabits(path: &Path, streams: u64) -> anyhow::Result<f64> {
 
 impl Measured {
     fn rows(self, goals: &Goals) -> Vec<Row> {
-        let [one_stream, four_streams, p50, p99] = goals.names;
+        let [one_stream, four_streams, cpu, p50, p99] = goals.names;
         let more = Wanted::AtLeast;
         let less = Wanted::AtMost;
         vec![
@@ -143,6 +160,7 @@ impl Measured {
                 .row(one_stream, "Gb/s", (more, goals.one_stream)),
             self.four_streams
                 .row(four_streams, "Gb/s", (more, goals.four_streams)),
+            self.cpu_ms.row(cpu, "ms/Gb", (less, [None; 2])),
             self.p50_us.row(p50, "us", (less, goals.p50)),
             self.p99_us.row(p99, "us", (less, [None; 2])),
         ]

@@ -54,6 +54,11 @@ impl Cluster {
 
     /// Builds everything and attaches the programs; tasks may send what fits `underlay_mtu` when wrapped.
     pub fn with_mtu(label: &str, underlay_mtu: u32) -> Result<Self> {
+        Self::configured(label, underlay_mtu, &Config::UNSET)
+    }
+
+    /// The same with settings for the programs of both nodes.
+    pub fn configured(label: &str, underlay_mtu: u32, common: &Config) -> Result<Self> {
         let named = |part: &str| Netns::new(&format!("{label}{part}"));
         let bridge = named("u")?;
         bridge.ip(&["link", "add", "br0", "type", "bridge"])?;
@@ -75,8 +80,22 @@ impl Cluster {
             task(&b, &far, "eth1", VNI, world::FAR, &mtu)?,
             own(&b, world::HOST_B, &mtu)?,
         ];
-        let node_a = node(&a, (world::NODE_A, world::NODE_B), &local_a, &local_b, &mtu)?;
-        let node_b = node(&b, (world::NODE_B, world::NODE_A), &local_b, &local_a, &mtu)?;
+        let node_a = node(
+            &a,
+            (world::NODE_A, world::NODE_B),
+            &local_a,
+            &local_b,
+            &mtu,
+            common,
+        )?;
+        let node_b = node(
+            &b,
+            (world::NODE_B, world::NODE_A),
+            &local_b,
+            &local_a,
+            &mtu,
+            common,
+        )?;
         Ok(Self {
             a,
             b,
@@ -202,6 +221,7 @@ fn node(
     local: &[Attachment],
     remote: &[Attachment],
     mtu: &Mtu,
+    common: &Config,
 ) -> Result<Fixture> {
     let underlay = netns.ifindex("under0")?;
     let cookie = netns.run(crate::cookie::current)?;
@@ -209,7 +229,10 @@ fn node(
     let mut fixture = Fixture::load(&Config {
         route_flags: if has_sources { ROUTE_WITH_SOURCE } else { 0 },
         skb: SkbLayout::of_running_kernel()?,
-        ..world::config(addr, cookie)
+        node_addr: Addr::v4(addr),
+        announced_addr: Addr::v4(addr),
+        host_netns_cookie: cookie,
+        ..*common
     })?;
     let others: Vec<_> = remote.iter().map(|other| (other.vni, other.addr)).collect();
     world::fill(&mut fixture, addr, peer, local, &others)?;

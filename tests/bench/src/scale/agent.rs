@@ -33,6 +33,8 @@ pub(super) struct Counts {
     pub(super) assigned: usize,
     /// Tasks that began to run since the start.
     pub(super) started: usize,
+    /// Tasks that were stopped since the start.
+    pub(super) stopped: usize,
     /// Agents that have acknowledged the change that is [watched](Board::watch).
     pub(super) acknowledged: usize,
 }
@@ -275,6 +277,8 @@ impl Life {
             status.err = err;
             if state == TaskState::Running {
                 self.count(|counts| counts.started += 1);
+            } else if state == TaskState::Shutdown {
+                self.count(|counts| counts.stopped += 1);
             }
             let report = vec![(task.id.clone(), status.clone())];
             self.tell(AgentEvent::TaskStatuses(report));

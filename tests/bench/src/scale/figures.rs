@@ -6,10 +6,14 @@ use serde_json::json;
 
 pub(super) const PLACEMENTS: &str = "tasks that are placed";
 pub(super) const ENDPOINT_P99: &str = "endpoint change, p99";
+pub(super) const NODE_LOST: &str = "node lost until its tasks run elsewhere";
 /// Placements per second, at every size.
 const MIN_PLACEMENTS: f64 = 4000.0;
 /// Milliseconds until all nodes have acknowledged a changed endpoint, at every size.
 const MAX_ENDPOINT_MS: f64 = 1000.0;
+
+/// Milliseconds until the tasks of a lost node run on others.
+const MAX_NODE_LOST_MS: f64 = 3000.0;
 
 const NO_ERROR: &str = "writing to a string cannot fail";
 
@@ -39,12 +43,11 @@ impl Figure {
 
     /// The target as text, and whether it is met.
     fn target(&self) -> Option<(String, bool)> {
+        let at_most = |most: f64| Some((format!("<= {most}"), self.value <= most));
         match self.name {
             PLACEMENTS => Some((format!(">= {MIN_PLACEMENTS}"), self.value >= MIN_PLACEMENTS)),
-            ENDPOINT_P99 => Some((
-                format!("<= {MAX_ENDPOINT_MS}"),
-                self.value <= MAX_ENDPOINT_MS,
-            )),
+            ENDPOINT_P99 => at_most(MAX_ENDPOINT_MS),
+            NODE_LOST => at_most(MAX_NODE_LOST_MS),
             _ => None,
         }
     }

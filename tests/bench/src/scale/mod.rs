@@ -23,6 +23,8 @@ use crate::managers::Managers;
 const TASKS_PER_NODE: usize = 20;
 /// Changes of an endpoint whose acknowledgement is waited for.
 const CHANGES: usize = 50;
+/// Tasks of the service that is removed.
+const LEAVING: usize = 100;
 /// How long the managers are watched at rest.
 const REST: Duration = Duration::from_secs(10);
 /// Longest wait for anything.
@@ -57,20 +59,24 @@ async fn all_sizes(managers: &Managers, sizes: &[usize]) -> anyhow::Result<Vec<F
     };
     let mut mesh = ServiceSpec::replicated("mesh", "none", 0);
     mesh.mode = ServiceMode::Global;
-    mesh.endpoint = Some(EndpointSpec {
-        ports: vec![PortConfig {
-            target_port: 80,
-            published_port: 8080,
-            ..PortConfig::default()
-        }],
-        ..EndpointSpec::default()
-    });
+    mesh.endpoint = Some(publishing(8080));
     Box::pin(managers.all[0].control().create_service(&mesh)).await?;
     let mut figures = Vec::new();
     for size in sizes {
         figures.extend(Box::pin(swarm.measure(*size)).await?);
     }
     Ok(figures)
+}
+
+fn publishing(published_port: u16) -> EndpointSpec {
+    EndpointSpec {
+        ports: vec![PortConfig {
+            target_port: 80,
+            published_port,
+            ..PortConfig::default()
+        }],
+        ..EndpointSpec::default()
+    }
 }
 
 /// The managers and their nodes.
@@ -109,7 +115,9 @@ impl Swarm<'_> {
         );
         add(figures::ENDPOINT_P99, "ms", figures::percentile(&times, 99));
         let lost = self.lose_a_node().await?;
-        add("node lost until its tasks run elsewhere", "ms", ms(lost));
+        add(figures::NODE_LOST, "ms", ms(lost));
+        let removed = Box::pin(self.remove_service()).await?;
+        add("100 published tasks are stopped", "ms", ms(removed));
         let reopened = self.board.counts.borrow().sessions - sessions;
         add("sessions that were opened again", "", count(reopened));
         Ok(figures)
@@ -152,7 +160,7 @@ impl Swarm<'_> {
     async fn place(&self, nodes: usize) -> anyhow::Result<(f64, f64)> {
         let before = *self.board.counts.borrow();
         let wanted = nodes * TASKS_PER_NODE;
-        let new = wanted.saturating_sub(before.started);
+        let new = wanted.saturating_sub(before.started - before.stopped);
         let name = format!("filling-{nodes}");
         let spec = ServiceSpec::replicated(&name, "none", u64::try_from(new)?);
         let began = Instant::now();
@@ -204,6 +212,22 @@ impl Swarm<'_> {
         let replaced = before.started + lost.die().await?;
         self.wait("the replacements", |seen| seen.started >= replaced)
             .await?;
+        Ok(began.elapsed())
+    }
+
+    /// Removes a published service, whose tasks are stopped once all nodes have taken them out of traffic. Returns how long that takes.
+    async fn remove_service(&self) -> anyhow::Result<Duration> {
+        let control = self.managers.all[0].control();
+        let before = *self.board.counts.borrow();
+        let mut spec = ServiceSpec::replicated("leaving", "none", u64::try_from(LEAVING)?);
+        spec.endpoint = Some(publishing(8081));
+        let service = control.create_service(&spec).await?;
+        let all = before.started + LEAVING;
+        self.wait("the starts", |seen| seen.started >= all).await?;
+        let began = Instant::now();
+        control.remove_service(service.id.as_str()).await?;
+        let all = before.stopped + LEAVING;
+        self.wait("the stops", |seen| seen.stopped >= all).await?;
         Ok(began.elapsed())
     }
 

@@ -30,8 +30,6 @@ const CONNECTIONS: usize = 400;
 const TURNS: u32 = 4;
 /// The port that the measured tasks listen on.
 const PORT: u16 = 7000;
-/// How many services are there in the second half of a measurement.
-const MANY: usize = 1_000;
 
 /// A way to a task, and all its measurements.
 #[derive(Debug)]
@@ -39,9 +37,8 @@ pub(crate) struct Measured {
     name: &'static str,
     door: Door,
     exchange_us: Vec<f64>,
-    connection_us: Vec<f64>,
-    /// The median of an exchange when there were few services.
-    before_us: Option<f64>,
+    /// Connections of one client, one after the other.
+    per_second: Vec<f64>,
 }
 
 /// Which way is compared with which, and the ratio to reach.
@@ -70,12 +67,7 @@ pub(crate) fn measure(agent: PathBuf, manager: PathBuf, rounds: u32) -> anyhow::
         wait::until(&what, CONVERGED_AT_MOST, || one.exchange(100))?;
     }
     repeat(&mut all, rounds)?;
-    let mut found = rows(&all, &COMPARED)?;
-    add_services(&swarm)?;
-    let mut crowded: Vec<Measured> = all.into_iter().filter_map(Measured::again).collect();
-    repeat(&mut crowded, rounds)?;
-    found.extend(crowded.iter().map(Measured::with_many));
-    Ok(found)
+    rows(&all, &COMPARED)
 }
 
 pub(crate) fn repeat(all: &mut [Measured], rounds: u32) -> anyhow::Result<()> {
@@ -88,66 +80,17 @@ pub(crate) fn repeat(all: &mut [Measured], rounds: u32) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Adds services without tasks on a network of the measured ones.
-fn add_services(swarm: &Swarm) -> anyhow::Result<()> {
-    println!("the same with {MANY} services");
-    let image = swarm.lab.web_image();
-    let mut stack = String::from("services:\n");
-    for number in 0..MANY {
-        let service = format!(
-            "  s{number}: {{image: \"{image}\", networks: [many], deploy: {{replicas: 0}}}}\n"
-        );
-        stack.push_str(&service);
-    }
-    stack.push_str("networks: {many: {external: true}}\n");
-    let file = swarm.lab.folder().join("many.yaml");
-    std::fs::write(&file, stack)?;
-    let file = file.display().to_string();
-    // Otherwise the registry is asked for each of them.
-    let deploy = ["stack", "deploy", "--detach", "--resolve-image=never"];
-    let what = ["--compose-file", &file, "many"];
-    swarm.manager().swarm(&[&deploy[..], &what].concat())?;
-    Ok(())
-}
-
 impl Measured {
     pub(crate) fn new(name: &'static str, door: Door) -> Self {
         Self {
             name,
             door,
             exchange_us: Vec::new(),
-            connection_us: Vec::new(),
-            before_us: None,
+            per_second: Vec::new(),
         }
     }
 
-    /// To be measured once more, beside what was measured before.
-    fn again(self) -> Option<Self> {
-        let name = match self.name {
-            "virtual address" => "vip, 1,000 services",
-            "port, elsewhere" => "port, 1,000 services",
-            _ => return None,
-        };
-        Some(Self {
-            before_us: Some(median(self.exchange_us)),
-            ..Self::new(name, self.door)
-        })
-    }
-
-    fn with_many(&self) -> Row {
-        Row {
-            name: self.name,
-            unit: "us/req",
-            ours: median(self.exchange_us.clone()),
-            peers: vec![Peer {
-                name: "few services",
-                value: self.before_us.unwrap_or_default(),
-                target: Some((Wanted::AtMost, 1.05)),
-            }],
-        }
-    }
-
-    fn exchange(&self, count: usize) -> anyhow::Result<Rounds> {
+    pub(crate) fn exchange(&self, count: usize) -> anyhow::Result<Rounds> {
         let Door { from, way, to } = &self.door;
         exchange_tcp_through(from, *way, to, count).context(self.name)
     }
@@ -157,12 +100,12 @@ impl Measured {
         self.exchange_us.push(middle(&exchanged));
         let Door { from, way, to } = &self.door;
         let connected = connect_often(from, *way, to, CONNECTIONS).context(self.name)?;
-        self.connection_us.push(middle(&connected));
+        self.per_second.push(1e6 / middle(&connected));
         Ok(())
     }
 }
 
-fn middle(rounds: &Rounds) -> f64 {
+pub(crate) fn middle(rounds: &Rounds) -> f64 {
     let time: Duration = rounds.percentile(50);
     time.as_secs_f64() * 1e6
 }
@@ -179,18 +122,20 @@ pub(crate) fn rows(
     let mut rows = Vec::new();
     for &(ours, peer, ratio) in compared {
         let (one, other) = (find(ours)?, find(peer)?);
-        let row = |unit, pick: fn(&Measured) -> &Vec<f64>| Row {
+        let row = |unit, pick: fn(&Measured) -> &Vec<f64>, target| Row {
             name: ours,
             unit,
             ours: median(pick(one).clone()),
             peers: vec![Peer {
                 name: peer,
                 value: median(pick(other).clone()),
-                target: ratio.map(|ratio| (Wanted::AtMost, ratio)),
+                target,
             }],
         };
-        rows.push(row("us/req", |one| &one.exchange_us));
-        rows.push(row("us/con", |one| &one.connection_us));
+        let at_most = ratio.map(|ratio| (Wanted::AtMost, ratio));
+        let at_least = ratio.map(|ratio| (Wanted::AtLeast, 1.0 / ratio));
+        rows.push(row("us/req", |one| &one.exchange_us, at_most));
+        rows.push(row("con/s", |one| &one.per_second, at_least));
     }
     Ok(rows)
 }
@@ -199,8 +144,6 @@ pub(crate) fn rows(
 fn ours(swarm: &Swarm) -> anyhow::Result<Vec<Measured>> {
     let manager = swarm.manager();
     manager.swarm(&["network", "create", "--driver", "overlay", "app"])?;
-    let many = ["--driver", "overlay", "--subnet", "10.128.0.0/16", "many"];
-    manager.swarm(&[&["network", "create"], &many[..]].concat())?;
     let mut all = from_task(swarm)?;
     // Each port has a task of its own: connections of one client through two nodes to one task get in each other's way.
     for (name, host, port, flags) in [
@@ -273,7 +216,7 @@ fn everywhere(netns: Netns) -> Place {
 fn on_host(swarm: &Swarm, name: &str, host: usize, flags: &[&str]) -> anyhow::Result<Task> {
     let before = swarm.tasks()?;
     let place = format!("node.hostname=={}", swarm.lab.host(host).name());
-    let networks = ["--network", "app", "--network", "many"];
+    let networks = ["--network", "app"];
     let mut all = [&networks[..], &["--detach", "--constraint", &place]].concat();
     all.extend(flags);
     let after = swarm.create(name, 1, &all)?;
