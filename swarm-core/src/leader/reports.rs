@@ -291,6 +291,18 @@ mod tests {
     }
 
     #[test]
+    fn states_that_the_store_has_are_not_written_again() {
+        let mut cluster = Cluster::new(&["n1"]);
+        let spec = service_spec("web", 3);
+        cluster.create(spec).unwrap();
+        cluster.run();
+        let known = cluster.store.tasks();
+        let known = known.map(|task| (task.id.clone(), task.status.clone()));
+        let decided = cluster.decide(&id("n1"), &Report::Tasks(known.collect()));
+        assert!(decided.transaction.is_empty());
+    }
+
+    #[test]
     fn long_lists_of_tasks_are_cut() {
         let all: Vec<_> = (0..600)
             .map(|number| (id(&alloc::format!("t{number:03}")), TaskStatus::default()))

@@ -1,8 +1,8 @@
-//! Faults of the network between hosts. The switch drops the packets, so the hosts' interfaces stay up, as with a broken switch.
+//! Faults of the power and of the network between hosts. The switch drops the packets, so the hosts' interfaces stay up, as with a broken switch.
 
-use std::process::Command;
+use std::{fs, process::Command};
 
-use super::Lab;
+use super::{Lab, teardown};
 use crate::netns::run;
 
 /// nftables' table in the switch's namespace.
@@ -33,6 +33,21 @@ impl Lab {
     /// Ends all these faults.
     pub fn mend(&self) -> anyhow::Result<()> {
         self.nft(&format!("delete table bridge {TABLE}"))
+    }
+
+    /// Switches all hosts of a swarm off and on again. Afterwards containerd runs, and no agent.
+    pub fn cut_power(&mut self) -> anyhow::Result<()> {
+        for host in self.hosts_mut() {
+            host.kill_agent()?;
+        }
+        self.kill_containerd()?;
+        let containerd = self.folder().join("containerd");
+        teardown::stop(&self.claim.site, &containerd)?;
+        for host in self.hosts() {
+            host.lose_memory()?;
+        }
+        fs::remove_dir_all(containerd.join("state"))?;
+        self.start_containerd()
     }
 
     fn nft(&self, rules: &str) -> anyhow::Result<()> {

@@ -18,7 +18,7 @@ use nix::{
     unistd::Pid,
 };
 
-use super::{Plan, claim::Site};
+use super::{Plan, claim::Site, teardown};
 use crate::{
     netns::{Netns, run},
     processes, wait,
@@ -50,6 +50,17 @@ pub struct Host {
     agent: Option<Child>,
 }
 
+/// Makes the folders of a host that has just been switched on.
+fn make_folders(folder: &Path) -> anyhow::Result<()> {
+    for part in ["state", "run", "bpf"] {
+        fs::create_dir_all(folder.join(part))?;
+    }
+    let bpffs = folder.join("bpf");
+    let no_source: Option<&str> = None;
+    mount(no_source, &bpffs, Some("bpf"), MsFlags::empty(), no_source)
+        .with_context(|| format!("bpffs on {}", bpffs.display()))
+}
+
 impl Host {
     pub(super) fn prepare(
         number: usize,
@@ -59,13 +70,7 @@ impl Host {
     ) -> anyhow::Result<Self> {
         let name = format!("host{number}");
         let folder = setting.site.folder.join(&name);
-        for part in ["state", "run", "bpf"] {
-            fs::create_dir_all(folder.join(part))?;
-        }
-        let bpffs = folder.join("bpf");
-        let no_source: Option<&str> = None;
-        mount(no_source, &bpffs, Some("bpf"), MsFlags::empty(), no_source)
-            .with_context(|| format!("bpffs on {}", bpffs.display()))?;
+        make_folders(&folder)?;
         let containerd_namespace = setting.site.namespace(&name);
         Ok(Self {
             name,
@@ -207,6 +212,20 @@ impl Host {
         child.kill()?;
         child.wait()?;
         Ok(())
+    }
+
+    /// Ends the host's programs, and leaves nothing of it but its disk and its network card.
+    pub(super) fn lose_memory(&self) -> anyhow::Result<()> {
+        teardown::stop(&self.setting.site, &self.folder)?;
+        fs::remove_dir_all(self.folder.join("run"))?;
+        for interface in ["swhost0", "swtunnel"] {
+            self.exec("ip", &["link", "delete", interface])?;
+        }
+        let runc = Path::new("/run/containerd/runc").join(&self.containerd_namespace);
+        if runc.exists() {
+            fs::remove_dir_all(runc)?;
+        }
+        make_folders(&self.folder)
     }
 
     /// Ends the agent with SIGTERM, as a service manager does, and waits for its end.

@@ -42,11 +42,21 @@ const PROGRAMS: &[&str] = &[
 const AT_MOST: Duration = Duration::from_secs(10);
 
 pub(super) fn remove(site: &Site) -> anyhow::Result<()> {
+    stop(site, &site.folder)?;
+    delete_namespaces(&site.prefix())?;
+    remove_cgroups(&site.prefix())?;
+    if site.folder.exists() {
+        fs::remove_dir_all(&site.folder).with_context(|| site.folder.display().to_string())?;
+    }
+    Ok(())
+}
+
+/// Ends the programs whose files are below `folder`, a part of the lab or all of it, and removes what the kernel has of them.
+pub(super) fn stop(site: &Site, folder: &Path) -> anyhow::Result<()> {
     // Read first, because containerd removes the file that names the socket when the shim dies.
     let shim_sockets = shim_sockets(&site.folder);
-    let cgroups = kill_all(&site.folder)?;
-    unmount_below(&site.folder)?;
-    delete_namespaces(&site.prefix())?;
+    let cgroups = kill_all(folder)?;
+    unmount_below(folder)?;
     // Deepest first. A cgroup that a process still uses stays, which harms nothing.
     for cgroup in cgroups.iter().rev() {
         remove_empty(cgroup)?;
@@ -55,9 +65,6 @@ pub(super) fn remove(site: &Site) -> anyhow::Result<()> {
         if socket.exists() {
             fs::remove_file(&socket).with_context(|| socket.display().to_string())?;
         }
-    }
-    if site.folder.exists() {
-        fs::remove_dir_all(&site.folder).with_context(|| site.folder.display().to_string())?;
     }
     Ok(())
 }
@@ -171,6 +178,22 @@ fn hierarchy(controllers: &str) -> PathBuf {
     } else {
         root.to_owned()
     }
+}
+
+/// Removes the cgroups of the lab's hosts, with those of containers that had no process when the lab ended.
+fn remove_cgroups(prefix: &str) -> anyhow::Result<()> {
+    let root = Path::new("/sys/fs/cgroup");
+    let hierarchies = entries(root).into_iter().chain([root.to_owned()]);
+    for host in hierarchies.flat_map(|hierarchy| entries(&hierarchy)) {
+        let name = host.file_name().unwrap_or_default().to_string_lossy();
+        if name.starts_with(prefix) {
+            let containers = entries(&host).into_iter().filter(|path| path.is_dir());
+            for cgroup in containers.chain([host.clone()]) {
+                remove_empty(&cgroup)?;
+            }
+        }
+    }
+    Ok(())
 }
 
 /// Removes a cgroup if nothing is in it.

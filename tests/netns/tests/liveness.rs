@@ -143,6 +143,28 @@ fn an_agent_that_starts_slowly_keeps_its_tasks() {
     assert_eq!(swarm.tasks().unwrap(), tasks);
 }
 
+#[test]
+fn after_a_power_cut_of_all_hosts_the_service_answers_again() {
+    let mut swarm = Swarm::up_with(HOSTS, 3).unwrap();
+    let before = swarm.create_web(HOSTS).unwrap();
+    swarm.lab.cut_power().unwrap();
+    assert_eq!(swarm.tasks().unwrap(), []);
+    thread::scope(|scope| {
+        for host in swarm.lab.hosts_mut() {
+            scope.spawn(|| host.spawn_agent().unwrap());
+        }
+    });
+    let after = swarm.until_tasks(HOSTS).unwrap();
+    assert!(after.iter().all(|task| !before.contains(task)));
+    swarm.until_served().unwrap();
+    wait::until("all nodes to be ready", CONVERGED_AT_MOST, || {
+        let troubled = troubled(swarm.manager())?;
+        anyhow::ensure!(troubled.is_empty(), "{troubled:?}");
+        Ok(())
+    })
+    .unwrap();
+}
+
 #[expect(clippy::print_stderr, reason = "the figure for the documentation")]
 fn report(replaced: Duration) {
     eprintln!("the task of the lost leader's host runs elsewhere after {replaced:?}");

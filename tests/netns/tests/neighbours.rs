@@ -277,3 +277,24 @@ fn with_affinity_a_host_and_its_tasks_reach_one_task_through_every_node() {
         assert_eq!(reached.len(), 1, "{task:?}: {reached:?}");
     }
 }
+
+#[test]
+fn the_task_of_a_node_with_more_weight_gets_more_connections() {
+    let swarm = Swarm::up(2).unwrap();
+    let weight = "--label-add=swarm.traffic.weight=9";
+    let update = ["node", "update", weight, "host2"];
+    swarm.manager().swarm(&update).unwrap();
+    let tasks = swarm.create_web(2).unwrap();
+    swarm.until_served().unwrap();
+    let heavy = tasks.iter().find(|task| task.host == 2).unwrap();
+    let name = heavy.exec(&["busybox", "hostname"]).unwrap();
+    wait::until("nine tenths of the connections", CONVERGED_AT_MOST, || {
+        let pages = (0..200).map(|_| swarm.page_from_outside(1));
+        let pages = pages.collect::<anyhow::Result<Vec<_>>>()?;
+        let of_heavy = pages.iter().filter(|page| page.hostname == name.trim());
+        let count = of_heavy.count();
+        anyhow::ensure!((160..200).contains(&count), "{count} of 200");
+        Ok(())
+    })
+    .unwrap();
+}

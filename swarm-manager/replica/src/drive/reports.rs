@@ -80,6 +80,11 @@ impl Reports {
         (!is_empty).then(|| self.pace.due(now))
     }
 
+    fn in_order(&self) -> impl Iterator<Item = (&NodeId, &Report)> {
+        let reports = self.sessions.iter().chain(&self.others);
+        reports.map(|one| (&one.node, &one.report))
+    }
+
     /// Commits the first reports, as many as fit into one transaction. Reports stay in the queue if a commit fails for a
     /// passing reason: an agent does not repeat them during a session, and sessions should survive a short loss of the
     /// majority.
@@ -87,9 +92,7 @@ impl Reports {
         self.pace.written(raft.now());
         let decided = {
             let store = raft.store().read();
-            let reports = self.sessions.iter().chain(&self.others);
-            let reports = reports.map(|one| (&one.node, &one.report));
-            leader.decide_reports(&store, reports, raft.now())
+            leader.decide_reports(&store, self.in_order(), raft.now())
         };
         let written = raft.propose(decided.transaction).await;
         if let Err(error) = &written {
@@ -146,4 +149,20 @@ fn is_passing(error: &ControlError) -> bool {
         error.code,
         Code::Aborted | Code::Unavailable | Code::DeadlineExceeded
     )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn changes_of_sessions_overtake_reports_about_tasks() {
+        let (tasks, left) = (Report::Tasks(Vec::new()), Report::Left(Left::Closed));
+        let mut reports = Reports::default();
+        for report in [&tasks, &left] {
+            reports.add(NodeId::default(), report.clone());
+        }
+        let order: Vec<_> = reports.in_order().map(|(_, report)| report).collect();
+        assert_eq!(order, [&left, &tasks]);
+    }
 }
