@@ -1,5 +1,5 @@
 //! Finds the task of a connection that began on another node, because the address that the client speaks to has moved here (keepalived) or is
-//! on several nodes (ECMP). The hash names the task only if the service still has the same tasks, and any other task would reset the connection.
+//! on several nodes (ECMP), or that began during a flood and got no entry. The hash names the task only if the service still has the same tasks, and any other task would reset the connection.
 //!
 //! The task's node knows the connection. So the client's packet goes as a question to the node that the hash names, then to each node in `sites`, and comes
 //! back with the answer ([`Search`]). Nothing is stored before the end. If no node knows the connection, the hash decides.
@@ -27,18 +27,19 @@ pub struct Next {
     pub mac: [u8; 6],
 }
 
-/// Whether a client's packet may belong to a connection that began on another node.
+/// Whether a client's packet belongs to a connection that has a task already.
 #[inline(always)]
-pub fn may_have_moved(parsed: &Parsed) -> bool {
-    let is_under_way = parsed.tuple.proto == ipv4::TCP && parsed.tcp_flags & tcp::SYN == 0;
-    is_under_way && !parsed.fragment && parsed.tuple.dst != config::node_addr()
+pub fn is_under_way(parsed: &Parsed) -> bool {
+    parsed.tuple.proto == ipv4::TCP && parsed.tcp_flags & tcp::SYN == 0 && !parsed.fragment
 }
 
 /// Whether this node has a flow for a client's packet that may be another connection's. That one may have ended while the address was elsewhere, or a stranger
 /// may have begun it. Not inlined: the callers' stacks have no room.
 #[inline(never)]
 pub fn doubts(scratch: &mut Scratch, parsed: &Parsed, service: u32) -> bool {
-    may_have_moved(parsed)
+    // The node's own address never moves.
+    is_under_way(parsed)
+        && parsed.tuple.dst != config::node_addr()
         && find(scratch, parsed)
         && !is_certain(scratch, parsed)
         && maps::SITES
@@ -66,10 +67,10 @@ fn is_certain(scratch: &Scratch, parsed: &Parsed) -> bool {
     )
 }
 
-/// The first question for a client's packet without a certain flow. `None` if its connection cannot have begun on another node.
+/// The first question for a client's packet without a certain flow. `None` if no other node can have its connection.
 #[inline(always)]
 pub fn begin(parsed: &Parsed, port: &PublishedValue) -> Option<Next> {
-    if !may_have_moved(parsed) {
+    if !is_under_way(parsed) {
         return None;
     }
     let listed = question(port, 0)?;

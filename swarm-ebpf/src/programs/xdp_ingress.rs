@@ -274,7 +274,7 @@ fn task_of_hash(
     parsed: &Parsed,
     port: &PublishedValue,
 ) -> Result<EndpointValue, Left> {
-    only_if(!lb::accepts(parsed.tcp_flags) && !search::may_have_moved(parsed))?;
+    only_if(!lb::accepts(parsed.tcp_flags) && !search::is_under_way(parsed))?;
     published::check_client(parsed)?;
     let task = balance::locate(&published::choose(parsed, port)?)?;
     only_if(!task.node.is_none())?;

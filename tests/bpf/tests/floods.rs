@@ -14,7 +14,7 @@ use swarm_common::mac::Search;
 use swarm_common::maps::{
     FlowKey, FlowValue, INGRESS_FORWARD_VNI, INGRESS_VNI, SiteKey, SiteValue, names,
 };
-use swarm_common::verdict::Program;
+use swarm_common::verdict::{Program, Verdict};
 use swarm_tests_bpf::golden::Bench;
 use swarm_tests_bpf::packet::{ACK, Body, Ip, SYN, ip};
 use swarm_tests_bpf::world::{CLIENT, NODE_A, NODE_B, PUBLISHED, TARGET, TWO_INGRESS};
@@ -84,8 +84,8 @@ fn a_flood_of_segments_that_accept_a_connection_takes_few_entries() {
     assert!((1_000..=1_000 * seconds).contains(&flows), "{flows}");
 }
 
-#[test]
-fn long_segments_of_unknown_connections_visit_fewer_nodes() {
+/// Node a, which knows that node b has tasks of the published service.
+fn with_site() -> Bench {
     let mut bench = bench();
     let site = SiteKey {
         service: 9,
@@ -93,6 +93,23 @@ fn long_segments_of_unknown_connections_visit_fewer_nodes() {
     };
     let node = Addr::v4(NODE_B);
     (bench.fixture.put(names::SITES, site, SiteValue { node })).unwrap();
+    bench
+}
+
+/// The hash may name another task by now, which would reset the connection.
+#[test]
+fn a_connection_that_got_no_entry_is_searched_for_at_the_nodes_own_address_too() {
+    let mut bench = with_site();
+    for port in 6000..6010 {
+        let segment = ip(CLIENT, NODE_A, Body::Tcp(port, PUBLISHED, ACK));
+        let searched = (Program::UnderlayIngress, Verdict::PublishedSearch);
+        assert_eq!(bench.run(&segment.sent()).verdicts, [searched]);
+    }
+}
+
+#[test]
+fn long_segments_of_unknown_connections_visit_fewer_nodes() {
+    let mut bench = with_site();
     let long = Ip {
         payload: 1_300,
         ..ip(CLIENT, NODE_A, Body::Tcp(6000, PUBLISHED, ACK))
