@@ -18,7 +18,7 @@ use swarm_api::{
     json::parse_moment,
 };
 use swarm_core::time::Timestamp;
-use tokio::sync::broadcast;
+use tokio::sync::{Notify, broadcast};
 use tokio_stream::wrappers::BroadcastStream;
 
 use crate::{
@@ -41,6 +41,8 @@ const MANAGER_PAUSE: Duration = Duration::from_secs(1);
 pub(crate) struct Events {
     past: Arc<Mutex<VecDeque<Event>>>,
     sender: broadcast::Sender<Event>,
+    /// Notified when this node may have got a manager, so that the first changes of the cluster are not missed.
+    pub(crate) new_manager: Arc<Notify>,
 }
 
 impl Default for Events {
@@ -48,6 +50,7 @@ impl Default for Events {
         Self {
             past: Arc::default(),
             sender: broadcast::Sender::new(BACKLOG),
+            new_manager: Arc::default(),
         }
     }
 }
@@ -128,6 +131,9 @@ pub(crate) async fn tell_of_cluster(api: Api) {
                 api.events.tell(event);
             }
         }
-        tokio::time::sleep(MANAGER_PAUSE).await;
+        tokio::select! {
+            () = tokio::time::sleep(MANAGER_PAUSE) => {}
+            () = api.events.new_manager.notified() => {}
+        }
     }
 }

@@ -54,7 +54,9 @@ pub(crate) async fn init(State(api): State<Api>, request: Request) -> Answer {
         spec: request.spec.into_core(&model::ClusterSpec::default())?,
         force_new_cluster: request.force_new_cluster,
     };
-    ok(&api.host.init(init).await?)
+    let node = api.host.init(init).await?;
+    api.events.new_manager.notify_one();
+    ok(&node)
 }
 
 /// A manager's error for a token without a secret.
@@ -92,6 +94,7 @@ pub(crate) async fn join(State(api): State<Api>, request: Request) -> Answer {
         availability: availability(&request.availability)?,
     };
     api.host.join(join).await?;
+    api.events.new_manager.notify_one();
     done(StatusCode::OK)
 }
 
@@ -153,5 +156,6 @@ pub(crate) async fn unlock(State(api): State<Api>, request: Request) -> Answer {
         Refusal::new(status, invalid.to_string())
     })?;
     api.host.unlock(&key).await?;
+    api.events.new_manager.notify_one();
     done(StatusCode::OK)
 }
