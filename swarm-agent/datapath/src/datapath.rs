@@ -22,7 +22,7 @@ use crate::counters::Counters;
 use crate::drivers::{self, IngressHook};
 use crate::error::DataPathError;
 use crate::fill::{self, Fills};
-use crate::first_release;
+use crate::first_release::Former;
 use crate::kernel::KernelMaps;
 use crate::links::{self, AttachMode, Hook, Links};
 use crate::loader;
@@ -34,6 +34,7 @@ use crate::report::{ApplyReport, Crowded, VerifyReport};
 use crate::routes;
 use crate::steps;
 use crate::store::MapStore;
+use crate::store::StoreError;
 use crate::sys;
 use crate::tables::Table;
 use crate::vip_clients;
@@ -348,17 +349,29 @@ impl DataPath {
     fn activate(&mut self) -> Result<(), DataPathError> {
         let mut former = layouts(&self.config.bpffs)?;
         former.retain(|name| !LAYOUTS.contains(&name.as_str()));
-        for layout in &former {
-            if let Err(error) =
-                first_release::take_over(&self.config.bpffs.join(layout), &mut self.maps)
-            {
-                tracing::warn!(%error, "connections that were opened before the upgrade may be reset");
-            }
-        }
+        let warn = |error: StoreError| {
+            tracing::warn!(%error, "connections that were opened before the upgrade may be reset");
+        };
+        let first = former.iter().find_map(|layout| {
+            let taken = Former::take_over(&self.config.bpffs.join(layout), &mut self.maps);
+            taken.map_err(warn).ok().flatten()
+        });
         if !self.knows_clients || !former.is_empty() {
             vip_clients::restore(&mut self.maps)?;
             self.knows_clients = true;
         }
+        self.replace_programs()?;
+        self.active = true;
+        if let Some(mut first) = first {
+            first.copy_new(&mut self.maps).unwrap_or_else(warn);
+        }
+        for layout in former {
+            remove_pins(&self.config.bpffs.join(layout))?;
+        }
+        Ok(())
+    }
+
+    fn replace_programs(&mut self) -> Result<(), DataPathError> {
         self.attach_nics()?;
         for hook in self.links.hooks()? {
             match hook {
@@ -374,10 +387,6 @@ impl DataPath {
         for name in loader::CGROUP {
             let program = loader::cgroup_program(&mut self.ebpf, name)?;
             self.links.attach_cgroup(program, name, &cgroup)?;
-        }
-        self.active = true;
-        for layout in former {
-            remove_pins(&self.config.bpffs.join(layout))?;
         }
         Ok(())
     }

@@ -1,6 +1,7 @@
 //! Takes over the connections of release 0.1.0. It kept all flows in one map, `conntrack`, whose keys are today's and whose values name only the
 //! end of a packet that changes.
 
+use std::collections::HashSet;
 use std::path::Path;
 
 use aya::maps::{HashMap, Map, MapData, MapError};
@@ -52,25 +53,51 @@ impl From<[u32; 12]> for Entry {
     }
 }
 
-/// Copies the open flows if `former` is a directory with that release's maps. Its programs must be replaced right afterwards.
-pub(crate) fn take_over(former: &Path, maps: &mut KernelMaps) -> Result<(), StoreError> {
-    if !former.join(CONNTRACK).exists() {
-        return Ok(());
-    }
-    let plan = reconcile::read(maps)?;
-    stop_balancing(former).map_err(failed(names::BACKENDS, "clear"))?;
-    let flows = open::<FlowKey, [u32; 12]>(former, CONNTRACK).map_err(failed(CONNTRACK, "open"))?;
-    for found in &flows {
-        let (key, value) = found.map_err(failed(CONNTRACK, "read"))?;
-        let Some((name, half)) = convert(key, &value.into(), &plan) else {
-            continue;
-        };
-        for half in [half.reversed(), half] {
-            let written = maps.hash_mut(name)?.insert(half.key, half.value, 0);
-            written.map_err(failed(name, "write"))?;
+/// The flows of that release while its programs are replaced.
+pub(crate) struct Former {
+    flows: HashMap<MapData, FlowKey, [u32; 12]>,
+    plan: DesiredMaps,
+    /// Today's programs may have ended these since.
+    copied: HashSet<FlowKey>,
+}
+
+impl Former {
+    /// Copies the open flows if `former` is a directory with that release's maps. Its programs must be replaced right afterwards.
+    pub(crate) fn take_over(
+        former: &Path,
+        maps: &mut KernelMaps,
+    ) -> Result<Option<Self>, StoreError> {
+        if !former.join(CONNTRACK).exists() {
+            return Ok(None);
         }
+        let mut this = Self {
+            plan: reconcile::read(maps)?,
+            flows: open(former, CONNTRACK).map_err(failed(CONNTRACK, "open"))?,
+            copied: HashSet::new(),
+        };
+        stop_balancing(former).map_err(failed(names::BACKENDS, "clear"))?;
+        this.copy_new(maps)?;
+        Ok(Some(this))
     }
-    Ok(())
+
+    /// Copies the flows that have not been copied yet. Until they are replaced, the former programs open flows for packets that other nodes forward.
+    pub(crate) fn copy_new(&mut self, maps: &mut KernelMaps) -> Result<(), StoreError> {
+        for found in &self.flows {
+            let (key, value) = match found {
+                Err(MapError::KeyNotFound) => continue, // evicted between two system calls
+                found => found.map_err(failed(CONNTRACK, "read"))?,
+            };
+            let converted = convert(key, &value.into(), &self.plan);
+            let Some((name, half)) = converted.filter(|_| self.copied.insert(key)) else {
+                continue;
+            };
+            for half in [half.reversed(), half] {
+                let written = maps.hash_mut(name)?.insert(half.key, half.value, 0);
+                written.map_err(failed(name, "write"))?;
+            }
+        }
+        Ok(())
+    }
 }
 
 fn open<K: aya::Pod, V: aya::Pod>(

@@ -1,12 +1,17 @@
 //! Two releases in one swarm, with the programs of both: a rolling upgrade, and what an older program may not do after it.
 
-use std::{fs, net::SocketAddr, path::Path, sync::mpsc};
+use std::{
+    collections::VecDeque, fs, net::SocketAddr, path::Path, sync::mpsc, thread::JoinHandle,
+    time::Duration,
+};
 
+use anyhow::Context as _;
 use nix::{
     sys::signal::{Signal, kill},
     unistd::Pid,
 };
 use swarm_testkit::{
+    connection::{Connection, DEADLINE, at, connect_from, listen},
     lab::{Lab, Plan},
     traffic::{UdpEcho, ping_until},
     wait,
@@ -18,6 +23,8 @@ use swarm_tests_netns::{
 
 /// Managers; one more host is a worker and keeps the previous release.
 const MANAGERS: usize = 3;
+/// A second published port and the one behind it, on which the test listens in the tasks' place.
+const LATE: (u16, u16) = (8081, 81);
 
 /// Installs the programs of a plan on a host and starts them as a package would: the agent, which sees to its manager.
 fn install(swarm: &mut Swarm, number: usize, plan: &Plan) {
@@ -182,6 +189,7 @@ fn an_upgrade_loses_no_packet_no_connection_and_no_line_of_a_log() {
     let echo = UdpEcho::start(&tasks[1].on_app().unwrap(), 0).unwrap();
     let (stop, stopped) = mpsc::channel();
     let pinging = ping_until(&tasks[0].netns(), echo.address, stopped);
+    let (stop_late, late) = answer_late(&swarm, &tasks);
     for number in [1, 2] {
         let host = swarm.lab.host_mut(number);
         host.install(&Plan::from_environment(2).unwrap());
@@ -196,13 +204,18 @@ fn an_upgrade_loses_no_packet_no_connection_and_no_line_of_a_log() {
         })
         .unwrap();
     }
-    drop(stop);
+    drop((stop, stop_late));
+    late.join().unwrap().unwrap();
     assert_eq!(pinging.join().unwrap().unwrap().lost, 0);
     for load in loads {
         let name = load.name().to_owned();
         let tally = load.stop().unwrap();
         assert!(tally.sent > 0 && tally.failed == 0, "{name}: {tally}");
     }
+    no_line_is_missing(&swarm, &tasks);
+}
+
+fn no_line_is_missing(swarm: &Swarm, tasks: &[Task]) {
     for task in tasks {
         let counted = task.exec(&["busybox", "tail", "-n1", "/counted"]).unwrap();
         let log = swarm
@@ -217,6 +230,41 @@ fn an_upgrade_loses_no_packet_no_connection_and_no_line_of_a_log() {
             "the log has ended"
         );
     }
+}
+
+/// Opens connections all the time, on each of which the server speaks first, half a second later. No packet of the client helps a node that has
+/// forgotten one. Ends when the sender is dropped.
+fn answer_late(
+    swarm: &Swarm,
+    tasks: &[Task],
+) -> (mpsc::Sender<()>, JoinHandle<anyhow::Result<()>>) {
+    const PAUSE: Duration = Duration::from_millis(4);
+    const WAITING: usize = 125;
+    let listener = |task: &Task| {
+        let listener = listen(&task.netns(), LATE.1).unwrap();
+        listener.set_nonblocking(true).unwrap();
+        listener
+    };
+    let listeners: Vec<_> = tasks.iter().map(listener).collect();
+    let to = at(swarm.manager().ip().octets(), LATE.0);
+    let (stop, stopped) = mpsc::channel();
+    let thread = swarm.lab.client().spawn(move || {
+        let mut waiting = VecDeque::new();
+        while stopped.recv_timeout(PAUSE) == Err(mpsc::RecvTimeoutError::Timeout) {
+            let client = connect_from(0, to)?;
+            let (server, _) = wait::until("a task to accept", DEADLINE, || {
+                let accepted = listeners.iter().find_map(|listener| listener.accept().ok());
+                accepted.context("none has a connection")
+            })?;
+            server.set_read_timeout(Some(DEADLINE))?;
+            waiting.push_back(Connection { client, server });
+            for mut oldest in waiting.drain(..waiting.len().saturating_sub(WAITING)) {
+                oldest.check(1)?;
+            }
+        }
+        waiting.iter_mut().try_for_each(|open| open.check(1))
+    });
+    (stop, thread)
 }
 
 /// A server on each host, and its clients outside and in a task.
@@ -240,6 +288,7 @@ fn put_under_load(swarm: &Swarm) -> (Vec<Task>, Vec<Load>) {
         "--replicas=2",
         "--network=app",
         &publish,
+        &format!("--publish={}:{}", LATE.0, LATE.1),
     ];
     manager
         .swarm(&[&create[..], &[&image, "sh", "-c", COUNTING]].concat())
