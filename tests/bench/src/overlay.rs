@@ -18,17 +18,17 @@ use crate::{
     table::{Peer, Row, Wanted, median},
 };
 
-/// Length of a transfer, divided among its streams.
-const BULK_BYTES: u64 = 1 << 30;
-const BULK_GIGABITS: f64 = 8.589_934_592;
+/// Length of a transfer, divided among its streams. It takes a quarter of a second, for the same reason as the exchanges.
+const BULK_BYTES: u64 = 1 << 28;
+const BULK_GIGABITS: f64 = 2.147_483_648;
 /// Exchanges per turn. A turn takes a tenth of a second, so that other load on the machine affects all paths alike.
 const EXCHANGES: usize = 5_000;
-/// How often each path exchanges in a round.
+/// How often each path is measured in a round.
 const TURNS: u32 = 4;
 /// What ours is compared with, after it in every list.
 const PEERS: [&str; 2] = ["veth", "kernel VXLAN+bridge"];
 
-/// One quantity of the three paths, ours first. One value per round for streams, [`TURNS`] for exchanges.
+/// One quantity of the three paths, ours first. [`TURNS`] values per round.
 #[derive(Debug, Default)]
 struct Samples([Vec<f64>; 3]);
 
@@ -108,14 +108,12 @@ fn measure_frames(paths: &[Path; 3], rounds: u32) -> anyhow::Result<Measured> {
     let mut measured = Measured::default();
     for round in 1..=rounds {
         println!("round {round} of {rounds}");
-        for (index, path) in paths.iter().enumerate() {
+        for index in (0..TURNS).flat_map(|_| 0..paths.len()) {
+            let path = &paths[index];
             let before = busy_ms()?;
             measured.one_stream.0[index].push(gigabits(path, 1)?);
             measured.cpu_ms.0[index].push((busy_ms()? - before) / BULK_GIGABITS);
             measured.four_streams.0[index].push(gigabits(path, 4)?);
-        }
-        for index in (0..TURNS).flat_map(|_| 0..paths.len()) {
-            let path = &paths[index];
             let exchange = exchange_tcp(&path.from.netns, &path.to, EXCHANGES)?;
             measured.p50_us.0[index].push(microseconds(exchange.percentile(50)));
             measured.p99_us.0[index].push(microseconds(exchange.percentile(99)));

@@ -1,5 +1,6 @@
 //! What one packet of a client to a published port costs a node that only forwards it. All that happens to a packet happens on one core, and what
-//! sending it and dropping it at once would cost is taken off.
+//! sending it and dropping it at once would cost is taken off. No program can be faster than the one that only sends it back: that is the cost of this
+//! machine's virtual cable.
 
 use std::{net::Ipv4Addr, path::Path, time::Duration};
 
@@ -9,18 +10,17 @@ use aya::{
     sys::{Stats, enable_stats},
 };
 use aya_obj::programs::xdp::XdpAttachType;
-use swarm_common::mac;
 use swarm_testkit::{
     connection::{Connection, at, listen},
     netns::{offload, run},
 };
 use swarm_tests_bpf::{
-    cluster::Cluster,
+    cluster::{Cluster, hardware_address},
     fixture::XDP,
     live::{Always, always, attach, per_frame, receive},
     netns::{Netns, veth},
     packet::{ACK, Body, ip},
-    world::{CLIENT, NODE_A, PUBLISHED, TARGET, publish},
+    world::{CLIENT, NODE_A, NODE_B, PUBLISHED, TARGET, publish},
 };
 
 use crate::table::{Peer, Row, Wanted, median};
@@ -75,6 +75,12 @@ pub(crate) fn measure(other: Option<&Path>, rounds: u32) -> Result<Vec<Row>> {
     let mut all = vec![
         contender("nothing", &cluster.a, wire, always(Always::Drop)?),
         contender("XDP", &cluster.a, wire, ours),
+        contender(
+            "only sending back",
+            &cluster.a,
+            wire,
+            always(Always::SendBack)?,
+        ),
         contender("tc", &cluster.a, wire, always(Always::Pass)?),
         contender("nftables", &router, kernel, always(Always::Pass)?),
     ];
@@ -168,7 +174,15 @@ fn cluster() -> Result<Cluster> {
         offload(machine, "under0", "tx off")?;
     }
     cluster.receive_early()?;
+    // Nothing answers ARP during the measurement, and the entry would expire.
+    add_neighbour(&cluster.a, NODE_B, "under0")?;
     Ok(cluster)
+}
+
+fn add_neighbour(host: &Netns, address: [u8; 4], interface: &str) -> Result<()> {
+    let (neighbour, mac) = (Ipv4Addr::from(address), hardware_address(address));
+    let words = format!("neighbour replace {neighbour} lladdr {mac} dev {interface}");
+    host.ip(&words.split(' ').collect::<Vec<_>>())
 }
 
 /// A host with the address of node a that has nftables translate the same port for a machine behind another interface, and that machine.
@@ -183,22 +197,15 @@ fn translating() -> Result<(Netns, Netns)> {
         beyond.ip(&["link", "set", end, "up"])?;
         router.ip(&["link", "set", interface, "up"])?;
     }
-    let mac = |address| {
-        mac::of(address)
-            .map(|octet| format!("{octet:02x}"))
-            .join(":")
-    };
-    router.ip(&["link", "set", "under0", "address", &mac(NODE_A)])?;
-    let neighbour = Ipv4Addr::from(server).to_string();
     router.ip(&[
-        "neighbour",
-        "add",
-        &neighbour,
-        "lladdr",
-        &mac(server),
-        "dev",
-        "out0",
+        "link",
+        "set",
+        "under0",
+        "address",
+        &hardware_address(NODE_A),
     ])?;
+    add_neighbour(&router, server, "out0")?;
+    let neighbour = Ipv4Addr::from(server);
     let rules = format!(
         "add table ip nat; \
          add chain ip nat in {{ type nat hook prerouting priority -100; }}; \

@@ -147,7 +147,7 @@ impl Mtu {
 }
 
 /// The one that goes with an address, as `ip` takes it.
-fn hardware_address(addr: [u8; 4]) -> String {
+pub fn hardware_address(addr: [u8; 4]) -> String {
     swarm_common::mac::of(addr)
         .map(|octet| format!("{octet:02x}"))
         .join(":")

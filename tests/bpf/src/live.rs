@@ -20,6 +20,7 @@ use crate::raw::{self, packet_socket};
 pub enum Always {
     Drop = 1,
     Pass = 2,
+    SendBack = 3,
 }
 
 /// Has an interface do the same with whatever arrives, before the kernel does any work for it, until the program is dropped.
