@@ -178,6 +178,8 @@ async fn advance(
             tracing::info!(locked, version, "the keys on disk match the cluster's lock");
         }
         Step::Forget { data, node } => {
+            let state = db.clone();
+            blocking(move || state.erase_void_records()).await?;
             let ring = held.ring.without(&data, &node);
             replace(db, held.lock, ring).await?;
             tracing::info!(data = data.len(), node = node.len(), "deleted older keys");

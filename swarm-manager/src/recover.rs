@@ -164,8 +164,12 @@ fn unlock_key(
 /// Opens the state without checking it, because parts of it may be damaged.
 fn open(dir: &Path, sealer: &Sealer) -> Result<StateDb, RecoverError> {
     let path = database_file(dir);
-    let database = Database::open(&path).map_err(|source| StateError::Database { path, source })?;
-    Ok(StateDb::of(database, dir, sealer.clone()))
+    let database = Database::open(&path).map_err(|source| StateError::Database {
+        path: path.clone(),
+        source,
+    })?;
+    let db = StateDb::of(database, dir, sealer.clone());
+    Ok(db.map_err(|source| StateError::Value { path, source })?)
 }
 
 /// Makes the requested changes. Returns one line for each.

@@ -16,14 +16,15 @@ use std::{
 use redb::{Database, StorageBackend, backends::FileBackend, backends::InMemoryBackend};
 
 use super::{
-    database::{StateDb, database_file, key},
-    sample::{Expected, after, carry_out, observe, steps, this_member},
+    database::{StateDb, database_file},
+    journal::{self, Device, JOURNAL_FILE},
+    sample::{Expected, after, carry_out, observe, open_with_journal, steps},
     seal::Sealer,
     survey::survey,
 };
 
 /// A simulated disk with a volatile cache.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 struct Disk {
     /// The content that reads return.
     current: Vec<u8>,
@@ -31,15 +32,15 @@ struct Disk {
     durable: Vec<u8>,
     /// Writes since the last sync.
     pending: Vec<(usize, Vec<u8>)>,
-    operations: usize,
+    /// Of all disks of the machine together.
+    operations: Arc<AtomicUsize>,
     fails_at: usize,
 }
 
 impl Disk {
     /// Counts an operation. All operations fail from the chosen one on.
     fn tick(&mut self) -> io::Result<()> {
-        self.operations += 1;
-        if self.operations > self.fails_at {
+        if self.operations.fetch_add(1, Ordering::SeqCst) >= self.fails_at {
             return Err(io::Error::other("no power"));
         }
         Ok(())
@@ -106,7 +107,7 @@ impl StorageBackend for Volatile {
         let mut disk = self.0.lock().unwrap();
         let alive = disk.tick();
         let start = usize::try_from(offset).unwrap();
-        if disk.operations <= disk.fails_at.saturating_add(1) {
+        if disk.operations.load(Ordering::SeqCst) <= disk.fails_at.saturating_add(1) {
             disk.pending.push((start, data.to_vec())); // the interrupted write may have reached the disk
         }
         alive?;
@@ -119,26 +120,38 @@ impl StorageBackend for Volatile {
     }
 }
 
-/// Executes all steps on a disk that fails at one operation. Returns the disk's content, the acknowledged state, and the state
+impl Device for Volatile {
+    fn store(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
+        self.write(offset, bytes)?;
+        self.sync_data()
+    }
+}
+
+/// Executes all steps on disks that fail at one operation. Returns the disks of the database and of the journal, the acknowledged state, and the state
 /// that the interrupted step would have given.
 fn run_until_failure(
     dir: &Path,
     sealer: &Sealer,
     image: &[u8],
     fails_at: usize,
-) -> (Arc<Mutex<Disk>>, Expected, Option<Expected>) {
-    let disk = Arc::new(Mutex::new(Disk {
-        current: image.to_vec(),
-        durable: image.to_vec(),
-        fails_at,
-        ..Disk::default()
-    }));
+) -> ([Volatile; 2], Expected, Option<Expected>) {
+    let operations = Arc::default();
+    let disk = [image, &vec![0; journal::SIZE]].map(|image| {
+        Volatile(Arc::new(Mutex::new(Disk {
+            current: image.to_vec(),
+            durable: image.to_vec(),
+            pending: Vec::new(),
+            operations: Arc::clone(&operations),
+            fails_at,
+        })))
+    });
     let mut acknowledged = Expected::default();
-    let database = Database::builder().create_with_backend(Volatile(Arc::clone(&disk)));
+    let database = Database::builder().create_with_backend(disk[0].clone());
     let Ok(database) = database else {
         return (disk, acknowledged, None);
     };
-    let db = StateDb::of(database, dir, sealer.clone());
+    let db = StateDb::of(database, dir, sealer.clone()).unwrap();
+    db.journal().device = Some(Box::new(disk[1].clone()));
     for step in steps() {
         let next = after(&acknowledged, &step);
         if carry_out(&db, &step, &next).is_err() {
@@ -167,13 +180,17 @@ fn power_loss_at_every_write_and_sync_loses_nothing_acknowledged() {
     let sealer = Sealer::open(dir.path(), false, None).unwrap();
     let (disk, _, rest) = run_until_failure(dir.path(), &sealer, &image, usize::MAX);
     assert_eq!(rest, None);
-    let operations = disk.lock().unwrap().operations;
+    let operations = disk[0].0.lock().unwrap().operations.load(Ordering::SeqCst);
+    let is_used = |disk: &Volatile| disk.0.lock().unwrap().durable.iter().any(|byte| *byte != 0);
+    assert!(disk.iter().all(is_used));
     assert!(operations > 60, "{operations}");
     for fails_at in 0..operations {
         let (disk, acknowledged, in_flight) =
             run_until_failure(dir.path(), &sealer, &image, fails_at);
         for seed in 0..5 {
-            let image = disk.lock().unwrap().after_power_loss(seed);
+            let [image, records] =
+                (disk.each_ref()).map(|disk| disk.0.lock().unwrap().after_power_loss(seed));
+            fs::write(dir.path().join(JOURNAL_FILE), records).unwrap();
             let backend = InMemoryBackend::new();
             backend.set_len(image.len() as u64).unwrap();
             backend.write(0, &image).unwrap();
@@ -181,7 +198,7 @@ fn power_loss_at_every_write_and_sync_loses_nothing_acknowledged() {
             let database = database.unwrap_or_else(|error| {
                 panic!("operation {fails_at}, seed {seed}: {error}");
             });
-            let db = StateDb::of(database, dir.path(), sealer.clone());
+            let db = StateDb::of(database, dir.path(), sealer.clone()).unwrap();
             let found = observe(&db).unwrap();
             let whole = same(&found, &acknowledged)
                 || in_flight.as_ref().is_some_and(|next| same(&found, next));
@@ -263,7 +280,7 @@ fn crash_child() {
         fatal,
     };
     let database = Database::builder().create_with_backend(backend).unwrap();
-    let db = StateDb::of(database, dir, sealer);
+    let db = StateDb::of(database, dir, sealer).unwrap();
     let mut acknowledged = fs::File::create(dir.join("acknowledged")).unwrap();
     let mut expected = Expected::default();
     for step in steps() {
@@ -294,9 +311,7 @@ fn sigkill_at_every_operation() {
     let mut killed = 0;
     for fatal in 0.. {
         let dir = tempfile::tempdir().unwrap();
-        let db = StateDb::open(dir.path()).unwrap();
-        db.put_meta(key::MEMBER, &this_member()).unwrap();
-        drop(db);
+        drop(open_with_journal(dir.path()));
         let child = Command::new(std::env::current_exe().unwrap())
             .args(["--exact", "raft::crash_test::crash_child", "--nocapture"])
             .env(CHILD_DIR, dir.path())

@@ -1,20 +1,21 @@
-//! The manager's database on disk: one redb file with encrypted values. Every write is one transaction, and is synced before it
-//! is acknowledged.
+//! The manager's database on disk: one redb file with encrypted values, and a journal for the newest entries of the log. Every write is
+//! one transaction or one record of the journal, and is synced before it is acknowledged.
 
 use std::{
     fs, io,
     path::{Path, PathBuf},
-    sync::{Arc, Mutex, PoisonError},
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
 };
 
 use redb::{
     Builder, Database, ReadTransaction, ReadableDatabase as _, ReadableTable as _, TableDefinition,
 };
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
-use swarm_core::{ca::RemovedNodes, lock::SecretKey};
+use swarm_core::{ca::RemovedNodes, level, lock::SecretKey};
 use swarm_proto::disk::remove_file;
 
 use super::{
+    journal::{self, JOURNAL_FILE, Journal},
     seal::{KeyError, Keys, Sealer},
     snapshot::{SnapshotDir, Stored},
     survey::{Problem, survey},
@@ -23,6 +24,8 @@ use super::{
 
 pub(crate) const LOG: TableDefinition<'_, u64, &[u8]> = TableDefinition::new("log");
 pub(crate) const META: TableDefinition<'_, &str, &[u8]> = TableDefinition::new("meta");
+/// The epoch of the journal.
+const EPOCH: TableDefinition<'_, (), u64> = TableDefinition::new("epoch");
 /// Name of the database's file in the state directory.
 pub(super) const FILE: &str = "raft.redb";
 /// Memory for pages of the database. A manager reads its log only for followers that are behind, so more would help nobody; redb's own
@@ -95,6 +98,8 @@ pub(crate) fn database_file(dir: &Path) -> PathBuf {
 #[derive(Clone, Debug)]
 pub(crate) struct StateDb {
     pub(super) database: Arc<Database>,
+    /// Locked during every write.
+    journal: Arc<Mutex<Journal>>,
     pub(super) sealer: Sealer,
     path: PathBuf,
     snapshots: SnapshotDir,
@@ -134,7 +139,7 @@ impl StateDb {
     pub(crate) fn remove(dir: &Path) -> Result<(), StateError> {
         let failed = StateError::directory(dir);
         // The database is deleted first. Without it, the remaining files are unused, and the next init removes them.
-        for name in [FILE, NEW_FILE, super::seal::KEY_FILE] {
+        for name in [FILE, NEW_FILE, JOURNAL_FILE, super::seal::KEY_FILE] {
             let path = dir.join(name);
             remove_file(&path).map_err(|source| StateError::Value { path, source })?;
             sync_dir(dir).map_err(&failed)?; // or the database could reappear after a loss of power, beside a new key
@@ -171,14 +176,10 @@ impl StateDb {
             });
         }
         let database = if fresh { make(dir)? } else { open(&path)? };
+        let opened = Self::of(database, dir, sealer);
         let db = Self {
-            database: Arc::new(database),
-            snapshots: SnapshotDir::new(dir),
-            changing_snapshots: Arc::default(),
-            noting_removed: Arc::default(),
-            sealer,
-            path,
             _lock: Some(Arc::new(lock)),
+            ..opened.map_err(|source| StateError::Value { path, source })?
         };
         db.forget_unused_snapshots()
             .map_err(|error| db.damaged(error))?;
@@ -186,8 +187,9 @@ impl StateDb {
     }
 
     /// Wraps a database that the caller has opened and, if necessary, locked.
-    pub(crate) fn of(database: Database, dir: &Path, sealer: Sealer) -> Self {
-        Self {
+    pub(crate) fn of(database: Database, dir: &Path, sealer: Sealer) -> io::Result<Self> {
+        Ok(Self {
+            journal: Arc::new(Mutex::new(read_journal(&database, dir)?)),
             database: Arc::new(database),
             snapshots: SnapshotDir::new(dir),
             changing_snapshots: Arc::default(),
@@ -195,7 +197,24 @@ impl StateDb {
             sealer,
             path: dir.join(FILE),
             _lock: None,
+        })
+    }
+
+    pub(super) fn dir(&self) -> &Path {
+        self.path.parent().unwrap_or(&self.path)
+    }
+
+    pub(super) fn journal(&self) -> MutexGuard<'_, Journal> {
+        self.journal.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Makes sure that the table `log` has all entries before `end`.
+    pub(super) fn take_over_journal(&self, end: u64) -> io::Result<()> {
+        let mut journal = self.journal();
+        if journal.entries().iter().any(|(index, _)| *index < end) {
+            self.commit(&mut journal, |_, _| Ok(()))?;
         }
+        Ok(())
     }
 
     fn forget_unused_snapshots(&self) -> io::Result<()> {
@@ -337,6 +356,7 @@ impl StateDb {
 
     /// Reads the entries from `start` up to but not including `end`.
     pub(crate) fn entries(&self, start: u64, end: u64) -> io::Result<Vec<Entry>> {
+        self.take_over_journal(end)?;
         let (txn, keys) = self.begin_read()?;
         let table = txn.open_table(LOG).map_err(io::Error::other)?;
         let mut entries = Vec::new();
@@ -354,6 +374,7 @@ impl StateDb {
 
     /// Reads the last entry.
     pub(crate) fn last_entry(&self) -> io::Result<Option<Entry>> {
+        self.take_over_journal(u64::MAX)?;
         let (txn, keys) = self.begin_read()?;
         let table = txn.open_table(LOG).map_err(io::Error::other)?;
         let last = table.last().map_err(io::Error::other)?;
@@ -366,6 +387,7 @@ impl StateDb {
         &self,
         mut each: impl FnMut(u64, io::Result<Entry>),
     ) -> io::Result<()> {
+        self.take_over_journal(u64::MAX)?;
         let (txn, keys) = self.begin_read()?;
         let table = txn.open_table(LOG).map_err(io::Error::other)?;
         for item in table.iter().map_err(io::Error::other)? {
@@ -378,22 +400,26 @@ impl StateDb {
         Ok(())
     }
 
-    /// Appends entries and syncs them.
+    /// Appends entries and syncs them. Returns their lengths on disk.
     pub(crate) fn append(&self, entries: &[Entry]) -> io::Result<Vec<usize>> {
         let keys = self.sealer.keys();
-        let mut lengths = Vec::with_capacity(entries.len());
-        // Not with `write`: opening the other table as well would delay every commit.
-        let txn = self.database.begin_write().map_err(io::Error::other)?;
-        let mut log = txn.open_table(LOG).map_err(io::Error::other)?;
-        for entry in entries {
+        let seal = |entry: &Entry| {
             let index = entry.log_id.index;
-            let sealed = keys.seal(&log_place(index), &encode(entry)?)?;
-            lengths.push(sealed.len());
-            put(&mut log, index, &sealed)?;
+            Ok((index, keys.seal(&log_place(index), &encode(entry)?)?))
+        };
+        let sealed = entries.iter().map(seal).collect::<io::Result<Vec<_>>>()?;
+        let mut journal = self.journal();
+        // The first release does not read the journal, and a host may return to it until the level rises.
+        if journal.device.is_none() && self.sealer.level() > level::FIRST {
+            if !journal.entries().is_empty() {
+                self.commit(&mut journal, |_, _| Ok(()))?;
+            }
+            journal.open_device(self.dir())?;
         }
-        drop(log);
-        txn.commit().map_err(io::Error::other)?;
-        Ok(lengths)
+        if !journal.append(&sealed)? {
+            self.commit(&mut journal, |log, _| put_all(log, &sealed))?;
+        }
+        Ok(sealed.iter().map(|(_, value)| value.len()).collect())
     }
 
     /// Deletes the entries from `start` on and syncs.
@@ -420,14 +446,50 @@ impl StateDb {
         &self,
         change: impl FnOnce(&mut Table<'_, u64>, &mut Table<'_, &'static str>) -> io::Result<T>,
     ) -> io::Result<T> {
+        self.commit(&mut self.journal(), change)
+    }
+
+    /// The same. The transaction takes over the entries of the journal first.
+    fn commit<T>(
+        &self,
+        journal: &mut Journal,
+        change: impl FnOnce(&mut Table<'_, u64>, &mut Table<'_, &'static str>) -> io::Result<T>,
+    ) -> io::Result<T> {
         let txn = self.database.begin_write().map_err(io::Error::other)?;
         let mut log = txn.open_table(LOG).map_err(io::Error::other)?;
         let mut meta = txn.open_table(META).map_err(io::Error::other)?;
+        let epoch = journal.begin_handover();
+        if let Some(epoch) = epoch {
+            put_all(&mut log, journal.entries())?;
+            let mut table = txn.open_table(EPOCH).map_err(io::Error::other)?;
+            table.insert((), epoch).map_err(io::Error::other)?;
+        }
         let changed = change(&mut log, &mut meta)?;
         drop((log, meta));
         txn.commit().map_err(io::Error::other)?;
+        if let Some(epoch) = epoch {
+            journal.end_handover(epoch);
+        }
         Ok(changed)
     }
+}
+
+/// Reads the journal that belongs to a database.
+fn read_journal(database: &Database, dir: &Path) -> io::Result<Journal> {
+    let txn = database.begin_read().map_err(io::Error::other)?;
+    let epoch = match txn.open_table(EPOCH) {
+        Err(redb::TableError::TableDoesNotExist(_)) => None,
+        table => (table.map_err(io::Error::other)?.get(())).map_err(io::Error::other)?,
+    };
+    epoch.map_or_else(
+        || Ok(Journal::default()),
+        |epoch| Journal::read_file(epoch.value(), dir),
+    )
+}
+
+fn put_all(log: &mut Table<'_, u64>, entries: &[journal::Sealed]) -> io::Result<()> {
+    let mut entries = entries.iter();
+    entries.try_for_each(|(index, sealed)| put(log, index, sealed))
 }
 
 /// Decrypts an entry. Fails if the value was not stored at this index.

@@ -7,6 +7,7 @@
 //! ```
 
 pub(crate) mod database;
+mod journal;
 pub(crate) mod log_store;
 mod log_writer;
 pub(crate) mod news;

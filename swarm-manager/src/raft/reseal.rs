@@ -20,6 +20,7 @@ impl StateDb {
         if !self.sealer.is_settled() {
             return Ok(None);
         }
+        self.take_over_journal(u64::MAX)?;
         let txn = self.database.begin_read().map_err(io::Error::other)?;
         let mut ids = KeyIds::new();
         let log = txn.open_table(LOG).map_err(io::Error::other)?;
@@ -40,6 +41,11 @@ impl StateDb {
     pub(crate) fn reseal(&self) -> io::Result<()> {
         while self.reseal_meta()? || self.reseal_log()? {}
         Ok(())
+    }
+
+    /// Removes what the journal still has of values that the database has taken over.
+    pub(crate) fn erase_void_records(&self) -> io::Result<()> {
+        self.journal().erase_void(self.dir())
     }
 
     fn reseal_log(&self) -> io::Result<bool> {
@@ -132,13 +138,25 @@ mod tests {
         }
     }
 
+    #[test]
+    fn a_key_is_in_use_while_only_the_journal_has_a_value_with_it() {
+        let dir = tempfile::tempdir().unwrap();
+        let db = sample::open_with_journal(dir.path());
+        db.append(&[sample::entry(0)]).unwrap();
+        let (lock, ring) = db.sealer().held();
+        db.sealer().replace(lock, renewed(&ring)).unwrap();
+        db.append(&[sample::entry(1)]).unwrap();
+        assert_eq!(db.keys_in_use().unwrap().unwrap().len(), 2);
+    }
+
     /// A read sees the values as they were when it began, so it needs the keys of that time, whatever happens to them meanwhile.
     #[test]
     fn values_are_read_while_their_keys_are_replaced_and_deleted() {
         let dir = tempfile::tempdir().unwrap();
-        let db = StateDb::open(dir.path()).unwrap();
-        let entries: Vec<_> = (1..100).map(sample::entry).collect();
-        db.append(&entries).unwrap();
+        let db = sample::open_with_journal(dir.path());
+        for index in 1..100 {
+            db.append(&[sample::entry(index)]).unwrap();
+        }
         let done = AtomicBool::new(false);
         std::thread::scope(|scope| {
             let reader = scope.spawn(|| {

@@ -211,6 +211,14 @@ pub(crate) fn observe(db: &StateDb) -> io::Result<Expected> {
     })
 }
 
+/// Opens a new state of a member whose swarm has no manager of the first release.
+pub(crate) fn open_with_journal(dir: &std::path::Path) -> StateDb {
+    let db = StateDb::open(dir).unwrap();
+    db.sealer().raise(swarm_core::level::CURRENT).unwrap();
+    db.put_meta(key::MEMBER, &this_member()).unwrap();
+    db
+}
+
 /// Executes all steps in `dir` and returns the resulting content.
 pub(crate) fn fill(dir: &std::path::Path) -> Expected {
     let db = StateDb::open(dir).unwrap();

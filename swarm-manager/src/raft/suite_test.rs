@@ -6,9 +6,9 @@ use openraft::{
 };
 
 use super::{
-    database::StateDb,
     log_store::{self, LogStore},
     node::StateMachine,
+    sample::open_with_journal,
     types::TypeConfig,
 };
 
@@ -19,7 +19,7 @@ impl StoreBuilder<TypeConfig, LogStore, StateMachine, tempfile::TempDir> for Fre
         &self,
     ) -> Result<(tempfile::TempDir, LogStore, StateMachine), StorageError<TypeConfig>> {
         let dir = tempfile::tempdir().unwrap();
-        let db = StateDb::open(dir.path()).unwrap();
+        let db = open_with_journal(dir.path());
         let machine = StateMachine::open(db.clone()).unwrap();
         Ok((dir, log_store::open(db).unwrap(), machine))
     }

@@ -79,7 +79,7 @@ pub(crate) fn peek<T>(
     read: impl FnOnce(&StateDb) -> io::Result<T>,
 ) -> io::Result<T> {
     quietly(|| {
-        let db = StateDb::of(open_layer(&dir.join(FILE))?, dir, sealer.clone());
+        let db = StateDb::of(open_layer(&dir.join(FILE))?, dir, sealer.clone())?;
         read(&db)
     })
 }

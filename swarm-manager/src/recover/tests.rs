@@ -168,7 +168,7 @@ fn a_cluster_with_one_manager_is_made_from_the_readable_entries() {
     let db_member = crate::raft::sample::this_member();
     let sealer = crate::raft::seal::Sealer::open(dir.path(), false, None).unwrap();
     let database = Database::open(database_file(dir.path())).unwrap();
-    let db = StateDb::of(database, dir.path(), sealer);
+    let db = StateDb::of(database, dir.path(), sealer).unwrap();
     db.put_meta(crate::raft::database::key::MEMBER, &db_member)
         .unwrap();
     drop(db);
