@@ -67,4 +67,4 @@ chmod +x "$root/init"
 trap 'rm -rf "$root" "$root.cpio"' EXIT
 # Without cx16, because QEMU's emulation of that instruction breaks newer kernels.
 qemu-system-x86_64 -m 3000 -smp 2 -cpu max,-cx16 -nographic -no-reboot \
-    -kernel "$kernel"/boot/vmlinuz-* -initrd "$root.cpio" -append "console=ttyS0 quiet panic=-1" < /dev/null
+    -kernel "$(find "$kernel" -type f -name "vmlinuz*")" -initrd "$root.cpio" -append "console=ttyS0 quiet panic=-1" < /dev/null

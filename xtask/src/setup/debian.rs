@@ -170,8 +170,8 @@ impl PrivateSource {
         Ok(madison_versions(&text))
     }
 
-    /// The first package that a package depends on.
-    pub(crate) fn dependency(&self, package: &str) -> anyhow::Result<String> {
+    /// The packages that a package depends on.
+    pub(crate) fn dependencies(&self, package: &str) -> anyhow::Result<Vec<String>> {
         let text = output(command("apt-cache").args(self.options()).args([
             "depends",
             "--important",
@@ -179,9 +179,8 @@ impl PrivateSource {
         ]))?;
         let found = text
             .lines()
-            .find_map(|line| line.trim().strip_prefix("Depends: "));
-        let found = found.with_context(|| format!("{package} depends on nothing"))?;
-        Ok(found.to_owned())
+            .filter_map(|line| line.trim().strip_prefix("Depends: "));
+        Ok(found.map(str::to_owned).collect())
     }
 
     /// Unpacks one package into a folder and installs nothing.

@@ -23,6 +23,8 @@ const SUITES: [&str; 3] = ["bookworm", "bookworm-backports", "trixie-backports"]
 const TOO_OLD: &str = "bullseye";
 /// A package that depends on the suite's newest kernel.
 const NEWEST: &str = "linux-image-cloud-amd64";
+/// Newer suites have the kernel and its modules in packages of their own.
+const PARTS: [&str; 3] = ["linux-base-", "linux-binary-", "linux-modules-"];
 /// (package, its program)
 const TOOLS: [(&str, &str); 4] = [
     ("qemu-system-x86", "qemu-system-x86_64"),
@@ -41,8 +43,8 @@ const PROGRAMS: [&str; 8] = [
     "sealed",
     "tunnels",
 ];
-/// Seconds after which a virtual machine is ended.
-const AT_MOST_S: &str = "1800";
+/// Seconds after which a virtual machine is ended. Each of the 70 tests loads the programs, which takes 40 s there.
+const AT_MOST_S: &str = "7200";
 
 pub(super) fn run(programs: &[Program]) -> anyhow::Result<Count> {
     let wanted = |program: &&Program| PROGRAMS.contains(&program.name());
@@ -101,12 +103,23 @@ fn kernel(suite: &str) -> anyhow::Result<PathBuf> {
         return Ok(folder);
     }
     let source = PrivateSource::open(suite)?;
-    let package = source.dependency(NEWEST)?;
-    let versions = source.versions(&package)?;
-    let version = versions.first().context("the suite has no kernel")?;
+    let is_image = |name: &String| name.starts_with("linux-image-");
+    let image = source.dependencies(NEWEST)?.into_iter().find(is_image);
+    let image = image.context("the suite has no kernel")?;
+    let mut packages = source.dependencies(&image)?;
+    packages.retain(|name| PARTS.iter().any(|part| name.starts_with(part)));
+    packages.push(image);
     let unfinished = folder.with_extension("new");
     fs::create_dir_all(&unfinished)?;
-    source.unpack(&package, version, &unfinished)?;
+    for package in packages {
+        let versions = source.versions(&package)?;
+        let version = versions.first().context(package.clone())?;
+        source.unpack(&package, version, &unfinished)?;
+    }
+    // Newer suites have the modules below /usr.
+    if !unfinished.join("lib").exists() {
+        fs::rename(unfinished.join("usr/lib"), unfinished.join("lib"))?;
+    }
     fs::rename(&unfinished, &folder)?;
     Ok(folder)
 }
