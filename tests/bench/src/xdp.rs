@@ -25,8 +25,10 @@ use swarm_tests_bpf::{
 
 use crate::table::{Peer, Row, Wanted, median};
 
-/// Frames per turn, about half a second.
-const FRAMES: u32 = 500_000;
+/// Frames per turn. The figures are differences between contenders, and short turns let a change of the machine's speed hit all of them alike.
+const FRAMES: u32 = 25_000;
+/// Turns of each contender per round.
+const TURNS: u32 = 10;
 /// The client's port.
 const PORT: u16 = 40_000;
 /// What a packet may cost, in nanoseconds.
@@ -89,7 +91,7 @@ pub(crate) fn measure(other: Option<&Path>, rounds: u32) -> Result<Vec<Row>> {
         all.push(contender("other program", &cluster.a, wire, program));
     }
     let frame = [ip(CLIENT, NODE_A, Body::Tcp(PORT, PUBLISHED, ACK)).sent()];
-    for _ in 0..rounds {
+    for _ in 0..rounds * TURNS {
         for one in &mut all {
             one.measure(&frame).context(one.name)?;
         }
