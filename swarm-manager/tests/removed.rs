@@ -15,6 +15,7 @@ use crate::host::{
     fixtures::{service, three},
     until, within,
 };
+use futures::{StreamExt as _, stream::BoxStream};
 use swarm_core::{
     ca::RemovedNodes,
     control::{self, ControlError, Reason},
@@ -185,6 +186,8 @@ struct Witness {
     removed: RemovedNodes,
     accomplice: bool,
     asked: Arc<AtomicUsize>,
+    /// Messages that were answered in a stream.
+    streamed: Arc<AtomicUsize>,
 }
 
 impl Witness {
@@ -197,6 +200,16 @@ impl Witness {
         }
     }
 
+    fn acknowledgement(&self) -> Result<RaftMessage, Status> {
+        if !self.accomplice {
+            return Err(Status::unavailable("not simulated"));
+        }
+        Ok(RaftMessage {
+            body: b"\x67Success".to_vec(), // in CBOR
+            ..RaftMessage::default()
+        })
+    }
+
     fn asked(&self) -> usize {
         self.asked.load(Ordering::SeqCst)
     }
@@ -204,6 +217,24 @@ impl Witness {
 
 #[tonic::async_trait]
 impl Raft for Witness {
+    type AppendStreamStream = BoxStream<'static, Result<RaftMessage, Status>>;
+
+    /// Answers two messages, and ends the call at the third.
+    async fn append_stream(
+        &self,
+        request: Request<Streaming<RaftMessage>>,
+    ) -> Result<Response<Self::AppendStreamStream>, Status> {
+        let witness = self.clone();
+        let replies = request.into_inner().enumerate().map(move |(number, _)| {
+            if number == 2 {
+                return Err(Status::unavailable("the stream breaks"));
+            }
+            witness.streamed.fetch_add(1, Ordering::SeqCst);
+            witness.acknowledgement()
+        });
+        Ok(Response::new(replies.boxed()))
+    }
+
     async fn join(
         &self,
         _: Request<wire::JoinRequest>,
@@ -227,15 +258,7 @@ impl Raft for Witness {
         &self,
         _request: Request<RaftMessage>,
     ) -> Result<Response<RaftMessage>, Status> {
-        if !self.accomplice {
-            return Err(Status::unavailable("not simulated"));
-        }
-        let success = b"\x67Success".to_vec(); // in CBOR
-        Ok(Response::new(RaftMessage {
-            target: 0,
-            body: success,
-            feature_level: 0,
-        }))
+        self.acknowledgement().map(Response::new)
     }
 
     async fn vote(&self, _request: Request<RaftMessage>) -> Result<Response<RaftMessage>, Status> {
@@ -365,4 +388,50 @@ async fn a_leader_that_lost_its_majority_asks_for_removed_nodes_before_it_counts
     assert_eq!(refused.unwrap_err().reason, Some(Reason::NoLeader));
     assert!(witness.asked() > 0);
     assert!(!leader.local().status().await.unwrap().leader);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_stream_of_appends_that_was_opened_before_a_removal_is_refused_after_it() {
+    let [first, second, third] = three().await;
+    let (control, removed) = (first.control(), identity(&third));
+    let channel = tls::any_manager(second.addr.to_string(), &removed).unwrap();
+    let (messages, queue) = futures::channel::mpsc::unbounded();
+    let opened = RaftClient::new(channel).append_stream(queue).await;
+    let mut replies = opened.unwrap().into_inner();
+    let id = node_id(&removed);
+    demote(&control, &id).await;
+    third.kill().await;
+    control.remove_node(id.as_str(), true).await.unwrap();
+    until("the follower to apply the removal", async || {
+        speak(&removed, second.addr).await == Heard::No
+    })
+    .await;
+    messages.unbounded_send(RaftMessage::default()).unwrap();
+    let refused = within("an answer", replies.message()).await.unwrap_err();
+    assert_eq!(refused.code(), Code::PermissionDenied, "{refused}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn entries_travel_in_a_stream_and_no_write_fails_when_it_breaks() {
+    let [leader, second, third] = three().await;
+    let follower = Witness {
+        accomplice: true,
+        ..Witness::default()
+    };
+    let (its, at) = (identity(&second), second.addr);
+    second.kill().await;
+    serve(follower.clone(), &its, at).await;
+    let streamed = || follower.streamed.load(Ordering::SeqCst);
+    let (control, written) = (leader.control(), AtomicUsize::new(0));
+    let write = async || {
+        let name = format!("web{}", written.fetch_add(1, Ordering::SeqCst));
+        let spec = service(&name, 0);
+        Box::pin(control.create_service(&spec)).await.unwrap();
+        streamed()
+    };
+    until("the first stream", async || write().await > 0).await;
+    // From now on every write needs the simulated follower.
+    third.kill().await;
+    let before = streamed();
+    until("three more streams", async || write().await > before + 6).await;
 }

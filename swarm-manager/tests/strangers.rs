@@ -321,6 +321,7 @@ async fn a_stranger_cannot_send_pings_without_end() {
 const CALLS: &[&str] = &[
     "Raft/Join",
     "Raft/AppendEntries",
+    "Raft/AppendStream",
     "Raft/Vote",
     "Raft/PreVote",
     "Raft/TransferLeader",

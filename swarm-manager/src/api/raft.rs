@@ -3,6 +3,7 @@
 
 use std::{net::SocketAddr, sync::Arc};
 
+use futures::{StreamExt as _, TryStreamExt as _, stream::BoxStream};
 use openraft::{
     raft::{AppendEntriesRequest, TransferLeaderRequest, VoteRequest},
     storage::Snapshot,
@@ -128,6 +129,8 @@ fn failed(error: impl std::fmt::Display) -> Status {
 
 #[tonic::async_trait]
 impl raft_server::Raft for RaftApi {
+    type AppendStreamStream = BoxStream<'static, Result<RaftMessage, Status>>;
+
     async fn join(
         &self,
         request: Request<wire::JoinRequest>,
@@ -184,6 +187,23 @@ impl raft_server::Raft for RaftApi {
         let (running, entries) = self.receive(request, what).await?;
         let answer = running.raft.append_entries(entries).await;
         reply(&answer.map_err(refuse)?)
+    }
+
+    /// Each message is checked like a call of its own, because its sender may have been removed since the stream began.
+    async fn append_stream(
+        &self,
+        request: Request<Streaming<RaftMessage>>,
+    ) -> Result<Response<Self::AppendStreamStream>, Status> {
+        let caller = caller::of_request(&request)?;
+        let (running, _sender) = self.hear(caller.clone()).await?;
+        let api = self.clone();
+        let replies = request.into_inner().and_then(move |message| {
+            let (api, mut request) = (api.clone(), Request::new(message));
+            request.extensions_mut().insert(caller.clone());
+            async move { Ok(api.append_entries(request).await?.into_inner()) }
+        });
+        let stopped = running.stop.clone().cancelled_owned();
+        Ok(Response::new(replies.take_until(stopped).boxed()))
     }
 
     async fn vote(&self, request: Request<RaftMessage>) -> Result<Response<RaftMessage>, Status> {

@@ -8,6 +8,7 @@
 
 pub(crate) mod database;
 mod journal;
+mod line;
 pub(crate) mod log_store;
 mod log_writer;
 pub(crate) mod news;

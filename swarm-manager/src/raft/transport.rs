@@ -30,9 +30,10 @@ use swarm_proto::{
 };
 use tokio::sync::{mpsc, watch};
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::{Request, Response, Status, transport::Channel};
+use tonic::{Response, Status, transport::Channel};
 
 use super::{
+    line::Line,
     news::News,
     snapshot::{SnapshotData, header, pieces},
     types::{LogId, Member, RaftId, TypeConfig, Vote, decode, encode},
@@ -95,6 +96,7 @@ impl RaftNetworkFactory<TypeConfig> for Transport {
             target,
             peer,
             all: self.clone(),
+            line: Line::default(),
         }
     }
 }
@@ -178,6 +180,8 @@ pub(crate) struct Connection {
     target: RaftId,
     peer: Arc<Peer>,
     all: Transport,
+    /// For messages with entries.
+    line: Line,
 }
 
 impl Connection {
@@ -205,7 +209,7 @@ impl Connection {
         way: &Way,
         request: &Q,
         limit: Duration,
-        send: impl FnOnce(RaftClient<Channel>, Request<RaftMessage>) -> F,
+        send: impl FnOnce(RaftClient<Channel>, RaftMessage) -> F,
     ) -> Result<A, RPCError<TypeConfig>>
     where
         Q: Serialize,
@@ -219,7 +223,7 @@ impl Connection {
                 body: encode(request)?,
                 feature_level: 0,
             };
-            let reply = send(way.client()?, Request::new(message)).await;
+            let reply = send(way.client()?, message).await;
             way.answered();
             let reply = reply.map_err(io::Error::other)?;
             self.catch_up().await;
@@ -279,16 +283,23 @@ impl RaftNetworkV2<TypeConfig> for Connection {
         option: RPCOption,
     ) -> Result<AppendEntriesResponse<TypeConfig>, RPCError<TypeConfig>> {
         let last = shorten(&mut rpc);
-        let (way, limit) = if rpc.entries.is_empty() {
-            (&self.peer.short, option.hard_ttl())
-        } else {
-            (&self.peer.long, option.hard_ttl().max(APPEND_TIMEOUT))
-        };
-        let answer = self
-            .call(way, &rpc, limit, |mut client, message| async move {
+        let answer = if rpc.entries.is_empty() {
+            let (way, limit) = (&self.peer.short, option.hard_ttl());
+            self.call(way, &rpc, limit, |mut client, message| async move {
                 client.append_entries(message).await
             })
-            .await?;
+            .await?
+        } else {
+            let (way, limit) = (&self.peer.long, option.hard_ttl().max(APPEND_TIMEOUT));
+            let mut line = std::mem::take(&mut self.line);
+            let answer = self
+                .call(way, &rpc, limit, |client, message| {
+                    line.append(client, message)
+                })
+                .await;
+            self.line = line;
+            answer?
+        };
         Ok(match (answer, last) {
             (AppendEntriesResponse::Success, Some(last)) => {
                 AppendEntriesResponse::PartialSuccess(Some(last))

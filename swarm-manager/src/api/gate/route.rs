@@ -60,7 +60,9 @@ pub(super) fn route(path: &str) -> Option<Route> {
     };
     let streams = matches!(
         (service, name),
-        ("Dispatcher", "Session") | ("Logs", "Publish") | ("Raft", "InstallSnapshot")
+        ("Dispatcher", "Session")
+            | ("Logs", "Publish")
+            | ("Raft", "AppendStream" | "InstallSnapshot")
     );
     Some(Route {
         method,
@@ -129,6 +131,7 @@ mod tests {
             ("/swarm.v1.Logs/Subscribe", false, false, true, true),
             ("/swarm.v1.Control/GetCluster", false, false, true, true),
             ("/swarm.v1.Raft/AppendEntries", false, false, true, true),
+            ("/swarm.v1.Raft/AppendStream", false, false, true, true),
             ("/swarm.v1.Local/Init", false, false, false, true),
         ];
         for (path, nobody, worker, manager, local) in rows {
