@@ -388,6 +388,30 @@ async fn logs_reach_their_reader() {
     host.stop().await;
 }
 
+/// The leader's queue for a reader holds 16 batches.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_log_names_each_of_many_absent_nodes() {
+    let host = Host::start().await;
+    host.init().await;
+    let absent = (b'a'..=b'z').map(|letter| char::from(letter).to_string().repeat(25));
+    let selector = LogSelector {
+        nodes: absent.map(|id| id.parse().unwrap()).collect(),
+        ..LogSelector::default()
+    };
+    let (logs, options) = (
+        LogsClient::new(tls::unix(&host.socket())),
+        LogQuery::default(),
+    );
+    let reader = within("an answer", logs.subscribe(&selector, &options)).await;
+    let mut reader = reader.unwrap();
+    for node in &selector.nodes {
+        let batch = within("a warning", reader.next()).await.unwrap().unwrap();
+        assert_eq!(batch.warning, Some(format!("node {node} is not available")));
+    }
+    assert_eq!(within("the end", reader.next()).await.unwrap(), None);
+    host.stop().await;
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn a_failed_init_or_start_names_the_cause_and_leaves_no_state() {
     let host = Host::start().await;
