@@ -21,13 +21,42 @@ pub enum LogTarget {
     Journald,
     /// To a syslog server.
     Syslog {
-        /// `unixgram:///path`, `unix:///path`, `udp://host:port` or `tcp://host:port`. Empty means the node's own server.
+        /// `unixgram:///path`, `unix:///path`, or `udp://`, `tcp://` or `tcp+tls://` with `host:port`. Empty means the node's own server.
         address: String,
         /// The facility's number (RFC 5424 section 6.2.1).
         facility: u8,
+        /// The form of each entry.
+        #[serde(default)]
+        format: SyslogFormat,
+        /// Present exactly for `tcp+tls://`.
+        #[serde(default)]
+        tls: Option<SyslogTls>,
     },
     /// Nowhere: the output is lost.
     Discard,
+}
+
+/// The values of `syslog-format`.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum SyslogFormat {
+    /// As syslog(3) writes it: RFC 3164 without a host name.
+    #[default]
+    Unix,
+    /// RFC 3164 section 4.1.2.
+    Rfc3164,
+    /// RFC 5424 section 6, with whole seconds.
+    Rfc5424,
+    /// The same with microseconds.
+    Rfc5424Micro,
+}
+
+/// The PEM files for TLS to a syslog server, as paths on the node.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SyslogTls {
+    /// The authorities that may have signed the server's certificate. `None` means those that the node trusts.
+    pub ca_cert: Option<String>,
+    /// The client's certificate and its key.
+    pub identity: Option<(String, String)>,
 }
 
 /// A log driver with its options.
@@ -83,9 +112,23 @@ const DRIVERS: [(&str, &[&str]); 5] = [
     (NO_LOG, &[]),
     (
         "syslog",
-        &["tag", "labels", "env", "syslog-address", "syslog-facility"],
+        &[
+            "tag",
+            "labels",
+            "env",
+            "syslog-address",
+            "syslog-facility",
+            "syslog-format",
+            TLS_CA_CERT,
+            TLS_CERT,
+            TLS_KEY,
+        ],
     ),
 ];
+
+const TLS_CA_CERT: &str = "syslog-tls-ca-cert";
+const TLS_CERT: &str = "syslog-tls-cert";
+const TLS_KEY: &str = "syslog-tls-key";
 
 /// The driver that writes nothing.
 const NO_LOG: &str = "none";
@@ -144,7 +187,7 @@ impl LogPlan {
             render(tag, &TagFields::default())?;
         }
         Ok(Self {
-            target: target(name, option("syslog-address"), option("syslog-facility"))?,
+            target: target(name, &option)?,
             max_size: max_size.or_else(|| local.then_some(LOCAL_MAX_SIZE)),
             max_files: max_files.or_else(|| local.then_some(LOCAL_MAX_FILES)),
             tag,
@@ -219,20 +262,59 @@ fn render(template: &str, fields: &TagFields<'_>) -> Result<String, LogRefusal> 
     Ok(text + rest)
 }
 
-fn target(
-    name: &str,
-    address: Option<&String>,
-    facility: Option<&String>,
-) -> Result<LogTarget, LogRefusal> {
+/// Gives the value of an option, unless it is missing or empty.
+type Options<'a, 'v> = &'a dyn Fn(&str) -> Option<&'v String>;
+
+fn target(name: &str, option: Options<'_, '_>) -> Result<LogTarget, LogRefusal> {
     Ok(match name {
         "journald" => LogTarget::Journald,
         NO_LOG => LogTarget::Discard,
-        "syslog" => LogTarget::Syslog {
-            address: address.map_or(Ok(String::new()), |text| syslog_address(text))?,
-            facility: facility.map_or(Ok(DAEMON), |text| syslog_facility(text))?,
-        },
+        "syslog" => {
+            let address = option("syslog-address").map(|text| syslog_address(text));
+            let address = address.transpose()?.unwrap_or_default();
+            LogTarget::Syslog {
+                facility: option("syslog-facility")
+                    .map_or(Ok(DAEMON), |text| syslog_facility(text))?,
+                format: syslog_format(option("syslog-format").map_or("", String::as_str))?,
+                tls: syslog_tls(&address, option)?,
+                address,
+            }
+        }
         _ => LogTarget::Files,
     })
+}
+
+fn syslog_format(text: &str) -> Result<SyslogFormat, LogRefusal> {
+    match text {
+        "" => Ok(SyslogFormat::Unix),
+        "rfc3164" => Ok(SyslogFormat::Rfc3164),
+        "rfc5424" => Ok(SyslogFormat::Rfc5424),
+        "rfc5424micro" => Ok(SyslogFormat::Rfc5424Micro),
+        _ => Err(LogRefusal::Value {
+            option: "syslog-format".to_owned(),
+            reason: format!("'{text}' is not one of rfc3164, rfc5424 and rfc5424micro"),
+        }),
+    }
+}
+
+fn syslog_tls(address: &str, option: Options<'_, '_>) -> Result<Option<SyslogTls>, LogRefusal> {
+    let refuse = |option: &str, reason: &str| LogRefusal::Value {
+        option: option.to_owned(),
+        reason: reason.to_owned(),
+    };
+    let is_secure = address.starts_with("tcp+tls://");
+    let file = |name: &str| match option(name) {
+        Some(_) if !is_secure => Err(refuse(name, "it needs a syslog-address with tcp+tls://")),
+        Some(path) if !path.starts_with('/') => Err(refuse(name, "the path is not absolute")),
+        path => Ok(path.cloned()),
+    };
+    let identity = match (file(TLS_CERT)?, file(TLS_KEY)?) {
+        (Some(_), None) => return Err(refuse(TLS_CERT, "it needs syslog-tls-key")),
+        (None, Some(_)) => return Err(refuse(TLS_KEY, "it needs syslog-tls-cert")),
+        (cert, key) => cert.zip(key),
+    };
+    let ca_cert = file(TLS_CA_CERT)?;
+    Ok(is_secure.then_some(SyslogTls { ca_cert, identity }))
 }
 
 /// Checks the address of a syslog server.
@@ -245,7 +327,7 @@ fn syslog_address(text: &str) -> Result<String, LogRefusal> {
     match scheme {
         "unix" | "unixgram" if rest.starts_with('/') => Ok(text.to_owned()),
         "unix" | "unixgram" => Err(refuse(format!("'{rest}' is not an absolute path"))),
-        "tcp" | "udp" => match with_port(rest) {
+        "tcp" | "tcp+tls" | "udp" => match with_port(rest) {
             Some(server) => Ok(format!("{scheme}://{server}")),
             None => Err(refuse(format!("'{rest}' is not a host with a port"))),
         },
@@ -360,8 +442,8 @@ mod tests {
             ),
             (
                 "syslog",
-                &[("syslog-address", "tcp+tls://192.0.2.1:514")],
-                "invalid log opt 'syslog-address': unsupported scheme: 'tcp+tls'",
+                &[("syslog-address", "sctp://192.0.2.1:514")],
+                "invalid log opt 'syslog-address': unsupported scheme: 'sctp'",
             ),
             (
                 "syslog",
@@ -425,8 +507,31 @@ mod tests {
             let target = LogTarget::Syslog {
                 address: expected.0.to_owned(),
                 facility: expected.1,
+                format: SyslogFormat::Unix,
+                tls: None,
             };
             assert_eq!(plan.target, target);
+        }
+    }
+
+    #[test]
+    fn options_of_tls_that_would_have_no_effect_are_refused() {
+        let secure = ("syslog-address", "tcp+tls://logs");
+        for (options, expected) in [
+            (
+                [("syslog-address", "tcp://logs"), (TLS_CA_CERT, "/ca")],
+                "it needs a syslog-address with tcp+tls://",
+            ),
+            ([secure, (TLS_CA_CERT, "ca")], "the path is not absolute"),
+            ([secure, (TLS_CERT, "/cert")], "it needs syslog-tls-key"),
+            ([secure, (TLS_KEY, "/key")], "it needs syslog-tls-cert"),
+            (
+                [secure, ("syslog-format", "json")],
+                "rfc5424 and rfc5424micro",
+            ),
+        ] {
+            let refused = LogPlan::of(Some(&driver("syslog", &options))).unwrap_err();
+            assert!(refused.to_string().ends_with(expected), "{refused}");
         }
     }
 

@@ -76,7 +76,7 @@ pub enum Error {
     #[error(transparent)]
     LogDriver(#[from] LogRefusal),
     #[error("failed to initialize logging driver: {reason}")]
-    Logger { reason: &'static str },
+    Logger { reason: String },
     #[error("configured logging driver does not support reading")]
     LogsNotKept,
     #[error("failed to create task for container: {message}")]

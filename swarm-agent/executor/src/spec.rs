@@ -149,27 +149,27 @@ pub struct PullRequest {
     pub auth: Option<RegistryCredentials>,
 }
 
+/// What a user shows a registry.
 #[derive(Clone, derive_more::Debug, PartialEq, Eq)]
-pub struct RegistryCredentials {
-    pub username: String,
-    #[debug(skip)]
-    pub password: String,
+pub enum RegistryCredentials {
+    Password {
+        username: String,
+        #[debug(skip)]
+        password: String,
+    },
+    /// What a registry has given at `docker login`. Its authorization server exchanges it for an access token.
+    IdentityToken(#[debug(skip)] String),
+    /// What the registry itself takes as a bearer token. Docker calls it `registrytoken`.
+    AccessToken(#[debug(skip)] String),
 }
 
-/// The user whose password is an identity token, as Docker's credential helpers name it.
-const TOKEN_USER: &str = "<token>";
-
 impl RegistryCredentials {
-    /// The token that a registry has given at `docker login`, to be used instead of the password.
-    pub fn of_identity_token(token: String) -> Self {
-        Self {
-            username: TOKEN_USER.to_owned(),
-            password: token,
+    /// A user with a password. Docker's credential helpers give an identity token as the password of the user `<token>`.
+    pub fn of_user(username: String, password: String) -> Self {
+        if username == "<token>" {
+            return Self::IdentityToken(password);
         }
-    }
-
-    pub(crate) fn identity_token(&self) -> Option<&str> {
-        (self.username == TOKEN_USER).then_some(&self.password)
+        Self::Password { username, password }
     }
 }
 

@@ -36,6 +36,12 @@ pub(crate) fn rfc3164(time: Timestamp) -> String {
     )
 }
 
+/// The time of RFC 5424 section 6.2.3, with so many fractional digits.
+pub(crate) fn rfc5424(time: Timestamp, digits: usize) -> String {
+    let time = jiff::Timestamp::from_nanosecond(i128::from(time.0));
+    format!("{:.digits$}", time.unwrap_or_default())
+}
+
 /// `None` if the text is not RFC 3339.
 pub(crate) fn parse(text: &str) -> Option<Timestamp> {
     let parsed: jiff::Timestamp = text.parse().ok()?;

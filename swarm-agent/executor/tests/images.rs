@@ -315,7 +315,7 @@ async fn a_registry_that_refuses_or_sends_wrong_content_fails_the_pull() {
          Content-Length: 2\r\nConnection: close\r\n\r\n{}";
     let refusing = serve(challenge).await;
     let lying = serve(lie).await;
-    let credentials = RegistryCredentials {
+    let credentials = RegistryCredentials::Password {
         username: "u".into(),
         password: "secret".into(),
     };

@@ -399,10 +399,8 @@ impl Host for LocalHost {
     }
 
     async fn log_in(&self, login: &Login) -> Result<(), HostError> {
-        let credentials = RegistryCredentials {
-            username: login.username.clone(),
-            password: login.password.clone(),
-        };
+        let credentials =
+            RegistryCredentials::of_user(login.username.clone(), login.password.clone());
         let registry = login.registry();
         let registries = self.member.parts().options.registries();
         let known = executor::log_in(registry, &credentials, &registries).await;

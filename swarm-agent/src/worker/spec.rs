@@ -297,13 +297,14 @@ pub(crate) fn credentials(encoded: &str) -> Option<RegistryCredentials> {
             .filter(|text| !text.is_empty())
             .map(str::to_owned)
     };
-    if let Some(token) = text("identitytoken") {
-        return Some(RegistryCredentials::of_identity_token(token));
+    if let Some(token) = text("registrytoken") {
+        return Some(RegistryCredentials::AccessToken(token));
     }
-    Some(RegistryCredentials {
-        username: text("username")?,
-        password: text("password").unwrap_or_default(),
-    })
+    if let Some(token) = text("identitytoken") {
+        return Some(RegistryCredentials::IdentityToken(token));
+    }
+    let password = text("password").unwrap_or_default();
+    Some(RegistryCredentials::of_user(text("username")?, password))
 }
 
 #[cfg(test)]
@@ -504,13 +505,15 @@ mod tests {
     }
 
     #[test]
-    fn an_identity_token_goes_before_the_password() {
+    fn tokens_go_before_the_password() {
         let sent = |json: &str| credentials(&URL_SAFE.encode(json));
-        let token = Some(RegistryCredentials::of_identity_token("t".to_owned()));
+        let token = Some(RegistryCredentials::IdentityToken("t".to_owned()));
         assert_eq!(sent(r#"{"username":"u","identitytoken":"t"}"#), token);
         assert_eq!(sent(r#"{"IdentityToken":"t"}"#), token);
         let user = sent(r#"{"Username":"u","Password":"p","identitytoken":""}"#).unwrap();
-        assert_eq!((&*user.username, &*user.password), ("u", "p"));
+        assert_eq!(user, RegistryCredentials::of_user("u".into(), "p".into()));
+        let access = Some(RegistryCredentials::AccessToken("a".to_owned()));
+        assert_eq!(sent(r#"{"identitytoken":"t","registrytoken":"a"}"#), access);
         assert_eq!(sent("{}"), None);
     }
 }

@@ -199,20 +199,21 @@ impl Repository {
         Err(self.failure(&error))
     }
 
-    /// The user's password, or the access token that the user's identity token is worth.
+    /// The user's password or access token, or the access token that the user's identity token is worth.
     async fn auth(&self, reference: &Reference) -> Result<RegistryAuth, PullFailure> {
-        let Some(user) = &self.credentials else {
-            return Ok(RegistryAuth::Anonymous);
-        };
-        let Some(identity) = user.identity_token() else {
-            return Ok(RegistryAuth::Basic(
-                user.username.clone(),
-                user.password.clone(),
-            ));
+        let identity = match self.credentials.clone() {
+            None => return Ok(RegistryAuth::Anonymous),
+            Some(RegistryCredentials::Password { username, password }) => {
+                return Ok(RegistryAuth::Basic(username, password));
+            }
+            Some(RegistryCredentials::AccessToken(token)) => {
+                return Ok(RegistryAuth::Bearer(token));
+            }
+            Some(RegistryCredentials::IdentityToken(token)) => token,
         };
         let failed = |error: reqwest::Error| self.failure(&error.into());
         let api = self.url(reference, "");
-        let request = token::request(&self.http, &api, reference.repository(), identity).await;
+        let request = token::request(&self.http, &api, reference.repository(), &identity).await;
         let Some(request) = request.map_err(failed)? else {
             return Ok(RegistryAuth::Anonymous);
         };

@@ -1,12 +1,16 @@
-//! The connection to a syslog server at `tcp://`, `udp://` or `unix://`. It is made with the first line, and again after a failure.
+//! The connection to a syslog server at `tcp://`, `tcp+tls://`, `udp://` or `unix://`. It is made with the first line, and again after a failure.
 
 use std::io::{self, Write as _};
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, TcpStream, ToSocketAddrs as _, UdpSocket};
 use std::os::fd::AsRawFd as _;
 use std::os::unix::net::UnixStream;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use nix::sys::socket::{self, AddressFamily, SockFlag, SockType, UnixAddr};
+use rustls::ClientConfig;
+
+use super::tls::Session;
 
 /// How long a server may take for a line before it is no longer waited for.
 pub(super) const PATIENCE: Duration = Duration::from_secs(1);
@@ -16,6 +20,7 @@ const PAUSE_FACTOR: u32 = 20;
 #[derive(Debug)]
 pub(super) struct Connection {
     address: String,
+    tls: Option<Arc<ClientConfig>>,
     socket: Option<Socket>,
     /// Lines before this moment are not sent.
     paused_until: Instant,
@@ -24,20 +29,22 @@ pub(super) struct Connection {
 #[derive(Debug)]
 enum Socket {
     Tcp(TcpStream),
+    Tls(Box<Session>),
     Udp(UdpSocket),
     Unix(UnixStream),
 }
 
 impl Connection {
-    pub(super) fn to(address: &str) -> Self {
+    pub(super) fn to(address: &str, tls: Option<Arc<ClientConfig>>) -> Self {
         Self {
             address: address.to_owned(),
+            tls,
             socket: None,
             paused_until: Instant::now(),
         }
     }
 
-    /// Sends an entry, which may be lost.
+    /// Sends an entry, which may be lost. In a stream it must show where it ends.
     pub(super) fn send(&mut self, entry: &[u8]) {
         let begin = Instant::now();
         if begin < self.paused_until {
@@ -47,7 +54,9 @@ impl Connection {
         let sent = match self.socket.take().map(|socket| socket.send(entry)) {
             Some(Ok(socket)) => Ok(socket),
             Some(Err(late)) if late.kind() == io::ErrorKind::WouldBlock => Err(late),
-            Some(Err(_)) | None => Socket::open(&self.address).and_then(|new| new.send(entry)),
+            Some(Err(_)) | None => {
+                Socket::open(&self.address, self.tls.as_ref()).and_then(|new| new.send(entry))
+            }
         };
         match sent {
             Ok(socket) => self.socket = Some(socket),
@@ -56,17 +65,30 @@ impl Connection {
     }
 }
 
+impl Drop for Connection {
+    fn drop(&mut self) {
+        if let Some(Socket::Tls(session)) = self.socket.take() {
+            // Nothing else could be done for the last lines.
+            drop(session.close());
+        }
+    }
+}
+
 impl Socket {
-    fn open(address: &str) -> io::Result<Self> {
+    fn open(address: &str, tls: Option<&Arc<ClientConfig>>) -> io::Result<Self> {
         let (scheme, place) = address.split_once("://").unwrap_or_default();
         if scheme == "unix" {
             return Self::unix(place);
         }
         let mut opened = Err(io::ErrorKind::NotFound.into());
         for server in place.to_socket_addrs()? {
-            opened = opened.or_else(|_| match scheme {
-                "tcp" => Self::tcp(server),
-                _ => Self::udp(server),
+            opened = opened.or_else(|_| match (scheme, tls) {
+                ("udp", _) => Self::udp(server),
+                (_, None) => Ok(Self::Tcp(Self::tcp(server)?)),
+                (_, Some(tls)) => {
+                    let session = Session::open(tls, place, Self::tcp(server)?)?;
+                    Ok(Self::Tls(Box::new(session)))
+                }
             });
         }
         opened
@@ -81,10 +103,10 @@ impl Socket {
         Ok(Self::Unix(stream))
     }
 
-    fn tcp(server: SocketAddr) -> io::Result<Self> {
+    fn tcp(server: SocketAddr) -> io::Result<TcpStream> {
         let stream = TcpStream::connect_timeout(&server, PATIENCE)?;
         stream.set_write_timeout(Some(PATIENCE))?;
-        Ok(Self::Tcp(stream))
+        Ok(stream)
     }
 
     fn udp(server: SocketAddr) -> io::Result<Self> {
@@ -98,11 +120,12 @@ impl Socket {
         Ok(Self::Udp(socket))
     }
 
-    /// Returns the socket if it can take the next entry. In a stream, a newline ends each (RFC 6587 section 3.4.2).
+    /// Returns the socket if it can take the next entry.
     fn send(mut self, entry: &[u8]) -> io::Result<Self> {
         match &mut self {
-            Self::Tcp(stream) => stream.write_all(&[entry, b"\n"].concat())?,
-            Self::Unix(stream) => stream.write_all(&[entry, b"\n"].concat())?,
+            Self::Tcp(stream) => stream.write_all(entry)?,
+            Self::Tls(session) => session.send(entry)?,
+            Self::Unix(stream) => stream.write_all(entry)?,
             // The first error may be the refusal of an earlier datagram, which a new socket would not mend.
             Self::Udp(socket) => drop(socket.send(entry).or_else(|_| socket.send(entry))?),
         }
@@ -119,9 +142,9 @@ mod tests {
 
     /// Sends two entries and hangs up.
     fn send_to(address: &str) {
-        let mut connection = Connection::to(address);
-        connection.send(b"one");
-        connection.send(b"two");
+        let mut connection = Connection::to(address, None);
+        connection.send(b"one\n");
+        connection.send(b"two\n");
         assert!(connection.socket.is_some(), "{address}");
     }
 
@@ -151,7 +174,7 @@ mod tests {
         ));
         let mut buffer = [0; 9];
         let length = udp.recv(&mut buffer).unwrap();
-        assert_eq!(&buffer[..length], b"one");
+        assert_eq!(&buffer[..length], b"one\n");
     }
 
     #[test]
@@ -160,16 +183,16 @@ mod tests {
         let path = folder.path().join("log");
         let server = UnixListener::bind(&path).unwrap();
         server.set_nonblocking(true).unwrap();
-        let mut connection = Connection::to(&format!("unix://{}", path.display()));
-        connection.send(b"one");
+        let mut connection = Connection::to(&format!("unix://{}", path.display()), None);
+        connection.send(b"one\n");
         let (first, _) = server.accept().unwrap();
         first.shutdown(std::net::Shutdown::Both).unwrap();
-        connection.send(b"two");
+        connection.send(b"two\n");
         let (second, _) = server.accept().unwrap();
         while connection.socket.is_some() {
-            connection.send(b"more");
+            connection.send(b"more\n");
         }
-        connection.send(b"lost");
+        connection.send(b"lost\n");
         assert!(
             server.accept().is_err(),
             "no new connection during the pause"

@@ -7,11 +7,11 @@ use std::os::unix::net::UnixDatagram;
 use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
-use swarm_core::logs::{LogPlan, LogTarget};
+use swarm_core::logs::{LogPlan, LogTarget, SyslogFormat};
 use swarm_core::model::LogDriver;
 
-use super::LogSource;
 use super::connection::{Connection, PATIENCE};
+use super::{LogSource, tls};
 use crate::{Error, Timestamp, time};
 
 const JOURNAL: &str = "/run/systemd/journal/socket";
@@ -28,6 +28,12 @@ pub(crate) fn check_logger(driver: Option<&LogDriver>) -> Result<(), Error> {
             PathBuf::from(JOURNAL),
             "journald is not enabled on this host",
         ),
+        LogTarget::Syslog {
+            tls: Some(files), ..
+        } => {
+            let reason = tls::config(&files).err().map(|error| error.to_string());
+            return reason.map_or(Ok(()), |reason| Err(Error::Logger { reason }));
+        }
         LogTarget::Syslog { address, .. } => {
             let stream = address.strip_prefix("unix://").map(PathBuf::from);
             match stream.or_else(|| local_server(&address)) {
@@ -39,6 +45,7 @@ pub(crate) fn check_logger(driver: Option<&LogDriver>) -> Result<(), Error> {
     if path.exists() {
         Ok(())
     } else {
+        let reason = reason.to_owned();
         Err(Error::Logger { reason })
     }
 }
@@ -81,10 +88,16 @@ enum Server {
 enum Form {
     /// The fields that all entries have.
     Journal(Vec<u8>),
-    Syslog {
-        facility: u8,
-        tag: String,
-    },
+    Syslog(Syslog),
+}
+
+#[derive(Debug)]
+struct Syslog {
+    facility: u8,
+    format: SyslogFormat,
+    address: String,
+    host: String,
+    tag: String,
 }
 
 impl Forward {
@@ -103,13 +116,25 @@ impl Forward {
                 }
                 (Server::local(journal)?, Form::Journal(fields))
             }
-            LogTarget::Syslog { address, facility } => {
+            LogTarget::Syslog {
+                address,
+                facility,
+                format,
+                tls,
+            } => {
+                let tls = tls.as_ref().map(tls::config).transpose()?;
                 let server = match local_server(address) {
                     Some(path) => Server::local(&path)?,
-                    None => Server::Connected(Connection::to(address)),
+                    None => Server::Connected(Connection::to(address, tls)),
                 };
-                let (facility, tag) = (*facility, origin.tag.clone());
-                (server, Form::Syslog { facility, tag })
+                let form = Syslog {
+                    facility: *facility,
+                    format: *format,
+                    address: address.clone(),
+                    host: nix::unistd::gethostname()?.to_string_lossy().into_owned(),
+                    tag: origin.tag.clone(),
+                };
+                (server, Form::Syslog(form))
             }
         };
         Ok(Some(Self {
@@ -160,13 +185,45 @@ impl Form {
                 add_field(&mut entry, "MESSAGE", text);
                 entry
             }
-            // The form that syslog(3) has, as Docker sends it (RFC 3164 section 4.1.2, without a host name).
-            Self::Syslog { facility, tag } => {
-                let priority = facility * 8 + severity;
-                let (written, process) = (time::rfc3164(time), std::process::id());
-                let head = format!("<{priority}>{written} {tag}[{process}]: ");
-                [head.as_bytes(), text].concat()
+            Self::Syslog(syslog) => {
+                syslog.framed(&[syslog.head(severity, time).as_bytes(), text].concat())
             }
+        }
+    }
+}
+
+impl Syslog {
+    /// What comes before the text. As in Docker, the tag is also the message's identifier of RFC 5424.
+    fn head(&self, severity: u8, time: Timestamp) -> String {
+        let Self { host, tag, .. } = self;
+        let (priority, process) = (self.facility * 8 + severity, std::process::id());
+        let new = |digits| {
+            let written = time::rfc5424(time, digits);
+            format!("<{priority}>1 {written} {host} {tag} {process} {tag} - ")
+        };
+        let old = |host: &str| {
+            format!(
+                "<{priority}>{} {host}{tag}[{process}]: ",
+                time::rfc3164(time)
+            )
+        };
+        match self.format {
+            SyslogFormat::Unix => old(""),
+            SyslogFormat::Rfc3164 => old(&format!("{host} ")),
+            SyslogFormat::Rfc5424 => new(0),
+            SyslogFormat::Rfc5424Micro => new(6),
+        }
+    }
+
+    /// Marks the end of a message in a stream: by its length (RFC 5425 section 4.3), or by a newline (RFC 6587 section 3.4.2).
+    fn framed(&self, message: &[u8]) -> Vec<u8> {
+        let (scheme, _) = self.address.split_once("://").unwrap_or_default();
+        match (scheme, self.format) {
+            ("tcp+tls", SyslogFormat::Rfc5424 | SyslogFormat::Rfc5424Micro) => {
+                [format!("{} ", message.len()).as_bytes(), message].concat()
+            }
+            ("tcp+tls" | "tcp" | "unix", _) => [message, b"\n"].concat(),
+            (_, _) => message.to_vec(),
         }
     }
 }
@@ -209,6 +266,8 @@ fn add_field(entry: &mut Vec<u8>, name: &str, value: &[u8]) {
 
 #[cfg(test)]
 mod tests {
+    use std::sync::Arc;
+
     use super::*;
 
     fn origin() -> Origin {
@@ -250,6 +309,8 @@ mod tests {
         let target = LogTarget::Syslog {
             address: format!("unixgram://{}", path.display()),
             facility: 3,
+            format: SyslogFormat::Unix,
+            tls: None,
         };
         let mut forward = Forward::open(&target, &origin()).unwrap().unwrap();
         forward.send(LogSource::Stdout, Timestamp(0), b"hello\n");
@@ -287,5 +348,76 @@ mod tests {
         );
         assert!(check_logger(Some(&driver("udp://192.0.2.1"))).is_ok());
         assert!(check_logger(None).is_ok());
+        let mut secure = driver("tcp+tls://192.0.2.1");
+        let option = "syslog-tls-ca-cert".to_owned();
+        secure.options.insert(option, "/no/ca.pem".to_owned());
+        let missing = check_logger(Some(&secure)).unwrap_err().to_string();
+        assert!(missing.contains("/no/ca.pem cannot be used"), "{missing}");
+    }
+
+    /// Sends two lines to a server that has a certificate for `name` and demands the same one. Returns what the server has read.
+    fn over_tls(name: &str, format: &str) -> io::Result<String> {
+        let made = rcgen::generate_simple_self_signed([name.to_owned()]).unwrap();
+        let folder = tempfile::tempdir().unwrap();
+        let pem = folder.path().join("all.pem").display().to_string();
+        std::fs::write(&pem, made.cert.pem() + &made.signing_key.serialize_pem()).unwrap();
+        let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let address = format!("tcp+tls://{}", listener.local_addr().unwrap());
+        let files =
+            ["ca-cert", "cert", "key"].map(|file| (format!("syslog-tls-{file}"), pem.clone()));
+        let others = [
+            ("syslog-address".to_owned(), address),
+            ("syslog-format".to_owned(), format.to_owned()),
+        ];
+        let driver = LogDriver {
+            name: "syslog".to_owned(),
+            options: files.into_iter().chain(others).collect(),
+        };
+        let server = std::thread::spawn(move || {
+            let session = rustls::ServerConnection::new(server_config(&made)).unwrap();
+            io::read_to_string(rustls::StreamOwned::new(session, listener.accept()?.0))
+        });
+        let target = LogPlan::of(Some(&driver)).unwrap().target;
+        let mut forward = Forward::open(&target, &origin()).unwrap().unwrap();
+        forward.send(LogSource::Stdout, Timestamp(1_500_000), b"one\n");
+        forward.send(LogSource::Stderr, Timestamp(1_500_000), b"two\n");
+        drop(forward);
+        server.join().unwrap()
+    }
+
+    fn server_config(made: &rcgen::CertifiedKey<rcgen::KeyPair>) -> Arc<rustls::ServerConfig> {
+        drop(rustls::crypto::ring::default_provider().install_default());
+        let mut roots = rustls::RootCertStore::empty();
+        roots.add(made.cert.der().clone()).unwrap();
+        let clients = rustls::server::WebPkiClientVerifier::builder(roots.into());
+        let config =
+            rustls::ServerConfig::builder().with_client_cert_verifier(clients.build().unwrap());
+        let key = made.signing_key.serialize_der().try_into().unwrap();
+        Arc::new(
+            config
+                .with_single_cert(vec![made.cert.der().clone()], key)
+                .unwrap(),
+        )
+    }
+
+    #[test]
+    fn syslog_over_tls_reaches_only_the_server_that_was_named() {
+        let host = nix::unistd::gethostname().unwrap().into_string().unwrap();
+        let process = std::process::id();
+        let entry = |priority, text| {
+            let entry = format!(
+                "<{priority}>1 1970-01-01T00:00:00.001500Z {host} web {process} web - {text}"
+            );
+            format!("{} {entry}", entry.len())
+        };
+        let read = over_tls("127.0.0.1", "rfc5424micro").unwrap();
+        assert_eq!(read, entry(30, "one") + &entry(27, "two"));
+        let read = over_tls("127.0.0.1", "rfc3164").unwrap();
+        assert!(
+            read.ends_with(&format!(" {host} web[{process}]: two\n")),
+            "{read}"
+        );
+        let refused = over_tls("other.example", "").unwrap_err().to_string();
+        assert!(refused.contains("BadCertificate"), "{refused}");
     }
 }

@@ -18,6 +18,7 @@ pub(crate) mod forward;
 pub(crate) mod framing;
 pub(crate) mod reader;
 pub mod shim;
+mod tls;
 pub(crate) mod writer;
 
 use std::collections::BTreeMap;

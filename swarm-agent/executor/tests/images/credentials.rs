@@ -50,16 +50,18 @@ async fn answer(mut client: TcpStream, registry: String, wanted: &str) -> std::i
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_private_image_is_pulled_with_a_password_or_an_identity_token() {
+async fn a_private_image_is_pulled_with_a_password_or_a_token() {
     let world = World::new().await;
     let executor = world.connect().await;
-    let password = |password: &str| RegistryCredentials {
+    let password = |password: &str| RegistryCredentials::Password {
         username: "user".into(),
         password: password.into(),
     };
-    let token = |token: &str| RegistryCredentials::of_identity_token(token.into());
+    let token = |token: &str| RegistryCredentials::IdentityToken(token.into());
+    let access = |token: &str| RegistryCredentials::AccessToken(token.into());
     for (wanted, tag, wrong, right) in [
         (ACCESS_TOKEN, "server", token("other"), token("se+cret")),
+        (ACCESS_TOKEN, "stubborn", access("other"), access("granted")),
         (PASSWORD, "exit7", password("other"), password("secret")),
     ] {
         let image = format!("{}/app:{tag}", guard(&world.registry, wanted).await);

@@ -142,8 +142,10 @@ fn written(config: &Value, server: &str) -> Option<Value> {
     let pair = String::from_utf8(pair.unwrap_or_default()).ok()?;
     let (user, password) = pair.split_once(':').unwrap_or_default();
     let mut auth = json!({"username": user, "password": password});
-    if let Some(token) = entry.get("identitytoken") {
-        auth["identitytoken"] = token.clone();
+    for kind in ["identitytoken", "registrytoken"] {
+        if let Some(token) = entry.get(kind) {
+            auth[kind] = token.clone();
+        }
     }
     Some(auth)
 }
@@ -198,12 +200,13 @@ mod tests {
         let config = json!({"auths": {
             "https://index.docker.io/v1/": {"auth": "dTpw"},
             "127.0.0.1:5000": {"auth": "YTpiOmM="},
-            "https://old.io/v1/": {"identitytoken": "t"},
+            "https://old.io/v1/": {"identitytoken": "t", "registrytoken": "r"},
         }});
         let auth = |registry| found(&config, registry).unwrap();
         assert_eq!(auth("docker.io").unwrap()["username"], "u");
         assert_eq!(auth("127.0.0.1:5000").unwrap()["password"], "b:c");
         assert_eq!(auth("old.io").unwrap()["identitytoken"], "t");
+        assert_eq!(auth("old.io").unwrap()["registrytoken"], "r");
         assert_eq!(auth("other.io"), None);
         assert_eq!(found(&Value::Null, "other.io"), Ok(None));
     }
