@@ -4,7 +4,7 @@
 
 use std::{net::Ipv4Addr, path::Path, time::Duration};
 
-use anyhow::{Context as _, Result};
+use anyhow::{Context as _, Result, ensure};
 use aya::{
     programs::Xdp,
     sys::{Stats, enable_stats},
@@ -17,18 +17,20 @@ use swarm_testkit::{
 use swarm_tests_bpf::{
     cluster::{Cluster, hardware_address},
     fixture::XDP,
-    live::{Always, always, attach, per_frame, receive},
+    live::{Always, BURST, always, attach, per_frame, per_frame_in_bursts, receive},
     netns::{Netns, veth},
-    packet::{ACK, Body, ip},
+    packet::{ACK, Body, Ip, ip},
     world::{CLIENT, NODE_A, NODE_B, PUBLISHED, TARGET, publish},
 };
 
 use crate::table::{Peer, Row, Wanted, median};
 
 /// Frames per turn. The figures are differences between contenders, and short turns let a change of the machine's speed hit all of them alike.
-const FRAMES: u32 = 25_000;
+const FRAMES: u32 = 4 * 64 * BURST;
 /// Turns of each contender per round.
 const TURNS: u32 = 10;
+/// The contender that drops every frame at once.
+const NOTHING: &str = "nothing";
 /// The client's port.
 const PORT: u16 = 40_000;
 /// What a packet may cost, in nanoseconds.
@@ -42,13 +44,16 @@ struct Contender<'a> {
     /// The other end of the host's cable.
     wire: (&'a Netns, &'static str),
     /// Nanoseconds per packet, by [`Part`].
-    samples: [Vec<f64>; 2],
+    samples: [Vec<f64>; 3],
 }
 
 #[derive(Debug, Clone, Copy)]
 enum Part {
-    All = 0,
-    Program = 1,
+    /// All of a packet's way when the card is busy. This decides how many packets a core can forward.
+    InBursts = 0,
+    /// The same when each packet wakes the driver.
+    Singly = 1,
+    Program = 2,
 }
 
 pub(crate) fn measure(other: Option<&Path>, rounds: u32) -> Result<Vec<Row>> {
@@ -56,13 +61,11 @@ pub(crate) fn measure(other: Option<&Path>, rounds: u32) -> Result<Vec<Row>> {
     let listener = listen(&cluster.far, TARGET)?;
     let mut opened = Connection::open(&cluster.client, PORT, at(NODE_A, PUBLISHED), &listener)?;
     opened.check(1)?;
-    let ours: &mut Xdp = (cluster.node_a.ebpf.program_mut(XDP))
-        .context("no XDP program")?
-        .try_into()?;
+    let ours: &mut Xdp = cluster.node_a.program(XDP)?.try_into()?;
     let ours = Xdp::from_program_info(ours.info()?, XDP.into(), XdpAttachType::Interface)?;
     let (router, beyond) = translating()?;
     let wire = (&cluster.bridge, "to-a");
-    let _dropped = [
+    let sinks = [
         receive(&cluster.bridge, "to-a", Always::Drop)?,
         receive(&beyond, "to-out", Always::Drop)?,
     ];
@@ -71,11 +74,11 @@ pub(crate) fn measure(other: Option<&Path>, rounds: u32) -> Result<Vec<Row>> {
         host,
         program,
         wire,
-        samples: [const { Vec::new() }; 2],
+        samples: [const { Vec::new() }; 3],
     };
     let kernel = (&beyond, "to-under");
     let mut all = vec![
-        contender("nothing", &cluster.a, wire, always(Always::Drop)?),
+        contender(NOTHING, &cluster.a, wire, always(Always::Drop)?),
         contender("XDP", &cluster.a, wire, ours),
         contender(
             "only sending back",
@@ -90,29 +93,49 @@ pub(crate) fn measure(other: Option<&Path>, rounds: u32) -> Result<Vec<Row>> {
         let program = Xdp::from_pin(path, XdpAttachType::Interface)?;
         all.push(contender("other program", &cluster.a, wire, program));
     }
-    let frame = [ip(CLIENT, NODE_A, Body::Tcp(PORT, PUBLISHED, ACK)).sent()];
+    let mut packet = ip(CLIENT, NODE_A, Body::Tcp(PORT, PUBLISHED, ACK));
+    // The kernel cuts no shorter segments (`TCP_MIN_GSO_SIZE`).
+    packet.payload = 8;
     for _ in 0..rounds * TURNS {
         for one in &mut all {
-            one.measure(&frame).context(one.name)?;
+            one.measure(packet, &sinks).context(one.name)?;
         }
     }
     Ok(rows(&all))
 }
 
 impl Contender<'_> {
-    fn measure(&mut self, frame: &[Vec<u8>]) -> Result<()> {
+    /// `sinks` drop what comes back over a cable.
+    fn measure(&mut self, packet: Ip, sinks: &[Xdp]) -> Result<()> {
+        let (wire, end) = self.wire;
+        let singly = || per_frame(wire, end, &[packet.sent()], FRAMES);
+        let in_bursts = || per_frame_in_bursts(wire, end, packet, FRAMES);
         let link = attach(self.host, "under0", &mut self.program)?;
-        let time = per_frame(self.wire.0, self.wire.1, frame, FRAMES)?;
-        self.samples[Part::All as usize].push(nanoseconds(time));
+        self.samples[Part::InBursts as usize].push(nanoseconds(in_bursts()?));
+        self.samples[Part::Singly as usize].push(nanoseconds(singly()?));
         // Apart, because looking at the clock costs something as well.
         let clock = enable_stats(Stats::RunTime)?;
         let before = self.program.info()?;
-        per_frame(self.wire.0, self.wire.1, frame, FRAMES)?;
+        singly()?;
         let after = self.program.info()?;
-        drop(clock);
         let runs = u32::try_from(after.run_count() - before.run_count())?;
         let time = after.run_time().saturating_sub(before.run_time()) / runs;
         self.samples[Part::Program as usize].push(nanoseconds(time));
+        // Frames that were merged or lost would make a contender look fast.
+        let sunk = || {
+            sinks
+                .iter()
+                .map(|sink| Ok(sink.info()?.run_count()))
+                .sum::<Result<u64>>()
+        };
+        let before = sunk()?;
+        in_bursts()?;
+        let arrived = sunk()? - before;
+        ensure!(
+            self.name == NOTHING || arrived >= u64::from(FRAMES) * 99 / 100,
+            "only {arrived} of {FRAMES} frames were forwarded"
+        );
+        drop(clock);
         self.program.detach(link)?;
         Ok(())
     }
@@ -151,7 +174,8 @@ fn rows(all: &[Contender<'_>]) -> Vec<Row> {
         value: TARGET_NS,
         target: Some((Wanted::AtMost, 1.0)),
     });
-    let time = row("a forwarded packet", whole, Part::All);
+    let time = row("a forwarded packet", whole, Part::InBursts);
+    let single = row("the same, one at a time", |_| None, Part::Singly);
     let per_second = |peer: &Peer| Peer {
         name: peer.name,
         value: 1e3 / peer.value,
@@ -163,7 +187,7 @@ fn rows(all: &[Contender<'_>]) -> Vec<Row> {
         ours: 1e3 / time.ours,
         peers: time.peers.iter().map(per_second).collect(),
     };
-    vec![time, rate, inside]
+    vec![time, rate, single, inside]
 }
 
 /// Two nodes and a client; all backends of the published port are on node b.
@@ -206,6 +230,7 @@ fn translating() -> Result<(Netns, Netns)> {
         "address",
         &hardware_address(NODE_A),
     ])?;
+    offload(&beyond, "to-under", "tx off")?;
     add_neighbour(&router, server, "out0")?;
     let neighbour = Ipv4Addr::from(server);
     let rules = format!(

@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use anyhow::{Context as _, Result, anyhow};
+use anyhow::{Context as _, Result};
 use aya::programs::LinkOrder;
 use aya::programs::tc::{self, NlOptions, SchedClassifier, TcAttachOptions, TcAttachType};
 use aya::util::KernelVersion;
@@ -259,11 +259,7 @@ fn node(
 pub fn attach(fixture: &mut Fixture, name: &str, ifindex: u32) -> Result<()> {
     let interface = nix::net::if_::if_indextoname(ifindex)?;
     let interface = interface.to_str()?;
-    let program: &mut SchedClassifier = fixture
-        .ebpf
-        .program_mut(name)
-        .ok_or_else(|| anyhow!("no program {name}"))?
-        .try_into()?;
+    let program: &mut SchedClassifier = fixture.program(name)?.try_into()?;
     let options = if KernelVersion::current()? >= TCX {
         TcAttachOptions::TcxOrder(LinkOrder::default())
     } else {

@@ -66,22 +66,38 @@ impl Maps for Fixture {
 }
 
 impl Fixture {
-    /// Loads every program with this configuration.
+    /// Makes the maps, and prepares the programs with this configuration.
     pub fn load(config: &Config) -> Result<Self> {
-        let mut ebpf = EbpfLoader::new()
+        let ebpf = EbpfLoader::new()
             .override_global(CONFIG_GLOBAL, config, true)
             .load(OBJECT)?;
-        for name in CLASSIFIERS {
-            let program: &mut SchedClassifier = program(&mut ebpf, name)?.try_into()?;
-            program.load().with_context(|| format!("program {name}"))?;
-        }
-        let xdp: &mut Xdp = program(&mut ebpf, XDP)?.try_into()?;
-        xdp.load().with_context(|| format!("program {XDP}"))?;
-        for name in CGROUP {
-            let program: &mut CgroupSockAddr = program(&mut ebpf, name)?.try_into()?;
-            program.load().with_context(|| format!("program {name}"))?;
-        }
         Ok(Self { ebpf })
+    }
+
+    /// A program that has passed the verifier. It is loaded at its first use, which takes seconds under emulation.
+    pub fn program(&mut self, name: &str) -> Result<&mut aya::programs::Program> {
+        let program = self.ebpf.program_mut(name);
+        let program = program.ok_or_else(|| anyhow!("no program {name}"))?;
+        if program.fd().is_err() {
+            let loaded = match name {
+                XDP => <&mut Xdp>::try_from(&mut *program)?.load(),
+                _ if CGROUP.contains(&name) => {
+                    <&mut CgroupSockAddr>::try_from(&mut *program)?.load()
+                }
+                _ => <&mut SchedClassifier>::try_from(&mut *program)?.load(),
+            };
+            loaded.with_context(|| format!("program {name}"))?;
+        }
+        Ok(program)
+    }
+
+    /// Has the verifier check every program of the object.
+    pub fn with_all_programs(mut self) -> Result<Self> {
+        let names = self.ebpf.programs().map(|(name, _)| name.to_owned());
+        for name in names.collect::<Vec<_>>() {
+            self.program(&name)?;
+        }
+        Ok(self)
     }
 
     /// Raises the generation, which invalidates the programs' caches, as the agent does after every change.
@@ -204,7 +220,7 @@ impl Fixture {
         let mut context = [0; IFINDEX.end];
         context[IFINDEX].copy_from_slice(&ifindex.to_ne_bytes());
         let mut out = vec![0_u8; packet.len() + 256];
-        let program: &mut SchedClassifier = program(&mut self.ebpf, name)?.try_into()?;
+        let program: &mut SchedClassifier = self.program(name)?.try_into()?;
         let result = program.test_run(TestRunOptions {
             data_in: Some(packet),
             data_out: Some(&mut out),
@@ -282,11 +298,6 @@ impl Fixture {
         let info = data.info()?;
         Ok((info.key_size(), info.value_size()))
     }
-}
-
-fn program<'a>(ebpf: &'a mut Ebpf, name: &str) -> Result<&'a mut aya::programs::Program> {
-    ebpf.program_mut(name)
-        .ok_or_else(|| anyhow!("no program {name}"))
 }
 
 /// The keys whose count has grown, once per packet.

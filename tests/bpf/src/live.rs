@@ -13,7 +13,8 @@ use nix::errno::Errno;
 use nix::libc;
 
 use crate::netns::Netns;
-use crate::raw::{self, packet_socket};
+use crate::packet::Ip;
+use crate::raw::{self, VirtioHeader, packet_socket};
 
 /// What a program does with every packet: values of `enum xdp_action` (linux/bpf.h).
 #[derive(Debug, Clone, Copy)]
@@ -37,10 +38,38 @@ pub fn attach(netns: &Netns, interface: &str, program: &mut Xdp) -> Result<XdpLi
 }
 
 /// Sends `count` frames through an interface, the given ones in turn. Gives the time that each took, with all that its receivers do for it on this core.
-#[expect(unsafe_code, reason = "no crate here sends many frames at once")]
+/// The receiver is woken for each frame.
 pub fn per_frame(
     netns: &Netns,
     interface: &str,
+    frames: &[Vec<u8>],
+    count: u32,
+) -> Result<Duration> {
+    per_message(netns, interface, raw::PLAIN, frames, count)
+}
+
+/// Frames that a driver takes from a busy card at once (`NAPI_POLL_WEIGHT`). `BPF_F_TEST_XDP_LIVE_FRAMES` makes batches of the same size.
+pub const BURST: u32 = 64;
+
+/// The same for one TCP packet that is repeated, when the receiver finds a [`BURST`] of frames each time it is woken. For that, the
+/// kernel cuts a longer packet into segments. The interface must not pass that on whole, and the receiver must not merge them again.
+pub fn per_frame_in_bursts(
+    netns: &Netns,
+    interface: &str,
+    packet: Ip,
+    count: u32,
+) -> Result<Duration> {
+    let header = raw::to_be_cut(u16::try_from(packet.payload)?);
+    let payload = packet.payload * usize::try_from(BURST)?;
+    let whole = [Ip { payload, ..packet }.unfinished()];
+    Ok(per_message(netns, interface, header, &whole, count / BURST)? / BURST)
+}
+
+#[expect(unsafe_code, reason = "no crate here sends many frames at once")]
+fn per_message(
+    netns: &Netns,
+    interface: &str,
+    header: VirtioHeader,
     frames: &[Vec<u8>],
     count: u32,
 ) -> Result<Duration> {
@@ -52,9 +81,7 @@ pub fn per_frame(
             .iter()
             .cycle()
             .take(frames.len().next_multiple_of(BATCH));
-        let mut messages: Vec<_> = frames
-            .map(|frame| [&raw::PLAIN[..], frame].concat())
-            .collect();
+        let mut messages: Vec<_> = frames.map(|frame| [&header[..], frame].concat()).collect();
         let mut pieces: Vec<_> = messages.iter_mut().map(|message| piece(message)).collect();
         let mut all: Vec<_> = pieces.iter_mut().map(message).collect();
         let mut sent = 0;

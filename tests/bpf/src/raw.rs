@@ -14,7 +14,7 @@ use nix::libc;
 use swarm_testkit::netns::Netns;
 
 /// `struct virtio_net_hdr` (linux/virtio_net.h), little-endian on the machines we build for.
-type VirtioHeader = [u8; 10];
+pub(crate) type VirtioHeader = [u8; 10];
 /// Of a frame that is whole and complete.
 pub(crate) const PLAIN: VirtioHeader = [0; 10];
 /// Offset of its `hdr_len`.
@@ -23,6 +23,10 @@ const HEADER_LENGTH_AT: usize = 2;
 const CHECKSUM_START_AT: usize = 6;
 /// In its first byte: the checksum is to be finished (`VIRTIO_NET_HDR_F_NEEDS_CSUM`).
 const NEEDS_CHECKSUM: u8 = 1;
+/// Offsets of its `gso_type` and `gso_size`, and `VIRTIO_NET_HDR_GSO_TCPV4`.
+const SEGMENT_KIND_AT: usize = 1;
+const SEGMENT_SIZE_AT: usize = 4;
+const TCP_SEGMENTS: u8 = 1;
 /// A shorter frame is always in one piece.
 const PAGE: usize = 4096;
 
@@ -55,11 +59,23 @@ pub fn send_with_checksum_at(
     frame: &[u8],
     (start, offset): (u16, u16),
 ) -> Result<()> {
+    send(netns, interface, unfinished(start, offset), frame)
+}
+
+/// The header of a TCP packet without IP options that the kernel is to cut into segments with `size` bytes of data.
+pub(crate) fn to_be_cut(size: u16) -> VirtioHeader {
+    let mut header = unfinished(14 + 20, 16);
+    header[SEGMENT_KIND_AT] = TCP_SEGMENTS;
+    header[SEGMENT_SIZE_AT..SEGMENT_SIZE_AT + 2].copy_from_slice(&size.to_ne_bytes());
+    header
+}
+
+fn unfinished(start: u16, offset: u16) -> VirtioHeader {
     let mut header = VirtioHeader::default();
     header[0] = NEEDS_CHECKSUM;
     header[CHECKSUM_START_AT..CHECKSUM_START_AT + 2].copy_from_slice(&start.to_ne_bytes());
     header[CHECKSUM_START_AT + 2..].copy_from_slice(&offset.to_ne_bytes());
-    send(netns, interface, header, frame)
+    header
 }
 
 fn send(netns: &Netns, interface: &str, header: VirtioHeader, frame: &[u8]) -> Result<()> {

@@ -7,7 +7,7 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
 use std::process::Command;
 
-use anyhow::{Context as _, Result, anyhow, ensure};
+use anyhow::{Context as _, Result, ensure};
 use aya::programs::{CgroupAttachMode, CgroupSockAddr};
 use swarm_common::resolver;
 use swarm_common::verdict::{Program, Verdict};
@@ -30,11 +30,7 @@ impl Cgroup {
 
     fn attach(&self, fixture: &mut Fixture) -> Result<()> {
         for name in CGROUP {
-            let program: &mut CgroupSockAddr = fixture
-                .ebpf
-                .program_mut(name)
-                .ok_or_else(|| anyhow!("no program {name}"))?
-                .try_into()?;
+            let program: &mut CgroupSockAddr = fixture.program(name)?.try_into()?;
             // Links always allow further programs; the kernel refuses the flag that asks for it.
             program.attach(File::open(&self.0)?, CgroupAttachMode::Single)?;
         }

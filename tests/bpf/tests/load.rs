@@ -28,6 +28,7 @@ fn sizes<K, V>() -> (u32, u32) {
 #[test]
 fn every_program_loads_and_every_map_has_its_sizes() {
     let fixture = Fixture::load(&Config::UNSET).unwrap();
+    let fixture = fixture.with_all_programs().unwrap();
     let rows = [
         (names::ENDPOINTS, sizes::<EndpointKey, EndpointValue>()),
         (names::INTERFACES, sizes::<InterfaceKey, InterfaceValue>()),
@@ -182,7 +183,8 @@ fn no_program_takes_more_than_two_fifths_of_the_verifiers_limit() {
         skb: SkbLayout::of_running_kernel().unwrap(),
         ..Config::UNSET
     };
-    for (name, program) in Fixture::load(&config).unwrap().ebpf.programs() {
+    let fixture = Fixture::load(&config).unwrap().with_all_programs().unwrap();
+    for (name, program) in fixture.ebpf.programs() {
         let checked = program
             .info()
             .unwrap()

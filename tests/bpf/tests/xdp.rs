@@ -32,13 +32,7 @@ fn cluster(label: &str) -> Cluster {
     }
     cluster.receive_early().unwrap();
     let ifindex = cluster.a.ifindex("under0").unwrap();
-    let program: &mut Xdp = cluster
-        .node_a
-        .ebpf
-        .program_mut(XDP)
-        .unwrap()
-        .try_into()
-        .unwrap();
+    let program: &mut Xdp = cluster.node_a.program(XDP).unwrap().try_into().unwrap();
     let attach = || Ok(program.attach_to_if_index(ifindex, XdpMode::Driver)?);
     cluster.a.run(attach).unwrap();
     cluster

@@ -143,13 +143,24 @@ impl Ip {
         };
         bytes.extend_from_slice(&payload);
         let length = u16::try_from(bytes.len()).expect("test packets are small");
-        let mut pseudo = [self.src, self.dst].concat();
-        pseudo.extend_from_slice(&[0, tuple.proto]);
-        pseudo.extend_from_slice(&length.to_be_bytes());
-        pseudo.extend_from_slice(&bytes);
-        let sum = checksum(&pseudo);
+        let sum = checksum(&[self.pseudo_header(length), bytes.clone()].concat());
         bytes[sum_at..sum_at + 2].copy_from_slice(&sum.to_ne_bytes());
         bytes
+    }
+
+    fn pseudo_header(&self, length: u16) -> Vec<u8> {
+        let [high, low] = length.to_be_bytes();
+        [self.src, self.dst, [0, self.tuple().proto, high, low]].concat()
+    }
+
+    /// A TCP packet as a host gives it to a card that finishes checksums: only the pseudo-header is summed.
+    pub fn unfinished(&self) -> Vec<u8> {
+        const SUM_AT: usize = 14 + 20 + 16;
+        let length = u16::try_from(self.transport().len()).expect("test packets are small");
+        let sum = !checksum(&self.pseudo_header(length));
+        let mut frame = self.sent();
+        frame[SUM_AT..SUM_AT + 2].copy_from_slice(&sum.to_ne_bytes());
+        frame
     }
 
     /// As a task sends it to the gateway or a neighbour.

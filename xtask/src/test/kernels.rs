@@ -43,7 +43,7 @@ const PROGRAMS: [&str; 8] = [
     "sealed",
     "tunnels",
 ];
-/// Seconds after which a virtual machine is ended. Each of the 70 tests loads the programs, which takes 40 s there.
+/// Seconds after which a virtual machine is ended. Each of the 70 tests loads the programs that it uses, and all of them take 40 s there.
 const AT_MOST_S: &str = "7200";
 
 pub(super) fn run(programs: &[Program]) -> anyhow::Result<Count> {
