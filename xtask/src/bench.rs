@@ -14,7 +14,7 @@ use crate::{
 
 #[derive(Debug, Args)]
 pub(crate) struct Options {
-    /// Which measurement: datapath (the next four), overlay, addresses, programs, xdp, ipvs, encrypted, failover, raft, control, no-loss, scale
+    /// Which measurement: datapath (the next five), overlay, addresses, programs, xdp, ipvs, encrypted, failover, raft, control, no-loss, scale
     name: String,
     /// Also write the rows as JSON, one object per line
     #[arg(long, value_name = "FILE")]
@@ -59,18 +59,28 @@ pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
     let binaries = build::build(by, &["swarm-tests-bench", "swarm-tests-netns"])?;
     let program = binaries.agent.with_file_name("swarm-bench");
     match options.name.as_str() {
-        "ipvs" => return beside_ipvs(&program, options),
+        "ipvs" => return beside_ipvs(&program, options, ""),
+        "datapath" => {
+            // A missed target does not keep the other rows from being measured.
+            let here = process::run(&mut command(&program, binaries, options)?);
+            let earlier = options.json.as_ref().map(std::fs::read_to_string);
+            let emulated =
+                beside_ipvs(&program, options, &earlier.transpose()?.unwrap_or_default());
+            return here.and(emulated);
+        }
         "encrypted" => {
             debian::ensure("wireguard-tools", "wg")?;
             debian::ensure("wireguard-go", "wireguard-go")?;
         }
         _ => {}
     }
-    become_bench(&program, binaries, options)
+    Err(process::become_command(&mut command(
+        &program, binaries, options,
+    )?))
 }
 
-/// Measures under an emulated kernel, because not every machine's own has IPVS.
-fn beside_ipvs(program: &Path, options: &Options) -> anyhow::Result<()> {
+/// Measures under an emulated kernel, because not every machine's own has IPVS. `earlier` are the rows of JSON that come before these.
+fn beside_ipvs(program: &Path, options: &Options, earlier: &str) -> anyhow::Result<()> {
     let tool = debian::ensure("ipvsadm", "ipvsadm")?;
     let (program, tool, rounds) = (program.display(), tool.display(), options.rounds);
     let script = format!(
@@ -92,17 +102,17 @@ fn beside_ipvs(program: &Path, options: &Options) -> anyhow::Result<()> {
         println!("{line}");
     }
     if let Some(file) = &options.json {
-        std::fs::write(file, json.join("\n") + "\n")?;
+        std::fs::write(file, format!("{earlier}{}\n", json.join("\n")))?;
     }
     anyhow::ensure!(!text.contains("MISSED"), "a target was missed");
     Ok(())
 }
 
-fn become_bench(
+fn command(
     program: &Path,
     binaries: build::Binaries,
     options: &Options,
-) -> anyhow::Result<()> {
+) -> anyhow::Result<std::process::Command> {
     let mut bench = process::command(program);
     bench.arg(&options.name).arg("--agent").arg(binaries.agent);
     bench.arg("--manager").arg(binaries.manager);
@@ -120,5 +130,5 @@ fn become_bench(
     if let Some(file) = &options.json {
         bench.arg("--json").arg(std::path::absolute(file)?);
     }
-    Err(process::become_command(&mut bench))
+    Ok(bench)
 }
