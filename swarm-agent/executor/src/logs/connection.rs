@@ -4,11 +4,10 @@ use std::io::{self, Write as _};
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, TcpStream, ToSocketAddrs as _, UdpSocket};
 use std::os::fd::AsRawFd as _;
 use std::os::unix::net::UnixStream;
-use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use nix::sys::socket::{self, AddressFamily, SockFlag, SockType, UnixAddr};
-use rustls::ClientConfig;
+use swarm_core::logs::SyslogTls;
 
 use super::tls::Session;
 
@@ -16,14 +15,17 @@ use super::tls::Session;
 pub(super) const PATIENCE: Duration = Duration::from_secs(1);
 /// A server is left alone this many times as long as its failure took. So it takes a small part of the container's time at most.
 const PAUSE_FACTOR: u32 = 20;
+/// The shortest time between two complaints in a container's log.
+const COMPLAINT_PAUSE: Duration = Duration::from_mins(10);
 
 #[derive(Debug)]
 pub(super) struct Connection {
     address: String,
-    tls: Option<Arc<ClientConfig>>,
+    tls: Option<SyslogTls>,
     socket: Option<Socket>,
     /// Lines before this moment are not sent.
     paused_until: Instant,
+    complained: Option<Instant>,
 }
 
 #[derive(Debug)]
@@ -35,33 +37,52 @@ enum Socket {
 }
 
 impl Connection {
-    pub(super) fn to(address: &str, tls: Option<Arc<ClientConfig>>) -> Self {
+    pub(super) fn to(address: &str, tls: Option<SyslogTls>) -> Self {
         Self {
             address: address.to_owned(),
             tls,
             socket: None,
             paused_until: Instant::now(),
+            complained: None,
         }
     }
 
-    /// Sends an entry, which may be lost. In a stream it must show where it ends.
-    pub(super) fn send(&mut self, entry: &[u8]) {
+    /// Sends an entry, which may be lost. In a stream it must show where it ends. Now and then a failure returns a line for the user.
+    pub(super) fn send(&mut self, entry: &[u8]) -> Option<String> {
+        use io::ErrorKind::{InvalidData, TimedOut, WouldBlock};
         let begin = Instant::now();
         if begin < self.paused_until {
-            return;
+            return None;
         }
-        // A server that was restarted gets the entry over a new connection. One that does not read would not read that either.
+        // A server that was restarted gets the entry over a new connection. One that does not read, or has refused us, would do the same again.
         let sent = match self.socket.take().map(|socket| socket.send(entry)) {
             Some(Ok(socket)) => Ok(socket),
-            Some(Err(late)) if late.kind() == io::ErrorKind::WouldBlock => Err(late),
+            Some(Err(error)) if matches!(error.kind(), InvalidData | TimedOut | WouldBlock) => {
+                Err(error)
+            }
             Some(Err(_)) | None => {
                 Socket::open(&self.address, self.tls.as_ref()).and_then(|new| new.send(entry))
             }
         };
-        match sent {
-            Ok(socket) => self.socket = Some(socket),
-            Err(_) => self.paused_until = Instant::now() + begin.elapsed() * PAUSE_FACTOR,
+        let error = sent.map(|socket| self.socket = Some(socket)).err()?;
+        // The handshake before a refusal has taken its time earlier.
+        let least = if self.tls.is_some() {
+            PATIENCE
+        } else {
+            Duration::ZERO
+        };
+        self.paused_until = Instant::now() + least.max(begin.elapsed() * PAUSE_FACTOR);
+        if self
+            .complained
+            .is_some_and(|at| at.elapsed() < COMPLAINT_PAUSE)
+        {
+            return None;
         }
+        self.complained = Some(begin);
+        Some(format!(
+            "log lines do not reach the syslog server {}: {error}\n",
+            self.address
+        ))
     }
 }
 
@@ -75,7 +96,7 @@ impl Drop for Connection {
 }
 
 impl Socket {
-    fn open(address: &str, tls: Option<&Arc<ClientConfig>>) -> io::Result<Self> {
+    fn open(address: &str, tls: Option<&SyslogTls>) -> io::Result<Self> {
         let (scheme, place) = address.split_once("://").unwrap_or_default();
         if scheme == "unix" {
             return Self::unix(place);

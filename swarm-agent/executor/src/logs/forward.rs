@@ -122,10 +122,9 @@ impl Forward {
                 format,
                 tls,
             } => {
-                let tls = tls.as_ref().map(tls::config).transpose()?;
                 let server = match local_server(address) {
                     Some(path) => Server::local(&path)?,
-                    None => Server::Connected(Connection::to(address, tls)),
+                    None => Server::Connected(Connection::to(address, tls.clone())),
                 };
                 let form = Syslog {
                     facility: *facility,
@@ -144,8 +143,13 @@ impl Forward {
         }))
     }
 
-    /// Sends a line, which may be lost.
-    pub(crate) fn send(&mut self, source: LogSource, time: Timestamp, text: &[u8]) {
+    /// Sends a line, which may be lost. Returns a complaint for the container's own log, if there is one.
+    pub(crate) fn send(
+        &mut self,
+        source: LogSource,
+        time: Timestamp,
+        text: &[u8],
+    ) -> Option<String> {
         let text = text.strip_suffix(b"\n").unwrap_or(text);
         let bytes = self.form.entry(source, time, text);
         let taken = match &mut self.server {
@@ -159,6 +163,7 @@ impl Forward {
         {
             self.patient = !late;
         }
+        None
     }
 }
 
@@ -199,7 +204,8 @@ impl Syslog {
         let (priority, process) = (self.facility * 8 + severity, std::process::id());
         let new = |digits| {
             let written = time::rfc5424(time, digits);
-            format!("<{priority}>1 {written} {host} {tag} {process} {tag} - ")
+            let (program, kind) = (word(tag, 48), word(tag, 32));
+            format!("<{priority}>1 {written} {host} {program} {process} {kind} - ")
         };
         let old = |host: &str| {
             format!(
@@ -226,6 +232,19 @@ impl Syslog {
             (_, _) => message.to_vec(),
         }
     }
+}
+
+/// A field of the header of RFC 5424 (section 6): at most so many printable ASCII characters, without spaces.
+fn word(text: &str, length: usize) -> String {
+    let printable = |letter: char| {
+        if letter.is_ascii_graphic() {
+            letter
+        } else {
+            '_'
+        }
+    };
+    let text = if text.is_empty() { "-" } else { text };
+    text.chars().map(printable).take(length).collect()
 }
 
 /// The fields of Docker's journald driver. Names of labels and variables are turned into such that the journal takes.
@@ -267,6 +286,7 @@ fn add_field(entry: &mut Vec<u8>, name: &str, value: &[u8]) {
 #[cfg(test)]
 mod tests {
     use std::sync::Arc;
+    use std::thread::JoinHandle;
 
     use super::*;
 
@@ -355,34 +375,68 @@ mod tests {
         assert!(missing.contains("/no/ca.pem cannot be used"), "{missing}");
     }
 
-    /// Sends two lines to a server that has a certificate for `name` and demands the same one. Returns what the server has read.
-    fn over_tls(name: &str, format: &str) -> io::Result<String> {
+    /// The way to a server that has a certificate for `name` and demands the same one. The client has it in these `files`. The thread
+    /// returns what the server has read.
+    fn to_tls_server(
+        name: &str,
+        format: &str,
+        files: &[&str],
+    ) -> (Forward, JoinHandle<io::Result<String>>) {
         let made = rcgen::generate_simple_self_signed([name.to_owned()]).unwrap();
-        let folder = tempfile::tempdir().unwrap();
-        let pem = folder.path().join("all.pem").display().to_string();
+        let pem = tempfile::NamedTempFile::new().unwrap();
         std::fs::write(&pem, made.cert.pem() + &made.signing_key.serialize_pem()).unwrap();
         let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         let address = format!("tcp+tls://{}", listener.local_addr().unwrap());
-        let files =
-            ["ca-cert", "cert", "key"].map(|file| (format!("syslog-tls-{file}"), pem.clone()));
+        let files = files.iter().map(|file| {
+            (
+                format!("syslog-tls-{file}"),
+                pem.path().display().to_string(),
+            )
+        });
         let others = [
             ("syslog-address".to_owned(), address),
             ("syslog-format".to_owned(), format.to_owned()),
         ];
         let driver = LogDriver {
             name: "syslog".to_owned(),
-            options: files.into_iter().chain(others).collect(),
+            options: files.chain(others).collect(),
         };
         let server = std::thread::spawn(move || {
+            let _kept = pem;
             let session = rustls::ServerConnection::new(server_config(&made)).unwrap();
             io::read_to_string(rustls::StreamOwned::new(session, listener.accept()?.0))
         });
         let target = LogPlan::of(Some(&driver)).unwrap().target;
-        let mut forward = Forward::open(&target, &origin()).unwrap().unwrap();
+        (Forward::open(&target, &origin()).unwrap().unwrap(), server)
+    }
+
+    /// Sends two lines, and returns what the server has read.
+    fn over_tls(name: &str, format: &str) -> io::Result<String> {
+        let (mut forward, server) = to_tls_server(name, format, &["ca-cert", "cert", "key"]);
         forward.send(LogSource::Stdout, Timestamp(1_500_000), b"one\n");
         forward.send(LogSource::Stderr, Timestamp(1_500_000), b"two\n");
         drop(forward);
         server.join().unwrap()
+    }
+
+    #[test]
+    fn a_server_that_refuses_the_client_is_complained_about_once() {
+        let (mut forward, server) = to_tls_server("127.0.0.1", "", &["ca-cert"]);
+        let mut send = || forward.send(LogSource::Stdout, Timestamp(0), b"one\n");
+        let first = send();
+        server.join().unwrap().unwrap_err();
+        let complaints: Vec<String> = [first, send(), send()].into_iter().flatten().collect();
+        assert_eq!(complaints.len(), 1, "{complaints:?}");
+        let expected = "log lines do not reach the syslog server tcp+tls://127.0.0.1:";
+        assert!(complaints[0].starts_with(expected), "{complaints:?}");
+    }
+
+    #[test]
+    fn tags_cannot_shift_the_fields_of_a_header() {
+        assert_eq!(
+            [word("my app\n", 9), word("abc", 2), word("", 9)],
+            ["my_app_", "ab", "-"]
+        );
     }
 
     fn server_config(made: &rcgen::CertifiedKey<rcgen::KeyPair>) -> Arc<rustls::ServerConfig> {

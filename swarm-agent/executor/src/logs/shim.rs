@@ -60,11 +60,15 @@ impl Sink {
     }
 
     fn push(&mut self, source: LogSource, time: Timestamp, text: &[u8]) {
+        let complaint = self
+            .server
+            .as_mut()
+            .and_then(|server| server.send(source, time, text));
         if let Some(files) = &mut self.files {
             files.push(source, time, text);
-        }
-        if let Some(server) = &mut self.server {
-            server.send(source, time, text);
+            if let Some(complaint) = complaint {
+                files.push(LogSource::Stderr, time, complaint.as_bytes());
+            }
         }
     }
 

@@ -1,13 +1,16 @@
 //! TLS to a syslog server (RFC 5425).
 
-use std::io::{self, Read as _, Write as _};
-use std::net::TcpStream;
+use std::io::{self, Read, Write};
+use std::net::{Shutdown, TcpStream};
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
-use rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned};
+use rustls::{ClientConfig, ClientConnection, RootCertStore};
 use swarm_core::logs::SyslogTls;
+
+use super::connection::PATIENCE;
 
 /// Reads the files that the options name. The error says which one cannot be used.
 pub(super) fn config(files: &SyslogTls) -> io::Result<Arc<ClientConfig>> {
@@ -42,41 +45,154 @@ fn unusable(path: &str, why: &dyn std::fmt::Display) -> io::Error {
     io::Error::other(format!("{path} cannot be used for TLS: {why}"))
 }
 
-/// A connection whose server has shown a valid certificate.
+/// A socket that waits until a certain moment at most. A limit for each call would let a server that sends single bytes hold the
+/// container's output up for hours.
 #[derive(Debug)]
-pub(super) struct Session(StreamOwned<ClientConnection, TcpStream>);
+struct Timed {
+    stream: TcpStream,
+    deadline: Instant,
+}
 
-impl Session {
-    /// `server` is `HOST:PORT`. The stream's time limit for writing becomes that for reading, too.
-    pub(super) fn open(
-        config: &Arc<ClientConfig>,
-        server: &str,
-        mut stream: TcpStream,
-    ) -> io::Result<Self> {
-        let (host, _port) = server.rsplit_once(':').unwrap_or_default();
-        let name = ServerName::try_from(host.trim_matches(['[', ']']).to_owned());
-        let session = ClientConnection::new(Arc::clone(config), name.map_err(io::Error::other)?);
-        let mut session = session.map_err(io::Error::other)?;
-        stream.set_read_timeout(stream.write_timeout()?)?;
-        while session.is_handshaking() {
-            session.complete_io(&mut stream)?;
+impl Timed {
+    fn rest(&self) -> io::Result<Option<Duration>> {
+        let rest = self.deadline.saturating_duration_since(Instant::now());
+        if rest.is_zero() {
+            return Err(io::ErrorKind::TimedOut.into());
         }
-        Ok(Self(StreamOwned::new(session, stream)))
+        Ok(Some(rest))
+    }
+}
+
+impl Read for Timed {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        self.stream.set_read_timeout(self.rest()?)?;
+        self.stream.read(buffer)
+    }
+}
+
+impl Write for Timed {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.write_vectored(&[io::IoSlice::new(bytes)])
     }
 
+    /// rustls has one attempt to send an alert together with what waits before it.
+    fn write_vectored(&mut self, pieces: &[io::IoSlice<'_>]) -> io::Result<usize> {
+        self.stream.set_write_timeout(self.rest()?)?;
+        self.stream.write_vectored(pieces)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+/// A connection whose server has shown a valid certificate. Each of its methods returns within [`PATIENCE`].
+#[derive(Debug)]
+pub(super) struct Session {
+    tls: ClientConnection,
+    socket: Timed,
+    opened: Instant,
+}
+
+impl Session {
+    /// `server` is `HOST:PORT`. The files are read for each connection, because certificates are renewed while containers run.
+    pub(super) fn open(files: &SyslogTls, server: &str, stream: TcpStream) -> io::Result<Self> {
+        let (host, _port) = server.rsplit_once(':').unwrap_or_default();
+        let name = ServerName::try_from(host.trim_matches(['[', ']']).to_owned());
+        let tls = ClientConnection::new(config(files)?, name.map_err(io::Error::other)?);
+        let mut tls = tls.map_err(io::Error::other)?;
+        // Each entry is written out before the next one is taken.
+        tls.set_buffer_limit(None);
+        let opened = Instant::now();
+        let deadline = opened + PATIENCE;
+        let mut socket = Timed { stream, deadline };
+        while tls.is_handshaking() {
+            tls.complete_io(&mut socket)?;
+        }
+        Ok(Self {
+            tls,
+            socket,
+            opened,
+        })
+    }
+
+    /// Fails with [`io::ErrorKind::InvalidData`] if the server does not want this client. In TLS 1.3 it checks the client's certificate
+    /// after the handshake, and then sends an alert or just hangs up.
     pub(super) fn send(&mut self, bytes: &[u8]) -> io::Result<()> {
-        self.0.write_all(bytes)?;
-        self.0.flush()
+        self.socket.deadline = Instant::now() + PATIENCE;
+        let sent = self.hear().and_then(|()| {
+            self.tls.writer().write_all(bytes)?;
+            self.write_out()
+        });
+        match sent {
+            Err(error) if self.opened.elapsed() < PATIENCE => Err(refusal(error)),
+            sent => sent,
+        }
+    }
+
+    /// Takes what the server has sent meanwhile, without waiting.
+    fn hear(&mut self) -> io::Result<()> {
+        self.socket.stream.set_nonblocking(true)?;
+        let read = self.tls.read_tls(&mut self.socket.stream);
+        self.socket.stream.set_nonblocking(false)?;
+        match read {
+            Err(nothing) if nothing.kind() == io::ErrorKind::WouldBlock => Ok(()),
+            Err(error) => Err(error),
+            Ok(bytes) => {
+                let state = self.tls.process_new_packets().map_err(refusal)?;
+                if bytes == 0 || state.peer_has_closed() {
+                    return Err(io::ErrorKind::ConnectionAborted.into());
+                }
+                Ok(())
+            }
+        }
+    }
+
+    fn write_out(&mut self) -> io::Result<()> {
+        while self.tls.wants_write() {
+            self.tls.write_tls(&mut self.socket)?;
+        }
+        Ok(())
     }
 
     /// Waits until the server has read everything. A socket that is closed with unread data, such as the server's session tickets, sends
     /// a reset, and the server then loses the last lines.
     pub(super) fn close(mut self) -> io::Result<()> {
-        /// More than the tickets of any server.
-        const UNREAD_BYTES: u64 = 64 * 1024;
-        self.0.conn.send_close_notify();
-        self.0.flush()?;
-        self.0.sock.shutdown(std::net::Shutdown::Write)?;
-        io::copy(&mut self.0.sock.take(UNREAD_BYTES), &mut io::sink()).map(drop)
+        self.socket.deadline = Instant::now() + PATIENCE;
+        self.tls.send_close_notify();
+        self.write_out()?;
+        self.socket.stream.shutdown(Shutdown::Write)?;
+        io::copy(&mut self.socket, &mut io::sink()).map(drop)
+    }
+}
+
+fn refusal(why: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> io::Error {
+    io::Error::new(io::ErrorKind::InvalidData, why)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::net::TcpListener;
+
+    use super::*;
+
+    #[test]
+    fn a_server_that_sends_single_bytes_is_given_up() {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let address = listener.local_addr().unwrap();
+        let stream = TcpStream::connect(address).unwrap();
+        let (mut server, _) = listener.accept().unwrap();
+        server.set_read_timeout(Some(PATIENCE / 10)).unwrap();
+        std::thread::spawn(move || {
+            // The header of a handshake record of 16 KiB, then a byte after each read that has waited in vain.
+            let mut sent = server.write_all(&[22, 3, 3, 0x40, 0]);
+            while sent.is_ok() {
+                drop(server.read(&mut [0; 4096]));
+                sent = server.write_all(&[0]);
+            }
+        });
+        let begin = Instant::now();
+        Session::open(&SyslogTls::default(), &address.to_string(), stream).unwrap_err();
+        assert!(begin.elapsed() < 30 * PATIENCE, "{:?}", begin.elapsed());
     }
 }
