@@ -435,3 +435,16 @@ async fn entries_travel_in_a_stream_and_no_write_fails_when_it_breaks() {
     let before = streamed();
     until("three more streams", async || write().await > before + 6).await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_stream_of_appends_without_a_whole_message_is_ended() {
+    let host = Host::start().await;
+    host.init().await;
+    let channel = tls::any_manager(host.addr.to_string(), &identity(&host)).unwrap();
+    let opened = RaftClient::new(channel)
+        .append_stream(futures::stream::pending())
+        .await;
+    let mut replies = opened.unwrap().into_inner();
+    let ended = within("the end", replies.message()).await.unwrap_err();
+    assert_eq!(ended.code(), Code::DeadlineExceeded, "{ended}");
+}

@@ -3,7 +3,10 @@
 
 use std::{net::SocketAddr, sync::Arc};
 
-use futures::{StreamExt as _, TryStreamExt as _, stream::BoxStream};
+use futures::{
+    StreamExt as _, TryStreamExt as _,
+    stream::{self, BoxStream},
+};
 use openraft::{
     raft::{AppendEntriesRequest, TransferLeaderRequest, VoteRequest},
     storage::Snapshot,
@@ -197,7 +200,10 @@ impl raft_server::Raft for RaftApi {
         let caller = caller::of_request(&request)?;
         let (running, _sender) = self.hear(caller.clone()).await?;
         let api = self.clone();
-        let replies = request.into_inner().and_then(move |message| {
+        let messages = stream::try_unfold(request.into_inner(), async |mut messages| {
+            Ok(next_of(&mut messages).await?.map(|next| (next, messages)))
+        });
+        let replies = messages.and_then(move |message| {
             let (api, mut request) = (api.clone(), Request::new(message));
             request.extensions_mut().insert(caller.clone());
             async move { Ok(api.append_entries(request).await?.into_inner()) }
@@ -254,7 +260,7 @@ impl raft_server::Raft for RaftApi {
         let mut chunks = request.into_inner();
         let mut incoming = Incoming::new(running.raft.snapshot_dir().clone());
         let mut speaks_as = None;
-        while let Some(chunk) = next_chunk(&mut chunks).await? {
+        while let Some(chunk) = next_of(&mut chunks).await? {
             if let Some(Part::Header(header)) = &chunk.part {
                 meant_for_us(&running, header.target)?;
                 let vote =
@@ -284,12 +290,11 @@ fn speaker(vote: &Vote) -> RaftId {
     vote.leader_id.node_id
 }
 
-/// The next message of a snapshot. The time for it is limited, because the snapshot of another leader may be waiting.
-async fn next_chunk(
-    chunks: &mut Streaming<wire::SnapshotChunk>,
-) -> Result<Option<wire::SnapshotChunk>, Status> {
-    let next = tokio::time::timeout(STALL, chunks.message()).await;
-    next.map_err(|_elapsed| Status::deadline_exceeded("the snapshot does not go on"))?
+/// The next message of a stream. The time for it is limited: half a message holds memory even after its sender's removal, and the
+/// snapshot of another leader may be waiting. A leader opens its stream of appends again when it has more.
+async fn next_of<T>(messages: &mut Streaming<T>) -> Result<Option<T>, Status> {
+    let next = tokio::time::timeout(STALL, messages.message()).await;
+    next.map_err(|_elapsed| Status::deadline_exceeded("the stream does not go on"))?
 }
 
 /// Handles an arriving snapshot on a thread for blocking work.
