@@ -121,7 +121,7 @@ impl Contender<'_> {
         let runs = u32::try_from(after.run_count() - before.run_count())?;
         let time = after.run_time().saturating_sub(before.run_time()) / runs;
         self.samples[Part::Program as usize].push(nanoseconds(time));
-        // Frames that were merged or lost would make a contender look fast.
+        // Frames that were lost would make a contender look fast.
         let sunk = || {
             sinks
                 .iter()
@@ -182,7 +182,7 @@ fn rows(all: &[Contender<'_>]) -> Vec<Row> {
         target: None,
     };
     let rate = Row {
-        name: "forwarded packets",
+        name: "1 / that time",
         unit: "M/s",
         ours: 1e3 / time.ours,
         peers: time.peers.iter().map(per_second).collect(),
@@ -241,6 +241,9 @@ fn translating() -> Result<(Netns, Netns)> {
     run(router.command("nft").arg(rules))?;
     run(router
         .command("sysctl")
-        .args(["-qw", "net.ipv4.ip_forward=1"]))?;
+        .args(["-qw", "net.ipv4.ip_forward=1"])
+        // A real card would have checked them.
+        .arg("net.netfilter.nf_conntrack_checksum=0"))?;
+    offload(&router, "under0", "gro off")?;
     Ok((router, beyond))
 }
