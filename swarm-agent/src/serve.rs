@@ -84,9 +84,8 @@ pub(crate) async fn serve(options: Options) -> anyhow::Result<Ended> {
 
 /// Returns memory that is not used any more to the system. The C library keeps what a thread has freed, after the start two thirds of all.
 async fn return_memory() {
-    const FIRST: Duration = Duration::from_secs(5);
-    const PERIOD: Duration = Duration::from_mins(5);
-    let mut next = tokio::time::interval_at(Instant::now() + FIRST, PERIOD);
+    const PERIOD: Duration = Duration::from_secs(10);
+    let mut next = tokio::time::interval_at(Instant::now() + PERIOD, PERIOD);
     loop {
         next.tick().await;
         #[cfg(target_env = "gnu")]

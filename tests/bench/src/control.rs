@@ -23,6 +23,8 @@ use crate::{
 };
 
 const AT_MOST: Duration = Duration::from_mins(5);
+/// How long an engine has had nothing to do when its memory is measured.
+const REST: Duration = Duration::from_secs(15);
 const SERVICE: &str = "web";
 /// How many replicas the rows that create a service are about, with the place of the row.
 const CREATED: [(usize, usize); 3] = [(1, 1), (2, 10), (3, 50)];
@@ -246,7 +248,9 @@ impl Engine {
     }
 
     #[expect(clippy::cast_precision_loss, reason = "far below 2^52 KiB")]
+    #[expect(clippy::disallowed_methods, reason = "the rest is what is measured")]
     fn memory_mib(&self) -> anyhow::Result<f64> {
+        thread::sleep(REST);
         let sizes = self.processes.iter().map(|pids| program_kib(pids));
         let kib: u64 = sizes.sum::<anyhow::Result<u64>>()?;
         Ok(kib as f64 / 1024.0)
