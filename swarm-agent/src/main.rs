@@ -89,6 +89,7 @@ fn run(cli: Cli) -> anyhow::Result<()> {
         Some(Command::LogShim { .. }) => anyhow::bail!("log-shim is started by containerd only"),
         None => {
             open_as_many_files_as_allowed()?;
+            serve::limit_kept_memory();
             let runtime = tokio::runtime::Builder::new_multi_thread()
                 .enable_all()
                 .build()?;

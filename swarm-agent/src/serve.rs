@@ -97,6 +97,22 @@ async fn return_memory() {
     }
 }
 
+/// After it has freed one large block, as when programs are loaded, the C library would keep twice as much at the end of each thread's
+/// heap, where [`return_memory`] does not reach. Fixed limits switch that off (mallopt(3), `M_MMAP_THRESHOLD`).
+pub(crate) fn limit_kept_memory() {
+    #[cfg(target_env = "gnu")]
+    for (limit, bytes) in [
+        (libc::M_TRIM_THRESHOLD, 1 << 19),
+        (libc::M_MMAP_THRESHOLD, 1 << 20),
+    ] {
+        #[expect(unsafe_code, reason = "a function of the C library")]
+        // SAFETY: takes no pointers, and is called before any other thread exists.
+        unsafe {
+            libc::mallopt(limit, bytes);
+        }
+    }
+}
+
 async fn listen_for_prometheus(address: Option<SocketAddr>) -> anyhow::Result<Option<TcpListener>> {
     let Some(address) = address else {
         return Ok(None);
