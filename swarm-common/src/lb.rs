@@ -42,6 +42,15 @@ pub const fn reselect(state: u8, flags: u8, is_outside: bool) -> bool {
     opens(flags) && is_over
 }
 
+/// Whether a packet of a flow that is not established is a SYN that the backend has not accepted. `acked` is what the backend has acknowledged last.
+///
+/// Either the first SYN was lost, or the flow is left from an earlier connection with the same ports. The client of an accepted SYN repeats it too when
+/// the answer is lost, but the backend may repeat its answer at the same moment.
+#[inline(always)]
+pub const fn is_unaccepted(state: u8, flags: u8, seq: u32, acked: u32) -> bool {
+    opens(flags) && (state & FLOW_ANSWERED == 0 || acked.wrapping_sub(seq) > 1)
+}
+
 /// Whether a FIN or RST is from an end of the connection: only the two ends know its sequence numbers. `expected` is the number with which
 /// the other end has said that it goes on.
 ///
@@ -248,6 +257,21 @@ mod tests {
         ] {
             let found = [false, true].map(|is_outside| reselect(state, flags, is_outside));
             assert_eq!(found, [of_task, of_stranger], "{state} {flags}");
+        }
+    }
+
+    #[test]
+    fn a_syn_is_accepted_only_by_an_answer_that_acknowledges_it() {
+        for (state, flags, seq, acked, expected) in [
+            (0, tcp::SYN, 7, 7, true),
+            (FLOW_ANSWERED, tcp::SYN, 7, 8, false),
+            (FLOW_ANSWERED, tcp::SYN, u32::MAX, 0, false),
+            (FLOW_ANSWERED, tcp::SYN, 7, 7, false), // a repeated SYN has set the number back
+            (FLOW_ANSWERED, tcp::SYN, 1 << 24, 8, true),
+            (0, tcp::ACK, 7, 7, false),
+        ] {
+            let found = is_unaccepted(state, flags, seq, acked);
+            assert_eq!(found, expected, "{state} {flags} {seq} {acked}");
         }
     }
 

@@ -1,6 +1,5 @@
 //! Selects the backend of a new flow.
 
-use swarm_common::hdr::ipv4;
 use swarm_common::lb;
 use swarm_common::maps::{
     BackendKey, BackendValue, ENDPOINT_RETIRED, EndpointKey, EndpointValue, MaglevKey, OF_ONE_NODE,
@@ -8,6 +7,7 @@ use swarm_common::maps::{
 };
 use swarm_common::verdict::DropReason;
 
+use crate::flows::Scratch;
 use crate::maps;
 use crate::reasons::Reason;
 
@@ -40,11 +40,11 @@ pub fn locate(backend: &BackendValue) -> Result<EndpointValue, DropReason> {
     .ok_or(DropReason::NoBackend)
 }
 
-/// Whether a flow should get another backend because its own is about to stop. Datagrams have no connection that the task could close, so their client
-/// would go on sending until it is refused.
+/// Whether the flow in the scratch memory should get another backend because its own is about to stop. Datagrams have no connection that the task could
+/// close, so their client would go on sending until it is refused. A SYN would be refused at once if the task has closed its listener.
 #[inline(always)]
-pub fn is_left(backend: &EndpointValue, proto: u8) -> bool {
-    proto == ipv4::UDP && backend.flags & ENDPOINT_RETIRED != 0
+pub fn is_left(backend: &EndpointValue, scratch: &Scratch) -> bool {
+    scratch.may_move && backend.flags & ENDPOINT_RETIRED != 0
 }
 
 /// Whether a port can lead to another task. A port that was withdrawn cannot, and neither can that of a single task.

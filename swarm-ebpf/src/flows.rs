@@ -166,6 +166,8 @@ pub struct Scratch {
     part: Part,
     /// Whether the last packet that [`forward`] has seen begins a new connection with the addresses and ports of one that was closing.
     pub begins_anew: bool,
+    /// Whether that packet could go to another backend without harm: it is a datagram, or a SYN that its backend has not accepted.
+    pub may_move: bool,
 }
 
 #[btf_map(name = "scratch")]
@@ -279,6 +281,7 @@ fn find_forward<K: Kind>(scratch: &mut Scratch) -> bool {
     let now_s = now_s();
     let tcp_flags = scratch.segment.flags;
     scratch.begins_anew = false;
+    scratch.may_move = scratch.this.key.proto == ipv4::UDP;
     // Tasks cannot forge their addresses.
     let is_outside = K::NUMBER == Port::NUMBER;
     if let Some(entry) = read_established(K::established(), &mut scratch.this) {
@@ -299,6 +302,13 @@ fn find_forward<K: Kind>(scratch: &mut Scratch) -> bool {
         }
         return !K::KEEPS_PORT;
     }
+    find_opening::<K>(scratch, is_outside, now_s)
+}
+
+/// The part of [`find_forward`] for a flow that is not established.
+#[inline(always)]
+fn find_opening<K: Kind>(scratch: &mut Scratch, is_outside: bool, now_s: u32) -> bool {
+    let (tcp_flags, seq) = (scratch.segment.flags, scratch.segment.seq);
     let Some(entry) = read_opening(K::opening(), &mut scratch.this) else {
         return false;
     };
@@ -316,10 +326,11 @@ fn find_forward<K: Kind>(scratch: &mut Scratch) -> bool {
         return false;
     }
     let before = if scratch.begins_anew { 0 } else { before };
-    if lb::opens(tcp_flags) && back.acked != scratch.segment.seq {
-        back.acked = scratch.segment.seq;
+    scratch.may_move |= lb::is_unaccepted(before, tcp_flags, seq, scratch.other.value.acked);
+    if lb::opens(tcp_flags) && back.acked != seq {
+        back.acked = seq;
         if before & FLOW_UNSEEN != 0 {
-            entry.acked = scratch.segment.seq;
+            entry.acked = seq;
         }
     }
     if !is_answering(scratch, before) {

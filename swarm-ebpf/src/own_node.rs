@@ -98,7 +98,7 @@ pub fn is_outdated(packet: Packet, scratch: &mut Scratch, opens: bool) -> bool {
         let Some(task) = maps::endpoint(&EndpointKey { vni, addr }) else {
             return true;
         };
-        let is_left = balance::is_left(&task, key.proto)
+        let is_left = balance::is_left(&task, scratch)
             && published::lookup(key.proto, key.dport_be)
                 .is_some_and(|port| balance::has_choice(&port));
         return has_moved || scratch.begins_anew || is_left;

@@ -38,7 +38,7 @@ pub fn to_backend(
     }
     let scratch = flows::scratch()?;
     let known = known(scratch, parsed, interface.vni)
-        .filter(|task| service.backend_count == 0 || !balance::is_left(task, parsed.tuple.proto));
+        .filter(|task| service.backend_count == 0 || !balance::is_left(task, scratch));
     let (endpoint, is_new) = match known {
         Some(endpoint) => (endpoint, false),
         None => match open(packet, scratch, parsed, interface, service) {

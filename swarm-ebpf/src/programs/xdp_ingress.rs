@@ -262,7 +262,7 @@ fn task_of_flow(
     only_if(flows::forward::<Port>(scratch, parsed, INGRESS_FORWARD_VNI))?;
     only_if(scratch.this.value.vni == INGRESS_RETURN_VNI)?;
     let task = published::backend_of(&scratch.this.value).ok_or(Left::ToKernel)?;
-    only_if(published::stays(&scratch.this.value, parsed, port, &task))?;
+    only_if(published::stays(scratch, parsed, port, &task))?;
     Ok(task)
 }
 

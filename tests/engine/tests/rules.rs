@@ -16,7 +16,7 @@ use swarm_common::maps::{
     DIRECT, ENDPOINT_RETIRED, EndpointValue, INGRESS_VNI, PublishedKey, PublishedValue, names,
 };
 use swarm_common::{Addr, mac, notices};
-use swarm_tests_engine::cluster::{Cluster, Fate, Party};
+use swarm_tests_engine::cluster::{Cluster, Fate, Party, TASKS};
 use swarm_tests_engine::maps::Maps as _;
 use swarm_tests_engine::packet::{ACK, Body, FIN, Ip, RST, SYN, ip};
 use swarm_tests_engine::seen::Ends;
@@ -250,23 +250,112 @@ fn retire(cluster: &mut Cluster, vni: u32, addr: [u8; 4]) {
     retired.expect("maps take the endpoint");
 }
 
-/// Who gets a datagram, and what it sees of it.
 fn datagram(cluster: &mut Cluster, from: Party, ends: Ends) -> Option<(Party, Ends)> {
     let packet = ip(ends.src, ends.dst, Body::Udp(ends.sport, ends.dport));
+    arrival(cluster, from, packet)
+}
+
+/// Who gets a packet, and what it sees of it.
+fn arrival(cluster: &mut Cluster, from: Party, packet: Ip) -> Option<(Party, Ends)> {
     match cluster.send(from, &packet.bytes()) {
         Fate::Arrived(to, frame) => Some((to, Ends::seen(&frame)?)),
         Fate::Dropped => None,
     }
 }
 
+/// The task that is about to stop, and the one that takes its place.
+const OLD_AND_NEW: (Party, Party) = (Party::Task(2), Party::Task(1));
+/// Clients with their address, and the address and port that they ask: a virtual address, a published port, and that port on a task's own node.
+const WAYS: [(Party, [u8; 4], [u8; 4], u16); 3] = [
+    (Party::Task(0), world::ONE, world::VIP, world::TARGET),
+    (Party::Outside(CLIENT), CLIENT, NODE_A, PUBLISHED),
+    (Party::Task(0), world::ONE, NODE_A, PUBLISHED),
+];
+
+/// Who gets a SYN after the task of its flow was retired. The flow has seen one segment of the client, and perhaps an answer.
+fn gets_syn(way: usize, first: u8, answer: Option<u8>, seq: u32) -> Option<Party> {
+    let (client, src, dst, dport) = WAYS[way];
+    let cluster = &mut Cluster::new(|config| config);
+    cluster.set_backends(7, &[2]);
+    cluster.set_backends(9, &[4]);
+    let segment = |flags| ip(src, dst, Body::Tcp(5000, dport, flags));
+    let (task, seen) = arrival(cluster, client, segment(first))?;
+    assert_eq!(task, OLD_AND_NEW.0);
+    if let Some(flags) = answer {
+        let answer = ip(seen.dst, seen.src, Body::Tcp(seen.dport, seen.sport, flags));
+        assert_eq!(arrival(cluster, task, answer)?.0, client);
+    }
+    cluster.set_backends(7, &[1]);
+    cluster.set_backends(9, &[3]);
+    retire(cluster, world::VNI, world::FAR);
+    retire(cluster, INGRESS_VNI, world::FAR_INGRESS);
+    let syn = segment(SYN);
+    Some(arrival(cluster, client, Ip { seq, ..syn })?.0)
+}
+
+#[test]
+fn a_repeated_syn_leaves_a_task_that_is_about_to_stop_unless_the_task_has_answered_it() {
+    let (old, new) = OLD_AND_NEW;
+    for way in 0..WAYS.len() {
+        assert_eq!(gets_syn(way, SYN, None, 1), Some(new), "way {way}");
+        assert_eq!(
+            gets_syn(way, SYN, Some(SYN | ACK), 1),
+            Some(old),
+            "way {way}"
+        );
+    }
+}
+
+/// The last ACK of a connection may come when its flow is gone. It then opens a flow that no FIN ever closes.
+#[test]
+fn a_flow_that_a_stray_segment_has_left_leads_no_new_connection_to_a_task_that_is_about_to_stop() {
+    // A task's own node refuses a stray segment.
+    for way in [0, 1] {
+        for answer in [None, Some(RST), Some(ACK)] {
+            let task = gets_syn(way, ACK, answer, 1 << 24);
+            assert_eq!(task, Some(OLD_AND_NEW.1), "way {way}, answer {answer:?}");
+        }
+    }
+}
+
+/// The node of the task has a flow of its own, which must not override the choice of the first node.
+#[test]
+fn a_new_connection_goes_from_a_task_that_is_about_to_stop_to_another_one_on_the_same_node() {
+    const OTHER: [u8; 4] = [10, 0, 0, 6];
+    let mut outsider = Outsider::new(0);
+    // An earlier client with the same port has got no answer, and has given up.
+    assert!(outsider.asks(SYN));
+    outsider.is_answered(SYN | ACK, 1);
+    assert!(outsider.asks(SYN));
+    let cluster = &mut outsider.cluster;
+    let (_, _, ifindex) = TASKS[2].attachments[1];
+    let tasks = [(OTHER, 0), (world::FAR_INGRESS, ENDPOINT_RETIRED)];
+    for (node, place) in [(0, Addr::v4(world::NODE_B)), (1, Addr::NONE)] {
+        let maps = &mut cluster.nodes[node];
+        world::backend(maps, 6, INGRESS_VNI, OTHER).unwrap();
+        for (addr, flags) in tasks {
+            let value = EndpointValue {
+                node: place,
+                ifindex,
+                flags,
+                mac: mac::of(addr),
+                ..EndpointValue::default()
+            };
+            let key = world::endpoint(INGRESS_VNI, addr);
+            maps.put(names::ENDPOINTS, key, value).unwrap();
+        }
+    }
+    cluster.set_backends(9, &[6]);
+    let mut syn = ip(CLIENT, NODE_A, Body::Tcp(5000, PUBLISHED, SYN));
+    syn.seq = 1 << 24;
+    let (_, seen) = arrival(cluster, Party::Outside(CLIENT), syn).unwrap();
+    assert_eq!(seen.dst, OTHER);
+}
+
 #[test]
 fn datagrams_leave_a_task_that_is_about_to_stop() {
-    let (old, new) = (Party::Task(2), Party::Task(1));
-    for (client, src, dst, dport) in [
-        (Party::Task(0), world::ONE, world::VIP, world::TARGET),
-        (Party::Outside(CLIENT), CLIENT, NODE_A, PUBLISHED),
-        (Party::Task(0), world::ONE, NODE_A, PUBLISHED),
-    ] {
+    let (old, new) = OLD_AND_NEW;
+    for (client, src, dst, dport) in WAYS {
         let cluster = &mut Cluster::new(|config| config);
         cluster.set_backends(7, &[2]);
         cluster.set_backends(9, &[4]);
