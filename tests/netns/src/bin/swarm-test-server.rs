@@ -49,6 +49,8 @@ fn main() -> anyhow::Result<()> {
 
 fn serve(state: &Arc<State>) -> anyhow::Result<()> {
     let listener = TcpListener::bind((Ipv4Addr::UNSPECIFIED, PORT))?;
+    // The listener counts as well. Otherwise the program could end between `accept` and the counting of that connection.
+    state.connections.fetch_add(1, Ordering::SeqCst);
     while !state.stopping.load(Ordering::SeqCst) {
         let (stream, _) = listener.accept()?;
         state.connections.fetch_add(1, Ordering::SeqCst);
@@ -59,6 +61,7 @@ fn serve(state: &Arc<State>) -> anyhow::Result<()> {
             state.connections.fetch_sub(1, Ordering::SeqCst);
         });
     }
+    state.connections.fetch_sub(1, Ordering::SeqCst);
     Ok(())
 }
 
