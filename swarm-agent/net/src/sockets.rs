@@ -72,6 +72,23 @@ impl Sockets {
         Ok(found)
     }
 
+    /// How many TCP connections of other hosts no process has accepted yet: handshakes under way, and the queues of listeners.
+    pub async fn unaccepted(&self) -> Result<usize, NetError> {
+        let mut count = 0;
+        for family in [AF_INET, AF_INET6] {
+            // Handshakes first: one that ends between the two lists is then found in its queue.
+            let handshakes = self.list(family, IPPROTO_TCP, StateFlags::SYN_RECV).await?;
+            count += reachable_ports(&handshakes).count();
+            let listeners = self.list(family, IPPROTO_TCP, StateFlags::LISTEN).await?;
+            let listeners = listeners.iter().filter(|socket| is_reachable(socket));
+            // The receive queue of a listener counts connections, not bytes (sock_diag(7)).
+            count += listeners
+                .map(|socket| socket.header.recv_queue as usize)
+                .sum::<usize>();
+        }
+        Ok(count)
+    }
+
     async fn list(
         &self,
         family: u8,

@@ -133,6 +133,7 @@ impl Runner {
 
     /// Stops the container as the managers want.
     pub(super) async fn shutdown(&mut self) -> Outcome {
+        self.finish_accepting().await;
         if let Some(exit) = self.end_container().await {
             self.container_status().exit_code = exit_code(&exit);
         }

@@ -1,11 +1,13 @@
 //! The steps by which an agent brings a task to its desired state, the health of its container, whether it serves, and when the agent tells of its host's
 //! ports.
 
+mod accepting;
 mod health;
 mod held_ports;
 mod listening;
 mod task_step;
 
+pub use accepting::patience_with_accepting;
 pub use health::{
     Health, HealthPlan, HealthStatus, MAX_PROBE_OUTPUT, Probe, probe_output, timeout_output,
 };

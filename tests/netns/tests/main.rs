@@ -7,6 +7,7 @@
 )]
 
 mod addresses;
+mod arriving;
 mod attacks;
 mod autolock;
 mod certificates;

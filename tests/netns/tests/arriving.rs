@@ -1,0 +1,141 @@
+//! Connections that are on their way to a task when it is told to stop. The server closes its listener at SIGTERM, as most servers do.
+
+use std::{
+    io::{Read as _, Write as _},
+    net::{SocketAddr, TcpStream},
+    path::Path,
+};
+
+use anyhow::ensure;
+use nix::{
+    sys::signal::{Signal, kill},
+    unistd::Pid,
+};
+use swarm_testkit::{netns::run, wait};
+use swarm_tests_netns::{
+    CONVERGED_AT_MOST, PUBLISHED, Swarm, Task,
+    load::{SERVER, push_server},
+};
+
+/// One host with one task of the server.
+fn serve() -> (Swarm, Task) {
+    let swarm = Swarm::up(1).unwrap();
+    let program = Path::new(env!("CARGO_BIN_EXE_swarm-test-server"));
+    push_server(&swarm.lab, program).unwrap();
+    let publish = format!("--publish={PUBLISHED}:80");
+    let name = "--name=web";
+    let words = ["service", "create", "--detach", name, &publish, SERVER];
+    swarm.manager().swarm(&words).unwrap();
+    let task = swarm.until_tasks(1).unwrap().remove(0);
+    wait::until("an answer", CONVERGED_AT_MOST, || ask(connect(&swarm)?)).unwrap();
+    (swarm, task)
+}
+
+/// Opens a connection from outside.
+fn connect(swarm: &Swarm) -> anyhow::Result<TcpStream> {
+    let server = SocketAddr::from((swarm.manager().ip(), PUBLISHED));
+    let connect = || Ok(TcpStream::connect_timeout(&server, CONVERGED_AT_MOST)?);
+    swarm.lab.client().run(connect)
+}
+
+fn ask(mut stream: TcpStream) -> anyhow::Result<()> {
+    stream.set_read_timeout(Some(CONVERGED_AT_MOST))?;
+    stream.write_all(b"GET / HTTP/1.1\r\nConnection: close\r\n\r\n")?;
+    let mut answer = String::new();
+    stream.read_to_string(&mut answer)?;
+    ensure!(answer.ends_with("ok"), "the answer was {answer:?}");
+    Ok(())
+}
+
+fn nft(task: &Task, rules: &str) -> String {
+    run(task.netns().command("nft").arg(rules)).unwrap()
+}
+
+/// Loses the segments for the task that have only this one of the flags SYN and ACK, until [`lose_no_more`].
+fn lose(task: &Task, flag: &str) {
+    let chain = "add table t; add chain t in { type filter hook input priority 0; }";
+    let rule = format!("iifname != lo tcp flags & (syn | ack) == {flag} counter drop");
+    nft(task, &format!("{chain}; add rule t in {rule}"));
+}
+
+fn lose_no_more(task: &Task) {
+    nft(task, "delete table t");
+}
+
+fn is_listening(task: &Task) -> bool {
+    let listener = run(task.netns().command("ss").args(["-Hltn", "sport = 80"]));
+    listener.is_ok_and(|listener| !listener.is_empty())
+}
+
+/// Scales the service to zero. Returns when the agent says that it waits, or when the task no longer listens.
+fn stop(swarm: &Swarm, task: &Task) {
+    let manager = swarm.manager();
+    let words = ["service", "scale", "--detach", "web=0"];
+    manager.swarm(&words).unwrap();
+    wait::until_true("the agent to act", CONVERGED_AT_MOST, || {
+        manager.log_tail().contains("connections to be accepted") || !is_listening(task)
+    })
+    .unwrap();
+}
+
+/// The third segment of a distant client comes a round trip after the first. The nodes acknowledge a drain much sooner.
+#[test]
+fn a_handshake_that_has_begun_is_completed_before_the_task_is_stopped() {
+    let (swarm, task) = serve();
+    lose(&task, "ack");
+    let stream = connect(&swarm).unwrap();
+    stop(&swarm, &task);
+    lose_no_more(&task);
+    ask(stream).unwrap();
+    swarm.until_tasks(0).unwrap();
+}
+
+#[test]
+fn a_handshake_that_never_ends_does_not_keep_a_task() {
+    let (swarm, task) = serve();
+    lose(&task, "ack");
+    let _stream = connect(&swarm).unwrap();
+    stop(&swarm, &task);
+    swarm.until_tasks(0).unwrap();
+    let log = swarm.manager().log_tail();
+    assert!(log.contains("were not accepted"), "{log}");
+}
+
+/// A server that is busy, or that has used up its `--limit-cpu`, lets the kernel queue its connections.
+#[test]
+fn connections_in_the_queue_are_accepted_before_the_task_is_stopped() {
+    let (swarm, task) = serve();
+    let server = Pid::from_raw(task.pid.cast_signed());
+    kill(server, Signal::SIGSTOP).unwrap();
+    let streams: Vec<_> = (0..100).map(|_| connect(&swarm).unwrap()).collect();
+    stop(&swarm, &task);
+    kill(server, Signal::SIGCONT).unwrap();
+    for stream in streams {
+        ask(stream).unwrap();
+    }
+    swarm.until_tasks(0).unwrap();
+}
+
+/// The SYN is repeated when the task no longer listens. A kept connection keeps the task and its address.
+#[test]
+fn a_client_whose_syn_was_lost_reaches_the_replacement() {
+    let (swarm, task) = serve();
+    let _kept = connect(&swarm).unwrap();
+    lose(&task, "syn");
+    std::thread::scope(|scope| {
+        let client = scope.spawn(|| ask(connect(&swarm)?));
+        wait::until_true("a lost SYN", CONVERGED_AT_MOST, || {
+            !nft(&task, "list table t").contains("packets 0 ")
+        })
+        .unwrap();
+        let order = "--update-order=start-first";
+        let words = ["service", "update", "--detach", "--force", order, "web"];
+        swarm.manager().swarm(&words).unwrap();
+        wait::until_true("the listener to close", CONVERGED_AT_MOST, || {
+            !is_listening(&task)
+        })
+        .unwrap();
+        lose_no_more(&task);
+        client.join().unwrap().unwrap();
+    });
+}
