@@ -10,6 +10,7 @@ use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::task::AbortOnDropHandle;
 use tonic::{Response, Status, Streaming, transport::Channel};
+use tracing::debug;
 
 /// The stream to one follower.
 #[derive(Debug, Default)]
@@ -65,12 +66,15 @@ impl Open {
     async fn new(mut client: RaftClient<Channel>) -> Option<Box<Self>> {
         let (messages, queue) = mpsc::channel(1);
         let replies = client.append_stream(ReceiverStream::new(queue)).await;
+        let replies = replies.inspect_err(|status| debug!(%status, "no stream of appends opens"));
         let replies = replies.ok()?.into_inner();
         Some(Box::new(Self { messages, replies }))
     }
 
     async fn exchange(&mut self, message: RaftMessage) -> Option<RaftMessage> {
         self.messages.send(message).await.ok()?;
-        self.replies.message().await.ok()?
+        let reply = self.replies.message().await;
+        let reply = reply.inspect_err(|status| debug!(%status, "a stream of appends has failed"));
+        reply.ok()?
     }
 }
