@@ -139,6 +139,7 @@ impl Series {
             let rest = load.stop()?;
             last.tally.sent += rest.sent;
             last.tally.failed += rest.failed;
+            last.tally.errors.extend(rest.errors);
         }
         Ok(self.rows)
     }
@@ -409,6 +410,10 @@ pub(crate) fn text(rows: &[Row]) -> String {
             row.tally.gap.as_millis()
         )
         .expect("writing to a string cannot fail");
+        // A loss that should not have been may never come again.
+        for error in row.tally.errors.iter().filter(|_| !row.may_lose) {
+            writeln!(text, "    {error}").expect("writing to a string cannot fail");
+        }
     }
     text
 }
@@ -423,6 +428,7 @@ pub(crate) fn json(rows: &[Row]) -> String {
             "unit": "failed requests",
             "ours": row.tally.failed,
             "sent": row.tally.sent,
+            "errors": row.tally.errors,
             "gap_ms": row.tally.gap.as_secs_f64() * 1000.0,
             "peers": {},
             "ratios": {},
