@@ -42,13 +42,20 @@ pub const fn reselect(state: u8, flags: u8, is_outside: bool) -> bool {
     opens(flags) && is_over
 }
 
-/// Whether a packet of a flow that is not established is a SYN that the backend has not accepted. `acked` is what the backend has acknowledged last.
+/// Whether the backend of a flow has not accepted the SYN with this number: the first SYN was lost, or a stray segment of an earlier connection has
+/// left the flow. `there` and `back` are the flow's two directions.
 ///
-/// Either the first SYN was lost, or the flow is left from an earlier connection with the same ports. The client of an accepted SYN repeats it too when
-/// the answer is lost, but the backend may repeat its answer at the same moment.
+/// A client also repeats its SYN when the answer is lost. That one counts as accepted, because the backend repeats its answer at about the same
+/// time, and the client would then acknowledge it to another backend.
 #[inline(always)]
-pub const fn is_unaccepted(state: u8, flags: u8, seq: u32, acked: u32) -> bool {
-    opens(flags) && (state & FLOW_ANSWERED == 0 || acked.wrapping_sub(seq) > 1)
+pub const fn is_unaccepted(there: &FlowValue, back: &FlowValue, seq: u32) -> bool {
+    // The client has gone on after an answer, so this may be a living connection, and the SYN may be forged.
+    let is_alive = there.state & FLOW_ANSWERED != 0;
+    let may_be_answered = back.state & (FLOW_ANSWERED | FLOW_UNSEEN) != 0;
+    // The number is that of the first SYN, or the next one once the answer has acknowledged it.
+    let is_repeated = back.acked.wrapping_sub(seq) <= 1;
+    let is_accepted = may_be_answered && is_repeated;
+    !is_alive && !is_accepted
 }
 
 /// Whether a FIN or RST is from an end of the connection: only the two ends know its sequence numbers. `expected` is the number with which
@@ -262,16 +269,23 @@ mod tests {
 
     #[test]
     fn a_syn_is_accepted_only_by_an_answer_that_acknowledges_it() {
-        for (state, flags, seq, acked, expected) in [
-            (0, tcp::SYN, 7, 7, true),
-            (FLOW_ANSWERED, tcp::SYN, 7, 8, false),
-            (FLOW_ANSWERED, tcp::SYN, u32::MAX, 0, false),
-            (FLOW_ANSWERED, tcp::SYN, 7, 7, false), // a repeated SYN has set the number back
-            (FLOW_ANSWERED, tcp::SYN, 1 << 24, 8, true),
-            (0, tcp::ACK, 7, 7, false),
+        const OTHER: u32 = 1 << 24;
+        let flow = |state, acked| FlowValue {
+            acked,
+            state,
+            ..FlowValue::default()
+        };
+        for (there, back, seq, expected) in [
+            (0, flow(0, 7), 7, true),
+            (0, flow(FLOW_ANSWERED, 8), 7, false),
+            (0, flow(FLOW_ANSWERED, 0), u32::MAX, false),
+            (0, flow(FLOW_ANSWERED, 8), OTHER, true),
+            (FLOW_UNSEEN, flow(FLOW_UNSEEN, 7), 7, false),
+            (FLOW_UNSEEN, flow(FLOW_UNSEEN, 7), OTHER, true),
+            (FLOW_ANSWERED, flow(FLOW_ANSWERED, 8), OTHER, false),
         ] {
-            let found = is_unaccepted(state, flags, seq, acked);
-            assert_eq!(found, expected, "{state} {flags} {seq} {acked}");
+            let found = is_unaccepted(&flow(there, 0), &back, seq);
+            assert_eq!(found, expected, "{there} {back:?} {seq}");
         }
     }
 

@@ -39,7 +39,7 @@ use crate::packet::Packet;
 use crate::parse::Parsed;
 use crate::ports::Part;
 use crate::reasons::Reason;
-use crate::{followers, opening, ports, shares, sockets, stats};
+use crate::{followers, lookup, opening, ports, shares, sockets, stats};
 
 const NANOSECONDS: u64 = 1_000_000_000;
 /// How many ports are tried for one flow before its packet is dropped.
@@ -224,15 +224,11 @@ macro_rules! reader {
         )]
         #[inline(always)]
         $visibility fn $name(map: &'static $map, half: &mut Half) -> Option<&'static mut FlowValue> {
-            let entry = map.get_ptr_mut(&half.key)?;
+            let Half { key, value } = half;
             // SAFETY: plain data; the element lives as long as the map, and is not the memory behind `half`. An assignment would call a
             // function that allows for that, and takes more stack.
-            unsafe { ptr::copy_nonoverlapping(entry, &raw mut half.value, 1) };
-            // The kernel may reuse the memory of a removed element for another key immediately. The copy is valid only if the
-            // key still has the same element afterwards.
-            if map.get_ptr_mut(&half.key) != Some(entry) {
-                return None;
-            }
+            let copy = |entry: *mut FlowValue| unsafe { ptr::copy_nonoverlapping(entry, value, 1) };
+            let (entry, ()) = lookup::read(|| map.get_ptr_mut(&*key), copy)?;
             // SAFETY: as above. Two CPUs may write `state` and `seen_s` of one flow at once; each write is a single store.
             Some(unsafe { &mut *entry })
         }
@@ -302,13 +298,16 @@ fn find_forward<K: Kind>(scratch: &mut Scratch) -> bool {
         }
         return !K::KEEPS_PORT;
     }
+    // Another CPU may establish the connection between the look-ups in the two maps.
+    let is_under_way = scratch.this.key.proto == ipv4::TCP && !lb::opens(tcp_flags);
     find_opening::<K>(scratch, is_outside, now_s)
+        || (is_under_way && read_established(K::established(), &mut scratch.this).is_some())
 }
 
 /// The part of [`find_forward`] for a flow that is not established.
 #[inline(always)]
 fn find_opening<K: Kind>(scratch: &mut Scratch, is_outside: bool, now_s: u32) -> bool {
-    let (tcp_flags, seq) = (scratch.segment.flags, scratch.segment.seq);
+    let tcp_flags = scratch.segment.flags;
     let Some(entry) = read_opening(K::opening(), &mut scratch.this) else {
         return false;
     };
@@ -326,12 +325,8 @@ fn find_opening<K: Kind>(scratch: &mut Scratch, is_outside: bool, now_s: u32) ->
         return false;
     }
     let before = if scratch.begins_anew { 0 } else { before };
-    scratch.may_move |= lb::is_unaccepted(before, tcp_flags, seq, scratch.other.value.acked);
-    if lb::opens(tcp_flags) && back.acked != seq {
-        back.acked = seq;
-        if before & FLOW_UNSEEN != 0 {
-            entry.acked = seq;
-        }
+    if lb::opens(tcp_flags) {
+        numbers::note_syn(scratch, entry, back, before);
     }
     if !is_answering(scratch, before) {
         return true;

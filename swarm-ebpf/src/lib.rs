@@ -56,6 +56,7 @@ mod followers;
 mod frag_needed;
 mod fragments;
 mod host;
+mod lookup;
 pub mod maps;
 mod masquerade;
 mod opening;

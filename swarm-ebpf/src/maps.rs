@@ -18,6 +18,8 @@ use swarm_common::maps::{
 use swarm_common::paths::{self, PathIn, PathOut};
 use swarm_common::verdict;
 
+use crate::lookup;
+
 /// Flags of maps that allocate memory for an entry when it is written. Their capacity is for large clusters.
 const SPARSE: usize = BPF_F_NO_PREALLOC as usize;
 
@@ -192,12 +194,9 @@ macro_rules! getter {
         $(#[$meta])*
         #[inline(always)]
         pub fn $name(key: &$key) -> Option<$value> {
-            let entry = $map.get_ptr(key)?;
             // SAFETY: plain data; the element lives as long as the map.
-            let value = unsafe { *entry };
-            // The kernel may reuse the memory of a replaced or removed element for another key immediately. The copy is valid
-            // only if the key still has the same element afterwards.
-            ($map.get_ptr(key) == Some(entry)).then_some(value)
+            let copy = |entry: *const $value| unsafe { *entry };
+            Some(lookup::read(|| $map.get_ptr(key), copy)?.1)
         }
     };
 }
@@ -225,13 +224,12 @@ static SENDER: PerCpuArray<InterfaceValue, 1> = PerCpuArray::new();
 /// The sender behind an interface. The copy is in a map of its own, because the stack has no room for it.
 #[inline(always)]
 pub fn interface(key: &InterfaceKey) -> Option<&'static InterfaceValue> {
-    let entry = INTERFACES.get_ptr(key)?;
     let place = SENDER.get_ptr_mut(0)?;
     // SAFETY: plain data in two maps; the element lives as long as its map.
-    unsafe { ptr::copy_nonoverlapping(entry, place, 1) };
-    // As in `getter`.
+    let copy = |entry| unsafe { ptr::copy_nonoverlapping(entry, place, 1) };
+    lookup::read(|| INTERFACES.get_ptr(key), copy)?;
     // SAFETY: this CPU's own element; programs of one CPU do not interrupt each other here, and each looks up one interface.
-    (INTERFACES.get_ptr(key) == Some(entry)).then(|| unsafe { &*place })
+    Some(unsafe { &*place })
 }
 
 /// The node's own attachment to the ingress network, if it has one yet.
@@ -266,12 +264,13 @@ pub fn seen_from(ifindex: u32, client_be: u32) -> u32 {
 /// The backend's number in one slot of a service's table.
 #[inline(always)]
 pub fn maglev(key: &MaglevKey, slot: usize) -> Option<u32> {
-    let table = MAGLEV.get_ptr(key)?;
-    // SAFETY: as in `getter`.
-    let backends = unsafe { &(*table).backends };
-    // SAFETY: the caller's slot is below the table's length; the verifier proves it again.
-    let backend = unsafe { *backends.get_unchecked(slot) };
-    (MAGLEV.get_ptr(key) == Some(table)).then_some(backend)
+    let copy = |table: *const MaglevTable| {
+        // SAFETY: as in `getter`.
+        let backends = unsafe { &(*table).backends };
+        // SAFETY: the caller's slot is below the table's length; the verifier proves it again.
+        unsafe { *backends.get_unchecked(slot) }
+    };
+    Some(lookup::read(|| MAGLEV.get_ptr(key), copy)?.1)
 }
 
 /// Whether an IPv4 client is among the sources that reach a restricted port. Not inlined: the callers' stacks have no room for the key.

@@ -169,15 +169,13 @@ pub fn stays(
     if balance::is_left(task, scratch) {
         return !balance::has_choice(port);
     }
-    keeps(task, scratch, parsed)
+    keeps(task, &scratch.this.value, parsed)
 }
 
-/// Whether a task gets what may be a new connection from the port of one that is closing, or that never came about. It does unless it is about to stop.
+/// Whether a task gets what may be a new connection from the port of one that is closing. It does unless it is about to stop.
 #[inline(always)]
-fn keeps(task: &EndpointValue, scratch: &Scratch, parsed: &Parsed) -> bool {
-    let is_new =
-        scratch.may_move || lb::reselect(scratch.this.value.state, parsed.tcp_flags, false);
-    task.flags & ENDPOINT_RETIRED == 0 || !is_new
+fn keeps(task: &EndpointValue, flow: &FlowValue, parsed: &Parsed) -> bool {
+    task.flags & ENDPOINT_RETIRED == 0 || !lb::reselect(flow.state, parsed.tcp_flags, false)
 }
 
 /// Remembers that the node's own network stack gets the packets of a connection. A machine or container behind the node has opened it, and the node has
@@ -350,7 +348,7 @@ fn named_or_known(
     let is_known = has_flow
         && flow.vni == INGRESS_VNI
         && (flow.dst == named
-            || (is_open && backend_of(flow).is_some_and(|task| keeps(&task, scratch, parsed))));
+            || (is_open && backend_of(flow).is_some_and(|task| keeps(&task, flow, parsed))));
     let addr = if is_known { flow.dst } else { named };
     Ok((
         BackendValue {

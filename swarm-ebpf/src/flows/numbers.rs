@@ -35,6 +35,25 @@ pub(super) fn is_answering(scratch: &Scratch, before: u8) -> bool {
     flags & tcp::ACK == 0 || lb::is_credible(acked, scratch.this.value.acked)
 }
 
+/// Records the number of a SYN in the two entries of a flow that is not established, and whether the SYN may go to another backend. Not inlined: the
+/// callers' stacks have no room.
+#[inline(never)]
+pub(super) fn note_syn(
+    scratch: &mut Scratch,
+    there: &mut FlowValue,
+    back: &mut FlowValue,
+    state: u8,
+) {
+    let seq = scratch.segment.seq;
+    scratch.may_move = lb::is_unaccepted(&scratch.this.value, &scratch.other.value, seq);
+    if back.acked != seq {
+        back.acked = seq;
+        if state & FLOW_UNSEEN != 0 {
+            there.acked = seq;
+        }
+    }
+}
+
 /// Records what a packet has acknowledged, or where its own side is, if the other one is not seen.
 #[inline(always)]
 pub(super) fn acknowledge(entry: &mut FlowValue, segment: &Segment) {

@@ -16,7 +16,8 @@ use crate::world::{self, Attachment, VNI};
 pub struct Bench {
     /// Maps and programs.
     pub fixture: Fixture,
-    program: Program,
+    /// The program that gets the packets.
+    pub program: Program,
 }
 
 /// Stands for hardware addresses that the kernel's neighbour lookup fills in after the program: not compared.

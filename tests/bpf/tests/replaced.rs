@@ -1,19 +1,26 @@
 //! Maps change while packets pass. The kernel gives the memory of an entry that was removed to the next one at once, also while a program
-//! still looks at it.
+//! still looks at it. A program must neither act on another key's value, nor miss an entry that is being replaced or moved.
 #![expect(
     clippy::unwrap_used,
     reason = "helpers of tests: a failure ends the test"
 )]
 
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU16, Ordering};
 
+use aya::Pod;
 use aya::maps::{HashMap, MapData};
-use swarm_common::maps::{EndpointKey, EndpointValue, names};
+use aya::programs::{SchedClassifier, TestRun as _, TestRunOptions};
+use swarm_common::flow::port_apart;
+use swarm_common::maps::{
+    EndpointKey, EndpointValue, FlowKey, FlowValue, PublishedKey, PublishedValue, names,
+};
 use swarm_common::verdict::{Program, Verdict};
 use swarm_common::{Addr, mac};
 use swarm_tests_bpf::golden::Bench;
-use swarm_tests_bpf::packet::{Body, ip};
-use swarm_tests_bpf::world::{NODE_B, ONE, TWO, VIP, VNI, endpoint, table};
+use swarm_tests_bpf::packet::{ACK, Body, SYN, ip};
+use swarm_tests_bpf::world::{
+    CLIENT, NODE_A, NODE_B, ONE, PUBLISHED, TWO, VIP, VNI, endpoint, table,
+};
 
 const UPDATES: u32 = 1_000_000;
 const REDIRECTED: i32 = 7;
@@ -39,12 +46,7 @@ fn no_packet_acts_on_the_value_of_another_key() {
         }
     });
     assert!(0 < delivered && delivered < sent, "{delivered} of {sent}");
-    let verdicts = bench.fixture.verdicts().unwrap();
-    let to_another_node: u64 = verdicts
-        .iter()
-        .filter(|((_, verdict), _)| *verdict == Verdict::VipRemote)
-        .map(|(_, packets)| packets)
-        .sum();
+    let to_another_node = counted(&bench, Verdict::VipRemote);
     assert_eq!(to_another_node, 0, "of {delivered} packets to a local task");
 }
 
@@ -64,4 +66,119 @@ fn take_turns(mut endpoints: HashMap<MapData, EndpointKey, EndpointValue>) {
         endpoints.remove(&far).unwrap();
         endpoints.insert(near, near_value, 0).unwrap();
     }
+}
+
+fn counted(bench: &Bench, wanted: Verdict) -> u64 {
+    let verdicts = bench.fixture.verdicts().unwrap().into_iter();
+    let of_kind = verdicts.filter(|((_, verdict), _)| *verdict == wanted);
+    of_kind.map(|(_, packets)| packets).sum()
+}
+
+/// Sends a packet again and again while another thread writes an entry, with the value that it has. Returns how often.
+fn send_while_replacing<K: Pod + Send + Sync, V: Pod + Send + Sync>(
+    bench: &mut Bench,
+    packet: &[u8],
+    (name, key): (&str, K),
+) -> u64 {
+    let mut map = bench.fixture.shared_map::<K, V>(name).unwrap();
+    let value = map.get(&key, 0).unwrap();
+    let mut sent = 0;
+    bench.fixture.program(bench.program.text()).unwrap(); // the verifier takes longer than the updates
+    std::thread::scope(|scope| {
+        let replace = || (0..UPDATES / 4).for_each(|_| map.insert(key, value, 0).unwrap());
+        let writer = scope.spawn(replace);
+        while !writer.is_finished() {
+            bench.fixture.pass(bench.program.text(), packet).unwrap();
+            sent += 1;
+        }
+    });
+    sent
+}
+
+/// The entry changes with every number of replicas. The node's own network stack would answer with a reset.
+#[test]
+fn a_port_stays_published_while_its_entry_is_replaced() {
+    let mut bench = Bench::new(Program::UnderlayIngress);
+    table(&mut bench.fixture, 9, &[3]).unwrap();
+    let key = PublishedKey {
+        port_be: PUBLISHED.to_be(),
+        proto: 6,
+        pad: 0,
+    };
+    let packet = ip(CLIENT, NODE_A, Body::Tcp(5000, PUBLISHED, SYN)).sent();
+    let entry = (names::PUBLISHED, key);
+    let sent = send_while_replacing::<_, PublishedValue>(&mut bench, &packet, entry);
+    assert_eq!(counted(&bench, Verdict::PublishedLocal), sent);
+}
+
+/// Begins connections from these ports with a task of this node, up to its answer. From then on the table names a task of another node.
+fn accepted(ports: std::ops::Range<u16>) -> Bench {
+    let mut bench = Bench::new(Program::TaskIngress);
+    let program = Program::TaskIngress.text();
+    table(&mut bench.fixture, 7, &[1]).unwrap();
+    for port in ports.clone() {
+        bench.fixture.pass(program, &segment(port, SYN)).unwrap();
+    }
+    bench.send_as(VNI, TWO);
+    for port in ports {
+        let seen = u16::from_be(port_apart(port.to_be()));
+        let answer = ip(TWO, ONE, Body::Tcp(80, seen, SYN | ACK)).sent();
+        bench.fixture.pass(program, &answer).unwrap();
+    }
+    bench.send_as(VNI, ONE);
+    table(&mut bench.fixture, 7, &[2]).unwrap();
+    bench
+}
+
+fn segment(port: u16, flags: u8) -> Vec<u8> {
+    ip(ONE, VIP, Body::Tcp(port, 80, flags)).sent()
+}
+
+/// The entry changes when the task begins to drain.
+#[test]
+fn a_connection_keeps_its_task_while_the_endpoint_is_replaced() {
+    let mut bench = accepted(5000..5001);
+    let entry = (names::ENDPOINTS, endpoint(VNI, TWO));
+    send_while_replacing::<_, EndpointValue>(&mut bench, &segment(5000, ACK), entry);
+    assert_eq!(counted(&bench, Verdict::VipRemote), 0);
+}
+
+/// Two CPUs may establish a flow at once.
+#[test]
+fn a_connection_keeps_its_task_while_its_flow_is_replaced() {
+    let mut bench = accepted(5000..5001);
+    bench.run(&segment(5000, ACK));
+    let tuple = ip(ONE, VIP, Body::Tcp(5000, 80, ACK)).tuple();
+    let entry = (names::VIP_FLOWS, tuple.forward_key(VNI));
+    send_while_replacing::<FlowKey, FlowValue>(&mut bench, &segment(5000, ACK), entry);
+    assert_eq!(counted(&bench, Verdict::VipRemote), 0);
+}
+
+/// The last segment of the handshake and the first request may be on two CPUs.
+#[test]
+fn a_connection_keeps_its_task_while_another_cpu_establishes_it() {
+    const PORTS: std::ops::Range<u16> = 5000..15_000;
+    let mut bench = accepted(PORTS);
+    let name = Program::TaskIngress.text();
+    let info = bench.fixture.program(name).unwrap().info().unwrap();
+    let same = SchedClassifier::from_program_info(info, name.into()).unwrap();
+    let now = AtomicU16::new(PORTS.start);
+    // Without ACK these establish nothing themselves.
+    let others: Vec<_> = (0..PORTS.end).map(|port| segment(port, 0)).collect();
+    std::thread::scope(|scope| {
+        scope.spawn(|| {
+            while let Some(other) = others.get(usize::from(now.load(Ordering::Relaxed))) {
+                let options = TestRunOptions {
+                    data_in: Some(other),
+                    ..TestRunOptions::default()
+                };
+                same.test_run(options).unwrap();
+            }
+        });
+        for port in PORTS {
+            bench.fixture.pass(name, &segment(port, ACK)).unwrap();
+            now.store(port + 1, Ordering::Relaxed);
+        }
+    });
+    assert_eq!(counted(&bench, Verdict::VipRemote), 0);
 }

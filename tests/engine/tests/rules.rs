@@ -16,7 +16,7 @@ use swarm_common::maps::{
     DIRECT, ENDPOINT_RETIRED, EndpointValue, INGRESS_VNI, PublishedKey, PublishedValue, names,
 };
 use swarm_common::{Addr, mac, notices};
-use swarm_tests_engine::cluster::{Cluster, Fate, Party, TASKS};
+use swarm_tests_engine::cluster::{Cluster, Fate, Party};
 use swarm_tests_engine::maps::Maps as _;
 use swarm_tests_engine::packet::{ACK, Body, FIN, Ip, RST, SYN, ip};
 use swarm_tests_engine::seen::Ends;
@@ -316,40 +316,6 @@ fn a_flow_that_a_stray_segment_has_left_leads_no_new_connection_to_a_task_that_i
             assert_eq!(task, Some(OLD_AND_NEW.1), "way {way}, answer {answer:?}");
         }
     }
-}
-
-/// The node of the task has a flow of its own, which must not override the choice of the first node.
-#[test]
-fn a_new_connection_goes_from_a_task_that_is_about_to_stop_to_another_one_on_the_same_node() {
-    const OTHER: [u8; 4] = [10, 0, 0, 6];
-    let mut outsider = Outsider::new(0);
-    // An earlier client with the same port has got no answer, and has given up.
-    assert!(outsider.asks(SYN));
-    outsider.is_answered(SYN | ACK, 1);
-    assert!(outsider.asks(SYN));
-    let cluster = &mut outsider.cluster;
-    let (_, _, ifindex) = TASKS[2].attachments[1];
-    let tasks = [(OTHER, 0), (world::FAR_INGRESS, ENDPOINT_RETIRED)];
-    for (node, place) in [(0, Addr::v4(world::NODE_B)), (1, Addr::NONE)] {
-        let maps = &mut cluster.nodes[node];
-        world::backend(maps, 6, INGRESS_VNI, OTHER).unwrap();
-        for (addr, flags) in tasks {
-            let value = EndpointValue {
-                node: place,
-                ifindex,
-                flags,
-                mac: mac::of(addr),
-                ..EndpointValue::default()
-            };
-            let key = world::endpoint(INGRESS_VNI, addr);
-            maps.put(names::ENDPOINTS, key, value).unwrap();
-        }
-    }
-    cluster.set_backends(9, &[6]);
-    let mut syn = ip(CLIENT, NODE_A, Body::Tcp(5000, PUBLISHED, SYN));
-    syn.seq = 1 << 24;
-    let (_, seen) = arrival(cluster, Party::Outside(CLIENT), syn).unwrap();
-    assert_eq!(seen.dst, OTHER);
 }
 
 #[test]
