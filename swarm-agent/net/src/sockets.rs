@@ -89,6 +89,17 @@ impl Sockets {
         Ok(count)
     }
 
+    /// How many bytes that processes have written to closed TCP connections other hosts have not acknowledged yet.
+    pub async fn undelivered(&self) -> Result<usize, NetError> {
+        let closed = StateFlags::FIN_WAIT1 | StateFlags::CLOSING | StateFlags::LAST_ACK;
+        let mut sockets = self.list(AF_INET, IPPROTO_TCP, closed.clone()).await?;
+        sockets.extend(self.list(AF_INET6, IPPROTO_TCP, closed).await?);
+        sockets.retain(is_reachable);
+        // The FIN counts as one byte in the queue.
+        let bytes = |socket: &InetResponse| socket.header.send_queue.saturating_sub(1) as usize;
+        Ok(sockets.iter().map(bytes).sum())
+    }
+
     async fn list(
         &self,
         family: u8,

@@ -131,15 +131,6 @@ impl Runner {
         self.host.executor.wait(&self.container_id()?).await
     }
 
-    /// Stops the container as the managers want.
-    pub(super) async fn shutdown(&mut self) -> Outcome {
-        self.finish_accepting().await;
-        if let Some(exit) = self.end_container().await {
-            self.container_status().exit_code = exit_code(&exit);
-        }
-        Outcome::Done
-    }
-
     /// Stops the container if it runs, and returns when it is certain that no process of it is left. Until then the task keeps its
     /// state, and its status says what is in the way. Returns how the container ended, if that is known.
     pub(super) async fn end_container(&mut self) -> Option<Exit> {
@@ -201,6 +192,6 @@ pub(super) fn has_ended(error: &ExecutorError) -> bool {
     )
 }
 
-fn exit_code(exit: &Exit) -> i32 {
+pub(super) fn exit_code(exit: &Exit) -> i32 {
     i32::try_from(exit.code).unwrap_or(-1)
 }

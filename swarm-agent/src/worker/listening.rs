@@ -1,18 +1,18 @@
-//! Looks at the sockets of a task from outside of its namespace. A task whose health is not checked gets connections once a process listens;
-//! [`Listening`] decides. A task that is to stop gets its signal once it has accepted its connections.
+//! Looks at the sockets of a task whose health is not checked, from outside of its namespace: the task gets connections once a process
+//! listens. [`Listening`] decides.
 
 use std::{io::ErrorKind, time::Duration};
 
 use swarm_agent_net::{NetError, sockets::Sockets};
 use swarm_agent_session::Backoff;
-use swarm_core::worker::{Listening, Look, OpenPorts, Outcome, patience_with_accepting};
+use swarm_core::worker::{Listening, Look, OpenPorts, Outcome};
 use tokio::time::{Instant, sleep};
-use tracing::{info, warn};
+use tracing::warn;
 
 use super::{Report, runner::Runner};
 
-/// Pauses between looks at a task that was just started, or that is about to stop.
-const SOON: Backoff = Backoff::new(Duration::from_millis(10), Duration::from_millis(100));
+/// Pauses between looks at a task that was just started.
+const STARTING: Backoff = Backoff::new(Duration::from_millis(10), Duration::from_millis(100));
 /// Pauses between looks at a task that runs although it did not listen in time.
 const LATER: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(30));
 
@@ -38,7 +38,7 @@ impl Runner {
     /// Looks at the task's sockets until the wait is over.
     async fn look(&self, mut listening: Listening) -> Result<Look, NetError> {
         let sockets = self.sockets().await?;
-        let (start, mut pauses) = (Instant::now(), SOON);
+        let (start, mut pauses) = (Instant::now(), STARTING);
         let mut told = String::new();
         loop {
             match look(&sockets, &mut listening, start.elapsed()).await? {
@@ -84,33 +84,6 @@ impl Runner {
         std::future::pending::<()>().await;
     }
 
-    /// Waits until the task's processes have accepted the connections that were sent to it, or until that has taken too long.
-    pub(super) async fn finish_accepting(&self) {
-        let Some(patience) = patience_with_accepting(&self.task, self.local.status.state) else {
-            return;
-        };
-        let task = &self.task.id;
-        match self.unaccepted_after(patience).await {
-            Ok(0) => {}
-            Ok(left) => warn!(%task, left, "stopping although connections were not accepted"),
-            Err(error) => warn!(%task, %error, "not known whether connections wait for the task"),
-        }
-    }
-
-    async fn unaccepted_after(&self, patience: Duration) -> Result<usize, NetError> {
-        let sockets = self.sockets().await?;
-        let (deadline, mut pauses) = (Instant::now() + patience, SOON);
-        let mut left = sockets.unaccepted().await?;
-        if left > 0 {
-            info!(task = %self.task.id, left, "the stop signal waits for connections to be accepted");
-        }
-        while left > 0 && Instant::now() < deadline {
-            sleep(pauses.pause()).await;
-            left = sockets.unaccepted().await?;
-        }
-        Ok(left)
-    }
-
     /// Tells the managers what a task waits for that is being started.
     fn tell_wait(&self, text: &str) {
         let mut local = self.local.clone();
@@ -118,7 +91,7 @@ impl Runner {
         self.send(Report::Status(self.task.clone(), local));
     }
 
-    async fn sockets(&self) -> Result<Sockets, NetError> {
+    pub(super) async fn sockets(&self) -> Result<Sockets, NetError> {
         let name = self.task.id.as_str();
         let namespace = self.host.sandboxes.namespace(name)?;
         let missing = || NetError::System {

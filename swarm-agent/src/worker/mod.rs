@@ -11,6 +11,7 @@ mod notices;
 mod presence;
 mod runner;
 pub(crate) mod spec;
+mod stopping;
 mod sweep;
 #[cfg(test)]
 mod tests;

@@ -1,16 +1,16 @@
 //! The steps by which an agent brings a task to its desired state, the health of its container, whether it serves, and when the agent tells of its host's
 //! ports.
 
-mod accepting;
 mod health;
 mod held_ports;
 mod listening;
+mod stopping;
 mod task_step;
 
-pub use accepting::patience_with_accepting;
 pub use health::{
     Health, HealthPlan, HealthStatus, MAX_PROBE_OUTPUT, Probe, probe_output, timeout_output,
 };
 pub use held_ports::HeldPortReports;
 pub use listening::{Listening, Look, OpenPorts};
+pub use stopping::{Patience, Pending, Unfinished};
 pub use task_step::{Action, ContainerState, Outcome, adopt, conclude, task_step};

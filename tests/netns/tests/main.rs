@@ -7,7 +7,6 @@
 )]
 
 mod addresses;
-mod arriving;
 mod attacks;
 mod autolock;
 mod certificates;
@@ -35,6 +34,7 @@ mod secrets;
 mod services;
 mod shortcuts;
 mod stacks;
+mod stopping;
 mod survival;
 mod ugly;
 mod upgrade;

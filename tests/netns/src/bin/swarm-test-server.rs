@@ -15,6 +15,8 @@ use std::{
 use nix::sys::signal::{SigSet, Signal};
 
 const PORT: u16 = 80;
+/// Bytes of the page `/long`. They fit into a socket's send buffer.
+const LONG: usize = 16_000;
 /// A client that says nothing for this long is gone.
 const IDLE: Duration = Duration::from_secs(30);
 /// Time between two looks at the connections that are left.
@@ -80,11 +82,14 @@ fn answer_all(mut stream: TcpStream, stopping: &AtomicBool) -> std::io::Result<(
             }
         }
         let asked = String::from_utf8_lossy(&request).contains("Connection: close");
+        let is_long = request.starts_with(b"GET /long ");
+        let body = "ok".repeat(if is_long { LONG / 2 } else { 1 });
+        let length = body.len();
         let last = asked || stopping.load(Ordering::SeqCst);
         let connection = if last { "close" } else { "keep-alive" };
         write!(
             stream,
-            "HTTP/1.1 200 OK\r\nConnection: {connection}\r\nContent-Length: 2\r\n\r\nok"
+            "HTTP/1.1 200 OK\r\nConnection: {connection}\r\nContent-Length: {length}\r\n\r\n{body}"
         )?;
         if last {
             return Ok(());

@@ -1,4 +1,5 @@
-//! Connections that are on their way to a task when it is told to stop. The server closes its listener at SIGTERM, as most servers do.
+//! Connections that are on their way to a task when it is told to stop, and answers that are on their way when it ends. The server closes its
+//! listener at SIGTERM, as most servers do.
 
 use std::{
     io::{Read as _, Write as _},
@@ -67,13 +68,18 @@ fn is_listening(task: &Task) -> bool {
     listener.is_ok_and(|listener| !listener.is_empty())
 }
 
+fn until_closed(task: &Task) {
+    let is_closed = || !is_listening(task);
+    wait::until_true("the listener to close", CONVERGED_AT_MOST, is_closed).unwrap();
+}
+
 /// Scales the service to zero. Returns when the agent says that it waits, or when the task no longer listens.
 fn stop(swarm: &Swarm, task: &Task) {
     let manager = swarm.manager();
     let words = ["service", "scale", "--detach", "web=0"];
     manager.swarm(&words).unwrap();
     wait::until_true("the agent to act", CONVERGED_AT_MOST, || {
-        manager.log_tail().contains("connections to be accepted") || !is_listening(task)
+        manager.log_tail().contains("waits for connections") || !is_listening(task)
     })
     .unwrap();
 }
@@ -98,7 +104,7 @@ fn a_handshake_that_never_ends_does_not_keep_a_task() {
     stop(&swarm, &task);
     swarm.until_tasks(0).unwrap();
     let log = swarm.manager().log_tail();
-    assert!(log.contains("were not accepted"), "{log}");
+    assert!(log.contains("in spite of connections"), "{log}");
 }
 
 /// A server that is busy, or that has used up its `--limit-cpu`, lets the kernel queue its connections.
@@ -131,11 +137,51 @@ fn a_client_whose_syn_was_lost_reaches_the_replacement() {
         let order = "--update-order=start-first";
         let words = ["service", "update", "--detach", "--force", order, "web"];
         swarm.manager().swarm(&words).unwrap();
-        wait::until_true("the listener to close", CONVERGED_AT_MOST, || {
-            !is_listening(&task)
-        })
-        .unwrap();
+        until_closed(&task);
         lose_no_more(&task);
         client.join().unwrap().unwrap();
     });
+}
+
+/// Lets the server write a long answer and end, while its client has room for a part only. Returns when the agent has acted on the end.
+fn end_before_the_answer_is_read(swarm: &Swarm, task: &Task) -> TcpStream {
+    let small = "net.ipv4.tcp_rmem=4096 4096 4096";
+    run(swarm.lab.client().command("sysctl").arg(small)).unwrap();
+    let mut stream = connect(swarm).unwrap();
+    stream.set_read_timeout(Some(CONVERGED_AT_MOST)).unwrap();
+    let manager = swarm.manager();
+    let words = ["service", "scale", "--detach", "web=0"];
+    manager.swarm(&words).unwrap();
+    until_closed(task);
+    let request = b"GET /long HTTP/1.1\r\nConnection: close\r\n\r\n";
+    stream.write_all(request).unwrap();
+    wait::until_true("the agent to act", CONVERGED_AT_MOST, || {
+        manager.log_tail().contains("waits for bytes") || is_gone(swarm)
+    })
+    .unwrap();
+    stream
+}
+
+fn is_gone(swarm: &Swarm) -> bool {
+    let words = ["service", "ps", "--quiet", "web"];
+    swarm.manager().swarm(&words).unwrap().trim().is_empty()
+}
+
+#[test]
+fn a_slow_client_gets_the_whole_answer_of_a_process_that_has_ended() {
+    let (swarm, task) = serve();
+    let mut stream = end_before_the_answer_is_read(&swarm, &task);
+    let mut answer = String::new();
+    stream.read_to_string(&mut answer).unwrap();
+    assert!(answer.ends_with(&"ok".repeat(8_000)), "{}", answer.len());
+    wait::until_true("the task to go", CONVERGED_AT_MOST, || is_gone(&swarm)).unwrap();
+}
+
+#[test]
+fn a_client_that_never_reads_does_not_keep_a_task() {
+    let (swarm, task) = serve();
+    let _stream = end_before_the_answer_is_read(&swarm, &task);
+    wait::until_true("the task to go", CONVERGED_AT_MOST, || is_gone(&swarm)).unwrap();
+    let log = swarm.manager().log_tail();
+    assert!(log.contains("in spite of bytes"), "{log}");
 }

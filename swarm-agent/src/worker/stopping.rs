@@ -1,0 +1,69 @@
+//! The planned stop of a task. Its signal waits until the task has accepted its connections, and its network stays until the kernel has sent
+//! its last answers. [`Patience`] decides for how long.
+
+use std::time::Duration;
+
+use swarm_agent_net::NetError;
+use swarm_agent_session::Backoff;
+use swarm_core::worker::{Outcome, Patience, Pending, Unfinished};
+use tokio::time::{Instant, sleep};
+use tracing::{info, warn};
+
+use super::{life::exit_code, runner::Runner};
+
+/// Pauses between looks at the task's sockets.
+const PAUSES: Backoff = Backoff::new(Duration::from_millis(10), Duration::from_millis(100));
+
+impl Runner {
+    /// Stops the container as the managers want.
+    pub(super) async fn shutdown(&mut self) -> Outcome {
+        let patience = Patience::of(&self.task, self.local.status.state);
+        if let Some(patience) = patience {
+            self.wait_for(patience.for_connections()).await;
+        }
+        let signalled = Instant::now();
+        if let Some(exit) = self.end_container().await {
+            self.container_status().exit_code = exit_code(&exit);
+        }
+        if let Some(patience) = patience {
+            self.wait_for(patience.for_answers(signalled.elapsed()))
+                .await;
+        }
+        Outcome::Done
+    }
+
+    async fn wait_for(&self, pending: Pending) {
+        let (task, what) = (&self.task.id, words(pending.what));
+        match self.left_after(pending).await {
+            Ok(0) => {}
+            Ok(left) => warn!(%task, left, "the stop goes on in spite of {what}"),
+            Err(error) => warn!(%task, %error, "not known whether the task has {what}"),
+        }
+    }
+
+    /// What is left when the wait is over.
+    async fn left_after(&self, mut pending: Pending) -> Result<usize, NetError> {
+        let sockets = self.sockets().await?;
+        let (start, mut pauses, mut is_told) = (Instant::now(), PAUSES, false);
+        loop {
+            let left = match pending.what {
+                Unfinished::Connections => sockets.unaccepted().await?,
+                Unfinished::Bytes => sockets.undelivered().await?,
+            };
+            if !pending.goes_on(left, start.elapsed()) {
+                return Ok(left);
+            }
+            if !std::mem::replace(&mut is_told, true) {
+                info!(task = %self.task.id, left, "the stop waits for {}", words(pending.what));
+            }
+            sleep(pauses.pause()).await;
+        }
+    }
+}
+
+fn words(what: Unfinished) -> &'static str {
+    match what {
+        Unfinished::Connections => "connections that were not accepted",
+        Unfinished::Bytes => "bytes that were not delivered",
+    }
+}
