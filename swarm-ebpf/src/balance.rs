@@ -22,12 +22,16 @@ pub fn choose(service: u32, backends: u32, hash: u32) -> Result<BackendValue, Dr
     // Without `black_box` the compiler merges this computation with the address arithmetic, and the verifier cannot prove that the slot
     // is inside the table.
     let slot = core::hint::black_box(lb::maglev_slot(hash)) as usize;
-    let backend = maps::maglev(&MaglevKey { service }, slot).ok_or(DropReason::NoBackend)?;
-    if backend == 0 {
-        return Err(DropReason::NoBackend);
+    // The agent removes a backend right after it has replaced the table. A program that has read the old table finds the new one next time.
+    for _ in 0..2 {
+        let backend = maps::maglev(&MaglevKey { service }, slot).filter(|backend| *backend != 0);
+        let backend = backend.ok_or(DropReason::NoBackend)?;
+        Reason::Selected.note_with(slot as u32, backend);
+        if let Some(found) = maps::backend(&BackendKey { backend }) {
+            return Ok(found);
+        }
     }
-    Reason::Selected.note_with(slot as u32, backend);
-    maps::backend(&BackendKey { backend }).ok_or(DropReason::NoBackend)
+    Err(DropReason::NoBackend)
 }
 
 /// The endpoint of a backend.

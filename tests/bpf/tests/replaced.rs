@@ -5,19 +5,20 @@
     reason = "helpers of tests: a failure ends the test"
 )]
 
-use std::sync::atomic::{AtomicBool, AtomicU16, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU16, AtomicU64, Ordering};
 
 use aya::Pod;
 use aya::maps::{HashMap, MapData};
 use aya::programs::{SchedClassifier, TestRun as _, TestRunOptions};
 use swarm_common::flow::port_apart;
 use swarm_common::maps::{
-    EndpointKey, EndpointValue, FlowKey, FlowValue, PublishedKey, PublishedValue, names,
+    BackendKey, BackendValue, EndpointKey, EndpointValue, FlowKey, FlowValue, MAGLEV_SIZE,
+    MaglevKey, MaglevTable, PublishedKey, PublishedValue, names,
 };
 use swarm_common::verdict::{Program, Verdict};
 use swarm_common::{Addr, mac};
 use swarm_tests_bpf::golden::Bench;
-use swarm_tests_bpf::packet::{ACK, Body, SYN, ip};
+use swarm_tests_bpf::packet::{ACK, Body, FIN, SYN, ip};
 use swarm_tests_bpf::world::{
     CLIENT, NODE_A, NODE_B, ONE, PUBLISHED, TWO, VIP, VNI, endpoint, table,
 };
@@ -74,25 +75,41 @@ fn counted(bench: &Bench, wanted: Verdict) -> u64 {
     of_kind.map(|(_, packets)| packets).sum()
 }
 
-/// Sends a packet again and again while another thread writes an entry, with the value that it has. Returns how often.
-fn send_while_replacing<K: Pod + Send + Sync, V: Pod + Send + Sync>(
+/// Sends a packet again and again while another thread makes a change, at most once for each packet. Returns how many were sent.
+fn send_while(bench: &mut Bench, packet: &[u8], mut change: impl FnMut() + Send) -> u64 {
+    const CHANGES: u32 = 50_000;
+    let sent = AtomicU64::new(0);
+    let change_often = || {
+        for number in 0..CHANGES {
+            let before = sent.load(Ordering::Relaxed);
+            while sent.load(Ordering::Relaxed) == before {
+                std::thread::yield_now();
+            }
+            // At another moment of the packet's way each time.
+            (0..number % 97).for_each(|_| std::hint::spin_loop());
+            change();
+        }
+    };
+    std::thread::scope(|scope| {
+        let writer = scope.spawn(change_often);
+        while !writer.is_finished() {
+            sent.fetch_add(1, Ordering::Relaxed);
+            // A packet that could not be sent is missing from the counters. A panic would leave the writer waiting.
+            drop(bench.fixture.pass(bench.program.text(), packet));
+        }
+    });
+    sent.into_inner()
+}
+
+/// The same while an entry is written with the value that it has.
+fn send_while_replacing<K: Pod + Send, V: Pod + Send>(
     bench: &mut Bench,
     packet: &[u8],
     (name, key): (&str, K),
 ) -> u64 {
     let mut map = bench.fixture.shared_map::<K, V>(name).unwrap();
     let value = map.get(&key, 0).unwrap();
-    let mut sent = 0;
-    bench.fixture.program(bench.program.text()).unwrap(); // the verifier takes longer than the updates
-    std::thread::scope(|scope| {
-        let replace = || (0..UPDATES / 4).for_each(|_| map.insert(key, value, 0).unwrap());
-        let writer = scope.spawn(replace);
-        while !writer.is_finished() {
-            bench.fixture.pass(bench.program.text(), packet).unwrap();
-            sent += 1;
-        }
-    });
-    sent
+    send_while(bench, packet, move || map.insert(key, value, 0).unwrap())
 }
 
 /// The entry changes with every number of replicas. The node's own network stack would answer with a reset.
@@ -109,6 +126,34 @@ fn a_port_stays_published_while_its_entry_is_replaced() {
     let entry = (names::PUBLISHED, key);
     let sent = send_while_replacing::<_, PublishedValue>(&mut bench, &packet, entry);
     assert_eq!(counted(&bench, Verdict::PublishedLocal), sent);
+}
+
+/// The agent replaces the table and removes the backend right after. A program may read the old table before both, and the backend after.
+#[test]
+fn a_new_flow_finds_a_backend_while_one_gives_way_to_another() {
+    let mut bench = Bench::new(Program::TaskIngress);
+    table(&mut bench.fixture, 7, &[1]).unwrap();
+    let mut tables = bench.fixture.shared_map(names::MAGLEV).unwrap();
+    let mut backends = bench
+        .fixture
+        .shared_map::<_, BackendValue>(names::BACKENDS)
+        .unwrap();
+    let task = backends.get(&BackendKey { backend: 1 }, 0).unwrap();
+    let (mut old, mut new) = (1, 99);
+    let exchange = move || {
+        backends
+            .insert(BackendKey { backend: new }, task, 0)
+            .unwrap();
+        let table = MaglevTable {
+            backends: [new; MAGLEV_SIZE],
+        };
+        tables.insert(MaglevKey { service: 7 }, table, 0).unwrap();
+        backends.remove(&BackendKey { backend: old }).unwrap();
+        (old, new) = (new, old);
+    };
+    // A SYN with FIN closes its own flow, so each one selects a backend.
+    let sent = send_while(&mut bench, &segment(5000, SYN | FIN), exchange);
+    assert_eq!(counted(&bench, Verdict::VipLocal), sent);
 }
 
 /// Begins connections from these ports with a task of this node, up to its answer. From then on the table names a task of another node.
@@ -139,8 +184,8 @@ fn segment(port: u16, flags: u8) -> Vec<u8> {
 fn a_connection_keeps_its_task_while_the_endpoint_is_replaced() {
     let mut bench = accepted(5000..5001);
     let entry = (names::ENDPOINTS, endpoint(VNI, TWO));
-    send_while_replacing::<_, EndpointValue>(&mut bench, &segment(5000, ACK), entry);
-    assert_eq!(counted(&bench, Verdict::VipRemote), 0);
+    let sent = send_while_replacing::<_, EndpointValue>(&mut bench, &segment(5000, ACK), entry);
+    assert_eq!(counted(&bench, Verdict::VipLocal), 1 + sent);
 }
 
 /// Two CPUs may establish a flow at once.
@@ -150,8 +195,8 @@ fn a_connection_keeps_its_task_while_its_flow_is_replaced() {
     bench.run(&segment(5000, ACK));
     let tuple = ip(ONE, VIP, Body::Tcp(5000, 80, ACK)).tuple();
     let entry = (names::VIP_FLOWS, tuple.forward_key(VNI));
-    send_while_replacing::<FlowKey, FlowValue>(&mut bench, &segment(5000, ACK), entry);
-    assert_eq!(counted(&bench, Verdict::VipRemote), 0);
+    let sent = send_while_replacing::<FlowKey, FlowValue>(&mut bench, &segment(5000, ACK), entry);
+    assert_eq!(counted(&bench, Verdict::VipLocal), 2 + sent);
 }
 
 /// The last segment of the handshake and the first request may be on two CPUs.
@@ -175,10 +220,12 @@ fn a_connection_keeps_its_task_while_another_cpu_establishes_it() {
                 same.test_run(options).unwrap();
             }
         });
-        for port in PORTS {
-            bench.fixture.pass(name, &segment(port, ACK)).unwrap();
-            now.store(port + 1, Ordering::Relaxed);
-        }
+        let established = PORTS.into_iter().try_for_each(|port| {
+            now.store(port, Ordering::Relaxed);
+            bench.fixture.pass(name, &segment(port, ACK)).map(drop)
+        });
+        now.store(PORTS.end, Ordering::Relaxed);
+        established.unwrap();
     });
     assert_eq!(counted(&bench, Verdict::VipRemote), 0);
 }
