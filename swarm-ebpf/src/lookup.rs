@@ -3,6 +3,8 @@
 //! The kernel replaces an entry by a new element, and may give the memory of the old one to another key immediately. So a copy is valid only if
 //! the key still has the same element afterwards. If the key has another element by then, it has existed all the time and must not count as missing:
 //! a packet to a published port would be reset by the node's own stack, and a connection would lose its task.
+//!
+//! The kernel's own look-up can still miss a key that is replaced while the look-up passes another key of the same bucket.
 
 /// How many elements of one key are tried. The agent writes a key once in a change, so the second is almost always the last.
 const ELEMENTS: u32 = 3;

@@ -11,9 +11,13 @@ use crate::{opening, published, sockets};
 /// [`FlowKey::direction`](swarm_common::maps::FlowKey::direction) of the entry that serves as a lock in [`take_over`].
 const TAKING: u8 = 2;
 
-/// Removes an established flow with the same key as the new one. Its connection is closing, or it gets another backend.
+/// Removes a flow with the same key as the new one. Its connection is closing, or it gets another backend.
 #[inline(always)]
 pub(super) fn forget<K: Kind>(scratch: &mut Scratch) {
+    if scratch.may_move && lb::opens(scratch.segment.flags) {
+        // The way back of the flow that this SYN leaves. The client would acknowledge a late answer of that backend to the new one.
+        opening::remove::<K>(&scratch.other.key);
+    }
     scratch.former.key = scratch.this.key;
     if read_established(K::established(), &mut scratch.former).is_some() {
         scratch.former.reverse_into(&mut scratch.other);

@@ -272,6 +272,14 @@ const WAYS: [(Party, [u8; 4], [u8; 4], u16); 3] = [
     (Party::Task(0), world::ONE, NODE_A, PUBLISHED),
 ];
 
+/// The new task takes the place of the old one.
+fn give_way(cluster: &mut Cluster) {
+    cluster.set_backends(7, &[1]);
+    cluster.set_backends(9, &[3]);
+    retire(cluster, world::VNI, world::FAR);
+    retire(cluster, INGRESS_VNI, world::FAR_INGRESS);
+}
+
 /// Who gets a SYN after the task of its flow was retired. The flow has seen one segment of the client, and perhaps an answer.
 fn gets_syn(way: usize, first: u8, answer: Option<u8>, seq: u32) -> Option<Party> {
     let (client, src, dst, dport) = WAYS[way];
@@ -285,10 +293,7 @@ fn gets_syn(way: usize, first: u8, answer: Option<u8>, seq: u32) -> Option<Party
         let answer = ip(seen.dst, seen.src, Body::Tcp(seen.dport, seen.sport, flags));
         assert_eq!(arrival(cluster, task, answer)?.0, client);
     }
-    cluster.set_backends(7, &[1]);
-    cluster.set_backends(9, &[3]);
-    retire(cluster, world::VNI, world::FAR);
-    retire(cluster, INGRESS_VNI, world::FAR_INGRESS);
+    give_way(cluster);
     let syn = segment(SYN);
     Some(arrival(cluster, client, Ip { seq, ..syn })?.0)
 }
@@ -303,6 +308,27 @@ fn a_repeated_syn_leaves_a_task_that_is_about_to_stop_unless_the_task_has_answer
             Some(old),
             "way {way}"
         );
+    }
+}
+
+/// The client would acknowledge it to the new task.
+#[test]
+fn the_answer_of_a_task_that_a_syn_has_left_is_not_translated() {
+    for (client, src, dst, dport) in [WAYS[0], WAYS[2]] {
+        let cluster = &mut Cluster::new(|config| config);
+        cluster.set_backends(7, &[2]);
+        cluster.set_backends(9, &[4]);
+        let syn = ip(src, dst, Body::Tcp(5000, dport, SYN));
+        let (old, seen) = arrival(cluster, client, syn).unwrap();
+        give_way(cluster);
+        assert_eq!(arrival(cluster, client, syn).unwrap().0, OLD_AND_NEW.1);
+        let late = ip(
+            seen.dst,
+            seen.src,
+            Body::Tcp(seen.dport, seen.sport, SYN | ACK),
+        );
+        let translated = Some((client, Ends::of(&syn).reversed()));
+        assert_ne!(arrival(cluster, old, late), translated, "{dst:?}");
     }
 }
 
