@@ -93,6 +93,10 @@ impl<P: Platform> Drive<P> {
     async fn await_leadership(&mut self) -> Option<u64> {
         let mut metrics = self.raft.raft().server_metrics();
         loop {
+            // A Raft that has failed still names its last leader.
+            if self.raft.failure().is_some() {
+                return None;
+            }
             if let Leadership::Here { term } = self.raft.leadership() {
                 return Some(term);
             }

@@ -17,6 +17,7 @@ pub mod appends;
 pub mod compaction;
 pub mod content;
 pub mod drive;
+mod failing;
 mod join;
 mod legible;
 mod log;

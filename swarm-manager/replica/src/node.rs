@@ -358,7 +358,8 @@ impl<P: Platform> RaftNode<P> {
         // The hand-over has not begun to wait for this write, so the next leader gets it.
         let _writing = self.writing.try_read().map_err(|_handing_over| moving())?;
         legible::check(&self.store.read(), &transaction)?;
-        let write = self.raft.client_write(Command::new(transaction));
+        let (raft, command) = (self.raft.clone(), Command::new(transaction));
+        let write = self.cancellable(async move { raft.client_write(command).await });
         match P::Types::timeout(WRITE_TIMEOUT, write).await {
             Ok(Ok(written)) => written.data.map(|()| Some(written.log_id.index)),
             Ok(Err(error)) => Err(refused(&error)),
@@ -368,7 +369,9 @@ impl<P: Platform> RaftNode<P> {
 
     /// Returns once this store contains everything that was committed before the call. Works only on the leader.
     pub async fn linearize(&self) -> Result<(), ControlError> {
-        let read = self.raft.ensure_linearizable(ReadPolicy::ReadIndex);
+        let raft = self.raft.clone();
+        let read = async move { raft.ensure_linearizable(ReadPolicy::ReadIndex).await };
+        let read = self.cancellable(read);
         match P::Types::timeout(WRITE_TIMEOUT, read).await {
             Ok(Ok(_log_id)) => Ok(()),
             Ok(Err(error)) => Err(unreadable(&error)),
@@ -523,6 +526,10 @@ impl<P: Platform> RaftNode<P> {
 
     /// Stops Raft. The state on disk stays.
     pub async fn stop(&self) {
+        // It has stopped by itself, and `shutdown` would panic if a call of another manager was cancelled meanwhile (`failing`).
+        if self.failure().is_some() {
+            return;
+        }
         if let Err(error) = self.raft.shutdown().await {
             tracing::warn!(%error, "raft did not stop cleanly");
         }

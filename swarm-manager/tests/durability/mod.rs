@@ -247,7 +247,9 @@ async fn a_full_disk_is_reported_and_loses_no_confirmed_write() {
     let disk = disk.unwrap();
     host.init().await;
     let confirmed = Arc::new(Mutex::new(Vec::new()));
-    let writer = tokio::spawn(write_on(host.control(), 0, Arc::clone(&confirmed)));
+    // Several, because the manager's own write may meet the full disk first, and a writer between two calls then finds no manager.
+    let write = |number| tokio::spawn(write_on(host.control(), number, Arc::clone(&confirmed)));
+    let writers = futures::future::try_join_all((0..8).map(write));
     within("ten writes", async {
         while confirmed.lock().unwrap().len() < 10 {
             tokio::task::yield_now().await;
@@ -255,12 +257,22 @@ async fn a_full_disk_is_reported_and_loses_no_confirmed_write() {
     })
     .await;
     disk.fill();
-    let refusal = within("the refusal", writer).await.unwrap();
-    assert!(refusal.message.contains("No space left"), "{refusal}");
+    let refusals = within("the refusals", writers).await.unwrap();
+    let mut texts = refusals.iter().map(|refusal| &refusal.message);
+    assert!(
+        texts.any(|text| text.contains("No space left")),
+        "{refusals:?}"
+    );
     let (code, log, dir) = host.ended().await;
     assert_eq!(code, Some(1), "{log}");
     assert!(log.contains("No space left on device"), "{log}");
     assert!(log.contains("All confirmed changes are on disk"), "{log}");
+    assert!(!log.contains("panicked"), "{log}");
+    let leaderships = log.matches("this manager is the leader").count();
+    assert_eq!(
+        leaderships, 1,
+        "a Raft that has failed is used no more: {log}"
+    );
     disk.free();
     let (code, text) = Host::recover(dir.path(), &[]).await;
     assert_eq!(code, Some(0), "{text}");
