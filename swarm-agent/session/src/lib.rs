@@ -164,7 +164,8 @@ impl Session {
             last = Some(manager);
             match self.serve(next).await {
                 End::Moved(other) => opened = Some(*other),
-                End::Over(_) if *self.stop.borrow() => return,
+                // A manager closes the session when it has heard the farewell. After any other end the farewell is repeated.
+                End::Over(error) if *self.stop.borrow() && error == closed() => return,
                 End::Over(error) => {
                     self.sessions.send_modify(|sessions| sessions.open = false);
                     self.complain(manager, &error);

@@ -73,6 +73,28 @@ fn a_swarm_is_usable_as_soon_as_init_and_join_return() {
     assert!(!log.contains(&0x1b), "colours in a log file");
 }
 
+/// A manager's agent has its session through that manager, which ends just before the farewell.
+#[test]
+fn a_farewell_is_repeated_when_its_connection_breaks() {
+    let swarm = Swarm::up(2).unwrap();
+    let (manager, worker) = (swarm.manager(), swarm.lab.host(2));
+    let open = ["-Htn", "state", "established", "dport = 2377"];
+    let open = worker.exec("ss", &open).unwrap();
+    let own = format!("{}:", worker.ip());
+    let words = open.split_whitespace();
+    let ports: Vec<_> = words.filter_map(|word| word.strip_prefix(&own)).collect();
+    let rules = format!(
+        "add table t; add chain t in {{ type filter hook input priority 0; }}; \
+         add rule t in tcp dport 2377 tcp sport {{ {} }} reject with tcp reset",
+        ports.join(", ")
+    );
+    manager.exec("nft", &[&rules]).unwrap();
+    leave(worker);
+    let inspect = ["node", "inspect", "--format={{.Status.Message}}", "host2"];
+    let has_left = || manager.swarm(&inspect).unwrap().contains("left the swarm");
+    wait::until_true("the farewell", HEARD_AT_ONCE, has_left).unwrap();
+}
+
 fn runs(pid: u32) -> bool {
     Path::new(&format!("/proc/{pid}")).exists()
 }
