@@ -20,12 +20,12 @@ use crate::{
 };
 
 /// The first release of each level, beginning with level 1. The last one is this release.
-const RELEASES: [&str; 2] = ["0.1.0", "0.2.0"];
+const RELEASES: [&str; 3] = ["0.1.0", "0.2.0", "0.3.0"];
 
 /// The level of the first release, which did not know levels: it never tells one.
 pub const FIRST: FeatureLevel = FeatureLevel(1);
 /// The highest level that this release reads.
-pub const CURRENT: FeatureLevel = FeatureLevel(2);
+pub const CURRENT: FeatureLevel = FeatureLevel(3);
 const _: () = assert!(
     CURRENT.0 as usize == RELEASES.len(),
     "one row for each level"
@@ -219,7 +219,7 @@ mod tests {
         assert_eq!(check_join(&world.store, told(CURRENT.0 + 1)), Ok(()));
         let refused = check_join(&world.store, told(0)).unwrap_err().message;
         assert!(
-            refused.contains("Install version 0.2.0 on this host"),
+            refused.contains("Install version 0.3.0 on this host"),
             "{refused}"
         );
     }

@@ -20,8 +20,10 @@ use swarm_core::{
 use crate::types::{decode, encode};
 
 /// The known fields of the specifications, one entry per feature level below the current one, starting with level 1.
-const KNOWN: [&str; level::CURRENT.0 as usize - 1] =
-    [include_str!("../../../releases/0.1.0/raft/specs.json")];
+const KNOWN: [&str; level::CURRENT.0 as usize - 1] = [
+    include_str!("../../../releases/0.1.0/raft/specs.json"),
+    include_str!("../../../releases/0.2.0/raft/specs.json"),
+];
 
 /// Refuses a transaction that some member may not be able to read completely.
 pub(crate) fn check(store: &Store, transaction: &Transaction) -> Result<(), ControlError> {
