@@ -10,7 +10,6 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 pub mod client;
 pub mod convert;
-pub mod disk;
 pub mod logs;
 mod redacted;
 pub mod session;

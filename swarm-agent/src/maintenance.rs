@@ -38,7 +38,7 @@ pub(crate) struct Report {
 
 /// Serves until dropped. Only root may connect.
 pub(crate) async fn serve(member: Arc<Member>, path: &Path) -> io::Result<()> {
-    swarm_proto::disk::remove_file(path)?;
+    swarm_disk::remove(path)?;
     let listener = UnixListener::bind(path)?;
     std::fs::set_permissions(path, std::os::unix::fs::PermissionsExt::from_mode(0o600))?;
     loop {

@@ -23,6 +23,7 @@ use swarm_agent_net::{
     NetnsDir,
     dns::{NameTable, Resolver, SharedNames, Upstreams},
 };
+use swarm_disk::Survives;
 use tokio::{
     io::AsyncReadExt as _,
     net::{UnixListener, UnixStream},
@@ -161,9 +162,7 @@ fn write(file: &Path, served: &Mutex<Served>) -> io::Result<()> {
         (namespace, answers)
     });
     let answers: BTreeMap<String, Answers> = answers.collect();
-    let next = file.with_extension("next");
-    fs::write(&next, serde_json::to_vec(&answers)?)?;
-    fs::rename(next, file)
+    swarm_disk::replace(file, &serde_json::to_vec(&answers)?, 0o644, Survives::Crash)
 }
 
 /// The process itself: waits for the end of its agent, and then answers until the next agent dismisses it.
@@ -180,20 +179,20 @@ async fn answer(options: &Options) -> anyhow::Result<()> {
     // It is there if the agent was killed before it could dismiss it.
     let socket = socket(&options.run_dir);
     dismiss(&socket).await?;
-    remove_file(&socket)?;
+    swarm_disk::remove(&socket)?;
     let next_agent = UnixListener::bind(&socket)?;
     let text = fs::read(names_file(&options.run_dir))?;
     let answers: BTreeMap<String, Answers> = serde_json::from_slice(&text)?;
     let namespaces = NetnsDir::open(options.namespaces_dir())?;
     let resolvers = open_resolvers(&namespaces, answers).await;
     if resolvers.is_empty() {
-        return Ok(remove_file(&socket)?); // the host may have left the swarm
+        return Ok(swarm_disk::remove(&socket)?); // the host may have left the swarm
     }
     info!(tasks = resolvers.len(), "answering while no agent runs");
     // The connection stays open until this process has ended, which tells the agent that the resolvers are closed.
     let dismissed = next_agent.accept().await?;
     drop(resolvers);
-    remove_file(&socket)?;
+    swarm_disk::remove(&socket)?;
     drop(dismissed);
     Ok(())
 }
@@ -230,11 +229,4 @@ async fn dismiss(socket: &Path) -> io::Result<()> {
     let mut nothing = Vec::new();
     let ended = stand_in.read_to_end(&mut nothing);
     timeout(END_AT_MOST, ended).await?.map(drop)
-}
-
-fn remove_file(path: &Path) -> io::Result<()> {
-    match fs::remove_file(path) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
-        Ok(()) | Err(_) => Ok(()),
-    }
 }

@@ -15,7 +15,7 @@ use swarm_core::{
     dispatch::{Assignment, AssignmentKey, Assignments},
     id::NodeId,
 };
-use swarm_proto::tls::replace_file;
+use swarm_disk::Survives;
 use tracing::warn;
 
 use crate::{host_network::Announced, worker::LocalTasks};
@@ -261,7 +261,7 @@ pub(crate) fn make_dir(path: &Path, mode: u32) -> Result<(), StateError> {
 
 /// Writes a file so that after a crash either the old or the whole new content is there.
 pub(crate) fn write_atomic(path: &Path, content: &[u8], mode: u32) -> Result<(), StateError> {
-    replace_file(path, content, mode).map_err(|source| StateError::Io {
+    swarm_disk::replace(path, content, mode, Survives::PowerCut).map_err(|source| StateError::Io {
         path: path.to_owned(),
         source,
     })

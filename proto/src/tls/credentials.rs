@@ -1,16 +1,14 @@
 //! The three files of a node's identity on disk: private key, certificate chain and trusted root.
 
 use std::{
-    fs, io,
-    io::Write,
-    os::unix::fs::{MetadataExt, OpenOptionsExt, fchown},
+    io,
     path::{Path, PathBuf},
 };
 
+use swarm_disk::Survives;
 use zeroize::Zeroizing;
 
 use super::{NodeKeys, SealedKeyError, staged};
-use crate::disk::remove_file;
 
 /// Private key, PKCS #8 PEM. Either in plain text or encrypted by [`NodeKeys::seal`].
 pub const KEY_FILE: &str = "node.key";
@@ -119,7 +117,7 @@ pub fn reseal_key(dir: &Path, keys: &NodeKeys) -> Result<bool, CredentialsError>
     let text = keys
         .seal_over(&plain, &text)
         .map_err(|source| sealed(dir, source))?;
-    replace_file(&path, text.as_bytes(), 0o640)
+    swarm_disk::replace(&path, text.as_bytes(), 0o640, Survives::PowerCut)
         .map_err(|source| CredentialsError { path, source })?;
     Ok(true)
 }
@@ -142,32 +140,12 @@ fn sealed(dir: &Path, source: SealedKeyError) -> CredentialsError {
     }
 }
 
-/// Replaces a file and syncs it. A crash leaves either the old content or the new. The file gets the group of its directory,
-/// which can read it if `mode` permits.
-pub fn replace_file(path: &Path, content: &[u8], mode: u32) -> io::Result<()> {
-    let temporary = path.with_extension("new");
-    remove_file(&temporary)?;
-    let mut file = fs::OpenOptions::new()
-        .write(true)
-        .create_new(true)
-        .mode(mode)
-        .open(&temporary)?;
-    let dir = path.parent().map(fs::File::open).transpose()?;
-    if let Some(dir) = &dir {
-        let group = dir.metadata()?.gid();
-        if file.metadata()?.gid() != group {
-            fchown(&file, None, Some(group))?;
-        }
-    }
-    file.write_all(content)?;
-    file.sync_all()?;
-    fs::rename(&temporary, path)?;
-    dir.map_or(Ok(()), |dir| dir.sync_all())
-}
-
 #[cfg(test)]
 mod tests {
-    use std::sync::atomic::{AtomicBool, Ordering};
+    use std::{
+        fs,
+        sync::atomic::{AtomicBool, Ordering},
+    };
 
     use super::*;
 

@@ -22,8 +22,7 @@ pub use clock::{handshake_error, utc};
 pub(crate) use connect::{NotAManager, first_manager};
 pub use connect::{anonymous, any_manager, exact_node, unix, unverified};
 pub use credentials::{
-    CA_FILE, CERT_FILE, Credentials, CredentialsError, KEY_FILE, replace_file, reseal_key,
-    was_key_exposed,
+    CA_FILE, CERT_FILE, Credentials, CredentialsError, KEY_FILE, reseal_key, was_key_exposed,
 };
 pub use identity::{Identity, Peer};
 pub use issuer::{issuer_of, root_issuer};

@@ -3,7 +3,7 @@
 use swarm_core::lock::{KeyId, NamedKey, SecretKey};
 use zeroize::Zeroizing;
 
-use crate::{ConvertError, Wire, disk, wire};
+use crate::{ConvertError, Wire, wire};
 
 const BEGIN: &str = "-----BEGIN SEALED PRIVATE KEY-----\nKey: ";
 /// A header line after the key's identifier. It says that the private key was in plain text before. It is authenticated with
@@ -72,7 +72,7 @@ impl NodeKeys {
         let Some(id) = self.seal_with else {
             return Ok(Zeroizing::new(key_pem.to_owned()));
         };
-        let sealed = disk::seal(self.key(id)?, &place(exposed), key_pem.as_bytes());
+        let sealed = swarm_cipher::seal(self.key(id)?, &place(exposed), key_pem.as_bytes());
         let (id, sealed) = (id.0, hex::encode(sealed.ok_or(SealedKeyError::Damaged)?));
         let exposed = if exposed { EXPOSED } else { "" };
         Ok(Zeroizing::new(format!(
@@ -117,7 +117,7 @@ fn open(key: &[u8], text: &str) -> Option<String> {
         _ => return None,
     };
     let sealed = hex::decode(body.strip_suffix(END)?).ok()?;
-    String::from_utf8(disk::unseal(key, &place(exposed), &sealed)?).ok()
+    String::from_utf8(swarm_cipher::unseal(key, &place(exposed), &sealed)?).ok()
 }
 
 impl Wire for NodeKeys {

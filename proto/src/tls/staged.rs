@@ -10,7 +10,9 @@ use std::{
     path::Path,
 };
 
-use super::credentials::{CredentialsError, replace_file};
+use swarm_disk::Survives;
+
+use super::credentials::CredentialsError;
 
 /// Name of the file with the new contents.
 const STAGED: &str = "next";
@@ -26,7 +28,7 @@ pub(super) fn replace_together(
 ) -> Result<(), CredentialsError> {
     finish(dir)?;
     let path = dir.join(STAGED);
-    replace_file(&path, print(files).as_bytes(), 0o640)
+    swarm_disk::replace(&path, print(files).as_bytes(), 0o640, Survives::PowerCut)
         .map_err(|source| CredentialsError { path, source })?;
     finish(dir)
 }
@@ -39,10 +41,10 @@ pub(super) fn finish(dir: &Path) -> Result<(), CredentialsError> {
     };
     for (name, mode, text) in parse(&staged.text).map_err(|source| damaged(&path, source))? {
         let file = dir.join(name);
-        replace_file(&file, text.as_bytes(), mode)
+        swarm_disk::replace(&file, text.as_bytes(), mode, Survives::PowerCut)
             .map_err(|source| CredentialsError { path: file, source })?;
     }
-    let removed = fs::remove_file(&path).and_then(|()| fs::File::open(dir)?.sync_all());
+    let removed = fs::remove_file(&path).and_then(|()| swarm_disk::sync_parent(&path));
     removed.map_err(|source| CredentialsError { path, source })
 }
 
@@ -202,10 +204,17 @@ mod tests {
             assert_eq!(files(dir), old);
             fs::write(dir.join("next.new"), "half").unwrap();
             if steps > 0 {
-                replace_file(&dir.join(STAGED), print(&NEW).as_bytes(), 0o640).unwrap();
+                swarm_disk::replace(
+                    &dir.join(STAGED),
+                    print(&NEW).as_bytes(),
+                    0o640,
+                    Survives::PowerCut,
+                )
+                .unwrap();
             }
             for (name, text, mode) in NEW.iter().take(steps.max(1) - 1) {
-                replace_file(&dir.join(name), text.as_bytes(), *mode).unwrap();
+                swarm_disk::replace(&dir.join(name), text.as_bytes(), *mode, Survives::PowerCut)
+                    .unwrap();
             }
             let expected = if steps == 0 { &old } else { &new };
             assert_eq!(&files(dir), expected, "after {steps} steps");

@@ -5,13 +5,13 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     fs, io,
     net::{IpAddr, SocketAddr},
-    os::unix::fs::OpenOptionsExt as _,
     path::{Path, PathBuf},
     time::{Duration, SystemTime},
 };
 
 use gotatun::device::{Device, DeviceBuilder, uapi::UapiServer};
 use gotatun::{tun::tun_async_device::TunDevice, udp::socket::UdpSocketFactory};
+use swarm_disk::Survives;
 use tokio::{runtime::Runtime, task::spawn_blocking};
 use wireguard_control::{
     Backend, Device as State, DeviceUpdate, InterfaceName, Key, KeyPair, PeerConfigBuilder,
@@ -253,12 +253,7 @@ fn key(path: &Path) -> io::Result<Key> {
         Ok(text) => Key::from_base64(text.trim()).map_err(|_| invalid()),
         Err(error) if error.kind() == io::ErrorKind::NotFound => {
             let key = Key::generate_private();
-            // An empty file, after a kill or on a full disk, would never become a key.
-            let unfinished = path.with_extension("new");
-            let mut options = fs::OpenOptions::new();
-            options.write(true).create(true).truncate(true).mode(0o600);
-            io::Write::write_all(&mut options.open(&unfinished)?, key.to_base64().as_bytes())?;
-            fs::rename(unfinished, path)?;
+            swarm_disk::replace(path, key.to_base64().as_bytes(), 0o600, Survives::PowerCut)?;
             Ok(key)
         }
         Err(error) => Err(error),

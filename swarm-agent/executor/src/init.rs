@@ -5,8 +5,9 @@ use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
+use swarm_disk::Survives;
+
 use crate::Error;
-use crate::state::replace_file;
 
 /// Where a container sees the init process; Docker's place.
 pub(crate) const TARGET: &str = "/sbin/docker-init";
@@ -19,7 +20,8 @@ pub(crate) fn install(state_dir: &Path) -> Result<PathBuf, Error> {
     let path = state_dir.join("swarm-init");
     if !fs::read(&path).is_ok_and(|present| present == PROGRAM) {
         // Running containers keep the file that they were started with.
-        replace_file(&path, PROGRAM).map_err(Error::file("write", &path))?;
+        swarm_disk::replace(&path, PROGRAM, 0o755, Survives::PowerCut)
+            .map_err(Error::file("write", &path))?;
     }
     let executable = Permissions::from_mode(0o755);
     fs::set_permissions(&path, executable).map_err(Error::file("write", &path))?;

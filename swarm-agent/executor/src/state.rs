@@ -2,13 +2,14 @@
 //! and what happened to it (`state.json`), which containerd does not remember beyond the task.
 
 use std::fs;
-use std::io::{self, Write};
+use std::io;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
 use nix::errno::Errno;
 use nix::mount::{MntFlags, umount2};
 use serde::{Deserialize, Serialize};
+use swarm_disk::Survives;
 
 use crate::spec::ContainerId;
 use crate::{Error, Exit, Timestamp, tree};
@@ -124,7 +125,8 @@ impl ContainerFolder {
         let path = self.path.join("state.json");
         let json = serde_json::to_vec(history)
             .map_err(|error| Error::file("write", &path)(error.into()))?;
-        replace_file(&path, &json).map_err(Error::file("write", path))
+        swarm_disk::replace(&path, &json, 0o644, Survives::PowerCut)
+            .map_err(Error::file("write", path))
     }
 
     /// With the log and the anonymous volumes. An agent that was killed may have left an image mounted here.
@@ -149,17 +151,6 @@ pub(crate) fn random_hex() -> Result<String, Error> {
         Error::file("read", "/dev/urandom")(io::Error::other(error.to_string()))
     })?;
     Ok(hex::encode(bytes))
-}
-
-/// Writes a new file beside the old one and renames it.
-pub(crate) fn replace_file(path: &Path, content: &[u8]) -> io::Result<()> {
-    let mut name = path.as_os_str().to_owned();
-    name.push(".new");
-    let new = PathBuf::from(name);
-    let mut file = fs::File::create(&new)?;
-    file.write_all(content)?;
-    drop(file);
-    fs::rename(&new, path)
 }
 
 #[cfg(test)]

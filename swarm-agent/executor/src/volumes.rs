@@ -10,8 +10,9 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
+use swarm_disk::Survives;
 
-use crate::state::{random_hex, replace_file};
+use crate::state::random_hex;
 use crate::{Error, Timestamp, tree};
 
 mod foreign;
@@ -193,7 +194,7 @@ fn make(
     fill(&data)?;
     let file = path.join("volume.json");
     let json = serde_json::to_vec(record).map_err(io::Error::from);
-    json.and_then(|json| replace_file(&file, &json))
+    json.and_then(|json| swarm_disk::replace(&file, &json, 0o644, Survives::PowerCut))
         .map_err(Error::file("write", file))
 }
 

@@ -7,7 +7,6 @@ use std::{
 
 use swarm_proto::{
     MAX_MESSAGE_BYTES,
-    disk::remove_file,
     wire::{
         ca_server::CaServer, control_server::ControlServer, dispatcher_server::DispatcherServer,
         local_server::LocalServer, logs_server::LogsServer, raft_server::RaftServer,
@@ -180,7 +179,7 @@ fn bind_socket(path: &Path) -> Result<UnixListener, DaemonError> {
         );
         return Err(failed(taken));
     }
-    remove_file(path).map_err(failed)?;
+    swarm_disk::remove(path).map_err(failed)?;
     let listener = UnixListener::bind(path).map_err(failed)?;
     fs::set_permissions(path, fs::Permissions::from_mode(0o600)).map_err(failed)?;
     Ok(listener)

@@ -12,7 +12,6 @@ use redb::{
 };
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use swarm_core::{ca::RemovedNodes, level, lock::SecretKey};
-use swarm_proto::disk::remove_file;
 
 use super::{
     journal::{self, JOURNAL_FILE, Journal},
@@ -141,7 +140,7 @@ impl StateDb {
         // The database is deleted first. Without it, the remaining files are unused, and the next init removes them.
         for name in [FILE, NEW_FILE, JOURNAL_FILE, super::seal::KEY_FILE] {
             let path = dir.join(name);
-            remove_file(&path).map_err(|source| StateError::Value { path, source })?;
+            swarm_disk::remove(&path).map_err(|source| StateError::Value { path, source })?;
             sync_dir(dir).map_err(&failed)?; // or the database could reappear after a loss of power, beside a new key
         }
         SnapshotDir::remove_all(dir).map_err(failed)
@@ -564,7 +563,7 @@ fn make(dir: &Path) -> Result<Database, StateError> {
         path: path.clone(),
         source,
     };
-    remove_file(&new).map_err(failed)?;
+    swarm_disk::remove(&new).map_err(failed)?;
     let database = open(&new)?;
     let published = make_tables(&database)
         .and_then(|()| fs::rename(&new, &path))

@@ -104,7 +104,7 @@ impl Journal {
     /// Opens the file for appends. A database without an epoch may have got an earlier one's file, so that is made anew.
     pub(super) fn open_device(&mut self, dir: &Path) -> io::Result<()> {
         if self.epoch.is_none() {
-            swarm_proto::disk::remove_file(&dir.join(JOURNAL_FILE))?;
+            swarm_disk::remove(&dir.join(JOURNAL_FILE))?;
         }
         self.device = Some(Box::new(open_file(dir)?));
         Ok(())

@@ -1,11 +1,7 @@
-//! `seal.key`: the keys of a manager's disk, either in plain text (mode 0600) or encrypted with the unlock key. A new file is
-//! written under another name, synced and renamed, and then the directory is synced. A crash at any moment leaves either the
-//! old file or the new one.
+//! `seal.key`: the keys of a manager's disk, either in plain text (mode 0600) or encrypted with the unlock key.
 
 use std::{
     fs, io,
-    io::Write as _,
-    os::unix::fs::OpenOptionsExt as _,
     path::{Path, PathBuf},
 };
 
@@ -16,7 +12,7 @@ use swarm_core::{
     lock::{InvalidUnlockKey, KeyRing, ManagerLock, SecretKey},
     model::FeatureLevel,
 };
-use swarm_proto::disk;
+use swarm_disk::Survives;
 use zeroize::Zeroizing;
 
 use super::Keys;
@@ -150,7 +146,7 @@ pub(super) fn read(path: &Path, unlock: Option<&SecretKey>) -> Result<Keys, KeyE
             });
         }
         (Kept::Unlock, Some(key)) => {
-            let plain = disk::unseal(key.bytes(), place(file.lock).as_bytes(), &stored);
+            let plain = swarm_cipher::unseal(key.bytes(), place(file.lock).as_bytes(), &stored);
             let plain = plain.ok_or(KeyError::WrongKey)?;
             (Some(key.clone()), Zeroizing::new(plain))
         }
@@ -212,7 +208,7 @@ pub(super) fn write(path: &Path, keys: &Keys) -> Result<(), KeyError> {
     let (kept, keys) = match &lock.key {
         None => (Kept::Plain, hex::encode(&*plain)),
         Some(key) => {
-            let sealed = disk::seal(key.bytes(), place(lock.version).as_bytes(), &plain);
+            let sealed = swarm_cipher::seal(key.bytes(), place(lock.version).as_bytes(), &plain);
             let refused = || failed(io::Error::other("the keys cannot be encrypted"));
             (Kept::Unlock, hex::encode(sealed.ok_or_else(refused)?))
         }
@@ -235,38 +231,6 @@ pub(super) fn write(path: &Path, keys: &Keys) -> Result<(), KeyError> {
     };
     file.sum = file.digest();
     let text = serde_json::to_string(&file).map_err(|error| failed(error.into()))?;
-    replace(path, Zeroizing::new(text).as_bytes(), &mut |_| Ok(())).map_err(failed)
-}
-
-/// The steps of [`replace`] in order. Tests interrupt it after each.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Done {
-    Created,
-    Written,
-    Synced,
-    Renamed,
-}
-
-/// Replaces a file with mode 0600. A crash leaves either the old content or the new.
-pub(super) fn replace(
-    path: &Path,
-    content: &[u8],
-    after: &mut dyn FnMut(Done) -> io::Result<()>,
-) -> io::Result<()> {
-    let beside = path.with_extension("key.new");
-    disk::remove_file(&beside)?; // an interrupted replacement may have left it
-    let mut file = fs::OpenOptions::new()
-        .write(true)
-        .create_new(true)
-        .mode(0o600)
-        .open(&beside)?;
-    after(Done::Created)?;
-    file.write_all(content)?;
-    after(Done::Written)?;
-    file.sync_all()?;
-    after(Done::Synced)?;
-    fs::rename(&beside, path)?;
-    after(Done::Renamed)?;
-    path.parent()
-        .map_or(Ok(()), |dir| fs::File::open(dir)?.sync_all())
+    let text = Zeroizing::new(text);
+    swarm_disk::replace(path, text.as_bytes(), 0o600, Survives::PowerCut).map_err(failed)
 }

@@ -20,7 +20,7 @@ use swarm_core::{
     lock::{KeyId, KeyRing, ManagerLock, SecretKey},
     model::FeatureLevel,
 };
-use swarm_proto::{disk, tls::NodeKeys};
+use swarm_proto::tls::NodeKeys;
 
 /// Name of the key's file in the state directory.
 pub(super) const KEY_FILE: &str = "seal.key";
@@ -40,7 +40,7 @@ impl Keys {
     /// Encrypts a value that is stored at `place`.
     pub(crate) fn seal(&self, place: &str, plain: &[u8]) -> io::Result<Vec<u8>> {
         let sealed = self.ring.data.first().and_then(|key| {
-            let sealed = disk::seal(key.key.bytes(), place.as_bytes(), plain)?;
+            let sealed = swarm_cipher::seal(key.key.bytes(), place.as_bytes(), plain)?;
             Some([key.id.0.to_le_bytes().as_slice(), &sealed].concat())
         });
         sealed.ok_or_else(|| io::Error::other(format!("{place} cannot be sealed")))
@@ -50,7 +50,7 @@ impl Keys {
     pub(crate) fn unseal(&self, place: &str, sealed: &[u8]) -> io::Result<Vec<u8>> {
         let plain = key_of(sealed).and_then(|id| {
             let key = self.ring.data.iter().find(|key| key.id == id)?;
-            disk::unseal(key.key.bytes(), place.as_bytes(), sealed.get(ID_BYTES..)?)
+            swarm_cipher::unseal(key.key.bytes(), place.as_bytes(), sealed.get(ID_BYTES..)?)
         });
         plain.ok_or_else(|| {
             let text = format!("{place} is damaged or sealed with another key");

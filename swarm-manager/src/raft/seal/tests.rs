@@ -2,10 +2,7 @@ use std::{collections::BTreeSet, fs, os::unix::fs::PermissionsExt as _};
 
 use swarm_core::level;
 
-use super::{
-    key_file::{Done, replace},
-    *,
-};
+use super::*;
 use crate::clock::SystemRandom;
 
 fn locked_with(version: u64) -> ManagerLock {
@@ -89,32 +86,24 @@ fn a_locked_key_file_can_be_read_only_with_its_unlock_key() {
     }
 }
 
-/// If the replacement is interrupted after any step, the file has either the old content or the new one.
+/// An interruption leaves any part of the new content under a temporary name.
 #[test]
 fn an_interrupted_replacement_leaves_a_readable_key_file() {
     let (old, new) = (locked_with(1), locked_with(2));
-    for stop in [Done::Created, Done::Written, Done::Synced, Done::Renamed] {
+    for halves in 0..=2 {
         let dir = tempfile::tempdir().unwrap();
         let sealer = Sealer::open(dir.path(), true, None).unwrap();
         let ring = sealer.held().1.renewed(&mut SystemRandom);
         sealer.replace(new.clone(), ring.clone()).unwrap();
-        let path = dir.path().join(KEY_FILE);
-        let content = fs::read(&path).unwrap();
+        let content = fs::read(dir.path().join(KEY_FILE)).unwrap();
         sealer.replace(old.clone(), ring).unwrap();
-        let mut halt = |done| {
-            if done == stop {
-                Err(io::Error::other("power is lost"))
-            } else {
-                Ok(())
-            }
-        };
-        replace(&path, &content, &mut halt).unwrap_err();
-        let expected = if stop == Done::Renamed { &new } else { &old };
-        let opened = Sealer::open(dir.path(), false, expected.key.as_ref()).unwrap();
-        assert_eq!(&opened.held().0, expected, "stopped after {stop:?}");
+        let written = &content[..content.len() * halves / 2];
+        fs::write(dir.path().join("seal.key.new"), written).unwrap();
+        let opened = Sealer::open(dir.path(), false, old.key.as_ref()).unwrap();
+        assert_eq!(opened.held().0, old, "{halves} halves were written");
         // the remains of the interrupted replacement do not prevent the next one
-        opened.replace(old.clone(), opened.held().1).unwrap();
-        Sealer::open(dir.path(), false, old.key.as_ref()).unwrap();
+        opened.replace(new.clone(), opened.held().1).unwrap();
+        Sealer::open(dir.path(), false, new.key.as_ref()).unwrap();
     }
 }
 

@@ -20,7 +20,7 @@ use std::{
 
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
-use swarm_proto::{SNAPSHOT_CHUNK_BYTES, disk};
+use swarm_proto::SNAPSHOT_CHUNK_BYTES;
 
 /// Directory of the snapshots below the state directory.
 const DIRECTORY: &str = "snapshots";
@@ -194,7 +194,7 @@ pub(crate) struct Writer {
 impl Writer {
     fn seal_chunk(&mut self) -> io::Result<()> {
         let place = chunk_place(&self.id, self.chunks);
-        let sealed = disk::seal(&self.key, place.as_bytes(), &self.buffer);
+        let sealed = swarm_cipher::seal(&self.key, place.as_bytes(), &self.buffer);
         let sealed = sealed.ok_or_else(|| io::Error::other(format!("{place} cannot be sealed")))?;
         let len = u32::try_from(sealed.len()).map_err(io::Error::other)?;
         let mut file = &self.open.file;
@@ -323,7 +323,7 @@ impl Reader {
         self.read_at(&mut sealed, self.offset + LENGTH_BYTES as u64)?;
         let place = chunk_place(&self.data.info.id, self.next);
         let key = hex::decode(&self.data.info.key).unwrap_or_default();
-        let plain = disk::unseal(&key, place.as_bytes(), &sealed);
+        let plain = swarm_cipher::unseal(&key, place.as_bytes(), &sealed);
         let plain = plain.ok_or_else(|| self.damaged(&format!("{place} is damaged")))?;
         self.offset += (LENGTH_BYTES + len) as u64;
         self.next += 1;
@@ -412,7 +412,7 @@ fn same_owner(path: &Path) -> io::Result<()> {
 }
 
 fn remove(path: &Path) {
-    if let Err(error) = disk::remove_file(path) {
+    if let Err(error) = swarm_disk::remove(path) {
         tracing::warn!(path = %path.display(), %error, "an unused snapshot could not be deleted");
     }
 }
