@@ -10,7 +10,7 @@ use crate::{
     process, setup, workspace,
 };
 
-const UNIT: &str = include_str!("../dist/swarm-agent.service");
+const UNIT: &str = include_str!("../../packaging/systemd/swarm-agent.service");
 
 pub(crate) fn run() -> anyhow::Result<()> {
     setup::run()?;
