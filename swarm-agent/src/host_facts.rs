@@ -31,7 +31,9 @@ impl HostFacts {
     pub(crate) fn read(options: &Options) -> io::Result<Self> {
         let name = uname().map_err(io::Error::from)?;
         let memory = sysinfo().map_err(io::Error::from)?.ram_total();
-        let release = fs::read_to_string("/etc/os-release")?;
+        let release = fs::read_to_string("/etc/os-release")
+            .or_else(|_| fs::read_to_string("/usr/lib/os-release"))
+            .unwrap_or_default();
         let release = |field| release_field(&release, field).map(str::to_owned);
         let machine = fs::read_to_string("/etc/machine-id").unwrap_or_default();
         let cpus = std::thread::available_parallelism()?.get();
@@ -93,6 +95,7 @@ impl HostFacts {
             feature_level: level::CURRENT,
             held_ports: Vec::new(),
             tunnel_keys: Vec::new(),
+            shutting_down: false,
         }
     }
 }

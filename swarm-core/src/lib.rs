@@ -24,6 +24,7 @@ pub mod dispatch;
 pub mod encryption;
 pub mod expansion;
 pub mod home;
+pub mod host_check;
 pub mod id;
 pub mod image;
 pub mod leader;

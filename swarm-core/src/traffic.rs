@@ -123,6 +123,17 @@ pub fn labels(all: &Labels) -> Labels {
         .collect()
 }
 
+/// Longest time that a task of a service with these labels drains before it is stopped.
+pub fn drain_timeout(labels: Option<&Labels>) -> Duration {
+    /// An agent that restarts acknowledges within a second or two. A node that is down is not
+    /// waited for.
+    const DEFAULT: Duration = Duration::from_secs(10);
+    let rules = labels.and_then(|labels| Rules::read(labels).ok());
+    rules
+        .and_then(|rules| rules.drain_timeout)
+        .unwrap_or(DEFAULT)
+}
+
 /// What the labels of a service say.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Rules {

@@ -27,7 +27,7 @@ use tokio::{
     sync::{mpsc, oneshot, watch},
     time::{sleep, timeout},
 };
-use tracing::{info, warn};
+use tracing::{debug, info, warn};
 
 pub use self::{backoff::Backoff, starting::announce_start};
 use self::{outbox::Outbox, pulse::Pulse};
@@ -66,6 +66,8 @@ pub enum WorkerCommand {
     Assignments(Delta),
     /// End and forget every task. The answer comes when the last one has ended.
     Clear(oneshot::Sender<()>),
+    /// The host goes down: stop every task and start none. The reply comes when all have ended.
+    ShutDown(oneshot::Sender<()>),
 }
 
 /// How this node's sessions go.
@@ -106,13 +108,15 @@ pub struct Session {
     /// What operators should know about this host.
     pub warnings: watch::Receiver<Vec<String>>,
     pub tunnel_keys: watch::Receiver<Vec<TunnelKey>>,
+    /// Becomes true when the host reboots or powers off.
+    pub shutting_down: watch::Receiver<bool>,
     /// Takes the roots to trust and the issuer that our certificate must have, as the managers say.
     pub trust: watch::Sender<Option<Trust>>,
     /// Takes changes of the node's role.
     pub roles: mpsc::UnboundedSender<WantedRole>,
     /// Shows how the sessions go.
     pub sessions: watch::Sender<Sessions>,
-    /// Becomes true when the node leaves the swarm.
+    /// Becomes true when the node leaves the swarm, or has shut down.
     pub stop: watch::Receiver<bool>,
 }
 
@@ -215,10 +219,16 @@ impl Session {
 
     /// Notes why there is no session with a manager.
     fn complain(&self, manager: SocketAddr, error: &ControlError) {
-        warn!(%manager, %error, "no session");
+        let trouble = format!("{manager}: {error}");
+        // An outage would otherwise fill the journal with a line a second.
+        if self.sessions.borrow().trouble == trouble {
+            debug!(%manager, %error, "no session");
+        } else {
+            warn!(%manager, %error, "no session");
+        }
         self.sessions.send_modify(|sessions| {
             if !sessions.open {
-                sessions.trouble = format!("{manager}: {error}");
+                sessions.trouble = trouble;
             }
         });
         if is_removal(error) && self.roles.send(WantedRole::Removed).is_err() {
@@ -236,6 +246,7 @@ impl Session {
         description
             .tunnel_keys
             .clone_from(&self.tunnel_keys.borrow());
+        description.shutting_down = *self.shutting_down.borrow();
         hello
     }
 
@@ -304,15 +315,17 @@ impl Session {
         let mut held_ports = self.held_ports.clone();
         held_ports.mark_unchanged();
         let mut tunnel_keys = self.tunnel_keys.clone();
-        let mut stop = self.stop.clone();
+        let (mut shutting_down, mut stop) = (self.shutting_down.clone(), self.stop.clone());
         facts.mark_changed(); // the certificate may have changed since the introduction, and the ports as well
         loop {
             let send = tokio::select! {
+                biased; // the last reports go before the farewell
                 () = pulse.beat() => AgentEvent::Heartbeat,
                 Ok(()) = facts.changed() => AgentEvent::Description(self.hello().description),
                 Ok(()) = held_ports.changed() => AgentEvent::Description(self.hello().description),
                 Ok(()) = warnings.changed() => AgentEvent::Description(self.hello().description),
                 Ok(()) = tunnel_keys.changed() => AgentEvent::Description(self.hello().description),
+                Ok(()) = shutting_down.changed() => AgentEvent::Description(self.hello().description),
                 Some(report) = outbox.next() => report,
                 // Without it, the managers would wait for the node, and send connections to its tasks.
                 // An agent that only ends drops the sender, and the node stays a member.

@@ -128,7 +128,7 @@ impl Attention {
 pub enum Left {
     /// The stream broke or the agent stopped; it may come back.
     Closed,
-    /// The node left the cluster.
+    /// The node left the cluster, or its host shuts down.
     ForGood,
 }
 
@@ -469,6 +469,9 @@ pub(super) fn left(node: &Node, why: Left, now: Timestamp) -> Node {
             "the agent closed its session",
             now,
         ),
+        Left::ForGood if node.is_shutting_down() => {
+            moved(node, NodeState::Down, "the host was shut down", now)
+        }
         Left::ForGood => moved(node, NodeState::Down, "the node left the swarm", now),
     }
 }

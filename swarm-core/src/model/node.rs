@@ -106,6 +106,19 @@ pub enum NodeState {
 }
 
 impl Node {
+    /// Whether the agent has announced a reboot or power-off. Its next session takes that back.
+    pub fn is_shutting_down(&self) -> bool {
+        let description = self.description.as_ref();
+        description.is_some_and(|found| found.shutting_down)
+    }
+
+    /// Whether new tasks may be placed on the node.
+    pub fn accepts_tasks(&self) -> bool {
+        self.status.state == NodeState::Ready
+            && self.spec.availability == Availability::Active
+            && !self.is_shutting_down()
+    }
+
     /// The node with the warnings of its agent in the text of its status.
     pub fn with_warnings(mut self) -> Self {
         let description = self.description.as_ref();
@@ -147,6 +160,8 @@ pub struct NodeDescription {
     /// With which other nodes encrypt what they send to this one on encrypted networks, one for each epoch
     /// ([`crate::encryption`]).
     pub tunnel_keys: Vec<TunnelKey>,
+    /// The host reboots or powers off. Its tasks are stopped, and it gets no new ones.
+    pub shutting_down: bool,
 }
 
 /// A public key of a node.

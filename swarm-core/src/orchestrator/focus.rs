@@ -6,13 +6,13 @@
 use alloc::{collections::BTreeSet, vec::Vec};
 
 use super::{
-    Context, Plan, global, reaper, restart,
+    Context, Plan, reaper, restart,
     slots::{Slot, SlotKey, Slots},
     update,
 };
 use crate::{
     id::{NodeId, ServiceId, TaskId},
-    model::{Service, ServiceMode, Task, TaskState},
+    model::{Node, Service, ServiceMode, Task, TaskState},
     store::Draft,
 };
 
@@ -126,7 +126,7 @@ fn resting_task<'t>(context: Context<'_>, slot: &Slot<'t>, plan: &Plan) -> Optio
         && !task.draining
         && !plan.stopping.contains(&task.id)
         && earlier.iter().all(|task| reaper::is_dead(task))
-        && context.node(&task.node).is_some_and(global::accepts_tasks)
+        && context.node(&task.node).is_some_and(Node::accepts_tasks)
         && !restart::has_lost_node(context, task)
         && !update::watches(context, slot, task)
         && reaper::surplus(&slot.tasks, reaper::limit(context.draft)).is_empty();

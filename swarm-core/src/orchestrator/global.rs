@@ -11,7 +11,7 @@ use super::{
     slots::{SlotKey, Slots},
     update,
 };
-use crate::model::{Availability, Node, NodeState, TaskState};
+use crate::model::{Node, TaskState};
 
 pub(super) fn decide(
     context: Context<'_>,
@@ -23,7 +23,7 @@ pub(super) fn decide(
     for node in nodes(context, part) {
         let key = SlotKey::Node(node.id.clone());
         let fits = context.fits(node);
-        let may_start = fits && accepts_tasks(node);
+        let may_start = fits && node.accepts_tasks();
         match slots.by_key.get(&key) {
             Some(slot) if job::has_succeeded(slot) => {}
             Some(slot) if !fits => {
@@ -54,10 +54,6 @@ pub(super) fn decide(
         updatable.contains(node)
     });
     update::decide(context, &updatable.collect::<Vec<_>>(), plan);
-}
-
-pub(super) fn accepts_tasks(node: &Node) -> bool {
-    node.spec.availability == Availability::Active && node.status.state == NodeState::Ready
 }
 
 /// The nodes that a look considers.

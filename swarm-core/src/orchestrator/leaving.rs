@@ -74,6 +74,7 @@ pub(super) fn decide(context: Context<'_>, slots: &[(&SlotKey, &Slot<'_>)], plan
 fn must_leave(context: Context<'_>, task: &Task) -> bool {
     context.node(&task.node).is_some_and(|node| {
         node.status.state != NodeState::Down
+            && !node.is_shutting_down()
             && (node.spec.availability == Availability::Drain
                 || enforce::violates(context, task, node))
     })

@@ -5,7 +5,7 @@
 //! has stopped. A replacement that ends during its pause is itself replaced only when the pause is over; otherwise an image
 //! that does not exist would make new tasks as fast as nodes can reject them.
 //!
-//! A task that lost its node (down, drained, removed, constraints) did not fail: it is always replaced, without a pause. On a node that
+//! A task that lost its node (down, shutting down, drained, removed, constraints) did not fail: it is always replaced, without a pause. On a node that
 //! still works it may stay for a while, see [`super::leaving`]. If the node was down and returns before the replacement runs, it keeps the task.
 
 use alloc::vec::Vec;
@@ -89,7 +89,7 @@ fn restarts(slot: &Slot<'_>, task: &Task, policy: &RestartPolicy) -> u64 {
 /// Why a task cannot stay on its node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Loss {
-    /// The node is removed, down or drained.
+    /// The node is removed, down, shutting down or drained.
     Node,
     /// The node no longer meets the constraints.
     Constraints,
@@ -107,7 +107,9 @@ fn loss(context: Context<'_>, task: &Task) -> Option<Loss> {
         wait.is_some_and(|wait| home::is_home(node, wait, context.now))
     };
     let is_down = node.status.state == NodeState::Down && !is_waited_for();
-    if is_down || node.spec.availability == Availability::Drain {
+    // A replacement that is bound to the node stays pending until the node is back.
+    let is_ending = node.is_shutting_down() && task.status.state >= TaskState::Assigned;
+    if is_down || is_ending || node.spec.availability == Availability::Drain {
         return Some(Loss::Node);
     }
     enforce::violates(context, task, node).then_some(Loss::Constraints)
@@ -273,7 +275,7 @@ fn reachable(context: Context<'_>, node: &NodeId) -> bool {
 /// Tasks whose node was removed or has been down for a day end as orphaned, so that their addresses are free again.
 fn give_up(context: Context<'_>, slot: &Slot<'_>, plan: &mut Plan) {
     for task in &slot.tasks {
-        if task.status.state.is_terminal() || task.status.state < TaskState::Assigned {
+        if task.status.state.is_terminal() || task.node.is_empty() {
             continue;
         }
         let lost_at: Option<Timestamp> = match context.node(&task.node) {
@@ -290,7 +292,7 @@ fn give_up(context: Context<'_>, slot: &Slot<'_>, plan: &mut Plan) {
             }
             Some(_) => None,
         };
-        match lost_at {
+        match lost_at.filter(|_| task.status.state >= TaskState::Assigned) {
             Some(at) if at <= context.now => plan.actions.push(Action::Orphan {
                 task: task.id.clone(),
             }),

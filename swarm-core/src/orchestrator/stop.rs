@@ -25,12 +25,9 @@ use crate::{
     },
     store::Draft,
     time::Timestamp,
-    traffic::Rules,
+    traffic,
 };
 
-/// Longest time that a task drains before it is stopped, unless its service names another. An agent that restarts acknowledges within a second or two. A node that is
-/// down is not waited for.
-const DRAIN_TIMEOUT: Duration = Duration::from_secs(10);
 /// Begin of the error in the status of a task that was stopped before all nodes had acknowledged.
 pub const NOT_ACKNOWLEDGED: &str = "stopped while it may still have got new connections from";
 
@@ -106,10 +103,7 @@ impl<'p> Barrier<'p> {
 
 fn timeout(draft: &Draft<'_>, task: &Task) -> Duration {
     let service = draft.service(&task.service);
-    let rules = service.and_then(|service| Rules::read(&service.spec.annotations.labels).ok());
-    rules
-        .and_then(|rules| rules.drain_timeout)
-        .unwrap_or(DRAIN_TIMEOUT)
+    traffic::drain_timeout(service.map(|service| &service.spec.annotations.labels))
 }
 
 /// Whether nodes may be sending connections to the task.

@@ -11,6 +11,7 @@ mod monitor;
 mod returns;
 mod rollback;
 mod settings;
+mod shutdown;
 
 use alloc::{string::String, vec::Vec};
 use core::time::Duration;

@@ -10,10 +10,7 @@ use crate::{
     constraint::Constraint,
     id::ServiceId,
     level,
-    model::{
-        Availability, FeatureLevel, GenericResource, Node, NodeState, Platform, PortConfig,
-        Resources, Task,
-    },
+    model::{FeatureLevel, GenericResource, Node, Platform, PortConfig, Resources, Task},
     network_options,
     store::Draft,
 };
@@ -58,7 +55,7 @@ impl Filters {
     pub(super) fn check(&self, node: &Node, placements: &Placements) -> Result<(), Reason> {
         let usage = placements.usage(&node.id);
         let checks = [
-            (Reason::NotReady, is_ready(node)),
+            (Reason::NotReady, node.accepts_tasks()),
             (Reason::Version, self.is_known_to(node)),
             (Reason::Resources, self.fits(node, usage)),
             (
@@ -128,10 +125,6 @@ impl Filters {
     fn below_limit(&self, usage: &Usage) -> bool {
         self.max_replicas == 0 || usage.of_service(&self.service) < self.max_replicas
     }
-}
-
-fn is_ready(node: &Node) -> bool {
-    node.status.state == NodeState::Ready && node.spec.availability == Availability::Active
 }
 
 /// One name for each processor architecture: Docker's and the kernel's differ.

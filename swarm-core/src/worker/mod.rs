@@ -4,6 +4,7 @@
 mod health;
 mod held_ports;
 mod listening;
+mod shutdown;
 mod stopping;
 mod task_step;
 
@@ -12,5 +13,6 @@ pub use health::{
 };
 pub use held_ports::HeldPortReports;
 pub use listening::{Listening, Look, OpenPorts};
+pub use shutdown::{ShutdownStep, shutdown_step};
 pub use stopping::{Patience, Pending, Unfinished};
 pub use task_step::{Action, ContainerState, Outcome, adopt, conclude, task_step};

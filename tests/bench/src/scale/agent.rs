@@ -185,6 +185,7 @@ fn session(
         held_ports: watch::channel(Vec::new()).1,
         warnings: watch::channel(Vec::new()).1,
         tunnel_keys: watch::channel(Vec::new()).1,
+        shutting_down: watch::channel(false).1,
         trust: watch::Sender::default(),
         roles: mpsc::unbounded_channel().0,
         sessions: watch::Sender::default(),
@@ -214,7 +215,7 @@ impl Life {
                 Some(command) = commands.recv() => match command {
                     WorkerCommand::Connected(reports) => self.connect(reports),
                     WorkerCommand::Assignments(delta) => self.follow(delta),
-                    WorkerCommand::Clear(_done) => return,
+                    WorkerCommand::Clear(_done) | WorkerCommand::ShutDown(_done) => return,
                 },
             }
         }
