@@ -119,6 +119,13 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for Connection<S> {
     }
 }
 
+/// Whether the peer is root, as the agent is, or this process's own user. The socket's mode says
+/// the same, but is set only after the socket exists, and a copy or an ACL may widen it.
+fn is_trusted(stream: &tokio::net::UnixStream) -> bool {
+    let peer = stream.peer_cred().map(|peer| peer.uid());
+    peer.is_ok_and(|uid| uid == 0 || uid == nix::unistd::geteuid().as_raw())
+}
+
 /// Connections of the unix socket.
 pub(crate) fn accept_local(
     listener: UnixListener,
@@ -128,6 +135,10 @@ pub(crate) fn accept_local(
     tokio::spawn(stop.run_until_cancelled_owned(async move {
         loop {
             match listener.accept().await {
+                Ok((stream, _addr)) if !is_trusted(&stream) => {
+                    let peer = stream.peer_cred().ok();
+                    tracing::warn!(?peer, "refusing another user on the unix socket");
+                }
                 Ok((stream, _addr)) => {
                     let origin = Origin::Local;
                     let connection = Connection {
