@@ -34,6 +34,13 @@ pub(crate) enum Command {
     /// Look into the pinned eBPF data plane of this host
     #[command(subcommand)]
     Datapath(DatapathCommand),
+    /// Check whether this host is fit to be a node, and say what to do where it is not
+    Check,
+    /// Stop this node's tasks and its manager in order, as before a reboot; the next agent starts the node again
+    Shutdown,
+    /// Keeps the API socket open while no agent runs, started by the agent
+    #[command(hide = true)]
+    KeepSocket,
     /// Answers the tasks' DNS requests while no agent runs, started by the agent
     #[command(hide = true)]
     StandIn,
@@ -211,14 +218,12 @@ pub(crate) struct Options {
     /// The manager's program [default: swarm-manager beside this program]
     #[arg(long, global = true, env = "SWARM_MANAGER_BINARY")]
     pub(crate) manager_binary: Option<PathBuf>,
-    /// Unprivileged user the manager runs as
-    #[arg(
-        long,
-        global = true,
-        env = "SWARM_MANAGER_USER",
-        default_value = "nobody"
-    )]
-    pub(crate) manager_user: String,
+    /// Unprivileged user the manager runs as, by name or number [default: swarm-manager, or else an unused uid]
+    #[arg(long, global = true, env = "SWARM_MANAGER_USER", value_name = "USER")]
+    pub(crate) manager_user: Option<String>,
+    /// Group that may use the API socket, by name or number; its members are as good as root [default: swarm, if it exists]
+    #[arg(long, global = true, env = "SWARM_API_GROUP", value_name = "GROUP")]
+    pub(crate) api_group: Option<String>,
     /// Registry that is spoken to without TLS (repeatable, or separated by commas)
     #[arg(
         long = "insecure-registry",

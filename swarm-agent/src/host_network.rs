@@ -3,7 +3,8 @@
 //! kernel reports it.
 
 use std::{
-    net::{IpAddr, SocketAddr},
+    io,
+    net::{IpAddr, Ipv4Addr, SocketAddr, UdpSocket},
     time::Duration,
 };
 
@@ -15,7 +16,10 @@ use swarm_agent_net::{
     sandbox::is_of_overlay,
     tunnel::SECURE_NAME,
 };
-use swarm_core::datapath::{HostNetwork, Nic};
+use swarm_core::{
+    datapath::{HostNetwork, Nic},
+    model::LEAST_MTU,
+};
 use tokio::time::{sleep, timeout};
 use tracing::{info, warn};
 
@@ -28,8 +32,6 @@ use crate::{
 const RETRY: Duration = Duration::from_secs(1);
 /// Index of the loopback interface in every network namespace (`LOOPBACK_IFINDEX`, net/flow.h).
 const LOOPBACK: u32 = 1;
-/// The shortest packets of TCP for which Linux takes a path (`net.ipv4.route.min_pmtu`, 552), 50 bytes for the wrapping and 80 for encryption.
-const LEAST_MTU: u32 = 682;
 
 /// Why a host cannot be a node with the addresses that it was given.
 #[derive(Debug, thiserror::Error)]
@@ -57,6 +59,11 @@ pub(crate) enum Unsuited {
         /// Its MTU.
         mtu: u32,
     },
+    /// Another VXLAN user, or any other socket, would get this node's packets or lose its own.
+    #[error(
+        "the data path's port {0}/udp is in use on this host, as by a Docker swarm or flannel; stop what `ss -uln` shows there, or make the swarm with another --data-path-port"
+    )]
+    PortInUse(u16),
     /// The kernel did not answer.
     #[error(transparent)]
     Network(#[from] NetError),
@@ -111,6 +118,14 @@ pub(crate) async fn check(
     };
     underlay(netlink, announced).await?;
     Ok(behind_nat)
+}
+
+/// Refuses a port for the data path that something else on this host has.
+pub(crate) fn check_port(port: u16) -> Result<(), Unsuited> {
+    match UdpSocket::bind((Ipv4Addr::UNSPECIFIED, port)) {
+        Err(error) if error.kind() == io::ErrorKind::AddrInUse => Err(Unsuited::PortInUse(port)),
+        Ok(_) | Err(_) => Ok(()),
+    }
 }
 
 fn suited(underlay: Underlay) -> Result<Underlay, Unsuited> {

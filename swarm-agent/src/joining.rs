@@ -218,6 +218,8 @@ impl Member {
         request: &HostJoin,
         issued: &Issued,
     ) -> Result<Node, HostError> {
+        host_network::check_port(issued.data_path_port)
+            .map_err(|error| failed("joining the swarm", &error))?;
         let advertise = advertised(remote, request)
             .ok_or_else(|| failed_text("choosing an address to advertise", remote))?;
         let mut state = NodeState {

@@ -1,6 +1,8 @@
 //! The agent of a host. This file reads the command line and starts what it asks for.
 
+mod api_socket;
 mod certificates;
+mod check;
 mod config;
 mod data_plane;
 mod datapath_command;
@@ -11,6 +13,7 @@ mod held_ports;
 mod host_facts;
 mod host_network;
 mod joining;
+mod logging;
 mod logs;
 mod long_sends;
 mod maintenance;
@@ -23,6 +26,7 @@ mod phase;
 mod remains;
 mod roles;
 mod serve;
+mod shutdown;
 mod stand_in;
 mod state;
 mod supervisor;
@@ -32,7 +36,6 @@ mod tunnel;
 mod worker;
 
 use std::{
-    io::IsTerminal,
     os::unix::process::CommandExt as _,
     path::PathBuf,
     process::{self, ExitCode},
@@ -41,7 +44,6 @@ use std::{
 use clap::Parser;
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use tracing::error;
-use tracing_subscriber::EnvFilter;
 
 use crate::{
     config::{Cli, Command},
@@ -57,7 +59,7 @@ fn main() -> ExitCode {
         return code;
     }
     let cli = Cli::parse();
-    start_logging(&cli.options.log);
+    logging::start(&cli.options.log);
     match run(cli) {
         Ok(()) => ExitCode::SUCCESS,
         Err(problem) if problem.is::<ReaderGone>() => ExitCode::from(ENDED_BY_SIGPIPE),
@@ -68,23 +70,12 @@ fn main() -> ExitCode {
     }
 }
 
-/// Logs to standard error. Colours are for terminals, and only if NO_COLOR does not forbid them.
-fn start_logging(filter: &str) {
-    let output = tracing_subscriber::fmt()
-        // It would panic when standard error is a file on a full disk.
-        .log_internal_errors(false)
-        .with_env_filter(EnvFilter::try_new(filter).unwrap_or_else(|_| EnvFilter::new("info")))
-        .with_writer(std::io::stderr);
-    if std::io::stderr().is_terminal() {
-        output.init(); // heeds NO_COLOR
-    } else {
-        output.with_ansi(false).init();
-    }
-}
-
 fn run(cli: Cli) -> anyhow::Result<()> {
     match cli.command {
         Some(Command::Datapath(command)) => datapath_command::run(command, &cli.options),
+        Some(Command::Check) => check::run(&cli.options),
+        Some(Command::Shutdown) => datapath_command::ask(&cli.options, maintenance::SHUT_DOWN),
+        Some(Command::KeepSocket) => api_socket::keep(&cli.options),
         Some(Command::StandIn) => stand_in::run(&cli.options),
         Some(Command::LogShim { .. }) => anyhow::bail!("log-shim is started by containerd only"),
         None => {
@@ -95,6 +86,8 @@ fn run(cli: Cli) -> anyhow::Result<()> {
                 .build()?;
             match runtime.block_on(serve::serve(cli.options))? {
                 Ended::Told => Ok(()),
+                // The socket's descriptor would not survive an exec. systemd starts the next agent.
+                Ended::Moved if api_socket::is_activated() => Ok(()),
                 Ended::Moved => Err(begin_anew()),
             }
         }

@@ -20,6 +20,8 @@ pub(crate) const VERIFY: &str = "verify";
 pub(crate) const RENEW_KEYS: &str = "renew-keys";
 /// Load programs that can log their reasons.
 pub(crate) const ENABLE_LOG: &str = "enable-log";
+/// Stop the tasks and the manager, because the host goes down.
+pub(crate) const SHUT_DOWN: &str = "shutdown";
 /// Longest request.
 const MAX_REQUEST_BYTES: u64 = 64;
 /// How long a client may take to send its word.
@@ -36,11 +38,16 @@ pub(crate) struct Report {
     pub(crate) text: String,
 }
 
-/// Serves until dropped. Only root may connect.
-pub(crate) async fn serve(member: Arc<Member>, path: &Path) -> io::Result<()> {
+/// Makes the socket. Only root may connect.
+pub(crate) fn bind(path: &Path) -> io::Result<UnixListener> {
     swarm_disk::remove(path)?;
     let listener = UnixListener::bind(path)?;
     std::fs::set_permissions(path, std::os::unix::fs::PermissionsExt::from_mode(0o600))?;
+    Ok(listener)
+}
+
+/// Serves until dropped.
+pub(crate) async fn serve(member: Arc<Member>, listener: UnixListener) -> io::Result<()> {
     loop {
         let (stream, _) = listener.accept().await?;
         let member = Arc::clone(&member);
@@ -67,6 +74,7 @@ async fn carry_out(member: &Member, request: &str) -> anyhow::Result<String> {
     Ok(match request {
         VERIFY => member.plane().await?.verify().await?,
         RENEW_KEYS => member.renew_keys().await?,
+        SHUT_DOWN => member.shut_down().await.map(|()| String::new())?,
         ENABLE_LOG => member
             .plane()
             .await?

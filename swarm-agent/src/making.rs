@@ -97,6 +97,8 @@ impl Member {
     pub(crate) async fn initialize(&self, request: &HostInit) -> Result<Node, HostError> {
         // An agent that was killed during an init or a join may have left a manager with a cluster that no node belongs to.
         self.clear().await;
+        host_network::check_port(request.data_path_port)
+            .map_err(|error| failed("making a swarm", &error))?;
         let csr = self.write_key()?;
         let supervisor = self.start_manager().await?;
         match self.bootstrap(request, csr).await {

@@ -15,6 +15,7 @@ use tokio::{
     sync::{mpsc, watch},
     time::{Instant, sleep, timeout},
 };
+use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
 use crate::{
@@ -41,6 +42,8 @@ const UNLOCKED_DEADLINE: Duration = Duration::from_secs(5);
 pub(crate) struct Member {
     parts: Parts,
     pub(crate) phase: SharedPhase,
+    /// Cancelled when the host goes down.
+    pub(crate) shutting_down: CancellationToken,
     roles: mpsc::UnboundedSender<WantedRole>,
 }
 
@@ -63,6 +66,7 @@ impl Member {
         let member = Arc::new(Self {
             parts,
             phase: SharedPhase::new(phase),
+            shutting_down: CancellationToken::new(),
             roles,
         });
         tokio::spawn(Arc::clone(&member).follow_roles(wishes));
@@ -77,6 +81,9 @@ impl Member {
         let mut news = News::default();
         loop {
             let mut phase = self.phase.lock().await;
+            if self.shutting_down.is_cancelled() {
+                return;
+            }
             let (Phase::Error { .. }, Ok(Some(state))) = (&*phase, self.parts.state.node()) else {
                 return;
             };

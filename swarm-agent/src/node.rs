@@ -116,6 +116,8 @@ pub(crate) struct Node {
     worker: mpsc::UnboundedSender<worker::Command>,
     session: JoinHandle<()>,
     stop: watch::Sender<bool>,
+    /// Announces a reboot or power-off to the managers.
+    shutting_down: watch::Sender<bool>,
     /// Asks for new keys of encrypted networks.
     renew: watch::Sender<()>,
 }
@@ -179,6 +181,7 @@ impl Node {
         tokio::spawn(until(stop.subscribe(), remember));
         let (opened, certificates) = watch::channel(None);
         let (progress, sessions) = watch::channel(Sessions::default());
+        let shutting_down = watch::Sender::new(false);
         let plane = encryption.plane.clone();
         let (tunnel_keys, renew) = (encryption.told.subscribe(), encryption.renew.clone());
         tokio::spawn(until(stop.subscribe(), encryption.run()));
@@ -189,6 +192,7 @@ impl Node {
             facts: parts.facts.clone(),
             warnings: plane.warnings(),
             tunnel_keys,
+            shutting_down: shutting_down.subscribe(),
             state: state.clone(),
             executor: Arc::clone(&parts.executor),
             managers: managers.clone(),
@@ -208,6 +212,7 @@ impl Node {
             worker,
             session: tokio::spawn(connection.run(stopped)),
             stop,
+            shutting_down,
             renew,
         }
     }
@@ -270,6 +275,25 @@ impl Node {
         }
     }
 
+    /// Stops the tasks without losing a request, reports them, and ends the session and the data
+    /// plane. The node stays a member. Returns its manager, which is still running.
+    pub(crate) async fn shut_down(self) -> Option<Supervisor> {
+        self.shutting_down.send_replace(true);
+        let (done, stopped) = oneshot::channel();
+        let sent = self.worker.send(worker::Command::ShutDown(done));
+        if sent.is_err() || stopped.await.is_err() {
+            warn!("the worker has ended before its tasks");
+        }
+        self.stop.send_replace(true);
+        if let Err(error) = self.session.await {
+            warn!(%error, "session ended badly");
+        }
+        if let Err(error) = self.plane.destroy().await {
+            warn!(%error, "the data plane did not go by itself");
+        }
+        self.supervisor
+    }
+
     /// Has this node and all others change to new keys of encrypted networks.
     pub(crate) fn renew_keys(&self) {
         self.renew.send_replace(());
@@ -322,6 +346,10 @@ async fn supervise(
         (Role::Manager, running) => Ok(running),
         (Role::Worker, _) => {
             end_manager(parts, None).await?; // a demotion that an earlier agent began
+            // Releases before 0.3.0 let the group of `nobody` read the key, also on workers.
+            if let Ok(command) = ManagerCommand::new(&parts.options, &parts.state) {
+                command.share_certificates()?;
+            }
             Ok(None)
         }
     }
@@ -330,6 +358,7 @@ async fn supervise(
 /// The role in the node's certificate. Fails if the certificate has expired or its key cannot be read, except on a manager whose key
 /// is sealed: that one waits to be unlocked.
 fn certified_role(key: &NodeKey) -> Result<Role, NodeError> {
+    key.check_files()?;
     let peer = key.peer()?;
     certificates::check(&peer)?;
     match key.identity() {
@@ -357,6 +386,7 @@ struct Connection {
     facts: HostFacts,
     warnings: watch::Receiver<Vec<String>>,
     tunnel_keys: watch::Receiver<Vec<TunnelKey>>,
+    shutting_down: watch::Receiver<bool>,
     state: NodeState,
     executor: Arc<dyn Executor>,
     managers: watch::Sender<Vec<KnownManager>>,
@@ -412,6 +442,7 @@ impl Connection {
             held_ports: held_ports::follow().await,
             warnings: self.warnings,
             tunnel_keys: self.tunnel_keys,
+            shutting_down: self.shutting_down,
             trust,
             managers: self.managers,
             worker: self.worker,
@@ -518,6 +549,7 @@ impl Node {
             worker,
             session: tokio::spawn(async {}),
             stop: watch::Sender::default(),
+            shutting_down: watch::Sender::default(),
             renew: watch::Sender::new(()),
         }
     }

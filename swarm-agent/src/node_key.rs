@@ -21,6 +21,8 @@ use swarm_proto::{
 use tokio::{sync::watch, time::sleep};
 use tracing::{debug, error, info, warn};
 
+use crate::state::RECOVERY;
+
 /// Pause before the manager is asked again after it went away.
 const RECONNECT_PAUSE: Duration = Duration::from_millis(200);
 /// Pause before a file that could not be written is written again.
@@ -35,6 +37,14 @@ pub(crate) enum IdentityError {
     /// A file is missing.
     #[error("no certificate in {0}; leave the swarm with --force and join again")]
     Missing(String),
+    /// A file is missing, empty or cut short.
+    #[error("{} is {problem}. {RECOVERY}", path.display())]
+    Damaged {
+        /// Which file.
+        path: PathBuf,
+        /// What is wrong with it.
+        problem: &'static str,
+    },
     /// The files do not belong together or cannot be used.
     #[error(transparent)]
     Tls(#[from] TlsError),
@@ -45,6 +55,13 @@ impl IdentityError {
     pub(crate) fn is_locked(&self) -> bool {
         matches!(self, Self::Credentials(error) if error.is_locked())
     }
+}
+
+/// Whether every PEM block of a text is complete, and there is one.
+fn ends_a_pem_block(pem: &[u8]) -> bool {
+    let text = String::from_utf8_lossy(pem);
+    let last = text.lines().rfind(|line| line.starts_with("-----"));
+    last.is_some_and(|line| line.starts_with("-----END ") && line.trim_end().ends_with("-----"))
 }
 
 /// Reads and writes the files.
@@ -112,6 +129,23 @@ impl NodeKey {
                 return self.identity(); // cannot happen: `self` holds the sender
             }
         }
+    }
+
+    /// Fails with the name of a file that is missing, empty or cut short. The parsers do not say
+    /// which file they read, and a sealed key is not parsed before the swarm is unlocked.
+    pub(crate) fn check_files(&self) -> Result<(), IdentityError> {
+        Credentials::recover(&self.dir)?;
+        for name in [tls::CERT_FILE, tls::KEY_FILE, tls::CA_FILE] {
+            let path = self.dir.join(name);
+            let problem = match fs::read(&path) {
+                Ok(pem) if ends_a_pem_block(&pem) => continue,
+                Ok(_) => "damaged",
+                Err(error) if error.kind() == io::ErrorKind::NotFound => "missing",
+                Err(source) => return Err(CredentialsError { path, source }.into()),
+            };
+            return Err(IdentityError::Damaged { path, problem });
+        }
+        Ok(())
     }
 
     /// Node and role in the certificate, which needs no private key.

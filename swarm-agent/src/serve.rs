@@ -5,18 +5,19 @@ use std::{net::SocketAddr, sync::Arc, time::Duration};
 
 use anyhow::{Context, bail};
 use nix::unistd::Uid;
-use swarm_agent_engine_api::ServeError;
+use sd_notify::NotifyState;
 use swarm_agent_executor::{ContainerdConfig, ContainerdExecutor, ImageRetention, LogRotation};
 use swarm_agent_net::Netlink;
 use tokio::{
-    net::{TcpListener, UnixStream},
+    net::TcpListener,
     signal::unix::{SignalKind, signal},
     time::Instant,
 };
 use tokio_util::sync::CancellationToken;
-use tracing::info;
+use tracing::{info, warn};
 
 use crate::{
+    api_socket::Claim,
     config::Options,
     host_facts::HostFacts,
     membership::Member,
@@ -45,15 +46,13 @@ pub(crate) async fn serve(options: Options) -> anyhow::Result<Ended> {
     drop(rustls::crypto::ring::default_provider().install_default());
     swarm_agent_datapath::probe(&options.bpffs).require()?;
     // Before anything is taken from an agent that runs here.
-    let socket = options.api_socket();
-    if UnixStream::connect(&socket).await.is_ok() {
-        return Err(ServeError::InUse { path: socket }.into());
-    }
+    let claim = Claim::take(&options)?;
     // Before anything is written: without containerd the agent ends and leaves the host as it was.
     let executor = connect_containerd(&options).await?;
     let metrics = listen_for_prometheus(options.metrics_addr).await?;
     let state = StateDir::open(&options.state_dir)?;
     make_dir(&options.run_dir, 0o711)?;
+    let (socket, listener) = (options.api_socket(), claim.open(&options).await?);
     let parts = Parts {
         facts: HostFacts::read(&options).context("reading this host's facts")?,
         netlink: Netlink::open()?,
@@ -66,18 +65,22 @@ pub(crate) async fn serve(options: Options) -> anyhow::Result<Ended> {
     let moved = parts.moved.clone();
     let maintenance = parts.options.run_dir.join(crate::maintenance::SOCKET);
     let member = Member::resume(parts).await;
+    let maintenance = crate::maintenance::bind(&maintenance)?;
     info!(socket = %socket.display(), "serving the Engine API");
     let shutdown = CancellationToken::new();
     let mut terminate = signal(SignalKind::terminate())?;
     let mut interrupt = signal(SignalKind::interrupt())?;
+    if let Err(error) = sd_notify::notify(&[NotifyState::Ready]) {
+        warn!(%error, "cannot tell systemd that the agent is ready");
+    }
     tokio::select! {
-        ended = crate::engine::serve(Arc::clone(&member), &socket, shutdown.clone()) => ended?,
+        ended = crate::engine::serve(Arc::clone(&member), listener, shutdown.clone()) => ended?,
         ended = crate::engine::serve_metrics(Arc::clone(&member), metrics) => ended?,
-        ended = crate::maintenance::serve(member, &maintenance) => ended?,
+        ended = crate::maintenance::serve(member, maintenance) => ended?,
         () = return_memory() => {}
         () = moved.cancelled() => return Ok(Ended::Moved),
-        _ = terminate.recv() => info!("SIGTERM: leaving tasks and packets running"),
-        _ = interrupt.recv() => info!("interrupted: leaving tasks and packets running"),
+        _ = terminate.recv() => info!("SIGTERM: exiting; what runs goes on running"),
+        _ = interrupt.recv() => info!("interrupted: exiting; what runs goes on running"),
     }
     Ok(Ended::Told)
 }

@@ -16,9 +16,11 @@ use swarm_core::{
     id::NodeId,
 };
 use swarm_disk::Survives;
-use tracing::warn;
 
 use crate::{host_network::Announced, worker::LocalTasks};
+
+/// What to do about a lost part of the node's identity, which nothing on this host can rebuild.
+pub(crate) const RECOVERY: &str = "Put a copy of the file back and restart the agent. Or run `swarm-manager swarm leave --force`, which keeps the volumes, and join again; on the only manager that deletes the swarm's state, which `swarm-manager restore` brings back from a backup";
 
 /// Why state could not be kept or read.
 #[derive(Debug, thiserror::Error)]
@@ -32,12 +34,18 @@ pub(crate) enum StateError {
         source: io::Error,
     },
     /// The file is not what we wrote.
-    #[error("{} is damaged: {source}; remove it to start this node afresh", path.display())]
+    #[error("{} is damaged ({source}). {RECOVERY}", path.display())]
     Damaged {
         /// Which file.
         path: PathBuf,
         /// What does not parse.
         source: serde_json::Error,
+    },
+    /// The host has been a node, and the file that says which one is gone.
+    #[error("{} is missing. {RECOVERY}", path.display())]
+    Missing {
+        /// Which file.
+        path: PathBuf,
     },
     /// The files may mean something that this agent does not know.
     #[error(
@@ -139,25 +147,56 @@ impl StateDir {
     /// Makes the directory, readable by root and passable by the manager's user.
     pub(crate) fn open(root: &Path) -> Result<Self, StateError> {
         make_dir(root, 0o711)?;
-        Ok(Self {
+        Ok(Self::at(root))
+    }
+
+    /// The directory as it is, which need not exist.
+    pub(crate) fn at(root: &Path) -> Self {
+        Self {
             root: root.to_owned(),
             writing: Arc::default(),
-        })
+        }
     }
 
     /// Which node this host is; `None` outside a swarm.
     pub(crate) fn node(&self) -> Result<Option<NodeState>, StateError> {
-        let format: Option<Format> = read_json(&self.root.join("format.json"))?;
-        match format {
-            Some(Format {
+        let format: Option<Format> =
+            self.rebuildable("format.json", "assuming this version's format")?;
+        if let Some(Format {
+            version,
+            written_by,
+        }) = format.filter(|it| it.version > FORMAT)
+        {
+            let path = self.root.clone();
+            return Err(StateError::Newer {
+                path,
                 version,
                 written_by,
-            }) if version > FORMAT => Err(StateError::Newer {
-                path: self.root.clone(),
-                version,
-                written_by,
-            }),
-            Some(_) | None => read_json(&self.root.join("node.json")),
+            });
+        }
+        let path = self.root.join("node.json");
+        // Without this check the host would seem to be in no swarm, and `swarm init` would delete
+        // its Raft state. Only a node that has had a session has assignments.
+        match read_json(&path)? {
+            None if self.root.join("assignments.json").exists() => {
+                Err(StateError::Missing { path })
+            }
+            node => Ok(node),
+        }
+    }
+
+    /// Reads a file without which the node can run. A damaged one is set aside.
+    fn rebuildable<T: DeserializeOwned>(
+        &self,
+        name: &str,
+        consequence: &str,
+    ) -> Result<Option<T>, StateError> {
+        match read_json(&self.root.join(name)) {
+            Err(StateError::Damaged { path, source }) => {
+                swarm_disk::set_aside(&path, &source, consequence);
+                Ok(None)
+            }
+            read => read,
         }
     }
 
@@ -194,20 +233,11 @@ impl StateDir {
     /// The assignments of the last session; `None` if there was none, or if they cannot be read. The managers send them again, so an
     /// unreadable file is only put aside.
     pub(crate) fn assignments(&self) -> Result<Option<Assignments>, StateError> {
-        let path = self.root.join("assignments.json");
-        match read_json::<Vec<(AssignmentKey, Assignment)>>(&path) {
-            Ok(all) => Ok(all.map(|all| all.into_iter().collect())),
-            Err(StateError::Damaged { source, .. }) => {
-                let aside = path.with_extension("json.unreadable");
-                fs::rename(&path, &aside).map_err(|source| StateError::Io { path, source })?;
-                warn!(
-                    error = %source, kept = %aside.display(),
-                    "the last assignments cannot be read; tasks and packets stay as they are until a manager has sent them again"
-                );
-                Ok(None)
-            }
-            Err(error) => Err(error),
-        }
+        let consequence =
+            "tasks and packets stay as they are until a manager has sent the assignments again";
+        let all =
+            self.rebuildable::<Vec<(AssignmentKey, Assignment)>>("assignments.json", consequence)?;
+        Ok(all.map(|all| all.into_iter().collect()))
     }
 
     /// The file that remembers the assignments, except for secrets and configs: those never touch the disk.
@@ -223,7 +253,9 @@ impl StateDir {
 
     /// What was known of this node's tasks; empty if there were none.
     pub(crate) fn local_tasks(&self) -> Result<LocalTasks, StateError> {
-        Ok(read_json(&self.root.join("tasks.json"))?.unwrap_or_default())
+        let tasks =
+            self.rebuildable("tasks.json", "the tasks are recognised by their containers")?;
+        Ok(tasks.unwrap_or_default())
     }
 
     /// The file that remembers what is known of this node's tasks.
@@ -235,23 +267,39 @@ impl StateDir {
     pub(crate) fn forget(&self) -> Result<(), StateError> {
         let _alone = self.writing.lock().unwrap_or_else(PoisonError::into_inner);
         let files = [
-            "format.json",
-            "node.json",
             "assignments.json",
             "assignments.json.unreadable",
             "tasks.json",
+            "tasks.json.unreadable",
+            "format.json",
+            "format.json.unreadable",
+            "node.json",
         ];
         let directories = ["certificates", "manager"];
         let files = files.map(|name| remove(&self.root.join(name), |path| fs::remove_file(path)));
         let directories =
             directories.map(|name| remove(&self.root.join(name), |path| fs::remove_dir_all(path)));
-        files.into_iter().chain(directories).collect()
+        // Or a power cut could bring the node back without its certificate.
+        let synced = remove(&self.root.join("node.json"), swarm_disk::sync_parent);
+        files
+            .into_iter()
+            .chain(directories)
+            .chain([synced])
+            .collect()
     }
 }
 
 /// Makes a directory and its parents; sets the mode of the last one.
 pub(crate) fn make_dir(path: &Path, mode: u32) -> Result<(), StateError> {
+    let is_new = !path.exists();
     fs::create_dir_all(path)
+        .and_then(|()| {
+            if is_new {
+                swarm_disk::sync_parent(path)
+            } else {
+                Ok(())
+            }
+        })
         .and_then(|()| fs::set_permissions(path, fs::Permissions::from_mode(mode)))
         .map_err(|source| StateError::Io {
             path: path.to_owned(),

@@ -75,7 +75,8 @@ impl IngressHook {
     pub(crate) fn uses(self, driver: &str) -> bool {
         match self {
             Self::Tc => false,
-            Self::Xdp => true,
+            // These get their packets from another interface, and cannot run the program.
+            Self::Xdp => !["bridge", "wireguard"].contains(&driver),
             Self::Auto => FAST.contains(&driver),
         }
     }
@@ -93,6 +94,15 @@ pub fn longest_send(interface: &str) -> u32 {
     } else {
         USUAL_SEND
     }
+}
+
+/// Whether the NIC joins received segments by itself. The result may be longer than the MTU and,
+/// unlike that of GRO, cannot always be segmented again.
+pub fn has_large_receive_offload(interface: &str) -> bool {
+    /// `ETHTOOL_GFLAGS` and `ETH_FLAG_LRO` (linux/ethtool.h).
+    const FLAGS: (u32, u32) = (0x25, 1 << 15);
+    ask::<8>(interface, FLAGS.0)
+        .is_ok_and(|[.., a, b, c, d]| u32::from_ne_bytes([a, b, c, d]) & FLAGS.1 != 0)
 }
 
 /// The name of an interface's driver in the calling thread's namespace; empty if it has none.
@@ -142,10 +152,11 @@ pub fn cards(hook: IngressHook) -> Vec<(String, String)> {
     cards.filter(|(_, driver)| hook.uses(driver)).collect()
 }
 
-/// The network cards whose drivers get the program with `auto`, as text.
-pub(crate) fn fast_cards() -> Vec<String> {
-    let cards = cards(IngressHook::Auto).into_iter();
+/// The NICs whose drivers get the program, as text. The tasks' veths are none.
+pub(crate) fn fast_cards(hook: IngressHook) -> Vec<String> {
+    let cards = cards(hook).into_iter();
     cards
+        .filter(|(name, driver)| !(driver == "veth" && name.starts_with("sw")) && driver != "vxlan")
         .map(|(name, driver)| format!("{name} ({driver})"))
         .collect()
 }
@@ -162,6 +173,7 @@ mod tests {
             (Auto, "virtio_net", false),
             (Auto, "veth", false),
             (Xdp, "veth", true),
+            (Xdp, "bridge", false),
             (Tc, "mlx5_core", false),
         ] {
             assert_eq!(hook.uses(driver), expected, "{hook:?} {driver}");

@@ -42,7 +42,7 @@ mod watch;
 
 pub use counters::Counters;
 pub use datapath::{DataPath, DataPathConfig, Observer};
-pub use drivers::{IngressHook, cards, longest_send};
+pub use drivers::{IngressHook, cards, has_large_receive_offload, longest_send};
 pub use error::DataPathError;
 pub use links::AttachMode;
 pub use probe::{Probe, probe};

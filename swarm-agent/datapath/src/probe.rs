@@ -9,7 +9,7 @@ use aya::programs::{SchedClassifier, TcAttachType};
 use nix::sys::utsname::uname;
 
 use crate::bpffs;
-use crate::drivers::fast_cards;
+use crate::drivers::{IngressHook, fast_cards};
 use crate::error::DataPathError;
 
 /// The oldest kernel under which the programs are tested.
@@ -59,11 +59,19 @@ pub fn probe(bpffs: &Path) -> Probe {
         btf: Path::new("/sys/kernel/btf/vmlinux").exists(),
         bpffs: bpffs::is_bpffs(bpffs).unwrap_or(false),
         cgroup2: cgroup2(&mounts),
-        fast_cards: fast_cards(),
+        fast_cards: fast_cards(IngressHook::Auto),
     }
 }
 
 impl Probe {
+    /// With `--ingress-hook xdp`, more NICs than the known ones get the program.
+    pub fn with_hook(mut self, hook: IngressHook) -> Self {
+        if hook == IngressHook::Xdp {
+            self.fast_cards = fast_cards(hook);
+        }
+        self
+    }
+
     /// Fails with what is needed if the data path cannot work here.
     pub fn require(&self) -> Result<(), DataPathError> {
         if !is_at_least(&self.kernel, OLDEST) {
@@ -117,7 +125,7 @@ impl Probe {
         } else {
             (
                 self.fast_cards.join(", "),
-                "forwards published ports with --ingress-hook auto",
+                "forwards published ports with --ingress-hook auto or xdp",
             )
         };
         [

@@ -249,15 +249,17 @@ fn peer(remote: &Remote) -> Option<PeerConfigBuilder> {
 
 /// The private key in a file, which is made if there is none.
 fn key(path: &Path) -> io::Result<Key> {
-    match fs::read_to_string(path) {
-        Ok(text) => Key::from_base64(text.trim()).map_err(|_| invalid()),
-        Err(error) if error.kind() == io::ErrorKind::NotFound => {
-            let key = Key::generate_private();
-            swarm_disk::replace(path, key.to_base64().as_bytes(), 0o600, Survives::PowerCut)?;
-            Ok(key)
-        }
-        Err(error) => Err(error),
+    match fs::read(path) {
+        Ok(text) => match Key::from_base64(String::from_utf8_lossy(&text).trim()) {
+            Ok(key) => return Ok(key),
+            Err(error) => swarm_disk::set_aside(path, &error, "a new key is made"),
+        },
+        Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+        Err(error) => return Err(error),
     }
+    let key = Key::generate_private();
+    swarm_disk::replace(path, key.to_base64().as_bytes(), 0o600, Survives::Crash)?;
+    Ok(key)
 }
 
 fn invalid() -> io::Error {

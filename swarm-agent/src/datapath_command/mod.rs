@@ -38,7 +38,7 @@ use crate::{
 pub(crate) struct ReaderGone;
 
 /// Prints text on standard output.
-fn put(text: impl Display) -> anyhow::Result<()> {
+pub(crate) fn put(text: impl Display) -> anyhow::Result<()> {
     let mut output = io::stdout().lock();
     match write!(output, "{text}").and_then(|()| output.flush()) {
         Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Err(ReaderGone.into()),
@@ -49,7 +49,10 @@ fn put(text: impl Display) -> anyhow::Result<()> {
 /// Runs the command and prints what it found.
 pub(crate) fn run(command: DatapathCommand, options: &Options) -> anyhow::Result<()> {
     match command {
-        DatapathCommand::Probe => put(format_args!("{}\n", probe(&options.bpffs))),
+        DatapathCommand::Probe => {
+            let found = probe(&options.bpffs).with_hook(options.ingress_hook);
+            put(format_args!("{found}\n"))
+        }
         DatapathCommand::Counters => {
             let observer = DataPath::attach_existing(&options.bpffs)
                 .context("is this host a member of a swarm?")?;
@@ -159,7 +162,7 @@ fn signals() -> anyhow::Result<SignalFd> {
 }
 
 /// Sends a request to the running agent and prints its answer.
-fn ask(options: &Options, request: &str) -> anyhow::Result<()> {
+pub(crate) fn ask(options: &Options, request: &str) -> anyhow::Result<()> {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()?;

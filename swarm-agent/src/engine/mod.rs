@@ -9,12 +9,12 @@ mod measures;
 mod store;
 mod usage;
 
-use std::{future::pending, io, path::Path, sync::Arc};
+use std::{future::pending, io, sync::Arc};
 
 use cluster::Cluster;
 pub(crate) use host::LocalHost;
 use swarm_agent_engine_api::{Api, ServeError};
-use tokio::net::TcpListener;
+use tokio::net::{TcpListener, UnixListener};
 use tokio_util::sync::CancellationToken;
 
 use crate::membership::Member;
@@ -22,12 +22,10 @@ use crate::membership::Member;
 /// Serves the Engine API until `shutdown`.
 pub(crate) async fn serve(
     member: Arc<Member>,
-    socket: &Path,
+    listener: UnixListener,
     shutdown: CancellationToken,
 ) -> Result<(), ServeError> {
-    let api = api(member);
-    let listener = swarm_agent_engine_api::bind(socket).await?;
-    swarm_agent_engine_api::serve(listener, api, shutdown).await
+    swarm_agent_engine_api::serve(listener, api(member), shutdown).await
 }
 
 /// Serves measurements, if there is an address for them.

@@ -2,10 +2,13 @@
 //! being a manager. The manager outlives the agent on purpose, because every restart of a manager may cost the swarm an election.
 //! An agent that starts beside a running manager adopts it, unless its program was replaced meanwhile.
 
+mod user;
+
 use std::{
     fs, io,
     os::unix::{
         fs::{MetadataExt, chown},
+        net::UnixStream,
         process::CommandExt,
     },
     path::{Path, PathBuf},
@@ -15,10 +18,12 @@ use std::{
 
 use nix::{
     sys::{
+        prctl,
         signal::{Signal, kill},
+        socket::{getsockopt, sockopt::PeerCredentials},
         wait::{WaitPidFlag, waitpid},
     },
-    unistd::{Pid, User},
+    unistd::Pid,
 };
 use rustix::{io::Errno, process};
 use swarm_agent_session::Backoff;
@@ -30,6 +35,7 @@ use tokio::{
 };
 use tracing::{debug, info, warn};
 
+use self::user::ManagerUser;
 use crate::{
     config::Options,
     state::{StateDir, StateError, make_dir, write_atomic},
@@ -76,11 +82,13 @@ pub(crate) struct ManagerCommand {
     /// Its arguments.
     arguments: Vec<String>,
     /// The unprivileged user.
-    user: User,
+    user: ManagerUser,
     /// Directories that this user must own.
     directories: Vec<PathBuf>,
     /// Holds the process number of the running manager.
     pid_file: PathBuf,
+    /// The manager's socket.
+    socket: PathBuf,
     /// Takes the manager's output.
     log_file: PathBuf,
     /// Directory of the node's key and certificates, which the manager reads.
@@ -92,11 +100,10 @@ pub(crate) struct ManagerCommand {
 impl ManagerCommand {
     /// The command for these options.
     pub(crate) fn new(options: &Options, state: &StateDir) -> Result<Self, SupervisorError> {
-        let name = options.manager_user.clone();
-        let user = User::from_name(&name)
-            .ok()
-            .flatten()
-            .ok_or(SupervisorError::UnknownUser { name })?;
+        let name = options.manager_user.as_deref();
+        let user = ManagerUser::find(name).ok_or_else(|| SupervisorError::UnknownUser {
+            name: name.unwrap_or_default().to_owned(),
+        })?;
         let text = |path: &Path| path.display().to_string();
         let arguments = vec![
             String::from("daemon"),
@@ -113,6 +120,7 @@ impl ManagerCommand {
             user,
             directories: vec![options.manager_state_dir(), options.manager_run_dir()],
             pid_file: options.state_dir.join("manager.pid"),
+            socket: options.manager_socket(),
             log_file: options.state_dir.join("manager.log"),
             certificates: options.certificates_dir(),
             state: state.clone(),
@@ -130,8 +138,16 @@ impl ManagerCommand {
     pub(crate) fn prepare(&self) -> Result<(), SupervisorError> {
         for directory in &self.directories {
             make_dir(directory, 0o700)?;
-            self.own(directory)?;
+            // With a slash at its end, a link to another disk is followed.
+            let taken = self.user.take_over(&directory.join(""));
+            let path = directory.clone();
+            taken.map_err(|source| StateError::Io { path, source })?;
         }
+        self.share_certificates()
+    }
+
+    /// Lets the manager's group, and no other, read the node's key.
+    pub(crate) fn share_certificates(&self) -> Result<(), SupervisorError> {
         make_dir(&self.certificates, 0o750)?;
         self.own_group(&self.certificates)?;
         let entries = fs::read_dir(&self.certificates).map_err(|source| StateError::Io {
@@ -150,21 +166,9 @@ impl ManagerCommand {
         Ok(())
     }
 
-    fn own(&self, path: &Path) -> Result<(), StateError> {
-        chown(
-            path,
-            Some(self.user.uid.as_raw()),
-            Some(self.user.gid.as_raw()),
-        )
-        .map_err(|source| StateError::Io {
-            path: path.to_owned(),
-            source,
-        })
-    }
-
     /// Root stays the owner, so the manager can read the node's key but not replace it.
     fn own_group(&self, path: &Path) -> Result<(), StateError> {
-        chown(path, Some(0), Some(self.user.gid.as_raw())).map_err(|source| StateError::Io {
+        chown(path, Some(0), Some(self.user.gid)).map_err(|source| StateError::Io {
             path: path.to_owned(),
             source,
         })
@@ -185,18 +189,24 @@ impl ManagerCommand {
         command
             .args(&self.arguments)
             .args(self.address()?)
-            .uid(self.user.uid.as_raw())
-            .gid(self.user.gid.as_raw())
+            .uid(self.user.uid)
+            .gid(self.user.gid)
             .process_group(0)
             .stdin(Stdio::null())
             .stdout(log.try_clone().map_err(failed)?)
             .stderr(log);
-        let mut child = command.spawn().map_err(failed)?;
+        #[expect(
+            unsafe_code,
+            reason = "the standard library has no other way to call prctl"
+        )]
+        // SAFETY: one system call, which allocates nothing and takes no lock.
+        unsafe {
+            command.pre_exec(|| Ok(prctl::set_no_new_privs()?));
+        }
+        let child = command.spawn().map_err(failed)?;
         let pid = Pid::from_raw(i32::try_from(child.id()).unwrap_or(i32::MAX));
         if let Err(error) = write_atomic(&self.pid_file, pid.to_string().as_bytes(), 0o600) {
-            // Nobody would find this manager again, and it would stand in the way of every later one.
-            child.kill().and_then(|()| child.wait()).map_err(failed)?;
-            return Err(error.into());
+            warn!(%error, "the manager's pid is not stored: the next agent finds it by its socket");
         }
         info!(%pid, program = %self.program.display(), "manager started");
         Ok(pid)
@@ -204,17 +214,33 @@ impl ManagerCommand {
 
     /// The manager that an earlier agent of this host started, if it still runs.
     fn running(&self) -> Option<Pid> {
-        let pid: i32 = fs::read_to_string(&self.pid_file)
-            .ok()?
-            .trim()
-            .parse()
-            .ok()?;
-        let command = fs::read(format!("/proc/{pid}/cmdline")).ok()?;
         // The number may belong to another program by now. Only our manager has this state directory among its arguments.
-        let ours = command
-            .split(|byte| *byte == 0)
-            .any(|argument| argument == self.arguments[2].as_bytes());
-        ours.then_some(Pid::from_raw(pid))
+        let is_ours = |pid: &i32| {
+            let command = fs::read(format!("/proc/{pid}/cmdline")).unwrap_or_default();
+            let mut arguments = command.split(|byte| *byte == 0);
+            arguments.any(|argument| argument == self.arguments[2].as_bytes())
+        };
+        let stored = fs::read_to_string(&self.pid_file).ok();
+        let stored = stored.and_then(|text| text.trim().parse().ok());
+        let listening = || {
+            let connection = UnixStream::connect(&self.socket).ok()?;
+            let pid = getsockopt(&connection, PeerCredentials).ok()?.pid();
+            let file = self.pid_file.display();
+            warn!("{file} is missing or damaged: the manager was found by its socket");
+            Some(pid)
+        };
+        let found = stored
+            .filter(is_ours)
+            .or_else(|| listening().filter(is_ours));
+        found.map(Pid::from_raw)
+    }
+
+    /// Whether the process runs as the manager's user. One of an earlier release runs as `nobody`.
+    fn has_user(&self, pid: Pid) -> bool {
+        let status = fs::read_to_string(format!("/proc/{pid}/status")).unwrap_or_default();
+        let ids = status.lines().find_map(|line| line.strip_prefix("Uid:"));
+        let real = ids.and_then(|ids| ids.split_whitespace().next()?.parse().ok());
+        real.is_none_or(|uid: u32| uid == self.user.uid)
     }
 
     /// Whether the process runs the program as it is on disk now. After an upgrade it does not: the file was replaced.
@@ -233,11 +259,11 @@ impl ManagerCommand {
         let Some(pid) = self.running() else {
             return self.spawn();
         };
-        if self.is_current(pid) {
+        if self.is_current(pid) && self.has_user(pid) {
             info!(%pid, "manager adopted");
             return Ok(pid);
         }
-        info!(%pid, program = %self.program.display(), "the manager's program was replaced: restarting it");
+        info!(%pid, program = %self.program.display(), "the manager's program was replaced, or its user: restarting it");
         stop(pid).await;
         self.spawn()
     }

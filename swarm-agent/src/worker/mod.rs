@@ -7,9 +7,11 @@ mod life;
 mod listening;
 mod local;
 mod memory;
+mod names;
 mod notices;
 mod presence;
 mod runner;
+mod shutdown;
 pub(crate) mod spec;
 mod stopping;
 mod sweep;
@@ -26,12 +28,14 @@ use std::{
 pub(crate) use local::LocalTasks;
 use local::{LocalTask, free_local_address};
 use memory::Memory;
+use names::names;
 use presence::{HostPairError, Presence};
 use runner::{Runner, rejected};
+use shutdown::Shutdown;
 use swarm_agent_executor::{Container, ContainerFile, ContainerId, Executor};
 use swarm_agent_net::{
     Netlink, Sandboxes,
-    dns::{NameTable, NetworkNames, SharedNames, Upstreams},
+    dns::{SharedNames, Upstreams},
     sockets::abort_connections,
 };
 pub(crate) use swarm_agent_session::WorkerCommand as Command;
@@ -43,7 +47,7 @@ use swarm_core::{
     worker::adopt,
 };
 use swarm_proto::client::AgentEvent;
-pub(crate) use sweep::{remove_containers, remove_namespaces};
+pub(crate) use sweep::{remove_containers, remove_namespaces, stop_containers};
 use tokio::{
     sync::{mpsc, oneshot, watch},
     time::{Instant, MissedTickBehavior, interval},
@@ -104,6 +108,13 @@ struct Handle {
     names: Arc<SharedNames>,
 }
 
+impl Handle {
+    fn order(&self, state: TaskState) {
+        let changed = |desired: &mut TaskState| std::mem::replace(desired, state) != state;
+        self.orders.send_if_modified(changed);
+    }
+}
+
 /// The worker.
 #[derive(Debug)]
 pub(crate) struct Worker {
@@ -134,6 +145,8 @@ pub(crate) struct Worker {
     sweep: Option<AbortOnDropHandle<()>>,
     /// Answered when the last runner has ended.
     clearing: Option<oneshot::Sender<()>>,
+    /// Set once the host goes down.
+    shutdown: Option<Shutdown>,
 }
 
 impl Worker {
@@ -167,6 +180,7 @@ impl Worker {
             shortcuts: datapath::Shortcuts::default(),
             sweep: None,
             clearing: None,
+            shutdown: None,
         };
         worker.adopt_containers().await;
         if worker.assigned {
@@ -200,6 +214,7 @@ impl Worker {
                         self.follow().await;
                     }
                 }
+                () = Shutdown::next_look(self.shutdown.as_mut()) => self.look_at_shutdown().await,
                 () = self.memory.written() => {}
             }
         }
@@ -231,6 +246,12 @@ impl Worker {
                 self.tell(AgentEvent::TaskStatuses(all));
             }
             Command::Assignments(delta) => self.assign(vec![delta]).await,
+            Command::ShutDown(done) => {
+                self.shutdown = Some(Shutdown::begin(done));
+                if self.assigned {
+                    self.follow().await;
+                }
+            }
             Command::Clear(done) => {
                 self.assignments.clear();
                 self.session = None;
@@ -326,6 +347,9 @@ impl Worker {
 
     /// Makes data path, names and runners follow the assignments. Returns whether the kernel's maps are programmed.
     async fn follow(&mut self) -> bool {
+        if self.shutdown.as_ref().is_some_and(Shutdown::is_over) {
+            return false; // the data path is being removed
+        }
         if let Err(problem) = self.follow_host_pair().await {
             error!(error = %problem, "processes of this host do not reach published ports");
         }
@@ -356,9 +380,10 @@ impl Worker {
         programmed
     }
 
-    /// The assignments without the tasks that are known to have ended. The other nodes are told of this node's.
+    /// The assignments without the tasks that are known to have ended, or go down with this host. The other nodes are told of this node's.
     fn in_service(&self) -> Assignments {
-        let has_ended = |task: &TaskId| self.local.get(task).is_some_and(is_finished);
+        let is_ending = |task: &LocalTask| self.shutdown.is_some() || is_finished(task);
+        let has_ended = |task: &TaskId| self.local.get(task).is_some_and(is_ending);
         self.notice
             .send_replace(Notice::of(&self.assignments, has_ended));
         dispatch::withdraw(&self.assignments, |task| {
@@ -395,14 +420,15 @@ impl Worker {
     /// Tells the task's runner which state the managers want. A task without a runner gets one.
     fn order(&mut self, task: Task) {
         if let Some(handle) = self.running.get(&task.id) {
-            handle.orders.send_if_modified(|desired| {
-                let changed = *desired != task.desired_state;
-                *desired = task.desired_state;
-                changed
-            });
+            // While the host goes down, nothing starts and no stop is taken back.
+            if self.shutdown.is_none() || task.desired_state >= TaskState::Shutdown {
+                handle.order(task.desired_state);
+            }
             return;
         }
-        if let Some(runner) = self.runner(task) {
+        if self.shutdown.is_none()
+            && let Some(runner) = self.runner(task)
+        {
             tokio::spawn(runner.run());
         }
     }
@@ -537,27 +563,6 @@ async fn abort_connections_to(backends: Vec<Ipv4Addr>, task: TaskId, host: Arc<H
         && let Err(error) = abort_connections(&namespace, &backends).await
     {
         warn!(%task, %error, "connections to a lost backend stay open");
-    }
-}
-
-/// The names that a task resolves.
-fn names(assignments: &Assignments, task: &Task) -> NameTable {
-    let views = datapath::names(assignments, task).into_iter();
-    let networks = views.map(|view| NetworkNames {
-        network: view.network,
-        names: view
-            .names
-            .into_iter()
-            .map(|(name, addresses)| (name, addresses.into_iter().map(Into::into).collect()))
-            .collect(),
-        reverse: view
-            .reverse
-            .into_iter()
-            .map(|(address, name)| (address.into(), name))
-            .collect(),
-    });
-    NameTable {
-        networks: networks.collect(),
     }
 }
 

@@ -88,6 +88,23 @@ async fn end(executor: &dyn Executor, stray: &Stray) {
     }
 }
 
+/// Stops the containers of all tasks, each with its signal and grace period. Returns what went wrong.
+pub(crate) async fn stop_containers(executor: &dyn Executor) -> Vec<String> {
+    let containers = match executor.list().await {
+        Ok(containers) => containers,
+        Err(error) => return vec![format!("containers not listed: {error}")],
+    };
+    let running = containers.iter().filter(|container| {
+        container.spec.labels.contains_key(TASK_LABEL)
+            && matches!(container.status, Status::Running { .. })
+    });
+    let stops = running.map(async |Container { id, .. }| {
+        let error = executor.stop(id, None).await.err()?;
+        (!has_ended(&error)).then(|| format!("container {id}: {error}"))
+    });
+    join_all(stops).await.into_iter().flatten().collect()
+}
+
 /// Removes the containers of all tasks. Returns what went wrong.
 pub(crate) async fn remove_containers(executor: &dyn Executor) -> Vec<String> {
     let containers = match executor.list().await {

@@ -4,6 +4,7 @@
 use std::{
     ffi::OsStr,
     fs::{self, File, OpenOptions},
+    io::{Read as _, Write as _},
     net::Ipv4Addr,
     os::unix::net::UnixStream,
     path::{Path, PathBuf},
@@ -59,6 +60,17 @@ fn make_folders(folder: &Path) -> anyhow::Result<()> {
     let no_source: Option<&str> = None;
     mount(no_source, &bpffs, Some("bpf"), MsFlags::empty(), no_source)
         .with_context(|| format!("bpffs on {}", bpffs.display()))
+}
+
+/// Fails unless an agent replies. The socket alone says nothing, because it outlives the agents.
+fn ping(socket: &Path) -> anyhow::Result<()> {
+    let mut api = UnixStream::connect(socket)?;
+    api.set_read_timeout(Some(Duration::from_secs(1)))?;
+    api.write_all(b"GET /_ping HTTP/1.0\r\n\r\n")?;
+    let mut reply = String::new();
+    api.read_to_string(&mut reply)?;
+    anyhow::ensure!(reply.ends_with("OK"), "{reply}");
+    Ok(())
 }
 
 impl Host {
@@ -152,7 +164,7 @@ impl Host {
             if let Some(status) = child.try_wait()? {
                 return Ok(Some(status));
             }
-            UnixStream::connect(&socket)?;
+            ping(&socket)?;
             Ok(None)
         });
         let tail = || {
@@ -174,7 +186,7 @@ impl Host {
     }
 
     /// The agent's command line, or that of a subcommand about this host.
-    fn agent_command(&self, subcommand: &[&str]) -> Command {
+    pub fn agent_command(&self, subcommand: &[&str]) -> Command {
         let path = |part: &str| self.folder.join(part);
         let mut agent = self.netns.command(&self.setting.agent);
         agent.args(subcommand);

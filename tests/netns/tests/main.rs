@@ -14,6 +14,7 @@ mod commands;
 mod crowds;
 mod encryption;
 mod flags;
+mod host;
 mod interfaces;
 mod liveness;
 mod managers;

@@ -127,6 +127,7 @@ fn a_swarm_is_upgraded_host_by_host_while_it_serves() {
         !older.contains("cannot be read"),
         "the older agent was sent something new"
     );
+    no_key_belongs_to_nobody(&swarm);
     an_older_manager_may_not_join(&swarm);
     a_downgrade_is_refused_and_undone(&mut swarm, &old, &new);
 }
@@ -135,7 +136,23 @@ fn a_swarm_is_upgraded_host_by_host_while_it_serves() {
 fn needs_this_release(swarm: &Swarm, number: usize) -> bool {
     let path = swarm.lab.host(number).state_dir().join("manager/seal.key");
     let text = fs::read_to_string(path).unwrap();
-    text.contains("\"needs\"")
+    text.contains(env!("CARGO_PKG_VERSION"))
+}
+
+/// Managers of 0.2.0 ran as `nobody`.
+fn no_key_belongs_to_nobody(swarm: &Swarm) {
+    for host in &swarm.lab.hosts()[..MANAGERS] {
+        let state = host.state_dir();
+        let words = [
+            state.to_str().unwrap(),
+            "-uid",
+            "65534",
+            "-o",
+            "-gid",
+            "65534",
+        ];
+        assert_eq!(host.exec("find", &words).unwrap(), "");
+    }
 }
 
 /// As a worker it may.
@@ -159,12 +176,18 @@ fn a_downgrade_is_refused_and_undone(swarm: &mut Swarm, old: &Plan, new: &Plan) 
     let tasks = swarm.tasks().unwrap();
     swarm.lab.host_mut(3).kill_agent().unwrap();
     end_manager(swarm, 3, Signal::SIGKILL);
+    // The steps of docs/upgrade.md for a return to 0.2.0.
+    let host = swarm.lab.host(3);
+    fs::remove_file(host.socket()).unwrap();
+    let state = host.state_dir().join("manager");
+    host.exec("chown", &["-R", "nobody:", state.to_str().unwrap()])
+        .unwrap();
     swarm.lab.host_mut(3).install(old);
     swarm.lab.host_mut(3).spawn_agent().unwrap();
     let log = swarm.lab.host(3).state_dir().join("manager.log");
     wait::until("the refusal", CONVERGED_AT_MOST, || {
         let text = fs::read_to_string(&log)?;
-        let said = text.contains("seal.key is of a form this version cannot open");
+        let said = text.contains("seal.key") && text.contains(env!("CARGO_PKG_VERSION"));
         anyhow::ensure!(said, "{text}");
         Ok(())
     })

@@ -1,0 +1,60 @@
+//! `swarm-agent check`, and the checks of `swarm init` and `swarm join`.
+
+use std::net::{Ipv4Addr, UdpSocket};
+
+use swarm_testkit::lab::{Host, Lab, Plan};
+
+/// Whether the host is fit, and the row about a subject with single spaces.
+fn check(host: &Host, subject: &str) -> (bool, String) {
+    let output = host.agent_command(&["check"]).output().unwrap();
+    let table = String::from_utf8(output.stdout).unwrap();
+    let row = table.lines().find(|line| line.starts_with(subject));
+    let words: Vec<&str> = row.expect(&table).split_whitespace().collect();
+    (output.status.success(), words.join(" "))
+}
+
+fn take_port(host: &Host) -> UdpSocket {
+    let bind = || Ok(UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 4789))?);
+    host.netns().run(bind).unwrap()
+}
+
+#[test]
+fn a_data_path_port_that_is_in_use_fails_check_init_and_join() {
+    let mut lab = Lab::start(&Plan::from_environment(2).unwrap()).unwrap();
+    let taken = take_port(lab.host(1));
+    let failed = (false, String::from("ports FAIL in use: 4789/udp"));
+    assert_eq!(check(lab.host(1), "ports"), failed);
+    for host in lab.hosts_mut() {
+        host.spawn_agent().unwrap();
+    }
+    let (first, second) = (lab.host(1), lab.host(2));
+    let address = first.ip().to_string();
+    let init = ["swarm", "init", "--advertise-addr", &address];
+    assert!(crate::refusal(first, &init).contains("port 4789/udp is in use"));
+    drop(taken);
+    first.swarm(&init).unwrap();
+    let (is_fit, row) = check(first, "ports");
+    assert!(
+        is_fit && row.starts_with("ports ok"),
+        "its own ports: {row}"
+    );
+    assert!(check(first, "containerd").1.starts_with("containerd ok"));
+
+    let taken = take_port(second);
+    let token = first
+        .swarm(&["swarm", "join-token", "-q", "manager"])
+        .unwrap();
+    let join = ["swarm", "join", "--token", token.trim(), &address];
+    assert!(crate::refusal(second, &join).contains("port 4789/udp is in use"));
+    drop(taken);
+    second.swarm(&join).unwrap();
+
+    second
+        .exec("ip", &["route", "add", "10.255.7.0/24", "dev", "lo"])
+        .unwrap();
+    let overlap = "subnets warn 10.255.7.0/24 on lo overlaps 10.255.0.0/16";
+    let is_found = || check(second, "subnets") == (true, overlap.to_owned());
+    let deadline = swarm_tests_netns::CONVERGED_AT_MOST;
+    swarm_testkit::wait::until_true("the node's networks to be stored", deadline, is_found)
+        .unwrap();
+}
