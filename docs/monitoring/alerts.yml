@@ -36,14 +36,14 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: 'The eBPF map {{ $labels.map }} of {{ $labels.instance }} is almost full'
-          description: The node needs more memory, or less of what the map holds; see docs/datapath.md.
+          description: The node needs more memory, or less of what the map holds; see docs/limits.md.
       - alert: SwarmDataPathDropsPackets
         expr: sum by (instance, reason) (rate(swarm_datapath_dropped_packets_total{reason!~"NoFlow|Multicast|Protocol|Unasked|Suppressed"}[5m])) > 1
         for: 5m
         labels: { severity: warning }
         annotations:
           summary: '{{ $labels.instance }} drops packets: {{ $labels.reason }}'
-          description: '`swarm-agent datapath watch` on the node prints them; docs/datapath.md explains the reason.'
+          description: '`swarm-agent datapath watch` on the node prints them; docs/debugging.md explains the reason.'
       - alert: SwarmManagerIsBehind
         expr: swarm_raft_last_index - swarm_raft_applied_index > 1000
         for: 1m

@@ -7,7 +7,7 @@
 //!   a write that needs a higher level  ─► refused until then
 //! ```
 //!
-//! `docs/releases.md` says what to do here for a new field, a new kind of object, or a new meaning.
+//! `docs/internals/releases.md` says what to do here for a new field, a new kind of object, or a new meaning.
 
 use alloc::format;
 

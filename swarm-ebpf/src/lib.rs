@@ -10,8 +10,9 @@
 //! node's own processes --> cgroup connect4, sendmsg4, recvmsg4, getpeername4
 //! ```
 //!
-//! Nothing is decided here: tables come from the agent, arithmetic from `swarm-common`. Every packet
-//! that is handled moves one counter, every drop has a reason.
+//! Endpoints, backends and peers come from the agent. The programs decide what cannot wait for it:
+//! conntrack, SNAT ports, quotas, rate limits and probes for connections on other nodes. Every
+//! packet that is handled moves one counter, every drop has a reason.
 //!
 //! The programs have two homes. `cargo xtask ebpf` builds them for the kernel with `aya_ebpf`. For the host the same source is an
 //! ordinary library, in which `swarm_fake_kernel` has the name `aya_ebpf`: tests run the programs without rights.

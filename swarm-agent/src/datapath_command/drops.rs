@@ -114,7 +114,7 @@ fn advice(reason: DropReason) -> &'static str {
         }
         R::NoRoute => "The node has no route to this address: `ip route get ADDRESS`.",
         R::NotAllowed => {
-            "The published port or the node has a list of allowed clients, and this one is not on it: see docs/operating.md. Or a machine behind this host has sent into the ingress network: it has to use a published port."
+            "The published port or the node has a list of allowed clients, and this one is not on it: see docs/networking.md. Or a machine behind this host has sent into the ingress network: it has to use a published port."
         }
         R::Internal => {
             "The network was created with `--internal`: its tasks reach only each other."
@@ -123,7 +123,7 @@ fn advice(reason: DropReason) -> &'static str {
             "Somebody sends very many packets to ports that nobody serves. Stop the sender, or let a firewall drop them."
         }
         R::NoTunnel => {
-            "The two nodes have not exchanged keys yet. If the number grows, see the encrypted networks in docs/datapath.md."
+            "The two nodes have not exchanged keys yet. If the number grows, see the encrypted networks in docs/networking.md."
         }
         R::Cleartext => {
             "A node has sent a packet of an encrypted network in clear text, or somebody has forged it. If the number grows, look for a node with another version."

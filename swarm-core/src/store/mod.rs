@@ -5,7 +5,7 @@
 //! **Frozen.** Managers of different releases apply the same log. If one of them accepted a transaction that another one
 //! refused, their states would differ permanently. [`Store::apply`] must therefore treat a transaction the same way in every
 //! release. For this reason the folder imports only data types ([`crate::model`], [`crate::id`], [`crate::time`]) and no
-//! decision that may change. A rule that has to change needs a new feature level (`docs/releases.md`). Two tests guard this:
+//! decision that may change. A rule that has to change needs a new feature level (`docs/internals/releases.md`). Two tests guard this:
 //! one checks the imports, the other applies the logs of all releases, with their refused transactions.
 
 mod change;

@@ -1,4 +1,4 @@
-//! Decides whose Raft messages a manager accepts (`docs/consensus.md`, rule 9). A valid certificate is not enough, because it
+//! Decides whose Raft messages a manager accepts (`docs/internals/consensus.md`, rule 9). A valid certificate is not enough, because it
 //! outlives the membership it was issued for. Somebody who misuses an old one could depose the leader with a vote request, or
 //! write entries of their own. Messages from a node that is known to be removed are always refused.
 

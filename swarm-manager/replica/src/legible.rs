@@ -4,7 +4,7 @@
 //! `releases/VERSION/raft/specs.json` lists the fields that a release knows. To check a specification, all other fields are
 //! removed from it and the rest is read again. The result must be equal, so a newer field may only have its default value. This
 //! applies to what users write. Fields that the leader writes by itself are not checked: earlier releases lose them, which must
-//! be harmless (`docs/releases.md`).
+//! be harmless (`docs/internals/releases.md`).
 
 use std::{collections::BTreeMap, io};
 

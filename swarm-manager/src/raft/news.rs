@@ -1,5 +1,5 @@
 //! Finds out which nodes were removed while this manager was offline. It asks all managers it knows, before it accepts messages
-//! from any of them and before it counts their votes (`docs/consensus.md`, rule 9). One of them may itself have been removed.
+//! from any of them and before it counts their votes (`docs/internals/consensus.md`, rule 9). One of them may itself have been removed.
 
 use std::{io, sync::Arc};
 

@@ -28,7 +28,7 @@ const OTHER_CLIENT: [u8; 4] = [192, 0, 2, 4];
 const PORT: u16 = 40_000;
 const PORTS: u16 = 12;
 /// First source port of conversations without a translation. A direct one and a translated one of the same task to the same end, from
-/// the same port, cannot be told apart ("Known limits" in docs/datapath.md).
+/// the same port, cannot be told apart ("Source-port collisions" in docs/limits.md).
 const DIRECT_PORT: u16 = 50_000;
 
 /// One five-tuple's packets and their answers.

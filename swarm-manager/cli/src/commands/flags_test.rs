@@ -1,4 +1,5 @@
-//! Whether `docs/flags.md` is complete and true: it has every flag of the commands that it lists, and says which ones are refused.
+//! Whether "Flags" in `tests/COVERAGE.md` is complete and true: it has every flag of the commands
+//! that it lists, and says which ones are refused.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -6,7 +7,7 @@ use super::COMMANDS;
 use crate::command::Node;
 use crate::flags::Flag;
 
-const PAGE: &str = include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/flags.md"));
+const PAGE: &str = include_str!("../../../../tests/COVERAGE.md");
 
 const HELP_TEXTS: &str = include_str!("../../tests/captures/refusals.txt");
 
@@ -42,7 +43,7 @@ fn sections() -> Vec<Section> {
             flags,
         }
     };
-    PAGE.split("\n## ").skip(1).map(section).collect()
+    PAGE.split("\n### ").skip(1).map(section).collect()
 }
 
 /// The flags of a command such as `service create`.

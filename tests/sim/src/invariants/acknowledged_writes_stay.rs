@@ -1,4 +1,4 @@
-//! No acknowledged write is lost (`docs/consensus.md`, rules 1 and 2): what was confirmed to a client stays at its place in
+//! No acknowledged write is lost (`docs/internals/consensus.md`, rules 1 and 2): what was confirmed to a client stays at its place in
 //! the log, and what a client made and nobody took away is there at the end.
 
 use std::collections::{BTreeMap, BTreeSet};

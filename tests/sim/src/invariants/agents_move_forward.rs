@@ -1,4 +1,4 @@
-//! An agent is never told an older state than it was told before (`docs/consensus.md`, rule 7): a manager that was cut off and
+//! An agent is never told an older state than it was told before (`docs/internals/consensus.md`, rule 7): a manager that was cut off and
 //! believes that it leads would have it stop what was started since.
 
 use swarm_core::id::NodeId;

@@ -1,5 +1,5 @@
 //! Reads and writes are linearizable. The log is the order; so an operation that began after another one had ended must not
-//! see, or be written at, an earlier place (`docs/consensus.md`, rule 7).
+//! see, or be written at, an earlier place (`docs/internals/consensus.md`, rule 7).
 
 use crate::history::History;
 

@@ -1,4 +1,4 @@
-//! Members that have applied the same index have applied the same entries and hold the same state (`docs/consensus.md`,
+//! Members that have applied the same index have applied the same entries and hold the same state (`docs/internals/consensus.md`,
 //! rules 3, 4 and 5).
 
 use swarm_core::store::Store;
