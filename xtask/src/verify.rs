@@ -76,7 +76,7 @@ fn required_checks() -> anyhow::Result<Vec<(&'static str, Outcome)>> {
         ),
         ("lints, documentation", Outcome::of(compiler::is_content()?)),
         ("shared builds", Outcome::of(features::shared()?)),
-        ("promised tests", Outcome::of(promises::kept()?)),
+        ("Markdown pages", Outcome::of(promises::kept()?)),
     ])
 }
 
