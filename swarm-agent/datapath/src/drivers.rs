@@ -121,7 +121,7 @@ fn ask<const BYTES: usize>(interface: &str, command: u32) -> io::Result<[u8; BYT
     // SAFETY: integers and pointers, for which zero is valid.
     let mut request: libc::ifreq = unsafe { std::mem::zeroed() };
     for (to, from) in request.ifr_name.iter_mut().zip(interface.bytes()) {
-        *to = from.cast_signed();
+        *to = libc::c_char::from_ne_bytes([from]);
     }
     request.ifr_ifru.ifru_data = answer.as_mut_ptr().cast();
     // SAFETY: the descriptor is open; the request and what it points to live longer than the call, and the answer has the size that the kernel writes.
