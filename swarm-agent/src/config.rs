@@ -37,6 +37,9 @@ pub(crate) enum Command {
     /// Answers the tasks' DNS requests while no agent runs, started by the agent
     #[command(hide = true)]
     StandIn,
+    /// Runs the agent on the host of this container: the entry point of the agent's image
+    #[command(hide = true)]
+    FromContainer,
     /// Container log writer, started by containerd
     #[command(hide = true)]
     LogShim {

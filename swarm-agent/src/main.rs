@@ -7,6 +7,7 @@ mod datapath_command;
 mod directory;
 mod encryption;
 mod engine;
+mod from_container;
 mod held_ports;
 mod host_facts;
 mod host_network;
@@ -85,6 +86,7 @@ fn start_logging(filter: &str) {
 fn run(cli: Cli) -> anyhow::Result<()> {
     match cli.command {
         Some(Command::Datapath(command)) => datapath_command::run(command, &cli.options),
+        Some(Command::FromContainer) => from_container::run(&cli.options),
         Some(Command::StandIn) => stand_in::run(&cli.options),
         Some(Command::LogShim { .. }) => anyhow::bail!("log-shim is started by containerd only"),
         None => {
