@@ -1,6 +1,6 @@
 //! `cargo xtask build`: the eBPF object, then the two binaries a user copies to a host.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use clap::Args;
 
@@ -21,6 +21,15 @@ pub(crate) struct Options {
 pub(crate) struct Binaries {
     pub(crate) agent: PathBuf,
     pub(crate) manager: PathBuf,
+}
+
+impl Binaries {
+    pub(crate) fn in_directory(directory: &Path) -> Self {
+        Self {
+            agent: directory.join("swarm-agent"),
+            manager: directory.join("swarm-manager"),
+        }
+    }
 }
 
 pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
@@ -77,9 +86,5 @@ pub(crate) fn programs(by: Compiler, more: &[&str]) -> anyhow::Result<Binaries> 
     } else {
         "debug"
     };
-    let folder = workspace::target().join(folder);
-    Ok(Binaries {
-        agent: folder.join("swarm-agent"),
-        manager: folder.join("swarm-manager"),
-    })
+    Ok(Binaries::in_directory(&workspace::target().join(folder)))
 }

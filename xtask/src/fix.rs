@@ -1,6 +1,7 @@
-//! `cargo xtask fix`: the only command that rewrites sources. Runs clippy's fixes, the formatter, and each optional tool that is installed.
+//! `cargo xtask fix`: the only command that rewrites sources. Runs clippy's fixes, the formatter,
+//! the generator of the reference, and each optional tool that is installed.
 
-use crate::process;
+use crate::{process, reference};
 
 pub(crate) fn run() -> anyhow::Result<()> {
     let clippy = [
@@ -12,6 +13,7 @@ pub(crate) fn run() -> anyhow::Result<()> {
     ];
     process::run(process::cargo().args(clippy))?;
     process::run(process::cargo().args(["fmt", "--all"]))?;
+    reference::run()?;
     for (tool, arguments) in [
         ("typos", &["--write-changes"][..]),
         ("taplo", &["format"][..]),

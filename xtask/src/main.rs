@@ -5,6 +5,7 @@
     reason = "talking to the person who ran it is what xtask does"
 )]
 
+mod arm64;
 mod bench;
 mod build;
 mod check;
@@ -15,11 +16,13 @@ mod dist;
 mod ebpf;
 mod features;
 mod fix;
+mod help;
 mod packages;
 mod phase;
 mod previous;
 mod process;
 mod promises;
+mod reference;
 mod release_files;
 mod setup;
 mod sim;
@@ -68,8 +71,12 @@ enum Command {
     Verify,
     /// Format and mend what tools can mend
     Fix,
-    /// Make the tarball a host needs
-    Dist,
+    /// Regenerate docs/reference.md from the agent's options
+    Reference,
+    /// Type-check the workspace for aarch64
+    Arm64,
+    /// Make the .deb, the .rpm, the tarball and the agent's image
+    Dist(dist::Options),
     /// Keep what this version writes to disk, for the tests of later ones
     ReleaseFiles,
 }
@@ -91,7 +98,9 @@ fn main() -> anyhow::Result<ExitCode> {
         Command::Soak(options) => soak::run(&options),
         Command::Verify => verify::run(),
         Command::Fix => fix::run(),
-        Command::Dist => dist::run(),
+        Command::Reference => reference::run(),
+        Command::Arm64 => arm64::run(),
+        Command::Dist(options) => dist::run(&options),
         Command::ReleaseFiles => release_files::run(),
     }?;
     Ok(ExitCode::SUCCESS)

@@ -17,11 +17,7 @@ pub(crate) fn programs() -> anyhow::Result<(PathBuf, Binaries)> {
     let release = last_release()?;
     let version = release.file_name().context("a release has a name")?;
     let folder = workspace::target().join("releases").join(version);
-    let binaries = Binaries {
-        agent: folder.join("swarm-agent"),
-        manager: folder.join("swarm-manager"),
-    };
-    Ok((release, binaries))
+    Ok((release, Binaries::in_directory(&folder)))
 }
 
 /// Builds them, or finds them built.

@@ -6,7 +6,7 @@ use std::process::Command;
 
 use anyhow::bail;
 
-use crate::{compiler, ebpf, features, process, promises, setup};
+use crate::{arm64, compiler, ebpf, features, process, promises, reference, setup, workspace};
 
 /// What a check came to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -62,9 +62,10 @@ pub(crate) fn checks() -> anyhow::Result<Vec<(&'static str, Outcome)>> {
     Ok(outcomes)
 }
 
-/// The checks whose tools come with the toolchain.
+/// The checks whose tools come with the toolchain or with set-up.
 fn required_checks() -> anyhow::Result<Vec<(&'static str, Outcome)>> {
     let deny_warnings = ["--", "-D", "warnings"];
+    let agent = workspace::target().join("debug/swarm-agent");
     Ok(vec![
         (
             "formatting",
@@ -77,7 +78,23 @@ fn required_checks() -> anyhow::Result<Vec<(&'static str, Outcome)>> {
         ("lints, documentation", Outcome::of(compiler::is_content()?)),
         ("shared builds", Outcome::of(features::shared()?)),
         ("promised tests", Outcome::of(promises::kept()?)),
+        (
+            "shell scripts",
+            check(process::command("shellcheck").args(shell_scripts()?))?,
+        ),
+        // The lints have built the agent.
+        ("reference", Outcome::of(reference::is_current(&agent)?)),
+        ("types for arm64", Outcome::of(arm64::type_checks()?)),
     ])
+}
+
+/// The files of the checkout whose first line names a shell.
+fn shell_scripts() -> anyhow::Result<Vec<String>> {
+    let mut grep = process::command("git");
+    grep.args(["grep", "--untracked", "-I", "-n", "-E", "^#!.*[/ ](ba)?sh$"]);
+    let found = process::output(&mut grep)?;
+    let files = found.lines().filter_map(|line| line.split_once(":1:#!"));
+    Ok(files.map(|(file, _)| file.to_owned()).collect())
 }
 
 fn check(command: &mut Command) -> anyhow::Result<Outcome> {

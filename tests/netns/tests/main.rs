@@ -7,6 +7,7 @@
 )]
 
 mod addresses;
+mod agent_image;
 mod attacks;
 mod autolock;
 mod certificates;

@@ -40,6 +40,9 @@ const PACKAGES: &[(&str, &str, &str)] = &[
     ("procps", "ps", "looking at processes"),
     ("util-linux", "nsenter", "entering namespaces"),
     ("bsdutils", "script", "running commands on a terminal"),
+    ("rpm", "rpmbuild", "making the .rpm"),
+    ("shellcheck", "shellcheck", "checking shell scripts"),
+    ("groff-base", "groff", "checking the man pages"),
     ("passwd", "nologin", "the manager's unprivileged user"),
 ];
 

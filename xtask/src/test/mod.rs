@@ -15,8 +15,9 @@ use self::{
     report::{Count, Report},
 };
 use crate::{
+    arm64,
     build::{self, Binaries, Compiler},
-    compiler, ebpf,
+    compiler, dist, ebpf,
     phase::phase,
     previous, process, setup,
 };
@@ -174,6 +175,13 @@ fn build_for(kinds: &[Kind], all: bool) -> anyhow::Result<Built> {
         phase("programs and tests", || process::run(&mut everything))?;
     }
     let binaries = build::programs(Compiler::OfTests, &[])?;
+    if kinds.contains(&Kind::Unit) || kinds.contains(&Kind::Netns) {
+        phase("packages", || dist::for_tests(&binaries))?;
+    }
+    if kinds.contains(&Kind::Lint) {
+        // Now: the lints run beside tests, which must not see packages being installed.
+        arm64::install()?;
+    }
     let with_programs = kinds.iter().filter(|kind| !kind.selection().is_empty());
     let programs = with_programs.map(|kind| {
         let programs = programs::build(kind.selection(), all)?;

@@ -13,7 +13,7 @@ use std::{
 use anyhow::{Context as _, bail};
 
 use super::report::Count;
-use crate::{build::Binaries, compiler, previous, process, workspace};
+use crate::{build::Binaries, compiler, dist, previous, process, workspace};
 
 /// A test program that cargo has built.
 #[derive(Debug, PartialEq, Eq)]
@@ -146,6 +146,7 @@ fn command(program: &Program, way: &Way, binaries: &Binaries) -> Command {
         .env("RUSTC_BOOTSTRAP", "1")
         .env("RUST_LIB_BACKTRACE", "0")
         .env("CARGO_MANIFEST_DIR", &program.folder)
+        .env("SWARM_PACKAGES", dist::of_tests())
         .env("SWARM_AGENT", &binaries.agent)
         .env("SWARM_MANAGER", &binaries.manager);
     if let Ok((_release, previous)) = previous::programs() {

@@ -1,0 +1,48 @@
+# Packs the tree that `cargo xtask dist` has staged; it defines `version` and `tree`.
+%global debug_package %{nil}
+%global __os_install_post %{nil}
+%global _build_id_links none
+
+Name: swarm
+Version: %{version}
+Release: 1
+Summary: Container orchestrator with Docker Swarm's commands and an eBPF data plane
+License: Apache-2.0 OR MIT
+Requires: (containerd >= 1.6 or containerd.io >= 1.6)
+Requires: (runc or containerd.io)
+Requires: ca-certificates
+Requires(post): systemd, coreutils, grep
+Requires(preun): systemd, coreutils
+Recommends: /usr/bin/ps
+
+%description
+swarm-agent runs a host's tasks through containerd and serves the Docker
+Engine API. swarm-manager is the command line and the Raft manager.
+
+%install
+mkdir -p '%{buildroot}'
+cp -a '%{tree}/.' '%{buildroot}'
+
+%post
+/usr/libexec/swarm/host-setup installed
+
+%preun
+if [ "$1" = 0 ]; then /usr/libexec/swarm/host-setup removing; fi
+
+%postun
+if [ "$1" = 0 ] && [ -d /run/systemd/system ]; then systemctl daemon-reload; fi
+
+%files
+%defattr(-,root,root,-)
+%config(noreplace) /etc/default/swarm-agent
+/usr/bin/*
+/usr/lib/NetworkManager/conf.d/*
+/usr/lib/systemd/network/*
+/usr/lib/systemd/system/*
+/usr/lib/sysusers.d/*
+/usr/libexec/swarm
+/usr/share/bash-completion/completions/*
+/usr/share/fish/vendor_completions.d/*
+/usr/share/zsh/*/*
+%doc /usr/share/doc/swarm
+%doc /usr/share/man/*/*

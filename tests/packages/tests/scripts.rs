@@ -1,0 +1,141 @@
+//! Installation, upgrade and removal.
+
+use std::fs;
+
+use crate::root::{Format, Root};
+
+const USERS: &str = "systemd-sysusers swarm.conf";
+const RELOAD: &str = "systemctl daemon-reload";
+const ENABLE: &str = "systemctl enable swarm-agent.socket swarm-agent.service";
+const START: &str = "systemctl start swarm-agent.socket swarm-agent.service";
+const STOP: &str = "systemctl stop swarm-agent.socket swarm-agent.service";
+const DISABLE: &str = "systemctl disable swarm-agent.socket swarm-agent.service";
+const START_AGENT: &str = "systemctl start swarm-agent.service";
+
+const OPTIONS: &str = "etc/default/swarm-agent";
+const VOLUME: &str = "var/lib/swarm/containers/volumes/db/_data/table";
+
+/// Makes the root a node with a volume. Its agent records its call, and exits with this code.
+fn join(root: &Root, exit_code: u8) {
+    root.write("var/lib/swarm/node.json", "{}");
+    root.write(VOLUME, "rows");
+    root.write("run/other/netns/task", "");
+    root.write(
+        OPTIONS,
+        "# A comment\nSWARM_HOSTNAME=a b\nSWARM_RUN_DIR=\"/run/other\"",
+    );
+    let record = r#"echo "swarm-agent $* in $SWARM_RUN_DIR" >> /calls"#;
+    root.script(
+        "usr/bin/swarm-agent",
+        &format!("{record}; exit {exit_code}"),
+    );
+}
+
+fn installs_upgrades_and_removes(format: Format) -> Root {
+    let root = Root::with_systemd(format);
+    root.install();
+    assert_eq!(root.calls(), [USERS, RELOAD, ENABLE, START]);
+
+    root.write(OPTIONS, "SWARM_LOG=debug\n");
+    root.install();
+    let restart = "systemctl try-restart swarm-agent.service";
+    assert_eq!(root.calls(), [USERS, RELOAD, restart]);
+    assert_eq!(root.read(OPTIONS), "SWARM_LOG=debug\n");
+
+    let shutdown = "swarm-agent shutdown in /run/other";
+    join(&root, 1);
+    let refused = root.remove(&[]);
+    let reason = String::from_utf8_lossy(&refused.stderr);
+    assert!(
+        !refused.status.success() && reason.contains("nothing is removed"),
+        "{reason}"
+    );
+    assert_eq!(root.calls(), [START_AGENT, shutdown]);
+    assert!(root.has("usr/bin/swarm-manager"));
+
+    join(&root, 0);
+    assert!(root.remove(&[]).status.success());
+    assert_eq!(root.calls(), [START_AGENT, shutdown, STOP, DISABLE, RELOAD]);
+    for gone in [
+        "usr/bin/swarm-agent",
+        "usr/libexec/swarm",
+        "usr/share/doc/swarm",
+    ] {
+        assert!(!root.has(gone), "{gone}");
+    }
+    assert_eq!(root.read(VOLUME), "rows");
+
+    root.install();
+    assert_eq!(root.calls(), [USERS, RELOAD, ENABLE, START]);
+    root
+}
+
+#[test]
+fn the_deb_is_installed_upgraded_removed_and_purged_and_volumes_stay() {
+    let root = installs_upgrades_and_removes(Format::Deb);
+    join(&root, 1);
+    assert!(root.remove(&[("SWARM_FORCE_REMOVE", "1")]).status.success());
+    root.purge();
+    assert!(!root.has(OPTIONS));
+    assert_eq!(root.read(VOLUME), "rows");
+}
+
+#[test]
+fn the_rpm_is_installed_upgraded_and_removed_and_volumes_stay() {
+    installs_upgrades_and_removes(Format::Rpm);
+}
+
+#[test]
+fn the_tarball_is_installed_upgraded_and_removed_and_volumes_stay() {
+    installs_upgrades_and_removes(Format::Tarball);
+}
+
+#[test]
+fn in_a_chroot_the_units_are_enabled_and_nothing_is_started() {
+    let root = Root::new(Format::Deb);
+    root.install();
+    assert_eq!(root.calls(), [USERS, ENABLE]);
+    assert!(root.remove(&[]).status.success());
+    assert_eq!(root.calls(), [DISABLE]);
+}
+
+#[test]
+fn nothing_is_started_where_the_policy_forbids_it() {
+    let root = Root::with_systemd(Format::Deb);
+    root.script("usr/sbin/policy-rc.d", "exit 101");
+    root.install();
+    assert_eq!(root.calls(), [USERS, RELOAD, ENABLE]);
+}
+
+#[test]
+fn the_package_replaces_the_tarball_of_0_2_0_and_keeps_its_options() {
+    let root = Root::with_systemd(Format::Deb);
+    let unit = "etc/systemd/system/swarm-agent.service";
+    root.write(unit, "[Service]\nExecStart=/usr/local/bin/swarm-agent\n");
+    root.write(OPTIONS, "SWARM_LOG=debug\n");
+    root.write("active", "systemd-networkd.service\n");
+    let binaries = ["swarm-agent", "swarm-manager"];
+    for name in binaries {
+        root.write(&format!("usr/local/bin/{name}"), "0.2.0");
+    }
+    root.install();
+    let old = ["stop", "disable"].map(|verb| format!("systemctl {verb} swarm-agent.service"));
+    let expected = [
+        USERS,
+        &old[0],
+        &old[1],
+        RELOAD,
+        ENABLE,
+        "networkctl reload",
+        START,
+    ];
+    assert_eq!(root.calls(), expected);
+    assert!(!root.has(unit));
+    assert_eq!(root.read(OPTIONS), "SWARM_LOG=debug\n");
+    for name in binaries {
+        let link = fs::read_link(root.path("usr/local/bin").join(name)).unwrap();
+        assert_eq!(link.to_str().unwrap(), format!("/usr/bin/{name}"));
+    }
+    assert!(root.remove(&[]).status.success());
+    assert!(!root.has("usr/local/bin/swarm-agent"));
+}
