@@ -9,6 +9,7 @@ mod datapath_command;
 mod directory;
 mod encryption;
 mod engine;
+mod from_container;
 mod held_ports;
 mod host_facts;
 mod host_network;
@@ -76,6 +77,7 @@ fn run(cli: Cli) -> anyhow::Result<()> {
         Some(Command::Check) => check::run(&cli.options),
         Some(Command::Shutdown) => datapath_command::ask(&cli.options, maintenance::SHUT_DOWN),
         Some(Command::KeepSocket) => api_socket::keep(&cli.options),
+        Some(Command::FromContainer) => from_container::run(&cli.options),
         Some(Command::StandIn) => stand_in::run(&cli.options),
         Some(Command::LogShim { .. }) => anyhow::bail!("log-shim is started by containerd only"),
         None => {
