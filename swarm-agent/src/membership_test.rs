@@ -55,9 +55,12 @@ async fn an_expired_certificate_is_known_after_a_restart() {
     assert_eq!(seen.state, MembershipState::Error);
     assert!(seen.certificate_expired, "{}", seen.error);
     let socket = dir.path().join("swarm.sock");
-    let (serving, stop) = (socket.clone(), CancellationToken::new());
+    let (serving, stop) = (
+        tokio::net::UnixListener::bind(&socket).unwrap(),
+        CancellationToken::new(),
+    );
     let until = stop.clone();
-    tokio::spawn(async move { crate::engine::serve(member, &serving, until).await });
+    tokio::spawn(async move { crate::engine::serve(member, serving, until).await });
     let answer = get(&socket, "/nodes").await;
     assert!(answer.starts_with("HTTP/1.1 503"), "{answer}");
     let text = "Swarm certificates have expired. To replace them, leave the swarm and join again.";

@@ -3,7 +3,7 @@
 use std::{fs, net::SocketAddr, path::Path};
 
 use anyhow::ensure;
-use swarm_testkit::{netns::run, wait};
+use swarm_testkit::{http, netns::run, wait};
 use swarm_tests_netns::{
     CONVERGED_AT_MOST, PUBLISHED, Swarm,
     load::{Connections, Load, SERVER, push_server},
@@ -84,7 +84,9 @@ fn shut_down(swarm: &mut Swarm, number: usize, through: usize) {
 fn boot(swarm: &mut Swarm, number: usize) {
     swarm.lab.host_mut(number).spawn_agent().unwrap();
     until_converged(swarm, swarm.lab.hosts().len());
-    swarm.until_served().unwrap();
+    let server = SocketAddr::from((swarm.lab.host(number).ip(), PUBLISHED));
+    let request = || swarm.lab.client().run(|| http::get(server, "/"));
+    wait::until("the host to serve again", CONVERGED_AT_MOST, request).unwrap();
     let words = [
         "service",
         "ps",
