@@ -11,3 +11,4 @@ pub mod supervise;
 pub mod traffic;
 pub mod tunnel;
 pub mod wait;
+pub mod walkthrough;

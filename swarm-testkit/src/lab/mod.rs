@@ -146,7 +146,7 @@ impl Lab {
     }
 
     /// The namespace of the switch, of a lab that has one.
-    fn switch(&self) -> Netns {
+    pub fn switch(&self) -> Netns {
         Netns::named(&self.claim.site.namespace("net"))
     }
 

@@ -36,6 +36,8 @@ const PROGRAMS: &[&str] = &[
     "docker-registry",
     "dockerd",
     "prometheus",
+    "qemu-system-x86",
+    "ssh",
 ];
 
 /// Deadline for killed processes to disappear.

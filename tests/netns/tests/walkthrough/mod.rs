@@ -2,7 +2,6 @@
 //! are hosts of a lab; the images are made on the spot.
 
 mod answer;
-mod images;
 mod terminal;
 
 use std::{collections::BTreeSet, panic, process::Command, thread};
@@ -126,7 +125,7 @@ fn follow(lab: &Lab, chapters: &str) {
 #[test]
 fn every_command_of_the_walkthrough_answers_as_docker_swarm_does() {
     let mut lab = Lab::start(&Plan::from_environment(4).unwrap()).unwrap();
-    images::push(&lab).unwrap();
+    swarm_testkit::walkthrough::push(&lab).unwrap();
     let route = format!("route add {PINGED} via {}", lab.client_ip());
     run(lab
         .client()

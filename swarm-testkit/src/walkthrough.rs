@@ -1,5 +1,5 @@
-//! The images of the story, made of this machine's files: busybox as `alpine`, PostgreSQL as `postgres`, and a small web site that keeps
-//! its visits in a database in the place of `drupal`.
+//! The images of the walkthrough, made of this machine's files: busybox as `alpine`, PostgreSQL as
+//! `postgres`, and a small web site that keeps its visits in a database in the place of `drupal`.
 
 use std::{
     fs,
@@ -8,7 +8,8 @@ use std::{
 };
 
 use anyhow::Context as _;
-use swarm_testkit::{
+
+use crate::{
     lab::{Lab, Layer, Start, busybox, write_program},
     netns::run,
 };
@@ -37,11 +38,12 @@ else
 fi
 [ -e /tmp/settings ] || { echo "no database yet"; exit; }
 . /tmp/settings
-answer=$(PGPASSWORD=$password PGCONNECT_TIMEOUT=3 psql -h "$database" -U postgres -qtAc "$statement") || { echo "$answer"; exit; }
+answer=$(PGPASSWORD=$password PGCONNECT_TIMEOUT=15 psql -h "$database" -U postgres -qtAc "$statement") || { echo "$answer"; exit; }
 echo "visits in the database at $database: ${answer:-0}"
 "#;
 
-pub(super) fn push(lab: &Lab) -> anyhow::Result<()> {
+/// Pushes the three images to the lab's registry.
+pub fn push(lab: &Lab) -> anyhow::Result<()> {
     let shell = ["/bin/sh"];
     push_one(lab, "alpine", &[], &shell, "")?;
     let database = ["postgres", "initdb", "psql"];
