@@ -70,7 +70,6 @@ pub(crate) fn for_tests(binaries: &Binaries) -> anyhow::Result<()> {
 }
 
 /// Makes only the `.deb`, for a test.
-#[allow(dead_code, reason = "the test in virtual machines calls it")]
 pub(crate) fn deb(binaries: &Binaries) -> anyhow::Result<PathBuf> {
     formats::deb(&Stage::new(binaries, of_tests(), Compression::Fast)?)
 }

@@ -1,8 +1,6 @@
 //! bpftool prints maps and programs for people. Nothing depends on it, so set-up goes on where it cannot be installed. The version of the
 //! backports suite is preferred: from 7.2 on bpftool shows where tcx programs are attached.
 
-use std::fs;
-
 use anyhow::Context as _;
 
 use super::debian::{self, PrivateSource};
@@ -23,11 +21,7 @@ pub(super) fn ensure() -> anyhow::Result<()> {
 }
 
 fn from_backports() -> anyhow::Result<()> {
-    let release = fs::read_to_string("/etc/os-release")?;
-    let codename = release
-        .lines()
-        .find_map(|line| line.strip_prefix("VERSION_CODENAME="))
-        .context("no VERSION_CODENAME in /etc/os-release")?;
+    let codename = debian::codename()?;
     let source = PrivateSource::open(&format!("{codename}-backports"))?;
     let versions = source.versions("bpftool")?;
     source.install(

@@ -102,6 +102,33 @@ pub(crate) fn ensure(package: &str, program: &str) -> anyhow::Result<PathBuf> {
     find(program).with_context(|| format!("package {package} has no program {program}"))
 }
 
+/// Installs QEMU if it is missing. The release's own conflicts with a `qemu-utils` from the
+/// backports, so where apt would remove a package, QEMU comes from the backports too.
+pub(crate) fn ensure_qemu() -> anyhow::Result<()> {
+    if find("qemu-system-x86_64").is_some() {
+        return Ok(());
+    }
+    update()?;
+    let install = "install --yes --no-install-recommends --no-remove qemu-system-x86";
+    let install: Vec<_> = install.split(' ').collect();
+    if output(&mut apt_get(&[], &install)).is_ok() {
+        return Ok(());
+    }
+    let release = codename()?;
+    let backports = format!("{release}-backports");
+    let source = PrivateSource::open_all(&[&release, &backports])?;
+    output(apt_get(&source.options(), &install).args(["--target-release", &backports])).map(drop)
+}
+
+/// The name of this machine's release, such as `bookworm`.
+pub(super) fn codename() -> anyhow::Result<String> {
+    let release = fs::read_to_string("/etc/os-release")?;
+    let mut lines = release.lines();
+    let name = lines.find_map(|line| line.strip_prefix("VERSION_CODENAME="));
+    name.map(str::to_owned)
+        .context("no VERSION_CODENAME in /etc/os-release")
+}
+
 fn apt_get(options: &[String], words: &[&str]) -> Command {
     let mut apt = command("apt-get");
     apt.env("DEBIAN_FRONTEND", "noninteractive")
@@ -149,16 +176,20 @@ pub(crate) struct PrivateSource {
 impl PrivateSource {
     /// A source for one suite on the mirror this machine already uses.
     pub(crate) fn open(suite: &str) -> anyhow::Result<Self> {
-        let folder = std::env::temp_dir().join(format!("swarm-setup-{}-{suite}", process::id()));
+        Self::open_all(&[suite])
+    }
+
+    fn open_all(suites: &[&str]) -> anyhow::Result<Self> {
+        let name = format!("swarm-setup-{}-{}", process::id(), suites.join("+"));
+        let folder = std::env::temp_dir().join(name);
         for part in ["lists/partial", "cache/archives/partial"] {
             fs::create_dir_all(folder.join(part))?;
         }
         let source = Self { folder };
-        let line = format!(
-            "deb [signed-by=/usr/share/keyrings/debian-archive-keyring.gpg] {} {suite} main\n",
-            mirror()?
-        );
-        fs::write(source.folder.join("sources.list"), line)?;
+        let (keys, mirror) = ("/usr/share/keyrings/debian-archive-keyring.gpg", mirror()?);
+        let line = |suite| format!("deb [signed-by={keys}] {mirror} {suite} main\n");
+        let lines: String = suites.iter().map(line).collect();
+        fs::write(source.folder.join("sources.list"), lines)?;
         output(&mut apt_get(&source.options(), &["update"]))?;
         Ok(source)
     }
@@ -251,7 +282,7 @@ pub(super) fn update() -> anyhow::Result<()> {
 }
 
 /// The Debian mirror of the machine's own sources.
-fn mirror() -> anyhow::Result<String> {
+pub(crate) fn mirror() -> anyhow::Result<String> {
     let format = "$(LABEL) $(REPO_URI)";
     let targets = output(&mut apt_get(&[], &["indextargets", "--format", format]))?;
     let own = targets

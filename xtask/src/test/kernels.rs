@@ -26,8 +26,7 @@ const NEWEST: &str = "linux-image-cloud-amd64";
 /// Newer suites have the kernel and its modules in packages of their own.
 const PARTS: [&str; 3] = ["linux-base-", "linux-binary-", "linux-modules-"];
 /// (package, its program)
-const TOOLS: [(&str, &str); 4] = [
-    ("qemu-system-x86", "qemu-system-x86_64"),
+const TOOLS: [(&str, &str); 3] = [
     ("busybox-static", "busybox"),
     ("cpio", "cpio"),
     ("kmod", "modprobe"),
@@ -86,6 +85,7 @@ fn refusal() -> anyhow::Result<Count> {
 
 /// The command that starts a virtual machine with a suite's kernel. `tests/bpf/vm.sh` says what else it takes.
 pub(crate) fn machine(suite: &str) -> anyhow::Result<Command> {
+    debian::ensure_qemu()?;
     for (package, program) in TOOLS {
         debian::ensure(package, program)?;
     }

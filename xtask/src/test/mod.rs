@@ -3,6 +3,7 @@
 
 pub(crate) mod kernels;
 mod lint;
+mod machines;
 mod programs;
 mod report;
 
@@ -43,6 +44,8 @@ enum Kind {
     Sim,
     /// The programs and encryption under other kernels, emulated; only when named
     Kernels,
+    /// The package on emulated Debian machines, through reboots and power cuts; only when named
+    Machines,
 }
 
 impl Kind {
@@ -54,13 +57,14 @@ impl Kind {
             Self::Lint => "lint",
             Self::Sim => "sim",
             Self::Kernels => "kernels",
+            Self::Machines => "machines",
         }
     }
 
     /// The crates whose test programs are of this kind, as arguments of cargo; none for a kind without programs.
     const fn selection(self) -> &'static [&'static str] {
         match self {
-            Self::Lint => &[],
+            Self::Lint | Self::Machines => &[],
             Self::Unit => &[
                 "--workspace",
                 "--exclude=swarm-testkit",
@@ -92,7 +96,7 @@ impl Kind {
             // Each test fills a processor: it loads all programs, which the kernel verifies.
             Self::Bpf => (processors, 1),
             // It uses every processor by itself.
-            Self::Sim | Self::Lint | Self::Kernels => (1, 1),
+            Self::Sim | Self::Lint | Self::Kernels | Self::Machines => (1, 1),
         };
         Way {
             programs,
@@ -106,7 +110,7 @@ pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
     setup::require_root()?;
     let all = options.kinds.is_empty();
     let wanted = |kind: &&Kind| {
-        let is_usual = **kind != Kind::Kernels;
+        let is_usual = !matches!(kind, Kind::Kernels | Kind::Machines);
         (all && is_usual) || options.kinds.contains(kind)
     };
     let kinds: Vec<Kind> = Kind::value_variants()
@@ -149,6 +153,9 @@ impl Built {
         if kind == Kind::Lint {
             return lint::run();
         }
+        if kind == Kind::Machines {
+            return machines::run();
+        }
         let mut total = Count::default();
         for (_, programs) in self.programs.iter().filter(|(of, _)| *of == kind) {
             total.add(if kind == Kind::Kernels {
@@ -163,7 +170,7 @@ impl Built {
 
 /// Builds the programs and the tests.
 fn build_for(kinds: &[Kind], all: bool) -> anyhow::Result<Built> {
-    if kinds.contains(&Kind::Netns) {
+    if kinds.contains(&Kind::Netns) || kinds.contains(&Kind::Machines) {
         // First: both builds leave their programs in the same place.
         previous::build()?;
     }

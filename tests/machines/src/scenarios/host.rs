@@ -1,0 +1,184 @@
+//! The agent as a citizen of the operating system: users, socket, confinement of tasks, networkd,
+//! journal, and a restart that touches nothing.
+
+use anyhow::ensure;
+
+use crate::{
+    load::Load,
+    report::Aborted,
+    run::Run,
+    swarm::{MANUAL_TASKS, Swarm},
+};
+
+const SOCKET: &str = "/run/swarm/swarm.sock";
+/// Sets `$task` to the first process of the service `probe`.
+const TASK: &str = "task=$(pgrep -oxf '/bin/sh /bin/probe')";
+/// Sets `$manager` to the manager's process. Commands of the same binary are younger.
+const MANAGER: &str = "manager=$(pgrep -ox swarm-manager)";
+
+pub(super) fn run(run: &Run, swarm: &Swarm) -> Result<(), Aborted> {
+    check_host(run, swarm);
+    run.report
+        .check("a member of the group swarm needs no root", || {
+            operator(swarm)
+        });
+    run.report
+        .step("a task starts with a memory limit and the socket", || {
+            let flags = format!(
+                "--name probe --constraint node.role==manager --limit-memory 64M \
+             --mount type=bind,source={SOCKET},target=/run/api.sock \
+             --mount type=bind,source=/usr,target=/usr,readonly \
+             --mount type=bind,source=/var/tmp,target=/out"
+            );
+            swarm.create_service(&flags, "/bin/probe")?;
+            swarm.until_tasks(run, MANUAL_TASKS + 1)
+        })?;
+    check_task(run, swarm);
+    restart(run, swarm)?;
+    run.report
+        .check("the manager's death is a warning in the journal", || {
+            let since = swarm
+                .manager
+                .sh(&format!("{MANAGER}; date +%s; kill -KILL $manager"))?;
+            let journal = format!("journalctl -q -u swarm-agent --since @{since}");
+            let warning = format!("{journal} -p warning..warning | grep manager");
+            run.until("the warning", || swarm.manager.sh(&warning))?;
+            swarm.until_converged(run, MANUAL_TASKS + 1)
+        });
+    Ok(())
+}
+
+/// The manager's user, also after an upgrade.
+pub(super) fn check_manager(run: &Run, swarm: &Swarm) {
+    let check = |name, script: &str, expected| {
+        let script = format!("{MANAGER}; {script}");
+        run.report
+            .check(name, || swarm.manager.prints(&script, expected));
+    };
+    check(
+        "the manager has its own user",
+        "ps -o user:32= $manager",
+        "swarm-manager",
+    );
+    check(
+        "the manager gains no privileges",
+        "awk '/^NoNewPrivs/ {print $2}' /proc/$manager/status",
+        "1",
+    );
+    check(
+        "the manager's user owns its state",
+        "find /var/lib/swarm/manager -printf '%u\\n' | sort -u",
+        "swarm-manager",
+    );
+}
+
+fn check_host(run: &Run, swarm: &Swarm) {
+    let check = |name, script: &str, expected| {
+        run.report
+            .check(name, || swarm.both_print(script, expected));
+    };
+    check(
+        "the socket belongs to the group swarm",
+        &format!("stat -c '%U:%G %a' {SOCKET}"),
+        "root:swarm 660",
+    );
+    check(
+        "the OOM killer spares the agent",
+        "cat /proc/$(systemctl show --value -p MainPID swarm-agent)/oom_score_adj",
+        "-500",
+    );
+    check(
+        "networkd leaves our interfaces alone, despite a catch-all file",
+        "networkctl list --no-legend | awk '$2 ~ /^sw/ {print $NF}' | sort -u",
+        "unmanaged",
+    );
+    check(
+        "no unit of ours or of networkd has failed",
+        "systemctl --failed --no-legend 'swarm*' 'systemd-networkd*'",
+        "",
+    );
+    check_manager(run, swarm);
+}
+
+fn operator(swarm: &Swarm) -> anyhow::Result<()> {
+    const AS_ALICE: &str = "cd /; setpriv --reuid alice --regid alice --init-groups --reset-env";
+    let nodes = format!("{AS_ALICE} swarm-manager node ls --format '{{{{.Hostname}}}}' | sort");
+    swarm
+        .manager
+        .sh("useradd --create-home --user-group alice")?;
+    let refusal = swarm.manager.sh(&format!("exec 2>&1; {nodes}"))?;
+    ensure!(
+        refusal.to_lowercase().contains("permission denied"),
+        "outside the group: {refusal}"
+    );
+    swarm.follow("group")?;
+    let expected = format!("{}\n{}", swarm.manager.name, swarm.worker.name);
+    swarm.manager.prints(&nodes, &expected)
+}
+
+fn check_task(run: &Run, swarm: &Swarm) {
+    let check = |name, script: &str, expected| {
+        let script = format!("{TASK}; {script}");
+        run.report
+            .check(name, || swarm.manager.prints(&script, expected));
+    };
+    check(
+        "a task sees its own cgroup at the root",
+        "nsenter -t $task -m -C -p /bin/cat /proc/1/cgroup /sys/fs/cgroup/memory.max",
+        "0::/\n67108864",
+    );
+    check(
+        "a task has our AppArmor profile",
+        "cat /proc/$task/attr/current",
+        "swarm-default (enforce)",
+    );
+    check(
+        "a task has no OOM protection",
+        "cat /proc/$task/oom_score_adj",
+        "0",
+    );
+    run.report
+        .check("a task reaches the API", || task_calls_api(run, swarm));
+}
+
+fn task_calls_api(run: &Run, swarm: &Swarm) -> anyhow::Result<()> {
+    swarm
+        .manager
+        .sh(&format!("{TASK}; rm -f /var/tmp/ping; kill -USR1 $task"))?;
+    let reply = run.until("the task's request", || {
+        swarm.manager.sh("grep . /var/tmp/ping")
+    })?;
+    ensure!(reply == "OK", "{reply}");
+    Ok(())
+}
+
+fn restart(run: &Run, swarm: &Swarm) -> Result<(), Aborted> {
+    let report = &run.report;
+    let (inode, manager) = (
+        format!("stat -c %i {SOCKET}"),
+        format!("{MANAGER}; echo $manager"),
+    );
+    let load = Load::start(run, &swarm.worker);
+    let before = report.step("systemctl restart swarm-agent", || {
+        let before = (
+            swarm.processes()?,
+            swarm.manager.sh(&inode)?,
+            swarm.manager.sh(&manager)?,
+        );
+        swarm.both(|machine| machine.sh("systemctl restart swarm-agent; swarm-manager info"))?;
+        swarm.until_converged(run, MANUAL_TASKS + 1)?;
+        Ok(before)
+    })?;
+    load.check(run);
+    report.check("no task was touched", || swarm.has_processes(&before.0));
+    report.check("the socket is the same file", || {
+        swarm.manager.prints(&inode, &before.1)
+    });
+    report.check("the manager went on", || {
+        swarm.manager.prints(&manager, &before.2)
+    });
+    report.check("the task still reaches the API", || {
+        task_calls_api(run, swarm)
+    });
+    Ok(())
+}
