@@ -1,6 +1,6 @@
 //! A host whose agent runs from the image, with the commands of `docs/agent-image.md`.
 
-use std::{env, fs, net::SocketAddr, path::Path, process};
+use std::{env, fs, net::SocketAddr, os::unix::fs::MetadataExt as _, path::Path, process};
 
 use anyhow::ensure;
 use swarm_testkit::{
@@ -126,6 +126,8 @@ fn the_agents_container_is_replaced_and_no_connection_is_lost() {
         .unwrap();
     let tasks = create_web(&swarm);
     let manager = host.manager_pid().unwrap();
+    let socket = || fs::metadata(host.socket()).unwrap().ino();
+    let first_socket = socket();
     let virtual_ip = tasks[0].resolve("web").unwrap();
     let published = SocketAddr::from((host.ip(), PUBLISHED));
     let loads = [Connections::New, Connections::Kept].map(|kind| {
@@ -146,6 +148,7 @@ fn the_agents_container_is_replaced_and_no_connection_is_lost() {
         until_served(&loads);
         start_container(lab);
         assert_eq!(host.manager_pid().unwrap(), manager, "{signal}");
+        assert_eq!(socket(), first_socket, "{signal}");
         assert_eq!(swarm.tasks().unwrap(), tasks, "{signal}");
     }
     let scale = || host.swarm(&["service", "scale", "web=2"]);

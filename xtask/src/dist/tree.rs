@@ -27,6 +27,7 @@ const COPIED: &[(&str, &str)] = &[
     ("LICENSE-APACHE", MANUAL),
     ("LICENSE-MIT", MANUAL),
     ("docs", MANUAL),
+    ("tests/COVERAGE.md", "usr/share/doc/swarm/tests"),
     ("packaging/image", "usr/share/doc/swarm/packaging"),
     ("packaging/copyright", MANUAL),
 ];
