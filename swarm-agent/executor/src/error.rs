@@ -22,6 +22,19 @@ pub enum Error {
     },
     #[error("containerd: {call}: unusable answer: {reason}")]
     Answer { call: &'static str, reason: String },
+    #[error(
+        "cannot use the snapshotter {name}: {reason}; name one of these with --snapshotter: {}",
+        usable.join(", ")
+    )]
+    Snapshotter {
+        name: String,
+        reason: String,
+        usable: Vec<String>,
+    },
+    #[error(
+        "cannot load the AppArmor profile swarm-default: {reason}; to run tasks without it, start the agent with --apparmor disabled"
+    )]
+    AppArmor { reason: String },
     #[error("\"{id}\" is not a container identifier")]
     InvalidContainerId { id: String },
     #[error("No such container: {id}")]
@@ -89,6 +102,11 @@ pub enum Error {
     InvalidVolumeName { name: String },
     #[error("create {name}: {reason}")]
     VolumeOptions { name: String, reason: String },
+    #[error(
+        "cannot mount volume {name}: its driver options were lost with {}; give them again with `docker volume create --opt ... {name}`",
+        path.display()
+    )]
+    VolumeOptionsLost { name: String, path: PathBuf },
     #[error("failed to mount local volume: mount {device}:{}: {source}", target.display())]
     MountVolume {
         device: String,

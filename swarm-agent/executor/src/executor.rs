@@ -1,6 +1,6 @@
 //! The boundary between the agent and whatever runs containers: the trait and the facts it reports.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -15,7 +15,7 @@ use tokio::sync::{mpsc, oneshot, watch};
 
 use crate::logs::{LogQuery, LogSource, LogStream};
 use crate::spec::{ContainerId, ContainerSetup, ExecSpec, PullRequest};
-use crate::{ContainerFiles, Error, Image, PullOutcome, PullProgress, Timestamp, Volume};
+use crate::{ContainerFiles, Error, Image, Limit, PullOutcome, PullProgress, Timestamp, Volume};
 
 /// Runs containers. Every call may be repeated after a failure; no call leaves anything behind when
 /// it fails. Dropping a future stops waiting, not the container.
@@ -117,7 +117,7 @@ pub struct DiskUsage {
     pub volumes: BTreeMap<String, u64>,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Runtime {
     /// `containerd`.
     pub name: String,
@@ -125,6 +125,25 @@ pub struct Runtime {
     pub revision: String,
     /// What runs as process 1 of containers with `--init`.
     pub init_binary: PathBuf,
+    /// New containers get an AppArmor profile.
+    pub apparmor: bool,
+    /// New containers get a cgroup namespace.
+    pub cgroup_namespace: bool,
+    /// Limits that containers run without, because the kernel lacks their controller.
+    pub missing_limits: BTreeSet<Limit>,
+    /// What containers lack on this host, for the operator.
+    pub warnings: Vec<String>,
+}
+
+/// What the node has chosen for a container. Containers of releases before 0.3.0 have the defaults.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Isolation {
+    /// The OCI runtime; empty stands for runc.
+    pub runtime: String,
+    /// Empty if it has none.
+    pub apparmor_profile: String,
+    pub cgroup_namespace: bool,
 }
 
 /// How a container ended.
@@ -166,6 +185,7 @@ pub struct Container {
     pub resources: ResourceRequirements,
     /// As in [`ContainerSetup`].
     pub host_network: bool,
+    pub isolation: Isolation,
     /// Digest of the image's configuration.
     pub image_id: String,
     /// What the process runs, ENTRYPOINT and CMD combined.

@@ -198,8 +198,8 @@ impl Executor for FakeExecutor {
         Ok(Runtime {
             name: text("fake"),
             version: text("1"),
-            revision: text(""),
             init_binary: "fake-init".into(),
+            ..Runtime::default()
         })
     }
 
@@ -278,6 +278,7 @@ impl Executor for FakeExecutor {
             spec: kept,
             resources: setup.resources.clone(),
             host_network: setup.host_network,
+            isolation: crate::Isolation::default(),
             image_id: image(&name).config_digest,
             command: spec.args.clone(),
             created_at: state.tick(),

@@ -4,6 +4,7 @@
 use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
+use std::sync::{Mutex, PoisonError};
 
 use swarm_disk::Survives;
 
@@ -14,16 +15,21 @@ pub(crate) const TARGET: &str = "/sbin/docker-init";
 
 const PROGRAM: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/swarm-init"));
 
-/// Writes the program below the state directory, unless it is there. The run directory will not do: distributions
-/// mount `/run` so that nothing in it can be executed.
-pub(crate) fn install(state_dir: &Path) -> Result<PathBuf, Error> {
-    let path = state_dir.join("swarm-init");
-    if !fs::read(&path).is_ok_and(|present| present == PROGRAM) {
+/// Where the program is on the host. The run directory will not do: distributions mount `/run` so
+/// that nothing in it can be executed.
+pub(crate) fn path(state_dir: &Path) -> PathBuf {
+    state_dir.join("swarm-init")
+}
+
+/// Writes the program, unless it is there and whole.
+pub(crate) fn install(path: &Path) -> Result<(), Error> {
+    static INSTALLING: Mutex<()> = Mutex::new(());
+    let _installing = INSTALLING.lock().unwrap_or_else(PoisonError::into_inner);
+    if !fs::read(path).is_ok_and(|present| present == PROGRAM) {
         // Running containers keep the file that they were started with.
-        swarm_disk::replace(&path, PROGRAM, 0o755, Survives::PowerCut)
-            .map_err(Error::file("write", &path))?;
+        swarm_disk::replace(path, PROGRAM, 0o755, Survives::PowerCut)
+            .map_err(Error::file("write", path))?;
     }
     let executable = Permissions::from_mode(0o755);
-    fs::set_permissions(&path, executable).map_err(Error::file("write", &path))?;
-    Ok(path)
+    fs::set_permissions(path, executable).map_err(Error::file("write", path))
 }

@@ -10,6 +10,7 @@ mod error;
 mod executor;
 mod failing;
 mod fake;
+mod host;
 mod image;
 mod images;
 mod init;
@@ -20,6 +21,7 @@ mod oci;
 mod signal;
 mod spec;
 mod state;
+mod sync;
 mod time;
 mod transfer;
 mod tree;
@@ -33,10 +35,11 @@ pub use containerd::{
 pub use error::{Error, PullFailure, UserError};
 pub use executor::{
     Change, ChangeKind, Container, DiskUsage, Event, EventStream, ExecOutput, ExecStream, Executor,
-    Exit, Runtime, Status,
+    Exit, Isolation, Runtime, Status,
 };
 pub use failing::{FailingExecutor, Health};
 pub use fake::{Behaviour, FakeExecutor, Reaction};
+pub use host::Limit;
 pub use image::{Image, PullOutcome, PullProgress, PullStep};
 pub use images::ImageRetention;
 pub use logs::shim::{LOG_SHIM_COMMAND, log_shim_main};

@@ -1,10 +1,13 @@
 //! The folder of each container below the state directory: the files that are mounted into it, its log,
 //! and what happened to it (`state.json`), which containerd does not remember beyond the task.
 
-use std::fs;
+use std::collections::BTreeMap;
+use std::fs::{self, File};
 use std::io;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::SystemTime;
 
 use nix::errno::Errno;
 use nix::mount::{MntFlags, umount2};
@@ -12,7 +15,8 @@ use serde::{Deserialize, Serialize};
 use swarm_disk::Survives;
 
 use crate::spec::ContainerId;
-use crate::{Error, Exit, Timestamp, tree};
+use crate::sync::blocking;
+use crate::{Error, Exit, Timestamp, time, tree};
 
 /// What happened to a container so far.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -26,16 +30,32 @@ pub(crate) struct History {
     pub(crate) was_healthy: bool,
 }
 
+impl History {
+    /// Stands for a history that cannot be read. The container may have run, so it is never started
+    /// again; unless containerd still has its task, it has ended with an unknown exit code.
+    fn lost(file: &Path) -> Self {
+        Self {
+            started_at: Some(time::modified(file)),
+            ..Self::default()
+        }
+    }
+}
+
+/// Histories that the disk had no room for, by the directory of their container.
+type Unsaved = Arc<Mutex<BTreeMap<PathBuf, History>>>;
+
 /// Folders of containers, `<state>/containers/<id>`.
 #[derive(Clone, Debug)]
 pub(crate) struct ContainerFolders {
     root: PathBuf,
+    unsaved: Unsaved,
 }
 
 /// The folder of one container.
 #[derive(Clone, Debug)]
 pub(crate) struct ContainerFolder {
     path: PathBuf,
+    unsaved: Unsaved,
 }
 
 impl ContainerFolders {
@@ -45,12 +65,14 @@ impl ContainerFolders {
         // A container may leave set-user-ID programs in a volume. Users of the host must not reach them.
         let private = fs::Permissions::from_mode(0o700);
         fs::set_permissions(state_dir, private).map_err(Error::file("protect", state_dir))?;
-        Ok(Self { root })
+        let unsaved = Unsaved::default();
+        Ok(Self { root, unsaved })
     }
 
     pub(crate) fn folder(&self, id: &ContainerId) -> ContainerFolder {
         ContainerFolder {
             path: self.root.join(id.as_str()),
+            unsaved: Arc::clone(&self.unsaved),
         }
     }
 
@@ -109,24 +131,78 @@ impl ContainerFolder {
         self.path.join("scratch")
     }
 
+    fn history_file(&self) -> PathBuf {
+        self.path.join("state.json")
+    }
+
+    fn unsaved(&self) -> MutexGuard<'_, BTreeMap<PathBuf, History>> {
+        self.unsaved.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(crate) fn exists(&self) -> bool {
+        self.path.exists()
+    }
+
     /// Empty for a container that has not been started yet.
-    pub(crate) fn history(&self) -> Result<History, Error> {
-        let path = self.path.join("state.json");
-        match fs::read(&path) {
-            Ok(bytes) => serde_json::from_slice(&bytes)
-                .map_err(|error| Error::file("read", path)(error.into())),
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(History::default()),
-            Err(error) => Err(Error::file("read", path)(error)),
+    pub(crate) fn history(&self) -> History {
+        if let Some(history) = self.unsaved().get(&self.path) {
+            return history.clone();
+        }
+        match self.read_history() {
+            Ok(history) => history,
+            Err(error) if error.kind() == io::ErrorKind::NotFound => History::default(),
+            Err(_) => History::lost(&self.history_file()),
         }
     }
 
+    fn read_history(&self) -> io::Result<History> {
+        Ok(serde_json::from_slice(&fs::read(self.history_file())?)?)
+    }
+
+    /// At the agent's start: replaces a history that is damaged or missing.
+    pub(crate) fn repair(&self) {
+        let Err(problem) = self.read_history() else {
+            return;
+        };
+        // A start writes a history before it writes the logger's configuration.
+        let is_new = self.exists() && !self.log_shim_config().exists();
+        if problem.kind() == io::ErrorKind::NotFound && is_new {
+            return;
+        }
+        let file = self.history_file();
+        let history = History::lost(&file);
+        let consequence = "unless the container still runs, it has ended with an unknown exit code";
+        report_damage(&file, &problem, consequence);
+        // If this fails, so does the next step, which reports it.
+        drop(fs::create_dir_all(&self.path));
+        self.note_history(history);
+    }
+
     /// Replaces the file in one step, so that a reader sees the old or the new history.
-    pub(crate) fn save_history(&self, history: &History) -> Result<(), Error> {
-        let path = self.path.join("state.json");
-        let json = serde_json::to_vec(history)
-            .map_err(|error| Error::file("write", &path)(error.into()))?;
-        swarm_disk::replace(&path, &json, 0o644, Survives::PowerCut)
-            .map_err(Error::file("write", path))
+    pub(crate) fn save_history(&self, history: &History, survives: Survives) -> Result<(), Error> {
+        let path = self.history_file();
+        let saved =
+            blocking(|| swarm_disk::replace(&path, &serde_json::to_vec(history)?, 0o644, survives));
+        saved.map_err(Error::file("write", path))?;
+        if self.unsaved().remove(&self.path).is_some() {
+            self.wake_log_readers();
+        }
+        Ok(())
+    }
+
+    /// Saves what has happened and cannot be refused. On a full disk it is kept in memory, so that
+    /// containers can still be stopped and removed, which makes room.
+    pub(crate) fn note_history(&self, history: History) {
+        if let Err(error) = self.save_history(&history, Survives::PowerCut) {
+            tracing::warn!(%error, "a container's state is kept only until the agent ends");
+            self.unsaved().insert(self.path.clone(), history);
+            self.wake_log_readers();
+        }
+    }
+
+    /// They look at the history when the directory changes.
+    fn wake_log_readers(&self) {
+        drop(File::open(&self.path).and_then(|opened| opened.set_modified(SystemTime::now())));
     }
 
     /// With the log and the anonymous volumes. An agent that was killed may have left an image mounted here.
@@ -135,7 +211,18 @@ impl ContainerFolder {
             Ok(()) | Err(Errno::ENOENT | Errno::EINVAL) => {}
             Err(errno) => return Err(Error::file("unmount", self.scratch())(errno.into())),
         }
-        tree::remove(&self.path).map_err(Error::file("remove", &self.path))
+        tree::remove(&self.path).map_err(Error::file("remove", &self.path))?;
+        self.unsaved().remove(&self.path);
+        Ok(())
+    }
+}
+
+/// Warns of a file that cannot be read, and sets it aside if there is one.
+pub(crate) fn report_damage(file: &Path, problem: &io::Error, consequence: &str) {
+    if problem.kind() == io::ErrorKind::NotFound {
+        tracing::warn!("{} is missing: {consequence}", file.display());
+    } else {
+        swarm_disk::set_aside(file, problem, consequence);
     }
 }
 
@@ -166,7 +253,7 @@ mod tests {
         assert_eq!(mode & 0o777, 0o700, "closed to the host's users");
         let id = ContainerId::new("c1").unwrap();
         let folder = folders.create(&id).unwrap();
-        assert_eq!(folder.history().unwrap(), History::default());
+        assert_eq!(folder.history(), History::default());
         let exit = Exit {
             code: 7,
             at: Timestamp(5),
@@ -179,8 +266,8 @@ mod tests {
             closed: false,
             was_healthy: true,
         };
-        folder.save_history(&history).unwrap();
-        assert_eq!(folder.history().unwrap(), history);
+        folder.note_history(history.clone());
+        assert_eq!(folder.history(), history);
         assert!(matches!(
             folders.create(&id),
             Err(Error::ContainerExists { .. })

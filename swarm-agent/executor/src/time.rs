@@ -1,13 +1,23 @@
 //! The clock, and points in time as containerd and log files write them. Only the parts of the crate that talk to the
 //! outside read the clock; everything else gets its times passed in.
 
+use std::path::Path;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use swarm_core::time::Timestamp;
 
 pub(crate) fn now() -> Timestamp {
-    let since_epoch = SystemTime::now().duration_since(UNIX_EPOCH);
-    Timestamp::default() + since_epoch.unwrap_or_default()
+    of_system(SystemTime::now())
+}
+
+/// When a file was last written; now, if there is none.
+pub(crate) fn modified(path: &Path) -> Timestamp {
+    let modified = path.metadata().and_then(|metadata| metadata.modified());
+    modified.map_or_else(|_| now(), of_system)
+}
+
+fn of_system(time: SystemTime) -> Timestamp {
+    Timestamp::default() + time.duration_since(UNIX_EPOCH).unwrap_or_default()
 }
 
 /// What containerd sends: seconds and nanoseconds since the Unix epoch.

@@ -16,7 +16,8 @@ pub(crate) struct Accounts {
 pub(crate) struct ResolvedUser {
     pub(crate) uid: u32,
     pub(crate) gid: u32,
-    /// Ascending, without the primary group.
+    /// The primary group, then the others ascending. Without the primary group, a set-group-ID
+    /// program would escape what is denied to that group (CVE-2022-36109).
     pub(crate) additional_gids: Vec<u32>,
 }
 
@@ -59,6 +60,7 @@ pub(crate) fn resolve(
     additional_gids.sort_unstable();
     additional_gids.dedup();
     additional_gids.retain(|additional| *additional != gid);
+    additional_gids.insert(0, gid);
     Ok(ResolvedUser {
         uid,
         gid,
@@ -138,14 +140,18 @@ mod tests {
     #[test]
     fn users_resolve_as_runc_does() {
         for (user, groups, expected) in [
-            ("", &[][..], (0, 0, vec![10])),
-            ("web", &[], (33, 44, vec![10, 50])),
-            ("33", &[], (33, 44, vec![10, 50])),
-            ("web:staff", &[], (33, 50, vec![])),
-            ("web:7", &[], (33, 7, vec![])),
-            ("1000", &[], (1000, 0, vec![])),
-            ("1000:1000", &["staff", "60"], (1000, 1000, vec![50, 60])),
-            ("web", &["44", "staff"], (33, 44, vec![10, 50])),
+            ("", &[][..], (0, 0, vec![0, 10])),
+            ("web", &[], (33, 44, vec![44, 10, 50])),
+            ("33", &[], (33, 44, vec![44, 10, 50])),
+            ("web:staff", &[], (33, 50, vec![50])),
+            ("web:7", &[], (33, 7, vec![7])),
+            ("1000", &[], (1000, 0, vec![0])),
+            (
+                "1000:1000",
+                &["staff", "60"],
+                (1000, 1000, vec![1000, 50, 60]),
+            ),
+            ("web", &["44", "staff"], (33, 44, vec![44, 10, 50])),
         ] {
             let groups: Vec<String> = groups.iter().map(|g| (*g).to_owned()).collect();
             let resolved = resolve(&accounts(), user, &groups).unwrap();

@@ -6,16 +6,16 @@
 
 use std::collections::BTreeMap;
 use std::fs;
-use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, PoisonError};
 
-use serde::{Deserialize, Serialize};
-use swarm_disk::Survives;
-
+use self::record::Record;
 use crate::state::random_hex;
+use crate::sync::sync_tree;
 use crate::{Error, Timestamp, tree};
 
 mod foreign;
+mod record;
 
 pub(crate) use foreign::check_options;
 
@@ -31,31 +31,36 @@ pub struct Volume {
     pub created_at: Timestamp,
 }
 
-#[derive(Serialize, Deserialize)]
-struct Record {
-    labels: BTreeMap<String, String>,
-    #[serde(default)]
-    options: BTreeMap<String, String>,
-    created_at: Timestamp,
-}
-
 /// `<state>/volumes/<name>/{_data,volume.json}`.
 #[derive(Clone, Debug)]
 pub(crate) struct VolumeStore {
     root: PathBuf,
+    /// Held while a lost record is replaced.
+    restoring: Arc<Mutex<()>>,
 }
 
 /// Folders with this begin are not volumes (yet, or any more); no volume can be called so.
 const ASIDE: &str = ".aside-";
 
 impl VolumeStore {
-    /// Removes what an earlier agent left half-made or half-removed.
+    /// Removes what an earlier agent left half-made or half-removed, and repairs damaged records.
     pub(crate) fn open(state_dir: &Path) -> Result<Self, Error> {
         let root = state_dir.join("volumes");
         fs::create_dir_all(&root).map_err(Error::file("create", &root))?;
-        let store = Self { root };
-        for name in store.names()?.iter().filter(|name| name.starts_with(ASIDE)) {
-            discard(&store.root.join(name))?;
+        let restoring = Arc::default();
+        let store = Self { root, restoring };
+        for name in store.names()? {
+            let path = store.root.join(&name);
+            let done = if name.starts_with(ASIDE) {
+                discard(&path)
+            } else if check_name(&name).is_ok() && is_volume(&path) {
+                record::repair(&path)
+            } else {
+                Ok(())
+            };
+            if let Err(error) = done {
+                tracing::warn!(%error, "cannot clean up a volume; the next start tries again");
+            }
         }
         Ok(store)
     }
@@ -75,39 +80,64 @@ impl VolumeStore {
         now: Timestamp,
         fill: impl FnOnce(&Path) -> Result<(), Error>,
     ) -> Result<Volume, Error> {
-        if let Some(volume) = self.get(name)? {
-            return Ok(volume);
-        }
-        check_options(name, options)?;
         let record = Record {
             labels: labels.clone(),
             options: options.clone(),
             created_at: now,
         };
+        if self.get(name)?.is_some() {
+            return self.existing(name, record);
+        }
+        check_options(name, options)?;
         let aside = self.root.join(format!("{ASIDE}{}", random_hex()?));
         let path = self.root.join(name);
         let made = make(&aside, &record, fill)
             .and_then(|()| fs::rename(&aside, &path).map_err(Error::file("create volume", &path)));
-        let Err(error) = made else {
-            return Ok(self.volume(name, record));
+        let volume = match made {
+            Ok(()) => self.volume(name, record),
+            Err(error) => {
+                discard(&aside)?;
+                // Somebody else was faster: theirs is as good.
+                self.get(name)?.ok_or(error)?
+            }
         };
-        discard(&aside)?;
-        // Somebody else was faster: theirs is as good.
-        self.get(name)?.ok_or(error)
+        swarm_disk::sync_parent(&path).map_err(Error::file("create volume", &path))?;
+        Ok(volume)
     }
 
+    /// Makes a volume ready for use. If its record is lost, `wanted` takes its place.
+    fn existing(&self, name: &str, wanted: Record) -> Result<Volume, Error> {
+        let _restoring = self
+            .restoring
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
+        let path = self.root.join(name);
+        let record = if let Some(record) = Record::read(&path) {
+            record
+        } else {
+            check_options(name, &wanted.options)?;
+            wanted.restore(name, &path)?
+        };
+        let volume = self.volume(name, record);
+        // Without a stat, which would wait for the server of a mounted share.
+        match fs::create_dir(&volume.mountpoint) {
+            Err(error) if error.kind() != std::io::ErrorKind::AlreadyExists => {
+                Err(Error::file("create", &volume.mountpoint)(error))
+            }
+            Ok(()) | Err(_) => Ok(volume),
+        }
+    }
+
+    /// A volume whose record is lost has no labels and no options.
     pub(crate) fn get(&self, name: &str) -> Result<Option<Volume>, Error> {
         check_name(name)?;
-        let path = self.root.join(name).join("volume.json");
-        match fs::read(&path) {
-            Ok(bytes) => {
-                let record = serde_json::from_slice(&bytes)
-                    .map_err(|error| Error::file("read", path)(error.into()))?;
-                Ok(Some(self.volume(name, record)))
-            }
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-            Err(error) => Err(Error::file("read", path)(error)),
-        }
+        let path = self.root.join(name);
+        let record = Record::read(&path).or_else(|| {
+            // It may have been created since the first attempt.
+            let lost = || Record::placeholder(&path);
+            is_volume(&path).then(|| Record::read(&path).unwrap_or_else(lost))
+        });
+        Ok(record.map(|record| self.volume(name, record)))
     }
 
     /// By name.
@@ -146,7 +176,9 @@ impl VolumeStore {
         // Otherwise the removal of the folder would remove what is mounted on it.
         foreign::unmount(&path.join("_data"))?;
         let aside = self.root.join(format!("{ASIDE}{}", random_hex()?));
-        fs::rename(&path, &aside).map_err(Error::file("remove volume", path))?;
+        fs::rename(&path, &aside).map_err(Error::file("remove volume", &path))?;
+        // Or a power cut could bring the volume back with a part of its files.
+        swarm_disk::sync_parent(&path).map_err(Error::file("remove volume", path))?;
         discard(&aside)
     }
 
@@ -192,10 +224,19 @@ fn make(
     let data = path.join("_data");
     fs::create_dir_all(&data).map_err(Error::file("create volume", &data))?;
     fill(&data)?;
-    let file = path.join("volume.json");
-    let json = serde_json::to_vec(record).map_err(io::Error::from);
-    json.and_then(|json| swarm_disk::replace(&file, &json, 0o644, Survives::PowerCut))
-        .map_err(Error::file("write", file))
+    let synced = fs::read_dir(&data).and_then(|mut content| match content.next() {
+        Some(_) => sync_tree(&data),
+        None => fs::File::open(&data)?.sync_all(),
+    });
+    synced.map_err(Error::file("sync", &data))?;
+    record.write(path)
+}
+
+/// Other directories, which the operator has put here, are left alone.
+fn is_volume(path: &Path) -> bool {
+    let entries = fs::read_dir(path).into_iter().flatten().flatten();
+    let mut names = entries.filter_map(|entry| entry.file_name().into_string().ok());
+    names.any(|name| name == "_data" || name.starts_with("volume.json"))
 }
 
 fn discard(aside: &Path) -> Result<(), Error> {

@@ -14,6 +14,8 @@ mod drivers;
 mod files;
 #[path = "containers/health.rs"]
 mod health;
+#[path = "containers/host.rs"]
+mod host;
 #[path = "containers/limits.rs"]
 mod limits;
 #[path = "containers/process.rs"]

@@ -7,6 +7,8 @@
     reason = "a test fails by panicking and tells its story in one piece"
 )]
 
+#[path = "restart/power_cut.rs"]
+mod power_cut;
 mod support;
 
 use futures::StreamExt;
@@ -119,8 +121,11 @@ async fn a_shim_that_an_interrupted_start_left_behind_is_ended() {
         .output()
         .unwrap();
     assert!(started.status.success(), "{started:?}");
-    let address = support::read(bundle.join("address")).replace("unix://", "");
-    let shim = tokio::net::UnixStream::connect(&address).await.unwrap();
+    // Release 1 prints the address, release 2 a JSON object with it.
+    let printed = String::from_utf8(started.stdout).unwrap();
+    let address = printed.split_once("unix://").unwrap().1;
+    let address = address.split(['"', '\n']).next().unwrap();
+    let shim = tokio::net::UnixStream::connect(address).await.unwrap();
     std::fs::remove_file(address).unwrap();
     drop(folder);
     world.connect().await;

@@ -27,6 +27,10 @@ pub(crate) fn was_killed_for_memory(cgroups_path: &str) -> bool {
 /// Ends what still runs in the container's cgroup: processes that containerd has forgotten, for example because its own
 /// files were lost. Returns when none is left.
 pub(crate) async fn end_processes(id: &ContainerId, cgroups_path: &str) -> Result<(), Error> {
+    // A damaged record may have no path, and the root cgroup has the host's processes.
+    if cgroups_path.trim_matches('/').is_empty() {
+        return Ok(());
+    }
     for _ in 0..LOOKS {
         let processes = processes(cgroups_path);
         if processes.is_empty() {
@@ -48,7 +52,11 @@ pub(crate) async fn end_processes(id: &ContainerId, cgroups_path: &str) -> Resul
 }
 
 fn processes(cgroups_path: &str) -> Vec<Pid> {
-    let files = folders(cgroups_path).map(|folder| folder.join("cgroup.procs"));
+    let [memory, v2] = folders(cgroups_path);
+    // With version 1 the memory controller is optional; the runtime insists on that of devices.
+    let devices = Path::new("/sys/fs/cgroup/devices").join(cgroups_path.trim_start_matches('/'));
+    let v1 = if memory.exists() { memory } else { devices };
+    let files = [v1, v2].map(|folder| folder.join("cgroup.procs"));
     let texts = files
         .iter()
         .filter_map(|file| fs::read_to_string(file).ok());

@@ -5,8 +5,6 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use containerd_client::services::v1::PluginsRequest;
-use containerd_client::services::v1::introspection_client::IntrospectionClient;
 use nix::sys::statvfs::statvfs;
 
 use super::Engine;
@@ -58,18 +56,8 @@ impl Engine {
 
     /// The disk that the unpacked images are on: containerd tells where.
     async fn image_disk(&self) -> Result<DiskUse, Error> {
-        let snapshotter = &self.config.snapshotter;
-        let filter = format!("type==io.containerd.snapshotter.v1,id=={snapshotter}");
-        let request = PluginsRequest {
-            filters: vec![filter],
-        };
-        let plugins = IntrospectionClient::new(self.api.channel())
-            .plugins(self.api.request(request))
-            .await
-            .map_err(self.api.failed("list plugins"))?
-            .into_inner()
-            .plugins;
-        let root = plugins.iter().find_map(|plugin| plugin.exports.get("root"));
+        let snapshotter = self.api.snapshotter(&self.config.snapshotter).await?;
+        let root = snapshotter.exports.get("root");
         // Usually the same disk.
         let path = root.map_or_else(|| self.config.state_dir.clone(), PathBuf::from);
         let found = statvfs(&path)

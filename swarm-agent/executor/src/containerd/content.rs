@@ -5,10 +5,12 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use bytes::Bytes;
 use containerd_client::services::v1::{
-    AddResourceRequest, InfoRequest, ReadContentRequest, Resource, WriteAction, WriteContentRequest,
+    AddResourceRequest, Info, InfoRequest, ReadContentRequest, Resource, UpdateRequest,
+    WriteAction, WriteContentRequest,
 };
 use futures::stream::{self, BoxStream};
 use futures::{Stream, StreamExt};
+use prost_types::FieldMask;
 use tonic::Code;
 
 use super::client::{Api, unless_missing};
@@ -37,6 +39,27 @@ impl Api {
             self.keep(lease, digest, "content").await?;
         }
         Ok(info.is_some())
+    }
+
+    /// Adds a blob's labels to those that it has in the store.
+    pub(crate) async fn add_labels(&self, blob: &Blob) -> Result<(), Error> {
+        // An empty mask would replace all labels.
+        if blob.labels.is_empty() {
+            return Ok(());
+        }
+        let paths = blob.labels.keys().map(|key| format!("labels.{key}"));
+        let request = self.request(UpdateRequest {
+            info: Some(Info {
+                digest: blob.digest.clone(),
+                labels: blob.labels.clone(),
+                ..Info::default()
+            }),
+            update_mask: Some(FieldMask {
+                paths: paths.collect(),
+            }),
+        });
+        let updated = self.content().update(request).await;
+        updated.map(drop).map_err(self.failed("label content"))
     }
 
     pub(crate) async fn keep(&self, lease: &str, id: &str, kind: &str) -> Result<(), Error> {

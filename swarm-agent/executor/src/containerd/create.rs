@@ -4,28 +4,29 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use containerd_client::services::v1::container::Runtime;
 use containerd_client::services::v1::snapshots::PrepareSnapshotRequest;
 use containerd_client::services::v1::{Container as Stored, CreateContainerRequest};
 use containerd_client::types;
-use nix::sys::utsname::uname;
 use prost_types::Any;
 use serde_json::Value;
-use swarm_core::model::{BindMount, Mount, MountKind, ResourceRequirements, VolumeMount};
+use swarm_core::model::{BindMount, Mount, MountKind, Ulimit};
 use swarm_core::worker::HealthPlan;
 use tonic::Code;
 
 use super::local::LocalImage;
 use super::record::{Record, visible_labels};
 use super::rootfs::{Mounted, Root};
+use super::runtime::stored_runtime;
 use super::{Engine, joined};
-use crate::executor::Event;
+use crate::executor::{Event, Isolation};
+use crate::host::{HostFeatures, mount_table};
 use crate::logs::forward::check_logger;
 use crate::memory::MemoryFiles;
 use crate::oci::mounts::{normalise, of_user, validate};
 use crate::oci::{self, Prepared};
 use crate::spec::{ContainerId, ContainerSetup, stop_signal};
-use crate::state::{ContainerFolder, write_file};
+use crate::state::ContainerFolder;
+use crate::sync::sync_tree;
 use crate::volumes::VolumeStore;
 use crate::{Error, ImageReference, time, user};
 
@@ -54,16 +55,7 @@ impl Engine {
                 return Err(error);
             }
         };
-        let creation = Creation {
-            id: id.clone(),
-            setup,
-            image,
-            folder,
-            volumes: self.volumes.clone(),
-            memory: self.memory.clone(),
-            cgroups_path: self.cgroups_path(id),
-            init_binary: self.init_binary.clone(),
-        };
+        let creation = self.creation(id, setup, image, folder);
         let prepared = joined(tokio::task::spawn_blocking(move || {
             creation.prepare(&rootfs)
         }));
@@ -72,12 +64,40 @@ impl Engine {
             Err(error) => Err(error),
         };
         if made.is_err() {
-            self.remove_files(id).await?;
+            self.remove_files(id, &self.config.snapshotter).await?;
             self.unmount_unused(&foreign).await;
         } else {
             self.announce(Event::Created { id: id.clone() });
         }
         made
+    }
+
+    fn creation(
+        &self,
+        id: &ContainerId,
+        setup: ContainerSetup,
+        image: LocalImage,
+        folder: ContainerFolder,
+    ) -> Creation {
+        let missing = self.host.missing_limits.iter();
+        for limit in missing.filter(|limit| limit.is_set(&setup.resources)) {
+            tracing::warn!(container = %setup.name, "{}", limit.warning());
+        }
+        let privileges = &setup.spec.privileges;
+        Creation {
+            id: id.clone(),
+            apparmor_profile: self.apparmor.profile(privileges.apparmor_disabled),
+            setup,
+            image,
+            folder,
+            volumes: self.volumes.clone(),
+            memory: self.memory.clone(),
+            cgroups_path: self.cgroups_path(id),
+            init_binary: self.init_binary.clone(),
+            host: self.host.clone(),
+            runtime: self.config.runtime.clone(),
+            default_ulimits: self.default_ulimits.clone(),
+        }
     }
 
     /// The container's folder. A folder without a container is what an interrupted creation left.
@@ -89,7 +109,7 @@ impl Engine {
         match self.stored(id).await {
             Ok(_) => created,
             Err(Error::NoSuchContainer { .. }) => {
-                self.remove_files(id).await?;
+                self.remove_files(id, &self.config.snapshotter).await?;
                 self.folders.create(id)
             }
             Err(error) => Err(error),
@@ -98,8 +118,12 @@ impl Engine {
 
     /// Everything of a container that is not containerd's object. The folder goes last, because it tells that there is
     /// something to remove.
-    pub(crate) async fn remove_files(&self, id: &ContainerId) -> Result<(), Error> {
-        self.remove_snapshot(id.as_str()).await?;
+    pub(crate) async fn remove_files(
+        &self,
+        id: &ContainerId,
+        snapshotter: &str,
+    ) -> Result<(), Error> {
+        self.remove_snapshot(snapshotter, id.as_str()).await?;
         self.memory.remove(id)?;
         let folder = self.folders.folder(id);
         // The container decided how much there is to remove.
@@ -147,10 +171,7 @@ impl Engine {
             id: id.to_string(),
             labels: visible_labels(&record.setup.spec.labels),
             image: record.setup.spec.image.clone(),
-            runtime: Some(Runtime {
-                name: self.config.runtime.clone(),
-                options: None,
-            }),
+            runtime: Some(stored_runtime(&self.config.runtime)),
             spec: Some(Any {
                 type_url: SPEC_TYPE.to_owned(),
                 value: document.to_string().into_bytes(),
@@ -188,6 +209,10 @@ struct Creation {
     memory: MemoryFiles,
     cgroups_path: String,
     init_binary: PathBuf,
+    host: HostFeatures,
+    runtime: String,
+    apparmor_profile: &'static str,
+    default_ulimits: Vec<Ulimit>,
 }
 
 impl Creation {
@@ -197,50 +222,15 @@ impl Creation {
         let mounted = Mounted::new(rootfs, &self.folder.scratch())?;
         let root = mounted.root()?;
         let (spec, defaults) = (&self.setup.spec, &self.image.defaults);
-        let user_name = [&spec.user, &defaults.user]
-            .into_iter()
-            .find(|name| !name.is_empty());
-        let user_name = user_name.map_or("", String::as_str);
-        check_swappiness(&self.setup.resources)?;
         let mounts = self.mounts()?;
-        let users = mounts.iter().enumerate();
-        let users = users.map(|(number, (mount, data))| match part_of_volume(mount) {
-            Some(_) => of_user(mount, &self.memory.part(&self.id, number)),
-            None => of_user(mount, data),
-        });
-        let files = self.memory.mounts(&self.id, &self.setup.files);
-        let prepared = Prepared {
-            user: user::resolve(&root.accounts()?, user_name, &spec.groups)?,
-            mounts: users.chain(files).collect(),
-            hostname_file: self.folder.hostname(),
-            hosts_file: self.folder.hosts(),
-            resolv_conf_file: self.folder.resolv_conf(),
-            cgroups_path: self.cgroups_path.clone(),
-            swap_accounting: swap_accounting(),
-            kernel: kernel_release()?,
-            init_binary: self.init_binary.clone(),
-        };
+        let prepared = self.resolve(&root, &mounts)?;
         let document = oci::build(&self.id, &self.setup, defaults, &prepared)?;
         let command = oci::process::arguments(spec, defaults)?;
         let stop_signal = stop_signal(spec, defaults.stop_signal.as_ref())?;
         let (own, of_image) = (spec.healthcheck.as_ref(), defaults.healthcheck.as_ref());
         let health = HealthPlan::of(own, of_image, &defaults.shell);
         check_logger(self.setup.log_driver.as_ref())?;
-        self.write_files()?;
-        let has_parts = mounts
-            .iter()
-            .any(|(mount, _)| part_of_volume(mount).is_some());
-        if has_parts || !self.setup.files.is_empty() {
-            self.memory.make(&self.id)?;
-            self.memory.write(&self.id, &self.setup.files)?;
-        }
-        for (number, (mount, path)) in mounts.iter().enumerate() {
-            self.make_volume(mount, path, &root)?;
-            if let Some(part) = part_of_volume(mount) {
-                let found = Root::open(path)?.part(part)?;
-                self.memory.hold(&self.id, number, &found)?;
-            }
-        }
+        self.make_mounts(&root, &mounts)?;
         // Whoever may list containers must not find credentials and secrets.
         self.setup.spec.registry_auth.clear();
         self.setup.files.clear();
@@ -253,8 +243,59 @@ impl Creation {
             stop_signal,
             cgroups_path: self.cgroups_path,
             health,
+            isolation: Isolation {
+                runtime: self.runtime,
+                apparmor_profile: self.apparmor_profile.to_owned(),
+                cgroup_namespace: self.host.cgroup_v2,
+            },
         };
         Ok((document, record))
+    }
+
+    /// Looks up what the runtime specification needs of the image and the host.
+    fn resolve(&self, root: &Root, mounts: &[(Mount, PathBuf)]) -> Result<Prepared, Error> {
+        let spec = &self.setup.spec;
+        let user_name = [&spec.user, &self.image.defaults.user]
+            .into_iter()
+            .find(|name| !name.is_empty());
+        let user_name = user_name.map_or("", String::as_str);
+        let users = mounts.iter().enumerate();
+        let users = users.map(|(number, (mount, data))| match part_of_volume(mount) {
+            Some(_) => of_user(mount, &self.memory.part(&self.id, number)),
+            None => of_user(mount, data),
+        });
+        let files = self.memory.mounts(&self.id, &self.setup.files);
+        Ok(Prepared {
+            user: user::resolve(&root.accounts()?, user_name, &spec.groups)?,
+            mounts: users.chain(files).collect(),
+            hostname_file: self.folder.hostname(),
+            hosts_file: self.folder.hosts(),
+            resolv_conf_file: self.folder.resolv_conf(),
+            cgroups_path: self.cgroups_path.clone(),
+            host: self.host.clone(),
+            apparmor_profile: self.apparmor_profile,
+            default_ulimits: self.default_ulimits.clone(),
+            init_binary: self.init_binary.clone(),
+        })
+    }
+
+    /// Makes what is mounted: secrets, configs and volumes.
+    fn make_mounts(&self, root: &Root, mounts: &[(Mount, PathBuf)]) -> Result<(), Error> {
+        let has_parts = mounts
+            .iter()
+            .any(|(mount, _)| part_of_volume(mount).is_some());
+        if has_parts || !self.setup.files.is_empty() {
+            self.memory.make(&self.id)?;
+            self.memory.write(&self.id, &self.setup.files)?;
+        }
+        for (number, (mount, path)) in mounts.iter().enumerate() {
+            self.make_volume(mount, path, root)?;
+            if let Some(part) = part_of_volume(mount) {
+                let found = Root::open(path)?.part(part)?;
+                self.memory.hold(&self.id, number, &found)?;
+            }
+        }
+        Ok(())
     }
 
     /// The user's mounts, and an anonymous volume wherever the image declares one and nothing is mounted. Each with the
@@ -297,58 +338,46 @@ impl Creation {
 
     /// A new volume starts with what the image has at its place, as in Docker.
     fn make_volume(&self, mount: &Mount, path: &Path, root: &Root) -> Result<(), Error> {
-        let MountKind::Volume(VolumeMount {
-            source,
-            no_copy,
-            labels,
-            options,
-            subpath: _,
-        }) = &mount.kind
-        else {
+        let MountKind::Volume(wanted) = &mount.kind else {
             return Ok(());
         };
         let fill = |data: &Path| {
-            if *no_copy {
+            if wanted.no_copy {
                 return Ok(());
             }
             root.copy_folder(&mount.target, data)
                 .map_err(Error::file("copy the image's content to", data))
         };
-        if source.is_empty() {
+        let (name, labels, options) = (&wanted.source, &wanted.labels, &wanted.options);
+        if name.is_empty() {
             fs::create_dir_all(path).map_err(Error::file("create volume", path))?;
             return fill(path);
         }
-        if options.is_empty()
-            && self
-                .volumes
-                .get(source)?
-                .is_none_or(|known| !known.is_foreign())
-        {
-            let made = self
-                .volumes
-                .ensure(source, labels, options, time::now(), fill);
-            return made.map(drop);
-        }
-        let now = time::now();
+        let fill_local = |data: &Path| {
+            if options.is_empty() {
+                fill(data)
+            } else {
+                Ok(())
+            }
+        };
         let volume = self
             .volumes
-            .ensure(source, labels, options, now, |_| Ok(()))?;
-        volume.mount()?;
-        let mut content = fs::read_dir(path).map_err(Error::file("read volume", path))?;
-        match content.next() {
-            None => fill(path),
-            Some(_) => Ok(()),
+            .ensure(name, labels, options, time::now(), fill_local)?;
+        if !volume.is_foreign() {
+            return Ok(());
         }
-    }
-
-    fn write_files(&self) -> Result<(), Error> {
-        let hostname = format!("{}\n", oci::hostname(&self.id, &self.setup.spec));
-        write_file(&self.folder.hostname(), hostname.as_bytes())?;
-        write_file(&self.folder.hosts(), self.setup.hosts.as_bytes())?;
-        write_file(
-            &self.folder.resolv_conf(),
-            self.setup.resolv_conf.as_bytes(),
-        )
+        volume.mount()?;
+        let is_empty = || {
+            let mut content = fs::read_dir(path).map_err(Error::file("read volume", path))?;
+            Ok::<_, Error>(content.next().is_none())
+        };
+        if is_empty()? {
+            fill(path)?;
+            if !is_empty()? {
+                sync_tree(path).map_err(Error::file("sync", path))?;
+            }
+        }
+        Ok(())
     }
 }
 
@@ -368,7 +397,7 @@ fn bind_source(bind: &BindMount) -> Result<PathBuf, Error> {
         fs::create_dir_all(&path).map_err(Error::file("create", &path))?;
     }
     if path.exists() {
-        return Ok(path);
+        return check_propagation(bind, &path).map(|()| path);
     }
     Err(Error::InvalidMount {
         kind: "bind",
@@ -376,23 +405,24 @@ fn bind_source(bind: &BindMount) -> Result<PathBuf, Error> {
     })
 }
 
-/// Whether the kernel counts swap: always with cgroup v2, by boot option with v1.
-fn swap_accounting() -> bool {
-    let v1_memory = Path::new("/sys/fs/cgroup/memory/memory.limit_in_bytes").exists();
-    !v1_memory || Path::new("/sys/fs/cgroup/memory/memory.memsw.limit_in_bytes").exists()
-}
-
-/// Refuses a swappiness that the kernel cannot have for a single container. Only cgroup v1 has it.
-fn check_swappiness(wanted: &ResourceRequirements) -> Result<(), Error> {
-    let is_wanted = wanted.memory_swappiness.is_some_and(|value| value >= 0);
-    if is_wanted && !Path::new("/sys/fs/cgroup/memory/memory.swappiness").exists() {
-        return Err(Error::NoSwappiness);
+/// Refuses a propagation that the host's mount cannot give, in Docker's words.
+fn check_propagation(bind: &BindMount, path: &Path) -> Result<(), Error> {
+    let is_slave = bind.propagation.ends_with("slave");
+    if !is_slave && !bind.propagation.ends_with("shared") {
+        return Ok(());
     }
-    Ok(())
-}
-
-fn kernel_release() -> Result<String, Error> {
-    let name =
-        uname().map_err(|errno| Error::file("ask for", "the kernel's name")(errno.into()))?;
-    Ok(name.release().to_string_lossy().into_owned())
+    let mount = mount_table::containing(path).map_err(Error::file("find the mount of", path))?;
+    if mount.shared || (is_slave && mount.slave) {
+        return Ok(());
+    }
+    let (source, point) = (&bind.source, mount.point.display());
+    let needed = if is_slave {
+        "shared or slave"
+    } else {
+        "shared"
+    };
+    Err(Error::InvalidMount {
+        kind: "bind",
+        reason: format!("path {source} is mounted on {point} but it is not a {needed} mount"),
+    })
 }

@@ -12,7 +12,8 @@ use super::rootfs::{Mounted, Root};
 use super::{Engine, joined};
 use crate::executor::{DiskUsage, Status};
 use crate::spec::{ContainerId, uses_volume};
-use crate::{ContainerFiles, Error};
+use crate::sync::blocking;
+use crate::{ContainerFiles, Error, time};
 
 impl Engine {
     /// The file system of a container as its process sees it, or as the process left it.
@@ -42,7 +43,8 @@ impl Engine {
                 continue;
             }
             let is_foreign = match self.volumes.get(&wanted.source)? {
-                Some(volume) => volume.is_foreign(),
+                // Options of the task replace those that a volume has lost.
+                Some(volume) => volume.is_foreign() || !wanted.options.is_empty(),
                 None => !wanted.options.is_empty(),
             };
             if is_foreign {
@@ -59,6 +61,29 @@ impl Engine {
             guards.push(self.mounting.lock(name).await);
         }
         guards
+    }
+
+    /// Mounts a container's volumes again if the host was rebooted since its creation, so that it
+    /// never writes into an empty mount point.
+    pub(crate) async fn remount_volumes(&self, spec: &ContainerSpec) -> Result<(), Error> {
+        let _mounting = self.lock_volumes(&self.foreign_volumes(spec)?).await;
+        for mount in &spec.mounts {
+            if let MountKind::Volume(wanted) = &mount.kind
+                && !wanted.source.is_empty()
+            {
+                let (name, labels, options) = (&wanted.source, &wanted.labels, &wanted.options);
+                blocking(|| {
+                    let volume = self
+                        .volumes
+                        .ensure(name, labels, options, time::now(), |_| Ok(()))?;
+                    if volume.is_foreign() {
+                        volume.mount()?;
+                    }
+                    Ok::<_, Error>(())
+                })?;
+            }
+        }
+        Ok(())
     }
 
     /// Unmounts those of these volumes that no container has. The caller holds their locks. A failure is only logged: the
@@ -80,10 +105,10 @@ impl Engine {
                 continue;
             }
             let unmounted = match self.volumes.get(name) {
-                Ok(Some(volume)) => {
+                Ok(Some(volume)) if volume.is_foreign() => {
                     joined(tokio::task::spawn_blocking(move || volume.unmount())).await
                 }
-                Ok(None) => Ok(()),
+                Ok(_) => Ok(()),
                 Err(error) => Err(error),
             };
             if let Err(error) = unmounted {
@@ -94,16 +119,19 @@ impl Engine {
 
     pub(crate) async fn disk_usage(&self) -> Result<DiskUsage, Error> {
         let mut containers = BTreeMap::new();
-        for container in self.list().await? {
+        for stored in self.stored_containers().await? {
+            let Ok(id) = ContainerId::new(stored.id) else {
+                continue;
+            };
             let request = UsageRequest {
-                snapshotter: self.config.snapshotter.clone(),
-                key: container.id.to_string(),
+                snapshotter: stored.snapshotter,
+                key: stored.snapshot_key,
             };
             let usage = self.api.snapshots().usage(self.api.request(request)).await;
             let usage = unless_missing(usage).map_err(self.api.failed("snapshot usage"))?;
             if let Some(usage) = usage {
                 let size = u64::try_from(usage.into_inner().size).unwrap_or(0);
-                containers.insert(container.id, size);
+                containers.insert(id, size);
             }
         }
         let volumes = self.volumes.clone();

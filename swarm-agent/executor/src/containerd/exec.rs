@@ -25,7 +25,7 @@ use super::rootfs::Root;
 use super::run::start_exit_code;
 use crate::executor::{ExecOutput, ExecStream};
 use crate::logs::LogSource;
-use crate::oci::process::{capability_sets, merge_environment, user_value};
+use crate::oci::process::{merge_environment, user_value};
 use crate::spec::{ContainerId, ExecSpec};
 use crate::{Error, user};
 
@@ -50,6 +50,8 @@ impl Engine {
             return Err(Error::NoCommand);
         }
         let process = engine.exec_process(id, spec).await?;
+        let profile = process["apparmorProfile"].as_str().unwrap_or_default();
+        engine.ensure_profile(profile)?;
         let exec_id = format!("exec-{}", crate::state::random_hex()?);
         let pipes = Pipes::create(&engine.pipes_dir().join(&exec_id), spec)?;
         let request = ExecProcessRequest {
@@ -259,11 +261,10 @@ impl Engine {
         if let Some(name) = &spec.user {
             let accounts = self.running_root(id).await?.accounts()?;
             let user = user::resolve(&accounts, name, &[])?;
-            let bounding: Vec<String> =
-                serde_json::from_value(process["capabilities"]["bounding"].take())
-                    .unwrap_or_default();
-            let bounding: Vec<&str> = bounding.iter().map(String::as_str).collect();
-            process["capabilities"] = capability_sets(user.uid, &bounding);
+            // A container of release 0.2.0 whose user is not root has only this set.
+            let bounding = process["capabilities"]["bounding"].clone();
+            process["capabilities"]["permitted"] = bounding.clone();
+            process["capabilities"]["effective"] = bounding;
             process["user"] = user_value(&user);
         }
         Ok(process)

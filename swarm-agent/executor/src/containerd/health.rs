@@ -73,23 +73,20 @@ impl Engine {
             let task = tasks.get(&stored.id);
             if task.is_some_and(|task| task.status() == TaskStatus::Running)
                 && let Some(record) = Record::from_stored(&stored)
+                && let Ok(id) = ContainerId::new(stored.id)
             {
-                Self::monitor(engine, &ContainerId::new(stored.id)?, record?)?;
+                Self::monitor(engine, &id, record);
             }
         }
         Ok(())
     }
 
     /// Starts to check a container that has been started, if its health is to be checked.
-    pub(crate) fn monitor(
-        engine: &Arc<Self>,
-        id: &ContainerId,
-        record: Record,
-    ) -> Result<(), Error> {
+    pub(crate) fn monitor(engine: &Arc<Self>, id: &ContainerId, record: Record) {
         let Some(plan) = record.health else {
-            return Ok(());
+            return;
         };
-        let history = engine.folders.folder(id).history()?;
+        let history = engine.folders.folder(id).history();
         let started_at = history.started_at.unwrap_or(record.created_at);
         engine.monitors.ensure(id, || {
             let (sender, health) = watch::channel(Health::resumed(history.was_healthy));
@@ -102,16 +99,15 @@ impl Engine {
             let task = tokio::spawn(check.run(sender));
             Monitor { health, task }
         });
-        Ok(())
     }
 
     /// Remembers that a probe has succeeded, for the agent that comes after this one.
-    async fn note_healthy(&self, id: &ContainerId) -> Result<(), Error> {
+    async fn note_healthy(&self, id: &ContainerId) {
         let _noting = self.containers.lock(id.as_str()).await;
         let folder = self.folders.folder(id);
-        let mut history = folder.history()?;
+        let mut history = folder.history();
         history.was_healthy = true;
-        folder.save_history(&history)
+        folder.note_history(history);
     }
 }
 
@@ -159,10 +155,8 @@ impl Check {
 
     async fn announce(&self, status: HealthStatus) {
         tracing::info!(container = %self.id, ?status, "the health of a container has changed");
-        if status == HealthStatus::Healthy
-            && let Err(error) = self.engine.note_healthy(&self.id).await
-        {
-            tracing::warn!(container = %self.id, %error, "cannot record that a container is healthy");
+        if status == HealthStatus::Healthy {
+            self.engine.note_healthy(&self.id).await;
         }
     }
 

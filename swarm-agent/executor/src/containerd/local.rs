@@ -152,7 +152,10 @@ impl Engine {
             .images;
         let mut images = Vec::new();
         for stored in stored {
-            images.extend(self.complete(&stored).await?);
+            match self.complete(&stored).await {
+                Err(error @ Error::UnusableImage { .. }) => tracing::warn!(%error, "not listed"),
+                complete => images.extend(complete?),
+            }
         }
         images.sort_by(|a, b| a.image.reference.cmp(&b.image.reference));
         Ok(images)

@@ -6,7 +6,8 @@
 //! | `client`, `content` | the connection, blobs |
 //! | `registry`, `resolve`, `pull`, `unpack`, `local` | images |
 //! | `create`, `rootfs` | from specification to container |
-//! | `run`, `cgroup` | start, wait, signals, delete |
+//! | `prepare`, `run`, `cgroup` | start, wait, signals, delete |
+//! | `runtime` | the node's OCI runtime, snapshotter and ulimits |
 //! | `exec` | commands in a running container |
 //! | `health` | whether running containers are healthy |
 //! | `query` | what is there, in which state |
@@ -26,6 +27,7 @@ mod exec;
 mod health;
 mod local;
 mod login;
+mod prepare;
 mod pull;
 mod pulls;
 mod query;
@@ -35,6 +37,7 @@ mod registry;
 mod resolve;
 mod rootfs;
 mod run;
+mod runtime;
 mod shims;
 mod supervise;
 mod sweep;
@@ -42,7 +45,7 @@ mod token;
 mod unpack;
 
 use std::collections::BTreeMap;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -50,6 +53,7 @@ use async_trait::async_trait;
 use futures::StreamExt;
 use futures::stream::BoxStream;
 use swarm_core::logs::{LogPlan, LogTarget};
+use swarm_core::model::Ulimit;
 use swarm_core::worker::Health;
 use tokio::sync::{broadcast, watch};
 use tokio::task::JoinHandle;
@@ -65,14 +69,17 @@ use crate::executor::{
     Change, Container, DiskUsage, Event, EventStream, ExecOutput, ExecStream, Executor, Exit,
     Runtime,
 };
+use crate::host::HostFeatures;
+use crate::host::apparmor::AppArmor;
 use crate::images::ImageRetention;
 use crate::keyed_lock::KeyedLock;
 use crate::logs::{LogQuery, LogStream, reader};
 use crate::memory::MemoryFiles;
 use crate::spec::{ContainerId, ContainerSetup, ExecSpec, LogRotation, PullRequest, uses_volume};
 use crate::state::ContainerFolders;
+use crate::sync::blocking;
 use crate::volumes::VolumeStore;
-use crate::{ContainerFiles, Error, Image, PullOutcome, PullProgress, Volume, time};
+use crate::{ContainerFiles, Error, Image, PullOutcome, PullProgress, Volume, init, time};
 
 /// Events a slow listener may be behind before it is told to list instead.
 const EVENT_BACKLOG: usize = 1024;
@@ -87,8 +94,14 @@ pub struct ContainerdConfig {
     pub state_dir: PathBuf,
     /// Holds the pipes of running commands and the file systems with secrets and configs. May be empty after a reboot.
     pub run_dir: PathBuf,
+    /// Of images and new containers. Existing containers keep theirs.
     pub snapshotter: String,
+    /// A binary with runc's command line, or a shim such as `io.containerd.kata.v2`.
     pub runtime: String,
+    /// Ulimits of containers that do not set them.
+    pub default_ulimits: Vec<Ulimit>,
+    /// Whether containers get an AppArmor profile where the host has AppArmor.
+    pub apparmor: bool,
     /// Below this cgroup every container gets its own.
     pub cgroup_parent: String,
     pub registries: Registries,
@@ -118,7 +131,9 @@ impl ContainerdConfig {
             state_dir: state_dir.into(),
             run_dir: run_dir.into(),
             snapshotter: "overlayfs".to_owned(),
-            runtime: "io.containerd.runc.v2".to_owned(),
+            runtime: runtime::RUNC.to_owned(),
+            default_ulimits: Vec::new(),
+            apparmor: true,
             registries: Registries::default(),
             log_shim: std::env::current_exe().unwrap_or_default(),
             init_binary: None,
@@ -141,6 +156,10 @@ pub struct ContainerdExecutor {
 struct Engine {
     api: Api,
     config: ContainerdConfig,
+    host: HostFeatures,
+    apparmor: AppArmor,
+    /// Those of the configuration, after the built-in ones.
+    default_ulimits: Vec<Ulimit>,
     folders: ContainerFolders,
     volumes: VolumeStore,
     /// Secrets and configs.
@@ -166,28 +185,15 @@ impl ContainerdExecutor {
         // The registry client needs one. This fails if the process has one already, which serves as well.
         let installed = rustls::crypto::ring::default_provider().install_default();
         drop(installed);
-        let api = Api::connect(&config.socket, &config.namespace).await?;
-        let folders = ContainerFolders::open(&config.state_dir)?;
-        let init_binary = match &config.init_binary {
-            Some(program) => program.clone(),
-            None => crate::init::install(&config.state_dir)?,
-        };
-        tracing::info!(program = %init_binary.display(), "init process of containers with --init");
-        let engine = Arc::new(Engine {
-            api,
-            folders,
-            volumes: VolumeStore::open(&config.state_dir)?,
-            memory: MemoryFiles::new(&config.run_dir),
-            init_binary,
-            config,
-            pulls: Pulls::default(),
-            images: KeyedLock::default(),
-            containers: KeyedLock::default(),
-            mounting: KeyedLock::default(),
-            monitors: Monitors::default(),
-            events: broadcast::Sender::new(EVENT_BACKLOG),
-            pulling: broadcast::Sender::new(EVENT_BACKLOG),
-        });
+        let engine = Arc::new(Engine::new(config).await?);
+        for warning in engine.warnings() {
+            tracing::warn!("{warning}");
+        }
+        tracing::info!(program = %engine.init_binary.display(), "init process of containers with --init");
+        if let Err(error) = blocking(|| engine.install_init()) {
+            tracing::warn!(%error, "the next container with --init tries again");
+        }
+        engine.repair().await?;
         engine.sweep().await?;
         engine.resync().await?;
         Engine::monitor_running(&engine).await?;
@@ -218,19 +224,7 @@ impl Drop for ContainerdExecutor {
 #[async_trait]
 impl Executor for ContainerdExecutor {
     async fn runtime(&self) -> Result<Runtime, Error> {
-        let api = &self.engine.api;
-        let version = api
-            .version()
-            .version(api.request(()))
-            .await
-            .map_err(api.failed("version"))?
-            .into_inner();
-        Ok(Runtime {
-            name: "containerd".to_owned(),
-            version: version.version,
-            revision: version.revision,
-            init_binary: self.engine.init_binary.clone(),
-        })
+        self.engine.runtime().await
     }
 
     async fn pull(&self, request: &PullRequest) -> Result<PullOutcome, Error> {
@@ -266,7 +260,7 @@ impl Executor for ContainerdExecutor {
         let starting = async move {
             let pid = engine.start(&id).await?;
             let record = engine.record(&id).await?;
-            Engine::monitor(&engine, &id, record)?;
+            Engine::monitor(&engine, &id, record);
             Ok(pid)
         };
         joined(tokio::spawn(starting)).await
@@ -324,7 +318,7 @@ impl Executor for ContainerdExecutor {
         let folder = self.engine.folders.folder(id);
         let log = folder.log();
         // A container whose folder is gone writes no more lines.
-        let ended = move || folder.history().map_or(true, |history| history.closed);
+        let ended = move || !folder.exists() || folder.history().closed;
         Ok(reader::read(log, query.clone(), ended))
     }
 
@@ -340,7 +334,7 @@ impl Executor for ContainerdExecutor {
         options: &BTreeMap<String, String>,
     ) -> Result<Volume, Error> {
         let volumes = &self.engine.volumes;
-        volumes.ensure(name, labels, options, time::now(), |_| Ok(()))
+        blocking(|| volumes.ensure(name, labels, options, time::now(), |_| Ok(())))
     }
 
     async fn volumes(&self) -> Result<Vec<Volume>, Error> {
@@ -367,6 +361,38 @@ impl Executor for ContainerdExecutor {
 }
 
 impl Engine {
+    async fn new(config: ContainerdConfig) -> Result<Self, Error> {
+        let api = Api::connect(&config.socket, &config.namespace).await?;
+        api.snapshotter(&config.snapshotter).await?;
+        let own_init = || init::path(&config.state_dir);
+        Ok(Self {
+            api,
+            host: HostFeatures::read(Path::new("/")),
+            apparmor: AppArmor::new(Path::new("/"), config.apparmor),
+            default_ulimits: runtime::default_ulimits(&config).await,
+            folders: ContainerFolders::open(&config.state_dir)?,
+            volumes: VolumeStore::open(&config.state_dir)?,
+            memory: MemoryFiles::new(&config.run_dir),
+            init_binary: config.init_binary.clone().unwrap_or_else(own_init),
+            config,
+            pulls: Pulls::default(),
+            images: KeyedLock::default(),
+            containers: KeyedLock::default(),
+            mounting: KeyedLock::default(),
+            monitors: Monitors::default(),
+            events: broadcast::Sender::new(EVENT_BACKLOG),
+            pulling: broadcast::Sender::new(EVENT_BACKLOG),
+        })
+    }
+
+    /// Writes the built-in init, unless the operator has named another.
+    fn install_init(&self) -> Result<(), Error> {
+        match self.config.init_binary {
+            Some(_) => Ok(()),
+            None => init::install(&self.init_binary),
+        }
+    }
+
     fn cgroups_path(&self, id: &ContainerId) -> String {
         format!("{}/{id}", self.config.cgroup_parent)
     }
@@ -374,6 +400,18 @@ impl Engine {
     /// Tells all listeners. There may be none.
     fn announce(&self, event: Event) {
         drop(self.events.send(event));
+    }
+}
+
+/// Logs the failure of a step that concerns one object, so that the others still get their turn.
+/// Only a lost connection to containerd is passed on.
+fn tolerate(step: &str, result: Result<(), Error>) -> Result<(), Error> {
+    match result {
+        Err(error) if !matches!(error, Error::Unreachable { .. }) => {
+            tracing::warn!(%error, "cannot {step}; going on without");
+            Ok(())
+        }
+        result => result,
     }
 }
 

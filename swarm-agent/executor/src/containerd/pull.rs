@@ -252,7 +252,8 @@ impl Engine {
             .await
             .map_err(store_failure)?
         {
-            return Ok(());
+            // It may have been stored for another snapshotter, and has to keep these layers, too.
+            return self.api.add_labels(blob).await.map_err(store_failure);
         }
         let body = stream::once(async { Ok(bytes.into()) }).boxed();
         self.api.write_content(blob, lease, body).await

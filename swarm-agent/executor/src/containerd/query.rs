@@ -24,8 +24,9 @@ impl Engine {
             let Some(record) = Record::from_stored(&stored) else {
                 continue;
             };
-            let id = ContainerId::new(stored.id.clone())?;
-            containers.push(self.container(&id, record?, tasks.get(&stored.id))?);
+            if let Ok(id) = ContainerId::new(stored.id.clone()) {
+                containers.push(self.container(&id, record, tasks.get(&stored.id)));
+            }
         }
         containers.sort_by(|a, b| a.id.cmp(&b.id));
         Ok(containers)
@@ -34,23 +35,19 @@ impl Engine {
     pub(crate) async fn inspect(&self, id: &ContainerId) -> Result<Container, Error> {
         let record = self.record(id).await?;
         let task = self.task(id).await?;
-        self.container(id, record, task.as_ref())
+        Ok(self.container(id, record, task.as_ref()))
     }
 
-    fn container(
-        &self,
-        id: &ContainerId,
-        record: Record,
-        task: Option<&Process>,
-    ) -> Result<Container, Error> {
+    fn container(&self, id: &ContainerId, record: Record, task: Option<&Process>) -> Container {
         let folder = self.folders.folder(id);
-        let status = status(&record, &folder.history()?, task);
-        Ok(Container {
+        let status = status(&record, &folder.history(), task);
+        Container {
             id: id.clone(),
             name: record.setup.name,
             spec: record.setup.spec,
             resources: record.setup.resources,
             host_network: record.setup.host_network,
+            isolation: record.isolation,
             image_id: record.image_id,
             command: record.command,
             created_at: record.created_at,
@@ -63,7 +60,7 @@ impl Engine {
             health_plan: record.health,
             log_driver: record.setup.log_driver,
             log_path: Some(folder.log()),
-        })
+        }
     }
 
     /// One message for each container: containerd refuses to send a list longer than 16 MiB, which is reached with a

@@ -7,13 +7,14 @@ use containerd_client::services::v1::{Container as Stored, GetContainerRequest};
 use prost_types::Any;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
-use swarm_core::model::Labels;
+use swarm_core::model::{ContainerSpec, Labels, Mount, MountKind, VolumeMount};
 use swarm_core::worker::HealthPlan;
 
 use super::Engine;
 use super::client::unless_missing;
+use super::run::timestamp;
 use crate::spec::{ContainerId, ContainerSetup};
-use crate::{Error, Timestamp};
+use crate::{Error, Isolation, SIGTERM, Timestamp};
 
 const EXTENSION: &str = "swarm.container";
 /// containerd refuses a label whose key and value are longer together.
@@ -32,6 +33,8 @@ pub(crate) struct Record {
     /// Resolved from specification and image. `None` if the container's health is not checked.
     #[serde(default)]
     pub(crate) health: Option<HealthPlan>,
+    #[serde(default)]
+    pub(crate) isolation: Isolation,
 }
 
 impl Record {
@@ -57,15 +60,65 @@ impl Record {
     }
 
     /// `None` if the container was not made by this executor.
-    pub(crate) fn from_stored(stored: &Stored) -> Option<Result<Self, Error>> {
+    pub(crate) fn from_stored(stored: &Stored) -> Option<Self> {
         let extension = stored.extensions.get(EXTENSION)?;
-        Some(
-            Self::parse(&extension.value).map_err(|error| Error::Answer {
-                call: "get container",
-                reason: format!("record of {}: {error}", stored.id),
-            }),
-        )
+        Some(Self::parse(&extension.value).unwrap_or_else(|_| Self::salvage(stored)))
     }
+
+    /// Why the record cannot be read, if it cannot.
+    pub(crate) fn damage(stored: &Stored) -> Option<serde_json::Error> {
+        Self::parse(&stored.extensions.get(EXTENSION)?.value).err()
+    }
+
+    /// What containerd's own object shows: enough to list, adopt, stop and remove the container,
+    /// and to keep its volumes from being removed under it.
+    fn salvage(stored: &Stored) -> Self {
+        let bytes = stored.spec.as_ref().map_or(&[][..], |any| &any.value);
+        let oci: Value = serde_json::from_slice(bytes).unwrap_or_default();
+        let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
+        let list = |value: &Value| value.as_array().cloned().unwrap_or_default();
+        let spec = ContainerSpec {
+            image: stored.image.clone(),
+            labels: stored.labels.clone().into_iter().collect(),
+            mounts: list(&oci["mounts"])
+                .iter()
+                .filter_map(named_volume)
+                .collect(),
+            tty: oci["process"]["terminal"] == true,
+            ..ContainerSpec::default()
+        };
+        Self {
+            version: Self::VERSION,
+            setup: ContainerSetup {
+                spec,
+                name: stored.id.clone(),
+                ..ContainerSetup::default()
+            },
+            image_id: String::new(),
+            command: list(&oci["process"]["args"]).iter().map(text).collect(),
+            created_at: timestamp(stored.created_at),
+            stop_signal: SIGTERM,
+            cgroups_path: text(&oci["linux"]["cgroupsPath"]),
+            health: None,
+            isolation: Isolation {
+                apparmor_profile: text(&oci["process"]["apparmorProfile"]),
+                ..Isolation::default()
+            },
+        }
+    }
+}
+
+/// The volume that a mount of the runtime specification shows.
+fn named_volume(mount: &Value) -> Option<Mount> {
+    let directory = mount["source"].as_str()?.strip_suffix("/_data")?;
+    Some(Mount {
+        target: mount["destination"].as_str()?.to_owned(),
+        read_only: false,
+        kind: MountKind::Volume(VolumeMount {
+            source: directory.rsplit_once("/volumes/")?.1.to_owned(),
+            ..VolumeMount::default()
+        }),
+    })
 }
 
 /// Turns a record of the first format into one of the second. The first had a flat specification of the executor's own
@@ -142,7 +195,7 @@ impl Engine {
 
     pub(crate) async fn record(&self, id: &ContainerId) -> Result<Record, Error> {
         let stored = self.stored(id).await?;
-        Record::from_stored(&stored).ok_or_else(|| Error::NoSuchContainer { id: id.clone() })?
+        Record::from_stored(&stored).ok_or_else(|| Error::NoSuchContainer { id: id.clone() })
     }
 }
 
@@ -150,10 +203,7 @@ impl Engine {
 mod tests {
     use std::time::Duration;
 
-    use swarm_core::model::{
-        BindMount, ContainerSpec, Mount, MountKind, ResourceRequirements, Resources, TmpfsMount,
-        Ulimit, VolumeMount,
-    };
+    use swarm_core::model::{BindMount, ResourceRequirements, Resources, TmpfsMount, Ulimit};
 
     use super::*;
     use crate::LogRotation;
@@ -242,6 +292,7 @@ mod tests {
             stop_signal: 2,
             cgroups_path: "/swarm/c1".to_owned(),
             health: None,
+            isolation: Isolation::default(),
         }
     }
 

@@ -10,18 +10,16 @@ use containerd_client::services::v1::{
 };
 use containerd_client::types::Mount;
 use containerd_client::types::v1::{Process, Status as TaskStatus};
-use swarm_core::logs::{LogPlan, TagFields};
+use swarm_disk::Survives;
 use tonic::Code;
 
 use super::client::unless_missing;
 use super::record::Record;
-use super::{Engine, cgroup};
+use super::{Engine, cgroup, tolerate};
 use crate::executor::{Event, Exit};
-use crate::logs::forward::Origin;
-use crate::logs::shim::{LOG_SHIM_COMMAND, LogShimConfig};
 use crate::signal::SIGKILL;
-use crate::spec::{ContainerId, LogRotation, stop_grace_period};
-use crate::state::{ContainerFolder, History, write_file};
+use crate::spec::{ContainerId, stop_grace_period};
+use crate::state::{ContainerFolder, History};
 use crate::{Error, ImageReference, Timestamp, time};
 
 /// Between attempts to reach a containerd that is being restarted.
@@ -37,7 +35,7 @@ impl Engine {
         let _starting = self.containers.lock(id.as_str()).await;
         let record = self.record(id).await?;
         let folder = self.folders.folder(id);
-        let history = folder.history()?;
+        let history = folder.history();
         if history.exit.is_some() || history.closed {
             return Err(Error::Ended { id: id.clone() });
         }
@@ -59,7 +57,7 @@ impl Engine {
             Err(Error::Start { exit_code, message }) => {
                 cgroup::end_processes(id, &record.cgroups_path).await?;
                 self.memory.remove(id)?;
-                let exit = never_started(*exit_code, message, &folder)?;
+                let exit = never_started(*exit_code, message, &folder);
                 self.announce(Event::Exited {
                     id: id.clone(),
                     exit,
@@ -77,12 +75,18 @@ impl Engine {
         record: &Record,
         folder: &ContainerFolder,
     ) -> Result<u32, Error> {
-        self.create_task(id, record, folder).await?;
-        let started_at = Some(time::now());
-        folder.save_history(&History {
-            started_at,
+        let logger = self.prepare_start(id, record, folder).await;
+        self.create_task(id, record, logger.map_err(|error| refusal(&error))?)
+            .await?;
+        let started = History {
+            started_at: Some(time::now()),
             ..History::default()
-        })?;
+        };
+        // Without this on the disk, the container could be started a second time.
+        if let Err(error) = folder.save_history(&started, Survives::PowerCut) {
+            self.discard_task(id).await?;
+            return Err(refusal(&error));
+        }
         let start = StartRequest {
             container_id: id.to_string(),
             exec_id: String::new(),
@@ -100,10 +104,9 @@ impl Engine {
         &self,
         id: &ContainerId,
         record: &Record,
-        folder: &ContainerFolder,
+        logger: String,
     ) -> Result<(), Error> {
         let rootfs = self.snapshot_mounts(id).await?;
-        let logger = self.write_log_config(id, record, folder)?;
         let create = CreateTaskRequest {
             container_id: id.to_string(),
             rootfs,
@@ -133,53 +136,13 @@ impl Engine {
     }
 
     pub(crate) async fn snapshot_mounts(&self, id: &ContainerId) -> Result<Vec<Mount>, Error> {
-        let (snapshotter, key) = (self.config.snapshotter.clone(), id.to_string());
+        let (snapshotter, key) = (self.stored(id).await?.snapshotter, id.to_string());
         let request = self.api.request(MountsRequest { snapshotter, key });
         let response = self.api.snapshots().mounts(request).await;
         Ok(response
             .map_err(self.api.failed("snapshot mounts"))?
             .into_inner()
             .mounts)
-    }
-
-    /// The URI of the program that containerd starts beside the container to write its log.
-    fn write_log_config(
-        &self,
-        id: &ContainerId,
-        record: &Record,
-        folder: &ContainerFolder,
-    ) -> Result<String, Error> {
-        let setup = &record.setup;
-        let plan = LogPlan::of(setup.log_driver.as_ref())?;
-        let fields = TagFields {
-            id: id.as_str(),
-            name: &setup.name,
-            image: &setup.spec.image,
-        };
-        let tag = plan.tag(&fields).unwrap_or_default();
-        let mut attributes = plan.attributes(&setup.spec.labels, &setup.spec.env);
-        if plan.tag.is_some() {
-            attributes.insert("tag".to_owned(), tag.clone());
-        }
-        let config = LogShimConfig {
-            log: folder.log(),
-            rotation: rotation(&plan, setup.log.unwrap_or(self.config.log)),
-            origin: Origin {
-                id: id.to_string(),
-                name: setup.name.clone(),
-                image: setup.spec.image.clone(),
-                tag,
-                attributes,
-            },
-            target: plan.target,
-        };
-        let path = folder.log_shim_config();
-        let json = serde_json::to_vec(&config)
-            .map_err(|error| Error::file("write", &path)(error.into()))?;
-        write_file(&path, &json)?;
-        let program = percent_encode(&self.config.log_shim.to_string_lossy());
-        let argument = percent_encode(&path.to_string_lossy());
-        Ok(format!("binary://{program}?{LOG_SHIM_COMMAND}={argument}"))
     }
 
     /// If the runtime refused the container, the container has ended. Any other failure says nothing about the container.
@@ -228,7 +191,7 @@ impl Engine {
                 Err(error)
                     if is_dead_shim(&error)
                         && attempts > 0
-                        && !self.folders.folder(id).history()?.closed =>
+                        && !self.folders.folder(id).history().closed =>
                 {
                     attempts -= 1;
                     tokio::time::sleep(CLEANUP_DELAY).await;
@@ -249,7 +212,7 @@ impl Engine {
             exit: Some(exit),
             closed: true,
             ..
-        } = folder.history()?
+        } = folder.history()
         {
             return Ok(exit);
         }
@@ -264,7 +227,7 @@ impl Engine {
                 self.settle(id, response.exit_status, timestamp(response.exited_at))
                     .await
             }
-            None => ended_elsewhere(id, &folder.history()?),
+            None => ended_elsewhere(id, &folder.history()),
         }
     }
 
@@ -278,7 +241,7 @@ impl Engine {
     ) -> Result<Exit, Error> {
         let _settling = self.containers.lock(id.as_str()).await;
         let folder = self.folders.folder(id);
-        let mut history = folder.history()?;
+        let mut history = folder.history();
         let exit = if let Some(exit) = history.exit.clone() {
             exit
         } else if history.started_at.is_none() {
@@ -294,7 +257,7 @@ impl Engine {
                 error: None,
             };
             history.exit = Some(exit.clone());
-            folder.save_history(&history)?;
+            folder.note_history(history.clone());
             if oom_killed {
                 self.announce(Event::OutOfMemory { id: id.clone() });
             }
@@ -308,7 +271,7 @@ impl Engine {
             self.delete_task(id).await?;
             self.memory.remove(id)?;
             history.closed = true;
-            folder.save_history(&history)?;
+            folder.note_history(history);
         }
         Ok(exit)
     }
@@ -350,7 +313,8 @@ impl Engine {
     pub(crate) async fn discard_task(&self, id: &ContainerId) -> Result<(), Error> {
         self.kill_if_running(id, SIGKILL).await?;
         self.delete_task(id).await?;
-        self.folders.folder(id).save_history(&History::default())
+        self.folders.folder(id).note_history(History::default());
+        Ok(())
     }
 
     /// A container that does not run needs no signal, and one whose shim died is being killed by containerd.
@@ -386,11 +350,12 @@ impl Engine {
 
     pub(crate) async fn delete(&self, id: &ContainerId, force: bool) -> Result<(), Error> {
         let looking = self.containers.lock(id.as_str()).await;
-        if let Err(gone @ Error::NoSuchContainer { .. }) = self.stored(id).await {
+        let stored = self.stored(id).await;
+        if let Err(Error::NoSuchContainer { .. }) = stored {
             // An earlier deletion may have been interrupted after containerd's object was gone.
-            self.remove_files(id).await?;
-            return Err(gone);
+            self.remove_files(id, &self.config.snapshotter).await?;
         }
+        let snapshotter = stored?.snapshotter;
         let record = self.record(id).await?;
         drop(looking);
         if let Some(task) = self.task(id).await?
@@ -408,13 +373,16 @@ impl Engine {
         self.delete_task(id).await?;
         cgroup::end_processes(id, &record.cgroups_path).await?;
         if let Ok(reference) = ImageReference::parse(&record.setup.spec.image) {
-            self.touch_image(&reference).await?;
+            tolerate(
+                "note the use of an image",
+                self.touch_image(&reference).await,
+            )?;
         }
         // After this step containerd can no longer end anything that belongs to the container.
         let delete = DeleteContainerRequest { id: id.to_string() };
         unless_missing(self.api.containers().delete(self.api.request(delete)).await)
             .map_err(self.api.failed("delete container"))?;
-        self.remove_files(id).await?;
+        self.remove_files(id, &snapshotter).await?;
         let foreign = self.foreign_volumes(&record.setup.spec)?;
         let _mounting = self.lock_volumes(&foreign).await;
         self.unmount_unused(&foreign).await;
@@ -424,32 +392,29 @@ impl Engine {
     }
 }
 
-/// The rotation that the log driver asks for, and the node's where it says nothing.
-fn rotation(plan: &LogPlan, default: LogRotation) -> LogRotation {
-    LogRotation {
-        max_size_bytes: match plan.max_size {
-            None => default.max_size_bytes,
-            Some(size) => Some(size).filter(|size| *size > 0),
-        },
-        max_files: plan.max_files.unwrap_or(default.max_files),
-    }
-}
-
 /// Records that the container could not be started. It is not tried again.
-fn never_started(code: u32, message: &str, folder: &ContainerFolder) -> Result<Exit, Error> {
+fn never_started(code: u32, message: &str, folder: &ContainerFolder) -> Exit {
     let exit = Exit {
         code,
         at: time::now(),
         oom_killed: false,
         error: Some(message.to_owned()),
     };
-    folder.save_history(&History {
+    folder.note_history(History {
         started_at: None,
         exit: Some(exit.clone()),
         closed: true,
         ..History::default()
-    })?;
-    Ok(exit)
+    });
+    exit
+}
+
+/// A start that fails on the host ends the container, so that its task can run on another node.
+fn refusal(error: &Error) -> Error {
+    Error::Start {
+        exit_code: 128,
+        message: error.to_string(),
+    }
 }
 
 /// The connection between containerd and a shim that is gone, or what is left when it has been cleared
@@ -485,23 +450,13 @@ pub(crate) fn timestamp(time: Option<prost_types::Timestamp>) -> Timestamp {
     time.map_or_else(time::now, |time| time::from_parts(time.seconds, time.nanos))
 }
 
-/// Encodes every byte that has a meaning in a URI.
-fn percent_encode(text: &str) -> String {
-    let encode = |byte: u8| {
-        if byte.is_ascii_alphanumeric() || b"/._-~".contains(&byte) {
-            char::from(byte).to_string()
-        } else {
-            format!("%{byte:02X}")
-        }
-    };
-    text.bytes().map(encode).collect()
-}
-
 /// Whether containerd still has what an agent left that ended in the middle of making the same task. It makes the task after all, or cleans up.
 fn is_interrupted(status: &tonic::Status) -> bool {
     // The cleaning may also remove the folder that the new attempt has made.
     let has = |text| status.message().contains(text);
-    let is_about_folder = has("failed to start shim");
+    // containerd 2 gives only the path. The runtime's own errors may name it as well.
+    let names_bundle = has("io.containerd.runtime.v2.task") && !has("failed to create shim task");
+    let is_about_folder = has("failed to start shim") || names_bundle;
     status.code() == Code::AlreadyExists
         || (is_about_folder && (has("file exists") || has("no such file or directory")))
 }
@@ -535,10 +490,11 @@ mod tests {
     }
 
     #[test]
-    fn paths_are_encoded_for_the_logger_uri() {
-        assert_eq!(
-            percent_encode("/a b/ü?x=1&y#%"),
-            "/a%20b/%C3%BC%3Fx%3D1%26y%23%25"
-        );
+    fn the_remains_of_an_interrupted_start_are_recognised_with_containerd_2() {
+        let bundle = "/run/containerd/io.containerd.runtime.v2.task/swarm/c1";
+        let interrupted = |message| is_interrupted(&tonic::Status::unknown(message));
+        assert!(interrupted(format!("mkdir {bundle}: file exists")));
+        let refusal = format!("failed to create shim task: {bundle}/a: no such file or directory");
+        assert!(!interrupted(refusal));
     }
 }

@@ -7,13 +7,13 @@ use std::time::Duration;
 use containerd_client::events::TaskExit;
 use containerd_client::services::v1::{PublishRequest, SubscribeRequest};
 use containerd_client::types::Envelope;
-use containerd_client::types::v1::Status as TaskStatus;
+use containerd_client::types::v1::{Process, Status as TaskStatus};
 use prost::Message;
 use prost_types::Any;
 use tokio::sync::Notify;
 
 use super::run::timestamp;
-use super::{Engine, cgroup};
+use super::{Engine, cgroup, tolerate};
 use crate::executor::Event;
 use crate::spec::ContainerId;
 use crate::{Error, time};
@@ -148,37 +148,42 @@ impl Engine {
             let Ok(id) = ContainerId::new(stored.id) else {
                 continue;
             };
-            match tasks.remove(id.as_str()) {
-                Some(task) if task.status() == TaskStatus::Stopped => {
-                    let at = timestamp(task.exited_at);
-                    match self.settle(&id, task.exit_status, at).await {
-                        Err(Error::NotRunning { .. }) => {
-                            let _undoing = self.containers.lock(id.as_str()).await;
-                            self.discard_task(&id).await?;
-                        }
-                        settled => drop(settled?),
-                    }
-                }
-                Some(task) if task.status() == TaskStatus::Created => {
-                    self.undo_start(&id).await?;
-                }
-                Some(_) => self.adopt(&id).await?,
-                None => self.close(&id).await?,
-            }
+            let resynced = self.resync_one(&id, tasks.remove(id.as_str())).await;
+            tolerate(&format!("update the state of container {id}"), resynced)?;
         }
         Ok(())
     }
 
+    async fn resync_one(&self, id: &ContainerId, task: Option<Process>) -> Result<(), Error> {
+        match task {
+            Some(task) if task.status() == TaskStatus::Stopped => {
+                let at = timestamp(task.exited_at);
+                match self.settle(id, task.exit_status, at).await {
+                    Err(Error::NotRunning { .. }) => {
+                        let _undoing = self.containers.lock(id.as_str()).await;
+                        self.discard_task(id).await
+                    }
+                    settled => settled.map(drop),
+                }
+            }
+            Some(task) if task.status() == TaskStatus::Created => self.undo_start(id).await,
+            Some(_) => {
+                self.adopt(id).await;
+                Ok(())
+            }
+            None => self.close(id).await,
+        }
+    }
+
     /// Records the start of a running container if the agent died before it could do so.
-    async fn adopt(&self, id: &ContainerId) -> Result<(), Error> {
+    async fn adopt(&self, id: &ContainerId) {
         let _adopting = self.containers.lock(id.as_str()).await;
         let folder = self.folders.folder(id);
-        let mut history = folder.history()?;
-        if history.started_at.is_none() {
+        let mut history = folder.history();
+        if history.started_at.is_none() && folder.exists() {
             history.started_at = Some(time::now());
-            folder.save_history(&history)?;
+            folder.note_history(history);
         }
-        Ok(())
     }
 
     /// Removes a task that was made but never started, because the agent died in between. The container can be started
@@ -200,12 +205,12 @@ impl Engine {
     pub(crate) async fn close(&self, id: &ContainerId) -> Result<(), Error> {
         let _closing = self.containers.lock(id.as_str()).await;
         let folder = self.folders.folder(id);
-        let mut history = folder.history()?;
+        let mut history = folder.history();
         if history.started_at.is_some() && !history.closed && self.task(id).await?.is_none() {
             cgroup::end_processes(id, &self.record(id).await?.cgroups_path).await?;
             self.memory.remove(id)?;
             history.closed = true;
-            folder.save_history(&history)?;
+            folder.note_history(history);
         }
         Ok(())
     }

@@ -8,33 +8,53 @@ use containerd_client::services::v1::{DeleteRequest, ListRequest};
 
 use super::client::unless_missing;
 use super::pull::LEASE_LABEL;
-use super::{Engine, cgroup, shims};
+use super::record::Record;
+use super::{Engine, cgroup, shims, tolerate};
 use crate::Error;
 use crate::spec::ContainerId;
 
 impl Engine {
+    /// Replaces the histories that a power cut has damaged, and reports damaged records.
+    pub(crate) async fn repair(&self) -> Result<(), Error> {
+        for stored in self.stored_containers().await? {
+            if let Some(error) = Record::damage(&stored) {
+                tracing::warn!(
+                    container = %stored.id, %error,
+                    "cannot read the container's record in containerd: it has no health check and is stopped with SIGTERM"
+                );
+            }
+            if Record::from_stored(&stored).is_some()
+                && let Ok(id) = ContainerId::new(stored.id)
+            {
+                self.folders.folder(&id).repair();
+            }
+        }
+        Ok(())
+    }
+
+    /// What cannot be removed now stays until the next start.
     pub(crate) async fn sweep(&self) -> Result<(), Error> {
-        self.sweep_leases().await?;
+        tolerate("remove a lease", self.sweep_leases().await)?;
         let containers = self.stored_containers().await?;
         let known: BTreeSet<&str> = containers.iter().map(|stored| stored.id.as_str()).collect();
-        self.sweep_tasks(&known).await?;
+        tolerate("remove a task", self.sweep_tasks(&known).await)?;
         let used: BTreeSet<&str> = containers
             .iter()
             .map(|stored| stored.snapshot_key.as_str())
             .collect();
-        self.sweep_snapshots(&used).await?;
+        tolerate("list snapshots", self.sweep_snapshots(&used).await)?;
         for id in self.folders.ids()? {
             if !known.contains(id.as_str()) {
                 tracing::info!(container = %id, "removing the folder of a container that is gone");
-                self.folders.folder(&id).remove()?;
+                tolerate("remove a directory", self.folders.folder(&id).remove())?;
             }
         }
         for id in self.memory.ids()? {
             if !known.contains(id.as_str()) {
-                self.memory.remove(&id)?;
+                tolerate("remove secrets", self.memory.remove(&id))?;
             }
         }
-        self.sweep_pipes()
+        tolerate("remove pipes", self.sweep_pipes())
     }
 
     async fn sweep_leases(&self) -> Result<(), Error> {
@@ -97,7 +117,8 @@ impl Engine {
         }
         for key in unused {
             tracing::info!(snapshot = %key, "removing a snapshot nobody uses");
-            self.remove_snapshot(&key).await?;
+            let removed = self.remove_snapshot(&self.config.snapshotter, &key).await;
+            tolerate("remove a snapshot", removed)?;
         }
         Ok(())
     }

@@ -1,6 +1,8 @@
 //! Unpacks layers into snapshots, one on top of the other. A state is named by its chain ID, so images
 //! share what they have in common, and a state that exists is never unpacked again.
 
+use std::path::PathBuf;
+
 use containerd_client::services::v1::ApplyRequest;
 use containerd_client::services::v1::snapshots::{
     CommitSnapshotRequest, PrepareSnapshotRequest, RemoveSnapshotRequest, StatSnapshotRequest,
@@ -9,8 +11,9 @@ use containerd_client::types::{Descriptor, Mount};
 use oci_client::manifest::OciDescriptor;
 use tonic::Code;
 
-use super::Engine;
 use super::client::unless_missing;
+use super::{Engine, joined};
+use crate::sync::sync_tree;
 use crate::{Error, ImageReference, PullStep};
 
 pub(crate) const EXTRACT_PREFIX: &str = "extract-";
@@ -66,7 +69,7 @@ impl Engine {
             Err(error) => Err(error),
         };
         if committed.is_err() {
-            self.remove_snapshot(&key).await?;
+            self.remove_snapshot(&self.config.snapshotter, &key).await?;
         }
         committed
     }
@@ -80,6 +83,7 @@ impl Engine {
         lease: &str,
     ) -> Result<(), Error> {
         let mounts = self.prepare(parent, key, lease).await?;
+        let directory = writable_directory(&mounts);
         let descriptor = Descriptor {
             media_type: layer.media_type.clone(),
             digest: layer.digest.clone(),
@@ -89,19 +93,14 @@ impl Engine {
         let apply = ApplyRequest {
             diff: Some(descriptor),
             mounts,
+            sync_fs: true,
             ..ApplyRequest::default()
         };
-        let applied = self
-            .api
-            .diff()
-            .apply(self.api.leased(apply, lease))
-            .await
-            .map_err(self.api.failed("unpack layer"))?
-            .into_inner()
-            .applied
-            .unwrap_or_default();
+        let applied = self.api.diff().apply(self.api.leased(apply, lease)).await;
+        let applied = applied.map_err(self.api.failed("unpack layer"))?;
+        let applied = applied.into_inner().applied.unwrap_or_default();
         if applied.digest == diff_id {
-            return Ok(());
+            return sync_layer(directory).await;
         }
         let (layer, found) = (&layer.digest, applied.digest);
         Err(Error::Answer {
@@ -141,20 +140,40 @@ impl Engine {
             .await
         {
             Ok(_) => Ok(()),
-            Err(status) if status.code() == Code::AlreadyExists => self.remove_snapshot(key).await,
+            Err(status) if status.code() == Code::AlreadyExists => {
+                self.remove_snapshot(&self.config.snapshotter, key).await
+            }
             Err(status) => Err(self.api.failed("commit snapshot")(status)),
         }
     }
 
     /// Succeeds as well if there is no such snapshot.
-    pub(crate) async fn remove_snapshot(&self, key: &str) -> Result<(), Error> {
-        let snapshotter = self.config.snapshotter.clone();
+    pub(crate) async fn remove_snapshot(&self, snapshotter: &str, key: &str) -> Result<(), Error> {
         let request = RemoveSnapshotRequest {
-            snapshotter,
+            snapshotter: snapshotter.to_owned(),
             key: key.to_owned(),
         };
         unless_missing(self.api.snapshots().remove(self.api.request(request)).await)
             .map_err(self.api.failed("remove snapshot"))?;
         Ok(())
     }
+}
+
+/// Where the files of a snapshot go, if that is a directory which this process can see.
+fn writable_directory(mounts: &[Mount]) -> Option<PathBuf> {
+    let mount = mounts.first()?;
+    let mut options = mount.options.iter();
+    let upper = options.find_map(|option| option.strip_prefix("upperdir="));
+    Some(PathBuf::from(upper.unwrap_or(&mount.source)))
+        .filter(|path| path.is_absolute() && path.is_dir())
+}
+
+/// containerd records a layer as complete while its files are only in the page cache, and after a
+/// power cut they are empty for good. Early releases of 1.6 and 1.7 ignore `sync_fs`.
+async fn sync_layer(directory: Option<PathBuf>) -> Result<(), Error> {
+    let Some(directory) = directory else {
+        return Ok(());
+    };
+    let sync = move || sync_tree(&directory).map_err(Error::file("sync", &directory));
+    joined(tokio::task::spawn_blocking(sync)).await
 }

@@ -5,8 +5,9 @@ use std::collections::BTreeMap;
 use serde_json::{Map, Value, json};
 use swarm_core::model::{ResourceRequirements, SeccompMode};
 
-use super::{Prepared, seccomp, seccomp_profile};
+use super::{Prepared, mounts, seccomp, seccomp_profile};
 use crate::Error;
+use crate::host::{HostFeatures, Limit};
 use crate::spec::ContainerSetup;
 
 /// CFS period Docker uses for `--cpus`, in microseconds.
@@ -53,57 +54,73 @@ pub(crate) fn linux(
     prepared: &Prepared,
     capabilities: &[&str],
 ) -> Result<Value, Error> {
-    let defaults = DEFAULT_SYSCTLS.into_iter().filter(|_| !setup.host_network);
+    let host = &prepared.host;
+    // A prepared namespace has its settings already, and they may be the user's.
+    let defaults = DEFAULT_SYSCTLS
+        .into_iter()
+        .filter(|_| setup.netns.is_none());
+    let thermal = host.thermal_paths.iter().map(String::as_str);
     let mut sysctls: BTreeMap<&str, &str> = defaults.collect();
     let own = setup.spec.sysctls.iter();
     sysctls.extend(own.map(|(name, value)| (name.as_str(), value.as_str())));
     let mut linux = json!({
         "cgroupsPath": prepared.cgroups_path,
-        "namespaces": namespaces(setup),
-        "resources": resources(&setup.resources, prepared.swap_accounting),
+        "namespaces": namespaces(setup, host),
+        "resources": resources(&setup.resources, host)?,
         "sysctl": sysctls,
-        "maskedPaths": MASKED_PATHS,
+        "maskedPaths": MASKED_PATHS.into_iter().chain(thermal).collect::<Vec<_>>(),
         "readonlyPaths": READONLY_PATHS,
     });
+    if let Some(propagation) = mounts::root_propagation(&prepared.mounts) {
+        linux["rootfsPropagation"] = json!(propagation);
+    }
     let privileges = &setup.spec.privileges;
     match privileges.seccomp {
         SeccompMode::Default => linux["seccomp"] = seccomp::profile(capabilities),
         SeccompMode::Unconfined => {}
         SeccompMode::Custom => {
             let profile = privileges.seccomp_profile.bytes();
-            linux["seccomp"] = seccomp_profile::read(profile, capabilities, &prepared.kernel)?;
+            linux["seccomp"] = seccomp_profile::read(profile, capabilities, &host.kernel)?;
         }
     }
     Ok(linux)
 }
 
-fn namespaces(setup: &ContainerSetup) -> Value {
+/// As with Docker, a container sees its own cgroup as the root only with cgroup v2. With v1 the
+/// runtime gets the same effect by bind mounts.
+fn namespaces(setup: &ContainerSetup, host: &HostFeatures) -> Value {
     let network = match &setup.netns {
         Some(path) => json!({ "type": "network", "path": path }),
         None => json!({ "type": "network" }),
     };
-    json!([{ "type": "mount" }, network, { "type": "uts" }, { "type": "pid" }, { "type": "ipc" }])
+    let kinds = ["mount", "uts", "pid", "ipc"].into_iter();
+    let kinds = kinds.chain(host.cgroup_v2.then_some("cgroup"));
+    let new = kinds.map(|kind| json!({ "type": kind }));
+    [network].into_iter().chain(new).collect()
 }
 
 /// Zero is no limit everywhere.
-fn resources(wanted: &ResourceRequirements, swap_accounting: bool) -> Value {
+fn resources(wanted: &ResourceRequirements, host: &HostFeatures) -> Result<Value, Error> {
+    if matches!(wanted.memory_swappiness, Some(0..)) && !host.has_swappiness() {
+        return Err(Error::NoSwappiness);
+    }
     let mut value = Map::new();
     value.insert("devices".to_owned(), devices());
     let nano_cpus = wanted.limits.nano_cpus;
-    if nano_cpus > 0 {
+    if nano_cpus > 0 && host.has(Limit::Cpu) {
         let quota = nano_cpus / (NANOS_PER_CPU / CPU_PERIOD_MICROSECONDS);
         let quota = quota.max(MIN_QUOTA_MICROSECONDS);
         let cpu = json!({ "period": CPU_PERIOD_MICROSECONDS, "quota": quota });
         value.insert("cpu".to_owned(), cpu);
     }
-    let memory = memory(wanted, swap_accounting);
-    if !memory.is_empty() {
+    let memory = memory(wanted, host.has(Limit::Swap));
+    if !memory.is_empty() && host.has(Limit::Memory) {
         value.insert("memory".to_owned(), Value::Object(memory));
     }
-    if wanted.pids_limit > 0 {
+    if wanted.pids_limit > 0 && host.has(Limit::Pids) {
         value.insert("pids".to_owned(), json!({ "limit": wanted.pids_limit }));
     }
-    Value::Object(value)
+    Ok(Value::Object(value))
 }
 
 fn memory(wanted: &ResourceRequirements, swap_accounting: bool) -> Map<String, Value> {
@@ -147,9 +164,61 @@ fn devices() -> Value {
 mod tests {
     use super::*;
 
+    fn without(wanted: &ResourceRequirements, missing: &[Limit]) -> Value {
+        let host = HostFeatures {
+            missing_limits: missing.iter().copied().collect(),
+            ..HostFeatures::default()
+        };
+        resources(wanted, &host).unwrap()
+    }
+
+    #[test]
+    fn limits_without_their_controller_are_left_out() {
+        let mut wanted = ResourceRequirements::default();
+        wanted.limits.nano_cpus = 1;
+        wanted.limits.memory_bytes = 100;
+        wanted.reservations.memory_bytes = 50;
+        wanted.pids_limit = 5;
+        for (limit, key) in [
+            (Limit::Memory, "memory"),
+            (Limit::Cpu, "cpu"),
+            (Limit::Pids, "pids"),
+        ] {
+            let mut expected = without(&wanted, &[]);
+            expected.as_object_mut().unwrap().remove(key).unwrap();
+            assert_eq!(without(&wanted, &[limit]), expected);
+        }
+    }
+
+    #[test]
+    fn a_swappiness_is_refused_with_cgroup_v2() {
+        let wanted = ResourceRequirements {
+            memory_swappiness: Some(0),
+            ..ResourceRequirements::default()
+        };
+        let host = HostFeatures {
+            cgroup_v2: true,
+            ..HostFeatures::default()
+        };
+        assert!(matches!(
+            resources(&wanted, &host),
+            Err(Error::NoSwappiness)
+        ));
+    }
+
+    #[test]
+    fn the_sysctls_of_a_prepared_network_namespace_are_not_overwritten() {
+        let setup = ContainerSetup {
+            netns: Some("/run/swarm/netns/t1".into()),
+            ..ContainerSetup::default()
+        };
+        let linux = linux(&setup, &crate::oci::tests::prepared(), &[]).unwrap();
+        assert_eq!(linux["sysctl"], json!({}));
+    }
+
     #[test]
     fn limits_become_cgroup_values() {
-        let none = resources(&ResourceRequirements::default(), true);
+        let none = without(&ResourceRequirements::default(), &[]);
         assert_eq!(
             none.as_object().unwrap().len(),
             1,
@@ -158,13 +227,16 @@ mod tests {
         let mut wanted = ResourceRequirements::default();
         wanted.limits.nano_cpus = 1;
         wanted.limits.memory_bytes = 100;
-        let tiny = resources(&wanted, true);
+        let tiny = without(&wanted, &[]);
         assert_eq!(tiny["cpu"]["quota"], 1000);
         assert_eq!(tiny["memory"], json!({ "limit": 100, "swap": 200 }));
-        assert_eq!(resources(&wanted, false)["memory"], json!({ "limit": 100 }));
+        assert_eq!(
+            without(&wanted, &[Limit::Swap])["memory"],
+            json!({ "limit": 100 })
+        );
         for (swap, both) in [(0, 100), (50, 150), (-1, -1)] {
             wanted.swap_bytes = Some(swap);
-            assert_eq!(resources(&wanted, true)["memory"]["swap"], both, "{swap}");
+            assert_eq!(without(&wanted, &[])["memory"]["swap"], both, "{swap}");
         }
     }
 

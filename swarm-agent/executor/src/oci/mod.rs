@@ -10,6 +10,9 @@
 //! | namespaces, cgroup, devices, kernel parameters | `linux::linux` |
 //! | files and folders | `mounts::all` |
 
+#[cfg(test)]
+#[cfg(target_arch = "x86_64")]
+mod dockerd_test;
 pub(crate) mod linux;
 pub(crate) mod mounts;
 pub(crate) mod process;
@@ -19,8 +22,9 @@ mod seccomp_profile;
 use std::path::PathBuf;
 
 use serde_json::{Value, json};
-use swarm_core::model::ContainerSpec;
+use swarm_core::model::{ContainerSpec, Ulimit};
 
+use crate::host::HostFeatures;
 use crate::image::ImageDefaults;
 use crate::spec::{ContainerId, ContainerSetup};
 use crate::user::ResolvedUser;
@@ -37,10 +41,11 @@ pub(crate) struct Prepared {
     pub(crate) hosts_file: PathBuf,
     pub(crate) resolv_conf_file: PathBuf,
     pub(crate) cgroups_path: String,
-    /// The kernel can limit swap; without it a swap limit makes runc fail.
-    pub(crate) swap_accounting: bool,
-    /// The kernel's release, as `uname -r` prints it.
-    pub(crate) kernel: String,
+    pub(crate) host: HostFeatures,
+    /// Empty: the runtime sets none.
+    pub(crate) apparmor_profile: &'static str,
+    /// The node's ulimits. Of two with one name, the later one counts.
+    pub(crate) default_ulimits: Vec<Ulimit>,
     /// The program that runs as process 1 of containers with `--init`.
     pub(crate) init_binary: PathBuf,
 }
@@ -62,7 +67,7 @@ pub(crate) fn build(
 ) -> Result<Value, Error> {
     let spec = &setup.spec;
     let mut args = process::arguments(spec, image)?;
-    let mut mounts = mounts::all(prepared)?;
+    let mut mounts = mounts::all(prepared, spec.read_only)?;
     if spec.init == Some(true) {
         args.splice(0..0, [init::TARGET.to_owned(), "--".to_owned()]);
         mounts.push(mounts::bind(
@@ -74,7 +79,7 @@ pub(crate) fn build(
     let capabilities = process::capabilities(&spec.capability_add, &spec.capability_drop)?;
     Ok(json!({
         "ociVersion": "1.0.2",
-        "process": process::process(id, spec, image, &prepared.user, &args, &capabilities)?,
+        "process": process::process(id, spec, image, prepared, &args, &capabilities)?,
         "root": { "path": "rootfs", "readonly": spec.read_only },
         "hostname": hostname(id, spec),
         "mounts": mounts,
@@ -85,7 +90,7 @@ pub(crate) fn build(
 #[cfg(test)]
 pub(crate) mod tests {
     use oci_spec::runtime::Spec;
-    use swarm_core::model::{ResourceRequirements, Resources, Ulimit};
+    use swarm_core::model::{ResourceRequirements, Resources};
 
     use super::*;
 
@@ -94,15 +99,16 @@ pub(crate) mod tests {
             user: ResolvedUser {
                 uid: 0,
                 gid: 0,
-                additional_gids: vec![],
+                additional_gids: vec![0],
             },
             mounts: vec![],
             hostname_file: "/state/hostname".into(),
             hosts_file: "/state/hosts".into(),
             resolv_conf_file: "/state/resolv.conf".into(),
             cgroups_path: "/swarm/c1".into(),
-            swap_accounting: true,
-            kernel: "6.1.0".into(),
+            host: HostFeatures::default(),
+            apparmor_profile: "",
+            default_ulimits: vec![],
             init_binary: "/state/swarm-init".into(),
         }
     }
@@ -189,6 +195,27 @@ pub(crate) mod tests {
     }
 
     #[test]
+    fn a_modern_host_adds_a_cgroup_namespace_and_an_apparmor_profile() {
+        let thermal = "/sys/devices/system/cpu/cpu0/thermal_throttle";
+        let document = |prepared| build(&id(), &ContainerSetup::default(), &image(), &prepared);
+        let mut modern = prepared();
+        modern.host.cgroup_v2 = true;
+        modern.host.thermal_paths = vec![thermal.to_owned()];
+        modern.apparmor_profile = "swarm-default";
+        let mut expected = document(prepared()).unwrap();
+        assert_eq!(expected["process"].get("apparmorProfile"), None);
+        expected["process"]["apparmorProfile"] = json!("swarm-default");
+        for (list, added) in [
+            ("namespaces", json!({ "type": "cgroup" })),
+            ("maskedPaths", json!(thermal)),
+        ] {
+            expected["linux"][list].as_array_mut().unwrap().push(added);
+        }
+        assert_eq!(document(modern).unwrap(), expected);
+        assert_only_known_keys(&expected);
+    }
+
+    #[test]
     fn every_option_is_found_in_the_runtime_specification() {
         let spec = ContainerSpec {
             hostname: "web".into(),
@@ -243,11 +270,6 @@ pub(crate) mod tests {
         assert_eq!(
             process["rlimits"],
             json!([{ "type": "RLIMIT_NOFILE", "soft": 10, "hard": u64::MAX }])
-        );
-        assert_eq!(
-            process["capabilities"].get("effective"),
-            None,
-            "a non-root user has none"
         );
         let linux = &document["linux"];
         assert_eq!(

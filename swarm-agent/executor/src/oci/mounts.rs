@@ -74,7 +74,7 @@ const FIXED: [(&str, &str, &str, &[&str]); 7] = [
 ];
 
 /// The mounts in the order the runtime makes them: parents before children.
-pub(crate) fn all(prepared: &Prepared) -> Result<Vec<OciMount>, Error> {
+pub(crate) fn all(prepared: &Prepared, read_only: bool) -> Result<Vec<OciMount>, Error> {
     let mut users = prepared.mounts.clone();
     // Stable, so siblings stay in the user's order.
     users.sort_by_key(|mount| mount.destination.matches('/').count());
@@ -91,11 +91,24 @@ pub(crate) fn all(prepared: &Prepared) -> Result<Vec<OciMount>, Error> {
         (&prepared.hostname_file, "/etc/hostname"),
         (&prepared.hosts_file, "/etc/hosts"),
     ] {
-        result.push(bind(file, target, &["rbind", "rprivate"]));
+        let mut mount = bind(file, target, &["rbind", "rprivate"]);
+        mount.options.extend(read_only.then(|| "ro".to_owned()));
+        result.push(mount);
+    }
+    if users.iter().any(|mount| mount.destination == "/dev") {
+        result.retain(|mount| !mount.destination.starts_with("/dev/"));
     }
     result.retain(|mount| !targets.contains(&mount.destination));
     result.extend(users);
     Ok(result)
+}
+
+/// The propagation that the container's root needs, or mounts would not propagate through it.
+pub(crate) fn root_propagation(mounts: &[OciMount]) -> Option<&'static str> {
+    let options = || mounts.iter().flat_map(|mount| &mount.options);
+    let has = |mode| options().any(|option| option.ends_with(mode));
+    let shared = has("shared").then_some("shared");
+    shared.or_else(|| has("slave").then_some("rslave"))
 }
 
 fn fixed((target, kind, source, options): &(&str, &'static str, &str, &[&str])) -> OciMount {
@@ -266,7 +279,7 @@ mod tests {
             volume("/etc/hosts", "/3"),
             of_user(&shm, Path::new("")),
         ];
-        let mounts = all(&prepared).unwrap();
+        let mounts = all(&prepared, false).unwrap();
         let tail: Vec<&str> = mounts
             .iter()
             .map(|m| m.destination.as_str())
@@ -291,11 +304,20 @@ mod tests {
     }
 
     #[test]
+    fn a_users_dev_replaces_everything_below_it() {
+        let mut prepared = prepared();
+        prepared.mounts = vec![volume("/dev", "/dev")];
+        let mut mounts = all(&prepared, false).unwrap();
+        mounts.retain(|mount| mount.destination.starts_with("/dev"));
+        assert_eq!(mounts, prepared.mounts);
+    }
+
+    #[test]
     fn the_same_place_twice_is_refused() {
         let mut prepared = prepared();
         prepared.mounts = vec![volume("/x", "/1"), volume("//x/.", "/2")];
         assert_eq!(
-            all(&prepared).unwrap_err().to_string(),
+            all(&prepared, false).unwrap_err().to_string(),
             "Duplicate mount point: /x"
         );
     }

@@ -1,9 +1,12 @@
 //! The process of a container: arguments, environment, user, capabilities, limits, with Docker's
 //! rules for what the image says and what the caller overrides.
 
+use std::collections::BTreeMap;
+
 use serde_json::{Value, json};
 use swarm_core::model::{ContainerSpec, ULIMITS, Ulimit};
 
+use super::Prepared;
 use crate::Error;
 use crate::image::ImageDefaults;
 use crate::spec::ContainerId;
@@ -165,42 +168,42 @@ pub(crate) fn process(
     id: &ContainerId,
     spec: &ContainerSpec,
     image: &ImageDefaults,
-    user: &ResolvedUser,
+    prepared: &Prepared,
     args: &[String],
     capabilities: &[&str],
 ) -> Result<Value, Error> {
     let workdir = [spec.dir.as_str(), &image.workdir, "/"];
     let workdir = workdir.into_iter().find(|dir| !dir.is_empty());
-    let limits = spec.ulimits.iter().map(rlimit);
-    Ok(json!({
+    let limits = prepared.default_ulimits.iter().chain(&spec.ulimits);
+    let limits = limits.map(|limit| (limit.name.to_ascii_lowercase(), limit));
+    let limits = limits.collect::<BTreeMap<_, _>>().into_values().map(rlimit);
+    let mut process = json!({
         "terminal": spec.tty,
-        "user": user_value(user),
+        "user": user_value(&prepared.user),
         "args": args,
         "env": environment(id, spec, image),
         "cwd": workdir,
-        "capabilities": capability_sets(user.uid, capabilities),
+        "capabilities": capability_sets(capabilities),
         "noNewPrivileges": spec.privileges.no_new_privileges,
         "rlimits": limits.collect::<Result<Vec<_>, _>>()?,
+        // Also if it is 0: otherwise the process would inherit the -998 of containerd's shim.
         "oomScoreAdj": spec.oom_score_adj,
-    }))
+    });
+    if !prepared.apparmor_profile.is_empty() {
+        process["apparmorProfile"] = json!(prepared.apparmor_profile);
+    }
+    Ok(process)
 }
 
 pub(crate) fn user_value(user: &ResolvedUser) -> Value {
-    let mut value = json!({ "uid": user.uid, "gid": user.gid });
-    if !user.additional_gids.is_empty() {
-        value["additionalGids"] = json!(user.additional_gids);
-    }
-    value
+    json!({ "uid": user.uid, "gid": user.gid, "additionalGids": user.additional_gids })
 }
 
-/// Only root has them at once; another user gets the bounding set, as execve(2) would leave it.
+/// The same for every user: execve(2) takes them from all but root, except for what the file's own
+/// capabilities grant, and with no-new-privileges it grants only what was permitted before.
 /// Never ambient or inheritable: a container's processes would hand them on (CVE-2022-24769).
-pub(crate) fn capability_sets(uid: u32, capabilities: &[&str]) -> Value {
-    if uid == 0 {
-        json!({ "bounding": capabilities, "effective": capabilities, "permitted": capabilities })
-    } else {
-        json!({ "bounding": capabilities })
-    }
+fn capability_sets(capabilities: &[&str]) -> Value {
+    json!({ "bounding": capabilities, "effective": capabilities, "permitted": capabilities })
 }
 
 fn rlimit(ulimit: &Ulimit) -> Result<Value, Error> {

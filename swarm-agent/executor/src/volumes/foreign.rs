@@ -2,7 +2,6 @@
 //! `local` driver, which are those of mount(8).
 
 use std::collections::BTreeMap;
-use std::fs;
 use std::io;
 use std::net::{IpAddr, ToSocketAddrs as _};
 use std::path::Path;
@@ -12,6 +11,7 @@ use nix::errno::Errno;
 use nix::mount::{MntFlags, MsFlags, mount as mount_at, umount2};
 
 use crate::Error;
+use crate::host::mount_table::is_mount_point;
 
 /// Fails if the driver cannot use these options. Each of them needs the ones that stand behind it.
 pub(crate) fn check_options(volume: &str, options: &BTreeMap<String, String>) -> Result<(), Error> {
@@ -47,7 +47,7 @@ pub(super) fn mount(options: &BTreeMap<String, String>, target: &Path) -> Result
         target: target.to_owned(),
         source: Arc::new(source),
     };
-    if is_mounted(target).map_err(fail)? {
+    if is_mount_point(target).map_err(fail)? {
         return Ok(());
     }
     let (flags, mut data) = split_options(text("o"));
@@ -76,17 +76,6 @@ pub(super) fn unmount(target: &Path) -> Result<(), Error> {
         Ok(()) | Err(Errno::EINVAL | Errno::ENOENT) => Ok(()),
         Err(errno) => Err(Error::file("unmount volume", target)(errno.into())),
     }
-}
-
-fn is_mounted(target: &Path) -> io::Result<bool> {
-    let target = fs::canonicalize(target)?;
-    let table = fs::read_to_string("/proc/self/mountinfo")?;
-    // proc(5): the fifth column is the mount point. Blanks and backslashes are written as octal numbers.
-    let wanted = target.to_string_lossy().replace('\\', "\\134");
-    let wanted = wanted.replace(' ', "\\040");
-    Ok(table
-        .lines()
-        .any(|line| line.split(' ').nth(4) == Some(wanted.as_str())))
 }
 
 /// The flags and the data of mount(2) for the options of mount(8). Of two opposite options, the last one counts.
@@ -138,6 +127,8 @@ fn with_address(data: &str) -> io::Result<String> {
 
 #[cfg(test)]
 mod tests {
+    use std::fs;
+
     use super::*;
 
     fn options(pairs: &[(&str, &str)]) -> BTreeMap<String, String> {

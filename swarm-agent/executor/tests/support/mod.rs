@@ -62,6 +62,10 @@ impl Daemon {
         (Self { child }, line)
     }
 
+    pub(crate) fn pid(&self) -> u32 {
+        self.child.id()
+    }
+
     pub(crate) fn stop(&mut self) {
         let pid = Pid::from_raw(i32::try_from(self.child.id()).unwrap());
         kill(pid, Signal::SIGTERM).unwrap();
@@ -72,6 +76,26 @@ impl Daemon {
 impl Drop for Daemon {
     fn drop(&mut self) {
         self.stop();
+    }
+}
+
+/// A file system that is unmounted with the value, together with what is mounted below it.
+pub(crate) struct Tmpfs(PathBuf);
+
+impl Tmpfs {
+    pub(crate) fn mount(path: &Path, options: &str) -> Self {
+        std::fs::create_dir_all(path).unwrap();
+        let (tmpfs, flags) = (Some("tmpfs"), nix::mount::MsFlags::empty());
+        nix::mount::mount(tmpfs, path, tmpfs, flags, Some(options)).unwrap();
+        Self(path.to_owned())
+    }
+}
+
+impl Drop for Tmpfs {
+    fn drop(&mut self) {
+        if let Err(errno) = nix::mount::umount2(&self.0, nix::mount::MntFlags::MNT_DETACH) {
+            tracing::error!(path = %self.0.display(), %errno, "a mount is left");
+        }
     }
 }
 

@@ -1,0 +1,137 @@
+//! What the node's options choose in containerd: the OCI runtime, the snapshotter, default ulimits.
+
+use std::fs;
+use std::path::Path;
+
+use containerd_client::services::v1::container::Runtime as StoredRuntime;
+use containerd_client::services::v1::introspection_client::IntrospectionClient;
+use containerd_client::services::v1::{Plugin, PluginsRequest};
+use prost::Message;
+use prost_types::Any;
+use swarm_core::model::Ulimit;
+use tokio::net::UnixStream;
+
+use super::client::Api;
+use super::{ContainerdConfig, Engine};
+use crate::executor::Runtime;
+use crate::sync::blocking;
+use crate::{Error, host};
+
+pub(crate) const RUNC: &str = "runc";
+const RUNC_SHIM: &str = "io.containerd.runc.v2";
+
+/// The one field that is used of containerd's `api/types/runc/options/oci.proto`.
+#[derive(Message)]
+struct RuncOptions {
+    #[prost(string, tag = "6")]
+    binary_name: String,
+}
+
+/// A shim such as `io.containerd.kata.v2`, or a binary with runc's command line for runc's shim.
+pub(super) fn stored_runtime(runtime: &str) -> StoredRuntime {
+    let is_shim = runtime.starts_with("io.containerd.");
+    let options = RuncOptions {
+        binary_name: runtime.to_owned(),
+    };
+    StoredRuntime {
+        name: if is_shim { runtime } else { RUNC_SHIM }.to_owned(),
+        options: (!is_shim && runtime != RUNC).then(|| Any {
+            type_url: "containerd.runc.v1.Options".to_owned(),
+            value: options.encode_to_vec(),
+        }),
+    }
+}
+
+/// The operator's defaults, and a limit of open files if that is not among them.
+pub(super) async fn default_ulimits(config: &ContainerdConfig) -> Vec<Ulimit> {
+    let open_files = open_files(&config.socket).await.map(|limit| Ulimit {
+        name: "nofile".to_owned(),
+        soft: limit,
+        hard: limit,
+    });
+    let named = config.default_ulimits.iter().cloned();
+    open_files.into_iter().chain(named).collect()
+}
+
+async fn open_files(socket: &Path) -> Option<i64> {
+    let connection = UnixStream::connect(socket).await.ok()?;
+    let pid = connection.peer_cred().ok()?.pid()?;
+    host::open_files(&fs::read_to_string(format!("/proc/{pid}/limits")).ok()?)
+}
+
+impl Api {
+    /// Fails if containerd has no such snapshotter, or could not initialize it.
+    pub(super) async fn snapshotter(&self, name: &str) -> Result<Plugin, Error> {
+        let filters = vec!["type==io.containerd.snapshotter.v1".to_owned()];
+        let mut client = IntrospectionClient::new(self.channel());
+        let listed = client
+            .plugins(self.request(PluginsRequest { filters }))
+            .await;
+        let all = listed.map_err(self.failed("list plugins"))?;
+        let all = all.into_inner().plugins;
+        let reason = match all.iter().find(|plugin| plugin.id == name) {
+            None => "containerd does not have it",
+            Some(plugin) => match &plugin.init_err {
+                None => return Ok(plugin.clone()),
+                Some(error) => error.message.as_str(),
+            },
+        };
+        let usable = all.iter().filter(|plugin| plugin.init_err.is_none());
+        Err(Error::Snapshotter {
+            name: name.to_owned(),
+            reason: reason.to_owned(),
+            usable: usable.map(|plugin| plugin.id.clone()).collect(),
+        })
+    }
+}
+
+impl Engine {
+    pub(super) async fn runtime(&self) -> Result<Runtime, Error> {
+        let version = self.api.version().version(self.api.request(())).await;
+        let version = version.map_err(self.api.failed("version"))?.into_inner();
+        Ok(Runtime {
+            name: "containerd".to_owned(),
+            version: version.version,
+            revision: version.revision,
+            init_binary: self.init_binary.clone(),
+            apparmor: !self.apparmor.profile(false).is_empty(),
+            cgroup_namespace: self.host.cgroup_v2,
+            missing_limits: self.host.missing_limits.clone(),
+            warnings: self.warnings(),
+        })
+    }
+
+    /// Makes sure that a process can be started with the AppArmor profile of its container.
+    pub(super) fn ensure_profile(&self, profile: &str) -> Result<(), Error> {
+        if profile.is_empty() {
+            return Ok(());
+        }
+        blocking(|| self.apparmor.ensure(profile))
+    }
+
+    /// What containers lack on this host.
+    pub(super) fn warnings(&self) -> Vec<String> {
+        let limits = self.host.missing_limits.iter().map(|limit| limit.warning());
+        let all = limits.chain(self.apparmor.warning());
+        all.map(str::to_owned).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_runtime_is_a_shim_or_a_binary_for_the_shim_of_runc() {
+        for (runtime, shim, binary) in [
+            ("runc", RUNC_SHIM, None),
+            ("crun", RUNC_SHIM, Some("crun")),
+            ("io.containerd.kata.v2", "io.containerd.kata.v2", None),
+        ] {
+            let stored = stored_runtime(runtime);
+            let decode = |any: Any| RuncOptions::decode(&any.value[..]).unwrap().binary_name;
+            assert_eq!(stored.name, shim);
+            assert_eq!(stored.options.map(decode).as_deref(), binary);
+        }
+    }
+}
