@@ -266,6 +266,8 @@ pub(crate) struct Options {
     /// Program that runs first in containers with --init; must need no shared library [default: the agent's own]
     #[arg(long, global = true, env = "SWARM_INIT_PATH", value_name = "PATH")]
     pub(crate) init_path: Option<PathBuf>,
+    #[command(flatten)]
+    pub(crate) containers: crate::container_options::ContainerOptions,
     /// What this host has for single tasks, such as GPU=uuid or SSD=2 (repeatable, or separated by commas)
     #[arg(
         long = "node-generic-resource",

@@ -51,7 +51,8 @@ impl HostFacts {
             generic_resources: GenericResource::parse_all(&options.generic_resources)
                 .map_err(io::Error::other)?,
             state_dir,
-            storage_driver: String::from("overlayfs"),
+            storage_driver: options.containers.snapshotter.clone(),
+            default_runtime: options.containers.default_runtime.clone(),
             containerd_address: options.containerd.display().to_string(),
             containerd_namespace: options.containerd_namespace.clone(),
             cgroup_version: cgroup_version(),

@@ -4,6 +4,7 @@ mod api_socket;
 mod certificates;
 mod check;
 mod config;
+mod container_options;
 mod data_plane;
 mod datapath_command;
 mod directory;

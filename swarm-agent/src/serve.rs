@@ -6,7 +6,6 @@ use std::{net::SocketAddr, sync::Arc, time::Duration};
 use anyhow::{Context, bail};
 use nix::unistd::Uid;
 use sd_notify::NotifyState;
-use swarm_agent_executor::{ContainerdConfig, ContainerdExecutor, ImageRetention, LogRotation};
 use swarm_agent_net::Netlink;
 use tokio::{
     net::TcpListener,
@@ -19,6 +18,7 @@ use tracing::{info, warn};
 use crate::{
     api_socket::Claim,
     config::Options,
+    container_options::connect_containerd,
     host_facts::HostFacts,
     membership::Member,
     node::Parts,
@@ -124,29 +124,4 @@ async fn listen_for_prometheus(address: Option<SocketAddr>) -> anyhow::Result<Op
     listener
         .map(Some)
         .with_context(|| format!("cannot serve measurements on {address} (--metrics-addr)"))
-}
-
-async fn connect_containerd(options: &Options) -> anyhow::Result<ContainerdExecutor> {
-    let mut config = ContainerdConfig::new(
-        &options.containerd,
-        &options.containerd_namespace,
-        options.state_dir.join("containers"),
-        options.run_dir.join("containers"),
-    );
-    config.registries = options.registries();
-    config.init_binary.clone_from(&options.init_path);
-    config.log = LogRotation {
-        max_size_bytes: Some(options.log_max_size).filter(|size| *size > 0),
-        max_files: options.log_max_file,
-    };
-    config.images = ImageRetention {
-        unused_for: Duration::from_hours(24 * u64::from(options.image_keep_days)),
-        disk_percent: options.image_disk_limit,
-    };
-    ContainerdExecutor::connect(config).await.with_context(|| {
-        format!(
-            "is containerd running? Its socket is named with --containerd (now {})",
-            options.containerd.display()
-        )
-    })
 }

@@ -55,6 +55,12 @@ pub struct Container {
     pub log_driver: LogDriver,
     /// Where the log is on the host. Empty if the driver writes no files.
     pub log_path: String,
+    /// The OCI runtime. Empty stands for runc.
+    pub runtime: String,
+    /// The AppArmor profile. Empty if it has none.
+    pub apparmor_profile: String,
+    /// Whether it has its own cgroup namespace.
+    pub cgroup_namespace: bool,
 }
 
 /// The state of a container.

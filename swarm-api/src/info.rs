@@ -55,6 +55,45 @@ pub struct HostFacts {
     pub registry_mirrors: Vec<String>,
     /// Labels from the agent's configuration.
     pub labels: Labels,
+    /// The OCI runtime of new containers. Empty stands for runc.
+    pub default_runtime: String,
+    /// Whether new containers get an AppArmor profile.
+    pub apparmor: bool,
+    /// Whether new containers get a cgroup namespace.
+    pub cgroup_namespace: bool,
+    /// What the kernel cannot limit.
+    pub missing_limits: MissingLimits,
+    /// What containers lack on this host.
+    pub warnings: Vec<String>,
+}
+
+impl HostFacts {
+    /// What isolates containers, in Docker's order.
+    pub(crate) fn security_options(&self) -> Vec<String> {
+        let options = [
+            self.apparmor.then_some("name=apparmor"),
+            Some("name=seccomp,profile=builtin"),
+            self.cgroup_namespace.then_some("name=cgroupns"),
+        ];
+        options.into_iter().flatten().map(String::from).collect()
+    }
+}
+
+/// The limits whose cgroup controller the kernel lacks.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct MissingLimits {
+    /// Memory.
+    pub memory: bool,
+    /// Swap.
+    pub swap: bool,
+    /// CPU time.
+    pub cpu: bool,
+    /// The number of processes.
+    pub pids: bool,
+}
+
+pub(crate) fn runtime_name(runtime: &str) -> &str {
+    if runtime.is_empty() { "runc" } else { runtime }
 }
 
 /// Whether a host is a member of a swarm.

@@ -43,6 +43,7 @@ pub mod system;
 pub mod task;
 pub mod task_spec;
 pub mod traffic;
+pub mod ulimit;
 mod unsupported;
 pub mod usage;
 pub mod version;

@@ -8,7 +8,7 @@ use swarm_core::{logs::drivers, time::Timestamp};
 
 use crate::{
     fields::show,
-    info::{Counts, HostFacts, SwarmInfo},
+    info::{Counts, HostFacts, SwarmInfo, runtime_name},
     json::rfc3339,
     task_spec::GenericResource,
     version::{CURRENT, MINIMUM},
@@ -209,11 +209,13 @@ impl Info {
         facts: &HostFacts,
         swarm: SwarmInfo,
         counts: Counts,
-        warnings: Vec<String>,
+        mut warnings: Vec<String>,
         now: Timestamp,
     ) -> Self {
         let names = |names: &[&str]| Some(names.iter().copied().map(String::from).collect());
         let label = |(key, value): (&String, &String)| format!("{key}={value}");
+        let runtime = runtime_name(&facts.default_runtime);
+        warnings.extend(facts.warnings.iter().map(|text| format!("WARNING: {text}")));
         Self {
             id: facts.id.clone(),
             containers: counts.running + counts.stopped,
@@ -227,13 +229,13 @@ impl Info {
                 authorization: None,
                 log: Some(drivers().map(String::from).collect()),
             },
-            memory_limit: true,
-            swap_limit: true,
-            cpu_cfs_period: true,
-            cpu_cfs_quota: true,
+            memory_limit: !facts.missing_limits.memory,
+            swap_limit: !facts.missing_limits.swap,
+            cpu_cfs_period: !facts.missing_limits.cpu,
+            cpu_cfs_quota: !facts.missing_limits.cpu,
             cpu_shares: true,
             cpu_set: true,
-            pids_limit: true,
+            pids_limit: !facts.missing_limits.pids,
             ipv4_forwarding: true,
             system_time: rfc3339(now),
             logging_driver: String::from("json-file"),
@@ -254,8 +256,8 @@ impl Info {
             name: facts.hostname.clone(),
             labels: facts.labels.iter().map(label).collect(),
             server_version: facts.agent_version.clone(),
-            runtimes: BTreeMap::from([(String::from("runc"), json!({"path": "runc"}))]),
-            default_runtime: String::from("runc"),
+            runtimes: BTreeMap::from([(runtime.to_owned(), json!({"path": runtime}))]),
+            default_runtime: runtime.to_owned(),
             swarm,
             live_restore_enabled: true,
             init_binary: facts.init_binary.clone(),
@@ -264,7 +266,7 @@ impl Info {
             },
             runc_commit: Commit::new(&facts.runc_version),
             init_commit: Commit::new(""),
-            security_options: vec![String::from("name=seccomp,profile=builtin")],
+            security_options: facts.security_options(),
             containerd: json!({
                 "Address": facts.containerd_address,
                 "Namespaces": {"Containers": facts.containerd_namespace, "Plugins": ""},

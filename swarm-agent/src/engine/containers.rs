@@ -3,11 +3,12 @@
 use std::{collections::BTreeMap, fs, net::Ipv4Addr};
 
 use serde_json::Value;
-use swarm_agent_executor::{self as executor, Status};
+use swarm_agent_executor::{self as executor, Limit, Status};
 use swarm_agent_net::Mac;
 use swarm_api::{
     container::{Container, ContainerMount, ContainerNetwork, ContainerState},
     image::Image,
+    info::{HostFacts, MissingLimits},
     json::parse_rfc3339,
 };
 use swarm_core::{
@@ -17,6 +18,22 @@ use swarm_core::{
 };
 
 use crate::worker::spec::{LOCAL_GATEWAY, LOCAL_PREFIX_LEN, uses_host_network};
+
+/// Adds what the executor knows about the host.
+pub(super) fn add_runtime(facts: &mut HostFacts, runtime: executor::Runtime) {
+    let lacks = |limit| runtime.missing_limits.contains(&limit);
+    facts.missing_limits = MissingLimits {
+        memory: lacks(Limit::Memory),
+        swap: lacks(Limit::Swap),
+        cpu: lacks(Limit::Cpu),
+        pids: lacks(Limit::Pids),
+    };
+    facts.containerd_version = runtime.version;
+    facts.init_binary = runtime.init_binary.display().to_string();
+    facts.apparmor = runtime.apparmor;
+    facts.cgroup_namespace = runtime.cgroup_namespace;
+    facts.warnings = runtime.warnings;
+}
 
 /// The ports of this node that lead to a container. On the node's own network there are none.
 fn host_ports(task: Option<&Task>, state: &ContainerState) -> Vec<PortConfig> {
@@ -60,6 +77,9 @@ pub(super) fn container(
             .log_path
             .map_or_else(String::new, |path| path.display().to_string()),
         resources: found.resources,
+        runtime: found.isolation.runtime,
+        apparmor_profile: found.isolation.apparmor_profile,
+        cgroup_namespace: found.isolation.cgroup_namespace,
         log_driver: found.log_driver.unwrap_or_default(),
         spec,
     }

@@ -119,8 +119,7 @@ impl Host for LocalHost {
     async fn facts(&self) -> HostFacts {
         let mut facts = self.member.parts().facts.engine.clone();
         if let Ok(runtime) = self.executor().runtime().await {
-            facts.containerd_version = runtime.version;
-            facts.init_binary = runtime.init_binary.display().to_string();
+            super::containers::add_runtime(&mut facts, runtime);
         }
         facts
     }

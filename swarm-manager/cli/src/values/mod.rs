@@ -16,7 +16,8 @@ pub(crate) mod mount;
 pub(crate) mod publish;
 pub(crate) mod shell;
 pub(crate) mod since;
-pub(crate) mod ulimit;
+
+pub(crate) use swarm_api::ulimit;
 
 /// `key=value` texts as a map. A text without `=` has an empty value; the last text of a key wins.
 pub(crate) fn pairs(texts: &[String]) -> BTreeMap<String, String> {

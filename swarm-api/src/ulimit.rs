@@ -2,14 +2,15 @@
 
 use std::num::{IntErrorKind, ParseIntError};
 
-use swarm_api::container_spec::Ulimit;
 use swarm_core::model::ULIMITS;
+
+use crate::container_spec::Ulimit;
 
 /// Stands for "no limit".
 const UNLIMITED: i64 = -1;
 
 /// Reads one flag value.
-pub(crate) fn parse(text: &str) -> Result<Ulimit, String> {
+pub fn parse(text: &str) -> Result<Ulimit, String> {
     let (name, limits) = text
         .split_once('=')
         .ok_or_else(|| format!("invalid ulimit argument: {text}"))?;

@@ -1,0 +1,160 @@
+//! The options that say how containers are made, and the executor that follows from them.
+
+use std::time::Duration;
+
+use anyhow::anyhow;
+use clap::{Args, ValueEnum, builder::NonEmptyStringValueParser};
+use swarm_agent_executor::{
+    ContainerdConfig, ContainerdExecutor, Error, ImageRetention, LogRotation,
+};
+use swarm_core::model::Ulimit;
+
+use crate::config::Options;
+
+/// How containers are made on this host.
+#[derive(Clone, Debug, Args)]
+pub(crate) struct ContainerOptions {
+    /// containerd's snapshotter for images and new containers, such as btrfs, zfs or native
+    #[arg(
+        long,
+        global = true,
+        env = "SWARM_SNAPSHOTTER",
+        default_value = "overlayfs",
+        value_name = "NAME"
+    )]
+    pub(crate) snapshotter: String,
+    /// OCI runtime of new containers: a binary with runc's command line (crun, /opt/bin/runc) or a containerd shim (io.containerd.NAME.v2)
+    #[arg(
+        long,
+        global = true,
+        env = "SWARM_DEFAULT_RUNTIME",
+        default_value = "runc",
+        value_name = "BINARY|SHIM",
+        value_parser = NonEmptyStringValueParser::new()
+    )]
+    pub(crate) default_runtime: String,
+    /// Ulimit of tasks whose service does not set it (repeatable, or separated by commas) [default: nofile=1048576, at most containerd's hard limit]
+    #[arg(
+        long = "default-ulimit",
+        global = true,
+        env = "SWARM_DEFAULT_ULIMITS",
+        value_delimiter = ',',
+        value_name = "NAME=SOFT[:HARD]",
+        value_parser = ulimit
+    )]
+    default_ulimits: Vec<Ulimit>,
+    /// Whether new containers get the AppArmor profile swarm-default
+    #[arg(
+        long,
+        global = true,
+        env = "SWARM_APPARMOR",
+        default_value = "auto",
+        value_name = "auto|disabled"
+    )]
+    apparmor: AppArmor,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+enum AppArmor {
+    /// Where the host has AppArmor
+    Auto,
+    /// Never
+    Disabled,
+}
+
+fn ulimit(text: &str) -> Result<Ulimit, String> {
+    swarm_api::ulimit::parse(text).map(|limit| Ulimit {
+        name: limit.name,
+        soft: limit.soft,
+        hard: limit.hard,
+    })
+}
+
+fn executor_config(options: &Options) -> ContainerdConfig {
+    let containers = &options.containers;
+    ContainerdConfig {
+        snapshotter: containers.snapshotter.clone(),
+        runtime: containers.default_runtime.clone(),
+        default_ulimits: containers.default_ulimits.clone(),
+        apparmor: containers.apparmor == AppArmor::Auto,
+        registries: options.registries(),
+        init_binary: options.init_path.clone(),
+        log: LogRotation {
+            max_size_bytes: Some(options.log_max_size).filter(|size| *size > 0),
+            max_files: options.log_max_file,
+        },
+        images: ImageRetention {
+            unused_for: Duration::from_hours(24 * u64::from(options.image_keep_days)),
+            disk_percent: options.image_disk_limit,
+        },
+        ..ContainerdConfig::new(
+            &options.containerd,
+            &options.containerd_namespace,
+            options.state_dir.join("containers"),
+            options.run_dir.join("containers"),
+        )
+    }
+}
+
+/// Connects to containerd and takes over the containers of an earlier agent.
+pub(crate) async fn connect_containerd(options: &Options) -> anyhow::Result<ContainerdExecutor> {
+    let connected = ContainerdExecutor::connect(executor_config(options)).await;
+    connected.map_err(|error| explain(&error, options))
+}
+
+/// Blames containerd only if it is the cause.
+fn explain(error: &Error, options: &Options) -> anyhow::Error {
+    let context = if matches!(error, Error::Unreachable { .. }) {
+        let socket = options.containerd.display();
+        format!("is containerd running? Its socket is named with --containerd (now {socket})")
+    } else {
+        String::from("cannot prepare this host for containers")
+    };
+    // The text includes that of the error's source.
+    anyhow!("{error}").context(context)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::{io, sync::Arc};
+
+    use clap::Parser as _;
+
+    use super::*;
+    use crate::config::Cli;
+
+    fn options(words: &str) -> Result<Options, clap::Error> {
+        let words = ["swarm-agent"].into_iter().chain(words.split_whitespace());
+        Cli::try_parse_from(words).map(|cli| cli.options)
+    }
+
+    #[test]
+    fn the_options_of_containers_reach_the_executor() {
+        let given = "--snapshotter native --default-runtime crun --apparmor disabled \
+                     --default-ulimit nofile=64:128,core=-1";
+        let config = executor_config(&options(given).unwrap());
+        let limits = config.default_ulimits.iter();
+        let limits: Vec<_> = limits.map(|l| (l.name.as_str(), l.soft, l.hard)).collect();
+        assert_eq!(limits, [("nofile", 64, 128), ("core", -1, -1)]);
+        assert_eq!((&*config.snapshotter, &*config.runtime), ("native", "crun"));
+        assert!(!config.apparmor);
+        assert!(executor_config(&options("").unwrap()).apparmor);
+        for wrong in ["files=1", "nofile=2:1", "nofile"] {
+            let refused = options(&format!("--default-ulimit {wrong}")).unwrap_err();
+            assert!(refused.to_string().contains("--default-ulimit"), "{wrong}");
+        }
+    }
+
+    #[test]
+    fn containerd_is_not_blamed_for_the_agents_own_files() {
+        let error = Error::File {
+            action: "create",
+            path: "/state".into(),
+            source: Arc::new(io::Error::other("read-only")),
+        };
+        assert_eq!(
+            format!("{:#}", explain(&error, &options("").unwrap())),
+            "cannot prepare this host for containers: create /state: read-only"
+        );
+    }
+}
