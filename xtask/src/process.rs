@@ -111,7 +111,7 @@ fn is_executable(path: &Path) -> bool {
 }
 
 /// The caller's `PATH`, then cargo's tools, the project's and the system's.
-fn search_path() -> OsString {
+pub(crate) fn search_path() -> OsString {
     let given = env::var_os("PATH").unwrap_or_default();
     let mut folders: Vec<PathBuf> = env::split_paths(&given).collect();
     let cargo_home = env::var_os("CARGO_HOME")

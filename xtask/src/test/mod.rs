@@ -1,6 +1,7 @@
 //! `cargo xtask test`: every kind of test with the rights it needs, then the time of each kind, the slowest tests and a closing count.
 //! A kind that cannot run is a failure, not a skip.
 
+mod containerd;
 pub(crate) mod kernels;
 mod lint;
 mod programs;
@@ -43,6 +44,8 @@ enum Kind {
     Sim,
     /// The programs and encryption under other kernels, emulated; only when named
     Kernels,
+    /// The executor with the containerd of Debian's other suites; only when named
+    Containerd,
 }
 
 impl Kind {
@@ -54,6 +57,7 @@ impl Kind {
             Self::Lint => "lint",
             Self::Sim => "sim",
             Self::Kernels => "kernels",
+            Self::Containerd => "containerd",
         }
     }
 
@@ -71,6 +75,7 @@ impl Kind {
             Self::Netns => &["--package=swarm-testkit", "--package=swarm-tests-netns"],
             Self::Bpf => &["--package=swarm-tests-bpf"],
             Self::Sim => &["--package=swarm-tests-sim"],
+            Self::Containerd => &["--package=swarm-agent-executor"],
             Self::Kernels => &[
                 "--package=swarm-tests-bpf",
                 "--package=swarm-agent-encryption",
@@ -87,7 +92,7 @@ impl Kind {
         let processors = thread::available_parallelism().map_or(1, usize::from);
         let (programs, tests) = match self {
             // These tests wait for other processes most of their time.
-            Self::Unit => (processors, 2 * processors),
+            Self::Unit | Self::Containerd => (processors, 2 * processors),
             Self::Netns => (1, 2 * processors),
             // Each test fills a processor: it loads all programs, which the kernel verifies.
             Self::Bpf => (processors, 1),
@@ -106,7 +111,7 @@ pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
     setup::require_root()?;
     let all = options.kinds.is_empty();
     let wanted = |kind: &&Kind| {
-        let is_usual = **kind != Kind::Kernels;
+        let is_usual = !matches!(kind, Kind::Kernels | Kind::Containerd);
         (all && is_usual) || options.kinds.contains(kind)
     };
     let kinds: Vec<Kind> = Kind::value_variants()
@@ -153,6 +158,8 @@ impl Built {
         for (_, programs) in self.programs.iter().filter(|(of, _)| *of == kind) {
             total.add(if kind == Kind::Kernels {
                 kernels::run(programs)?
+            } else if kind == Kind::Containerd {
+                containerd::run(programs, &kind.way(aside), &self.binaries)?
             } else {
                 programs::run(programs, &kind.way(aside), &self.binaries)?
             });

@@ -132,7 +132,7 @@ pub(super) fn run(programs: &[Program], way: &Way, binaries: &Binaries) -> anyho
     })
 }
 
-fn command(program: &Program, way: &Way, binaries: &Binaries) -> Command {
+pub(super) fn command(program: &Program, way: &Way, binaries: &Binaries) -> Command {
     let start = if way.aside {
         process::patient
     } else {
@@ -158,7 +158,7 @@ fn command(program: &Program, way: &Way, binaries: &Binaries) -> Command {
 
 /// Runs a test program to its end, shows its output and counts its tests. Lines are shown as they come only while no other program runs
 /// that would mix them with its own. A run that fails without a failed test (it crashed) counts as one failure.
-fn counted(command: &mut Command, title: &str, way: &Way) -> anyhow::Result<Count> {
+pub(super) fn counted(command: &mut Command, title: &str, way: &Way) -> anyhow::Result<Count> {
     let mut child = command
         .stdin(Stdio::null())
         .stdout(Stdio::piped())
