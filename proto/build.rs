@@ -31,6 +31,8 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     config.skip_debug([
         ".swarm.v1.UnlockKey",
         ".swarm.v1.UnlockRequest",
+        ".swarm.v1.BackupRequest",
+        ".swarm.v1.RestoreRequest",
         ".swarm.v1.NodeKey",
         ".swarm.v1.RootCa",
         ".swarm.v1.IssueNodeCertificateRequest",

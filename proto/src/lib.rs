@@ -46,6 +46,8 @@ pub fn now() -> Timestamp {
 /// Maximal size of a message that either side accepts. Lists are streamed and snapshots are sent in chunks, so the largest
 /// message contains one object or one Raft entry.
 pub const MAX_MESSAGE_BYTES: usize = 16 * 1024 * 1024;
+/// The file beside a manager's unix socket in which it leaves the reason why it has ended.
+pub const MANAGER_FAILURE_FILE: &str = "manager.failure";
 /// Size of a snapshot chunk in bytes.
 pub const SNAPSHOT_CHUNK_BYTES: usize = 512 * 1024;
 /// Maximal number of assignments in one message.

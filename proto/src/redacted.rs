@@ -15,6 +15,7 @@ macro_rules! hidden {
 }
 
 hidden!(UnlockKey UnlockRequest NodeKey FileSpec FileInfo AssignmentsPart);
+hidden!(BackupRequest RestoreRequest);
 
 impl fmt::Debug for wire::RootCa {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

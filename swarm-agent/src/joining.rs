@@ -280,7 +280,7 @@ pub(crate) fn source_towards(remote: &str) -> Option<IpAddr> {
 }
 
 /// The manager that was asked, known by its address alone: the first session tells its node's identifier.
-async fn remote_manager(remote: &str) -> Result<Vec<KnownManager>, HostError> {
+pub(crate) async fn remote_manager(remote: &str) -> Result<Vec<KnownManager>, HostError> {
     let unknown = |reason: String| {
         let text = format!("looking up {remote}: {reason}");
         HostError::Cluster(ControlError::new(Code::Unavailable, text))

@@ -19,6 +19,7 @@ use tracing::{info, warn};
 
 use crate::{
     data_plane::DataPlane,
+    engine::manager_error,
     host_network,
     moving::{News, successor},
     node::{Node, NodeError, Parts},
@@ -137,18 +138,7 @@ impl Member {
     /// Makes a swarm of this host alone. Returns when the swarm is usable: the node is listed as ready, so a service can be created
     /// and gets its tasks.
     pub(crate) async fn init(&self, request: HostInit) -> Result<NodeId, HostError> {
-        let made = self.make_swarm(&request).await?;
-        let ready = until_ready(made.sessions.clone(), made.before);
-        match timeout(READY_DEADLINE, ready).await {
-            Ok(ready) => ready.map(|()| made.node),
-            Err(_elapsed) => {
-                let reason = made.sessions.borrow().trouble.clone();
-                let text = format!(
-                    "The swarm was initialized, but this node is not ready yet: {reason}. It keeps trying in the background. Use the \"docker info\" command to see the current swarm status of your node."
-                );
-                Err(Refusal::new(503, text).into())
-            }
-        }
+        self.make_swarm(&request).await?.ready().await
     }
 
     async fn make_swarm(&self, request: &HostInit) -> Result<Made, HostError> {
@@ -262,7 +252,8 @@ impl Member {
                 Ok(_) => return Ok(()),
                 Err(error) if Instant::now() > deadline => {
                     let log = self.parts.options.state_dir.join("manager.log");
-                    let reason = format!("{error}; see {}", log.display());
+                    let reason = manager_error::of_ended(&self.parts.options)
+                        .unwrap_or_else(|| format!("{error}; see {}", log.display()));
                     return Err(failed_text("starting the manager", &reason));
                 }
                 Err(_) => sleep(MANAGER_POLL).await,
@@ -292,7 +283,7 @@ impl Member {
 }
 
 /// A swarm that was made, and what tells when this node is ready in it.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Made {
     pub(crate) node: NodeId,
     pub(crate) sessions: watch::Receiver<Sessions>,
@@ -307,6 +298,21 @@ impl Made {
             node: node.state.node_id.clone(),
             sessions: node.sessions.clone(),
             before: 0,
+        }
+    }
+
+    /// Waits until the node is ready, at most for [`READY_DEADLINE`].
+    pub(crate) async fn ready(self) -> Result<NodeId, HostError> {
+        let ready = until_ready(self.sessions.clone(), self.before);
+        match timeout(READY_DEADLINE, ready).await {
+            Ok(ready) => ready.map(|()| self.node),
+            Err(_elapsed) => {
+                let reason = self.sessions.borrow().trouble.clone();
+                let text = format!(
+                    "The swarm was initialized, but this node is not ready yet: {reason}. It keeps trying in the background. Use the \"docker info\" command to see the current swarm status of your node."
+                );
+                Err(Refusal::new(503, text).into())
+            }
         }
     }
 }

@@ -298,6 +298,13 @@ impl Local for FakeManager {
         unexpected()
     }
 
+    async fn restore(
+        &self,
+        _request: Request<tonic::Streaming<wire::RestorePart>>,
+    ) -> Result<Response<wire::NodeCertificate>, Status> {
+        unexpected()
+    }
+
     async fn join(
         &self,
         _request: Request<wire::JoinClusterRequest>,

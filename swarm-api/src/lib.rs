@@ -12,6 +12,7 @@
 pub mod absent;
 pub mod address;
 pub mod archive;
+pub mod backup;
 pub mod container;
 pub mod container_spec;
 pub mod container_view;

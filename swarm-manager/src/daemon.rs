@@ -1,6 +1,7 @@
 //! The manager process: its state on disk, its sockets, and how it starts and stops being a member of a swarm.
 
 mod certificates;
+mod failure;
 mod process;
 
 use std::{
@@ -42,7 +43,11 @@ use tokio::net::TcpListener;
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use tonic::Status;
 
-pub(crate) use self::process::{listen, run};
+use self::failure::{RECOVERY, with_recovery};
+pub(crate) use self::{
+    failure::FailureFile,
+    process::{listen, run},
+};
 use crate::{
     api::{
         listener::{Remote, accept_remote},
@@ -50,9 +55,9 @@ use crate::{
     },
     lock::{self, KeyDesk},
     raft::{
-        database::{StateDb, StateError, ThisMember, key},
+        database::{StateDb, StateError, ThisMember, database_file, key},
         node::{Leadership, RaftNode, StartError},
-        seal::KeyError,
+        seal::{KEY_FILE, KeyError},
     },
 };
 
@@ -67,6 +72,33 @@ pub(crate) struct Settings {
     pub(crate) listen_addr: Option<SocketAddr>,
     /// Replaces the stored address at which other managers reach this one.
     pub(crate) advertise_addr: Option<SocketAddr>,
+    /// Takes the reason why the process ends.
+    pub(crate) failure_file: FailureFile,
+}
+
+impl Settings {
+    /// The stored member with these addresses. A manager that listens only on its advertised
+    /// address listens on the new one, because the host no longer has the old one.
+    fn readdress(&self, mut this: ThisMember) -> ThisMember {
+        if let Some(addr) = self.advertise_addr {
+            let old = this.member.addr.parse::<SocketAddr>();
+            if old.is_ok_and(|old| old.ip() == this.listen_addr.ip()) {
+                this.listen_addr.set_ip(addr.ip());
+            }
+            this.member.addr = addr.to_string();
+        }
+        this.listen_addr = self.listen_addr.unwrap_or(this.listen_addr);
+        this
+    }
+}
+
+/// Which addresses a manager starts with.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Addresses {
+    /// Those on disk.
+    Stored,
+    /// Those of [`Settings`], as far as it has any.
+    Given,
 }
 
 /// Why the manager cannot start or continue.
@@ -78,9 +110,15 @@ pub(crate) enum DaemonError {
     /// The certificate files cannot be read.
     #[error(transparent)]
     Credentials(#[from] CredentialsError),
-    /// There is a state, but no certificate files.
-    #[error("{}: node.key, node.crt and ca.crt are missing", dir.display())]
-    NoCredentials { dir: PathBuf },
+    /// There is a state, but one of the certificate files is missing or incomplete.
+    #[error("{} {problem}", path.display())]
+    NoCredentials {
+        path: PathBuf,
+        problem: &'static str,
+    },
+    /// A file that the start needs is missing or damaged.
+    #[error("{0}. {RECOVERY}")]
+    Lost(Box<Self>),
     /// The certificate cannot be used.
     #[error("{}: {source}", dir.display())]
     Tls { dir: PathBuf, source: TlsError },
@@ -112,6 +150,7 @@ impl From<DaemonError> for ControlError {
             DaemonError::State(_)
             | DaemonError::Credentials(_)
             | DaemonError::NoCredentials { .. }
+            | DaemonError::Lost(_)
             | DaemonError::Tls { .. }
             | DaemonError::Start(_)
             | DaemonError::Socket { .. }
@@ -291,14 +330,33 @@ impl Manager {
 
     /// Starts with the state on disk, if there is one and it is not locked.
     async fn resume_unless_locked(self: &Arc<Self>) -> Result<(), DaemonError> {
-        match self.resume(None).await {
+        match self.resume(None, Addresses::Given).await {
             Err(DaemonError::State(StateError::Key(KeyError::Locked { .. }))) => {
                 self.locked.store(true, Ordering::Release);
                 tracing::info!("the state on disk is locked, waiting for the unlock key");
-                Ok(())
             }
-            resumed => resumed,
+            resumed => resumed.map_err(with_recovery)?,
         }
+        let dir = &self.settings.state_dir;
+        if !StateDb::exists(dir)? && dir.join(KEY_FILE).exists() {
+            // The process stays, because its agent has it join again if there are other managers.
+            let text = self.missing_state();
+            tracing::warn!("{text}");
+            self.note(Some(text));
+        }
+        self.settings.failure_file.clear();
+        Ok(())
+    }
+
+    /// What to report if the node is a manager, but this process has found no state.
+    pub(crate) fn missing_state(&self) -> String {
+        let file = database_file(&self.settings.state_dir);
+        format!(
+            "{} is missing: this manager has no state, and joins again if other managers are \
+             alive. If none is, run `swarm-manager swarm leave --force`, then `swarm-manager \
+             restore` with a backup",
+            file.display()
+        )
     }
 
     /// Unlocks the state on disk with the operator's key and starts with it. If that fails, nothing changes.
@@ -310,7 +368,7 @@ impl Manager {
                 lock::NOT_LOCKED,
             ));
         }
-        match self.resume(Some(key)).await {
+        match self.resume(Some(key), Addresses::Given).await {
             Ok(()) => {
                 self.locked.store(false, Ordering::Release);
                 tracing::info!("unlocked");
@@ -321,7 +379,10 @@ impl Manager {
             }
             Err(error) => Err(ControlError::new(
                 Code::Unknown,
-                format!("swarm component could not be started: {error}"),
+                format!(
+                    "swarm component could not be started: {}",
+                    with_recovery(error)
+                ),
             )),
         }
     }
@@ -354,26 +415,27 @@ impl Manager {
     pub(crate) async fn resume(
         self: &Arc<Self>,
         key: Option<&SecretKey>,
+        addresses: Addresses,
     ) -> Result<(), DaemonError> {
         if !StateDb::exists(&self.settings.state_dir)? {
             return Ok(());
         }
         let db = StateDb::unlock(&self.settings.state_dir, key)?;
         let stored: Option<ThisMember> = db.meta(key::MEMBER).map_err(|error| db.damaged(error))?;
-        let Some(mut this) = stored else {
+        let Some(stored) = stored else {
             return Ok(()); // an init or join was interrupted before it took effect
         };
-        if let Some(addr) = self.settings.listen_addr {
-            this.listen_addr = addr;
-        }
-        if let Some(addr) = self.settings.advertise_addr {
-            this.member.addr = addr.to_string();
-            db.put_meta(key::MEMBER, &this)
-                .map_err(|error| db.damaged(error))?;
-        }
+        let this = match addresses {
+            Addresses::Stored => stored.clone(),
+            Addresses::Given => self.settings.readdress(stored.clone()),
+        };
         let listener = listen(this.listen_addr)?;
         let credentials = self.credentials(&db.sealer().node_keys())?;
         let identity = self.identity(&credentials)?;
+        if self.settings.advertise_addr.is_some() && this != stored {
+            db.put_meta(key::MEMBER, &this)
+                .map_err(|error| db.damaged(error))?;
+        }
         let raft = RaftNode::start(&db, this, Arc::clone(&identity)).await?;
         let running = self.serve(raft, identity, listener)?;
         let announce = Self::announce_address(Arc::clone(&running));
@@ -407,6 +469,7 @@ impl Manager {
             stop: stop.clone(),
         });
         self.running.store(Some(Arc::clone(&running)));
+        self.note(None);
         let manager = Arc::clone(self);
         self.servers.spawn(async move {
             let Remote { nodes, strangers } = incoming;

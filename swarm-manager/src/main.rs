@@ -3,6 +3,7 @@
 #![forbid(unsafe_code)]
 
 mod api;
+mod backup;
 mod ca;
 mod clock;
 mod daemon;
@@ -104,11 +105,14 @@ async fn run(args: DaemonArgs) -> anyhow::Result<()> {
         tracing::info!("stopping");
         stopping.cancel();
     });
+    let failure_file = daemon::FailureFile::beside(&args.socket);
     let settings = daemon::Settings {
         state_dir: args.state_dir,
         certificates: args.certificates,
         listen_addr: args.listen_addr,
         advertise_addr: args.advertise_addr,
+        failure_file: failure_file.clone(),
     };
-    Ok(daemon::run(settings, &args.socket, stop).await?)
+    let ended = daemon::run(settings, &args.socket, stop).await;
+    Ok(ended.inspect_err(|error| failure_file.write(error))?)
 }

@@ -53,6 +53,11 @@ impl Manager {
             return self.force_new_cluster(&request).await;
         }
         self.check_idle()?;
+        if request.force_new_cluster && request.csr_pem.is_empty() {
+            // The agent is a node already, and expects a state. What is left of it must stay.
+            let text = self.missing_state();
+            return Err(ControlError::new(Code::FailedPrecondition, text));
+        }
         let made = self.make_cluster(request).await;
         if made.is_err() {
             self.halt(true).await;
@@ -238,7 +243,7 @@ impl Manager {
         }
     }
 
-    fn check_idle(&self) -> Result<(), ControlError> {
+    pub(crate) fn check_idle(&self) -> Result<(), ControlError> {
         if self.is_member() {
             return Err(ControlError::new(
                 Code::FailedPrecondition,
@@ -248,7 +253,7 @@ impl Manager {
         Ok(())
     }
 
-    fn node_key(&self) -> Result<String, ControlError> {
+    pub(crate) fn node_key(&self) -> Result<String, ControlError> {
         let path = self.settings.certificates.join(KEY_FILE);
         std::fs::read_to_string(&path).map_err(|error| {
             ControlError::new(

@@ -13,7 +13,7 @@ use tokio::time::{Instant, sleep};
 
 use crate::{
     clock::{SystemRandom, now},
-    daemon::{DaemonError, Manager, listen},
+    daemon::{Addresses, DaemonError, Manager, Running, listen},
     lock,
     membership::refused,
     raft::{
@@ -55,7 +55,13 @@ impl Manager {
         tracing::warn!(node = %survivor.node_id, "making a cluster with one manager from the state on disk");
         self.halt(false).await;
         let rebuilt = self.rebuild(&survivor, unlock.as_ref()).await;
-        if let Err(error) = self.resume(unlock.as_ref()).await {
+        // The addresses of the command line are those from before this request.
+        let addresses = if rebuilt.is_ok() {
+            Addresses::Stored
+        } else {
+            Addresses::Given
+        };
+        if let Err(error) = self.resume(unlock.as_ref(), addresses).await {
             // The agent restarts the process. Without that, this manager would stay stopped.
             let why = rebuilt.err().map(|failure| format!("{failure}; "));
             let text = format!("{}{error}", why.unwrap_or_default());
@@ -63,13 +69,7 @@ impl Manager {
             return Err(ControlError::new(Code::FailedPrecondition, text));
         }
         rebuilt?;
-        let running = self.running()?;
-        if running.raft.await_leader(ELECTION).await == Leadership::Nobody {
-            return Err(ControlError::new(
-                Code::DeadlineExceeded,
-                "the new cluster was made, but its only member did not become the leader in time",
-            ));
-        }
+        await_election(&*self.running()?).await?;
         Ok(Initialized {
             node_id: survivor.node_id,
             cert_chain_pem: credentials.cert_chain_pem,
@@ -95,6 +95,17 @@ impl Manager {
             Err(error) => Err(refused(error)),
         }
     }
+}
+
+/// Waits until the only member of a new cluster is its leader.
+pub(crate) async fn await_election(running: &Running) -> Result<(), ControlError> {
+    if running.raft.await_leader(ELECTION).await == Leadership::Nobody {
+        return Err(ControlError::new(
+            Code::DeadlineExceeded,
+            "the only member of the new cluster did not become the leader in time",
+        ));
+    }
+    Ok(())
 }
 
 /// Opens the state once the rest of this process has closed it.

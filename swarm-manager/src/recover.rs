@@ -1,6 +1,7 @@
 //! `swarm-manager recover`: shows the content and the damages of a state directory, and repairs them while the manager does not
 //! run. Exit codes: 0 if the state is sound (possibly after a repair), 1 if the command failed, 3 if something is damaged.
 
+mod backup;
 mod plan;
 mod show;
 #[cfg(test)]
@@ -50,6 +51,9 @@ pub(crate) struct RecoverArgs {
     /// Read the unlock key of a locked manager from standard input
     #[arg(long)]
     unlock_key_stdin: bool,
+    /// Write a backup of the state to this new file, for `swarm-manager restore`, and print its key
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["repair", "truncate_corrupt_tail", "force_new_cluster"])]
+    backup: Option<PathBuf>,
     /// Repair damages that can be repaired without losing data
     #[arg(long)]
     repair: bool,
@@ -134,6 +138,11 @@ pub(crate) fn run(
     let sealer = Sealer::open(dir, false, key.as_ref()).map_err(StateError::from)?;
     let found = survey(dir, &sealer);
     show(dir, &sealer, &found, output)?;
+    if let Some(file) = &args.backup {
+        let key = backup::write(dir, &sealer, &found, file)?.to_human();
+        let file = file.display();
+        writeln!(output, "\nwrote {file}, sealed with this key: {key}")?;
+    }
     if !args.changes() {
         return Ok(found.problems.is_empty());
     }

@@ -9,11 +9,13 @@
 
 mod agents;
 mod autolock;
+mod backup;
 mod certificates;
 mod daemon;
 mod durability;
 mod failover;
 mod host;
 mod members;
+mod power_cut;
 mod removed;
 mod strangers;

@@ -110,6 +110,21 @@ impl ControlClient {
         Ok(key)
     }
 
+    /// Gets a backup of the cluster, sealed with `key`. It is complete unless an item is an error.
+    pub async fn backup(
+        &self,
+        key: &SecretKey,
+    ) -> Result<BoxStream<'static, Result<Vec<u8>, ControlError>>, ControlError> {
+        let mut rpc = self.rpc();
+        let key = key.bytes().to_vec();
+        let parts = within(CALL_TIMEOUT, rpc.get_backup(wire::BackupRequest { key })).await?;
+        let data = |part: Result<wire::BackupPart, tonic::Status>| match part {
+            Ok(part) => Ok(part.data),
+            Err(refusal) => Err(crate::status::from_status(&refusal)),
+        };
+        Ok(parts.map(data).boxed())
+    }
+
     /// Gets all nodes.
     pub async fn nodes(&self) -> Result<Vec<Node>, ControlError> {
         collect(self.rpc().list_nodes(wire::Empty {})).await

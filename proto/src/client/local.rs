@@ -2,7 +2,10 @@
 
 use std::net::{IpAddr, SocketAddr};
 
-use futures::{StreamExt as _, stream::BoxStream};
+use futures::{
+    FutureExt as _, StreamExt as _,
+    stream::{self, BoxStream},
+};
 use swarm_core::{
     control::ControlError,
     id::NodeId,
@@ -11,7 +14,7 @@ use swarm_core::{
 };
 use tonic::transport::Channel;
 
-use super::{CALL_TIMEOUT, MEMBERSHIP_TIMEOUT, read, unreadable, within};
+use super::{CALL_TIMEOUT, MEMBERSHIP_TIMEOUT, NodeCertificate, read, unreadable, within};
 use crate::{Wire, status, tls::NodeKeys, wire};
 
 /// The parameters of a new cluster.
@@ -39,6 +42,21 @@ pub struct InitRequest {
     /// UDP port of the data path.
     pub data_path_port: u16,
     /// Availability of the first node.
+    pub availability: Availability,
+}
+
+/// The parameters of a cluster that is made from a backup.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RestoreRequest {
+    /// The key that the backup is sealed with.
+    pub key: SecretKey,
+    /// Certificate request, PEM. The agent keeps the private key in the certificate directory.
+    pub csr_pem: String,
+    /// The address that the manager listens on for other nodes.
+    pub listen_addr: SocketAddr,
+    /// The address at which other nodes reach this manager.
+    pub advertise_addr: SocketAddr,
+    /// Availability of the new node.
     pub availability: Availability,
 }
 
@@ -111,6 +129,36 @@ impl LocalClient {
     pub async fn init(&self, request: &InitRequest) -> Result<Initialized, ControlError> {
         let mut rpc = self.inner.clone();
         read(within(MEMBERSHIP_TIMEOUT, rpc.init(request.to_wire())).await?)
+    }
+
+    /// Creates a cluster from a backup. The certificate directory must already contain `node.key`.
+    /// The call has no time limit, because a backup has no size limit; the manager limits pauses.
+    pub async fn restore(
+        &self,
+        request: RestoreRequest,
+        backup: BoxStream<'static, Vec<u8>>,
+    ) -> Result<NodeCertificate, ControlError> {
+        let first = wire::RestorePart {
+            request: Some(wire::RestoreRequest {
+                key: request.key.bytes().to_vec(),
+                csr_pem: request.csr_pem,
+                listen_addr: request.listen_addr.to_wire(),
+                advertise_addr: request.advertise_addr.to_wire(),
+                availability: request.availability.to_wire(),
+            }),
+            data: Vec::new(),
+        };
+        let rest = backup.map(|data| wire::RestorePart {
+            request: None,
+            data,
+        });
+        let mut rpc = self.inner.clone();
+        // Unless it is boxed, rustc cannot prove that the call is `Send` (rust-lang/rust#102211).
+        let call = rpc.restore(stream::iter([first]).chain(rest)).boxed();
+        match call.await {
+            Ok(reply) => read(reply.into_inner()),
+            Err(refusal) => Err(status::from_status(&refusal)),
+        }
     }
 
     /// Joins the managers at `remote_addrs`. The certificate files must be in place.

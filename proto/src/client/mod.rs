@@ -9,7 +9,7 @@ use std::time::Duration;
 
 pub use ca::{CaClient, NodeCertificate};
 pub use control::{ControlClient, Notice, ServiceCounts};
-pub use local::{InitRequest, Initialized, LocalClient, ManagerState, Phase};
+pub use local::{InitRequest, Initialized, LocalClient, ManagerState, Phase, RestoreRequest};
 use swarm_core::control::{Code, ControlError};
 pub use swarm_core::{ca::SigningRoot, control::TokenRotation};
 use tonic::{Response, Status, Streaming};

@@ -74,6 +74,21 @@ pub struct HostJoin {
     pub availability: Availability,
 }
 
+/// A cluster to be made on this node from a backup.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct HostRestore {
+    /// The key that the backup is sealed with.
+    pub key: SecretKey,
+    /// Where the manager listens.
+    pub listen: SocketAddr,
+    /// Where others reach it.
+    pub advertise: SocketAddr,
+    /// Address of the data path; `None` takes the advertised one.
+    pub data_path: Option<IpAddr>,
+    /// Availability of this node.
+    pub availability: Availability,
+}
+
 /// What happens while an image is pulled.
 #[derive(Clone, Debug)]
 pub enum PullEvent {
@@ -112,7 +127,7 @@ impl std::fmt::Debug for ExecSession {
     }
 }
 
-/// A tar archive. An error breaks it off.
+/// A tar archive or a backup. An error breaks it off.
 pub type FileStream = BoxStream<'static, std::io::Result<Bytes>>;
 
 /// Why this node refused. The texts are Docker's.
@@ -180,6 +195,20 @@ pub trait Host: Send + Sync + 'static {
     /// Joins a cluster; returns when its managers list this node as ready and `membership` says so, or with an error after
     /// Docker's 20 seconds. The attempt then goes on in the background.
     async fn join(&self, request: HostJoin) -> Result<(), HostError>;
+
+    /// Points a member without a session to other managers of its own swarm, and returns when it
+    /// has one. Any other member is refused with [`HostError::AlreadyMember`].
+    async fn rejoin(&self, request: HostJoin) -> Result<(), HostError>;
+
+    /// A backup of the cluster, sealed with `key`.
+    async fn backup(&self, key: &SecretKey) -> Result<FileStream, HostError>;
+
+    /// Makes a cluster from a backup, and returns like [`Host::init`].
+    async fn restore(
+        &self,
+        request: HostRestore,
+        backup: mpsc::Receiver<Bytes>,
+    ) -> Result<NodeId, HostError>;
 
     /// Gives this host's locked manager the key, and returns when the manager has started.
     async fn unlock(&self, key: &SecretKey) -> Result<(), HostError>;

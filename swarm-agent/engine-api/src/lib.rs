@@ -11,6 +11,7 @@
 #![forbid(unsafe_code)]
 
 mod archive;
+mod backup;
 mod containers;
 mod control_plane;
 mod error;
@@ -36,6 +37,8 @@ mod usage;
 mod volumes;
 
 pub use control_plane::{ControlPlane, LogSelector, LogStream, TaskScope, TokenRotation};
-pub use host::{ExecSession, FileStream, Host, HostError, HostInit, HostJoin, PullEvent};
+pub use host::{
+    ExecSession, FileStream, Host, HostError, HostInit, HostJoin, HostRestore, PullEvent,
+};
 pub use metrics::serve_metrics;
 pub use server::{Api, ServeError, bind, serve};

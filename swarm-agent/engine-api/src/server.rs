@@ -16,7 +16,9 @@ use axum::{
     routing::{delete, get, post},
 };
 use swarm_api::{
-    Refusal, absent, file, service, traffic as api_traffic,
+    Refusal, absent,
+    backup::{BACKUP_PATH, RESTORE_PATH},
+    file, service, traffic as api_traffic,
     version::{self, BadVersion},
 };
 use swarm_core::model::FileKind;
@@ -25,7 +27,7 @@ use tokio_util::sync::CancellationToken;
 use tower::Layer as _;
 
 use crate::{
-    ControlPlane, Host, archive, containers,
+    ControlPlane, Host, archive, backup, containers,
     error::ApiError,
     events::{self, Events},
     exec::{self, Commands},
@@ -243,6 +245,8 @@ fn swarm_routes() -> Router<Api> {
         .route("/swarm/update", post(swarm::update))
         .route("/swarm/unlockkey", get(swarm::unlock_key))
         .route("/swarm/unlock", post(swarm::unlock))
+        .route(BACKUP_PATH, post(backup::backup))
+        .route(RESTORE_PATH, post(backup::restore))
 }
 
 fn object_routes() -> Router<Api> {

@@ -5,7 +5,9 @@ use axum::{
     http::StatusCode,
 };
 use swarm_api::{
-    Refusal, address, json,
+    Refusal, address,
+    info::MembershipState,
+    json,
     logs::flag,
     swarm::{ClusterSpec, InitRequest, JoinRequest, Swarm, UnlockKey},
     words::Word as _,
@@ -17,7 +19,7 @@ use swarm_core::{
 };
 
 use crate::{
-    Api, HostInit, HostJoin, TokenRotation,
+    Api, HostError, HostInit, HostJoin, TokenRotation,
     error::ApiError,
     gate,
     references::manager,
@@ -30,7 +32,7 @@ pub(crate) async fn inspect(State(api): State<Api>) -> Answer {
 }
 
 /// Reads an availability; without one a node is active.
-fn availability(text: &str) -> Result<Availability, ApiError> {
+pub(crate) fn availability(text: &str) -> Result<Availability, ApiError> {
     match text {
         "" => Ok(Availability::Active),
         text => Ok(Availability::from_word(text)?),
@@ -64,8 +66,22 @@ const NO_TOKEN: &str = "A valid join token is necessary to join this cluster";
 
 pub(crate) async fn join(State(api): State<Api>, request: Request) -> Answer {
     let (_, body) = json_request(request).await?;
-    gate::check_outside(&api.host.membership().await)?;
-    let request: JoinRequest = json::parse(&body)?;
+    let membership = api.host.membership().await;
+    if membership.state == MembershipState::Active {
+        let join = read_join(&api, &body, true).await;
+        let join = join.map_err(|_| HostError::AlreadyMember)?;
+        api.host.rejoin(join).await?;
+    } else {
+        gate::check_outside(&membership)?;
+        let join = read_join(&api, &body, false).await?;
+        api.host.join(join).await?;
+    }
+    api.events.new_manager.notify_one();
+    done(StatusCode::OK)
+}
+
+async fn read_join(api: &Api, body: &[u8], is_member: bool) -> Result<HostJoin, ApiError> {
+    let request: JoinRequest = json::parse(body)?;
     if request.remote_addrs.is_empty() {
         return Err(Refusal::invalid("at least 1 RemoteAddr is required to join").into());
     }
@@ -77,11 +93,12 @@ pub(crate) async fn join(State(api): State<Api>, request: Request) -> Answer {
     let listen = address::listen_address(&request.listen_addr, &addresses)?;
     // Without a given address, the one from which this host reaches the remote manager is advertised.
     let advertise = match address::advertise_address(&request.advertise_addr, listen, &addresses) {
+        Ok(_) if is_member && request.advertise_addr.is_empty() => None, // it keeps its own
         Ok(address) => Some(address),
         Err(_) if request.advertise_addr.is_empty() => None,
         Err(refusal) => return Err(refusal.into()),
     };
-    let join = HostJoin {
+    Ok(HostJoin {
         listen,
         advertise,
         data_path: address::data_path_address(&request.data_path_addr, &addresses)?,
@@ -92,10 +109,7 @@ pub(crate) async fn join(State(api): State<Api>, request: Request) -> Answer {
             .collect::<Result<_, _>>()?,
         token: request.join_token,
         availability: availability(&request.availability)?,
-    };
-    api.host.join(join).await?;
-    api.events.new_manager.notify_one();
-    done(StatusCode::OK)
+    })
 }
 
 pub(crate) async fn leave(State(api): State<Api>, query: Query) -> Answer {

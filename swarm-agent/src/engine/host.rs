@@ -6,7 +6,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use futures::{StreamExt, stream::BoxStream};
 use swarm_agent_engine_api::{
-    ExecSession, FileStream, Host, HostError, HostInit, HostJoin, LogStream, PullEvent,
+    ExecSession, FileStream, Host, HostError, HostInit, HostJoin, HostRestore, LogStream, PullEvent,
 };
 use swarm_agent_executor::{
     self as executor, ContainerId, PullFailure, PullRequest, RegistryCredentials, SIGKILL,
@@ -41,7 +41,7 @@ use tokio::sync::mpsc;
 
 use super::{
     containers::{container, on_bridge},
-    exec, files, measures, store, usage,
+    exec, files, manager_error, measures, store, usage,
 };
 use crate::{
     membership::{Member, failed},
@@ -128,15 +128,19 @@ impl Host for LocalHost {
     async fn membership(&self) -> Membership {
         let mut membership = self.member.membership();
         if membership.manager {
+            let options = &self.member.parts().options;
             match self.member.local().status().await {
                 Ok(manager) => {
                     membership.control_available = manager.phase == Phase::Running;
                     if manager.phase == Phase::Locked {
                         membership.state = MembershipState::Locked;
                     }
-                    membership.error = manager.error.unwrap_or_default();
+                    membership.error = manager_error::of_running(options, manager);
                 }
-                Err(error) if membership.error.is_empty() => membership.error = error.to_string(),
+                Err(error) if membership.error.is_empty() => {
+                    let reported = manager_error::of_ended(options);
+                    membership.error = reported.unwrap_or_else(|| error.to_string());
+                }
                 // The supervisor knows why no manager runs.
                 Err(_) => {}
             }
@@ -175,6 +179,25 @@ impl Host for LocalHost {
     async fn join(&self, request: HostJoin) -> Result<(), HostError> {
         let member = Arc::clone(&self.member);
         to_the_end(async move { member.join(request).await }).await
+    }
+
+    async fn rejoin(&self, request: HostJoin) -> Result<(), HostError> {
+        self.member.rejoin(&request).await
+    }
+
+    async fn backup(&self, key: &SecretKey) -> Result<FileStream, HostError> {
+        let pieces = self.member.control().backup(key).await?;
+        let pieces = pieces.map(|piece| piece.map(Bytes::from).map_err(std::io::Error::other));
+        Ok(pieces.boxed())
+    }
+
+    async fn restore(
+        &self,
+        request: HostRestore,
+        backup: mpsc::Receiver<Bytes>,
+    ) -> Result<NodeId, HostError> {
+        let member = Arc::clone(&self.member);
+        to_the_end(async move { member.restore(request, backup).await }).await
     }
 
     async fn unlock(&self, key: &SecretKey) -> Result<(), HostError> {

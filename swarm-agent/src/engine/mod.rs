@@ -5,6 +5,7 @@ mod containers;
 mod exec;
 mod files;
 mod host;
+pub(crate) mod manager_error;
 mod measures;
 mod store;
 mod usage;

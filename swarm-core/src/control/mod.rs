@@ -15,6 +15,7 @@ mod network;
 mod node;
 mod preview;
 mod quorum;
+mod restore;
 mod service;
 mod skew;
 mod validate;
@@ -31,6 +32,8 @@ pub use network::{create_network, remove_network};
 pub use node::{NewNode, add_node, force_new_cluster, remove_node, set_manager, update_node};
 pub use preview::{PlacedTasks, Preview, RefusedNodes, preview_service};
 pub use quorum::check_quorum_without;
+pub(crate) use restore::is_awaited;
+pub use restore::{REJOIN_GRACE, restore};
 pub use service::{create_service, remove_service, update_service};
 pub use skew::check_clock;
 

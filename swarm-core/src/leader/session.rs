@@ -1,7 +1,7 @@
 //! Sessions of agents: which nodes are connected, and which are late.
 //!
 //! An agent sends a heartbeat every tenth of the cluster's heartbeat period, but not more often than every 500 ms. A node is
-//! down after five missed heartbeats: 2.5 s with Docker's default period of 5 s. There are four exceptions:
+//! down after five missed heartbeats: 2.5 s with Docker's default period of 5 s. There are five exceptions:
 //!
 //! - A session that is *closed* shows that the host is alive: its kernel closed the connection, and its agent probably restarts. Such
 //!   a node keeps its tasks for three whole periods. They begin again whenever the next agent says that it is starting.
@@ -10,6 +10,7 @@
 //! - A silent node may have lost its manager: the follower that forwarded its session, or the previous leader. Its agent opens a
 //!   session elsewhere, and has twice the usual time for it. This does not apply to a node whose own manager is silent, too: its host
 //!   is gone.
+//! - After a restore, a worker has [`REJOIN_GRACE`] for its first session.
 //! - Time in which the leader did not listen does not count ([`Attention`]).
 
 use alloc::{
@@ -25,7 +26,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{Leader, bounds};
 use crate::{
-    control::{Code, ControlError},
+    control::{Code, ControlError, REJOIN_GRACE, is_awaited},
     id::{NodeId, TaskId},
     model::{
         Cluster, ClusterSpec, Node, NodeState, Started, Task, TaskState, TaskStatus, transition,
@@ -270,8 +271,13 @@ impl Sessions {
             };
         }
         let known_since = if self.took_over { at } else { self.began };
+        let grace = if is_awaited(node) {
+            times.grace.max(REJOIN_GRACE)
+        } else {
+            times.grace
+        };
         Session {
-            deadline: known_since.saturating_add(times.grace),
+            deadline: known_since.saturating_add(grace),
             ..Session::default()
         }
     }

@@ -9,8 +9,10 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
-use http_body_util::{BodyExt, Full};
-use hyper::body::Incoming;
+use futures_util::stream;
+use http_body_util::combinators::UnsyncBoxBody;
+use http_body_util::{BodyExt, Full, StreamBody};
+use hyper::body::{Frame, Incoming};
 use hyper::header::{CONTENT_TYPE, HOST, HeaderValue, USER_AGENT};
 use hyper::{Method, Request, Response};
 use hyper_util::rt::TokioIo;
@@ -38,6 +40,14 @@ const PATH: &AsciiSet = &UNRESERVED.remove(b'/').remove(b':').remove(b'@');
 
 /// Query parameters. Those with an empty value are not sent.
 pub(crate) type Query<'a> = &'a [(&'a str, &'a str)];
+
+/// The body of a request.
+enum Payload {
+    None,
+    Json(String),
+    /// Sent while it is read, so its size does not matter.
+    Stream(Box<dyn io::Read + Send>),
+}
 
 /// A client of one socket.
 #[derive(Debug)]
@@ -67,9 +77,13 @@ impl Client {
         if let Some(version) = self.version.get() {
             return Ok(*version);
         }
-        let mut answer = self.exchange(Method::HEAD, "/_ping", None, &[]).await?;
+        let mut answer = self
+            .exchange(Method::HEAD, "/_ping", Payload::None, &[])
+            .await?;
         if !answer.status().is_success() {
-            answer = self.exchange(Method::GET, "/_ping", None, &[]).await?;
+            answer = self
+                .exchange(Method::GET, "/_ping", Payload::None, &[])
+                .await?;
         }
         let header = answer
             .headers()
@@ -95,13 +109,16 @@ impl Client {
         query: Query<'_>,
         headers: Query<'_>,
     ) -> Result<T, CliError> {
-        let text = self.call(Method::GET, path, query, None, headers).await?;
+        let text = self
+            .call(Method::GET, path, query, Payload::None, headers)
+            .await?;
         decode(&format!("GET {path}"), &text)
     }
 
     /// GET, as the text the server sent.
     pub(crate) async fn get_text(&self, path: &str, query: Query<'_>) -> Result<String, CliError> {
-        self.call(Method::GET, path, query, None, &[]).await
+        self.call(Method::GET, path, query, Payload::None, &[])
+            .await
     }
 
     /// GET of an object whose `Spec` will be changed and sent back as a whole. A field of the
@@ -131,7 +148,8 @@ impl Client {
         path: &str,
         query: Query<'_>,
     ) -> Result<Response<Incoming>, CliError> {
-        self.request(Method::GET, path, query, None, &[]).await
+        self.request(Method::GET, path, query, Payload::None, &[])
+            .await
     }
 
     /// POST whose answer is a stream.
@@ -141,7 +159,8 @@ impl Client {
         query: Query<'_>,
         headers: Query<'_>,
     ) -> Result<Response<Incoming>, CliError> {
-        self.request(Method::POST, path, query, None, headers).await
+        self.request(Method::POST, path, query, Payload::None, headers)
+            .await
     }
 
     /// POST of a request whose answer says nothing more than that it worked.
@@ -187,12 +206,26 @@ impl Client {
         let body = serde_json::to_string(body)
             .map_err(|error| CliError::json(&format!("POST {path}"), error))?;
         let body = Some(body).filter(|body| body != "null");
+        let body = body.map_or(Payload::None, Payload::Json);
         self.call(Method::POST, path, query, body, headers).await
+    }
+
+    /// POST of a file of any size.
+    pub(crate) async fn upload<T: DeserializeOwned>(
+        &self,
+        path: &str,
+        query: Query<'_>,
+        file: Box<dyn io::Read + Send>,
+        headers: Query<'_>,
+    ) -> Result<T, CliError> {
+        let body = Payload::Stream(file);
+        let text = self.call(Method::POST, path, query, body, headers).await?;
+        decode(&format!("POST {path}"), &text)
     }
 
     /// DELETE.
     pub(crate) async fn delete(&self, path: &str, query: Query<'_>) -> Result<(), CliError> {
-        self.call(Method::DELETE, path, query, None, &[])
+        self.call(Method::DELETE, path, query, Payload::None, &[])
             .await
             .map(drop)
     }
@@ -203,7 +236,9 @@ impl Client {
         path: &str,
         query: Query<'_>,
     ) -> Result<T, CliError> {
-        let text = self.call(Method::DELETE, path, query, None, &[]).await?;
+        let text = self
+            .call(Method::DELETE, path, query, Payload::None, &[])
+            .await?;
         decode(&format!("DELETE {path}"), &text)
     }
 
@@ -212,7 +247,7 @@ impl Client {
         method: Method,
         path: &str,
         query: Query<'_>,
-        body: Option<String>,
+        body: Payload,
         headers: Query<'_>,
     ) -> Result<String, CliError> {
         let answer = self
@@ -227,7 +262,7 @@ impl Client {
         method: Method,
         path: &str,
         query: Query<'_>,
-        body: Option<String>,
+        body: Payload,
         headers: Query<'_>,
     ) -> Result<Response<Incoming>, CliError> {
         check_reference(path)?;
@@ -257,7 +292,7 @@ impl Client {
         &self,
         method: Method,
         target: &str,
-        body: Option<String>,
+        body: Payload,
         headers: Query<'_>,
     ) -> Result<Response<Incoming>, CliError> {
         let route = format!("{method} {target}");
@@ -314,9 +349,9 @@ fn check_reference(path: &str) -> Result<(), CliError> {
 fn request(
     method: Method,
     target: &str,
-    body: Option<String>,
+    body: Payload,
     headers: Query<'_>,
-) -> Result<Request<Full<Bytes>>, hyper::http::Error> {
+) -> Result<Request<UnsyncBoxBody<Bytes, io::Error>>, hyper::http::Error> {
     let mut request = Request::builder()
         .method(method)
         .uri(target)
@@ -328,10 +363,29 @@ fn request(
     for (name, value) in headers {
         request = request.header(*name, *value);
     }
-    if body.is_some() {
-        request = request.header(CONTENT_TYPE, "application/json");
+    let whole = |text: String| {
+        let body = Full::new(Bytes::from(text));
+        body.map_err(io::Error::other).boxed_unsync()
+    };
+    match body {
+        Payload::None => request.body(whole(String::new())),
+        Payload::Json(text) => request
+            .header(CONTENT_TYPE, "application/json")
+            .body(whole(text)),
+        Payload::Stream(mut file) => {
+            let frames = std::iter::from_fn(move || next_frame(&mut file).transpose());
+            request
+                .header(CONTENT_TYPE, "application/octet-stream")
+                .body(StreamBody::new(stream::iter(frames)).boxed_unsync())
+        }
     }
-    request.body(Full::new(Bytes::from(body.unwrap_or_default())))
+}
+
+fn next_frame(file: &mut impl io::Read) -> io::Result<Option<Frame<Bytes>>> {
+    let mut piece = vec![0; 64 * 1024];
+    let length = file.read(&mut piece)?;
+    piece.truncate(length);
+    Ok((length > 0).then(|| Frame::data(piece.into())))
 }
 
 async fn collect(answer: Response<Incoming>, route: &str) -> Result<Bytes, CliError> {

@@ -3,7 +3,7 @@
 
 use std::{pin::Pin, sync::Arc};
 
-use futures::{Stream, StreamExt as _};
+use futures::{Stream, StreamExt as _, TryStreamExt as _};
 use swarm_api::events::Event;
 use swarm_core::{
     control::{self, Code, ControlError},
@@ -27,6 +27,7 @@ use tonic::{Request, Response, Status};
 
 use super::{malformed, refuse};
 use crate::{
+    backup,
     ca::{given_root, root_change},
     clock::{SystemRandom, now},
     daemon::{Manager, Running},
@@ -103,6 +104,7 @@ impl Control for ControlApi {
     type ListNetworksStream = Items<wire::Network>;
     type ListFilesStream = Items<wire::StoredFile>;
     type ListTasksStream = Items<wire::Task>;
+    type GetBackupStream = Items<wire::BackupPart>;
     type WatchStream = Items<wire::Notice>;
 
     async fn get_cluster(
@@ -151,6 +153,17 @@ impl Control for ControlApi {
         Ok(Response::new(wire::UnlockKey {
             unlock_key: key.unwrap_or_default(),
         }))
+    }
+
+    async fn get_backup(
+        &self,
+        request: Request<wire::BackupRequest>,
+    ) -> Result<Response<Items<wire::BackupPart>>, Status> {
+        let key = backup::key_of(request.into_inner().key).map_err(refuse)?;
+        let store = self.read(|store, _| Ok(store.clone())).await?; // the clone shares the objects
+        tracing::info!(index = store.index(), "sending a backup");
+        let parts = backup::stream(store, key).map_ok(|data| wire::BackupPart { data });
+        Ok(Response::new(Box::pin(parts.map_err(refuse))))
     }
 
     async fn list_nodes(

@@ -1,22 +1,26 @@
 //! The local service: the agent of this host tells its manager to create, join or leave a cluster, and reads its state.
 
-use std::{net::SocketAddr, pin::Pin, sync::Arc};
+use std::{io, net::SocketAddr, pin::Pin, sync::Arc};
 
-use futures::Stream;
+use futures::{Stream, StreamExt as _, TryStreamExt as _};
 use swarm_core::{
     control::{Code, ControlError},
     lock::{InvalidUnlockKey, KeyId, SecretKey},
+    model::Availability,
 };
 use swarm_proto::{
     Wire,
-    client::InitRequest,
+    client::{InitRequest, RestoreRequest},
     wire::{self, local_server::Local},
 };
-use tonic::{Request, Response, Status};
+use tonic::{Request, Response, Status, Streaming};
 use zeroize::Zeroizing;
 
 use super::{malformed, refuse};
-use crate::daemon::Manager;
+use crate::{
+    backup::{self, Pieces},
+    daemon::Manager,
+};
 
 /// The local service.
 #[derive(Clone, Debug)]
@@ -39,6 +43,26 @@ impl Local for LocalApi {
         let request = InitRequest::from_wire(request.into_inner()).map_err(malformed)?;
         let made = self.manager.init(request).await.map_err(refuse)?;
         Ok(Response::new(made.to_wire()))
+    }
+
+    async fn restore(
+        &self,
+        request: Request<Streaming<wire::RestorePart>>,
+    ) -> Result<Response<wire::NodeCertificate>, Status> {
+        let mut parts = request.into_inner();
+        let first = parts.message().await?.and_then(|part| part.request);
+        let first = first.ok_or_else(|| Status::invalid_argument("the request must come first"))?;
+        let request = RestoreRequest {
+            key: backup::key_of(first.key).map_err(refuse)?,
+            csr_pem: first.csr_pem,
+            listen_addr: SocketAddr::from_wire(first.listen_addr).map_err(malformed)?,
+            advertise_addr: SocketAddr::from_wire(first.advertise_addr).map_err(malformed)?,
+            availability: Availability::from_wire(first.availability).map_err(malformed)?,
+        };
+        let data = parts.map_ok(|part| part.data).map_err(io::Error::other);
+        let pieces: Pieces = data.fuse().boxed();
+        let restored = self.manager.restore(request, pieces).await;
+        Ok(Response::new(restored.map_err(refuse)?.to_wire()))
     }
 
     async fn join(

@@ -2,8 +2,9 @@
 
 use std::sync::Arc;
 
+use rustls::pki_types::pem::{PemObject as _, SectionKind};
 use swarm_core::control::{Code, ControlError};
-use swarm_proto::tls::{Credentials, Identity, NodeKeys};
+use swarm_proto::tls::{CA_FILE, CERT_FILE, Credentials, Identity, KEY_FILE, NodeKeys};
 
 use super::{DaemonError, Manager};
 
@@ -11,8 +12,25 @@ impl Manager {
     /// Reads the certificate files.
     pub(crate) fn credentials(&self, keys: &NodeKeys) -> Result<Credentials, DaemonError> {
         let dir = &self.settings.certificates;
-        Credentials::load_with(dir, keys)?
-            .ok_or_else(|| DaemonError::NoCredentials { dir: dir.clone() })
+        let unusable = |name, problem| DaemonError::NoCredentials {
+            path: dir.join(name),
+            problem,
+        };
+        let Some(found) = Credentials::load_with(dir, keys)? else {
+            let mut names = [CA_FILE, CERT_FILE].into_iter();
+            let missing = names.find(|name| !dir.join(name).exists());
+            return Err(unusable(missing.unwrap_or(KEY_FILE), "is missing"));
+        };
+        let texts = [
+            (KEY_FILE, &found.key_pem),
+            (CERT_FILE, &found.cert_chain_pem),
+            (CA_FILE, &found.ca_pem),
+        ];
+        let damaged = texts.iter().find(|(_, text)| !is_pem(text));
+        match damaged.map(|(name, _)| *name) {
+            Some(name) => Err(unusable(name, "is empty, truncated or not PEM")),
+            None => Ok(found),
+        }
     }
 
     /// Makes a TLS identity from the certificates.
@@ -43,4 +61,11 @@ impl Manager {
         tracing::info!("the new certificate files are in use");
         Ok(())
     }
+}
+
+/// Whether a text has at least one PEM section, and only complete ones.
+fn is_pem(text: &str) -> bool {
+    let sections = <(SectionKind, Vec<u8>)>::pem_slice_iter(text.as_bytes());
+    let sections: Result<Vec<_>, _> = sections.collect();
+    sections.is_ok_and(|sections| !sections.is_empty())
 }

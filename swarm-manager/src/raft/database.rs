@@ -17,7 +17,8 @@ use super::{
     journal::{self, JOURNAL_FILE, Journal},
     seal::{KeyError, Keys, Sealer},
     snapshot::{SnapshotDir, Stored},
-    survey::{Problem, survey},
+    spare_snapshots,
+    survey::{Problem, Survey, survey},
     types::{Entry, Member, RaftId, Vote, decode, encode},
 };
 
@@ -168,10 +169,16 @@ impl StateDb {
         lock: DirLock,
     ) -> Result<Self, StateError> {
         let path = dir.join(FILE);
-        if !fresh && let Some(problem) = survey(dir, &sealer).problems.into_iter().next() {
+        let found = if fresh {
+            Survey::default()
+        } else {
+            survey(dir, &sealer)
+        };
+        let spare = spare_snapshots::spare(&found);
+        if let (None, Some(problem)) = (&spare, found.problems.first()) {
             return Err(StateError::Damaged {
                 dir: dir.to_owned(),
-                problem,
+                problem: problem.clone(),
             });
         }
         let database = if fresh { make(dir)? } else { open(&path)? };
@@ -180,7 +187,8 @@ impl StateDb {
             _lock: Some(Arc::new(lock)),
             ..opened.map_err(|source| StateError::Value { path, source })?
         };
-        db.forget_unused_snapshots()
+        spare_snapshots::set_aside(&db, &spare.unwrap_or_default())
+            .and_then(|()| db.forget_unused_snapshots())
             .map_err(|error| db.damaged(error))?;
         Ok(db)
     }

@@ -18,6 +18,7 @@ pub(crate) mod rebuild;
 mod reseal;
 pub(crate) mod seal;
 pub(crate) mod snapshot;
+mod spare_snapshots;
 pub(crate) mod survey;
 pub(crate) mod transport;
 pub(crate) mod types;

@@ -98,6 +98,10 @@ fn damaged(text: impl Into<String>) -> io::Error {
 
 /// Opens the database without changing its file, and checks all pages.
 fn open_layer(file: &Path) -> io::Result<Database> {
+    // redb would make a new database of it. Ours get their name only when they are complete.
+    if file.metadata()?.len() == 0 {
+        return Err(damaged("the file is empty"));
+    }
     let overlay = Overlay::open(file)?;
     let mut database = database::builder()
         .create_with_backend(overlay)

@@ -182,3 +182,25 @@ fn a_cluster_with_one_manager_is_made_from_the_readable_entries() {
     let after = StateDb::open(dir.path()).unwrap();
     assert_eq!(after.entries(0, u64::MAX).unwrap(), []);
 }
+
+#[test]
+fn a_backup_is_made_from_a_state_without_its_certificates() {
+    let dir = tempfile::tempdir().unwrap();
+    let db = StateDb::open(dir.path()).unwrap();
+    let member = crate::raft::sample::this_member();
+    db.put_meta(crate::raft::database::key::MEMBER, &member)
+        .unwrap();
+    let entries: Vec<_> = (0..6).map(crate::raft::sample::entry).collect();
+    db.append(&entries).unwrap();
+    let expected = crate::raft::rebuild::Contents::read(&db).unwrap().store;
+    drop(db);
+    let file = dir.path().join("backup");
+    let flags = ["--backup", file.to_str().unwrap()];
+    let (_, text) = recover(dir.path(), &flags).unwrap();
+    let key = text.split_whitespace().last().unwrap().parse().unwrap();
+    let refused = recover(dir.path(), &flags).unwrap_err();
+    assert!(refused.contains("already exists"), "{refused}");
+    let bytes = fs::read(&file).unwrap();
+    let store = crate::backup::file::read(bytes.as_slice(), &key).unwrap();
+    assert!(store.objects().eq(expected.objects()));
+}

@@ -9,6 +9,7 @@
 mod addresses;
 mod attacks;
 mod autolock;
+mod backup;
 mod certificates;
 mod commands;
 mod crowds;

@@ -186,6 +186,8 @@ pub(crate) const COMMANDS: &[Command] = &[
         stack::COMMANDS,
     ),
     group("swarm", "Manage Swarm", Section::Swarm, swarm::COMMANDS),
+    swarm::BACKUP.section(Section::Swarm),
+    swarm::RESTORE.section(Section::Swarm),
     leaf(
         "completion",
         "Generate the autocompletion script for the specified shell",

@@ -61,6 +61,7 @@ pub(super) fn route(path: &str) -> Option<Route> {
     let streams = matches!(
         (service, name),
         ("Dispatcher", "Session")
+            | ("Local", "Restore")
             | ("Logs", "Publish")
             | ("Raft", "AppendStream" | "InstallSnapshot")
     );
@@ -132,7 +133,9 @@ mod tests {
             ("/swarm.v1.Control/GetCluster", false, false, true, true),
             ("/swarm.v1.Raft/AppendEntries", false, false, true, true),
             ("/swarm.v1.Raft/AppendStream", false, false, true, true),
+            ("/swarm.v1.Control/GetBackup", false, false, true, true),
             ("/swarm.v1.Local/Init", false, false, false, true),
+            ("/swarm.v1.Local/Restore", false, false, false, true),
         ];
         for (path, nobody, worker, manager, local) in rows {
             let seen = [

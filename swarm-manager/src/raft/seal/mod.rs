@@ -23,7 +23,7 @@ use swarm_core::{
 use swarm_proto::tls::NodeKeys;
 
 /// Name of the key's file in the state directory.
-pub(super) const KEY_FILE: &str = "seal.key";
+pub(crate) const KEY_FILE: &str = "seal.key";
 const ID_BYTES: usize = 8;
 
 /// The keys at one point in time, ready for use. No key is deleted while a write holds them. A write must therefore hold them

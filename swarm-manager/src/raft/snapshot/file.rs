@@ -164,7 +164,8 @@ impl SnapshotDir {
         };
         for entry in entries.flatten() {
             let path = entry.path();
-            if !kept.iter().any(|info| self.file_of(info) == path) {
+            let is_set_aside = path.extension().is_some_and(|end| end == "unreadable");
+            if !is_set_aside && !kept.iter().any(|info| self.file_of(info) == path) {
                 remove(&path);
             }
         }

@@ -10,7 +10,7 @@ use futures::{
 };
 use serde_json::json;
 use swarm_agent_engine_api::{
-    ExecSession, FileStream, Host, HostError, HostInit, HostJoin, LogStream, PullEvent,
+    ExecSession, FileStream, Host, HostError, HostInit, HostJoin, HostRestore, LogStream, PullEvent,
 };
 use swarm_api::{
     Refusal,
@@ -98,6 +98,24 @@ impl Host for FakeHost {
         let worker = World::worker();
         self.0.lock().membership = worker.lock().membership.clone();
         Ok(())
+    }
+
+    async fn rejoin(&self, _request: HostJoin) -> Result<()> {
+        Err(HostError::AlreadyMember)
+    }
+
+    async fn backup(&self, key: &SecretKey) -> Result<FileStream> {
+        Ok(stream::iter([Ok(Bytes::from(key.to_human()))]).boxed())
+    }
+
+    async fn restore(
+        &self,
+        request: HostRestore,
+        _backup: tokio::sync::mpsc::Receiver<Bytes>,
+    ) -> Result<NodeId> {
+        self.asked(format!("restore {}", request.advertise));
+        self.0.lock().become_manager();
+        Ok(MANAGER.parse().unwrap())
     }
 
     async fn unlock(&self, key: &SecretKey) -> Result<()> {

@@ -78,7 +78,7 @@ fn narrow<T: TryFrom<u64>>(what: &str, number: u64) -> Result<T, CliError> {
 }
 
 /// When the server cannot choose an address, says which flag names one.
-fn with_hint(error: CliError) -> CliError {
+pub(super) fn with_hint(error: CliError) -> CliError {
     let text = error.to_string();
     let unsure = text.contains("could not choose an IP address to advertise")
         || text.contains("could not find the system's IP address");

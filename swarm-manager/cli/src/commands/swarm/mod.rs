@@ -1,5 +1,6 @@
 //! `swarm`: making, joining and leaving a swarm, its tokens and its certificate authority.
 
+mod backup;
 mod ca;
 mod init;
 mod join;
@@ -73,6 +74,22 @@ pub(super) const COMMANDS: &[Command] = &[
         (update::flags, handler!(update::run)),
     ),
 ];
+
+pub(super) const BACKUP: Command = leaf(
+    "backup",
+    "Write a sealed backup of the swarm's state",
+    "[OPTIONS] --output FILE",
+    Arguments::None,
+    (backup::backup_flags, handler!(backup::backup)),
+);
+
+pub(super) const RESTORE: Command = leaf(
+    "restore",
+    "Make a swarm from a backup, with this node as its manager",
+    "[OPTIONS] FILE",
+    Arguments::Exactly(1),
+    (backup::restore_flags, handler!(backup::restore)),
+);
 
 const AVAILABILITY_HELP: &str = "Availability of the node (\"active\", \"pause\", \"drain\")";
 

@@ -17,14 +17,14 @@ pub(super) async fn run(app: &mut App, _: &Matches) -> Outcome {
         "locked" => {}
         _ => return Err(CliError::refused("Error: swarm is not locked")),
     }
-    let unlock_key = read_key(app)?;
+    let unlock_key = read_key(app, "Enter unlock key: ")?;
     let request = UnlockKey { unlock_key };
     app.client.send("/swarm/unlock", &[], &request).await
 }
 
-fn read_key(app: &mut App) -> Result<String, CliError> {
+pub(super) fn read_key(app: &mut App, prompt: &str) -> Result<String, CliError> {
     if app.terminal.interactive {
-        app.put("Enter unlock key: ")?;
+        app.put(prompt)?;
     }
     let hidden = app.terminal.interactive.then(HiddenInput::begin);
     let mut line = String::new();

@@ -1,0 +1,229 @@
+//! `backup` and `restore`. The manager seals and opens the backup; these commands only copy it.
+
+use std::fs::{self, File};
+use std::io::{self, Read, Write};
+use std::path::Path;
+
+use http_body_util::BodyExt as _;
+use hyper::body::Incoming;
+use swarm_api::backup as names;
+use swarm_api::node::Node;
+use swarm_api::swarm::Swarm;
+use swarm_core::control::REJOIN_GRACE;
+use swarm_core::lock::SecretKey;
+
+use super::{address_flags, availability, init::with_hint, unlock::read_key};
+use crate::app::App;
+use crate::command::PROGRAM;
+use crate::error::{CliError, Outcome};
+use crate::flags::{Flag, Kind, Matches, flag};
+
+/// The name of standard input or output.
+const STANDARD: &str = "-";
+
+pub(super) fn backup_flags() -> Vec<Flag> {
+    vec![
+        flag(
+            "output",
+            Kind::Text,
+            "File to write (\"-\" for standard output)",
+        )
+        .short('o'),
+        flag(
+            "key-file",
+            Kind::Text,
+            "Seal with the key in this file instead of a new one",
+        ),
+    ]
+}
+
+pub(super) fn restore_flags() -> Vec<Flag> {
+    let mut flags = address_flags();
+    let help = "Read the backup's key from this file instead of asking for it";
+    flags.push(flag("key-file", Kind::Text, help));
+    flags
+}
+
+pub(super) async fn backup(app: &mut App, matches: &Matches) -> Outcome {
+    let (output, key_file) = (matches.text("output"), matches.given_text("key-file"));
+    check_output(output, key_file, app.terminal.screen.is_some())?;
+    let key = key_file.map_or_else(new_key, key_in)?.to_human();
+    let headers = [(names::KEY_HEADER, key.as_str())];
+    let response = app.client.post_stream(names::BACKUP_PATH, &[], &headers);
+    let body = response.await?.into_body();
+    let notice = format!(
+        "The backup is sealed with the following key:\n\n    {key}\n\n\
+         Store it in a password manager. It is not shown again, and without it\n\
+         the backup cannot be restored."
+    );
+    if output == STANDARD {
+        copy(body, &mut app.terminal.out, CliError::Output).await?;
+        return key_file.map_or_else(|| app.warn(notice), |_| Ok(()));
+    }
+    save(body, output).await?;
+    app.say(format_args!("Backup written to {output}."))?;
+    key_file.map_or_else(|| app.say(notice), |_| Ok(()))
+}
+
+fn check_output(output: &str, key_file: Option<&str>, to_terminal: bool) -> Outcome {
+    let is_key_file = |key_file| {
+        let paths = (fs::canonicalize(key_file), fs::canonicalize(output));
+        matches!(paths, (Ok(key), Ok(output)) if key == output)
+    };
+    let problem = match output {
+        "" => "name the backup's file with --output FILE",
+        STANDARD if to_terminal => "refusing to write a backup to a terminal: use --output FILE",
+        STANDARD => return Ok(()),
+        _ if key_file.is_some_and(is_key_file) => "--output would replace the key file",
+        // The rename would replace a device or a link such as /dev/stdout.
+        _ if fs::symlink_metadata(output).is_ok_and(|found| !found.is_file()) => {
+            "--output must be a regular file, or \"-\" for standard output"
+        }
+        _ => return Ok(()),
+    };
+    Err(CliError::refused(problem))
+}
+
+/// Writes the file with mode 0600. It gets its name only when it is complete and synced.
+async fn save(body: Incoming, output: &str) -> Outcome {
+    let path = Path::new(output);
+    let dir = path.parent().filter(|dir| !dir.as_os_str().is_empty());
+    let file = tempfile::NamedTempFile::new_in(dir.unwrap_or_else(|| Path::new(".")));
+    let mut file = file.map_err(of_file(output))?;
+    copy(body, &mut file, of_file(output)).await?;
+    let synced = file.as_file().sync_all();
+    let renamed = synced.and_then(|()| file.persist(path).map_err(|failed| failed.error));
+    let kept = renamed.and_then(|_file| swarm_disk::sync_parent(path));
+    kept.map_err(of_file(output))
+}
+
+async fn copy(
+    mut body: Incoming,
+    to: &mut impl Write,
+    unwritten: impl Fn(io::Error) -> CliError,
+) -> Outcome {
+    while let Some(frame) = body.frame().await {
+        let broken = |error| CliError::refused(format!("the backup is incomplete: {error}"));
+        let data = frame.map_err(broken)?.into_data().unwrap_or_default();
+        to.write_all(&data).map_err(&unwritten)?;
+    }
+    to.flush().map_err(unwritten)
+}
+
+pub(super) async fn restore(app: &mut App, matches: &Matches) -> Outcome {
+    let (path, key_file) = (matches.args[0].as_str(), matches.given_text("key-file"));
+    if path == STANDARD && key_file.is_none() {
+        let text = "a backup on standard input needs --key-file";
+        return Err(CliError::refused(text));
+    }
+    let file = open(path).map_err(of_file(path))?;
+    let key = match key_file {
+        Some(key_file) => key_in(key_file)?,
+        None => parse_key(&read_key(app, "Enter backup key: ")?, "the input")?,
+    };
+    let (key, availability) = (key.to_human(), availability(matches)?);
+    let query = [
+        (names::LISTEN_ADDR, matches.text("listen-addr")),
+        (names::ADVERTISE_ADDR, matches.text("advertise-addr")),
+        (names::DATA_PATH_ADDR, matches.text("data-path-addr")),
+        (names::AVAILABILITY, availability.as_str()),
+    ];
+    let headers = [(names::KEY_HEADER, key.as_str())];
+    let restored = (app.client).upload(names::RESTORE_PATH, &query, file, &headers);
+    let node: String = restored.await.map_err(with_hint)?;
+    app.say(format_args!(
+        "Swarm restored: current node ({node}) is now its only manager.\n"
+    ))?;
+    print_next_steps(app, &node).await
+}
+
+async fn print_next_steps(app: &mut App, node: &str) -> Outcome {
+    let node: Node = app.client.get(&format!("/nodes/{node}"), &[]).await?;
+    let swarm: Swarm = app.client.get("/swarm", &[]).await?;
+    let addr = node.manager_status.map(|status| status.addr);
+    let (addr, token) = (addr.unwrap_or_default(), swarm.join_tokens.worker);
+    let minutes = REJOIN_GRACE.as_secs() / 60;
+    app.say(format_args!(
+        "Workers reconnect by themselves if a manager had the address {addr} before.\n\
+         Otherwise run the following command on each worker:\n\n    \
+         {PROGRAM} swarm join --token {token} {addr}\n\n\
+         A worker that is back within {minutes} minutes keeps its tasks. The former managers are\n\
+         listed as workers that are down; remove them with '{PROGRAM} node rm'."
+    ))?;
+    if swarm.info.spec.encryption_config.auto_lock_managers {
+        app.say(format_args!(
+            "\nAutolock is on, with the unlock key from the time of the backup. Run\n\
+             '{PROGRAM} swarm unlock-key' and store the key before this manager restarts."
+        ))?;
+    }
+    Ok(())
+}
+
+fn open(path: &str) -> io::Result<Box<dyn Read + Send>> {
+    if path == STANDARD {
+        return Ok(Box::new(io::stdin()));
+    }
+    let file = File::open(path)?;
+    if file.metadata()?.is_dir() {
+        return Err(io::ErrorKind::IsADirectory.into());
+    }
+    Ok(Box::new(file))
+}
+
+fn new_key() -> Result<SecretKey, CliError> {
+    let mut bytes = [0; 32];
+    let key = getrandom::fill(&mut bytes).ok();
+    let key = key.and_then(|()| SecretKey::from_slice(&bytes));
+    key.ok_or_else(|| CliError::refused("cannot get random bytes for a key"))
+}
+
+fn key_in(path: &str) -> Result<SecretKey, CliError> {
+    let bytes = fs::read(path).map_err(of_file(path))?;
+    parse_key(&String::from_utf8_lossy(&bytes), path)
+}
+
+fn parse_key(text: &str, source: &str) -> Result<SecretKey, CliError> {
+    text.trim().parse().map_err(|_| {
+        CliError::refused(format!(
+            "{source} is not a key: expected one line, SWMKEY-1- and 43 more characters"
+        ))
+    })
+}
+
+fn of_file(path: &str) -> impl Fn(io::Error) -> CliError {
+    move |source| CliError::Input {
+        path: path.to_owned(),
+        source,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_backup_replaces_neither_its_key_nor_a_link_and_is_not_shown_on_a_terminal() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = |name: &str| dir.path().join(name).display().to_string();
+        let (key, link, old) = (path("key"), path("link"), path("old"));
+        fs::write(&key, "").unwrap();
+        fs::write(&old, "").unwrap();
+        std::os::unix::fs::symlink(&old, &link).unwrap();
+        let check = |output: &str, to_terminal| {
+            let checked = check_output(output, Some(&key), to_terminal);
+            checked.map_err(|error| error.to_string())
+        };
+        for (output, expected) in [
+            ("", "--output FILE"),
+            ("-", "to a terminal"),
+            (&key, "replace the key file"),
+            (&link, "must be a regular file"),
+        ] {
+            let text = check(output, true).unwrap_err();
+            assert!(text.contains(expected), "{output}: {text}");
+        }
+        for output in ["-", &old, &path("new")] {
+            assert_eq!(check(output, false), Ok(()), "{output}");
+        }
+    }
+}

@@ -1,0 +1,47 @@
+//! Backups: the whole store in one sealed file (`file`), and a new cluster from it (`restore`).
+//! The state is in clear text only in a manager's memory; agent and command line copy sealed bytes.
+
+pub(crate) mod file;
+mod restore;
+#[cfg(test)]
+mod tests;
+
+use futures::{Stream, StreamExt as _};
+use swarm_core::{
+    control::{Code, ControlError},
+    lock::SecretKey,
+    store::Store,
+};
+use tokio::sync::mpsc;
+use tokio_stream::wrappers::ReceiverStream;
+
+pub(crate) use self::restore::Pieces;
+use crate::clock::now;
+
+/// Pieces of a backup that may wait between the thread that handles them and the connection.
+const QUEUED_PIECES: usize = 2;
+
+/// Reads the key of a request.
+pub(crate) fn key_of(bytes: Vec<u8>) -> Result<SecretKey, ControlError> {
+    SecretKey::from_slice(&zeroize::Zeroizing::new(bytes))
+        .ok_or_else(|| ControlError::new(Code::InvalidArgument, "the key of a backup has 32 bytes"))
+}
+
+/// A backup of `store`, sealed piece by piece as fast as it is read.
+pub(crate) fn stream(
+    store: Store,
+    key: SecretKey,
+) -> impl Stream<Item = Result<Vec<u8>, ControlError>> {
+    let (sender, pieces) = mpsc::channel(QUEUED_PIECES);
+    let writing = tokio::task::spawn_blocking(move || {
+        let send = |piece| sender.blocking_send(piece).map_err(std::io::Error::other);
+        file::write(&store, &key, now(), send)
+    });
+    // Without this last item, a backup that broke off would look complete to its reader.
+    let failure = futures::stream::once(writing).filter_map(|ended| async move {
+        let error = ended.unwrap_or_else(|error| Err(error.into())).err()?;
+        let text = format!("cannot write the backup: {error}");
+        Some(Err(ControlError::new(Code::Unknown, text)))
+    });
+    ReceiverStream::new(pieces).map(Ok).chain(failure)
+}
