@@ -10,6 +10,7 @@ mod addresses;
 mod agent_image;
 mod attacks;
 mod autolock;
+mod backup;
 mod certificates;
 mod commands;
 mod crowds;
