@@ -194,6 +194,29 @@ fn a_backup_is_restored_on_another_machine_and_the_worker_keeps_its_task() {
     until_info(swarm.manager(), "Is Manager: false");
 }
 
+#[test]
+fn a_worker_returns_by_itself_to_a_swarm_that_is_restored_at_the_same_address() {
+    let swarm = Swarm::up(2).unwrap();
+    let tasks = swarm.create_web(2).unwrap();
+    let manager = swarm.manager();
+    let file = swarm.lab.folder().join("backup").display().to_string();
+    let made = fed(manager.swarm_command(), &["backup", "-o", "-"], "").unwrap();
+    fs::write(&file, made.stdout).unwrap();
+    let said = String::from_utf8(made.stderr).unwrap();
+    let key = said.lines().find(|line| line.contains("SWMKEY-1-"));
+    run(manager, "swarm leave --force");
+    let restored = fed(manager.swarm_command(), &["restore", &file], key.unwrap()).unwrap();
+    assert!(restored.status.success(), "{restored:?}");
+    until_nodes(
+        manager,
+        &["host1 Down", "host1 Ready Leader", "host2 Ready"],
+    );
+    let now = swarm.until_tasks(2).unwrap();
+    assert!(now.contains(&tasks[1]), "{now:?}");
+    until_tasks_meet(&now[0], &now[1]);
+    swarm.until_served().unwrap();
+}
+
 /// Replaces the host's addresses by these of the same subnet, and returns the first and the last.
 fn renumber(host: &Host, last_bytes: &[u8]) -> (Ipv4Addr, Ipv4Addr) {
     let [a, b, c, _] = host.ip().octets();

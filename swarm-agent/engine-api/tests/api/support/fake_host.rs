@@ -111,7 +111,7 @@ impl Host for FakeHost {
     async fn restore(
         &self,
         request: HostRestore,
-        _backup: tokio::sync::mpsc::Receiver<Bytes>,
+        _backup: mpsc::Receiver<Bytes>,
     ) -> Result<NodeId> {
         self.asked(format!("restore {}", request.advertise));
         self.0.lock().become_manager();
