@@ -73,6 +73,11 @@ impl Member {
                 return Err(error);
             }
         };
+        // Only the backup says which port that is.
+        if let Err(error) = host_network::check_port(issued.data_path_port) {
+            supervisor.stop().await;
+            return Err(failed(WHAT, &error));
+        }
         let state = NodeState {
             node_id: issued.node_id.clone(),
             listen_addr: request.listen,
