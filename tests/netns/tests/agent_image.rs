@@ -15,6 +15,11 @@ use swarm_tests_netns::{
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 const IMAGE: &str = concat!("localhost/swarm-agent:", env!("CARGO_PKG_VERSION"));
 
+/// runc keeps the ID of a container that ended with its lab, and would refuse it in the next run.
+fn container() -> String {
+    format!("swarm-agent-{}", process::id())
+}
+
 /// `ctr` in a containerd namespace apart from the tasks'.
 fn ctr(lab: &Lab, words: &[&str]) -> anyhow::Result<String> {
     let namespace = format!("--namespace={}-system", lab.host(1).containerd_namespace());
@@ -53,7 +58,8 @@ fn start_container(lab: &Lab) {
     let options = options(lab, host);
     let mut words = vec!["run", "--detach", "--privileged"];
     words.extend(options.iter().map(String::as_str));
-    words.extend([IMAGE, "swarm-agent"]);
+    let container = container();
+    words.extend([IMAGE, &container]);
     ctr(lab, &words).unwrap();
     wait::until("the agent's API", CONVERGED_AT_MOST, || {
         host.swarm(&["info"])
@@ -62,7 +68,7 @@ fn start_container(lab: &Lab) {
 }
 
 fn remove_container(lab: &Lab, signal: &str) {
-    ctr(lab, &["tasks", "kill", "--signal", signal, "swarm-agent"]).unwrap();
+    ctr(lab, &["tasks", "kill", "--signal", signal, &container()]).unwrap();
     let agent = lab.host(1).state_dir().join("bin/swarm-agent");
     wait::until(
         "the agent to end with its container",
@@ -70,11 +76,11 @@ fn remove_container(lab: &Lab, signal: &str) {
         || {
             let is_agent = |row: &processes::Row| row.arguments == [agent.to_str().unwrap()];
             ensure!(!processes::table()?.iter().any(is_agent), "it runs");
-            ctr(lab, &["tasks", "delete", "swarm-agent"])
+            ctr(lab, &["tasks", "delete", &container()])
         },
     )
     .unwrap();
-    ctr(lab, &["containers", "delete", "swarm-agent"]).unwrap();
+    ctr(lab, &["containers", "delete", &container()]).unwrap();
 }
 
 /// A server that first prints a file of the host, which the agent's container has not mounted.
@@ -159,4 +165,5 @@ fn the_agents_container_is_replaced_and_no_connection_is_lost() {
         let tally = load.stop().unwrap();
         assert_eq!(tally.failed, 0, "{tally}");
     }
+    remove_container(lab, "SIGTERM");
 }
