@@ -43,22 +43,21 @@ pub(crate) struct ContainerOptions {
         value_parser = ulimit
     )]
     default_ulimits: Vec<Ulimit>,
-    /// Whether new containers get the AppArmor profile swarm-default
+    /// Whether new containers get the AppArmor profile swarm-default where the host has AppArmor
     #[arg(
         long,
         global = true,
         env = "SWARM_APPARMOR",
         default_value = "auto",
-        value_name = "auto|disabled"
+        value_name = "auto|disabled",
+        hide_possible_values = true
     )]
     apparmor: AppArmor,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 enum AppArmor {
-    /// Where the host has AppArmor
     Auto,
-    /// Never
     Disabled,
 }
 

@@ -236,6 +236,34 @@ mod tests {
     use super::*;
 
     #[test]
+    fn info_shows_what_isolates_containers_and_what_the_kernel_lacks() {
+        use swarm_api::{
+            info::{Counts, SwarmInfo},
+            system::Info,
+        };
+
+        let mut facts = HostFacts {
+            default_runtime: String::from("crun"),
+            ..HostFacts::default()
+        };
+        let runtime = executor::Runtime {
+            apparmor: true,
+            cgroup_namespace: true,
+            missing_limits: [Limit::Swap].into(),
+            warnings: vec![String::from("No swap limit support")],
+            ..executor::Runtime::default()
+        };
+        add_runtime(&mut facts, runtime);
+        let (swarm, counts) = (SwarmInfo::default(), Counts::new(&[], &[]));
+        let info = Info::new(&facts, swarm, counts, Vec::new(), Timestamp::default());
+        let options = "name=apparmor name=seccomp,profile=builtin name=cgroupns";
+        assert_eq!(info.security_options.join(" "), options);
+        assert_eq!((info.memory_limit, info.swap_limit), (true, false));
+        assert_eq!(info.warnings.unwrap(), ["WARNING: No swap limit support"]);
+        assert_eq!(info.default_runtime, "crun");
+    }
+
+    #[test]
     fn the_address_of_a_container_is_in_its_routing_table() {
         let routes = "Main:\n  +-- 0.0.0.0/0 3 0 5\n     |-- 127.0.0.1\n        /32 host LOCAL\n     |-- 172.17.0.0\n        \
                       /16 link UNICAST\n     |-- 172.17.0.5\n        /32 host LOCAL\n";

@@ -1,4 +1,4 @@
-//! What the start of a container needs on the host: its files, volumes, AppArmor profile and logger.
+//! What a start needs on the host: files, volumes, the AppArmor profile and the logger.
 
 use swarm_core::logs::{LogPlan, TagFields};
 use swarm_disk::Survives;

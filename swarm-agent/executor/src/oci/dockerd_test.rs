@@ -232,7 +232,7 @@ fn many_flags() -> ContainerSpec {
     }
 }
 
-/// Also `--limit-cpu 0.5 --limit-memory 64M --limit-pids 50 --reserve-memory 32M --reserve-cpu 0.1`.
+/// And `--limit-cpu 0.5 --limit-memory 64M --limit-pids 50 --reserve-memory 32M --reserve-cpu 0.1`.
 #[test]
 fn a_service_with_many_flags_is_made_as_by_dockerd() {
     const FILE: &str = "nothing is mounted below a file, so ro is the same as rro";
