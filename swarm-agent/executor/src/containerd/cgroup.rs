@@ -51,6 +51,10 @@ pub(crate) async fn end_processes(id: &ContainerId, cgroups_path: &str) -> Resul
     Err(Error::Unkillable { id: id.clone() })
 }
 
+pub(crate) fn is_empty(cgroups_path: &str) -> bool {
+    processes(cgroups_path).is_empty()
+}
+
 fn processes(cgroups_path: &str) -> Vec<Pid> {
     let [memory, v2] = folders(cgroups_path);
     // With version 1 the memory controller is optional; the runtime insists on that of devices.

@@ -15,7 +15,7 @@ use tonic::Code;
 
 use super::client::unless_missing;
 use super::record::Record;
-use super::{Engine, cgroup, tolerate};
+use super::{Engine, cgroup, shims, tolerate};
 use crate::executor::{Event, Exit};
 use crate::signal::SIGKILL;
 use crate::spec::{ContainerId, stop_grace_period};
@@ -344,6 +344,14 @@ impl Engine {
 
     async fn kill_for_good(&self, id: &ContainerId) -> Result<Exit, Error> {
         self.kill_if_running(id, SIGKILL).await?;
+        if let Ok(exit) = tokio::time::timeout(KILLED_FOR_AT_MOST, self.end(id)).await {
+            return exit;
+        }
+        if !cgroup::is_empty(&self.cgroups_path(id)) {
+            return Err(Error::Unkillable { id: id.clone() });
+        }
+        // Seen with containerd 1.7 and 2.1, after an agent had ended during a health check.
+        shims::end_stuck(&self.config.socket, &self.config.namespace, id.as_str());
         let ended = tokio::time::timeout(KILLED_FOR_AT_MOST, self.end(id)).await;
         ended.unwrap_or_else(|_still_there| Err(Error::Unkillable { id: id.clone() }))
     }

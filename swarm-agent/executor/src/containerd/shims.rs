@@ -1,38 +1,64 @@
 //! Shims that serve nothing. When an agent ends while containerd starts a shim for it, containerd gives up and forgets the shim, which would run for ever.
 
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
-/// Ends the shims of a namespace of the containerd at `socket` that have neither a task nor a process.
-pub(super) fn end_idle(socket: &Path, namespace: &str, has_task: impl Fn(&str) -> bool) {
-    for process in fs::read_dir("/proc").into_iter().flatten().flatten() {
-        let Ok(pid) = process.file_name().to_string_lossy().parse() else {
-            continue;
-        };
-        let command = fs::read_to_string(process.path().join("cmdline")).unwrap_or_default();
+struct Shim {
+    pid: i32,
+    /// Its directory in `/proc`.
+    process: PathBuf,
+    container: String,
+}
+
+impl Shim {
+    fn end(&self, reason: &str) {
+        let ended = kill(Pid::from_raw(self.pid), Signal::SIGKILL);
+        let (container, pid) = (&self.container, self.pid);
+        tracing::info!(container, pid, ?ended, "ending a shim that {reason}");
+    }
+}
+
+/// The shims of a namespace of the containerd at `socket`.
+fn all(socket: &Path, namespace: &str) -> Vec<Shim> {
+    let processes = fs::read_dir("/proc").into_iter().flatten().flatten();
+    let shims = processes.filter_map(|process| {
+        let pid = process.file_name().to_string_lossy().parse().ok()?;
+        let command = fs::read_to_string(process.path().join("cmdline")).ok()?;
         let option = |name| command.split('\0').skip_while(|word| *word != name).nth(1);
-        if command
-            .split('\0')
-            .next()
-            .is_some_and(|program| program.contains("containerd-shim"))
+        let is_ours = command.split('\0').next()?.contains("containerd-shim")
             && option("-namespace") == Some(namespace)
-            && option("-address").map(Path::new) == Some(socket)
-            && let Some(container) = option("-id").filter(|id| !has_task(id))
+            && option("-address").map(Path::new) == Some(socket);
+        let container = option("-id").filter(|_| is_ours)?.to_owned();
+        Some(Shim {
+            pid,
+            process: process.path(),
+            container,
+        })
+    });
+    shims.collect()
+}
+
+/// Ends the shims that have neither a task nor a process.
+pub(super) fn end_idle(socket: &Path, namespace: &str, has_task: impl Fn(&str) -> bool) {
+    for shim in all(socket, namespace) {
+        if !has_task(&shim.container)
             // containerd removes the folder when it has given up. Before that it would take the end for the container's.
-            && fs::read_link(process.path().join("cwd")).is_ok_and(|folder| !folder.exists())
-            && is_childless(&process.path())
+            && fs::read_link(shim.process.join("cwd")).is_ok_and(|folder| !folder.exists())
+            && is_childless(&shim.process)
         {
-            let ended = kill(Pid::from_raw(pid), Signal::SIGKILL);
-            tracing::info!(
-                container,
-                pid,
-                ?ended,
-                "ending a shim that containerd has forgotten"
-            );
+            shim.end("containerd has forgotten");
         }
+    }
+}
+
+/// Ends the shim of a container without processes. containerd then reports the exit in its place.
+pub(super) fn end_stuck(socket: &Path, namespace: &str, container: &str) {
+    let shims = all(socket, namespace);
+    for shim in shims.iter().filter(|shim| shim.container == container) {
+        shim.end("does not report the exit of its container");
     }
 }
 
