@@ -14,7 +14,7 @@ pub struct Privileges {
     pub seccomp: SeccompMode,
     /// The profile for [`SeccompMode::Custom`], in Docker's JSON format.
     pub seccomp_profile: FileData,
-    /// Whether the user has turned AppArmor off for the container. Agents load no AppArmor profile, so it is off in any case.
+    /// Whether the user has turned AppArmor off for the container.
     pub apparmor_disabled: bool,
     /// Whether the user has turned the labels of SELinux off. Containers have none in any case.
     pub selinux_disabled: bool,
