@@ -29,7 +29,7 @@ mod tests {
     const USED: [(&str, &str); 14] = [
         ("deb", "apt install ./swarm_*.deb"),
         ("check", "swarm-agent check"),
-        ("group", "alice"),
+        ("group", "deploy"),
         ("options", "SWARM_INGRESS_HOOK=xdp"),
         ("remove", "swarm leave"),
         ("purge", "apt purge"),

@@ -101,11 +101,12 @@ fn check_host(run: &Run, swarm: &Swarm) {
 }
 
 fn operator(swarm: &Swarm) -> anyhow::Result<()> {
-    const AS_ALICE: &str = "cd /; setpriv --reuid alice --regid alice --init-groups --reset-env";
-    let nodes = format!("{AS_ALICE} swarm-manager node ls --format '{{{{.Hostname}}}}' | sort");
+    const AS_OPERATOR: &str =
+        "cd /; setpriv --reuid deploy --regid deploy --init-groups --reset-env";
+    let nodes = format!("{AS_OPERATOR} swarm-manager node ls --format '{{{{.Hostname}}}}' | sort");
     swarm
         .manager
-        .sh("useradd --create-home --user-group alice")?;
+        .sh("useradd --create-home --user-group deploy")?;
     let refusal = swarm.manager.sh(&format!("exec 2>&1; {nodes}"))?;
     ensure!(
         refusal.to_lowercase().contains("permission denied"),
