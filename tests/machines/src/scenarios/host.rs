@@ -94,7 +94,7 @@ fn check_host(run: &Run, swarm: &Swarm) {
     );
     check(
         "no unit of ours or of networkd has failed",
-        "systemctl --failed --no-legend 'swarm*' 'systemd-networkd*'",
+        "systemctl list-units --failed --no-legend 'swarm*' 'systemd-networkd*'",
         "",
     );
     check_manager(run, swarm);
