@@ -1,5 +1,5 @@
 //! `swarm-agent check`: gathers facts about the host and prints what
-//! [`swarm_core::host_check`] finds. It changes nothing, and works with or without a running agent.
+//! [`swarm_core::host_check`] finds. It works with or without a running agent.
 
 use std::{
     fs,

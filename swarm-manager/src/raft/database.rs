@@ -112,7 +112,14 @@ pub(crate) struct StateDb {
 /// The right to use a state directory, which one process at a time can have. It is an advisory lock (flock) on the directory
 /// itself. It needs no file and ends with the process.
 #[derive(Debug)]
-pub(crate) struct DirLock(#[expect(dead_code, reason = "the open file is the lock")] fs::File);
+pub(crate) struct DirLock(fs::File);
+
+/// Closing alone would leave the lock with a forked child until that calls exec.
+impl Drop for DirLock {
+    fn drop(&mut self) {
+        drop(self.0.unlock());
+    }
+}
 
 impl DirLock {
     pub(crate) fn take(dir: &Path) -> Result<Self, StateError> {
