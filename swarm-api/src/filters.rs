@@ -209,15 +209,20 @@ impl TaskFilters {
         })
     }
 
-    /// Whether [`Self::matches`] needs the tasks' services.
+    /// Whether [`Self::matches`] needs the tasks' services and nodes.
     pub fn needs_services(&self) -> bool {
         self.up_to_date
     }
 
     /// Whether a task matches. `service` is the task's service, if it still exists. A task that was made from an older
-    /// specification is not up to date.
-    pub fn matches(&self, task: &model::Task, service: Option<&model::Service>) -> bool {
-        let current = service.is_some_and(|service| !is_task_dirty(service, task, None));
+    /// specification is not up to date, unless only the placement differs and its `node` still fits.
+    pub fn matches(
+        &self,
+        task: &model::Task,
+        service: Option<&model::Service>,
+        node: Option<&model::Node>,
+    ) -> bool {
+        let current = service.is_some_and(|service| !is_task_dirty(service, task, node));
         self.filters.prefix("id", task.id.as_str())
             && self.filters.prefix("name", &task.container_name())
             && self

@@ -28,11 +28,12 @@ pub(crate) async fn list(State(api): State<Api>, query: Query) -> Answer {
     let filters = TaskFilters::new(filters, wanted_services, wanted_nodes)?;
     let tasks = api.control.tasks(scope).await?;
     // Clients that wait for an update poll this list, so only what the answer needs is fetched.
-    let all = if filters.needs_services() {
-        api.control.services().await?
+    let (all, nodes) = if filters.needs_services() {
+        (api.control.services().await?, api.control.nodes().await?)
     } else {
-        Vec::new()
+        (Vec::new(), Vec::new())
     };
+    let nodes: BTreeMap<_, _> = nodes.iter().map(|node| (&node.id, node)).collect();
     let by_id: BTreeMap<_, _> = all.iter().map(|service| (&service.id, service)).collect();
     let networks = if tasks.iter().all(|task| task.attachments.is_empty()) {
         BTreeMap::new()
@@ -41,7 +42,10 @@ pub(crate) async fn list(State(api): State<Api>, query: Query) -> Answer {
     };
     let listed: Vec<Task> = tasks
         .iter()
-        .filter(|task| filters.matches(task, by_id.get(&task.service).copied()))
+        .filter(|task| {
+            let (service, node) = (by_id.get(&task.service), nodes.get(&task.node));
+            filters.matches(task, service.copied(), node.copied())
+        })
         .map(|task| Task::from_core(task, &networks))
         .collect();
     ok(&listed)

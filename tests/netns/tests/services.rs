@@ -123,3 +123,13 @@ fn a_job_runs_to_its_end_and_again_with_every_update() {
     let logs = host.swarm(&["service", "logs", "each"]).unwrap();
     assert_eq!(logs.matches(" works").count(), 2, "{logs}");
 }
+
+#[test]
+fn an_update_of_the_placement_that_moves_no_task_returns() {
+    let swarm = Swarm::up(1).unwrap();
+    let tasks = swarm.create("web", 1, &["--update-monitor=1ms"]).unwrap();
+    let constraint = "--constraint-add=node.role==manager";
+    let update = ["service", "update", "--quiet", constraint, "web"];
+    swarm.manager().swarm(&update).unwrap();
+    assert_eq!(swarm.tasks().unwrap(), tasks);
+}
