@@ -91,6 +91,7 @@ fn a_swarm_can_be_made_after_the_agent_was_killed_during_init() {
     // The state of an agent that was killed after the manager had made the cluster and before the agent wrote its own files.
     lab.host_mut(1).kill_agent().unwrap();
     fs::remove_file(&node).unwrap();
+    swarm_disk::remove(&node.with_file_name("assignments.json")).unwrap();
     lab.host_mut(1).spawn_agent().unwrap();
     let host = lab.host(1);
     let info = host.swarm(&["info"]).unwrap();

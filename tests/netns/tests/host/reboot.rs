@@ -104,6 +104,7 @@ fn spread(swarm: &Swarm) {
         "service",
         "update",
         "--quiet",
+        "--force",
         "--replicas-max-per-node=1",
         "web",
     ];
