@@ -46,7 +46,7 @@ fn until_converged(swarm: &Swarm, hosts: usize) {
         let words = ["service", "ls", "--format={{.Replicas}}"];
         let replicas = swarm.manager().swarm(&words)?;
         ensure!(
-            replicas == format!("{hosts}/{hosts}\n").repeat(2),
+            replicas.matches(&format!("{hosts}/{hosts}")).count() == 2,
             "{replicas}"
         );
         Ok(())
