@@ -11,6 +11,7 @@ mod file;
 mod held_ports;
 mod lookup;
 mod members;
+mod name_files;
 mod network;
 mod node;
 mod preview;

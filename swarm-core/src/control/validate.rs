@@ -177,6 +177,7 @@ fn container(spec: &ContainerSpec) -> Result<(), ControlError> {
             spec.image
         )));
     }
+    super::name_files::check(spec).map_err(invalid)?;
     let score = spec.oom_score_adj;
     if !(-1000..=1000).contains(&score) {
         return Err(invalid(format!(

@@ -12,7 +12,7 @@ mod upkeep;
 
 pub use diff::{MapDelta, diff};
 pub use maglev::maglev;
-pub use names::{NetworkNames, names};
+pub use names::{NetworkNames, TaskNames, names};
 pub use numbers::numbers;
 pub use plan::{DesiredMaps, HostNetwork, LocalFacts, LocalInterface, Nic, Owner, plan};
 pub use shortcuts::Shortcuts;

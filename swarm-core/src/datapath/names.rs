@@ -1,120 +1,207 @@
-//! The names that a task can resolve: the services, tasks and aliases on each of its networks.
+//! The names that a task can resolve: the services, aliases and tasks on each of its networks. As
+//! in Docker, the ingress network has none: it only routes.
 
-use alloc::{collections::BTreeMap, format, string::String, vec::Vec};
+#[cfg(test)]
+mod tests;
+
+use alloc::{
+    collections::{BTreeMap, BTreeSet},
+    format,
+    string::String,
+    vec::Vec,
+};
 use core::net::Ipv4Addr;
 
 use crate::{
     dispatch::{Assignment, AssignmentKey, Assignments, EndpointInfo, ServiceInfo},
-    id::NetworkId,
-    model::{EndpointMode, Network, Task},
+    id::{NetworkId, ServiceId},
+    model::{Network, Task},
 };
+
+/// Addresses by name in lower case.
+type Records = BTreeMap<String, BTreeSet<Ipv4Addr>>;
+
+/// The names that one task resolves.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct TaskNames {
+    /// Names of the task's own stack that another stack has on an earlier network. They win.
+    pub preferred: Records,
+    /// Its networks, in the order in which they are searched.
+    pub networks: Vec<NetworkNames>,
+}
 
 /// The names on one network of a task.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct NetworkNames {
     /// The network's name; `name.network` resolves like `name`.
     pub network: String,
-    /// Name, in lower case, to addresses.
-    pub names: BTreeMap<String, Vec<Ipv4Addr>>,
-    /// Address to name, for reverse queries.
+    /// The A records.
+    pub names: Records,
+    /// The PTR records.
     pub reverse: BTreeMap<Ipv4Addr, String>,
 }
 
-/// The names that `task` resolves, in the order they are searched: its own networks first, the ingress network last.
-pub fn names(assignments: &Assignments, task: &Task) -> Vec<NetworkNames> {
-    let attached = task.attachments.iter().filter_map(|attachment| {
-        let key = AssignmentKey::Network(attachment.network.clone());
-        match assignments.get(&key) {
-            Some(Assignment::Network(network)) => Some(network),
-            Some(_) | None => None,
-        }
-    });
-    let (ingress, user): (Vec<&Network>, Vec<&Network>) =
-        attached.partition(|network| network.spec.ingress);
-    user.iter()
-        .chain(&ingress)
-        .map(|network| names_on(assignments, network))
-        .collect()
-}
-
-fn names_on(assignments: &Assignments, network: &Network) -> NetworkNames {
-    let mut found = NetworkNames {
-        network: network.spec.annotations.name.clone(),
-        ..NetworkNames::default()
+/// The names that `task` resolves. Unless it has a health check, it finds itself among the tasks
+/// of its service from its first instruction on, before the managers know that it has started.
+pub fn names(assignments: &Assignments, task: &Task, has_health_check: bool) -> TaskNames {
+    let client = Client {
+        task,
+        has_health_check,
     };
-    let endpoints: Vec<&EndpointInfo> = assignments
-        .values()
-        .filter_map(|assignment| match assignment {
-            Assignment::Endpoint(endpoint) if endpoint.network == network.id => Some(endpoint),
-            Assignment::Endpoint(_)
-            | Assignment::Task(_)
-            | Assignment::Network(_)
-            | Assignment::Service(_)
-            | Assignment::Peer(_)
-            | Assignment::IngressAddress(_)
-            | Assignment::File(_) => None,
-        })
-        .collect();
-    for assignment in assignments.values() {
-        if let Assignment::Service(service) = assignment
-            && !service.removed
-        {
-            service_names(service, &network.id, &endpoints, &mut found);
+    let mut found = TaskNames::default();
+    let mut of_stack = BTreeSet::new();
+    for network in networks(assignments, task) {
+        let (own, mut all) = client.names_on(assignments, network);
+        for (name, addresses) in own {
+            let mut earlier = found.networks.iter();
+            if of_stack.insert(name.clone()) && earlier.any(|on| on.names.contains_key(&name)) {
+                found.preferred.insert(name.clone(), addresses.clone());
+            }
+            all.names.insert(name, addresses);
         }
-    }
-    for endpoint in &endpoints {
-        for name in &endpoint.names {
-            found.add(name, [endpoint.address]);
-        }
-        if let Some(name) = endpoint.names.first() {
-            found
-                .reverse
-                .insert(endpoint.address, format!("{name}.{}", found.network));
-        }
+        found.networks.push(all);
     }
     found
 }
 
-fn service_names(
-    service: &ServiceInfo,
-    network: &NetworkId,
-    endpoints: &[&EndpointInfo],
-    found: &mut NetworkNames,
-) {
-    let of_service = endpoints.iter().copied();
-    let of_service = of_service.filter(|endpoint| endpoint.service.as_ref() == Some(&service.id));
-    let backends = EndpointInfo::backends(of_service.clone()).into_iter();
-    let tasks: Vec<Ipv4Addr> = backends.map(|endpoint| endpoint.address).collect();
-    let vip = service
-        .virtual_ips
-        .iter()
-        .find(|vip| vip.network == *network);
-    if vip.is_none() && of_service.count() == 0 {
-        return;
+fn networks<'a>(assignments: &'a Assignments, task: &'a Task) -> impl Iterator<Item = &'a Network> {
+    task.attachments.iter().filter_map(|attachment| {
+        match assignments.get(&AssignmentKey::Network(attachment.network.clone())) {
+            Some(Assignment::Network(network)) if !network.spec.ingress => Some(network),
+            Some(_) | None => None,
+        }
+    })
+}
+
+/// The task that sends the queries.
+#[derive(Clone, Copy)]
+struct Client<'a> {
+    task: &'a Task,
+    has_health_check: bool,
+}
+
+impl Client<'_> {
+    /// The records of the task's own stack on a network, and the network with all others.
+    fn names_on(self, assignments: &Assignments, network: &Network) -> (Records, NetworkNames) {
+        let mut own = Records::new();
+        let mut others = NetworkNames {
+            network: network.spec.annotations.name.clone(),
+            ..NetworkNames::default()
+        };
+        let stack = self.task.service_annotations.stack();
+        let suffix = |name: &str| format!("{name}.{}", network.spec.annotations.name);
+        for (service, tasks) in members(assignments, &network.id) {
+            let is_own = !stack.is_empty() && service.is_some_and(|found| found.stack == stack);
+            let service = service.filter(|service| !service.removed);
+            let records = if is_own { &mut own } else { &mut others.names };
+            for (name, addresses) in self.records(service, &network.id, &tasks) {
+                records.entry(name).or_default().extend(addresses);
+            }
+            let named = tasks.iter().map(|task| (task.address, task.names.first()));
+            let vip = service.and_then(|found| Some((vip(found, &network.id)?, Some(&found.name))));
+            for (address, name) in named.chain(vip) {
+                others
+                    .reverse
+                    .extend(name.map(|name| (address, suffix(name))));
+            }
+        }
+        (own, others)
     }
-    let answer = match (service.mode, vip) {
-        (EndpointMode::Vip, Some(vip)) => alloc::vec![vip.address],
-        (EndpointMode::Vip, None) | (EndpointMode::DnsRoundRobin, _) => tasks.clone(),
-    };
-    let aliases = vip.map(|vip| vip.aliases.as_slice()).unwrap_or_default();
-    for name in core::iter::once(&service.name).chain(aliases) {
-        found.add(name, answer.iter().copied());
-        found.add(&format!("tasks.{name}"), tasks.iter().copied());
+
+    /// The records of one service and of its tasks on a network.
+    fn records(
+        self,
+        service: Option<&ServiceInfo>,
+        network: &NetworkId,
+        tasks: &[&EndpointInfo],
+    ) -> Records {
+        let mut records = Records::new();
+        let visible = self.visible(tasks);
+        if let Some(service) = service {
+            let vip = vip(service, network).map(|vip| BTreeSet::from([vip]));
+            for name in service_names(service, network) {
+                let name = name.to_ascii_lowercase();
+                records.insert(format!("tasks.{name}"), visible.clone());
+                records.insert(name, vip.as_ref().unwrap_or(&visible).clone());
+            }
+        }
+        // Tasks share a hostname, such as the old and the new one during an update.
+        let mut by_name: BTreeMap<String, Vec<&EndpointInfo>> = BTreeMap::new();
+        for task in tasks {
+            for name in &task.names {
+                let holders = by_name.entry(name.to_ascii_lowercase()).or_default();
+                holders.push(task);
+            }
+        }
+        for (name, holders) in by_name {
+            let all = holders.iter().map(|task| task.address);
+            if let Some(of_service) = records.get_mut(&name) {
+                of_service.extend(all.filter(|address| visible.contains(address)));
+            } else {
+                // Members that wait for each other in their health checks need each other's names.
+                let best = Some(self.visible(&holders)).filter(|best| !best.is_empty());
+                records.insert(name, best.unwrap_or_else(|| all.collect()));
+            }
+        }
+        records
     }
-    if let Some(vip) = vip {
-        found
-            .reverse
-            .insert(vip.address, format!("{}.{}", service.name, found.network));
+
+    /// Which of a service's tasks are in a reply: those that get connections, and those that do
+    /// not listen yet if the client is their peer or if there are no others.
+    fn visible(self, tasks: &[&EndpointInfo]) -> BTreeSet<Ipv4Addr> {
+        let backends = EndpointInfo::backends(tasks.iter().copied());
+        let is_peer = |task: &EndpointInfo| task.service.as_ref() == Some(&self.task.service);
+        let starting = tasks.iter().filter(|task| {
+            let is_client = task.task.as_ref() == Some(&self.task.id);
+            (task.discoverable && (backends.is_empty() || is_peer(task)))
+                || (is_client && !task.draining && !self.has_health_check)
+        });
+        let all = backends.iter().chain(starting);
+        all.map(|task| task.address).collect()
     }
 }
 
-impl NetworkNames {
-    fn add(&mut self, name: &str, addresses: impl IntoIterator<Item = Ipv4Addr>) {
-        let known = self.names.entry(name.to_ascii_lowercase()).or_default();
-        for address in addresses {
-            if !known.contains(&address) {
-                known.push(address);
-            }
+/// The services on a network, each with its tasks there. Tasks can outlive their service.
+fn members<'a>(
+    assignments: &'a Assignments,
+    network: &NetworkId,
+) -> impl Iterator<Item = (Option<&'a ServiceInfo>, Vec<&'a EndpointInfo>)> + use<'a> {
+    let key = |address| AssignmentKey::Endpoint(network.clone(), address);
+    let mut members: BTreeMap<&ServiceId, (_, Vec<_>)> = BTreeMap::new();
+    for (_, item) in assignments.range(key(Ipv4Addr::UNSPECIFIED)..=key(Ipv4Addr::BROADCAST)) {
+        if let Assignment::Endpoint(endpoint) = item
+            && let Some(service) = &endpoint.service
+        {
+            members.entry(service).or_default().1.push(endpoint);
         }
     }
+    for item in assignments.values() {
+        if let Assignment::Service(service) = item
+            && (members.contains_key(&service.id) || aliases(service, network).is_some())
+        {
+            members.entry(&service.id).or_default().0 = Some(service);
+        }
+    }
+    members.into_values()
+}
+
+fn vip(service: &ServiceInfo, network: &NetworkId) -> Option<Ipv4Addr> {
+    let mut vips = service.virtual_ips.iter();
+    Some(vips.find(|vip| vip.network == *network)?.address)
+}
+
+/// `None` if the service is not attached to the network.
+fn aliases<'a>(service: &'a ServiceInfo, network: &NetworkId) -> Option<&'a [String]> {
+    let vips = service.virtual_ips.iter();
+    let dnsrr = service.dnsrr_networks.iter();
+    let vips = vips.map(|vip| (&vip.network, &vip.aliases));
+    let mut all = vips.chain(dnsrr.map(|config| (&config.network, &config.aliases)));
+    Some(all.find(|(on, _)| *on == network)?.1)
+}
+
+fn service_names<'a>(
+    service: &'a ServiceInfo,
+    network: &NetworkId,
+) -> impl Iterator<Item = &'a String> + use<'a> {
+    core::iter::once(&service.name).chain(aliases(service, network).unwrap_or_default())
 }

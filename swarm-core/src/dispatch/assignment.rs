@@ -9,8 +9,8 @@ use serde::{Deserialize, Serialize};
 use crate::{
     id::{FileId, NetworkId, NodeId, ServiceId, TaskId},
     model::{
-        Attachment, EndpointMode, FeatureLevel, FileData, Labels, Network, PortConfig, Task,
-        TunnelKey,
+        Attachment, EndpointMode, FeatureLevel, FileData, Labels, Network, NetworkAttachmentConfig,
+        PortConfig, Task, TunnelKey,
     },
 };
 
@@ -70,7 +70,7 @@ pub struct EndpointInfo {
     pub task: Option<TaskId>,
     /// The service; `None` for a node's own ingress address.
     pub service: Option<ServiceId>,
-    /// Names that resolve to it (container name, `service.slot.task`, hostname).
+    /// Names that resolve to it: the container's name first, then its hostname and short ID.
     pub names: Vec<String>,
     /// Whether it runs. Then it takes new connections unless it is draining.
     pub serving: bool,
@@ -78,6 +78,8 @@ pub struct EndpointInfo {
     pub draining: bool,
     /// How many connections it gets beside the others of its service. 0 is sent by managers of an earlier release, and means 1.
     pub weight: u32,
+    /// Whether it is Starting only because it does not listen yet. Its peers can resolve it.
+    pub discoverable: bool,
 }
 
 /// What an endpoint takes part in. One that is gone is in no assignments.
@@ -132,6 +134,7 @@ impl Default for EndpointInfo {
             serving: false,
             draining: false,
             weight: 0,
+            discoverable: false,
         }
     }
 }
@@ -152,6 +155,10 @@ pub struct ServiceInfo {
     pub ports: Vec<PortConfig>,
     /// The labels that concern its connections, see [`crate::traffic`].
     pub labels: Labels,
+    /// The stack that it belongs to, or empty.
+    pub stack: String,
+    /// The networks and aliases of a service without virtual IPs.
+    pub dnsrr_networks: Vec<NetworkAttachmentConfig>,
     /// Whether it was removed, while its last tasks still serve the connections that they have. Managers do not send that: the agent notes it.
     pub removed: bool,
     /// What updates took away, while tasks of that time still serve its connections. Noted by the agent as well.

@@ -79,6 +79,7 @@ pub fn withdraw(set: &Assignments, has_ended: impl Fn(&TaskId) -> bool) -> Assig
             && endpoint.task.as_ref().is_some_and(&has_ended)
         {
             endpoint.serving = false;
+            endpoint.discoverable = false;
         }
     }
     set

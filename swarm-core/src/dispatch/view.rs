@@ -15,6 +15,9 @@ use crate::{
     traffic,
 };
 
+/// Digits of a container's ID that Docker shows and resolves.
+const SHORT_ID_LEN: usize = 12;
+
 /// The tasks that a node has to know.
 pub(super) fn tasks<'s>(store: &'s Store, node: &NodeId) -> impl Iterator<Item = &'s Task> {
     let all = store.tasks_of_node(node);
@@ -97,12 +100,7 @@ pub(super) fn endpoint(
                 network: network.id.clone(),
                 address,
                 node: id.clone(),
-                task: None,
-                service: None,
-                names: Vec::new(),
-                serving: false,
-                draining: false,
-                weight: 0,
+                ..EndpointInfo::default()
             })
         }
         ObjectId::Cluster(_) | ObjectId::Service(_) | ObjectId::Network(_) | ObjectId::File(..) => {
@@ -116,18 +114,14 @@ fn is_reachable(node: &Node) -> bool {
 }
 
 fn task_endpoint(task: &Task, node: &Node, network: &Network, address: Ipv4Addr) -> EndpointInfo {
-    let mut names: Vec<String> = Vec::new();
-    names.push(task.container_name());
-    let context = node.description.as_ref().map(|node| Context { task, node });
-    let hostname = context.and_then(|context| context.hostname().ok());
-    names.extend(hostname.filter(|name| !name.is_empty()));
+    let mut names = own_names(task, node);
     let serving = task.status.state == TaskState::Running;
     let container = task.status.container.as_ref();
     let unhealthy = container.is_some_and(|container| container.unhealthy);
     let draining = task.draining || !task.is_wanted() || unhealthy;
     let mode = task.endpoint.as_ref().map(|endpoint| endpoint.spec.mode);
     if mode == Some(EndpointMode::DnsRoundRobin) && serving && !draining {
-        // Without a virtual address, the aliases of the service resolve to its tasks.
+        // For the aliases that an update has taken from the service, and for agents of 0.2.0.
         let mut attachments = task.attachments.iter();
         let here = attachments.find(|found| found.network == network.id);
         names.extend(
@@ -135,6 +129,9 @@ fn task_endpoint(task: &Task, node: &Node, network: &Network, address: Ipv4Addr)
                 .flat_map(|found| found.aliases.iter().cloned()),
         );
     }
+    let discoverable = task.status.state == TaskState::Starting
+        && !draining
+        && container.is_some_and(|container| container.no_health_check);
     EndpointInfo {
         network: network.id.clone(),
         address,
@@ -145,7 +142,24 @@ fn task_endpoint(task: &Task, node: &Node, network: &Network, address: Ipv4Addr)
         serving,
         draining,
         weight: traffic::weight(&node.spec.annotations.labels).unwrap_or(1),
+        discoverable,
     }
+}
+
+/// The container's name, its hostname and its short ID, which is the default hostname.
+fn own_names(task: &Task, node: &Node) -> Vec<String> {
+    let context = node.description.as_ref().map(|node| Context { task, node });
+    let hostname = context.and_then(|context| context.hostname().ok());
+    // The ID is known from Ready on, which would cost every node of the network another delta.
+    let container = task.status.container.as_ref();
+    let container = container.filter(|_| task.status.state >= TaskState::Starting);
+    let short_id = container.and_then(|container| container.container_id.get(..SHORT_ID_LEN));
+    let names = [
+        Some(task.container_name()),
+        hostname.filter(|name| !name.is_empty()),
+        short_id.map(String::from),
+    ];
+    names.into_iter().flatten().collect()
 }
 
 /// A service as a node sees it that carries these networks.
@@ -153,6 +167,10 @@ pub(super) fn service(service: &Service, carried: impl Fn(&NetworkId) -> bool) -
     let endpoint = service.endpoint.clone().unwrap_or_default();
     let mut virtual_ips: Vec<Attachment> = endpoint.virtual_ips;
     virtual_ips.retain(|attachment| carried(&attachment.network));
+    let dnsrr_networks = match endpoint.spec.mode {
+        EndpointMode::DnsRoundRobin => service.spec.task.networks.clone(),
+        EndpointMode::Vip => Vec::new(),
+    };
     ServiceInfo {
         id: service.id.clone(),
         name: service.spec.annotations.name.clone(),
@@ -160,6 +178,8 @@ pub(super) fn service(service: &Service, carried: impl Fn(&NetworkId) -> bool) -
         virtual_ips,
         ports: endpoint.ports,
         labels: traffic::labels(&service.spec.annotations.labels),
+        stack: service.spec.annotations.stack().into(),
+        dnsrr_networks,
         removed: false,
         former: Vec::new(),
     }

@@ -99,3 +99,13 @@ pub struct Annotations {
     /// The user's labels.
     pub labels: Labels,
 }
+
+/// The label that names the stack of a service, network, secret or config.
+pub const STACK_LABEL: &str = "com.docker.stack.namespace";
+
+impl Annotations {
+    /// The stack that the object belongs to, or empty.
+    pub fn stack(&self) -> &str {
+        self.labels.get(STACK_LABEL).map_or("", String::as_str)
+    }
+}

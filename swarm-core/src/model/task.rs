@@ -255,6 +255,8 @@ pub struct ContainerStatus {
     pub unhealthy: bool,
     /// Whether its processes have listened on a port. Not known if the container has a health check.
     pub listens: bool,
+    /// Whether neither the service nor the image gives it a health check. Known from Ready on.
+    pub no_health_check: bool,
 }
 
 /// The specification of a service's tasks.
@@ -377,6 +379,9 @@ impl ContainerSpec {
 
 /// Time between the stop signal and SIGKILL when the user gave none.
 pub const DEFAULT_STOP_GRACE_PERIOD: Duration = Duration::from_secs(10);
+
+/// In place of the address of an extra host: the node that runs the task.
+pub const HOST_GATEWAY: &str = "host-gateway";
 
 /// Resolver settings.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

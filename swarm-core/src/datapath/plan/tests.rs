@@ -11,7 +11,7 @@ use crate::{
     dispatch::Former,
     id::{ID_LEN, ServiceId},
     model::{
-        Annotations, Attachment, Endpoint, EndpointMode, Labels, Meta, Network, NetworkAllocation,
+        Annotations, Attachment, Endpoint, EndpointMode, Meta, Network, NetworkAllocation,
         NetworkSpec, PortConfig, Protocol, PublishMode,
     },
 };
@@ -69,6 +69,7 @@ fn endpoint(
         serving: true,
         draining,
         weight: 1,
+        discoverable: false,
     };
     (
         AssignmentKey::Endpoint(id(network), address),
@@ -95,9 +96,7 @@ fn service() -> (AssignmentKey, Assignment) {
             published_port: 8080,
             publish_mode: PublishMode::Ingress,
         }],
-        labels: Labels::new(),
-        removed: false,
-        former: Vec::new(),
+        ..ServiceInfo::default()
     };
     (AssignmentKey::Service(id('s')), Assignment::Service(info))
 }
