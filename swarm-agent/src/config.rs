@@ -218,6 +218,14 @@ pub(crate) struct Options {
     /// Name of this host in the cluster [default: the system's]
     #[arg(long, global = true, env = "SWARM_HOSTNAME")]
     pub(crate) hostname: Option<String>,
+    /// File with the name servers, search domains and resolver options for tasks
+    #[arg(
+        long,
+        global = true,
+        env = "SWARM_RESOLV_CONF",
+        default_value = "/etc/resolv.conf"
+    )]
+    pub(crate) resolv_conf: PathBuf,
     /// The manager's program [default: swarm-manager beside this program]
     #[arg(long, global = true, env = "SWARM_MANAGER_BINARY")]
     pub(crate) manager_binary: Option<PathBuf>,

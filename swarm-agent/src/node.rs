@@ -1,13 +1,11 @@
 //! Everything that runs while this host is a node of a swarm: the data plane, the worker, the session with the managers and, on
 //! managers, the manager's process. It is started together and ended together.
 
-use std::{collections::BTreeMap, fs, io, net::IpAddr, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, io, net::IpAddr, sync::Arc, time::Duration};
 
 use swarm_agent_datapath::{AttachMode, DataPath, DataPathConfig, DataPathError};
 use swarm_agent_executor::Executor;
-use swarm_agent_net::{
-    NetError, Netlink, Sandboxes, dns::Upstreams, files::nameservers, netns::current_cookie,
-};
+use swarm_agent_net::{NetError, Netlink, Sandboxes, netns::current_cookie};
 use swarm_agent_session::{Session, Sessions, WantedRole, announce_start};
 use swarm_common::{Addr, hdr::SECURE_LEN};
 use swarm_core::{
@@ -143,7 +141,7 @@ impl Node {
             sandboxes: Sandboxes::open(parts.options.namespaces_dir())?,
             plane: plane.clone(),
             netlink: parts.netlink.clone(),
-            upstreams: upstreams()?,
+            resolv_conf: parts.options.resolv_conf.clone(),
             stand_in: StandIn::start(&parts.options),
             task_mtu: task_mtu(underlay.mtu),
         });
@@ -515,14 +513,6 @@ async fn open_data_plane(
     };
     let verify_period = parts.options.datapath_verify_period();
     Ok(DataPlane::start(datapath, facts, verify_period)?)
-}
-
-fn upstreams() -> Result<Upstreams, io::Error> {
-    match fs::read_to_string("/etc/resolv.conf") {
-        Ok(text) => Ok(Upstreams::from_nameservers(nameservers(&text))),
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Upstreams::new([])),
-        Err(error) => Err(error),
-    }
 }
 
 #[cfg(test)]

@@ -11,7 +11,6 @@ use std::{
     collections::BTreeMap,
     fs,
     io::{self, Read as _},
-    net::SocketAddr,
     path::{Path, PathBuf},
     process::Stdio,
     sync::{Arc, Mutex, PoisonError},
@@ -21,7 +20,7 @@ use std::{
 use serde::{Deserialize, Serialize};
 use swarm_agent_net::{
     NetnsDir,
-    dns::{NameTable, Resolver, SharedNames, Upstreams},
+    dns::{NameTable, Resolver, Servers, SharedNames},
 };
 use swarm_disk::Survives;
 use tokio::{
@@ -43,15 +42,12 @@ const END_AT_MOST: Duration = Duration::from_secs(5);
 /// What a stand-in needs to answer for a task.
 #[derive(Debug, Serialize, Deserialize)]
 struct Answers {
-    upstreams: Vec<SocketAddr>,
-    /// Whether they are asked from the task's namespace.
-    #[serde(default)]
-    asked_inside: bool,
+    servers: Servers,
     names: Arc<NameTable>,
 }
 
 /// The resolvers of one agent, by the name of their task's namespace.
-type Served = BTreeMap<String, (Arc<SharedNames>, Upstreams)>;
+type Served = BTreeMap<String, (Arc<SharedNames>, Servers)>;
 
 /// The agent's side.
 #[derive(Debug)]
@@ -85,9 +81,9 @@ impl StandIn {
     }
 
     /// Answers for the task of a namespace from now on.
-    pub(crate) fn serve(&self, namespace: &str, names: Arc<SharedNames>, upstreams: Upstreams) {
+    pub(crate) fn serve(&self, namespace: &str, names: Arc<SharedNames>, servers: Servers) {
         self.lock_served()
-            .insert(namespace.to_owned(), (names, upstreams));
+            .insert(namespace.to_owned(), (names, servers));
         self.note_changes();
     }
 
@@ -153,10 +149,9 @@ fn write(file: &Path, served: &Mutex<Served>) -> io::Result<()> {
         .lock()
         .unwrap_or_else(PoisonError::into_inner)
         .clone();
-    let answers = served.into_iter().map(|(namespace, (names, upstreams))| {
+    let answers = served.into_iter().map(|(namespace, (names, servers))| {
         let answers = Answers {
-            upstreams: upstreams.servers().to_vec(),
-            asked_inside: upstreams.are_asked_inside(),
+            servers,
             names: names.current(),
         };
         (namespace, answers)
@@ -207,13 +202,7 @@ async fn open_resolvers(
         let Ok(Some(namespace)) = namespaces.find(&name) else {
             continue;
         };
-        let namespace = Arc::new(namespace);
-        let upstreams = if answers.asked_inside {
-            Upstreams::new([]).with_servers(answers.upstreams, Arc::clone(&namespace))
-        } else {
-            Upstreams::new(answers.upstreams)
-        };
-        match Resolver::start(&namespace, answers.names, upstreams).await {
+        match Resolver::start(namespace, answers.names, answers.servers).await {
             Ok(resolver) => resolvers.push(resolver),
             Err(error) => warn!(name, %error, "a task resolves no names"),
         }

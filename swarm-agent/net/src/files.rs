@@ -1,139 +1,170 @@
-//! The contents of the three files that Docker puts into every container: hosts, hostname and resolv.conf.
-//! The executor writes and mounts them.
+//! The contents of `/etc/hosts` and `/etc/resolv.conf`, which the executor writes and mounts into
+//! every container. Values are split into words, so that none of them can begin another line.
 
-use std::net::IpAddr;
+use std::{fmt, fs, net::IpAddr, path::Path};
 
 use crate::dns::RESOLVER_ADDRESS;
 
+const LOOPBACK_NAMES: &str = "127.0.0.1\tlocalhost\n\
+                              ::1\tlocalhost ip6-localhost ip6-loopback\n\
+                              fe00::\tip6-localnet\n\
+                              ff00::\tip6-mcastprefix\n\
+                              ff02::1\tip6-allnodes\n\
+                              ff02::2\tip6-allrouters\n";
+
 /// `/etc/hosts`: the loopback names, the `--host` entries in order, and the task's own addresses.
-pub fn hosts(hostname: &str, own: &[IpAddr], extra: &[(String, String)]) -> String {
-    let mut text = String::from(
-        "127.0.0.1\tlocalhost\n\
-         ::1\tlocalhost ip6-localhost ip6-loopback\n\
-         fe00::\tip6-localnet\n\
-         ff00::\tip6-mcastprefix\n\
-         ff02::1\tip6-allnodes\n\
-         ff02::2\tip6-allrouters\n",
-    );
-    let own = own.iter().map(|address| (address.to_string(), hostname));
-    let extra = extra
-        .iter()
-        .map(|(address, name)| (address.clone(), name.as_str()));
-    for (address, name) in extra.chain(own) {
-        text.push_str(&[address.as_str(), "\t", name, "\n"].concat());
-    }
-    text
+/// A hostname with a domain is listed without it as well.
+pub fn hosts(hostname: &str, own: &[IpAddr], extra: &[(IpAddr, String)]) -> String {
+    let names = match hostname.split_once('.') {
+        Some((short, _domain)) => format!("{hostname} {short}"),
+        None => hostname.to_owned(),
+    };
+    let own: Vec<_> = own.iter().map(|own| (*own, names.clone())).collect();
+    [LOOPBACK_NAMES, &host_lines(extra), &host_lines(&own)].concat()
 }
 
-/// `/etc/hostname`.
-pub fn hostname(hostname: &str) -> String {
-    format!("{hostname}\n")
+/// One line of `/etc/hosts` for each address and its names.
+pub fn host_lines(entries: &[(IpAddr, String)]) -> String {
+    let line = |(address, names): &(IpAddr, String)| {
+        let names: Vec<&str> = names.split_whitespace().collect();
+        [&address.to_string(), "\t", &names.join(" "), "\n"].concat()
+    };
+    entries.iter().map(line).collect()
 }
 
-/// `/etc/resolv.conf` of a task on an overlay network. It contains only the task's resolver. Docker writes
-/// `ndots:0` unless the service sets its own value.
-pub fn resolv_conf(search: &[String], options: &[String]) -> String {
-    let mut lines = vec![format!("nameserver {RESOLVER_ADDRESS}")];
-    if !search.is_empty() {
-        lines.push(format!("search {}", search.join(" ")));
-    }
-    let mut options = options.to_vec();
-    if !options.iter().any(|option| option.starts_with("ndots:")) {
-        options.push("ndots:0".to_owned());
-    }
-    lines.push(format!("options {}", options.join(" ")));
-    lines.join("\n") + "\n"
+/// The settings of a resolv.conf(5). `Display` writes the file.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct ResolvConf {
+    pub nameservers: Vec<String>,
+    pub search: Vec<String>,
+    pub options: Vec<String>,
 }
 
-/// `/etc/resolv.conf` of a task without a resolver of its own: the node's, where the user says nothing else.
-pub fn resolv_conf_of_node(
-    node: &str,
-    servers: &[String],
-    search: &[String],
-    options: &[String],
-) -> String {
-    let mut text = String::new();
-    for (keywords, own) in [
-        (&["nameserver"][..], servers.join("\nnameserver ")),
-        (&["search", "domain"], search.join(" ")),
-        (&["options"], options.join(" ")),
-    ] {
-        if own.is_empty() {
-            let is_wanted = |line: &&str| {
-                let keyword = line.split_whitespace().next();
-                keyword.is_some_and(|keyword| keywords.contains(&keyword))
-            };
-            for line in node.lines().filter(is_wanted) {
-                text.push_str(&[line, "\n"].concat());
+impl ResolvConf {
+    /// A file that cannot be read is empty for the host's processes as well.
+    pub fn read(file: &Path) -> Self {
+        Self::parse(&String::from_utf8_lossy(
+            &fs::read(file).unwrap_or_default(),
+        ))
+    }
+
+    /// The last `search` or `domain` line counts, and all `options` lines do.
+    pub fn parse(text: &str) -> Self {
+        let mut found = Self::default();
+        for line in text.lines() {
+            let settings = line.split(['#', ';']).next().unwrap_or_default();
+            let mut words = settings.split_whitespace().map(str::to_owned);
+            match words.next().as_deref() {
+                Some("nameserver") => found.nameservers.extend(words.next()),
+                Some("search" | "domain") => found.search = words.collect(),
+                Some("options") => found.options.extend(words),
+                Some(_) | None => {}
             }
-        } else {
-            text.push_str(&[keywords[0], " ", own.as_str(), "\n"].concat());
+        }
+        found
+    }
+
+    /// Each of a service's lists that is not empty replaces the host's.
+    pub fn overridden(self, nameservers: &[String], search: &[String], options: &[String]) -> Self {
+        let choose = |own: &[String], of_host| {
+            let words = own.iter().flat_map(|value| value.split_whitespace());
+            let words: Vec<String> = words.map(str::to_owned).collect();
+            if words.is_empty() { of_host } else { words }
+        };
+        Self {
+            nameservers: choose(nameservers, self.nameservers),
+            search: choose(search, self.search),
+            options: choose(options, self.options),
         }
     }
-    text
+
+    /// With the task's resolver as the only server. Unless `ndots` is set, the swarm's names are
+    /// looked up before the search domains are tried.
+    pub fn through_resolver(mut self) -> Self {
+        self.nameservers = vec![RESOLVER_ADDRESS.to_string()];
+        if !self.options.iter().any(|word| word.starts_with("ndots:")) {
+            self.options.push("ndots:0".to_owned());
+        }
+        self
+    }
 }
 
-/// The `nameserver` lines of a resolv.conf, in order.
-pub fn nameservers(resolv_conf: &str) -> Vec<IpAddr> {
-    let mut servers = Vec::new();
-    for line in resolv_conf.lines() {
-        let mut words = line.split_whitespace();
-        if words.next() == Some("nameserver") {
-            // An IPv6 address with a scope (fe80::1%eth0) cannot be parsed, and cannot be used from here.
-            servers.extend(words.next().and_then(|word| word.parse::<IpAddr>().ok()));
+impl fmt::Display for ResolvConf {
+    fn fmt(&self, file: &mut fmt::Formatter<'_>) -> fmt::Result {
+        for server in &self.nameservers {
+            writeln!(file, "nameserver {server}")?;
         }
+        // A lone dot stands for no search domain.
+        let search = self.search.iter().filter(|domain| *domain != ".");
+        let search: Vec<String> = search.cloned().collect();
+        for (keyword, words) in [("search", &search), ("options", &self.options)] {
+            if !words.is_empty() {
+                writeln!(file, "{keyword} {}", words.join(" "))?;
+            }
+        }
+        Ok(())
     }
-    servers
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    #[test]
-    fn resolv_conf_contains_the_resolver_and_the_users_options() {
-        assert_eq!(
-            resolv_conf(&[], &[]),
-            "nameserver 127.0.0.11\noptions ndots:0\n"
-        );
-        let search = ["a.example".to_owned(), "b.example".to_owned()];
-        assert_eq!(
-            resolv_conf(&search, &["ndots:2".to_owned(), "rotate".to_owned()]),
-            "nameserver 127.0.0.11\nsearch a.example b.example\noptions ndots:2 rotate\n"
-        );
+    const OF_HOST: &str = "# comment\ndomain old.example\nnameserver 10.0.0.1\n nameserver  ::1 # b\n\
+                           search a.example b.example ; c\noptions rotate\r\noptions timeout:1\n";
+
+    fn overridden(lists: [&[&str]; 3]) -> ResolvConf {
+        let owned = |list: &[&str]| list.iter().map(|text| (*text).to_owned()).collect();
+        let [servers, search, options]: [Vec<String>; 3] = lists.map(owned);
+        ResolvConf::parse(OF_HOST).overridden(&servers, &search, &options)
     }
 
     #[test]
-    fn a_task_on_the_nodes_network_has_the_nodes_servers_unless_it_names_others() {
-        let node = "# comment\nnameserver 10.0.0.1\nsearch example.org\noptions rotate\n";
-        assert_eq!(
-            resolv_conf_of_node(node, &[], &[], &[]),
-            "nameserver 10.0.0.1\nsearch example.org\noptions rotate\n"
-        );
-        let own = |text: &str| [text.to_owned()];
-        let servers = ["192.0.2.1".to_owned(), "192.0.2.2".to_owned()];
-        assert_eq!(
-            resolv_conf_of_node(node, &servers, &own("a.example"), &own("ndots:2")),
-            "nameserver 192.0.2.1\nnameserver 192.0.2.2\nsearch a.example\noptions ndots:2\n"
-        );
+    fn a_task_has_the_hosts_settings_unless_its_service_has_others() {
+        let cases: [([&[&str]; 3], _); 4] = [
+            (
+                [&[], &[""], &[]],
+                "nameserver 10.0.0.1\nnameserver ::1\nsearch a.example b.example\n\
+                 options rotate timeout:1\n",
+            ),
+            (
+                [&["192.0.2.1", "192.0.2.2"], &["c.example"], &["ndots:2"]],
+                "nameserver 192.0.2.1\nnameserver 192.0.2.2\nsearch c.example\noptions ndots:2\n",
+            ),
+            (
+                [&["192.0.2.1"], &["."], &[]],
+                "nameserver 192.0.2.1\noptions rotate timeout:1\n",
+            ),
+            (
+                [&["192.0.2.1"], &["a\nnameserver ::2"], &["x\ny"]],
+                "nameserver 192.0.2.1\nsearch a nameserver ::2\noptions x y\n",
+            ),
+        ];
+        for (lists, expected) in cases {
+            assert_eq!(overridden(lists).to_string(), expected);
+        }
     }
 
     #[test]
-    fn nameservers_are_read_in_order() {
-        let text = "# comment\nsearch x\nnameserver 10.0.0.1\n nameserver  2001:db8::1 # b\n\
-                    nameserver nonsense\n";
-        let expected: Vec<IpAddr> = ["10.0.0.1", "2001:db8::1"]
-            .iter()
-            .map(|s| s.parse().unwrap())
-            .collect();
-        assert_eq!(nameservers(text), expected);
+    fn the_resolver_replaces_the_servers_and_keeps_the_rest() {
+        let through = |lists| overridden(lists).through_resolver().to_string();
+        assert_eq!(
+            through([&[], &[], &[]]),
+            "nameserver 127.0.0.11\nsearch a.example b.example\noptions rotate timeout:1 ndots:0\n"
+        );
+        assert_eq!(
+            through([&["192.0.2.1"], &["."], &["ndots:2"]]),
+            "nameserver 127.0.0.11\noptions ndots:2\n"
+        );
     }
 
     #[test]
     fn hosts_ends_with_the_tasks_own_addresses() {
         let own = ["10.0.1.3".parse().unwrap()];
-        let text = hosts("web1", &own, &[("192.0.2.7".to_owned(), "db".to_owned())]);
-        assert!(text.starts_with("127.0.0.1\tlocalhost\n"));
-        assert!(text.ends_with("192.0.2.7\tdb\n10.0.1.3\tweb1\n"), "{text}");
+        let extra = [("192.0.2.7".parse().unwrap(), "db\nsql".to_owned())];
+        for (hostname, names) in [("web1", "web1"), ("mx.example.org", "mx.example.org mx")] {
+            let expected = format!("{LOOPBACK_NAMES}192.0.2.7\tdb sql\n10.0.1.3\t{names}\n");
+            assert_eq!(hosts(hostname, &own, &extra), expected);
+        }
     }
 }

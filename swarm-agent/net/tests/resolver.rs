@@ -16,7 +16,7 @@ use hickory_proto::op::{Message, MessageType, OpCode, Query, ResponseCode};
 use hickory_proto::rr::rdata::A;
 use hickory_proto::rr::{Name, RData, Record, RecordType};
 use swarm_agent_net::dns::{
-    NameTable, NetworkNames, RESOLVER_ADDRESS, Resolver, SharedNames, Upstreams,
+    NameTable, NetworkNames, RESOLVER_ADDRESS, Resolver, Servers, SharedNames,
 };
 use swarm_agent_net::{Netlink, Netns, NetnsDir};
 
@@ -33,6 +33,7 @@ fn names(address: [u8; 4]) -> NameTable {
     network.insert("many", (0..=255).map(|n| Ipv4Addr::new(10, 9, 0, n).into()));
     NameTable {
         networks: vec![network],
+        ..NameTable::default()
     }
 }
 
@@ -84,9 +85,8 @@ fn addresses(message: &Message) -> Vec<String> {
         .collect()
 }
 
-/// A socket on the loopback interface.
-fn socket() -> UdpSocket {
-    let socket = UdpSocket::bind("127.0.0.1:0").unwrap();
+fn socket(address: &str) -> UdpSocket {
+    let socket = UdpSocket::bind(address).unwrap();
     socket.set_nonblocking(true).unwrap();
     socket
 }
@@ -125,13 +125,13 @@ fn tasks_resolve_names_of_the_swarm_and_all_others() {
             .await
             .unwrap();
         let shared = Arc::new(SharedNames::new(names([10, 0, 1, 2])));
+        let namespace = || directory.find("task").unwrap().unwrap();
         // The first server refuses the connection, and the second one answers.
-        let closed = UdpSocket::bind("127.0.0.1:0")
-            .unwrap()
-            .local_addr()
-            .unwrap();
-        let servers = Upstreams::new([closed, upstream(socket(), Ipv4Addr::new(192, 0, 2, 9))]);
-        let resolver = Resolver::start(&task, shared.clone(), servers)
+        upstream(socket("127.0.0.3:53"), Ipv4Addr::new(192, 0, 2, 9));
+        let file = run_dir.join("resolv.conf");
+        std::fs::write(&file, "nameserver 127.0.0.2\nnameserver 127.0.0.3\n").unwrap();
+        let servers = Servers::OfHost(file);
+        let resolver = Resolver::start(namespace(), shared.clone(), servers)
             .await
             .unwrap();
 
@@ -164,12 +164,9 @@ fn tasks_resolve_names_of_the_swarm_and_all_others() {
 
         // A server that only the task can reach.
         resolver.stop().await;
-        let of_task = upstream(inside(&task, socket).await, Ipv4Addr::new(192, 0, 2, 7));
-        let servers = Upstreams::new([]).with_servers(
-            [of_task],
-            Arc::new(directory.find("task").unwrap().unwrap()),
-        );
-        let resolver = Resolver::start(&task, shared.clone(), servers)
+        let of_task = inside(&task, || socket("127.0.0.1:0")).await;
+        let servers = Servers::OfTask(vec![upstream(of_task, Ipv4Addr::new(192, 0, 2, 7))]);
+        let resolver = Resolver::start(namespace(), shared.clone(), servers)
             .await
             .unwrap();
         assert_eq!(
@@ -179,7 +176,7 @@ fn tasks_resolve_names_of_the_swarm_and_all_others() {
 
         // The port is free immediately. Without upstream servers, unknown names cannot be resolved.
         resolver.stop().await;
-        let alone = Resolver::start(&task, shared, Upstreams::new([]))
+        let alone = Resolver::start(namespace(), shared, Servers::OfTask(Vec::new()))
             .await
             .unwrap();
         let refused = inside(&task, || ask_udp("example.com.")).await;

@@ -56,6 +56,12 @@ impl LocalTask {
             local_address: None,
         }
     }
+
+    /// Whether its container is known to have a health check, which may be the image's.
+    pub(crate) fn has_health_check(&self) -> bool {
+        let container = self.status.container.as_ref();
+        container.is_some_and(|container| !container.no_health_check)
+    }
 }
 
 #[cfg(test)]

@@ -21,6 +21,7 @@ mod tests;
 use std::{
     collections::BTreeMap,
     net::{IpAddr, Ipv4Addr},
+    path::PathBuf,
     sync::Arc,
     time::Duration,
 };
@@ -28,16 +29,11 @@ use std::{
 pub(crate) use local::LocalTasks;
 use local::{LocalTask, free_local_address};
 use memory::Memory;
-use names::names;
 use presence::{HostPairError, Presence};
 use runner::{Runner, rejected};
 use shutdown::Shutdown;
 use swarm_agent_executor::{Container, ContainerFile, ContainerId, Executor};
-use swarm_agent_net::{
-    Netlink, Sandboxes,
-    dns::{SharedNames, Upstreams},
-    sockets::abort_connections,
-};
+use swarm_agent_net::{Netlink, Sandboxes, dns::SharedNames, sockets::abort_connections};
 pub(crate) use swarm_agent_session::WorkerCommand as Command;
 use swarm_core::{
     datapath,
@@ -82,8 +78,8 @@ pub(crate) struct HostServices {
     pub(crate) plane: DataPlane,
     /// The host's own interfaces.
     pub(crate) netlink: Netlink,
-    /// The DNS servers that are asked for names outside the swarm.
-    pub(crate) upstreams: Upstreams,
+    /// The host's resolv.conf.
+    pub(crate) resolv_conf: PathBuf,
     /// Answers the tasks' DNS requests while no agent runs.
     pub(crate) stand_in: StandIn,
     /// Longest IP packet of a task, in bytes.
@@ -301,8 +297,10 @@ impl Worker {
                 )]));
                 // The managers have taken a task out of service before they stop it.
                 let is_unplanned = is_finished(&local) && local.status.state != TaskState::Shutdown;
+                // Until now its names assumed that it has no health check.
+                let is_checked = local.status.state == TaskState::Ready && local.has_health_check();
                 self.local.insert(task.id, local);
-                if is_unplanned && !task.attachments.is_empty() {
+                if (is_unplanned || is_checked) && !task.attachments.is_empty() {
                     self.follow().await;
                 }
             }
@@ -370,7 +368,11 @@ impl Worker {
         }
         for (id, handle) in &self.running {
             match self.assignments.get(&AssignmentKey::Task(id.clone())) {
-                Some(Assignment::Task(task)) => handle.names.replace(names(&in_service, task)),
+                Some(Assignment::Task(task)) => {
+                    let is_checked = self.local.get(id).is_some_and(LocalTask::has_health_check);
+                    let table = names::table(&in_service, task, is_checked);
+                    handle.names.replace(table);
+                }
                 Some(_) | None => {
                     handle.orders.send_replace(TaskState::Remove);
                 }
@@ -452,7 +454,8 @@ impl Worker {
             }
         };
         let (orders, inbox) = watch::channel(task.desired_state);
-        let names = Arc::new(SharedNames::new(names(&self.assignments, &task)));
+        let table = names::table(&self.assignments, &task, local.has_health_check());
+        let names = Arc::new(SharedNames::new(table));
         self.running.insert(
             task.id.clone(),
             Handle {

@@ -1,18 +1,12 @@
 //! Drives one task on this node: asks `worker::task_step` what to do, does it and reports the outcome, until the task is to be
 //! forgotten. Every step can be repeated, because an agent may be killed in the middle of any of them.
 
-use std::{
-    collections::BTreeMap,
-    fs,
-    net::{IpAddr, Ipv4Addr, SocketAddr},
-    path::PathBuf,
-    sync::Arc,
-};
+use std::{collections::BTreeMap, net::Ipv4Addr, path::PathBuf, sync::Arc};
 
 use swarm_agent_executor::{ContainerFile, ContainerId, Error as ExecutorError};
 use swarm_agent_net::{
     AppliedSandbox, NetError,
-    dns::{self, Resolver, SharedNames},
+    dns::{Resolver, SharedNames},
 };
 use swarm_core::{
     datapath::{LocalInterface, Owner},
@@ -31,9 +25,10 @@ use super::{
     HostServices, Report,
     life::{PREPARE_PATIENCE, RETRY},
     local::LocalTask,
+    names::{self, HostNames},
     spec::{
-        HostNames, LOCAL_GATEWAY, LOCAL_PREFIX_LEN, container_spec, has_resolver, has_way_out,
-        pull_request, sandbox, uses_host_network,
+        LOCAL_GATEWAY, LOCAL_PREFIX_LEN, container_spec, has_resolver, has_way_out, pull_request,
+        sandbox, uses_host_network,
     },
 };
 use crate::data_plane::DataPlaneError;
@@ -182,29 +177,19 @@ impl Runner {
         self.host.executor.pull(&pull_request(&self.task)).await?;
         let netns = self.connect().await?;
         let id = self.container_id()?;
-        let addresses: Vec<IpAddr> = self.addresses().map(IpAddr::V4).collect();
-        let host = self.host_names();
-        let mut setup = container_spec(&self.task, &id, netns, &addresses, &host);
+        let own = names::own_addresses(&self.task, &self.networks, self.local.local_address);
+        let host = HostNames::read(&self.host.description.hostname, &self.host.resolv_conf);
+        let mut setup = container_spec(&self.task, netns, host.files(&self.task, &id, &own));
         setup.files.clone_from(&self.files);
         match self.host.executor.create(&id, &setup).await {
             // An earlier agent made it and was killed before it could report that.
             Ok(()) | Err(ExecutorError::ContainerExists { .. }) => {}
             Err(error) => return Err(error.into()),
         }
+        let container = self.host.executor.inspect(&id).await?;
         self.container_status().container_id = id.to_string();
+        self.container_status().no_health_check = container.health_plan.is_none();
         Ok(())
-    }
-
-    /// The host's names, for a task that has none of its own. A file that is not there is empty for the host as well.
-    fn host_names(&self) -> HostNames {
-        if has_resolver(&self.task) {
-            return HostNames::default();
-        }
-        HostNames {
-            hostname: self.host.description.hostname.clone(),
-            hosts: fs::read_to_string("/etc/hosts").unwrap_or_default(),
-            resolv_conf: fs::read_to_string("/etc/resolv.conf").unwrap_or_default(),
-        }
     }
 
     /// Makes the task's namespace, its veths, their place in the data path, and its resolver. Returns the path of the namespace.
@@ -228,24 +213,11 @@ impl Runner {
             && has_resolver(&self.task)
             && let Some(namespace) = self.host.sandboxes.namespace(&wanted.name)?
         {
-            let namespace = Arc::new(namespace);
-            let own = self.task.spec.container.dns.nameservers.iter();
-            let own = own.filter_map(|server| dns_server(server));
-            let mut upstreams = self
-                .host
-                .upstreams
-                .with_servers(own, Arc::clone(&namespace));
-            if upstreams.servers().is_empty() && has_way_out(&wanted) {
-                upstreams = self.host.upstreams.clone();
-            }
-            let names: Arc<SharedNames> = Arc::clone(&self.names);
-            let resolver = Resolver::start(
-                &namespace,
-                Arc::<SharedNames>::clone(&names),
-                upstreams.clone(),
-            );
+            let servers = names::servers(&self.task, has_way_out(&wanted), &self.host.resolv_conf);
+            let names = Arc::clone(&self.names);
+            let resolver = Resolver::start(namespace, self.names.clone(), servers.clone());
             self.resolver = Some(resolver.await?);
-            self.host.stand_in.serve(&wanted.name, names, upstreams);
+            self.host.stand_in.serve(&wanted.name, names, servers);
         }
         Ok(applied.netns_path)
     }
@@ -285,15 +257,6 @@ impl Runner {
                 },
             )
             .collect()
-    }
-
-    fn addresses(&self) -> impl Iterator<Item = Ipv4Addr> + '_ {
-        let overlays = self
-            .task
-            .attachments
-            .iter()
-            .map(|attachment| attachment.address);
-        overlays.chain(self.local.local_address)
     }
 
     /// Records and reports a state. A task that has ended gives its network back at once.
@@ -385,12 +348,6 @@ pub(super) fn rejected(err: String) -> TaskStatus {
         err,
         ..TaskStatus::default()
     }
-}
-
-/// An upstream server as `--dns` names it.
-fn dns_server(text: &str) -> Option<SocketAddr> {
-    let address: IpAddr = text.parse().ok()?;
-    Some(SocketAddr::new(address, dns::DNS_PORT))
 }
 
 fn done(result: Result<(), StepError>) -> Outcome {

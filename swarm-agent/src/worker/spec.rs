@@ -1,17 +1,11 @@
 //! Adds to a task, as managers describe it, what only this node knows: the setup of its container, and the network it lives in.
 //! Pure: the same task and host facts always give the same container.
 
-use std::{
-    collections::BTreeMap,
-    net::{IpAddr, Ipv4Addr},
-    path::PathBuf,
-};
+use std::{collections::BTreeMap, net::Ipv4Addr, path::PathBuf};
 
 use base64::{Engine as _, engine::general_purpose::URL_SAFE, prelude::BASE64_STANDARD};
-use swarm_agent_executor::{
-    ContainerFile, ContainerId, ContainerSetup, PullRequest, RegistryCredentials,
-};
-use swarm_agent_net::{Attachment, Mac, TaskSandbox, files};
+use swarm_agent_executor::{ContainerFile, ContainerSetup, PullRequest, RegistryCredentials};
+use swarm_agent_net::{Attachment, Mac, TaskSandbox};
 use swarm_common::{
     hdr::{ENCAP_LEN, SECURE_LEN},
     maps::is_encrypted,
@@ -24,6 +18,8 @@ use swarm_core::{
     network_options,
 };
 
+use super::names::NameFiles;
+
 /// Container label that names the task; the agent finds its containers by it after a restart.
 pub(crate) use swarm_api::container::TASK_ID_LABEL as TASK_LABEL;
 /// Longest IP packet of a task in bytes, as Docker has it: 1500 on the underlay less 50 of VXLAN (RFC 7348 section 5).
@@ -33,56 +29,14 @@ pub(crate) const LOCAL_GATEWAY: Ipv4Addr = Ipv4Addr::new(172, 17, 0, 1);
 /// Prefix length of that network.
 pub(crate) const LOCAL_PREFIX_LEN: u8 = 16;
 
-/// What the host's own processes go by. Tasks on the host's network have the same.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct HostNames {
-    pub(crate) hostname: String,
-    /// Text of `/etc/hosts` and `/etc/resolv.conf`.
-    pub(crate) hosts: String,
-    pub(crate) resolv_conf: String,
-}
-
 /// The container of a task in the network namespace at `netns`.
-pub(crate) fn container_spec(
-    task: &Task,
-    id: &ContainerId,
-    netns: PathBuf,
-    addresses: &[IpAddr],
-    host: &HostNames,
-) -> ContainerSetup {
+pub(crate) fn container_spec(task: &Task, netns: PathBuf, names: NameFiles) -> ContainerSetup {
     let mut spec = task.spec.container.clone();
     let host_network = uses_host_network(task);
-    if spec.hostname.is_empty() {
-        let own = if host_network {
-            &host.hostname
-        } else {
-            id.short()
-        };
-        own.clone_into(&mut spec.hostname);
-    }
+    spec.hostname = names.hostname;
     spec.labels.extend(labels(task));
     spec.env
         .extend(model::resource_variables(&task.generic_resources));
-    let extra = extra_hosts(&spec.hosts);
-    let hosts = if host_network {
-        let lines = extra
-            .iter()
-            .map(|(address, names)| format!("{address}\t{names}\n"));
-        lines.fold(host.hosts.clone(), |text, line| text + &line)
-    } else {
-        files::hosts(&spec.hostname, addresses, &extra)
-    };
-    let dns = &spec.dns;
-    let resolv_conf = if has_resolver(task) {
-        files::resolv_conf(&dns.search, &dns.options)
-    } else {
-        files::resolv_conf_of_node(
-            &host.resolv_conf,
-            &dns.nameservers,
-            &dns.search,
-            &dns.options,
-        )
-    };
     // The prepared namespace has got them, see `sandbox`.
     spec.sysctls.retain(|name, _| !name.starts_with("net."));
     ContainerSetup {
@@ -90,8 +44,8 @@ pub(crate) fn container_spec(
         resources: task.spec.resources.clone(),
         netns: Some(netns),
         host_network,
-        hosts,
-        resolv_conf,
+        hosts: names.hosts,
+        resolv_conf: names.resolv_conf,
         files: Vec::new(),
         log: None,
         log_driver: task.log_driver.clone(),
@@ -194,8 +148,7 @@ pub(crate) fn sandbox(
     }
 }
 
-/// Whether a task reaches more than its own networks. If it does not, nobody may ask the outside for names on its behalf either: a question can carry
-/// anything.
+/// Whether a task reaches more than its own networks.
 pub(crate) fn has_way_out(sandbox: &TaskSandbox) -> bool {
     let mut attachments = sandbox.attachments.iter();
     attachments.any(|attachment| attachment.default_gateway.is_some())
@@ -270,15 +223,6 @@ fn labels(task: &Task) -> [(String, String); 6] {
         ("com.docker.swarm.task.name", task.container_name()),
     ]
     .map(|(name, value)| (name.to_owned(), value))
-}
-
-/// The user's `/etc/hosts` lines, `address name...`, as pairs.
-fn extra_hosts(lines: &[String]) -> Vec<(String, String)> {
-    lines
-        .iter()
-        .filter_map(|line| line.split_once(' '))
-        .map(|(address, names)| (address.to_owned(), names.to_owned()))
-        .collect()
 }
 
 /// Decodes what the docker client sends as X-Registry-Auth; without a user name or a token the registry is asked anonymously.
@@ -408,28 +352,9 @@ mod tests {
         let mut task = task();
         task.generic_resources =
             model::GenericResource::parse_all(&["gpu=a", "gpu=b", "ssd=2"]).unwrap();
-        let id = ContainerId::new("c1").unwrap();
-        let setup = container_spec(&task, &id, PathBuf::new(), &[], &HostNames::default());
+        let setup = container_spec(&task, PathBuf::new(), NameFiles::default());
         let expected = ["DOCKER_RESOURCE_GPU=a,b", "DOCKER_RESOURCE_SSD=2"];
         assert_eq!(setup.spec.env, expected);
-    }
-
-    #[test]
-    fn a_task_on_the_hosts_network_has_the_hosts_names() {
-        let mut task = task();
-        task.spec.node_network = Some(NodeNetwork::Host);
-        task.spec.container.hosts = vec!["192.0.2.7 db sql".to_owned()];
-        let host = HostNames {
-            hostname: "h1".to_owned(),
-            hosts: "127.0.0.1 localhost\n".to_owned(),
-            resolv_conf: "nameserver 192.0.2.1\n".to_owned(),
-        };
-        let id = ContainerId::new("c1").unwrap();
-        let setup = container_spec(&task, &id, PathBuf::new(), &[], &host);
-        assert!(setup.host_network);
-        assert_eq!(setup.spec.hostname, "h1");
-        assert_eq!(setup.hosts, "127.0.0.1 localhost\n192.0.2.7\tdb sql\n");
-        assert_eq!(setup.resolv_conf, host.resolv_conf);
     }
 
     #[test]

@@ -71,7 +71,7 @@ impl Bench {
             sandboxes: Sandboxes::open(self.dir.path().join("netns")).unwrap(),
             plane,
             netlink: Netlink::open().unwrap(),
-            upstreams: Upstreams::new([]),
+            resolv_conf: self.dir.path().join("resolv.conf"),
             stand_in: StandIn::informing(self.dir.path(), None),
             task_mtu: 1450,
         })

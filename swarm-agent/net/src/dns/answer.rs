@@ -35,13 +35,9 @@ pub enum Decision {
 /// Maximal size of a UDP answer. It fits every path without fragmentation (DNS flag day 2020).
 const MAX_UDP_BYTES: u16 = 1232;
 
-/// Decides about one request. If a name has several addresses, `rotation` determines which one comes first.
-pub fn decide(
-    request: &[u8],
-    names: &dyn Names,
-    rotation: usize,
-    transport: Transport,
-) -> Decision {
+/// Decides about one request. The addresses of a name are shuffled by `seed`: most clients use the
+/// first one, and a rotation would keep step with their other queries.
+pub fn decide(request: &[u8], names: &dyn Names, seed: u64, transport: Transport) -> Decision {
     if is_crowded(request) {
         return refuse(request, ResponseCode::FormErr);
     }
@@ -60,7 +56,7 @@ pub fn decide(
     if query.query_class() != DNSClass::IN {
         return Decision::Forward;
     }
-    match answers(query, names, rotation) {
+    match answers(query, names, seed) {
         None => Decision::Forward,
         Some(answers) => reply(&message, answers, transport)
             .unwrap_or_else(|| refuse(request, ResponseCode::ServFail)),
@@ -96,7 +92,7 @@ pub fn refuse(request: &[u8], code: ResponseCode) -> Decision {
 }
 
 /// The records that answer a query. `None` if the name does not belong to the swarm.
-fn answers(query: &Query, names: &dyn Names, rotation: usize) -> Option<Vec<Record>> {
+fn answers(query: &Query, names: &dyn Names, seed: u64) -> Option<Vec<Record>> {
     let record = |data| Record::from_rdata(query.name().clone(), TTL_SECONDS, data);
     if query.query_type() == RecordType::PTR {
         let range = query.name().parse_arpa_name().ok()?;
@@ -107,12 +103,20 @@ fn answers(query: &Query, names: &dyn Names, rotation: usize) -> Option<Vec<Reco
         return Some(vec![record(RData::PTR(PTR(target)))]);
     }
     let name = query.name().to_lowercase().to_ascii();
-    let mut addresses = names.addresses(name.trim_end_matches('.'))?;
-    if !addresses.is_empty() {
-        let middle = rotation % addresses.len();
-        addresses.rotate_left(middle);
-    }
+    let name = name.trim_end_matches('.');
     let wanted = query.query_type();
+    // An alias can be a public domain, whose other records (SOA, TXT, CAA) are not ours to deny.
+    let is_ours = [
+        RecordType::A,
+        RecordType::AAAA,
+        RecordType::MX,
+        RecordType::ANY,
+    ];
+    if name.contains('.') && !is_ours.contains(&wanted) {
+        return None;
+    }
+    let mut addresses = names.addresses(name)?;
+    fastrand::Rng::with_seed(seed).shuffle(&mut addresses);
     let data = addresses.into_iter().filter_map(|address| match address {
         IpAddr::V4(v4) if wanted == RecordType::A => Some(RData::A(A(v4))),
         IpAddr::V6(v6) if wanted == RecordType::AAAA => Some(RData::AAAA(AAAA(v6))),

@@ -25,6 +25,7 @@ fn names() -> NameTable {
     network.reverse = BTreeMap::from([(ip("10.0.1.3"), "st_web.1.abc.net".to_owned())]);
     NameTable {
         networks: vec![network],
+        ..NameTable::default()
     }
 }
 
@@ -35,13 +36,13 @@ fn request(name: &str, kind: RecordType) -> Message {
     message
 }
 
-fn ask(message: &Message, rotation: usize, transport: Transport) -> Decision {
-    decide(&message.to_vec().unwrap(), &names(), rotation, transport)
+fn ask(message: &Message, seed: u64, transport: Transport) -> Decision {
+    decide(&message.to_vec().unwrap(), &names(), seed, transport)
 }
 
 /// The records of the answer as text, or the name of another decision.
-fn outcome(name: &str, kind: RecordType, rotation: usize) -> String {
-    match ask(&request(name, kind), rotation, Transport::Udp) {
+fn outcome(name: &str, kind: RecordType, seed: u64) -> String {
+    match ask(&request(name, kind), seed, Transport::Udp) {
         Decision::Forward => "forward".to_owned(),
         Decision::Drop => "drop".to_owned(),
         Decision::Reply(bytes) => {
@@ -64,33 +65,48 @@ fn outcome(name: &str, kind: RecordType, rotation: usize) -> String {
 #[test]
 fn every_kind_of_question_gets_its_answer() {
     use RecordType as T;
-    for (name, kind, rotation, expected) in [
-        ("web.", T::A, 0, "NoError 10.0.1.2"),
-        ("WeB.", T::A, 0, "NoError 10.0.1.2"),
-        ("web.net.", T::A, 0, "NoError 10.0.1.2"),
-        ("st_web.", T::A, 0, "NoError 10.0.1.9"),
-        ("web.", T::AAAA, 0, "NoError "),
-        ("web.", T::MX, 0, "NoError "),
-        ("six.", T::AAAA, 0, "NoError fd00::7"),
-        ("six.", T::A, 0, "NoError 10.0.1.7"),
-        ("empty.", T::A, 0, "NoError "),
-        ("tasks.web.", T::A, 0, "NoError 10.0.1.3 10.0.1.4 10.0.1.5"),
-        ("tasks.web.", T::A, 1, "NoError 10.0.1.4 10.0.1.5 10.0.1.3"),
-        ("tasks.web.", T::A, 5, "NoError 10.0.1.5 10.0.1.3 10.0.1.4"),
-        ("example.com.", T::A, 0, "forward"),
-        ("example.com.", T::AAAA, 0, "forward"),
-        (".", T::NS, 0, "forward"),
+    for (name, kind, expected) in [
+        ("web.", T::A, "NoError 10.0.1.2"),
+        ("WeB.", T::A, "NoError 10.0.1.2"),
+        ("web.net.", T::A, "NoError 10.0.1.2"),
+        ("st_web.", T::A, "NoError 10.0.1.9"),
+        ("web.", T::AAAA, "NoError "),
+        ("web.", T::MX, "NoError "),
+        ("six.", T::AAAA, "NoError fd00::7"),
+        ("six.", T::A, "NoError 10.0.1.7"),
+        ("empty.", T::A, "NoError "),
+        ("web.", T::TXT, "NoError "),
+        ("web.net.", T::MX, "NoError "),
+        ("web.net.", T::SOA, "forward"),
+        ("example.com.", T::A, "forward"),
+        ("example.com.", T::AAAA, "forward"),
+        (".", T::NS, "forward"),
         (
             "3.1.0.10.in-addr.arpa.",
             T::PTR,
-            0,
             "NoError st_web.1.abc.net.",
         ),
-        ("4.1.0.10.in-addr.arpa.", T::PTR, 0, "forward"),
-        ("1.0.10.in-addr.arpa.", T::PTR, 0, "forward"),
-        ("web.", T::PTR, 0, "forward"),
+        ("4.1.0.10.in-addr.arpa.", T::PTR, "forward"),
+        ("1.0.10.in-addr.arpa.", T::PTR, "forward"),
+        ("web.", T::PTR, "forward"),
     ] {
-        assert_eq!(outcome(name, kind, rotation), expected, "{name} {kind}");
+        assert_eq!(outcome(name, kind, 0), expected, "{name} {kind}");
+    }
+}
+
+#[test]
+fn every_address_comes_first_about_as_often_whichever_queries_lie_between() {
+    for step in 1..=3 {
+        let mut firsts = BTreeMap::<_, usize>::new();
+        for seed in (0..).step_by(step).take(300) {
+            let reply = outcome("tasks.web.", RecordType::A, seed);
+            let mut addresses: Vec<_> = reply.split(' ').skip(1).collect();
+            *firsts.entry(addresses[0].to_owned()).or_default() += 1;
+            addresses.sort_unstable();
+            assert_eq!(addresses, ["10.0.1.3", "10.0.1.4", "10.0.1.5"]);
+        }
+        assert_eq!(firsts.len(), 3);
+        assert!(firsts.values().all(|count| *count > 60), "{firsts:?}");
     }
 }
 

@@ -8,7 +8,7 @@
 //!
 //! The task's programs ask port 53 of that address. The data path leads the questions to another one, where the server listens.
 //!
-//! Names of the swarm are answered here, and queries for them never leave the host. All other requests are
+//! Queries for the addresses of the swarm's names never leave the host. All other requests are
 //! forwarded as raw bytes, so that unknown record types work, too.
 
 mod answer;
@@ -19,7 +19,7 @@ mod upstream;
 pub use answer::{Decision, Transport, decide, refuse};
 pub use names::{NameTable, Names, NetworkNames, SharedNames};
 pub use server::Resolver;
-pub use upstream::Upstreams;
+pub use upstream::Servers;
 
 /// Address of the resolver inside a task, as in Docker.
 pub const RESOLVER_ADDRESS: std::net::Ipv4Addr = {

@@ -31,6 +31,8 @@ pub struct NetworkNames {
 /// All names that a task can resolve.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NameTable {
+    /// Names that are looked up before those of the networks.
+    pub preferred: BTreeMap<String, Vec<IpAddr>>,
     /// The networks in lookup order. The first network that has a name determines the answer.
     pub networks: Vec<NetworkNames>,
 }
@@ -52,24 +54,22 @@ impl NetworkNames {
         }
     }
 
-    fn find(&self, name: &str) -> Option<&Vec<IpAddr>> {
-        let qualified = || {
-            let (short, network) = name.split_at_checked(name.len() - self.network.len())?;
-            let ours = network.eq_ignore_ascii_case(&self.network) && !network.is_empty();
-            self.names.get(short.strip_suffix('.').filter(|_| ours)?)
-        };
-        let fits = name.len() > self.network.len();
-        self.names
-            .get(name)
-            .or_else(|| fits.then(qualified).flatten())
+    /// The addresses of `NAME.network`.
+    fn qualified(&self, name: &str) -> Option<&Vec<IpAddr>> {
+        let (short, network) =
+            name.split_at_checked(name.len().checked_sub(self.network.len())?)?;
+        let is_ours = network.eq_ignore_ascii_case(&self.network);
+        self.names.get(short.strip_suffix('.').filter(|_| is_ours)?)
     }
 }
 
 impl Names for NameTable {
     fn addresses(&self, name: &str) -> Option<Vec<IpAddr>> {
-        self.networks
-            .iter()
-            .find_map(|network| network.find(name))
+        let networks = || self.networks.iter();
+        self.preferred
+            .get(name)
+            .or_else(|| networks().find_map(|network| network.names.get(name)))
+            .or_else(|| networks().find_map(|network| network.qualified(name)))
             .cloned()
     }
 
@@ -137,7 +137,9 @@ mod tests {
         };
         back.insert("web", [ip("10.0.2.2")]);
         back.insert("db", []);
+        front.insert("cache", [ip("10.0.1.9")]);
         NameTable {
+            preferred: [("cache".to_owned(), vec![ip("10.0.2.9")])].into(),
             networks: vec![front, back],
         }
     }
@@ -152,6 +154,8 @@ mod tests {
             ("tasks.web", Some(vec!["10.0.1.3", "10.0.1.4"])),
             ("tasks.web.front.v1", Some(vec!["10.0.1.3", "10.0.1.4"])),
             ("db", Some(vec![])),
+            ("cache", Some(vec!["10.0.2.9"])),
+            ("cache.front.v1", Some(vec!["10.0.1.9"])),
             ("webback", None),
             (".back", None),
             ("back", None),

@@ -5,7 +5,6 @@ use std::io;
 use std::net::{SocketAddr, SocketAddrV4};
 use std::os::fd::AsRawFd as _;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use hickory_proto::op::ResponseCode;
@@ -19,7 +18,7 @@ use tokio::time::timeout;
 use super::RESOLVER_ADDRESS;
 use super::answer::{Decision, Transport, decide, refuse};
 use super::names::Names;
-use super::upstream::{Upstreams, read_frame, write_frame};
+use super::upstream::{Servers, Upstreams, read_frame, write_frame};
 use crate::error::NetError;
 use crate::netns::Netns;
 
@@ -45,15 +44,14 @@ pub struct Resolver {
 struct Service {
     names: Arc<dyn Names>,
     upstreams: Upstreams,
-    rotation: AtomicUsize,
 }
 
 impl Resolver {
     /// Starts a resolver at 127.0.0.11 inside `namespace`, whose `lo` must be up.
     pub async fn start(
-        namespace: &Netns,
+        namespace: Netns,
         names: Arc<dyn Names>,
-        upstreams: Upstreams,
+        servers: Servers,
     ) -> Result<Self, NetError> {
         let runtime = tokio::runtime::Handle::current();
         let (udp, tcp) = namespace
@@ -68,8 +66,7 @@ impl Resolver {
             })?;
         let service = Arc::new(Service {
             names,
-            upstreams,
-            rotation: AtomicUsize::new(0),
+            upstreams: Upstreams::new(servers, namespace),
         });
         Ok(Self {
             udp: tokio::spawn(serve_udp(Arc::new(udp), Arc::clone(&service))),
@@ -96,8 +93,7 @@ impl Drop for Resolver {
 
 impl Service {
     fn decide(&self, request: &[u8], transport: Transport) -> Decision {
-        let rotation = self.rotation.fetch_add(1, Ordering::Relaxed);
-        decide(request, self.names.as_ref(), rotation, transport)
+        decide(request, self.names.as_ref(), fastrand::u64(..), transport)
     }
 
     async fn forward(&self, request: &[u8], transport: Transport) -> Decision {

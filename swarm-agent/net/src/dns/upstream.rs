@@ -5,16 +5,20 @@
 //! if a server does not answer, fails or refuses.
 
 use std::io;
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
-use std::sync::Arc;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, SocketAddrV6};
+use std::path::PathBuf;
 use std::time::Duration;
 
+use nix::net::if_::if_nametoindex;
+use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpSocket, TcpStream, UdpSocket};
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
 use super::answer::Transport;
+use super::{DNS_PORT, RESOLVER_ADDRESS};
+use crate::files::ResolvConf;
 use crate::netns::Netns;
 
 const MAX_SERVERS: usize = 3;
@@ -26,65 +30,71 @@ const MAX_PENDING: usize = 8192;
 const SERVFAIL: u8 = 2;
 const REFUSED: u8 = 5;
 
-/// The servers that requests for unknown names are forwarded to. Cheap to clone. Clones share the limit on
-/// concurrent requests.
-#[derive(Debug, Clone)]
-pub struct Upstreams {
-    servers: Vec<SocketAddr>,
+/// Where requests for unknown names go.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Servers {
+    /// Those that the host's resolv.conf names at the time of a request. They are asked from the
+    /// host's namespace.
+    OfHost(PathBuf),
+    /// Those of `--dns`, or none. They are asked from the task's namespace.
+    OfTask(Vec<SocketAddr>),
+}
+
+/// Forwards the requests of one task.
+#[derive(Debug)]
+pub(super) struct Upstreams {
+    servers: Servers,
     /// Where they are asked from; `None`: from this process' namespace.
-    from: Option<Arc<Netns>>,
-    pending: Arc<Semaphore>,
+    from: Option<Netns>,
+}
+
+/// The requests of all tasks that wait for a server.
+static PENDING: Semaphore = Semaphore::const_new(MAX_PENDING);
+
+impl Servers {
+    /// The first three, in order. The file is read each time, which costs less than the socket.
+    fn addresses(&self) -> Vec<SocketAddr> {
+        let mut all = match self {
+            Self::OfHost(file) => upstream_addresses(&ResolvConf::read(file).nameservers),
+            Self::OfTask(servers) => servers.clone(),
+        };
+        all.truncate(MAX_SERVERS);
+        all
+    }
+
+    /// The servers that a service names; `None` if it names no other than the resolver itself.
+    pub fn of_task(nameservers: &[String]) -> Option<Self> {
+        let servers = upstream_addresses(nameservers);
+        (!servers.is_empty()).then_some(Self::OfTask(servers))
+    }
+}
+
+/// Port 53 of each name server. The resolver's own address would cause a loop.
+fn upstream_addresses(nameservers: &[String]) -> Vec<SocketAddr> {
+    let address = |text: &String| match text.split_once('%') {
+        None => Some(SocketAddr::new(text.parse().ok()?, DNS_PORT)),
+        Some((address, zone)) => {
+            let zone = zone.parse().ok().or_else(|| if_nametoindex(zone).ok())?;
+            Some(SocketAddrV6::new(address.parse().ok()?, DNS_PORT, 0, zone).into())
+        }
+    };
+    let all = nameservers.iter().filter_map(address);
+    all.filter(|server| server.ip() != RESOLVER_ADDRESS)
+        .collect()
 }
 
 impl Upstreams {
-    /// Uses the first three of `servers`.
-    pub fn new(servers: impl IntoIterator<Item = SocketAddr>) -> Self {
-        let servers = servers.into_iter().take(MAX_SERVERS).collect();
-        Self {
-            servers,
-            from: None,
-            pending: Arc::new(Semaphore::new(MAX_PENDING)),
-        }
-    }
-
-    /// Uses the servers of a resolv.conf on port 53. The resolver's own address is left out, because
-    /// forwarding to it would cause a loop.
-    pub fn from_nameservers(servers: impl IntoIterator<Item = IpAddr>) -> Self {
-        let own = IpAddr::V4(super::RESOLVER_ADDRESS);
-        let others = servers.into_iter().filter(|address| *address != own);
-        Self::new(others.map(|address| SocketAddr::new(address, super::DNS_PORT)))
-    }
-
-    /// Uses other servers with the same limit on concurrent requests, for a task with its own DNS servers
-    /// (`--dns`). They are asked from the task's namespace.
-    pub fn with_servers(
-        &self,
-        servers: impl IntoIterator<Item = SocketAddr>,
-        from: Arc<Netns>,
-    ) -> Self {
-        let servers = servers.into_iter().take(MAX_SERVERS).collect();
-        Self {
-            servers,
-            from: Some(from),
-            pending: Arc::clone(&self.pending),
-        }
-    }
-
-    /// Whether the servers are asked from another namespace than this process'.
-    pub fn are_asked_inside(&self) -> bool {
-        self.from.is_some()
-    }
-
-    /// The servers, in the order in which they are asked.
-    pub fn servers(&self) -> &[SocketAddr] {
-        &self.servers
+    /// For the task in this namespace.
+    pub(super) fn new(servers: Servers, task: Netns) -> Self {
+        let from = matches!(servers, Servers::OfTask(_)).then_some(task);
+        Self { servers, from }
     }
 
     /// Asks the servers one after the other. `None` if none of them answers.
-    pub(crate) async fn ask(&self, request: &[u8], transport: Transport) -> Option<Vec<u8>> {
-        let _permit = self.pending.try_acquire().ok()?;
+    pub(super) async fn ask(&self, request: &[u8], transport: Transport) -> Option<Vec<u8>> {
+        let _permit = PENDING.try_acquire().ok()?;
         let mut unwilling = None;
-        for server in &self.servers {
+        for server in &self.servers.addresses() {
             let exchange = async {
                 match transport {
                     Transport::Udp => self.ask_udp(*server, request).await,
@@ -195,17 +205,48 @@ mod tests {
 
     #[test]
     fn at_most_three_servers_are_used_and_never_the_resolver_itself() {
-        let list = ["127.0.0.11", "10.0.0.1", "10.0.0.2", "::1", "10.0.0.4"];
-        let upstreams = Upstreams::from_nameservers(list.iter().map(|s| s.parse().unwrap()));
-        let shown: Vec<_> = upstreams.servers.iter().map(ToString::to_string).collect();
-        assert_eq!(shown, ["10.0.0.1:53", "10.0.0.2:53", "[::1]:53"]);
+        let list = [
+            "127.0.0.11",
+            "10.0.0.1",
+            "fe80::1%lo",
+            "x",
+            "::1",
+            "10.0.0.4",
+        ];
+        let servers = Servers::of_task(&list.map(String::from)).unwrap();
+        let shown: Vec<_> = servers
+            .addresses()
+            .iter()
+            .map(ToString::to_string)
+            .collect();
+        assert_eq!(shown, ["10.0.0.1:53", "[fe80::1%1]:53", "[::1]:53"]);
+        assert_eq!(Servers::of_task(&["127.0.0.11".to_owned()]), None);
     }
+
+    #[test]
+    fn the_hosts_servers_follow_its_file() {
+        let directory = tempfile::tempdir().unwrap();
+        let file = directory.path().join("resolv.conf");
+        let servers = Servers::OfHost(file.clone());
+        assert_eq!(servers.addresses(), []);
+        for address in ["192.0.2.1", "192.0.2.2"] {
+            std::fs::write(&file, format!("nameserver {address}\n")).unwrap();
+            assert_eq!(
+                servers.addresses(),
+                [format!("{address}:53").parse().unwrap()]
+            );
+        }
+    }
+
     /// Some tasks of a node ask for names whose servers never answer. Each of them may have 128 such questions.
     #[tokio::test]
     async fn a_thousand_questions_without_an_answer_keep_nobody_from_asking() {
         const SILENT: &[u8] = &[0; 12];
         let server = UdpSocket::bind("127.0.0.1:0").await.unwrap();
-        let upstreams = Upstreams::new([server.local_addr().unwrap()]);
+        let upstreams = std::sync::Arc::new(Upstreams {
+            servers: Servers::OfTask(vec![server.local_addr().unwrap()]),
+            from: None,
+        });
         let silent = (0..1500).map(|_| {
             let upstreams = upstreams.clone();
             tokio::spawn(async move { upstreams.ask(SILENT, Transport::Udp).await })

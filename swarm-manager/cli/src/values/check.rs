@@ -90,10 +90,10 @@ pub(crate) fn host(value: &str) -> Result<String, String> {
         .strip_prefix('[')
         .and_then(|address| address.strip_suffix(']'));
     let address = inner.unwrap_or(address);
-    match ip(address) {
-        Ok(_) => Ok(format!("{address} {name}")),
-        Err(_) => Err(format!("invalid IP address in add-host: {address:?}")),
+    if address != swarm_core::model::HOST_GATEWAY && ip(address).is_err() {
+        return Err(format!("invalid IP address in add-host: {address:?}"));
     }
+    Ok(format!("{address} {name}"))
 }
 
 /// `spread=descriptor`, kept as the descriptor.
@@ -244,6 +244,7 @@ mod tests {
         }
         assert_eq!(host("db:10.0.0.1").unwrap(), "10.0.0.1 db");
         assert_eq!(host("db=[::1]").unwrap(), "::1 db");
+        assert_eq!(host("db:host-gateway").unwrap(), "host-gateway db");
         assert_eq!(host("db:::1").unwrap(), "::1 db");
         assert_eq!(host("db").unwrap_err(), "bad format for add-host: \"db\"");
         assert_eq!(
