@@ -10,7 +10,7 @@ use std::{
 use anyhow::Context as _;
 
 use crate::{
-    lab::{Lab, Layer, Start, busybox, write_program},
+    lab::{Lab, Layer, Start, busybox, copy_with_libraries, write_program},
     netns::run,
 };
 
@@ -94,16 +94,7 @@ fn copy_programs(root: &Path, installed: &Path, programs: &[&str]) -> anyhow::Re
         fs::create_dir_all(&data)?;
         run(Command::new("chmod").arg("1777").arg(data))?;
     }
-    let listed = run(Command::new("ldd").args(files.iter().filter(|file| file.is_file())))?;
-    let libraries = listed.split_whitespace();
-    let libraries = libraries.filter(|word| word.starts_with('/') && !word.ends_with(':'));
-    files.extend(libraries.map(PathBuf::from));
-    files.sort();
-    files.dedup();
-    // `--parents` keeps their places, because the programs look for their files there.
-    let mut copy = Command::new("cp");
-    copy.args(["--recursive", "--dereference", "--parents"]);
-    run(copy.args(files).arg(root)).map(drop)
+    copy_with_libraries(root, files)
 }
 
 /// The last entry of a folder.

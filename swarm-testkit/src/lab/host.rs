@@ -126,6 +126,11 @@ impl Host {
         self.folder.join("bpf")
     }
 
+    /// Stands for the host's `/etc/resolv.conf`. It does not exist until a test writes it.
+    pub fn resolv_conf(&self) -> PathBuf {
+        self.folder.join("resolv.conf")
+    }
+
     pub fn log(&self) -> PathBuf {
         self.folder.join("agent.log")
     }
@@ -206,7 +211,8 @@ impl Host {
             format!("http://{}", self.setting.registry),
         );
         agent.arg("--cgroup-root").arg(unified_cgroup());
-        // In the environment, because the previous release does not know the option.
+        // In the environment, because the previous release does not know these options.
+        agent.env("SWARM_RESOLV_CONF", self.resolv_conf());
         agent.env("SWARM_DATAPATH_VERIFY_PERIOD", "5");
         agent.args(&self.options);
         agent

@@ -4,7 +4,7 @@
 use std::{
     fs,
     os::unix::fs::{PermissionsExt as _, symlink},
-    path::Path,
+    path::{Path, PathBuf},
     process::Command,
 };
 
@@ -134,6 +134,19 @@ pub fn write_program(root: &Path, path: &str, text: &str) -> anyhow::Result<()> 
         path,
         fs::Permissions::from_mode(0o755),
     )?)
+}
+
+/// Copies files of this machine to the same paths below `root`, with the libraries that they load.
+pub fn copy_with_libraries(root: &Path, mut files: Vec<PathBuf>) -> anyhow::Result<()> {
+    let listed = run(Command::new("ldd").args(files.iter().filter(|file| file.is_file())))?;
+    let libraries = listed.split_whitespace();
+    let libraries = libraries.filter(|word| word.starts_with('/') && !word.ends_with(':'));
+    files.extend(libraries.map(PathBuf::from));
+    files.sort();
+    files.dedup();
+    let mut copy = Command::new("cp");
+    copy.args(["--recursive", "--dereference", "--parents"]);
+    run(copy.args(files).arg(root)).map(drop)
 }
 
 fn static_busybox() -> anyhow::Result<&'static Path> {

@@ -30,7 +30,7 @@ pub use self::{
     claim::{remove_stale, stop_kept},
     containerd::TaskProcess,
     host::Host,
-    image::{Layer, Start, busybox, write_program},
+    image::{Layer, Start, busybox, copy_with_libraries, write_program},
 };
 use crate::netns::{self, Netns};
 

@@ -2,6 +2,7 @@
 //! uses the real programs.
 
 pub mod load;
+pub mod names;
 
 use std::{
     io::Write as _,

@@ -1,4 +1,4 @@
-//! Other people's programs that tests use against our Engine API: Docker's own client, Prometheus and Traefik. They are taken out of
+//! Other people's programs that tests use: Docker's own client, etcd, Prometheus and Traefik. They are taken out of
 //! their packages and kept below `target/`; nothing of them is installed on the machine.
 
 use std::{
@@ -12,8 +12,9 @@ use crate::{
 };
 
 /// Debian's packages, with the programs that are taken out of them.
-const DEBIAN: [(&str, &[&str]); 2] = [
+const DEBIAN: [(&str, &[&str]); 3] = [
     ("docker.io", &["docker"]),
+    ("etcd-server", &["etcd"]),
     ("prometheus", &["prometheus", "promtool"]),
 ];
 

@@ -1,6 +1,10 @@
 //! Names and virtual addresses inside tasks: DNS at 127.0.0.11, balancing over a service's tasks for every protocol, a task that
 //! connects to its own service, and connections to the outside.
 
+mod clusters;
+mod host_files;
+mod table;
+
 use std::{
     collections::{BTreeMap, BTreeSet},
     net::{Ipv4Addr, SocketAddr, TcpListener, UdpSocket},
