@@ -16,6 +16,7 @@ mod dist;
 mod ebpf;
 mod features;
 mod fix;
+mod fuzz;
 mod help;
 mod packages;
 mod phase;
@@ -61,6 +62,8 @@ enum Command {
     Test(test::Options),
     /// Simulate clusters with faults by seed
     Sim(sim::Options),
+    /// Fuzz the parsers
+    Fuzz(fuzz::Options),
     /// Measure ours beside its peers in the same run
     Bench(bench::Options),
     /// Run somebody else's tests of the Engine API beside one fresh host
@@ -93,6 +96,7 @@ fn main() -> anyhow::Result<ExitCode> {
         Command::Demo(options) => demo::run(&options),
         Command::Test(options) => test::run(&options),
         Command::Sim(options) => sim::run(&options),
+        Command::Fuzz(options) => fuzz::run(&options),
         Command::Bench(options) => bench::run(&options),
         Command::Compat(options) => compat::run(&options),
         Command::Soak(options) => soak::run(&options),

@@ -3,12 +3,8 @@
 //!
 //! That transaction also stores the next *epoch*, a counter. Records of earlier epochs are void, so the file need not be
 //! cleared, and a crash leaves each entry either here or in the database. A record of a later epoch shows that the database has lost a commit.
-//!
-//! A record begins at a block of its own, so that an interrupted write cannot harm an earlier one:
-//!
-//! ```text
-//! epoch (8 bytes) | length of the content (8) | SHA-256 of both and the content (32) | content: for each entry index (8), length (8), sealed value
-//! ```
+
+mod record;
 
 use std::{
     fmt,
@@ -18,12 +14,11 @@ use std::{
     path::Path,
 };
 
-use sha2::{Digest as _, Sha256};
+use record::BLOCK;
+pub(super) use record::Sealed;
 
 /// Name of the file in the state directory.
 pub(super) const JOURNAL_FILE: &str = "raft.journal";
-/// What a disk writes as one piece.
-const BLOCK: usize = 4096;
 /// Length of the file. Taking over its 256 records at most delays one append by a few milliseconds.
 pub(super) const SIZE: usize = 256 * BLOCK;
 
@@ -53,9 +48,6 @@ fn open_file(dir: &Path) -> io::Result<File> {
     File::open(dir)?.sync_all()?;
     Ok(file)
 }
-
-/// An entry of the log: its index and its sealed value.
-pub(super) type Sealed = (u64, Vec<u8>);
 
 /// The entries that the database does not have yet.
 #[derive(Debug, Default)]
@@ -87,14 +79,14 @@ impl Journal {
             ..Self::default()
         };
         for offset in (0..file.len()).step_by(BLOCK) {
-            let Some((found, entries)) = parse(&file[offset..]) else {
+            let Some((found, entries)) = record::parse(&file[offset..]) else {
                 continue;
             };
             if found > epoch {
                 return Err(unusable(&"the database lacks a commit that came before it"));
             }
             if found == epoch {
-                journal.end = offset + record(epoch, &entries).len();
+                journal.end = offset + record::encode(epoch, &entries).len();
                 journal.entries.extend(entries);
             }
         }
@@ -120,7 +112,7 @@ impl Journal {
         let (Some(device), Some(epoch)) = (&self.device, self.epoch) else {
             return Ok(false);
         };
-        let record = record(epoch, entries);
+        let record = record::encode(epoch, entries);
         if self.is_in_doubt || self.end + record.len() > SIZE {
             return Ok(false);
         }
@@ -164,50 +156,6 @@ fn unusable(why: &dyn fmt::Display) -> io::Error {
          rm -f {JOURNAL_FILE}; truncate -s 1M {JOURNAL_FILE})"
     );
     io::Error::new(io::ErrorKind::InvalidData, text)
-}
-
-/// The blocks of a record.
-fn record(epoch: u64, entries: &[Sealed]) -> Vec<u8> {
-    let mut content = Vec::new();
-    for (index, sealed) in entries {
-        content.extend(index.to_le_bytes());
-        content.extend((sealed.len() as u64).to_le_bytes());
-        content.extend(sealed);
-    }
-    let head = [epoch, content.len() as u64].map(u64::to_le_bytes).concat();
-    let mut record = [&head[..], &checksum(&head, &content), &content].concat();
-    record.resize(record.len().next_multiple_of(BLOCK), 0);
-    record
-}
-
-fn checksum(head: &[u8], content: &[u8]) -> [u8; 32] {
-    let hash = Sha256::new().chain_update(head).chain_update(content);
-    hash.finalize().into()
-}
-
-/// The epoch and the entries of the record at the beginning of `bytes`, if there is a sound one.
-fn parse(bytes: &[u8]) -> Option<(u64, Vec<Sealed>)> {
-    let (epoch, rest) = number(bytes)?;
-    let (length, rest) = number(rest)?;
-    let (sum, rest) = rest.split_first_chunk()?;
-    let mut content = rest.get(..usize::try_from(length).ok()?)?;
-    let head = [epoch, length].map(u64::to_le_bytes).concat();
-    if *sum != checksum(&head, content) {
-        return None;
-    }
-    let mut entries = Vec::new();
-    while let Some((index, rest)) = number(content) {
-        let (length, rest) = number(rest)?;
-        let (sealed, rest) = rest.split_at_checked(usize::try_from(length).ok()?)?;
-        entries.push((index, sealed.to_vec()));
-        content = rest;
-    }
-    Some((epoch, entries))
-}
-
-fn number(bytes: &[u8]) -> Option<(u64, &[u8])> {
-    let (number, rest) = bytes.split_first_chunk()?;
-    Some((u64::from_le_bytes(*number), rest))
 }
 
 #[cfg(test)]

@@ -1,0 +1,115 @@
+//! What must hold for any input of a parser, beside that it ends without a panic. Each function is
+//! a fuzz target; those of the command line's private parsers are in `swarm_manager_cli::fuzz`.
+
+// The manager is a binary, which no crate can depend on.
+#[path = "../../../swarm-manager/src/raft/journal/record.rs"]
+mod record;
+
+use std::net::IpAddr;
+
+use hickory_proto::op::Message;
+use swarm_agent_net::{
+    dns::{self, Decision, NameTable, NetworkNames, Transport},
+    files::ResolvConf,
+};
+use swarm_api::{filters::Filters, service_spec::ServiceSpec};
+use swarm_core::{constraint::Constraint, expansion, image::ImageReference, model};
+
+/// The body of `POST /services/create`, and the small languages of other requests. A specification
+/// that was accepted is accepted again as `inspect` shows it, because updates send it back.
+pub fn api_request(input: &[u8]) {
+    let read = |spec: ServiceSpec| {
+        let id = |target: &str| Some((target.to_owned(), target.parse().ok()?));
+        let networks = spec.network_targets().filter_map(id).collect();
+        spec.into_core(&networks)
+    };
+    if let Ok(spec) = ServiceSpec::from_json(input).and_then(read) {
+        let again = read(ServiceSpec::from_core(&spec, false));
+        assert!(again.is_ok(), "{again:?}");
+    }
+    let text = String::from_utf8_lossy(input);
+    drop(Filters::parse(Some(&text), &["name", "label"]));
+    drop(text.parse::<Constraint>());
+    drop(text.parse::<swarm_core::ca::JoinToken>());
+    let _moment = swarm_api::json::parse_moment(&text);
+}
+
+/// A task's DNS message, and the host's resolv.conf. A reply fits a datagram and belongs to the
+/// query.
+pub fn dns(input: &[u8]) {
+    let mut network = NetworkNames {
+        network: "net".to_owned(),
+        ..NetworkNames::default()
+    };
+    network.insert("web", (0..100).map(|host| IpAddr::from([10, 0, 0, host])));
+    network.reverse = [([10, 0, 0, 1].into(), "web.1.x.net".to_owned())].into();
+    let names = NameTable {
+        networks: vec![network],
+        ..NameTable::default()
+    };
+    if let Decision::Reply(reply) = dns::decide(input, &names, 0, Transport::Udp) {
+        assert!(reply.len() <= 1232, "{} bytes", reply.len());
+        assert_eq!(reply[..2], input[..2]);
+        assert!(Message::from_vec(&reply).is_ok());
+    }
+    let written = ResolvConf::parse(&String::from_utf8_lossy(input)).to_string();
+    assert_eq!(ResolvConf::parse(&written).to_string(), written);
+}
+
+/// Both ways to write a reference name the same image.
+pub fn image_reference(input: &[u8]) {
+    let text = String::from_utf8_lossy(input);
+    drop(ImageReference::as_written(&text));
+    if let Ok(reference) = ImageReference::parse(&text) {
+        for written in [reference.to_string(), reference.familiar()] {
+            assert_eq!(ImageReference::parse(&written).as_ref(), Ok(&reference));
+        }
+    }
+}
+
+/// A record of the Raft journal, as it is and behind a correct checksum.
+pub fn journal(input: &[u8]) {
+    for bytes in [input, &record::frame(7, input)] {
+        if let Some((epoch, entries)) = record::parse(bytes) {
+            let again = record::parse(&record::encode(epoch, &entries));
+            assert_eq!(again, Some((epoch, entries)));
+        }
+    }
+}
+
+/// A template in a service's environment, and as the content of a config.
+pub fn template(input: &[u8]) {
+    let mut spec = model::ServiceSpec::replicated("web", "web:1", 1);
+    spec.annotations.labels = [("a".to_owned(), "b c".to_owned())].into();
+    let text = String::from_utf8_lossy(input);
+    spec.task.container.env = vec![format!("A={text}")];
+    let expanded = expansion::example(&spec);
+    if !text.contains("{{") {
+        assert_eq!(expanded, Ok(spec.task.container));
+    }
+    drop(expansion::check_file(&input.to_vec().into()));
+}
+
+#[cfg(test)]
+mod tests {
+    use std::{fs, path::Path};
+
+    use super::*;
+
+    #[test]
+    fn the_seeds_and_all_their_prefixes_pass() {
+        let targets = [
+            ("api_request", api_request as fn(&[u8])),
+            ("dns", dns),
+            ("image_reference", image_reference),
+            ("journal", journal),
+            ("template", template),
+        ];
+        for (name, target) in targets {
+            for seed in fs::read_dir(Path::new("seeds").join(name)).unwrap() {
+                let seed = fs::read(seed.unwrap().path()).unwrap();
+                (0..=seed.len()).for_each(|length| target(&seed[..length]));
+            }
+        }
+    }
+}
