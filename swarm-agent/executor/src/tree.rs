@@ -6,7 +6,7 @@ use std::io;
 use std::os::fd::AsRawFd;
 use std::path::{Path, PathBuf};
 
-use nix::fcntl::{OFlag, openat};
+use nix::fcntl::{OFlag, OpenHow, ResolveFlag, openat, openat2};
 use nix::sys::stat::Mode;
 
 use crate::state::random_hex;
@@ -95,6 +95,14 @@ pub(crate) fn size(path: &Path) -> u64 {
         }
     }
     bytes
+}
+
+/// Opens a folder below `root`. There may be no link on the way.
+pub(crate) fn subfolder(root: &File, path: &Path) -> io::Result<File> {
+    let how = OpenHow::new()
+        .flags(OFlag::O_RDONLY | OFlag::O_DIRECTORY | OFlag::O_CLOEXEC)
+        .resolve(ResolveFlag::RESOLVE_BENEATH | ResolveFlag::RESOLVE_NO_SYMLINKS);
+    Ok(File::from(openat2(root, path, how)?))
 }
 
 /// A path that leads to the open file itself, whatever happens to its name.

@@ -14,6 +14,7 @@ use crate::state::random_hex;
 use crate::sync::sync_tree;
 use crate::{Error, Timestamp, tree};
 
+pub(crate) mod copy;
 mod foreign;
 mod record;
 

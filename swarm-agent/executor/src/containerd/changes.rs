@@ -5,12 +5,11 @@ use std::io;
 use std::os::unix::fs::{FileTypeExt, MetadataExt};
 use std::path::{Path, PathBuf};
 
-use super::rootfs::subfolder;
 use super::{Engine, joined};
 use crate::Error;
 use crate::executor::{Change, ChangeKind};
 use crate::spec::ContainerId;
-use crate::tree::descriptor_path;
+use crate::tree::{descriptor_path, subfolder};
 
 /// Files that the runtime makes so that the container's own ones can be mounted there.
 const OF_THE_RUNTIME: [&str; 3] = ["/etc/hostname", "/etc/hosts", "/etc/resolv.conf"];

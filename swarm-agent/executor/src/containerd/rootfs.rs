@@ -4,10 +4,10 @@
 //! container itself would see it (a link to `/etc/shadow` leads to the image's own file, never to the host's), nothing
 //! but regular files is opened, and what is copied goes where no container can reach it yet.
 
-use std::fs::{self, File, OpenOptions, Permissions};
+use std::fs::{self, File, OpenOptions};
 use std::io::{self, Read};
 use std::os::fd::OwnedFd;
-use std::os::unix::fs::{MetadataExt, OpenOptionsExt, PermissionsExt, fchown, lchown, symlink};
+use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
 use containerd_client::types;
@@ -18,6 +18,7 @@ use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use crate::Error;
 use crate::tree::descriptor_path;
 use crate::user::Accounts;
+use crate::volumes::copy::copy_tree;
 
 /// Longest account file that is read: some fifteen thousand accounts.
 const MAX_ACCOUNTS_BYTES: u64 = 1 << 20;
@@ -100,63 +101,6 @@ impl Root {
     }
 }
 
-/// Folders, files and links with owner and mode. Devices, sockets and pipes stay behind. Every folder is opened without
-/// following links, and named by its descriptor from then on.
-fn copy_tree(source: &File, destination: &File) -> io::Result<()> {
-    let mut folders = vec![PathBuf::from(".")];
-    while let Some(folder) = folders.pop() {
-        let (from, to) = (
-            subfolder(source, &folder)?,
-            subfolder(destination, &folder)?,
-        );
-        for entry in fs::read_dir(descriptor_path(&from))? {
-            let entry = entry?;
-            let (name, kind) = (entry.file_name(), entry.file_type()?);
-            let (old, new) = (entry.path(), descriptor_path(&to).join(&name));
-            if kind.is_dir() {
-                fs::create_dir(&new)?;
-                folders.push(folder.join(name));
-            } else if kind.is_symlink() {
-                symlink(fs::read_link(&old)?, &new)?;
-                let metadata = fs::symlink_metadata(&old)?;
-                lchown(&new, Some(metadata.uid()), Some(metadata.gid()))?;
-            } else if kind.is_file() {
-                copy_file(&old, &new)?;
-            } else {
-                tracing::debug!(path = %folder.join(name).display(), ?kind, "not copied into the volume");
-            }
-        }
-        copy_attributes(&from, &to)?;
-    }
-    Ok(())
-}
-
-/// Opens a folder below `root`. There may be no link on the way.
-pub(crate) fn subfolder(root: &File, path: &Path) -> io::Result<File> {
-    let how = OpenHow::new()
-        .flags(OFlag::O_RDONLY | OFlag::O_DIRECTORY | OFlag::O_CLOEXEC)
-        .resolve(ResolveFlag::RESOLVE_BENEATH | ResolveFlag::RESOLVE_NO_SYMLINKS);
-    Ok(File::from(openat2(root, path, how)?))
-}
-
-fn copy_file(from: &Path, to: &Path) -> io::Result<()> {
-    let mut source = OpenOptions::new()
-        .read(true)
-        .custom_flags((OFlag::O_NOFOLLOW | OFlag::O_NONBLOCK).bits())
-        .open(from)?;
-    // Fails on anything that is there, a link included.
-    let mut copy = OpenOptions::new().write(true).create_new(true).open(to)?;
-    io::copy(&mut source, &mut copy)?;
-    copy_attributes(&source, &copy)
-}
-
-fn copy_attributes(from: &File, to: &File) -> io::Result<()> {
-    let metadata = from.metadata()?;
-    fchown(to, Some(metadata.uid()), Some(metadata.gid()))?;
-    // After the change of owner, which clears set-user-ID.
-    to.set_permissions(Permissions::from_mode(metadata.mode() & 0o7777))
-}
-
 /// A mounted root file system; gone when dropped.
 pub(crate) struct Mounted {
     path: PathBuf,
@@ -218,6 +162,9 @@ fn split_options(options: &[String]) -> (MsFlags, String) {
 
 #[cfg(test)]
 mod tests {
+    use std::fs::Permissions;
+    use std::os::unix::fs::{MetadataExt, PermissionsExt, symlink};
+
     use nix::sys::stat::Mode;
     use nix::unistd::mkfifo;
 
