@@ -13,7 +13,11 @@ use alloc::format;
 
 use crate::{
     control::{Code, ControlError},
-    model::{FeatureLevel, Mount, MountKind, Privileges, ReadOnlyBelow, TaskSpec},
+    logs,
+    model::{
+        FeatureLevel, FileKind, FileReference, LogDriver, Mount, MountKind, Privileges,
+        ReadOnlyBelow, TaskSpec,
+    },
     network_options,
     store::{Change, Kind, Object, Store, Transaction},
     time::Timestamp,
@@ -43,6 +47,10 @@ pub const SEARCHING: FeatureLevel = FeatureLevel(2);
 /// The first level with encrypted networks.
 pub const ENCRYPTION: FeatureLevel = FeatureLevel(2);
 
+/// The first level with log options such as `mode` and `compress`, and with `..` in the target of a
+/// secret or config.
+const MORE_OPTIONS: FeatureLevel = FeatureLevel(3);
+
 /// The state is of a later release.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
@@ -61,11 +69,9 @@ fn needed_by(object: &Object) -> FeatureLevel {
         Object::Network(network) if network_options::is_encrypted(&network.spec.options) => {
             ENCRYPTION
         }
-        Object::Cluster(_)
-        | Object::Node(_)
-        | Object::Service(_)
-        | Object::Task(_)
-        | Object::Network(_) => FIRST,
+        Object::Service(service) => needed_for_options(&service.spec.task),
+        Object::Cluster(cluster) => needed_for_logs(cluster.spec.task_log_driver.as_ref()),
+        Object::Node(_) | Object::Task(_) | Object::Network(_) => FIRST,
         Object::File(_) => FILES,
     }
 }
@@ -84,9 +90,28 @@ pub fn needed_on_node(task: &TaskSpec) -> FeatureLevel {
     };
     let is_limited = is_limited || task.container.mounts.iter().any(is_partial);
     if has_files || is_limited || task.node_network.is_some() {
-        FILES
+        FILES.max(needed_for_options(task))
     } else {
+        needed_for_options(task)
+    }
+}
+
+/// The level for values that earlier releases can store, but refuse.
+fn needed_for_options(task: &TaskSpec) -> FeatureLevel {
+    let goes_up =
+        |(_, file): (FileKind, &FileReference)| file.target.split('/').any(|part| part == "..");
+    if task.container.files().any(goes_up) {
+        return MORE_OPTIONS;
+    }
+    needed_for_logs(task.log_driver.as_ref())
+}
+
+/// The level that managers and agents need for the options of a log driver.
+pub fn needed_for_logs(driver: Option<&LogDriver>) -> FeatureLevel {
+    if driver.is_none_or(logs::is_known_before_level_3) {
         FIRST
+    } else {
+        MORE_OPTIONS
     }
 }
 
@@ -247,6 +272,26 @@ mod tests {
             let created = world.create(spec).map_err(|error| error.message);
             assert_eq!(created.is_ok(), allowed, "{level:?}: {created:?}");
         }
+    }
+
+    #[test]
+    fn newer_log_options_wait_for_managers_and_nodes_that_know_them() {
+        let mut spec = crate::testing::service_spec("web", 1);
+        spec.task.log_driver = Some(LogDriver {
+            name: "json-file".into(),
+            options: [("mode".into(), "non-blocking".into())].into(),
+        });
+        assert_eq!(needed_on_node(&spec.task), MORE_OPTIONS);
+        let service = Object::Service(alloc::boxed::Box::new(crate::model::Service {
+            spec,
+            ..Default::default()
+        }));
+        let write = Transaction::new(Timestamp(1)).put(service, crate::model::Version(0));
+        let refused = check_write(&world(FILES).store, &write)
+            .unwrap_err()
+            .message;
+        assert!(refused.contains("needs version 0.3.0"), "{refused}");
+        assert_eq!(check_write(&world(CURRENT).store, &write), Ok(()));
     }
 
     #[test]

@@ -3,12 +3,17 @@
 use alloc::{borrow::ToOwned, collections::BTreeMap, format, string::String, vec::Vec};
 use core::net::Ipv6Addr;
 
+use regex::Regex;
 use serde::{Deserialize, Serialize};
 
 use crate::{
     model::{Labels, LogDriver},
     size,
 };
+
+mod tag;
+
+pub use tag::TagFields;
 
 /// Where the output of a container goes. Unless it is discarded, it is also kept in rotated files on the node, from which
 /// `service logs` reads it.
@@ -57,11 +62,13 @@ pub struct SyslogTls {
     pub ca_cert: Option<String>,
     /// The client's certificate and its key.
     pub identity: Option<(String, String)>,
+    /// Any certificate of the server is accepted.
+    #[serde(default)]
+    pub skip_verify: bool,
 }
 
 /// A log driver with its options.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default)]
+#[derive(Clone, Debug, Default)]
 pub struct LogPlan {
     /// Where the output goes.
     pub target: LogTarget,
@@ -71,10 +78,43 @@ pub struct LogPlan {
     pub max_files: Option<u32>,
     /// Template of the tag. `None` means the container's short identifier for journald and syslog, and no tag else.
     pub tag: Option<String>,
-    /// Names of the labels that are logged with each line.
-    pub labels: Vec<String>,
-    /// Names of the environment variables that are logged with each line.
-    pub env: Vec<String>,
+    /// Rotated files are compressed.
+    pub compress: bool,
+    /// The node keeps no files, so the log cannot be read.
+    pub no_files: bool,
+    /// With `mode=non-blocking`: how many bytes may wait to be written before lines are dropped.
+    pub buffer_bytes: Option<u64>,
+    /// The labels that are logged with each line.
+    labels: Selection,
+    /// The environment variables that are logged with each line.
+    env: Selection,
+}
+
+/// The names that an option such as `labels` lists, and those that `labels-regex` matches.
+#[derive(Clone, Debug, Default)]
+struct Selection {
+    names: Vec<String>,
+    pattern: Option<Regex>,
+}
+
+impl Selection {
+    fn of(name: &str, option: Options<'_, '_>) -> Result<Self, LogRefusal> {
+        let names = option(name).into_iter().flat_map(|value| value.split(','));
+        let regex = format!("{name}-regex");
+        let pattern = option(&regex).map(|text| {
+            let reason = || format!("'{text}' is not a valid regular expression");
+            Regex::new(text).map_err(|_| LogRefusal::value(&regex, reason()))
+        });
+        Ok(Self {
+            names: names.map(ToOwned::to_owned).collect(),
+            pattern: pattern.transpose()?,
+        })
+    }
+
+    fn contains(&self, name: &str) -> bool {
+        let matches = |pattern: &Regex| pattern.is_match(name);
+        self.names.iter().any(|listed| listed == name) || self.pattern.as_ref().is_some_and(matches)
+    }
 }
 
 /// Why a log driver cannot be used.
@@ -91,6 +131,9 @@ pub enum LogRefusal {
         /// The option.
         option: String,
     },
+    /// Docker has this driver or option.
+    #[error("{0} is not supported")]
+    Unsupported(String),
     /// An option has a value that cannot be used.
     #[error("invalid log opt '{option}': {reason}")]
     Value {
@@ -101,31 +144,66 @@ pub enum LogRefusal {
     },
 }
 
-/// The options of each driver.
-const DRIVERS: [(&str, &[&str]); 5] = [
-    ("journald", &["tag", "labels", "env"]),
-    (
-        "json-file",
-        &["max-size", "max-file", "tag", "labels", "env"],
-    ),
-    ("local", &["max-size", "max-file", "tag", "labels", "env"]),
-    (NO_LOG, &[]),
+impl LogRefusal {
+    fn value(option: &str, reason: impl Into<String>) -> Self {
+        Self::Value {
+            option: option.to_owned(),
+            reason: reason.into(),
+        }
+    }
+}
+
+/// Docker's other built-in drivers.
+const UNSUPPORTED_DRIVERS: [&str; 6] =
+    ["awslogs", "etwlogs", "fluentd", "gcplogs", "gelf", "splunk"];
+
+/// Options that every driver takes. As in Docker, the cache is the node's copy of what goes to a
+/// server, so its options mean nothing to drivers that only write files.
+const COMMON: [&str; 11] = [
+    "mode",
+    "max-buffer-size",
+    "tag",
+    "labels",
+    "labels-regex",
+    "env",
+    "env-regex",
+    "cache-disabled",
+    "cache-max-size",
+    "cache-max-file",
+    "cache-compress",
+];
+
+/// Docker accepts these. Here the cache has the same attributes as the server's lines.
+const UNSUPPORTED: [&str; 5] = [
+    "cache-tag",
+    "cache-labels",
+    "cache-labels-regex",
+    "cache-env",
+    "cache-env-regex",
+];
+
+const OF_FILES: &[&str] = &["max-size", "max-file", "compress"];
+
+/// The further options of each driver.
+const DRIVERS: [(&str, &[&str]); 4] = [
+    ("journald", &[]),
+    ("json-file", OF_FILES),
+    ("local", OF_FILES),
     (
         "syslog",
         &[
-            "tag",
-            "labels",
-            "env",
             "syslog-address",
             "syslog-facility",
             "syslog-format",
             TLS_CA_CERT,
             TLS_CERT,
             TLS_KEY,
+            TLS_SKIP_VERIFY,
         ],
     ),
 ];
 
+const TLS_SKIP_VERIFY: &str = "syslog-tls-skip-verify";
 const TLS_CA_CERT: &str = "syslog-tls-ca-cert";
 const TLS_CERT: &str = "syslog-tls-cert";
 const TLS_KEY: &str = "syslog-tls-key";
@@ -135,9 +213,24 @@ const NO_LOG: &str = "none";
 
 /// The names of the drivers that write a log.
 pub fn drivers() -> impl Iterator<Item = &'static str> {
-    let names = DRIVERS.iter().map(|(name, _options)| *name);
-    names.filter(|name| *name != NO_LOG)
+    DRIVERS.iter().map(|(name, _options)| *name)
 }
+
+/// Whether releases before 0.3.0 accept a driver's options.
+pub(crate) fn is_known_before_level_3(driver: &LogDriver) -> bool {
+    driver
+        .options
+        .iter()
+        .all(|(name, value)| match name.as_str() {
+            _ if driver.name == NO_LOG => false,
+            "tag" => tag::is_known_before_level_3(value),
+            "max-size" | "max-file" | "labels" | "env" => true,
+            other => other.starts_with("syslog-") && other != TLS_SKIP_VERIFY,
+        })
+}
+
+/// Docker's default for `max-buffer-size`, in bytes.
+const DEFAULT_BUFFER: u64 = 1_000_000;
 
 /// Rotation of the `local` driver when the user gives none (Docker's defaults).
 const LOCAL_MAX_SIZE: u64 = 20 << 20;
@@ -159,54 +252,78 @@ impl LogPlan {
         };
         let name = match driver.name.as_str() {
             "" => "json-file",
+            // As in Docker, any option is accepted: there are no lines that it could apply to.
+            NO_LOG => {
+                return Ok(Self {
+                    target: LogTarget::Discard,
+                    no_files: true,
+                    ..Self::default()
+                });
+            }
             name => name,
         };
-        let known = DRIVERS.iter().find(|(known, _options)| *known == name);
-        let (_name, options) = known.ok_or_else(|| LogRefusal::Driver(name.to_owned()))?;
-        let mut given = driver.options.keys();
-        if let Some(option) = given.find(|option| !options.contains(&option.as_str())) {
-            return Err(LogRefusal::Option {
-                driver: name.to_owned(),
-                option: option.clone(),
-            });
-        }
+        check_names(name, driver)?;
         let option = |name: &str| driver.options.get(name).filter(|value| !value.is_empty());
-        let list = |name: &str| {
-            let names = option(name).into_iter().flat_map(|value| value.split(','));
-            names.map(ToOwned::to_owned).collect()
-        };
-        let local = name == "local";
-        let max_size = option("max-size")
-            .map(|value| max_size(value))
-            .transpose()?;
-        let max_files = option("max-file")
-            .map(|value| max_files(value))
-            .transpose()?;
         let tag = option("tag").cloned();
         if let Some(tag) = &tag {
-            render(tag, &TagFields::default())?;
+            tag::render(tag, &TagFields::default())?;
         }
-        Ok(Self {
+        let mut plan = Self {
             target: target(name, &option)?,
-            max_size: max_size.or_else(|| local.then_some(LOCAL_MAX_SIZE)),
-            max_files: max_files.or_else(|| local.then_some(LOCAL_MAX_FILES)),
+            buffer_bytes: buffer_bytes(&option)?,
             tag,
-            labels: list("labels"),
-            env: list("env"),
-        })
+            labels: Selection::of("labels", &option)?,
+            env: Selection::of("env", &option)?,
+            ..Self::default()
+        };
+        let cache_disabled = switch("cache-disabled", &option)?.unwrap_or(false);
+        if plan.target == LogTarget::Files {
+            plan.read_rotation("", name == "local", &option)?;
+        } else {
+            plan.no_files = cache_disabled;
+            plan.read_rotation("cache-", false, &option)?;
+        }
+        Ok(plan)
+    }
+
+    /// Reads the options about files, whose names begin with `prefix`.
+    fn read_rotation(
+        &mut self,
+        prefix: &str,
+        local: bool,
+        option: Options<'_, '_>,
+    ) -> Result<(), LogRefusal> {
+        let [size, files, compress] =
+            ["max-size", "max-file", "compress"].map(|name| format!("{prefix}{name}"));
+        let size = option(&size)
+            .map(|text| max_size(&size, text))
+            .transpose()?;
+        let files = option(&files)
+            .map(|text| max_files(&files, text))
+            .transpose()?;
+        let wanted = switch(&compress, option)?;
+        if wanted == Some(true) && (files == Some(1) || size == Some(0)) {
+            let reason = "only rotated files are compressed: it needs a max-size, and a max-file of 2 or more";
+            return Err(LogRefusal::value(&compress, reason));
+        }
+        self.max_size = size.or_else(|| local.then_some(LOCAL_MAX_SIZE));
+        self.max_files = files.or_else(|| local.then_some(LOCAL_MAX_FILES));
+        self.compress = wanted.unwrap_or(local);
+        Ok(())
     }
 
     /// The labels and variables of a container that are logged with each of its lines. `env` has the form `NAME=value`.
     pub fn attributes(&self, labels: &Labels, env: &[String]) -> BTreeMap<String, String> {
-        let wanted = self.labels.iter();
-        let mut found: BTreeMap<String, String> = wanted
-            .filter_map(|name| labels.get_key_value(name))
-            .map(|(name, value)| (name.clone(), value.clone()))
-            .collect();
+        let labels = labels
+            .iter()
+            .map(|(name, value)| (name.as_str(), value.as_str()));
+        let labels = labels.filter(|(name, _value)| self.labels.contains(name));
         let variables = env.iter().filter_map(|entry| entry.split_once('='));
-        let variables = variables.filter(|(name, _value)| self.env.iter().any(|env| env == name));
-        found.extend(variables.map(|(name, value)| (name.to_owned(), value.to_owned())));
+        let variables = variables.filter(|(name, _value)| self.env.contains(name));
+        let found = labels.chain(variables);
         found
+            .map(|(name, value)| (name.to_owned(), value.to_owned()))
+            .collect()
     }
 
     /// The tag of a container's lines; `None` if they have none.
@@ -217,58 +334,68 @@ impl LogPlan {
             (None, LogTarget::Files | LogTarget::Discard) => return None,
         };
         // The template was checked when the plan was made.
-        render(template, fields).ok()
+        tag::render(template, fields).ok()
     }
-}
-
-/// What the template of a tag can name.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct TagFields<'f> {
-    /// The container's identifier.
-    pub id: &'f str,
-    /// The container's name.
-    pub name: &'f str,
-    /// The image as the user named it.
-    pub image: &'f str,
-}
-
-/// Fills in a template such as `{{.ImageName}}/{{.Name}}`.
-fn render(template: &str, fields: &TagFields<'_>) -> Result<String, LogRefusal> {
-    let refuse = |reason: String| LogRefusal::Value {
-        option: "tag".to_owned(),
-        reason,
-    };
-    let mut text = String::new();
-    let mut rest = template;
-    while let Some((before, after)) = rest.split_once("{{") {
-        text += before;
-        let (field, after) = after
-            .split_once("}}")
-            .ok_or_else(|| refuse(format!("'{template}' has no closing braces")))?;
-        text += match field.trim() {
-            ".ID" => fields.id.get(..12).unwrap_or(fields.id),
-            ".FullID" => fields.id,
-            ".Name" => fields.name,
-            ".ImageName" => fields.image,
-            ".DaemonName" => "docker",
-            other => {
-                return Err(refuse(format!(
-                    "'{other}' is not one of .ID, .FullID, .Name, .ImageName and .DaemonName"
-                )));
-            }
-        };
-        rest = after;
-    }
-    Ok(text + rest)
 }
 
 /// Gives the value of an option, unless it is missing or empty.
 type Options<'a, 'v> = &'a dyn Fn(&str) -> Option<&'v String>;
 
+fn check_names(name: &str, driver: &LogDriver) -> Result<(), LogRefusal> {
+    if UNSUPPORTED_DRIVERS.contains(&name) {
+        return Err(LogRefusal::Unsupported(format!("the log driver '{name}'")));
+    }
+    let known = DRIVERS.iter().find(|(known, _options)| *known == name);
+    let (_name, own) = known.ok_or_else(|| LogRefusal::Driver(name.to_owned()))?;
+    let mut given = driver.options.keys().map(String::as_str);
+    match given.find(|option| !COMMON.contains(option) && !own.contains(option)) {
+        None => Ok(()),
+        Some(option) if UNSUPPORTED.contains(&option) => {
+            Err(LogRefusal::Unsupported(format!("log opt '{option}'")))
+        }
+        Some(option) => Err(LogRefusal::Option {
+            driver: name.to_owned(),
+            option: option.to_owned(),
+        }),
+    }
+}
+
+/// An option that is on or off, in the spellings that Docker takes.
+fn switch(name: &str, option: Options<'_, '_>) -> Result<Option<bool>, LogRefusal> {
+    let read = |text: &String| match text.as_str() {
+        "1" | "t" | "T" | "true" | "True" | "TRUE" => Ok(true),
+        "0" | "f" | "F" | "false" | "False" | "FALSE" => Ok(false),
+        _ => Err(LogRefusal::value(
+            name,
+            format!("'{text}' is neither true nor false"),
+        )),
+    };
+    option(name).map(read).transpose()
+}
+
+fn buffer_bytes(option: Options<'_, '_>) -> Result<Option<u64>, LogRefusal> {
+    const SIZE: &str = "max-buffer-size";
+    match (
+        option("mode").map_or("blocking", String::as_str),
+        option(SIZE),
+    ) {
+        ("blocking", None) => Ok(None),
+        ("blocking", Some(_)) => Err(LogRefusal::value(SIZE, "it needs mode=non-blocking")),
+        ("non-blocking", None) => Ok(Some(DEFAULT_BUFFER)),
+        ("non-blocking", Some(text)) => {
+            let bytes = size::parse(text).map_err(|reason| LogRefusal::value(SIZE, reason))?;
+            Ok(Some(u64::try_from(bytes).unwrap_or(DEFAULT_BUFFER)))
+        }
+        (other, _) => {
+            let reason = format!("'{other}' is neither blocking nor non-blocking");
+            Err(LogRefusal::value("mode", reason))
+        }
+    }
+}
+
 fn target(name: &str, option: Options<'_, '_>) -> Result<LogTarget, LogRefusal> {
     Ok(match name {
         "journald" => LogTarget::Journald,
-        NO_LOG => LogTarget::Discard,
         "syslog" => {
             let address = option("syslog-address").map(|text| syslog_address(text));
             let address = address.transpose()?.unwrap_or_default();
@@ -298,10 +425,7 @@ fn syslog_format(text: &str) -> Result<SyslogFormat, LogRefusal> {
 }
 
 fn syslog_tls(address: &str, option: Options<'_, '_>) -> Result<Option<SyslogTls>, LogRefusal> {
-    let refuse = |option: &str, reason: &str| LogRefusal::Value {
-        option: option.to_owned(),
-        reason: reason.to_owned(),
-    };
+    let refuse = |option: &str, reason: &str| LogRefusal::value(option, reason);
     let is_secure = address.starts_with("tcp+tls://");
     let file = |name: &str| match option(name) {
         Some(_) if !is_secure => Err(refuse(name, "it needs a syslog-address with tcp+tls://")),
@@ -314,7 +438,12 @@ fn syslog_tls(address: &str, option: Options<'_, '_>) -> Result<Option<SyslogTls
         (cert, key) => cert.zip(key),
     };
     let ca_cert = file(TLS_CA_CERT)?;
-    Ok(is_secure.then_some(SyslogTls { ca_cert, identity }))
+    let skip_verify = switch(TLS_SKIP_VERIFY, option)?.unwrap_or(false);
+    Ok(is_secure.then_some(SyslogTls {
+        ca_cert,
+        identity,
+        skip_verify,
+    }))
 }
 
 /// Checks the address of a syslog server.
@@ -363,198 +492,19 @@ fn syslog_facility(text: &str) -> Result<u8, LogRefusal> {
 }
 
 /// A size such as `10m`. Docker writes -1 for files without a limit.
-fn max_size(text: &str) -> Result<u64, LogRefusal> {
+fn max_size(option: &str, text: &str) -> Result<u64, LogRefusal> {
     if text == "-1" {
         return Ok(0);
     }
-    let bytes = size::parse(text).map_err(|reason| LogRefusal::Value {
-        option: "max-size".to_owned(),
-        reason,
-    })?;
+    let bytes = size::parse(text).map_err(|reason| LogRefusal::value(option, reason))?;
     let positive = u64::try_from(bytes).ok().filter(|bytes| *bytes > 0);
-    positive.ok_or_else(|| LogRefusal::Value {
-        option: "max-size".to_owned(),
-        reason: "max-size must be a positive number".to_owned(),
-    })
+    positive.ok_or_else(|| LogRefusal::value(option, "max-size must be a positive number"))
 }
 
-fn max_files(text: &str) -> Result<u32, LogRefusal> {
+fn max_files(option: &str, text: &str) -> Result<u32, LogRefusal> {
     let number = text.parse::<u32>().ok().filter(|number| *number > 0);
-    number.ok_or_else(|| LogRefusal::Value {
-        option: "max-file".to_owned(),
-        reason: "max-file cannot be less than 1".to_owned(),
-    })
+    number.ok_or_else(|| LogRefusal::value(option, "max-file cannot be less than 1"))
 }
 
 #[cfg(test)]
-mod tests {
-    use alloc::string::ToString as _;
-
-    use super::*;
-
-    fn driver(name: &str, options: &[(&str, &str)]) -> LogDriver {
-        let options = options.iter();
-        LogDriver {
-            name: name.to_owned(),
-            options: options
-                .map(|(name, value)| ((*name).to_owned(), (*value).to_owned()))
-                .collect(),
-        }
-    }
-
-    #[test]
-    fn drivers_and_options_that_cannot_be_honoured_are_refused_by_name() {
-        for (name, options, expected) in [
-            (
-                "fluentd",
-                &[][..],
-                "logger: no log driver named 'fluentd' is registered",
-            ),
-            (
-                "json-file",
-                &[("compress", "true")],
-                "unknown log opt 'compress' for json-file log driver",
-            ),
-            (
-                "",
-                &[("labels-regex", "a")],
-                "unknown log opt 'labels-regex' for json-file log driver",
-            ),
-            (
-                "journald",
-                &[("max-size", "1m")],
-                "unknown log opt 'max-size' for journald log driver",
-            ),
-            (
-                "none",
-                &[("tag", "a")],
-                "unknown log opt 'tag' for none log driver",
-            ),
-            (
-                "json-file",
-                &[("max-size", "big")],
-                "invalid log opt 'max-size': invalid size: 'big'",
-            ),
-            (
-                "local",
-                &[("max-file", "0")],
-                "invalid log opt 'max-file': max-file cannot be less than 1",
-            ),
-            (
-                "syslog",
-                &[("syslog-address", "sctp://192.0.2.1:514")],
-                "invalid log opt 'syslog-address': unsupported scheme: 'sctp'",
-            ),
-            (
-                "syslog",
-                &[("syslog-address", "tcp://logs:many")],
-                "invalid log opt 'syslog-address': 'logs:many' is not a host with a port",
-            ),
-            (
-                "syslog",
-                &[("syslog-facility", "24")],
-                "invalid log opt 'syslog-facility': invalid syslog facility",
-            ),
-            (
-                "json-file",
-                &[("tag", "{{.Command}}")],
-                "invalid log opt 'tag': '.Command' is not one of .ID, .FullID, .Name, .ImageName and .DaemonName",
-            ),
-        ] {
-            let refused = LogPlan::of(Some(&driver(name, options))).unwrap_err();
-            assert_eq!(refused.to_string(), expected);
-        }
-    }
-
-    #[test]
-    fn options_are_read() {
-        let options = [
-            ("max-size", "10m"),
-            ("max-file", "2"),
-            ("labels", "a,b"),
-            ("env", "E"),
-        ];
-        let plan = LogPlan::of(Some(&driver("json-file", &options))).unwrap();
-        assert_eq!((plan.max_size, plan.max_files), (Some(10 << 20), Some(2)));
-        let labels = [("b", "1"), ("c", "2")].map(|(a, b)| (a.to_owned(), b.to_owned()));
-        let env = ["E=x=y".to_owned(), "F=z".to_owned()];
-        let found = plan.attributes(&labels.into(), &env);
-        let expected = [("E", "x=y"), ("b", "1")].map(|(a, b)| (a.to_owned(), b.to_owned()));
-        assert_eq!(found, expected.into());
-
-        let local = LogPlan::of(Some(&driver("local", &[]))).unwrap();
-        assert_eq!((local.max_size, local.max_files), (Some(20 << 20), Some(5)));
-        let unlimited = driver("json-file", &[("max-size", "-1")]);
-        assert_eq!(LogPlan::of(Some(&unlimited)).unwrap().max_size, Some(0));
-        assert_eq!(LogPlan::of(None), Ok(LogPlan::default()));
-    }
-
-    #[test]
-    fn syslog_servers_are_named_by_address_and_facility() {
-        for (address, facility, expected) in [
-            ("", "", ("", 3)),
-            ("udp://192.0.2.1", "local7", ("udp://192.0.2.1:514", 23)),
-            ("udp://192.0.2.1:99", "0", ("udp://192.0.2.1:99", 0)),
-            ("tcp://logs.example", "", ("tcp://logs.example:514", 3)),
-            ("tcp://[::1]:99", "", ("tcp://[::1]:99", 3)),
-            ("udp://[::1]", "", ("udp://[::1]:514", 3)),
-            ("udp://::1", "", ("udp://[::1]:514", 3)),
-            ("unix:///run/log", "", ("unix:///run/log", 3)),
-            ("unixgram:///dev/log", "mail", ("unixgram:///dev/log", 2)),
-        ] {
-            let options = [("syslog-address", address), ("syslog-facility", facility)];
-            let plan = LogPlan::of(Some(&driver("syslog", &options))).unwrap();
-            let target = LogTarget::Syslog {
-                address: expected.0.to_owned(),
-                facility: expected.1,
-                format: SyslogFormat::Unix,
-                tls: None,
-            };
-            assert_eq!(plan.target, target);
-        }
-    }
-
-    #[test]
-    fn options_of_tls_that_would_have_no_effect_are_refused() {
-        let secure = ("syslog-address", "tcp+tls://logs");
-        for (options, expected) in [
-            (
-                [("syslog-address", "tcp://logs"), (TLS_CA_CERT, "/ca")],
-                "it needs a syslog-address with tcp+tls://",
-            ),
-            ([secure, (TLS_CA_CERT, "ca")], "the path is not absolute"),
-            ([secure, (TLS_CERT, "/cert")], "it needs syslog-tls-key"),
-            ([secure, (TLS_KEY, "/key")], "it needs syslog-tls-cert"),
-            (
-                [secure, ("syslog-format", "json")],
-                "rfc5424 and rfc5424micro",
-            ),
-        ] {
-            let refused = LogPlan::of(Some(&driver("syslog", &options))).unwrap_err();
-            assert!(refused.to_string().ends_with(expected), "{refused}");
-        }
-    }
-
-    #[test]
-    fn tags_are_templates() {
-        let fields = TagFields {
-            id: "0123456789abcdef",
-            name: "web.1.t",
-            image: "nginx:1",
-        };
-        for (name, tag, expected) in [
-            ("json-file", "", None),
-            ("journald", "", Some("0123456789ab")),
-            ("syslog", "web", Some("web")),
-            (
-                "local",
-                "{{.ImageName}}/{{ .Name }}!",
-                Some("nginx:1/web.1.t!"),
-            ),
-            ("json-file", "{{.FullID}}", Some("0123456789abcdef")),
-        ] {
-            let plan = LogPlan::of(Some(&driver(name, &[("tag", tag)]))).unwrap();
-            assert_eq!(plan.tag(&fields).as_deref(), expected, "{name} {tag}");
-        }
-    }
-}
+mod tests;

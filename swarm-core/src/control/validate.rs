@@ -209,8 +209,7 @@ fn files(spec: &ContainerSpec, mounts: &BTreeSet<&str>) -> Result<(), ControlErr
         if file.file.is_empty() || file.name.is_empty() {
             return Err(invalid(format!("malformed {kind_name} reference")));
         }
-        let names_file = !file.target.is_empty() && !file.target.ends_with('/');
-        if !names_file || file.target.split('/').any(|part| part == "..") {
+        if matches!(file.target.rsplit('/').next(), Some("" | "." | "..")) {
             return Err(invalid(format!(
                 "malformed file {kind_name} reference, invalid target file name provided"
             )));

@@ -156,11 +156,19 @@ pub struct FileReference {
 impl FileReference {
     /// The absolute path in the container. A relative target begins at Docker's folder for the kind.
     pub fn path(&self, kind: FileKind) -> String {
-        match kind {
-            _ if self.target.starts_with('/') => self.target.clone(),
-            FileKind::Secret => format!("/run/secrets/{}", self.target),
-            FileKind::Config => format!("/{}", self.target),
+        let mut parts = match kind {
+            FileKind::Secret if !self.target.starts_with('/') => alloc::vec!["run", "secrets"],
+            FileKind::Secret | FileKind::Config => Vec::new(),
+        };
+        for part in self.target.split('/') {
+            match part {
+                "" | "." => {}
+                // As in any path, the root is its own parent.
+                ".." => parts.truncate(parts.len().saturating_sub(1)),
+                name => parts.push(name),
+            }
         }
+        format!("/{}", parts.join("/"))
     }
 }
 

@@ -47,7 +47,9 @@ impl Filters {
             platforms: placement.platforms.clone(),
             host_ports: super::placements::host_ports(task).cloned().collect(),
             max_replicas: placement.max_replicas,
-            level: level::needed_on_node(&task.spec).max(network),
+            level: level::needed_on_node(&task.spec)
+                .max(network)
+                .max(level::needed_for_logs(task.log_driver.as_ref())),
         }
     }
 

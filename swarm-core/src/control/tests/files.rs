@@ -150,7 +150,12 @@ fn bad_references_to_secrets_and_configs_are_refused_with_dockers_texts() {
         ),
         ([at(&key, "")].into(), Vec::new(), no_target),
         ([at(&key, "a/")].into(), Vec::new(), no_target),
-        ([at(&key, "../../etc/shadow")].into(), Vec::new(), no_target),
+        ([at(&key, "a/..")].into(), Vec::new(), no_target),
+        (
+            [at(&key, "../../../../key")].into(),
+            [at(&conf, "/etc/.././key")].into(),
+            "config references 'key' and 'conf' have a conflicting target: '/etc/.././key'",
+        ),
         ([key.clone(), key.clone()].into(), Vec::new(), clash),
         (
             [key.clone()].into(),
