@@ -78,10 +78,6 @@ pub enum Error {
     UnknownCapability { name: String },
     #[error("decoding seccomp profile failed: {reason}")]
     Seccomp { reason: String },
-    #[error(
-        "the kernel has no memory swappiness for single containers: with cgroup v2 it belongs to the whole node"
-    )]
-    NoSwappiness,
     #[error("invalid ulimit type: {name}")]
     UnknownUlimit { name: String },
     #[error("Invalid signal: {name}")]

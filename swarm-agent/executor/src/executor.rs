@@ -10,9 +10,10 @@ use bytes::Bytes;
 use futures::stream::BoxStream;
 use serde::{Deserialize, Serialize};
 use swarm_core::model::{ContainerSpec, LogDriver, ResourceRequirements};
-use swarm_core::worker::{Health, HealthPlan};
+use swarm_core::worker::{Health, HealthPlan, HealthStatus};
 use tokio::sync::{mpsc, oneshot, watch};
 
+use crate::image::ImageDefaults;
 use crate::logs::{LogQuery, LogSource, LogStream};
 use crate::spec::{ContainerId, ContainerSetup, ExecSpec, PullRequest};
 use crate::{ContainerFiles, Error, Image, Limit, PullOutcome, PullProgress, Timestamp, Volume};
@@ -51,6 +52,10 @@ pub trait Executor: Send + Sync + fmt::Debug {
     /// Starts a container and returns the identifier of its process on the host. After [`Error::Start`] the container is
     /// still there and has ended with the error's exit code, as in Docker.
     async fn start(&self, id: &ContainerId) -> Result<u32, Error>;
+    /// Settings that a started container runs without, as texts for the user.
+    fn warnings(&self, _id: &ContainerId) -> Vec<String> {
+        Vec::new()
+    }
     /// The health of a started container and every change of it; `None` if it is not checked. The sender is gone when the
     /// container has ended.
     fn health(&self, id: &ContainerId) -> Option<watch::Receiver<Health>>;
@@ -146,6 +151,66 @@ pub struct Isolation {
     pub cgroup_namespace: bool,
 }
 
+/// The settings of a container that its image and its specification decide together.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct EffectiveConfig {
+    /// How many words of the command are its entrypoint.
+    pub entrypoint_words: usize,
+    /// Those of the image, as `80/tcp`.
+    pub exposed_ports: Vec<String>,
+    /// Where the image declares volumes.
+    pub volumes: Vec<String>,
+    /// The rest is the image's.
+    env: Vec<String>,
+    labels: BTreeMap<String, String>,
+    user: String,
+    workdir: String,
+    stop_signal: String,
+}
+
+impl EffectiveConfig {
+    pub(crate) fn new(spec: &ContainerSpec, image: &ImageDefaults) -> Self {
+        let entrypoint = if spec.command.is_empty() {
+            &image.entrypoint
+        } else {
+            &spec.command
+        };
+        Self {
+            entrypoint_words: entrypoint.iter().skip_while(|word| word.is_empty()).count(),
+            exposed_ports: image.exposed_ports.clone(),
+            volumes: image.volumes.clone(),
+            env: image.env.clone(),
+            labels: image.labels.clone(),
+            user: image.user.clone(),
+            workdir: image.workdir.clone(),
+            stop_signal: image.stop_signal.clone().unwrap_or_default(),
+        }
+    }
+
+    /// Adds what the image says where the specification is silent.
+    pub fn apply(&self, spec: &mut ContainerSpec) {
+        let name = |entry: &String| entry.split('=').next().map(str::to_owned);
+        let own: BTreeSet<_> = spec.env.iter().map(name).collect();
+        let inherited = self.env.iter().filter(|entry| !own.contains(&name(entry)));
+        spec.env.extend(inherited.cloned());
+        for (name, value) in &self.labels {
+            spec.labels
+                .entry(name.clone())
+                .or_insert_with(|| value.clone());
+        }
+        for (own, of_image) in [
+            (&mut spec.user, &self.user),
+            (&mut spec.dir, &self.workdir),
+            (&mut spec.stop_signal, &self.stop_signal),
+        ] {
+            if own.is_empty() {
+                own.clone_from(of_image);
+            }
+        }
+    }
+}
+
 /// How a container ended.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Exit {
@@ -185,7 +250,11 @@ pub struct Container {
     pub resources: ResourceRequirements,
     /// As in [`ContainerSetup`].
     pub host_network: bool,
+    pub netns: Option<PathBuf>,
+    pub netns_sysctls: BTreeMap<String, String>,
     pub isolation: Isolation,
+    /// Empty for a container of a release before 0.3.0.
+    pub effective: EffectiveConfig,
     /// Digest of the image's configuration.
     pub image_id: String,
     /// What the process runs, ENTRYPOINT and CMD combined.
@@ -200,6 +269,8 @@ pub struct Container {
     pub log_driver: Option<LogDriver>,
     /// `None` where logs are not files.
     pub log_path: Option<PathBuf>,
+    /// Where its `/etc/hostname`, `/etc/hosts` and `/etc/resolv.conf` are on the host.
+    pub name_files: [PathBuf; 3],
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -218,8 +289,24 @@ pub enum Event {
     OutOfMemory {
         id: ContainerId,
     },
+    Signalled {
+        id: ContainerId,
+        signal: u32,
+    },
+    /// It ran, and has ended after [`Executor::stop`].
+    Stopped {
+        id: ContainerId,
+    },
+    HealthChanged {
+        id: ContainerId,
+        status: HealthStatus,
+    },
     Deleted {
         id: ContainerId,
+    },
+    /// A volume was created for a container.
+    VolumeCreated {
+        name: String,
     },
     /// Events may have been missed, because the connection was lost or the listener was too slow. Call `list`.
     Resynced,

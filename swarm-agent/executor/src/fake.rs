@@ -278,7 +278,10 @@ impl Executor for FakeExecutor {
             spec: kept,
             resources: setup.resources.clone(),
             host_network: setup.host_network,
+            netns: setup.netns.clone(),
+            netns_sysctls: setup.netns_sysctls.clone(),
             isolation: crate::Isolation::default(),
+            effective: crate::EffectiveConfig::default(),
             image_id: image(&name).config_digest,
             command: spec.args.clone(),
             created_at: state.tick(),
@@ -287,6 +290,7 @@ impl Executor for FakeExecutor {
             health: None,
             log_driver: setup.log_driver.clone(),
             log_path: None,
+            name_files: Default::default(),
         };
         let checked = container.health_plan.is_some();
         let (exit, lines) = (watch::Sender::new(None), watch::Sender::default());

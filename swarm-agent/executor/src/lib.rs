@@ -34,8 +34,8 @@ pub use containerd::{
 };
 pub use error::{Error, PullFailure, UserError};
 pub use executor::{
-    Change, ChangeKind, Container, DiskUsage, Event, EventStream, ExecOutput, ExecStream, Executor,
-    Exit, Isolation, Runtime, Status,
+    Change, ChangeKind, Container, DiskUsage, EffectiveConfig, Event, EventStream, ExecOutput,
+    ExecStream, Executor, Exit, Isolation, Runtime, Status,
 };
 pub use failing::{FailingExecutor, Health};
 pub use fake::{Behaviour, FakeExecutor, Reaction};
@@ -44,6 +44,7 @@ pub use image::{Image, PullOutcome, PullProgress, PullStep};
 pub use images::ImageRetention;
 pub use logs::shim::{LOG_SHIM_COMMAND, log_shim_main};
 pub use logs::{LogLine, LogQuery, LogSource, LogStream};
+pub use oci::linux::{MASKED_PATHS, READONLY_PATHS};
 pub use signal::{SIGKILL, SIGTERM, parse_signal};
 pub use spec::{
     ContainerFile, ContainerId, ContainerSetup, ExecSpec, LogRotation, PullRequest,

@@ -1,6 +1,7 @@
 //! What a caller asks for. A container is described by `swarm-core`'s own specification; what that means for the kernel
 //! is decided in `oci`, what it means for containerd in `containerd`.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -69,6 +70,8 @@ pub struct ContainerSetup {
     pub name: String,
     /// Path of a prepared network namespace; `None`: a new one with nothing but `lo`.
     pub netns: Option<PathBuf>,
+    /// The user's `net.*` sysctls that this namespace has got already. They are only shown.
+    pub netns_sysctls: BTreeMap<String, String>,
     /// Whether that is the host's own namespace, whose settings no container changes.
     pub host_network: bool,
     /// Whole text of `/etc/hosts` and `/etc/resolv.conf`.

@@ -117,6 +117,11 @@ impl ContainerFolder {
         self.path.join("json.log")
     }
 
+    /// Settings that the container was started without, one on each line.
+    pub(crate) fn warnings(&self) -> PathBuf {
+        self.path.join("warnings")
+    }
+
     pub(crate) fn log_shim_config(&self) -> PathBuf {
         self.path.join("log-shim.json")
     }

@@ -24,18 +24,24 @@ pub(crate) fn remove(path: &Path) -> io::Result<()> {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
         opened => opened?,
     };
+    empty(&top)?;
+    fs::remove_dir(path)
+}
+
+/// Removes everything in a directory, as [`remove`] does.
+pub(crate) fn empty(top: &File) -> io::Result<()> {
     let mut removal = Removal {
-        top: descriptor_path(&top),
+        top: descriptor_path(top),
         prefix: random_hex().map_err(io::Error::other)?,
         moved: 0,
     };
-    removal.empty(&top, 0)?;
+    removal.empty(top, 0)?;
     let mut next = 0;
     while next < removal.moved {
-        removal.remove_folder(&top, removal.name(next).as_ref(), 0)?;
+        removal.remove_folder(top, removal.name(next).as_ref(), 0)?;
         next += 1;
     }
-    fs::remove_dir(path)
+    Ok(())
 }
 
 struct Removal {

@@ -15,10 +15,13 @@ use crate::sync::sync_tree;
 use crate::{Error, Timestamp, tree};
 
 pub(crate) mod copy;
+mod fill;
 mod foreign;
+mod options;
 mod record;
 
 pub(crate) use foreign::check_options;
+pub(crate) use options::Kept;
 
 /// A named volume.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -208,6 +211,24 @@ impl Volume {
     /// Undoes [`Self::mount`].
     pub(crate) fn unmount(&self) -> Result<(), Error> {
         foreign::unmount(&self.mountpoint)
+    }
+
+    /// Copies `source` into `directory`, the volume's data or a part of it, if that is empty. Also
+    /// without a source, a copy that a crash has interrupted is finished.
+    pub(crate) fn fill(
+        &self,
+        directory: &fs::File,
+        source: Option<&fs::File>,
+    ) -> std::io::Result<()> {
+        // Containers that are created together wait here until the content is whole.
+        let lock = fs::File::open(self.directory())?;
+        lock.lock()?;
+        fill::fill(directory, source, self.created_at.0)
+    }
+
+    /// Holds the data and the record.
+    fn directory(&self) -> &Path {
+        self.mountpoint.parent().unwrap_or(&self.mountpoint)
     }
 
     /// Bytes in the volume.

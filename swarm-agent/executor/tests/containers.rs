@@ -25,6 +25,8 @@ mod support;
 mod transfer;
 #[path = "containers/unkillable.rs"]
 mod unkillable;
+#[path = "containers/volumes.rs"]
+mod volumes;
 
 use std::os::unix::fs::{MetadataExt, symlink};
 

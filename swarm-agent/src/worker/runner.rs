@@ -313,6 +313,12 @@ impl Runner {
         status.timestamp = now();
         message.clone_into(&mut status.message);
         status.err = err;
+        if matches!(state, TaskState::Running | TaskState::Complete)
+            && status.err.is_empty()
+            && let Ok(id) = ContainerId::new(self.local.container_id.clone())
+        {
+            status.err = self.host.executor.warnings(&id).join("; ");
+        }
         debug!(task = %self.task.id, name = self.task.name(), ?state, err = status.err, "task");
         self.send(Report::Status(self.task.clone(), self.local.clone()));
     }

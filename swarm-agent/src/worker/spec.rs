@@ -84,11 +84,15 @@ pub(crate) fn container_spec(
         )
     };
     // The prepared namespace has got them, see `sandbox`.
-    spec.sysctls.retain(|name, _| !name.starts_with("net."));
+    let of_netns = spec
+        .sysctls
+        .extract_if(.., |name, _| name.starts_with("net."));
+    let netns_sysctls = of_netns.collect();
     ContainerSetup {
         name: task.container_name(),
         resources: task.spec.resources.clone(),
         netns: Some(netns),
+        netns_sysctls,
         host_network,
         hosts,
         resolv_conf,

@@ -1,7 +1,7 @@
 //! Makes a container: folder, snapshot, files, volumes, runtime specification, containerd's object. What fails in between
 //! leaves nothing but named volumes, and those only when they are complete; Docker keeps them as well.
 
-use std::fs;
+use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 
 use containerd_client::services::v1::snapshots::PrepareSnapshotRequest;
@@ -11,6 +11,7 @@ use prost_types::Any;
 use serde_json::Value;
 use swarm_core::model::{BindMount, Mount, MountKind, Ulimit};
 use swarm_core::worker::HealthPlan;
+use tokio::sync::broadcast;
 use tonic::Code;
 
 use super::local::LocalImage;
@@ -18,7 +19,7 @@ use super::record::{Record, visible_labels};
 use super::rootfs::{Mounted, Root};
 use super::runtime::stored_runtime;
 use super::{Engine, joined};
-use crate::executor::{Event, Isolation};
+use crate::executor::{EffectiveConfig, Event, Isolation};
 use crate::host::{HostFeatures, mount_table};
 use crate::logs::forward::check_logger;
 use crate::memory::MemoryFiles;
@@ -26,8 +27,7 @@ use crate::oci::mounts::{normalise, of_user, validate};
 use crate::oci::{self, Prepared};
 use crate::spec::{ContainerId, ContainerSetup, stop_signal};
 use crate::state::ContainerFolder;
-use crate::sync::sync_tree;
-use crate::volumes::VolumeStore;
+use crate::volumes::{VolumeStore, copy::copy_tree};
 use crate::{Error, ImageReference, time, user};
 
 const SPEC_TYPE: &str = "types.containerd.io/opencontainers/runtime-spec/1/Spec";
@@ -47,6 +47,8 @@ impl Engine {
         let _creating = self.containers.lock(id.as_str()).await;
         let foreign = self.foreign_volumes(&setup.spec)?;
         let _mounting = self.lock_volumes(&foreign).await;
+        // What cannot be changed now is tried again, and reported, at the start.
+        self.update_volumes(None, &setup.spec).await?;
         let folder = self.new_folder(id).await?;
         let rootfs = match self.prepare_snapshot(id, &image.top_snapshot).await {
             Ok(rootfs) => rootfs,
@@ -79,10 +81,6 @@ impl Engine {
         image: LocalImage,
         folder: ContainerFolder,
     ) -> Creation {
-        let missing = self.host.missing_limits.iter();
-        for limit in missing.filter(|limit| limit.is_set(&setup.resources)) {
-            tracing::warn!(container = %setup.name, "{}", limit.warning());
-        }
         let privileges = &setup.spec.privileges;
         Creation {
             id: id.clone(),
@@ -91,6 +89,7 @@ impl Engine {
             image,
             folder,
             volumes: self.volumes.clone(),
+            events: self.events.clone(),
             memory: self.memory.clone(),
             cgroups_path: self.cgroups_path(id),
             init_binary: self.init_binary.clone(),
@@ -206,6 +205,7 @@ struct Creation {
     image: LocalImage,
     folder: ContainerFolder,
     volumes: VolumeStore,
+    events: broadcast::Sender<Event>,
     memory: MemoryFiles,
     cgroups_path: String,
     init_binary: PathBuf,
@@ -229,6 +229,7 @@ impl Creation {
         let stop_signal = stop_signal(spec, defaults.stop_signal.as_ref())?;
         let (own, of_image) = (spec.healthcheck.as_ref(), defaults.healthcheck.as_ref());
         let health = HealthPlan::of(own, of_image, &defaults.shell);
+        let effective = EffectiveConfig::new(spec, defaults);
         check_logger(self.setup.log_driver.as_ref())?;
         self.make_mounts(&root, &mounts)?;
         // Whoever may list containers must not find credentials and secrets.
@@ -243,6 +244,7 @@ impl Creation {
             stop_signal,
             cgroups_path: self.cgroups_path,
             health,
+            effective,
             isolation: Isolation {
                 runtime: self.runtime,
                 apparmor_profile: self.apparmor_profile.to_owned(),
@@ -336,48 +338,43 @@ impl Creation {
         }
     }
 
-    /// A new volume starts with what the image has at its place, as in Docker.
+    /// An empty volume gets what the image has at its place, as in Docker.
     fn make_volume(&self, mount: &Mount, path: &Path, root: &Root) -> Result<(), Error> {
+        const COPY: &str = "copy the image's content to";
         let MountKind::Volume(wanted) = &mount.kind else {
             return Ok(());
         };
-        let fill = |data: &Path| {
-            if wanted.no_copy {
-                return Ok(());
-            }
-            root.copy_folder(&mount.target, data)
-                .map_err(Error::file("copy the image's content to", data))
+        let source = (!wanted.no_copy).then(|| root.directory(&mount.target));
+        let source = source
+            .transpose()
+            .map_err(Error::file(COPY, path))?
+            .flatten();
+        let copy = |data: &Path, source: Option<&File>| {
+            let copied = source.map_or(Ok(()), |source| copy_tree(source, &File::open(data)?));
+            copied.map_err(Error::file(COPY, path))
         };
         let (name, labels, options) = (&wanted.source, &wanted.labels, &wanted.options);
         if name.is_empty() {
             fs::create_dir_all(path).map_err(Error::file("create volume", path))?;
-            return fill(path);
+            return copy(path, source.as_ref());
         }
-        let fill_local = |data: &Path| {
-            if options.is_empty() {
-                fill(data)
-            } else {
-                Ok(())
-            }
-        };
-        let volume = self
-            .volumes
-            .ensure(name, labels, options, time::now(), fill_local)?;
-        if !volume.is_foreign() {
-            return Ok(());
+        let now = time::now();
+        let fill_new = |data: &Path| copy(data, source.as_ref().filter(|_| options.is_empty()));
+        let volume = self.volumes.ensure(name, labels, options, now, fill_new)?;
+        let is_new = volume.created_at == now;
+        if is_new {
+            drop(
+                self.events
+                    .send(Event::VolumeCreated { name: name.clone() }),
+            );
         }
-        volume.mount()?;
-        let is_empty = || {
-            let mut content = fs::read_dir(path).map_err(Error::file("read volume", path))?;
-            Ok::<_, Error>(content.next().is_none())
-        };
-        if is_empty()? {
-            fill(path)?;
-            if !is_empty()? {
-                sync_tree(path).map_err(Error::file("sync", path))?;
-            }
+        if volume.is_foreign() {
+            volume.mount()?;
         }
-        Ok(())
+        let seen = Root::open(path)?.directory(part_of_volume(mount).unwrap_or("."));
+        let filled =
+            seen.and_then(|seen| seen.map_or(Ok(()), |seen| volume.fill(&seen, source.as_ref())));
+        filled.map_err(Error::file(COPY, path))
     }
 }
 

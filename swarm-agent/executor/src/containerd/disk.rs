@@ -10,9 +10,10 @@ use tokio::sync::OwnedMutexGuard;
 use super::client::unless_missing;
 use super::rootfs::{Mounted, Root};
 use super::{Engine, joined};
-use crate::executor::{DiskUsage, Status};
+use crate::executor::{Container, DiskUsage, Status};
 use crate::spec::{ContainerId, uses_volume};
 use crate::sync::blocking;
+use crate::volumes::Kept;
 use crate::{ContainerFiles, Error, time};
 
 impl Engine {
@@ -64,9 +65,15 @@ impl Engine {
     }
 
     /// Mounts a container's volumes again if the host was rebooted since its creation, so that it
-    /// never writes into an empty mount point.
-    pub(crate) async fn remount_volumes(&self, spec: &ContainerSpec) -> Result<(), Error> {
+    /// never writes into an empty mount point. Returns warnings about options without effect.
+    pub(crate) async fn remount_volumes(
+        &self,
+        id: &ContainerId,
+        spec: &ContainerSpec,
+    ) -> Result<Vec<String>, Error> {
         let _mounting = self.lock_volumes(&self.foreign_volumes(spec)?).await;
+        // In an update, the old task has usually ended only now.
+        let warnings = self.update_volumes(Some(id), spec).await?;
         for mount in &spec.mounts {
             if let MountKind::Volume(wanted) = &mount.kind
                 && !wanted.source.is_empty()
@@ -83,7 +90,47 @@ impl Engine {
                 })?;
             }
         }
-        Ok(())
+        Ok(warnings)
+    }
+
+    /// Gives existing volumes the options that a container names, and returns a warning for each
+    /// that keeps its own. `id` is the container's, once it exists. The caller holds the locks.
+    pub(crate) async fn update_volumes(
+        &self,
+        id: Option<&ContainerId>,
+        spec: &ContainerSpec,
+    ) -> Result<Vec<String>, Error> {
+        let mut warnings = Vec::new();
+        for mount in &spec.mounts {
+            let MountKind::Volume(wanted) = &mount.kind else {
+                continue;
+            };
+            let name = &wanted.source;
+            let found = (!name.is_empty())
+                .then(|| self.volumes.get(name))
+                .transpose()?;
+            let Some(volume) = found
+                .flatten()
+                .filter(|it| it.differs_from(&wanted.options))
+            else {
+                continue;
+            };
+            let holds = |user: &Container| {
+                let is_live = matches!(user.status, Status::Created | Status::Running { .. });
+                // A subpath is mounted when its container is created.
+                let is_free = Some(&user.id) == id && wanted.subpath.is_empty();
+                is_live && !is_free && uses_volume(&user.spec, name)
+            };
+            let changed = if self.list().await?.iter().any(holds) {
+                Err(Kept::InUse)
+            } else {
+                blocking(|| volume.change_options(&wanted.options))
+            };
+            warnings.extend(changed.err().map(|reason| {
+                format!("volume {name} keeps its old options: {reason}; remove the volume on this node, or use another name")
+            }));
+        }
+        Ok(warnings)
     }
 
     /// Unmounts those of these volumes that no container has. The caller holds their locks. A failure is only logged: the

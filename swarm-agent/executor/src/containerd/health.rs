@@ -19,7 +19,7 @@ use tokio::task::JoinHandle;
 
 use super::Engine;
 use super::record::Record;
-use crate::executor::ExecStream;
+use crate::executor::{Event, ExecStream};
 use crate::spec::{ContainerId, ExecSpec};
 use crate::{Error, Timestamp, time};
 
@@ -155,6 +155,8 @@ impl Check {
 
     async fn announce(&self, status: HealthStatus) {
         tracing::info!(container = %self.id, ?status, "the health of a container has changed");
+        let id = self.id.clone();
+        self.engine.announce(Event::HealthChanged { id, status });
         if status == HealthStatus::Healthy {
             self.engine.note_healthy(&self.id).await;
         }

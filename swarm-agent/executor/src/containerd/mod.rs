@@ -52,7 +52,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use futures::StreamExt;
 use futures::stream::BoxStream;
-use swarm_core::logs::{LogPlan, LogTarget};
+use swarm_core::logs::LogPlan;
 use swarm_core::model::Ulimit;
 use swarm_core::worker::Health;
 use tokio::sync::{broadcast, watch};
@@ -266,6 +266,14 @@ impl Executor for ContainerdExecutor {
         joined(tokio::spawn(starting)).await
     }
 
+    fn warnings(&self, id: &ContainerId) -> Vec<String> {
+        let text = std::fs::read_to_string(self.engine.folders.folder(id).warnings());
+        text.unwrap_or_default()
+            .lines()
+            .map(str::to_owned)
+            .collect()
+    }
+
     fn health(&self, id: &ContainerId) -> Option<watch::Receiver<Health>> {
         self.engine.monitors.health(id)
     }
@@ -312,7 +320,7 @@ impl Executor for ContainerdExecutor {
 
     async fn logs(&self, id: &ContainerId, query: &LogQuery) -> Result<LogStream, Error> {
         let record = self.engine.record(id).await?;
-        if LogPlan::of(record.setup.log_driver.as_ref())?.target == LogTarget::Discard {
+        if LogPlan::of(record.setup.log_driver.as_ref())?.no_files {
             return Err(Error::LogsNotKept);
         }
         let folder = self.engine.folders.folder(id);

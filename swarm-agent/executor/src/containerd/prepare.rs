@@ -30,50 +30,73 @@ impl Engine {
         if setup.spec.init == Some(true) {
             blocking(|| self.install_init())?;
         }
-        self.remount_volumes(&setup.spec).await?;
+        let mut warnings = self.remount_volumes(id, &setup.spec).await?;
+        warnings.extend(self.host.warnings(&setup.resources).map(str::to_owned));
+        for warning in &warnings {
+            tracing::warn!(container = %setup.name, "{warning}");
+        }
+        write_file(&folder.warnings(), warnings.join("\n").as_bytes())?;
         self.ensure_profile(&record.isolation.apparmor_profile)?;
-        self.write_log_config(id, record, folder)
+        self.write_log_config(&log_config(id, record, folder, self.config.log)?, folder)
     }
 
     /// The URI of the program that containerd starts beside the container to write its log.
     fn write_log_config(
         &self,
-        id: &ContainerId,
-        record: &Record,
+        config: &LogShimConfig,
         folder: &ContainerFolder,
     ) -> Result<String, Error> {
-        let setup = &record.setup;
-        let plan = LogPlan::of(setup.log_driver.as_ref())?;
-        let fields = TagFields {
-            id: id.as_str(),
-            name: &setup.name,
-            image: &setup.spec.image,
-        };
-        let tag = plan.tag(&fields).unwrap_or_default();
-        let mut attributes = plan.attributes(&setup.spec.labels, &setup.spec.env);
-        if plan.tag.is_some() {
-            attributes.insert("tag".to_owned(), tag.clone());
-        }
-        let config = LogShimConfig {
-            log: folder.log(),
-            rotation: rotation(&plan, setup.log.unwrap_or(self.config.log)),
-            origin: Origin {
-                id: id.to_string(),
-                name: setup.name.clone(),
-                image: setup.spec.image.clone(),
-                tag,
-                attributes,
-            },
-            target: plan.target,
-        };
         let path = folder.log_shim_config();
-        let json = serde_json::to_vec(&config)
+        let json = serde_json::to_vec(config)
             .map_err(|error| Error::file("write", &path)(error.into()))?;
         write_file(&path, &json)?;
         let program = percent_encode(&self.config.log_shim.to_string_lossy());
         let argument = percent_encode(&path.to_string_lossy());
         Ok(format!("binary://{program}?{LOG_SHIM_COMMAND}={argument}"))
     }
+}
+
+/// `default` is the node's rotation.
+fn log_config(
+    id: &ContainerId,
+    record: &Record,
+    folder: &ContainerFolder,
+    default: LogRotation,
+) -> Result<LogShimConfig, Error> {
+    let setup = &record.setup;
+    let plan = LogPlan::of(setup.log_driver.as_ref())?;
+    let mut spec = setup.spec.clone();
+    record.effective.apply(&mut spec);
+    let hostname = nix::unistd::gethostname().unwrap_or_default();
+    let fields = TagFields {
+        id: id.as_str(),
+        name: &setup.name,
+        image: &spec.image,
+        image_id: &record.image_id,
+        command: &record.command.join(" "),
+        hostname: &hostname.to_string_lossy(),
+        labels: Some(&spec.labels),
+    };
+    let tag = plan.tag(&fields).unwrap_or_default();
+    let mut attributes = plan.attributes(&spec.labels, &spec.env);
+    if plan.tag.is_some() {
+        attributes.insert("tag".to_owned(), tag.clone());
+    }
+    Ok(LogShimConfig {
+        log: folder.log(),
+        rotation: rotation(&plan, setup.log.unwrap_or(default)),
+        origin: Origin {
+            id: id.to_string(),
+            name: setup.name.clone(),
+            image: spec.image,
+            tag,
+            attributes,
+        },
+        compress: plan.compress,
+        no_files: plan.no_files,
+        buffer_bytes: plan.buffer_bytes,
+        target: plan.target,
+    })
 }
 
 /// The rotation that the log driver asks for, and the node's where it says nothing.

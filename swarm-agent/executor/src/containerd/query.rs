@@ -47,7 +47,10 @@ impl Engine {
             spec: record.setup.spec,
             resources: record.setup.resources,
             host_network: record.setup.host_network,
+            netns: record.setup.netns,
+            netns_sysctls: record.setup.netns_sysctls,
             isolation: record.isolation,
+            effective: record.effective,
             image_id: record.image_id,
             command: record.command,
             created_at: record.created_at,
@@ -60,6 +63,7 @@ impl Engine {
             health_plan: record.health,
             log_driver: record.setup.log_driver,
             log_path: Some(folder.log()),
+            name_files: [folder.hostname(), folder.hosts(), folder.resolv_conf()],
         }
     }
 

@@ -14,7 +14,7 @@ use super::Engine;
 use super::client::unless_missing;
 use super::run::timestamp;
 use crate::spec::{ContainerId, ContainerSetup};
-use crate::{Error, Isolation, SIGTERM, Timestamp};
+use crate::{EffectiveConfig, Error, Isolation, SIGTERM, Timestamp};
 
 const EXTENSION: &str = "swarm.container";
 /// containerd refuses a label whose key and value are longer together.
@@ -35,6 +35,8 @@ pub(crate) struct Record {
     pub(crate) health: Option<HealthPlan>,
     #[serde(default)]
     pub(crate) isolation: Isolation,
+    #[serde(default)]
+    pub(crate) effective: EffectiveConfig,
 }
 
 impl Record {
@@ -100,6 +102,7 @@ impl Record {
             stop_signal: SIGTERM,
             cgroups_path: text(&oci["linux"]["cgroupsPath"]),
             health: None,
+            effective: EffectiveConfig::default(),
             isolation: Isolation {
                 apparmor_profile: text(&oci["process"]["apparmorProfile"]),
                 ..Isolation::default()
@@ -212,6 +215,10 @@ mod tests {
     const FIRST: &[u8] = include_bytes!("../../tests/golden/record-1.json");
     /// As this version writes it.
     const SECOND: &[u8] = include_bytes!("../../tests/golden/record-2.json");
+    const ONE_FILE: LogRotation = LogRotation {
+        max_size_bytes: None,
+        max_files: 1,
+    };
 
     fn record() -> Record {
         let mount = |target: &str, read_only, kind| Mount {
@@ -280,10 +287,7 @@ mod tests {
                 netns: Some("/run/swarm/netns/t1".into()),
                 hosts: "127.0.0.1\tlocalhost\n".to_owned(),
                 resolv_conf: "nameserver 127.0.0.11\n".to_owned(),
-                log: Some(LogRotation {
-                    max_size_bytes: None,
-                    max_files: 1,
-                }),
+                log: Some(ONE_FILE),
                 ..ContainerSetup::default()
             },
             image_id: "sha256:00".to_owned(),
@@ -292,6 +296,7 @@ mod tests {
             stop_signal: 2,
             cgroups_path: "/swarm/c1".to_owned(),
             health: None,
+            effective: EffectiveConfig::default(),
             isolation: Isolation::default(),
         }
     }

@@ -18,7 +18,6 @@ use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use crate::Error;
 use crate::tree::descriptor_path;
 use crate::user::Accounts;
-use crate::volumes::copy::copy_tree;
 
 /// Longest account file that is read: some fifteen thousand accounts.
 const MAX_ACCOUNTS_BYTES: u64 = 1 << 20;
@@ -92,12 +91,10 @@ impl Root {
         }
     }
 
-    /// Copies what is in the folder `target` into the new, empty folder `destination`.
-    pub(crate) fn copy_folder(&self, target: &str, destination: &Path) -> io::Result<()> {
-        match self.find(target, OFlag::O_RDONLY | OFlag::O_DIRECTORY)? {
-            Some(source) => copy_tree(&File::from(source), &File::open(destination)?),
-            None => Ok(()),
-        }
+    /// Opens a directory; `None` if there is none at this path.
+    pub(crate) fn directory(&self, path: &str) -> io::Result<Option<File>> {
+        let found = self.find(path, OFlag::O_RDONLY | OFlag::O_DIRECTORY)?;
+        Ok(found.map(File::from))
     }
 }
 
@@ -162,8 +159,7 @@ fn split_options(options: &[String]) -> (MsFlags, String) {
 
 #[cfg(test)]
 mod tests {
-    use std::fs::Permissions;
-    use std::os::unix::fs::{MetadataExt, PermissionsExt, symlink};
+    use std::os::unix::fs::symlink;
 
     use nix::sys::stat::Mode;
     use nix::unistd::mkfifo;
@@ -215,44 +211,14 @@ mod tests {
     }
 
     #[test]
-    fn a_folder_is_copied_with_modes_and_links_as_they_are() {
+    fn directories_are_found_within_the_image() {
         let (directory, root) = root();
-        let (from, to) = (root.join("data"), directory.path().join("to"));
-        fs::create_dir_all(from.join("sub")).unwrap();
-        fs::write(from.join("sub/file"), "text").unwrap();
-        fs::set_permissions(from.join("sub/file"), Permissions::from_mode(0o640)).unwrap();
-        fs::set_permissions(from.join("sub"), Permissions::from_mode(0o1750)).unwrap();
-        symlink("/etc", from.join("link")).unwrap();
-        mkfifo(&from.join("pipe"), Mode::S_IRWXU).unwrap();
-        symlink("/data", root.join("alias")).unwrap();
-        fs::create_dir(&to).unwrap();
-        let image = Root::open(&root).unwrap();
-        image.copy_folder("/alias", &to).unwrap();
-        let mode = |path: &str| fs::metadata(to.join(path)).unwrap().mode() & 0o7777;
-        assert_eq!((mode("sub/file"), mode("sub")), (0o640, 0o1750));
-        assert_eq!(fs::read_to_string(to.join("sub/file")).unwrap(), "text");
-        assert_eq!(fs::read_link(to.join("link")).unwrap(), Path::new("/etc"));
-        assert!(!to.join("pipe").exists());
-        // Nothing there, no folder, and a way out: the volume stays empty.
-        let empty = directory.path().join("empty");
-        fs::create_dir(&empty).unwrap();
+        fs::write(root.join("file"), "").unwrap();
+        symlink("/etc", root.join("alias")).unwrap();
         symlink(directory.path(), root.join("out")).unwrap();
-        for target in ["/nosuch", "/data/sub/file", "/out"] {
-            image.copy_folder(target, &empty).unwrap();
-            assert_eq!(fs::read_dir(&empty).unwrap().count(), 0, "{target}");
-        }
-    }
-
-    #[test]
-    fn a_link_at_the_destination_is_not_written_through() {
-        let (directory, root) = root();
-        let secret = directory.path().join("secret");
-        let to = directory.path().join("to");
-        fs::create_dir(&to).unwrap();
-        fs::write(root.join("etc/passwd"), "of the image").unwrap();
-        symlink(&secret, to.join("passwd")).unwrap();
-        let copied = Root::open(&root).unwrap().copy_folder("/etc", &to);
-        assert_eq!(copied.unwrap_err().kind(), io::ErrorKind::AlreadyExists);
-        assert_eq!(fs::read_to_string(secret).unwrap(), "of the host");
+        let image = Root::open(&root).unwrap();
+        let found = ["/alias", "/nosuch", "/file", "/out"]
+            .map(|path| image.directory(path).unwrap().is_some());
+        assert_eq!(found, [true, false, false, false]);
     }
 }

@@ -303,6 +303,8 @@ impl Engine {
         let killed = unless_missing(self.api.tasks().kill(self.api.request(kill)).await)
             .map_err(self.api.failed("kill task"))?;
         if killed.is_some() {
+            let id = id.clone();
+            self.announce(Event::Signalled { id, signal });
             return Ok(());
         }
         self.record(id).await?;
@@ -335,11 +337,16 @@ impl Engine {
         drop(self.containers.lock(id.as_str()).await);
         let record = self.record(id).await?;
         let grace = grace.unwrap_or_else(|| stop_grace_period(&record.setup.spec));
+        let had_ended = self.folders.folder(id).history().exit.is_some();
         self.kill_if_running(id, record.stop_signal).await?;
-        if let Ok(exit) = tokio::time::timeout(grace, self.end(id)).await {
-            return exit;
+        let exit = match tokio::time::timeout(grace, self.end(id)).await {
+            Ok(exit) => exit?,
+            Err(_still_running) => self.kill_for_good(id).await?,
+        };
+        if !had_ended {
+            self.announce(Event::Stopped { id: id.clone() });
         }
-        self.kill_for_good(id).await
+        Ok(exit)
     }
 
     async fn kill_for_good(&self, id: &ContainerId) -> Result<Exit, Error> {

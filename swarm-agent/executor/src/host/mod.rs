@@ -38,7 +38,7 @@ impl Limit {
     }
 
     /// Whether a task asks for it.
-    pub(crate) fn is_set(self, wanted: &ResourceRequirements) -> bool {
+    fn is_set(self, wanted: &ResourceRequirements) -> bool {
         match self {
             Self::Memory => wanted.limits.memory_bytes > 0,
             Self::Swap => wanted.swap_bytes.is_some_and(|bytes| bytes >= 0),
@@ -85,6 +85,22 @@ impl HostFeatures {
 
     pub(crate) fn has(&self, limit: Limit) -> bool {
         !self.missing_limits.contains(&limit)
+    }
+
+    /// What a task asks for and runs without.
+    pub(crate) fn warnings(
+        &self,
+        wanted: &ResourceRequirements,
+    ) -> impl Iterator<Item = &'static str> {
+        let missing = self
+            .missing_limits
+            .iter()
+            .filter(|limit| limit.is_set(wanted));
+        let no_swappiness = matches!(wanted.memory_swappiness, Some(0..)) && !self.has_swappiness();
+        let swappiness = "No memory swappiness support: the task has the node's vm.swappiness";
+        missing
+            .map(|limit| limit.warning())
+            .chain(no_swappiness.then_some(swappiness))
     }
 
     /// Only cgroup v1 has a swappiness for single containers.

@@ -388,10 +388,11 @@ mod tests {
         let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         let address = format!("tcp+tls://{}", listener.local_addr().unwrap());
         let files = files.iter().map(|file| {
-            (
-                format!("syslog-tls-{file}"),
-                pem.path().display().to_string(),
-            )
+            let value = match *file {
+                "skip-verify" => "true".to_owned(),
+                _ => pem.path().display().to_string(),
+            };
+            (format!("syslog-tls-{file}"), value)
         });
         let others = [
             ("syslog-address".to_owned(), address),
@@ -429,6 +430,15 @@ mod tests {
         assert_eq!(complaints.len(), 1, "{complaints:?}");
         let expected = "log lines do not reach the syslog server tcp+tls://127.0.0.1:";
         assert!(complaints[0].starts_with(expected), "{complaints:?}");
+    }
+
+    #[test]
+    fn any_server_is_accepted_if_so_asked() {
+        let options = ["skip-verify", "cert", "key"];
+        let (mut forward, server) = to_tls_server("other.example", "", &options);
+        forward.send(LogSource::Stdout, Timestamp(0), b"one\n");
+        drop(forward);
+        assert!(server.join().unwrap().unwrap().ends_with(": one\n"));
     }
 
     #[test]

@@ -16,6 +16,7 @@ pub(crate) mod files;
 pub(crate) mod format;
 pub(crate) mod forward;
 pub(crate) mod framing;
+mod queue;
 pub(crate) mod reader;
 pub mod shim;
 mod tls;

@@ -2,7 +2,7 @@
 //! rotations, until the container has ended. Wakes up by inotify on the log's folder; never polls.
 
 use std::fs::File;
-use std::io::{self, Read, Seek, SeekFrom};
+use std::io::{self, BufRead as _, BufReader, Read, Seek, SeekFrom};
 use std::os::fd::{AsFd, AsRawFd, RawFd};
 use std::path::{Path, PathBuf};
 
@@ -12,9 +12,11 @@ use tokio::io::unix::AsyncFd;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 
+use super::files::LogFile;
 use super::format::decode;
 use super::{LogLine, LogQuery, LogStream, files};
 use crate::Error;
+use crate::sync::blocking;
 
 const READ_BYTES: usize = 64 * 1024;
 /// Lines read ahead of a slow consumer.
@@ -60,13 +62,18 @@ impl Reader {
         } else {
             None
         };
-        let mut files = files::open_all(&self.log)?;
-        if let Some(tail) = self.query.tail {
-            files = seek_tail(files, usize::try_from(tail).unwrap_or(usize::MAX))?;
-        }
+        let files = files::open_all(&self.log)?;
+        let files: Vec<OpenLog> = match self.query.tail {
+            Some(tail) => {
+                blocking(|| seek_tail(files, usize::try_from(tail).unwrap_or(usize::MAX)))?
+            }
+            None => files
+                .into_iter()
+                .map(OpenLog::new)
+                .collect::<io::Result<_>>()?,
+        };
         let mut current = None;
-        for file in files {
-            let mut open = OpenLog::new(file);
+        for mut open in files {
             if self.send_available(&mut open).await?.is_err() {
                 return Ok(());
             }
@@ -104,7 +111,7 @@ impl Reader {
                 {
                     return Ok(());
                 }
-                current = Some(OpenLog::new(next));
+                current = Some(OpenLog::new(next)?);
             }
             if over {
                 return Ok(());
@@ -139,16 +146,42 @@ impl Reader {
 
 /// A log file and the begin of a line that is not whole yet.
 struct OpenLog {
-    file: File,
+    file: LogFile,
+    text: BufReader<Box<dyn Read + Send>>,
     partial: Vec<u8>,
 }
 
 impl OpenLog {
-    fn new(file: File) -> Self {
-        Self {
+    fn new(file: LogFile) -> io::Result<Self> {
+        Ok(Self {
+            text: BufReader::new(file.text()?),
             file,
             partial: Vec::new(),
+        })
+    }
+
+    /// Opens a file at its last `wanted` lines, and says how many it has of them.
+    fn tail(mut file: LogFile, wanted: usize) -> io::Result<(Self, usize)> {
+        if !file.is_compressed() {
+            let length = file.file.seek(SeekFrom::End(0))?;
+            let (start, found) = tail_start(&mut file.file, length, wanted)?;
+            file.file.seek(SeekFrom::Start(start))?;
+            return Ok((Self::new(file)?, found));
         }
+        let mut counted = Self::new(file)?;
+        let lines = counted.skip_lines(usize::MAX)?;
+        let mut open = Self::new(counted.file)?;
+        open.skip_lines(lines.saturating_sub(wanted))?;
+        Ok((open, lines.min(wanted)))
+    }
+
+    /// Returns how many lines were skipped.
+    fn skip_lines(&mut self, most: usize) -> io::Result<usize> {
+        let mut skipped = 0;
+        while skipped < most && self.text.skip_until(b'\n')? > 0 {
+            skipped += 1;
+        }
+        Ok(skipped)
     }
 
     /// The next whole lines; empty at the end of the file. Log files are in the page cache: reading
@@ -157,7 +190,7 @@ impl OpenLog {
         let mut buffer = vec![0; READ_BYTES];
         let mut lines = Vec::new();
         while lines.is_empty() {
-            let count = self.file.read(&mut buffer)?;
+            let count = self.text.read(&mut buffer)?;
             if count == 0 {
                 break;
             }
@@ -179,18 +212,16 @@ impl OpenLog {
 }
 
 /// Drops the files and seeks over the lines before the last `tail`.
-fn seek_tail(files: Vec<File>, tail: usize) -> io::Result<Vec<File>> {
+fn seek_tail(files: Vec<LogFile>, tail: usize) -> io::Result<Vec<OpenLog>> {
     let mut missing = tail;
     let mut kept = Vec::new();
-    for (age, mut file) in files.into_iter().rev().enumerate() {
-        let length = file.seek(SeekFrom::End(0))?;
+    for (age, file) in files.into_iter().rev().enumerate() {
         if missing == 0 && age > 0 {
             break;
         }
-        let (start, found) = tail_start(&mut file, length, missing)?;
+        let (open, found) = OpenLog::tail(file, missing)?;
         missing -= found;
-        file.seek(SeekFrom::Start(start))?;
-        kept.push(file);
+        kept.push(open);
     }
     kept.reverse();
     Ok(kept)

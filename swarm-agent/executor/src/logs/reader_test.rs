@@ -122,6 +122,26 @@ async fn queries_select_lines() {
 }
 
 #[tokio::test]
+async fn compressed_files_are_read_whole_and_by_their_tail() {
+    let directory = tempfile::tempdir().unwrap();
+    let log = directory.path().join("json.log");
+    write(
+        &mut writer(&log, Some(300), 10).with_compression(true),
+        0..20,
+    );
+    assert!(directory.path().join("json.log.1.gz").exists());
+    assert!(!directory.path().join("json.log.1").exists());
+    for (tail, first) in [(None, 0), (Some(7), 13), (Some(10), 10), (Some(99), 0)] {
+        let query = LogQuery {
+            tail,
+            ..LogQuery::default()
+        };
+        let found = numbers(read(log.clone(), query, || true)).await;
+        assert_eq!(found, (first..20).collect::<Vec<_>>(), "{tail:?}");
+    }
+}
+
+#[tokio::test]
 async fn a_missing_log_is_empty_and_a_torn_line_is_left_out() {
     let directory = tempfile::tempdir().unwrap();
     let log = directory.path().join("json.log");
@@ -139,6 +159,11 @@ async fn a_missing_log_is_empty_and_a_torn_line_is_left_out() {
 
 #[tokio::test]
 async fn following_loses_nothing_across_rotations_and_ends_with_the_container() {
+    follow(false).await;
+    follow(true).await;
+}
+
+async fn follow(compress: bool) {
     let directory = tempfile::tempdir().unwrap();
     let log = directory.path().join("json.log");
     let over = Arc::new(AtomicBool::new(false));
@@ -148,7 +173,7 @@ async fn following_loses_nothing_across_rotations_and_ends_with_the_container() 
         tail: Some(1),
         ..LogQuery::default()
     };
-    let mut writer = writer(&log, Some(200), 100);
+    let mut writer = writer(&log, Some(200), 100).with_compression(compress);
     write(&mut writer, 0..3);
     let mut stream = read(log.clone(), query, move || is_over.load(Ordering::SeqCst));
     for batch in 0..20 {

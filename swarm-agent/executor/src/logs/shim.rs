@@ -19,6 +19,7 @@ use swarm_core::logs::LogTarget;
 use super::LogSource;
 use super::forward::{Forward, Origin};
 use super::framing::LineSplitter;
+use super::queue::Queue;
 use super::writer::LogWriter;
 use crate::spec::LogRotation;
 use crate::{Timestamp, time};
@@ -38,6 +39,20 @@ pub(crate) struct LogShimConfig {
     pub(crate) rotation: LogRotation,
     pub(crate) target: LogTarget,
     pub(crate) origin: Origin,
+    /// These three are as in [`swarm_core::logs::LogPlan`].
+    #[serde(default)]
+    pub(crate) compress: bool,
+    #[serde(default)]
+    pub(crate) no_files: bool,
+    #[serde(default)]
+    pub(crate) buffer_bytes: Option<u64>,
+}
+
+/// Takes a container's lines.
+pub(super) trait Output {
+    fn push(&mut self, source: LogSource, time: Timestamp, text: &[u8]);
+    /// No more lines are ready for now.
+    fn flush(&mut self, now: Timestamp);
 }
 
 /// Where the lines go.
@@ -50,15 +65,18 @@ struct Sink {
 impl Sink {
     fn open(config: LogShimConfig) -> io::Result<Self> {
         let server = Forward::open(&config.target, &config.origin)?;
-        let files = if config.target == LogTarget::Discard {
+        let files = if config.no_files || config.target == LogTarget::Discard {
             None
         } else {
-            let writer = LogWriter::open(config.log, config.rotation)?;
+            let writer =
+                LogWriter::open(config.log, config.rotation)?.with_compression(config.compress);
             Some(writer.with_attributes(config.origin.attributes))
         };
         Ok(Self { files, server })
     }
+}
 
+impl Output for Sink {
     fn push(&mut self, source: LogSource, time: Timestamp, text: &[u8]) {
         let complaint = self
             .server
@@ -102,17 +120,24 @@ fn run(config: &Path) -> io::Result<()> {
     ignored.extend([Signal::SIGTERM, Signal::SIGINT, Signal::SIGHUP]);
     ignored.thread_block()?;
     let config: LogShimConfig = serde_json::from_slice(&std::fs::read(config)?)?;
+    let buffer_bytes = config.buffer_bytes;
     let mut sink = Sink::open(config)?;
     let streams = [
         Pipe::take(STDOUT_DESCRIPTOR, LogSource::Stdout)?,
         Pipe::take(STDERR_DESCRIPTOR, LogSource::Stderr)?,
     ];
     nix::unistd::close(READY_DESCRIPTOR)?;
-    copy(streams.into(), &mut sink)
+    let Some(max_bytes) = buffer_bytes else {
+        return copy(streams.into(), &mut sink);
+    };
+    let mut queue = Queue::new(sink, max_bytes)?;
+    let copied = copy(streams.into(), &mut queue);
+    queue.finish();
+    copied
 }
 
 /// Until every pipe has ended.
-fn copy(mut pipes: Vec<Pipe>, sink: &mut Sink) -> io::Result<()> {
+fn copy(mut pipes: Vec<Pipe>, sink: &mut impl Output) -> io::Result<()> {
     let mut buffer = vec![0; READ_BYTES];
     while !pipes.is_empty() {
         wait_readable(&pipes)?;
@@ -165,7 +190,7 @@ impl Pipe {
     fn read_once(
         &mut self,
         buffer: &mut [u8],
-        sink: &mut Sink,
+        sink: &mut impl Output,
         now: Timestamp,
     ) -> io::Result<bool> {
         let source = self.source;

@@ -6,6 +6,7 @@ use std::fs::{File, OpenOptions};
 use std::io::{self, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::PathBuf;
+use std::thread::{self, JoinHandle};
 
 use super::LogSource;
 use super::files;
@@ -26,6 +27,20 @@ pub(crate) struct LogWriter {
     time: (Timestamp, String),
     buffered_lines: u64,
     lost_lines: u64,
+    compress: bool,
+    /// Compresses the file that was rotated last.
+    compressor: Compressor,
+}
+
+/// A thread that is waited for when this is dropped.
+#[derive(Debug, Default)]
+struct Compressor(Option<JoinHandle<io::Result<()>>>);
+
+impl Drop for Compressor {
+    fn drop(&mut self) {
+        // A file that could not be compressed stays as it is.
+        drop(self.0.take().map(JoinHandle::join));
+    }
 }
 
 impl LogWriter {
@@ -44,11 +59,17 @@ impl LogWriter {
             time,
             buffered_lines: 0,
             lost_lines: 0,
+            compress: false,
+            compressor: Compressor::default(),
         })
     }
 
     pub(crate) fn with_attributes(self, attributes: BTreeMap<String, String>) -> Self {
         Self { attributes, ..self }
+    }
+
+    pub(crate) fn with_compression(self, compress: bool) -> Self {
+        Self { compress, ..self }
     }
 
     /// Takes a line; it is on its way to the file after the next [`Self::flush`].
@@ -114,10 +135,17 @@ impl LogWriter {
 
     /// If the rotation fails, the current file goes on growing, and no line is lost.
     fn rotate(&mut self) {
+        // Files must keep their names while one is compressed.
+        self.compressor = Compressor::default();
         let rotated = files::rotate(&self.path, self.rotation.max_files);
         if let Ok(file) = rotated.and_then(|()| open_append(&self.path)) {
             self.file = file;
             self.size_bytes = 0;
+            if self.compress {
+                let log = self.path.clone();
+                let thread = thread::Builder::new().spawn(move || files::compress_newest(&log));
+                self.compressor = Compressor(thread.ok());
+            }
         }
     }
 }

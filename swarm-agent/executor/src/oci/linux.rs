@@ -16,7 +16,8 @@ const CPU_PERIOD_MICROSECONDS: i64 = 100_000;
 const MIN_QUOTA_MICROSECONDS: i64 = 1000;
 const NANOS_PER_CPU: i64 = 1_000_000_000;
 
-const MASKED_PATHS: [&str; 12] = [
+/// Hidden from every container.
+pub const MASKED_PATHS: [&str; 12] = [
     "/proc/acpi",
     "/proc/asound",
     "/proc/interrupts",
@@ -31,7 +32,8 @@ const MASKED_PATHS: [&str; 12] = [
     "/sys/firmware",
 ];
 
-const READONLY_PATHS: [&str; 5] = [
+/// Read-only in every container.
+pub const READONLY_PATHS: [&str; 5] = [
     "/proc/bus",
     "/proc/fs",
     "/proc/irq",
@@ -66,7 +68,7 @@ pub(crate) fn linux(
     let mut linux = json!({
         "cgroupsPath": prepared.cgroups_path,
         "namespaces": namespaces(setup, host),
-        "resources": resources(&setup.resources, host)?,
+        "resources": resources(&setup.resources, host),
         "sysctl": sysctls,
         "maskedPaths": MASKED_PATHS.into_iter().chain(thermal).collect::<Vec<_>>(),
         "readonlyPaths": READONLY_PATHS,
@@ -100,10 +102,7 @@ fn namespaces(setup: &ContainerSetup, host: &HostFeatures) -> Value {
 }
 
 /// Zero is no limit everywhere.
-fn resources(wanted: &ResourceRequirements, host: &HostFeatures) -> Result<Value, Error> {
-    if matches!(wanted.memory_swappiness, Some(0..)) && !host.has_swappiness() {
-        return Err(Error::NoSwappiness);
-    }
+fn resources(wanted: &ResourceRequirements, host: &HostFeatures) -> Value {
     let mut value = Map::new();
     value.insert("devices".to_owned(), devices());
     let nano_cpus = wanted.limits.nano_cpus;
@@ -113,14 +112,17 @@ fn resources(wanted: &ResourceRequirements, host: &HostFeatures) -> Result<Value
         let cpu = json!({ "period": CPU_PERIOD_MICROSECONDS, "quota": quota });
         value.insert("cpu".to_owned(), cpu);
     }
-    let memory = memory(wanted, host.has(Limit::Swap));
+    let mut memory = memory(wanted, host.has(Limit::Swap));
+    if !host.has_swappiness() {
+        memory.remove("swappiness");
+    }
     if !memory.is_empty() && host.has(Limit::Memory) {
         value.insert("memory".to_owned(), Value::Object(memory));
     }
     if wanted.pids_limit > 0 && host.has(Limit::Pids) {
         value.insert("pids".to_owned(), json!({ "limit": wanted.pids_limit }));
     }
-    Ok(Value::Object(value))
+    Value::Object(value)
 }
 
 fn memory(wanted: &ResourceRequirements, swap_accounting: bool) -> Map<String, Value> {
@@ -169,7 +171,7 @@ mod tests {
             missing_limits: missing.iter().copied().collect(),
             ..HostFeatures::default()
         };
-        resources(wanted, &host).unwrap()
+        resources(wanted, &host)
     }
 
     #[test]
@@ -187,11 +189,16 @@ mod tests {
             let mut expected = without(&wanted, &[]);
             expected.as_object_mut().unwrap().remove(key).unwrap();
             assert_eq!(without(&wanted, &[limit]), expected);
+            let host = HostFeatures {
+                missing_limits: [limit, Limit::Swap].into(),
+                ..HostFeatures::default()
+            };
+            assert!(host.warnings(&wanted).eq([limit.warning()]));
         }
     }
 
     #[test]
-    fn a_swappiness_is_refused_with_cgroup_v2() {
+    fn a_swappiness_is_left_out_with_a_warning_with_cgroup_v2() {
         let wanted = ResourceRequirements {
             memory_swappiness: Some(0),
             ..ResourceRequirements::default()
@@ -200,10 +207,9 @@ mod tests {
             cgroup_v2: true,
             ..HostFeatures::default()
         };
-        assert!(matches!(
-            resources(&wanted, &host),
-            Err(Error::NoSwappiness)
-        ));
+        assert_eq!(resources(&wanted, &host).get("memory"), None);
+        let warnings: Vec<_> = host.warnings(&wanted).collect();
+        assert!(matches!(warnings[..], [text] if text.starts_with("No memory swappiness")));
     }
 
     #[test]

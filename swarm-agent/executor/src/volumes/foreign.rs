@@ -40,6 +40,62 @@ pub(crate) fn check_options(volume: &str, options: &BTreeMap<String, String>) ->
 
 /// Mounts what the options name, unless something is mounted there.
 pub(super) fn mount(options: &BTreeMap<String, String>, target: &Path) -> Result<(), Error> {
+    mount_with(options, target, MsFlags::empty())
+}
+
+/// Gives a mounted file system these options.
+pub(super) fn remount(options: &BTreeMap<String, String>, target: &Path) -> Result<(), Error> {
+    mount_with(options, target, MsFlags::MS_REMOUNT)
+}
+
+/// Whether two sets of options name the same files.
+pub(super) fn is_same_device(
+    old: &BTreeMap<String, String>,
+    new: &BTreeMap<String, String>,
+) -> bool {
+    const PLACES: [&str; 6] = [
+        "addr=",
+        "ip=",
+        "prefixpath=",
+        "subvol",
+        "lowerdir=",
+        "upperdir=",
+    ];
+    let is_place = |option: &&str| PLACES.iter().any(|name| option.starts_with(name));
+    ["type", "device"]
+        .iter()
+        .all(|name| old.get(*name) == new.get(*name))
+        && listed(old)
+            .filter(is_place)
+            .eq(listed(new).filter(is_place))
+}
+
+/// Whether the options differ only in values that a remount of a tmpfs changes.
+pub(super) fn is_resize(old: &BTreeMap<String, String>, new: &BTreeMap<String, String>) -> bool {
+    let is_limit = |name: &&str| ["size", "nr_blocks", "nr_inodes"].contains(name);
+    let name = |option: &'_ str| option.split('=').next().filter(is_limit).map(str::to_owned);
+    let is_covered = |option: &str| {
+        listed(new)
+            .any(|other| other == option || (name(option).is_some() && name(other) == name(option)))
+    };
+    old.get("type") == new.get("type")
+        && listed(old).all(is_covered)
+        && listed(new)
+            .all(|option| name(option).is_some() || listed(old).any(|other| other == option))
+}
+
+fn listed(options: &BTreeMap<String, String>) -> impl Iterator<Item = &str> {
+    options
+        .get("o")
+        .into_iter()
+        .flat_map(|text| text.split(','))
+}
+
+fn mount_with(
+    options: &BTreeMap<String, String>,
+    target: &Path,
+    how: MsFlags,
+) -> Result<(), Error> {
     let text = |name: &str| options.get(name).map_or("", String::as_str);
     let (device, kind) = (text("device"), text("type"));
     let fail = |source: io::Error| Error::MountVolume {
@@ -47,18 +103,18 @@ pub(super) fn mount(options: &BTreeMap<String, String>, target: &Path) -> Result
         target: target.to_owned(),
         source: Arc::new(source),
     };
-    if is_mount_point(target).map_err(fail)? {
+    if how.is_empty() && is_mount_point(target).map_err(fail)? {
         return Ok(());
     }
     let (flags, mut data) = split_options(text("o"));
-    if matches!(kind, "nfs" | "nfs4" | "cifs") {
-        data = with_address(&data).map_err(fail)?;
+    if matches!(kind, "nfs" | "nfs4" | "cifs" | "smb3") {
+        data = with_address(device, &data, resolve).map_err(fail)?;
     }
     let call = |flags| {
         mount_at(Some(device), target, Some(kind), flags, Some(data.as_str()))
             .map_err(|errno| fail(errno.into()))
     };
-    call(flags)?;
+    call(flags | how)?;
     // The kernel ignores the other flags of a bind mount until it is mounted again.
     if flags.contains(MsFlags::MS_BIND) && flags != MsFlags::MS_BIND {
         let again = call(flags | MsFlags::MS_REMOUNT);
@@ -93,7 +149,9 @@ fn split_options(options: &str) -> (MsFlags, String) {
         ("bind", "nobind", MsFlags::MS_BIND),
     ];
     let (mut flags, mut data) = (MsFlags::empty(), Vec::new());
-    for option in options.split(',').filter(|option| !option.is_empty()) {
+    // Two commas are one in a CIFS password.
+    let is_kept = |option: &&str| !option.is_empty() || options.contains("pass");
+    for option in options.split(',').filter(is_kept) {
         let known = FLAGS
             .iter()
             .find(|(on, off, _)| [*on, *off].contains(&option));
@@ -107,22 +165,53 @@ fn split_options(options: &str) -> (MsFlags, String) {
     (flags, data.join(","))
 }
 
-/// The kernel does not look names up, so the server's name in `addr=` is replaced by its address.
-fn with_address(data: &str) -> io::Result<String> {
+/// The kernel does not look names up, so it gets the server's address in `addr=`. Without that
+/// option the server is the one in `device`, which keeps its name: CIFS servers check it.
+fn with_address(
+    device: &str,
+    data: &str,
+    resolve: fn(&str) -> io::Result<IpAddr>,
+) -> io::Result<String> {
     let mut options = Vec::new();
-    for option in data.split(',') {
-        let name = option.strip_prefix("addr=");
-        options.push(match name.filter(|name| name.parse::<IpAddr>().is_err()) {
-            None => option.to_owned(),
-            Some(name) => {
-                let found = (name, 0).to_socket_addrs()?.next();
-                let found =
-                    found.ok_or_else(|| io::Error::other(format!("no such host: {name}")))?;
-                format!("addr={}", found.ip())
+    let mut has_server = false;
+    // Two commas are one in a CIFS password, so empty options stay.
+    for option in data.split(',').filter(|_| !data.is_empty()) {
+        options.push(match option.split_once('=') {
+            Some((key @ ("addr" | "ip"), server)) => {
+                has_server = true;
+                format!("{key}={}", resolve(server)?)
             }
+            Some(_) | None => option.to_owned(),
         });
     }
+    if let Some(server) = server_of(device).filter(|_| !has_server) {
+        options.push(format!("addr={}", resolve(server)?));
+    }
     Ok(options.join(","))
+}
+
+/// The server in `//server/share`, `\\server\share` or `server:/export`.
+fn server_of(device: &str) -> Option<&str> {
+    let server = match device
+        .strip_prefix("//")
+        .or_else(|| device.strip_prefix(r"\\"))
+    {
+        Some(rest) => rest.split(['/', '\\']).next()?,
+        None => device.split_once(":/")?.0,
+    };
+    Some(server.trim_matches(['[', ']'])).filter(|server| !server.is_empty())
+}
+
+/// Prefers IPv4, as Docker does.
+fn resolve(server: &str) -> io::Result<IpAddr> {
+    let failed = |reason: String| io::Error::other(format!("cannot resolve {server}: {reason}"));
+    let found = (server, 0)
+        .to_socket_addrs()
+        .map_err(|error| failed(error.to_string()))?;
+    let first = found
+        .map(|address| address.ip())
+        .min_by_key(IpAddr::is_ipv6);
+    first.ok_or_else(|| failed("no such host".to_owned()))
 }
 
 #[cfg(test)]
@@ -175,11 +264,29 @@ mod tests {
         let (flags, data) = split_options("rw,addr=10.0.0.9,nolock,ro,soft,noatime,defaults");
         assert_eq!(flags, MsFlags::MS_RDONLY | MsFlags::MS_NOATIME);
         assert_eq!(data, "addr=10.0.0.9,nolock,soft");
-        assert_eq!(with_address(&data).unwrap(), data);
-        assert_eq!(
-            with_address("addr=localhost").unwrap().split('=').count(),
-            2
-        );
+    }
+
+    #[test]
+    fn servers_are_given_to_the_kernel_by_address() {
+        let known = |server: &str| {
+            assert_eq!(server, "nas");
+            Ok(IpAddr::from([192, 0, 2, 9]))
+        };
+        for (device, options, expected) in [
+            (":/data", "addr=nas,soft", "addr=192.0.2.9,soft"),
+            ("nas:/data", "", "addr=192.0.2.9"),
+            ("//nas/my share", "user=a", "user=a,addr=192.0.2.9"),
+            (
+                r"\\nas\share",
+                "password=a,,b",
+                "password=a,,b,addr=192.0.2.9",
+            ),
+            ("//other/share", "ip=nas", "ip=192.0.2.9"),
+        ] {
+            let (_flags, data) = split_options(options);
+            assert_eq!(with_address(device, &data, known).unwrap(), expected);
+        }
+        assert!(resolve("localhost").unwrap().is_loopback());
     }
 
     /// Needs root, as all tests of this crate with mounts do.

@@ -47,6 +47,28 @@ async fn the_options_of_json_file_bound_the_log_and_mark_its_lines() {
     let expected = expected.map(|(name, value)| (name.to_owned(), value.to_owned()));
     assert_eq!(line.attributes, expected.into());
 
+    let buffered = [
+        ("mode", "non-blocking"),
+        ("compress", "true"),
+        ("max-size", "2k"),
+        ("max-file", "9"),
+    ];
+    setup.log_driver = Some(driver("json-file", &buffered));
+    let (_code, printed) = run_script(&executor, "buffered", &setup, script).await;
+    assert_eq!(printed.lines().count(), 100);
+    let log = executor.inspect(&id("buffered")).await.unwrap().log_path;
+    let mut gunzip = std::process::Command::new("gzip");
+    gunzip
+        .arg("-dc")
+        .arg(log.unwrap().with_added_extension("2.gz"));
+    assert!(
+        gunzip
+            .output()
+            .unwrap()
+            .stdout
+            .starts_with(b"{\"log\":\"line ")
+    );
+
     setup.log_driver = Some(driver("local", &options[..2]));
     let (_code, printed) = run_script(&executor, "local", &setup, script).await;
     assert!(printed.ends_with("line 98\nline 99\n"), "{printed}");
