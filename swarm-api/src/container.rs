@@ -2,6 +2,7 @@
 
 use core::{net::Ipv4Addr, time::Duration};
 
+use sha2::{Digest as _, Sha256};
 use swarm_core::{
     model::{ContainerSpec, Labels, LogDriver, NodeNetwork, PortConfig, ResourceRequirements},
     time::Timestamp,
@@ -61,6 +62,34 @@ pub struct Container {
     pub apparmor_profile: String,
     /// Whether it has its own cgroup namespace.
     pub cgroup_namespace: bool,
+    /// How many words of the command are its entrypoint.
+    pub entrypoint_words: usize,
+    /// The ports that its image exposes, as `80/tcp`.
+    pub exposed_ports: Vec<String>,
+    /// Where its image declares volumes.
+    pub image_volumes: Vec<String>,
+    /// Whether the kernel killed one of its processes for lack of memory.
+    pub oom_killed: bool,
+    /// Files that belong to it.
+    pub paths: ContainerPaths,
+}
+
+/// Paths that the inspection of a container shows.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct ContainerPaths {
+    /// Where its `/etc/hostname`, `/etc/hosts` and `/etc/resolv.conf` are on the host.
+    pub name_files: [String; 3],
+    /// Its network namespace on the host.
+    pub netns: String,
+    /// What is hidden in the container.
+    pub masked: &'static [&'static str],
+    /// What is read-only in the container.
+    pub read_only: &'static [&'static str],
+}
+
+/// The identifier of a container's attachment to a network. Every node can compute it.
+pub(crate) fn endpoint_id(container_name: &str, network_id: &str) -> String {
+    hex::encode(Sha256::digest(format!("{container_name} {network_id}")))
 }
 
 /// The state of a container.

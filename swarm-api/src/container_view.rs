@@ -4,17 +4,19 @@ use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
 use swarm_core::{
-    model::{Labels, LogDriver, PortConfig},
+    model::{Labels, LogDriver, PortConfig, Privileges, ResourceRequirements, SeccompMode},
     time::Timestamp,
-    worker::Probe,
+    worker::{HealthPlan, Probe},
 };
 use swarm_derive::docker;
 
 use crate::{
-    container::{Container, ContainerMount, ContainerNetwork, ContainerState},
+    container::{Container, ContainerMount, ContainerNetwork, ContainerState, endpoint_id},
     container_spec::{Healthcheck, Ulimit},
     fields::show,
     json::{rfc3339, unix_seconds},
+    mount::Mount,
+    version::{ApiVersion, V1_52},
     words::Word as _,
 };
 
@@ -54,6 +56,9 @@ pub struct ContainerSummary {
     pub network_settings: NetworkSettings,
     /// Mounts.
     pub mounts: Vec<ContainerMount>,
+    /// Result of the health check. From version 1.52 on.
+    #[omitempty]
+    pub health: Option<Value>,
 }
 
 /// A published port of a container.
@@ -111,6 +116,15 @@ impl ContainerSummary {
             ..Self::default()
         }
     }
+
+    /// Adds what version 1.52 of the API has added.
+    pub fn add_health(&mut self, container: &Container) {
+        let streak = container
+            .health
+            .as_ref()
+            .map_or(0, |health| health.failing_streak);
+        self.health = Some(json!({"Status": container.health_name(), "FailingStreak": streak}));
+    }
 }
 
 impl SummaryPort {
@@ -143,41 +157,101 @@ fn network_mode(container: &Container) -> String {
 
 /// Makes `NetworkSettings.Networks`.
 fn networks(container: &Container) -> BTreeMap<String, Value> {
+    let unattached = json!({
+        "IPAMConfig": null, "Links": null, "Aliases": null, "MacAddress": "", "DriverOpts": null,
+        "GwPriority": 0, "NetworkID": "", "EndpointID": "", "Gateway": "", "IPAddress": "",
+        "IPPrefixLen": 0, "IPv6Gateway": "", "GlobalIPv6Address": "", "GlobalIPv6PrefixLen": 0,
+        "DNSNames": null,
+    });
+    if container.networks.is_empty() {
+        return [(network_mode(container), unattached)].into();
+    }
     let entry = |network: &ContainerNetwork| {
-        let gateway = network.gateway.map(|gateway| gateway.to_string());
-        let aliases = Some(&network.aliases).filter(|aliases| !aliases.is_empty());
-        let value = json!({
-            "IPAMConfig": {"IPv4Address": network.address.to_string()},
-            "Links": null,
-            "Aliases": aliases,
-            "MacAddress": network.mac_address,
-            "DriverOpts": null,
-            "GwPriority": 0,
-            "NetworkID": network.network_id,
-            "EndpointID": "",
-            "Gateway": gateway.unwrap_or_default(),
-            "IPAddress": network.address.to_string(),
-            "IPPrefixLen": network.prefix_len,
-            "IPv6Gateway": "",
-            "GlobalIPv6Address": "",
-            "GlobalIPv6PrefixLen": 0,
-            "DNSNames": null,
-        });
+        let mut value = merged(unattached.clone(), address(container, network));
+        value["NetworkID"] = json!(network.network_id);
+        if network.network != "bridge" {
+            let short_id = container.id.get(..12).unwrap_or(&container.id);
+            let mut names = vec![container.name.as_str(), short_id, &container.spec.hostname];
+            names.dedup();
+            value["DNSNames"] = json!(names);
+            value["IPAMConfig"] = json!({"IPv4Address": network.address.to_string()});
+            value["Aliases"] = list(&network.aliases);
+        }
         (network.network.clone(), value)
     };
-    if container.networks.is_empty() {
-        let value = json!({"NetworkID": "", "EndpointID": "", "Gateway": "", "IPAddress": "", "IPPrefixLen": 0});
-        return [(network_mode(container), value)].into();
-    }
     container.networks.iter().map(entry).collect()
 }
 
-/// Makes the answer to `/containers/{id}/json`, with the fields that clients read for a task's container.
-pub fn inspect(container: &Container) -> Value {
+/// The fields about a container's address on a network.
+fn address(container: &Container, network: &ContainerNetwork) -> Value {
+    json!({
+        "EndpointID": endpoint_id(&container.name, &network.network_id),
+        "Gateway": network.gateway.map(|gateway| gateway.to_string()).unwrap_or_default(),
+        "IPAddress": network.address.to_string(),
+        "IPPrefixLen": network.prefix_len,
+        "MacAddress": network.mac_address,
+    })
+}
+
+fn network_settings(container: &Container, version: ApiVersion) -> Value {
+    let (id, key) = if container.is_running() {
+        (
+            endpoint_id(&container.name, "sandbox"),
+            container.paths.netns.as_str(),
+        )
+    } else {
+        (String::new(), "")
+    };
+    let settings = json!({
+        "SandboxID": id,
+        "SandboxKey": key,
+        "Ports": ports(container, "0.0.0.0"),
+        "Networks": networks(container),
+    });
+    if version >= V1_52 {
+        return settings;
+    }
+    // Earlier versions repeat the address on the network `bridge`.
+    let legacy = json!({
+        "Bridge": "", "HairpinMode": false, "LinkLocalIPv6Address": "", "LinkLocalIPv6PrefixLen": 0,
+        "SecondaryIPAddresses": null, "SecondaryIPv6Addresses": null, "EndpointID": "",
+        "Gateway": "", "GlobalIPv6Address": "", "GlobalIPv6PrefixLen": 0, "IPAddress": "",
+        "IPPrefixLen": 0, "IPv6Gateway": "", "MacAddress": "",
+    });
+    let bridge = container
+        .networks
+        .iter()
+        .find(|network| network.network == "bridge");
+    let of_bridge = bridge.map(|network| address(container, network));
+    merged(settings, merged(legacy, of_bridge.unwrap_or_default()))
+}
+
+/// The fields of two objects. Those of the second win.
+fn merged(mut object: Value, more: Value) -> Value {
+    if let (Value::Object(object), Value::Object(more)) = (&mut object, more) {
+        object.extend(more);
+    }
+    object
+}
+
+/// Empty lists are `null`.
+fn list(values: &[String]) -> Value {
+    json!(Some(values).filter(|values| !values.is_empty()))
+}
+
+/// Docker's form of a set: an object of empty objects.
+fn set(names: impl Iterator<Item = String>) -> Option<Value> {
+    let set: serde_json::Map<String, Value> = names.map(|name| (name, json!({}))).collect();
+    (!set.is_empty()).then_some(Value::Object(set))
+}
+
+/// Makes the reply to `/containers/{id}/json`.
+pub fn inspect(container: &Container, version: ApiVersion) -> Value {
     let (path, arguments) = container
         .command
         .split_first()
         .map_or(("", &[][..]), |(path, rest)| (path.as_str(), rest));
+    let [hostname, hosts, resolv_conf] = &container.paths.name_files;
     json!({
         "Id": container.id,
         "Created": rfc3339(container.created_at),
@@ -185,22 +259,23 @@ pub fn inspect(container: &Container) -> Value {
         "Args": arguments,
         "State": state(container),
         "Image": container.image_id,
+        "ResolvConfPath": resolv_conf,
+        "HostnamePath": hostname,
+        "HostsPath": hosts,
         "LogPath": container.log_path,
         "Name": format!("/{}", container.name),
         "RestartCount": 0,
+        "Driver": "overlayfs",
         "Platform": "linux",
         "MountLabel": "",
         "ProcessLabel": "",
         "AppArmorProfile": container.apparmor_profile,
         "ExecIDs": null,
-        "HostConfig": host_config(container),
+        "HostConfig": merged(host_config(container), fixed_host_config()),
+        "GraphDriver": {"Name": "overlayfs", "Data": null},
         "Mounts": container.mounts,
-        "Config": config(container),
-        "NetworkSettings": {
-            "SandboxID": "",
-            "Ports": ports(container),
-            "Networks": networks(container),
-        },
+        "Config": config(container, version),
+        "NetworkSettings": network_settings(container, version),
     })
 }
 
@@ -219,7 +294,7 @@ fn state(container: &Container) -> Value {
         "Running": container.is_running(),
         "Paused": false,
         "Restarting": false,
-        "OOMKilled": false,
+        "OOMKilled": container.oom_killed,
         "Dead": false,
         "Pid": pid,
         "ExitCode": code,
@@ -247,7 +322,10 @@ fn probe(probe: &Probe) -> Value {
 }
 
 /// The settings that the process was started with.
-fn config(container: &Container) -> Value {
+fn config(container: &Container, version: ApiVersion) -> Value {
+    let (entrypoint, cmd) = container
+        .command
+        .split_at(container.entrypoint_words.min(container.command.len()));
     let spec = &container.spec;
     let mut config = json!({
         "Hostname": spec.hostname,
@@ -259,67 +337,167 @@ fn config(container: &Container) -> Value {
         "Tty": spec.tty,
         "OpenStdin": false,
         "StdinOnce": false,
-        "Env": spec.env,
-        "Cmd": container.command,
+        "Env": list(&spec.env),
+        "Cmd": list(cmd),
         "Image": container.image,
-        "Volumes": null,
+        "Volumes": set(container.image_volumes.iter().cloned()),
         "WorkingDir": spec.dir,
-        "Entrypoint": null,
+        "Entrypoint": list(entrypoint),
         "Labels": container.labels,
-        "StopSignal": spec.stop_signal,
     });
-    if let Some(plan) = &container.health_plan {
-        config["Healthcheck"] = json!(Healthcheck {
-            test: plan.test.clone(),
-            interval: show(&plan.interval),
-            timeout: show(&plan.timeout),
-            start_period: show(&plan.start_period),
-            start_interval: show(&plan.start_interval),
-            retries: plan.retries.into(),
-        });
+    let exposed = container.exposed_ports.iter().cloned();
+    let optional = [
+        (
+            "ExposedPorts",
+            set(exposed.chain(ports(container, "").into_keys())),
+        ),
+        ("Healthcheck", healthcheck(container)),
+        (
+            "StopSignal",
+            (!spec.stop_signal.is_empty()).then(|| json!(spec.stop_signal)),
+        ),
+        ("OnBuild", (version < V1_52).then_some(Value::Null)),
+    ];
+    for (name, value) in optional {
+        if let Some(value) = value {
+            config[name] = value;
+        }
     }
     config
+}
+
+/// The check as the user wrote it, or with all values if the image has added some.
+fn healthcheck(container: &Container) -> Option<Value> {
+    let plan = container.health_plan.as_ref()?;
+    let own = container.spec.healthcheck.as_ref();
+    let own = own.filter(|own| HealthPlan::of(Some(own), None, &[]).as_ref() == Some(plan));
+    let resolved = || Healthcheck {
+        test: plan.test.clone(),
+        interval: show(&plan.interval),
+        timeout: show(&plan.timeout),
+        start_period: show(&plan.start_period),
+        start_interval: show(&plan.start_interval),
+        retries: plan.retries.into(),
+    };
+    Some(json!(own.map_or_else(resolved, show)))
 }
 
 /// The settings that concern the host. Lists are `null` if they are empty.
 fn host_config(container: &Container) -> Value {
     let (spec, resources) = (&container.spec, &container.resources);
-    let list = |values: &[String]| json!(Some(values).filter(|values| !values.is_empty()));
     let ulimits: Vec<Ulimit> = show(&spec.ulimits);
-    // `address name...` is `name:address` here.
-    let hosts = spec.hosts.iter().filter_map(|line| {
-        let (address, names) = line.split_once(' ')?;
-        let name = names.split_whitespace().next()?;
-        Some(format!("{name}:{address}"))
-    });
-    json!({
-        "Binds": null,
+    let mounts: Vec<Mount> = show(&spec.mounts);
+    let mut config = json!({
         "LogConfig": log_config(&container.log_driver),
         "NetworkMode": network_mode(container),
-        "PortBindings": ports(container),
-        "RestartPolicy": {"Name": "no", "MaximumRetryCount": 0},
-        "AutoRemove": false,
+        "PortBindings": ports(container, ""),
         "CapAdd": list(&spec.capability_add),
         "CapDrop": list(&spec.capability_drop),
         "Dns": list(&spec.dns.nameservers),
         "DnsOptions": list(&spec.dns.options),
         "DnsSearch": list(&spec.dns.search),
-        "ExtraHosts": list(&hosts.collect::<Vec<_>>()),
+        "ExtraHosts": list(&extra_hosts(&spec.hosts)),
         "GroupAdd": list(&spec.groups),
         "OomScoreAdj": spec.oom_score_adj,
-        "Privileged": false,
         "ReadonlyRootfs": spec.read_only,
-        "Sysctls": spec.sysctls,
+        "SecurityOpt": list(&security_options(&spec.privileges)),
         "Runtime": crate::info::runtime_name(&container.runtime),
         "CgroupnsMode": if container.cgroup_namespace { "private" } else { "host" },
         "Init": spec.init,
         "NanoCpus": resources.limits.nano_cpus,
         "Memory": resources.limits.memory_bytes,
-        "MemorySwap": resources.swap_bytes.unwrap_or_default(),
+        "MemorySwap": memory_and_swap(resources),
         "MemorySwappiness": resources.memory_swappiness,
         "PidsLimit": Some(resources.pids_limit).filter(|limit| *limit != 0),
         "Ulimits": ulimits,
-    })
+        "MaskedPaths": container.paths.masked,
+        "ReadonlyPaths": container.paths.read_only,
+    });
+    if !mounts.is_empty() {
+        config["Mounts"] = json!(mounts);
+    }
+    if !spec.sysctls.is_empty() {
+        config["Sysctls"] = json!(spec.sysctls);
+    }
+    config
+}
+
+/// The settings that a service cannot change.
+fn fixed_host_config() -> Value {
+    let mut config = json!({
+        "RestartPolicy": {"Name": "no", "MaximumRetryCount": 0},
+        "ConsoleSize": [0, 0],
+        "IpcMode": "private",
+        "Isolation": "default",
+        "ShmSize": 64 << 20,
+    });
+    for (value, names) in [
+        (
+            json!(false),
+            "AutoRemove Privileged PublishAllPorts OomKillDisable",
+        ),
+        (
+            json!(""),
+            "ContainerIDFile VolumeDriver Cgroup CgroupParent PidMode UTSMode UsernsMode \
+            CpusetCpus CpusetMems",
+        ),
+        (
+            json!(0),
+            "CpuShares CpuPeriod CpuQuota CpuRealtimePeriod CpuRealtimeRuntime CpuCount \
+            CpuPercent BlkioWeight MemoryReservation IOMaximumIOps IOMaximumBandwidth",
+        ),
+        (
+            Value::Null,
+            "Binds VolumesFrom Links BlkioWeightDevice BlkioDeviceReadBps \
+            BlkioDeviceWriteBps BlkioDeviceReadIOps BlkioDeviceWriteIOps Devices \
+            DeviceCgroupRules DeviceRequests",
+        ),
+    ] {
+        for name in names.split(' ') {
+            config[name] = value.clone();
+        }
+    }
+    config
+}
+
+/// `address name...` is `name:address` here.
+fn extra_hosts(lines: &[String]) -> Vec<String> {
+    let entries = lines.iter().filter_map(|line| {
+        let (address, names) = line.split_once(' ')?;
+        let name = names.split_whitespace().next()?;
+        Some(format!("{name}:{address}"))
+    });
+    entries.collect()
+}
+
+/// The limit for both together. By default a container has as much swap as memory.
+fn memory_and_swap(resources: &ResourceRequirements) -> i64 {
+    let memory = resources.limits.memory_bytes;
+    match resources.swap_bytes.unwrap_or(memory) {
+        unlimited @ ..0 => unlimited,
+        swap => memory.saturating_add(swap),
+    }
+}
+
+fn security_options(privileges: &Privileges) -> Vec<String> {
+    let seccomp = match privileges.seccomp {
+        SeccompMode::Default => None,
+        SeccompMode::Unconfined => Some("unconfined".into()),
+        SeccompMode::Custom => Some(String::from_utf8_lossy(privileges.seccomp_profile.bytes())),
+    };
+    let options = [
+        privileges
+            .selinux_disabled
+            .then(|| "label=disable".to_owned()),
+        seccomp.map(|profile| format!("seccomp={profile}")),
+        privileges
+            .apparmor_disabled
+            .then(|| "apparmor=unconfined".to_owned()),
+        privileges
+            .no_new_privileges
+            .then(|| "no-new-privileges=true".to_owned()),
+    ];
+    options.into_iter().flatten().collect()
 }
 
 fn log_config(driver: &LogDriver) -> Value {
@@ -330,54 +508,15 @@ fn log_config(driver: &LogDriver) -> Value {
     json!({"Type": kind, "Config": driver.options})
 }
 
-fn ports(container: &Container) -> BTreeMap<String, Value> {
+fn ports(container: &Container, host_ip: &str) -> BTreeMap<String, Value> {
     let entry = |port: &PortConfig| {
         (
             format!("{}/{}", port.target_port, port.protocol.word()),
-            json!([{"HostIp": "0.0.0.0", "HostPort": port.published_port.to_string()}]),
+            json!([{"HostIp": host_ip, "HostPort": port.published_port.to_string()}]),
         )
     };
     container.host_ports.iter().map(entry).collect()
 }
 
 #[cfg(test)]
-mod tests {
-    use swarm_core::model::NodeNetwork;
-
-    use super::*;
-
-    #[test]
-    fn a_container_shows_the_network_of_its_node_that_it_uses() {
-        for (network, name) in [
-            (NodeNetwork::Bridge, "bridge"),
-            (NodeNetwork::Host, "host"),
-            (NodeNetwork::None, "none"),
-        ] {
-            let container = Container {
-                node_network: network,
-                ..Container::default()
-            };
-            let shown = inspect(&container);
-            assert_eq!(shown["HostConfig"]["NetworkMode"], name);
-            assert!(
-                shown["NetworkSettings"]["Networks"][name].is_object(),
-                "{shown}"
-            );
-            let listed = ContainerSummary::from_container(&container, Timestamp(1));
-            assert_eq!(listed.host_config.network_mode, name);
-        }
-    }
-
-    #[test]
-    fn the_settings_of_a_service_are_those_of_its_container() {
-        let mut container = Container::default();
-        container.spec.capability_add = vec![String::from("CAP_NET_ADMIN")];
-        container.spec.hosts = vec![String::from("1.2.3.4 db database")];
-        container.resources.limits.memory_bytes = 5 << 20;
-        let shown = &inspect(&container)["HostConfig"];
-        assert_eq!(shown["CapAdd"], json!(["CAP_NET_ADMIN"]));
-        assert_eq!(shown["CapDrop"], Value::Null);
-        assert_eq!(shown["ExtraHosts"], json!(["db:1.2.3.4"]));
-        assert_eq!(shown["Memory"], 5 << 20);
-    }
-}
+mod tests;

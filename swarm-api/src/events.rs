@@ -4,12 +4,18 @@ use std::collections::BTreeMap;
 
 use serde::Serialize;
 use swarm_core::{
-    model::{Labels, ServiceMode},
+    model::{Endpoint, Labels, Network, ServiceMode},
     store::{self, Object},
     time::Timestamp,
 };
 
-use crate::{container::Container, filters::Filters, json::unix_seconds, words::Word as _};
+use crate::{
+    container::Container,
+    filters::Filters,
+    json::unix_seconds,
+    version::{ApiVersion, V1_52},
+    words::Word as _,
+};
 
 /// Something that happened.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -61,13 +67,13 @@ struct Actor<'a> {
 
 impl Event {
     /// The form that clients read.
-    pub fn message(&self) -> EventMessage<'_> {
-        let old = matches!(self.kind.as_str(), "container" | "image");
+    pub fn message(&self, version: ApiVersion) -> EventMessage<'_> {
+        let old = version < V1_52 && matches!(self.kind.as_str(), "container" | "image");
         let image = self.attributes.get("image").map(String::as_str);
         EventMessage {
             status: old.then_some(self.action.as_str()),
             id: old.then_some(self.id.as_str()),
-            from: image.filter(|_| self.kind == "container"),
+            from: image.filter(|_| old && self.kind == "container"),
             kind: &self.kind,
             action: &self.action,
             actor: Actor {
@@ -101,6 +107,57 @@ impl Event {
         }
     }
 
+    /// The same with one more attribute.
+    pub fn with(mut self, name: &str, value: impl Into<String>) -> Self {
+        self.attributes.insert(name.to_owned(), value.into());
+        self
+    }
+
+    /// An event of a volume of this node.
+    pub fn of_volume(action: &str, name: &str, at: Timestamp) -> Self {
+        Self {
+            attributes: [("driver".to_owned(), "local".to_owned())].into(),
+            ..Self::of_host("volume", action, name, at)
+        }
+    }
+
+    /// What happens to a container's volumes and networks when it starts, or when it ends. A
+    /// network is given by its identifier and its name.
+    pub fn of_attachments(
+        container: &Container,
+        networks: &[(String, String)],
+        starts: bool,
+        at: Timestamp,
+    ) -> Vec<Self> {
+        let volumes = container
+            .mounts
+            .iter()
+            .filter(|mount| !mount.name.is_empty());
+        let volumes = volumes.map(|mount| {
+            if !starts {
+                return Self::of_volume("unmount", &mount.name, at);
+            }
+            Self::of_volume("mount", &mount.name, at)
+                .with("destination", &mount.destination)
+                .with("propagation", &mount.propagation)
+                .with("read/write", mount.rw.to_string())
+        });
+        let networks = networks.iter().map(|(id, name)| {
+            let driver = match name.as_str() {
+                "bridge" | "host" => name,
+                "none" => "null",
+                _ => "overlay",
+            };
+            let action = if starts { "connect" } else { "disconnect" };
+            Self::of_host("network", action, id, at)
+                .with("name", name)
+                .with("type", driver)
+        });
+        let all = volumes.chain(networks);
+        all.map(|event| event.with("container", &container.id))
+            .collect()
+    }
+
     /// An event of an image, volume or network of this node, which is identified by its name.
     pub fn of_host(kind: &str, action: &str, name: &str, at: Timestamp) -> Self {
         Self {
@@ -118,15 +175,21 @@ impl Event {
     pub fn of_cluster(change: &store::Event, at: Timestamp) -> Option<Self> {
         let (action, old, new) = match change {
             store::Event::Created(new) => ("create", None, new),
+            store::Event::Updated { old, new } if is_bookkeeping(old, new) => return None,
             store::Event::Updated { old, new } => ("update", Some(old), new),
             store::Event::Removed(old) => ("remove", None, old),
         };
         let (kind, id, name) = subject(new)?;
         let mut attributes = Labels::from([("name".to_owned(), name)]);
-        for (key, value) in facts(new) {
+        for (key, value) in facts(new)
+            .into_iter()
+            .filter(|(_, value)| !value.is_empty())
+        {
             let before = old.map(facts).and_then(|mut facts| facts.remove(key));
             if let Some(before) = before.filter(|before| *before != value) {
-                attributes.insert(format!("{key}.old"), before);
+                if !before.is_empty() {
+                    attributes.insert(format!("{key}.old"), before);
+                }
                 attributes.insert(format!("{key}.new"), value);
             }
         }
@@ -147,6 +210,24 @@ impl Event {
             swarm: true,
             at,
         })
+    }
+}
+
+/// Whether the allocator has only noted something that no client sees.
+fn is_bookkeeping(old: &Object, new: &Object) -> bool {
+    match (old, new) {
+        (Object::Network(old), Object::Network(new)) => {
+            let shown =
+                |network: &Network| network.allocation.map(|it| (it.vni, it.subnet, it.gateway));
+            old.spec == new.spec && shown(old) == shown(new)
+        }
+        (Object::Service(old), Object::Service(new)) => {
+            let is_empty = |it: &Endpoint| it.ports.is_empty() && it.virtual_ips.is_empty();
+            old.endpoint.is_none()
+                && new.endpoint.as_ref().is_some_and(is_empty)
+                && (&old.spec, &old.update_status) == (&new.spec, &new.update_status)
+        }
+        (_, _) => false,
     }
 }
 
@@ -217,8 +298,8 @@ pub struct EventFilters {
     filters: Filters,
     /// Only events from this time on. Zero means no limit.
     pub since: Timestamp,
-    /// Only events until this time. Zero means that the stream has no end.
-    pub until: Timestamp,
+    /// Only events until this time. `None` means that the stream has no end.
+    pub until: Option<Timestamp>,
 }
 
 /// Filters that name an object.
@@ -236,7 +317,7 @@ const OBJECTS: [&str; 9] = [
 
 impl EventFilters {
     /// The filters of a request, and the time that it asks for.
-    pub fn new(filters: Filters, since: Timestamp, until: Timestamp) -> Self {
+    pub fn new(filters: Filters, since: Timestamp, until: Option<Timestamp>) -> Self {
         Self {
             filters,
             since,
@@ -267,7 +348,7 @@ impl EventFilters {
         };
         let scope = if event.swarm { "swarm" } else { "local" };
         event.at >= self.since
-            && (self.until.is_zero() || event.at <= self.until)
+            && self.until.is_none_or(|until| event.at <= until)
             && (event.kind != "task" || self.wants_tasks())
             && self.filters.exact("type", &event.kind)
             && self.filters.exact("scope", scope)
@@ -285,8 +366,11 @@ impl Event {
     /// Whether a container was made of an image, given with or without its tag.
     fn image_is(&self, wanted: &str) -> bool {
         let image = self.attributes.get("image").map_or("", String::as_str);
-        let bare = image.split(['@', ':']).next().unwrap_or_default();
-        image == wanted || bare == wanted
+        let tagged = image.split('@').next().unwrap_or_default();
+        let tag = tagged
+            .rsplit_once(':')
+            .filter(|(_, tag)| !tag.contains('/'));
+        [image, tagged, tag.map_or(tagged, |(name, _)| name)].contains(&wanted)
     }
 }
 
@@ -315,7 +399,7 @@ mod tests {
         };
         let event = Event::of_cluster(&scaled, at).unwrap();
         assert_eq!(
-            json!(event.message()),
+            json!(event.message(V1_52)),
             json!({
                 "Type": "service",
                 "Action": "update",
@@ -355,7 +439,7 @@ mod tests {
         let task = Event::of_cluster(&task, Timestamp(5)).unwrap();
         let accepted = |text: &str| {
             let filters = Filters::parse(Some(text), filters::EVENTS).unwrap();
-            let filters = EventFilters::new(filters, Timestamp(1), Timestamp(9));
+            let filters = EventFilters::new(filters, Timestamp(1), Some(Timestamp(9)));
             [&died, &made, &task].map(|event| filters.accept(event))
         };
         for (text, expected) in [
@@ -375,7 +459,12 @@ mod tests {
         ] {
             assert_eq!(accepted(text), expected, "{text}");
         }
-        let late = EventFilters::new(Filters::default(), Timestamp(6), Timestamp(0));
+        let late = EventFilters::new(Filters::default(), Timestamp(6), None);
         assert!(!late.accept(&died));
+        let from = |version| json!(died.message(version)).get("from").cloned();
+        assert_eq!(
+            [from(crate::version::DEFAULT), from(V1_52)],
+            [Some(json!("web:1")), None]
+        );
     }
 }

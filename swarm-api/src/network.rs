@@ -13,7 +13,7 @@ use swarm_derive::docker;
 
 use crate::{
     Refusal,
-    container::Container,
+    container::{Container, endpoint_id},
     fields::{self, show},
     json::{self, rfc3339},
     node_network::LocalNetwork,
@@ -301,6 +301,10 @@ pub struct NetworkResource {
     #[omitempty]
     #[core(none)]
     pub services: BTreeMap<String, NetworkService>,
+    /// How many addresses are used. Only in an inspection, from version 1.52 on.
+    #[omitempty]
+    #[core(none)]
+    pub status: Option<serde_json::Value>,
 }
 
 /// The network that a configuration is copied from.
@@ -480,7 +484,7 @@ impl NetworkResource {
         let host = underlay(nodes, &task.node).unwrap_or_default();
         Some(NetworkTask {
             name: task.container_name(),
-            endpoint_id: String::new(),
+            endpoint_id: endpoint_id(&task.container_name(), &self.id),
             endpoint_ip,
             info: BTreeMap::from([(String::from("Host IP"), host)]),
         })
@@ -508,7 +512,7 @@ fn attached(network: &str, containers: &[Container]) -> BTreeMap<String, Network
             .find(|attachment| attachment.network_id == network)?;
         let entry = NetworkContainer {
             name: container.name.clone(),
-            endpoint_id: String::new(),
+            endpoint_id: endpoint_id(&container.name, network),
             mac_address: attachment.mac_address.clone(),
             ipv4_address: format!("{}/{}", attachment.address, attachment.prefix_len),
             ipv6_address: String::new(),
@@ -521,6 +525,8 @@ fn attached(network: &str, containers: &[Container]) -> BTreeMap<String, Network
         .filter_map(on_network)
         .collect()
 }
+
+mod status;
 
 #[cfg(test)]
 mod tests;

@@ -92,6 +92,7 @@ pub struct InterfaceStats {
 pub struct Stats {
     id: String,
     name: String,
+    os_type: &'static str,
     read: String,
     preread: String,
     cpu_stats: CpuStats,
@@ -117,6 +118,7 @@ impl Stats {
         Self {
             id: container.id.clone(),
             name: format!("/{}", container.name),
+            os_type: "linux",
             read: rfc3339(read),
             preread: rfc3339(preread),
             cpu_stats: usage.cpu,

@@ -2,14 +2,16 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use serde_json::Value;
+use serde_json::{Value, json};
 use swarm_core::time::Timestamp;
 use swarm_derive::docker;
 
 use crate::{
+    Refusal,
     container::Container,
     container_view::ContainerSummary,
     image::{Image, ImageSummary},
+    version::{ApiVersion, V1_52},
     volume::{self, NodeVolume, UsageData, Volume},
 };
 
@@ -66,6 +68,18 @@ fn bytes(size: Option<&u64>) -> i64 {
     size.map_or(0, |size| i64::try_from(*size).unwrap_or(0))
 }
 
+/// Counts objects, each given as whether it is in use and its size.
+fn sums(objects: impl Iterator<Item = (bool, i64)>) -> Value {
+    let (active, idle): (Vec<_>, Vec<_>) = objects.partition(|(in_use, _)| *in_use);
+    let size = |some: &[(bool, i64)]| some.iter().map(|(_, size)| size).sum::<i64>();
+    json!({
+        "ActiveCount": active.len(),
+        "TotalCount": active.len() + idle.len(),
+        "Reclaimable": size(&idle),
+        "TotalSize": size(&active) + size(&idle),
+    })
+}
+
 impl ContainerSummary {
     /// Makes the list entry of a container with what it uses of the disk.
     pub fn measured(
@@ -117,6 +131,74 @@ impl DiskUsage {
             volumes: volumes.iter().map(volume).collect(),
             build_cache: Vec::new(),
         }
+    }
+
+    /// The reply about some kinds of objects, or about all if none is named. From version 1.52 on
+    /// it has sums, and with `verbose` the lists are inside them.
+    pub fn reply(
+        &self,
+        kinds: &[&str],
+        version: ApiVersion,
+        verbose: bool,
+    ) -> Result<Value, Refusal> {
+        let image = |it: &ImageSummary| {
+            let size = bytes(Some(&it.size));
+            (it.containers > 0, size - it.shared_size.clamp(0, size))
+        };
+        let container = |it: &ContainerSummary| (it.state == "running", it.size_rw);
+        let volume = |it: &Volume| {
+            it.usage_data
+                .map_or((false, 0), |data| (data.ref_count > 0, data.size.max(0)))
+        };
+        let mut images = sums(self.images.iter().map(image));
+        images["TotalSize"] = json!(self.layers_size);
+        let rows = [
+            ("image", "Images", "ImageUsage", images),
+            (
+                "container",
+                "Containers",
+                "ContainerUsage",
+                sums(self.containers.iter().map(container)),
+            ),
+            (
+                "volume",
+                "Volumes",
+                "VolumeUsage",
+                sums(self.volumes.iter().map(volume)),
+            ),
+            (
+                "build-cache",
+                "BuildCache",
+                "BuildCacheUsage",
+                sums(std::iter::empty()),
+            ),
+        ];
+        if let Some(kind) = kinds
+            .iter()
+            .find(|kind| rows.iter().all(|row| row.0 != **kind))
+        {
+            return Err(Refusal::invalid(format!("unknown object type: {kind}")));
+        }
+        let (mut legacy, mut reply) = (json!(self), json!({}));
+        let is_nested = verbose && version >= V1_52;
+        if !is_nested {
+            reply["LayersSize"] = legacy["LayersSize"].take();
+        }
+        for (kind, list, usage, mut sums) in rows {
+            if !kinds.is_empty() && !kinds.contains(&kind) {
+                continue;
+            }
+            let place = if is_nested {
+                &mut sums["Items"]
+            } else {
+                &mut reply[list]
+            };
+            *place = legacy[list].take();
+            if version >= V1_52 {
+                reply[usage] = sums;
+            }
+        }
+        Ok(reply)
     }
 }
 
@@ -172,5 +254,21 @@ mod tests {
         let data = |volume: &Volume| volume.usage_data.map(|data| (data.ref_count, data.size));
         assert_eq!(data(&usage.volumes[0]), Some((1, 8)));
         assert_eq!(data(&usage.volumes[1]), Some((0, -1)));
+
+        let fields = |kinds: &[&str], version, verbose| {
+            let reply = usage.reply(kinds, version, verbose).unwrap();
+            let names = reply.as_object().unwrap().keys();
+            names.cloned().collect::<Vec<_>>().join(" ")
+        };
+        let legacy = "LayersSize Images Containers Volumes BuildCache";
+        assert_eq!(fields(&[], crate::version::DEFAULT, true), legacy);
+        assert_eq!(
+            fields(&["volume"], V1_52, false),
+            "LayersSize Volumes VolumeUsage"
+        );
+        assert_eq!(fields(&["volume"], V1_52, true), "VolumeUsage");
+        let sums = json!({"ActiveCount": 1, "TotalCount": 2, "Reclaimable": 0, "TotalSize": 8, "Items": usage.volumes});
+        assert_eq!(usage.reply(&[], V1_52, true).unwrap()["VolumeUsage"], sums);
+        usage.reply(&["other"], V1_52, true).unwrap_err();
     }
 }

@@ -11,8 +11,16 @@ pub struct ApiVersion {
     pub minor: u16,
 }
 
-/// The highest supported version, that of Docker 28.3 to 28.5. Clients use the lower one of this and their own.
-pub const CURRENT: ApiVersion = ApiVersion {
+/// The highest supported version, that of Docker 29.0. Clients use the lower one of this and their own.
+pub const CURRENT: ApiVersion = V1_52;
+/// The version that changed the replies about events, containers, networks and disk usage.
+pub const V1_52: ApiVersion = ApiVersion {
+    major: 1,
+    minor: 52,
+};
+/// The version of paths that name none, and of our command line: their users rely on fields that
+/// 1.52 has removed.
+pub const DEFAULT: ApiVersion = ApiVersion {
     major: 1,
     minor: 51,
 };
@@ -39,17 +47,17 @@ pub enum BadVersion {
     TooOld(String),
 }
 
-/// Splits a path into its version and the rest. Without a version, the highest supported one is used.
+/// Splits a path into its version and the rest. Without a version, [`DEFAULT`] is used.
 pub fn split_path(path: &str) -> Result<(ApiVersion, &str), BadVersion> {
     let Some((text, rest)) = path
         .strip_prefix("/v")
         .and_then(|tail| tail.find('/').map(|end| tail.split_at(end)))
     else {
-        return Ok((CURRENT, path));
+        return Ok((DEFAULT, path));
     };
     let Some(version) = parse(text) else {
         // `/volumes/x` is a path, not a version.
-        return Ok((CURRENT, path));
+        return Ok((DEFAULT, path));
     };
     if version > CURRENT {
         return Err(BadVersion::TooNew(text.to_owned()));
@@ -77,15 +85,15 @@ mod tests {
     fn paths_may_begin_with_a_version() {
         let minor = |minor| ApiVersion { major: 1, minor };
         for (path, version, rest) in [
-            ("/_ping", CURRENT, "/_ping"),
+            ("/_ping", DEFAULT, "/_ping"),
             ("/v1.50/info", minor(50), "/info"),
             (
                 "/v1.24/services/v1.2/logs",
                 minor(24),
                 "/services/v1.2/logs",
             ),
-            ("/volumes/x", CURRENT, "/volumes/x"),
-            ("/version", CURRENT, "/version"),
+            ("/volumes/x", DEFAULT, "/volumes/x"),
+            ("/version", DEFAULT, "/version"),
         ] {
             assert_eq!(split_path(path), Ok((version, rest)), "{path}");
         }
@@ -95,7 +103,7 @@ mod tests {
     fn unsupported_versions_have_dockers_messages() {
         assert_eq!(
             split_path("/v1.99/info").unwrap_err().to_string(),
-            "client version 1.99 is too new. Maximum supported API version is 1.51"
+            "client version 1.99 is too new. Maximum supported API version is 1.52"
         );
         assert_eq!(
             split_path("/v1.10/info").unwrap_err().to_string(),

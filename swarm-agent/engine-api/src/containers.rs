@@ -1,6 +1,7 @@
 //! `/containers`: the containers of this node. All of them belong to tasks.
 
 use axum::{
+    Extension,
     extract::{Path, State},
     http::StatusCode,
 };
@@ -11,6 +12,7 @@ use swarm_api::{
     filters::{self, ContainerFilters, Filters},
     logs::{LogOptions, flag},
     usage::ContainersPruned,
+    version::{ApiVersion, V1_52},
 };
 
 use crate::{
@@ -21,7 +23,11 @@ use crate::{
     request::{Answer, Query, done, now, ok},
 };
 
-pub(crate) async fn list(State(api): State<Api>, query: Query) -> Answer {
+pub(crate) async fn list(
+    State(api): State<Api>,
+    Extension(version): Extension<ApiVersion>,
+    query: Query,
+) -> Answer {
     let text = query.get("filters").map(String::as_str);
     let filters = Filters::parse(text, filters::CONTAINERS)?;
     let limit = match query.get("limit").map_or("", String::as_str) {
@@ -39,18 +45,22 @@ pub(crate) async fn list(State(api): State<Api>, query: Query) -> Answer {
     let wanted = containers
         .iter()
         .filter(|container| filters.matches(container, all));
-    let mut listed: Vec<ContainerSummary> = if flag(&query, "size") {
-        let (images, sizes) = (api.host.images().await?, api.host.disk_usage().await?);
-        wanted
-            .map(|container| ContainerSummary::measured(container, &images, &sizes, now))
-            .collect()
+    let measured = if flag(&query, "size") {
+        Some((api.host.images().await?, api.host.disk_usage().await?))
     } else {
-        wanted
-            .map(|container| ContainerSummary::from_container(container, now))
-            .collect()
+        None
     };
-    listed.truncate(limit.unwrap_or(usize::MAX));
-    ok(&listed)
+    let listed = wanted.take(limit.unwrap_or(usize::MAX)).map(|container| {
+        let mut entry = match &measured {
+            Some((images, sizes)) => ContainerSummary::measured(container, images, sizes, now),
+            None => ContainerSummary::from_container(container, now),
+        };
+        if version >= V1_52 {
+            entry.add_health(container);
+        }
+        entry
+    });
+    ok(&listed.collect::<Vec<_>>())
 }
 
 /// The container that a path names.
@@ -61,11 +71,12 @@ pub(crate) async fn find(api: &Api, reference: &str) -> Result<Container, ApiErr
 
 pub(crate) async fn inspect(
     State(api): State<Api>,
+    Extension(version): Extension<ApiVersion>,
     Path(id): Path<String>,
     query: Query,
 ) -> Answer {
     let container = find(&api, &id).await?;
-    let mut shown = container_view::inspect(&container);
+    let mut shown = container_view::inspect(&container, version);
     if flag(&query, "size") {
         let (images, sizes) = (api.host.images().await?, api.host.disk_usage().await?);
         let measured = ContainerSummary::measured(&container, &images, &sizes, now());

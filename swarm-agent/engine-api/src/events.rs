@@ -6,7 +6,13 @@ use std::{
     time::Duration,
 };
 
-use axum::extract::State;
+use axum::{
+    Extension,
+    body::Body,
+    extract::State,
+    http::{HeaderMap, header},
+    response::IntoResponse as _,
+};
 use futures::{
     StreamExt as _,
     stream::{self, BoxStream},
@@ -16,14 +22,14 @@ use swarm_api::{
     events::{Event, EventFilters},
     filters,
     json::parse_moment,
+    version::{ApiVersion, V1_52},
 };
-use swarm_core::time::Timestamp;
 use tokio::sync::{Notify, broadcast};
 use tokio_stream::wrappers::BroadcastStream;
 
 use crate::{
     Api, gate,
-    images::{json_lines, parse},
+    images::parse,
     references::manager,
     request::{Answer, Query, now},
 };
@@ -83,32 +89,69 @@ impl Events {
     }
 }
 
-pub(crate) async fn events(State(api): State<Api>, query: Query) -> Answer {
+pub(crate) async fn events(
+    State(api): State<Api>,
+    Extension(version): Extension<ApiVersion>,
+    headers: HeaderMap,
+    query: Query,
+) -> Answer {
+    let given = |name: &str| query.get(name).filter(|text| !text.is_empty());
     let moment = |name: &'static str| {
-        let text = query.get(name).map_or("", String::as_str);
-        parse_moment(text).ok_or_else(|| Refusal::invalid_value(name, text))
+        let read =
+            |text: &String| parse_moment(text).ok_or_else(|| Refusal::invalid_value(name, text));
+        given(name).map(read).transpose()
     };
     let (since, until) = (moment("since")?, moment("until")?);
-    let wanted = EventFilters::new(parse(&query, filters::EVENTS)?, since, until);
-    let goes_on = until.is_zero() || until > now();
+    if until.is_some() && until < since {
+        let (since, until) = (&query["since"], &query["until"]);
+        let text = format!("`since` time ({since}) cannot be after `until` time ({until})");
+        return Err(Refusal::invalid(text).into());
+    }
+    let filters = parse(&query, filters::EVENTS)?;
+    let wanted = EventFilters::new(filters, since.unwrap_or_default(), until);
+    let left = until.map(|until| until.since(now()));
+    let goes_on = left != Some(Duration::ZERO);
     let tasks = if goes_on && wanted.wants_tasks() {
         manager(&api).await?;
         api.control.events(true).await?
     } else {
         stream::empty().boxed()
     };
-    let all = stream::select(api.events.listen(!since.is_zero(), goes_on), tasks)
+    let own = api.events.listen(since.or(until).is_some(), goes_on);
+    let (content_type, separator) = format(&headers, version);
+    let lines = stream::select(own, tasks)
         .filter(move |event| std::future::ready(wanted.accept(event)))
-        .map(|event| serde_json::to_value(event.message()).unwrap_or_default());
-    Ok(json_lines(all.take_until(end(until))))
+        .map(move |event| {
+            serde_json::to_string(&event.message(version))
+                .map(|json| format!("{separator}{json}\n"))
+        });
+    let body = Body::from_stream(lines.take_until(end(left.filter(|_| goes_on))));
+    Ok(([(header::CONTENT_TYPE, content_type)], body).into_response())
+}
+
+/// The media type that the client accepts, and what comes before each event in it (RFC 7464).
+fn format(headers: &HeaderMap, version: ApiVersion) -> (&'static str, &'static str) {
+    const FORMATS: [(&str, &str); 3] = [
+        ("application/x-ndjson", ""),
+        ("application/jsonl", ""),
+        ("application/json-seq", "\x1e"),
+    ];
+    if version < V1_52 {
+        return ("application/json", "");
+    }
+    let accepted = headers.get_all(header::ACCEPT).iter();
+    let mut accepted =
+        accepted.flat_map(|value| value.to_str().unwrap_or_default().split([',', ';']));
+    let known =
+        accepted.find_map(|name| FORMATS.into_iter().find(|format| format.0 == name.trim()));
+    known.unwrap_or(FORMATS[0])
 }
 
 /// Returns when the time that the client asked for is over.
-async fn end(until: Timestamp) {
-    match until.since(now()) {
-        // The streams themselves end after the past.
-        left if left.is_zero() => std::future::pending().await,
-        left => tokio::time::sleep(left).await,
+async fn end(left: Option<Duration>) {
+    match left {
+        Some(left) => tokio::time::sleep(left).await,
+        None => std::future::pending().await,
     }
 }
 

@@ -18,6 +18,7 @@ use hyper::upgrade::{OnUpgrade, Upgraded};
 use hyper_util::rt::TokioIo;
 use swarm_api::{
     Refusal,
+    events::Event,
     exec::{self, ExecCreate, ExecCreated, ExecStart, ExecState},
     json,
     logs::{self, LogSource},
@@ -30,7 +31,7 @@ use tokio::{
 use crate::{
     Api, ExecSession, HostError,
     containers::find,
-    request::{Answer, Query, created, done, json_request, ok, random_hex},
+    request::{Answer, Query, created, done, json_request, now, ok, random_hex},
 };
 
 /// Commands that are remembered. Beyond them, the oldest one that does not run is forgotten.
@@ -43,10 +44,32 @@ const INPUT_BYTES: usize = 32 * 1024;
 struct Command {
     id: String,
     container: String,
+    /// What all events of this command have in common.
+    event: Event,
     request: ExecCreate,
     state: ExecState,
     /// Sets the size of its terminal while it runs.
     resize: Option<mpsc::Sender<[u16; 2]>>,
+}
+
+impl Command {
+    fn event(&self, action: String) -> Event {
+        Event {
+            action,
+            at: now(),
+            ..self.event.clone()
+        }
+    }
+
+    /// An event whose action ends with the command line.
+    fn event_with_words(&self, action: &str) -> Event {
+        let (program, arguments) = self.request.cmd.split_at(1);
+        self.event(format!(
+            "{action}: {} {}",
+            program.concat(),
+            arguments.join(" ")
+        ))
+    }
 }
 
 /// The commands of this node. Cheap to clone.
@@ -103,13 +126,16 @@ pub(crate) async fn create(
         return Err(Refusal::invalid("No exec command specified").into());
     }
     let id = random_hex()?;
-    api.commands.add(Command {
+    let command = Command {
         id: id.clone(),
+        event: Event::of_container(&container, "", None, now()).with("execID", &id),
         container: container.id,
         request,
         state: ExecState::Created,
         resize: None,
-    });
+    };
+    api.events.tell(command.event_with_words("exec_create"));
+    api.commands.add(command);
     created(&ExecCreated { id })
 }
 
@@ -200,6 +226,9 @@ impl Run {
             request,
             ..
         } = &self.command;
+        self.api
+            .events
+            .tell(self.command.event_with_words("exec_start"));
         let begun = self.api.host.exec(container, request.clone()).await;
         match &begun {
             Ok(session) => {
@@ -217,8 +246,7 @@ impl Run {
                 } else {
                     126
                 };
-                let state = ExecState::Ended(Some(code));
-                self.api.commands.note(id, state, None);
+                self.note_end(Some(code));
             }
         }
         begun
@@ -226,8 +254,17 @@ impl Run {
 
     /// Waits for the end of the command and notes its exit code.
     async fn end(&self, exit: BoxFuture<'static, Option<i64>>) {
-        let state = ExecState::Ended(exit.await);
-        self.api.commands.note(&self.command.id, state, None);
+        self.note_end(exit.await);
+    }
+
+    fn note_end(&self, code: Option<i64>) {
+        self.api
+            .commands
+            .note(&self.command.id, ExecState::Ended(code), None);
+        let event = self.command.event("exec_die".to_owned());
+        self.api
+            .events
+            .tell(event.with("exitCode", code.unwrap_or(-1).to_string()));
     }
 
     /// The form in which the client expects output. Empty for a stream that it did not ask for.

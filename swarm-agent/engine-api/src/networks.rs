@@ -1,6 +1,7 @@
 //! `/networks`: the cluster's networks, followed by this node's own.
 
 use axum::{
+    Extension,
     extract::{Path, Request, State},
     http::StatusCode,
 };
@@ -12,6 +13,7 @@ use swarm_api::{
     network::{self, NetworkCreate, NetworkCreated, NetworkResource},
     node_network,
     usage::NetworksPruned,
+    version::{ApiVersion, V1_52},
 };
 use swarm_core::{
     control::{Code, find_network_among},
@@ -138,6 +140,7 @@ async fn used_networks(api: &Api) -> Result<Vec<String>, ApiError> {
 
 pub(crate) async fn inspect(
     State(api): State<Api>,
+    Extension(version): Extension<ApiVersion>,
     Path(id): Path<String>,
     query: Query,
 ) -> Answer {
@@ -147,7 +150,9 @@ pub(crate) async fn inspect(
     if scope != "local" {
         match gate::check_manager(&api.host.membership().await) {
             Ok(()) => match api.control.network(&id).await {
-                Ok(network) => return inspect_swarm(&api, &network, &containers, verbose).await,
+                Ok(network) => {
+                    return inspect_swarm(&api, &network, &containers, verbose, version).await;
+                }
                 Err(error) if error.code == Code::NotFound => {}
                 Err(error) => return Err(error.into()),
             },
@@ -175,18 +180,23 @@ async fn inspect_swarm(
     network: &Network,
     containers: &[Container],
     verbose: bool,
+    version: ApiVersion,
 ) -> Answer {
     let mut entry = NetworkResource::from_core(network, containers);
     let is_here = network.spec.ingress || entry.containers.is_some();
-    if is_here || verbose {
+    let has_status = version >= V1_52;
+    if is_here || verbose || has_status {
         let tasks = api.control.tasks(TaskScope::All).await?;
         let nodes = api.control.nodes().await?;
         if is_here {
             entry.add_peers(&tasks, &nodes);
         }
+        let services = api.control.services().await?;
         if verbose {
-            let services = api.control.services().await?;
             entry.describe_use(&services, &tasks, &nodes);
+        }
+        if has_status {
+            entry.add_status(network, &services, &tasks, &nodes);
         }
     }
     ok(&entry)

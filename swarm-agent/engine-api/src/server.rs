@@ -145,11 +145,12 @@ async fn negotiate(mut request: Request) -> Request {
         Err(bad_version) => {
             request.extensions_mut().insert(bad_version);
         }
-        Ok((_, path)) => {
+        Ok((version, path)) => {
             let target = match request.uri().query() {
                 None => path.to_owned(),
                 Some(query) => format!("{path}?{query}"),
             };
+            request.extensions_mut().insert(version);
             let mut parts = request.uri().clone().into_parts();
             // A path from a valid URI stays valid without its first segment.
             if let Ok(target) = PathAndQuery::try_from(target) {

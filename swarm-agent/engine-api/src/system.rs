@@ -1,6 +1,7 @@
 //! `/_ping`, `/version`, `/info`, `/events`.
 
 use axum::{
+    Extension,
     extract::State,
     http::{HeaderName, StatusCode, header},
     response::{IntoResponse, Response},
@@ -8,15 +9,17 @@ use axum::{
 use swarm_api::{
     Refusal,
     info::{self, ClusterFacts, Membership, SwarmInfo},
+    logs::flag,
     swarm::ClusterInfo,
     system::{Info, VersionInfo},
     usage::{BuildPruned, DiskUsage},
+    version::ApiVersion,
 };
 use swarm_core::control::ControlError;
 
 use crate::{
     Api, HostError, gate,
-    request::{Answer, now, ok},
+    request::{Answer, Query, now, ok},
 };
 
 /// The headers of a ping, in addition to those of every response.
@@ -85,13 +88,20 @@ async fn cluster_facts(api: &Api) -> Result<ClusterFacts, ControlError> {
 }
 
 /// What images, containers and volumes use of the disk.
-pub(crate) async fn disk_usage(State(api): State<Api>) -> Answer {
+pub(crate) async fn disk_usage(
+    State(api): State<Api>,
+    Extension(version): Extension<ApiVersion>,
+    query: Query,
+    repeated: axum::extract::Query<Vec<(String, String)>>,
+) -> Answer {
+    let kinds = repeated.iter().filter(|(name, _)| name == "type");
+    let kinds: Vec<&str> = kinds.map(|(_, kind)| kind.as_str()).collect();
     let images = api.host.images().await?;
     let containers = api.host.containers().await?;
     let volumes = api.host.volumes().await?;
     let sizes = api.host.disk_usage().await?;
     let usage = DiskUsage::new(&images, &containers, &volumes, &sizes, now());
-    ok(&usage)
+    ok(&usage.reply(&kinds, version, flag(&query, "verbose"))?)
 }
 
 /// The agent builds no images, so there is never anything to remove. `docker system prune` fails without this answer.

@@ -54,9 +54,12 @@ pub(crate) async fn create(State(api): State<Api>, request: Request) -> Answer {
         request.name = random_hex()?;
         request.labels.insert(ANONYMOUS.to_owned(), String::new());
     }
+    let is_new = find(&api, &request.name).await?.is_none();
     let volume = api.host.create_volume(request).await?;
-    api.events
-        .tell(Event::of_host("volume", "create", &volume.name, now()));
+    if is_new {
+        api.events
+            .tell(Event::of_volume("create", &volume.name, now()));
+    }
     created(&Volume::from_volume(&volume))
 }
 
@@ -76,7 +79,7 @@ pub(crate) async fn remove(
 async fn remove_volume(api: &Api, volume: &NodeVolume) -> Result<(), HostError> {
     api.host.remove_volume(&volume.name).await?;
     api.events
-        .tell(Event::of_host("volume", "destroy", &volume.name, now()));
+        .tell(Event::of_volume("destroy", &volume.name, now()));
     Ok(())
 }
 

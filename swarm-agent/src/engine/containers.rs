@@ -1,12 +1,12 @@
 //! The executor's containers as the Engine API shows them.
 
-use std::{collections::BTreeMap, fs, net::Ipv4Addr};
+use std::{collections::BTreeMap, fs, net::Ipv4Addr, path::PathBuf};
 
 use serde_json::Value;
 use swarm_agent_executor::{self as executor, Limit, Status};
 use swarm_agent_net::Mac;
 use swarm_api::{
-    container::{Container, ContainerMount, ContainerNetwork, ContainerState},
+    container::{Container, ContainerMount, ContainerNetwork, ContainerPaths, ContainerState},
     image::Image,
     info::{HostFacts, MissingLimits},
     json::parse_rfc3339,
@@ -50,7 +50,9 @@ pub(super) fn container(
     networks: &BTreeMap<String, Network>,
 ) -> Container {
     let (state, error) = state(&found.status);
-    let spec = found.spec;
+    let mut spec = found.spec;
+    found.effective.apply(&mut spec);
+    spec.sysctls.extend(found.netns_sysctls);
     let host_ports = host_ports(task, &state);
     Container {
         id: found.id.to_string(),
@@ -81,7 +83,22 @@ pub(super) fn container(
         apparmor_profile: found.isolation.apparmor_profile,
         cgroup_namespace: found.isolation.cgroup_namespace,
         log_driver: found.log_driver.unwrap_or_default(),
+        entrypoint_words: found.effective.entrypoint_words,
+        exposed_ports: found.effective.exposed_ports,
+        image_volumes: found.effective.volumes,
+        oom_killed: matches!(&found.status, Status::Exited { exit, .. } if exit.oom_killed),
+        paths: paths(found.name_files, found.netns),
         spec,
+    }
+}
+
+fn paths(name_files: [PathBuf; 3], netns: Option<PathBuf>) -> ContainerPaths {
+    let text = |path: PathBuf| path.display().to_string();
+    ContainerPaths {
+        name_files: name_files.map(text),
+        netns: netns.map(text).unwrap_or_default(),
+        masked: &executor::MASKED_PATHS,
+        read_only: &executor::READONLY_PATHS,
     }
 }
 
@@ -200,6 +217,7 @@ fn mount(mount: &Mount) -> ContainerMount {
             "volume".clone_into(&mut shown.kind);
             shown.name.clone_from(&volume.source);
             "local".clone_into(&mut shown.driver);
+            "z".clone_into(&mut shown.mode);
         }
         MountKind::Tmpfs(_) => "tmpfs".clone_into(&mut shown.kind),
     }

@@ -41,7 +41,7 @@ use tokio::sync::mpsc;
 
 use super::{
     containers::{container, on_bridge},
-    exec, files, manager_error, measures, store, usage,
+    events, exec, files, manager_error, measures, store, usage,
 };
 use crate::{
     membership::{Member, failed},
@@ -49,6 +49,7 @@ use crate::{
 };
 
 /// This host.
+#[derive(Clone)]
 pub(crate) struct LocalHost {
     member: Arc<Member>,
 }
@@ -58,7 +59,7 @@ impl LocalHost {
         Self { member }
     }
 
-    fn executor(&self) -> &dyn executor::Executor {
+    pub(super) fn executor(&self) -> &dyn executor::Executor {
         self.member.parts().executor.as_ref()
     }
 
@@ -71,6 +72,25 @@ impl LocalHost {
             | executor::Status::Exited { .. }
             | executor::Status::Lost { .. } => Ok(None),
         }
+    }
+
+    /// The identifier of one of the node's own networks.
+    pub(super) fn network_id(&self, name: &str) -> String {
+        self.member.parts().facts.network_id(name)
+    }
+
+    /// Containers with what their tasks say about them.
+    pub(super) fn describe(&self, all: Vec<executor::Container>) -> Vec<Container> {
+        let (tasks, networks) = self.assigned();
+        let bridge = self.network_id("bridge");
+        let describe = |found: executor::Container| {
+            let label = found.spec.labels.get(crate::worker::spec::TASK_LABEL);
+            let task = label.and_then(|id| tasks.get(id));
+            let mut shown = container(found, task, &networks);
+            shown.networks.extend(on_bridge(&shown, bridge.clone()));
+            shown
+        };
+        all.into_iter().map(describe).collect()
     }
 
     /// Says where the volumes of containers are on this host.
@@ -223,18 +243,7 @@ impl Host for LocalHost {
             .list()
             .await
             .map_err(|error| failed("listing containers", &error))?;
-        let (tasks, networks) = self.assigned();
-        let bridge = self.member.parts().facts.network_id("bridge");
-        let mut all: Vec<Container> = found
-            .into_iter()
-            .map(|found| {
-                let label = found.spec.labels.get(crate::worker::spec::TASK_LABEL);
-                let task = label.and_then(|id| tasks.get(id)).cloned();
-                let mut shown = container(found, task.as_ref(), &networks);
-                shown.networks.extend(on_bridge(&shown, bridge.clone()));
-                shown
-            })
-            .collect();
+        let mut all = self.describe(found);
         all.sort_by_key(|container| std::cmp::Reverse(container.created_at));
         self.find_volumes(&mut all).await?;
         Ok(all)
@@ -339,7 +348,7 @@ impl Host for LocalHost {
     }
 
     fn events(&self) -> BoxStream<'static, Event> {
-        exec::events(Arc::clone(&self.member.parts().executor))
+        events::events(self.clone())
     }
 
     async fn images(&self) -> Result<Vec<Image>, HostError> {

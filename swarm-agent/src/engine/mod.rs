@@ -2,6 +2,7 @@
 
 mod cluster;
 mod containers;
+mod events;
 mod exec;
 mod files;
 mod host;

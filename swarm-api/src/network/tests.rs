@@ -114,3 +114,31 @@ fn other_drivers_are_refused_as_unsupported_or_as_missing_plugins() {
         );
     }
 }
+
+#[test]
+fn the_status_counts_used_and_available_addresses() {
+    let subnet = parse_subnet("10.8.0.0/24").unwrap();
+    let network = model::Network {
+        allocation: Some(model::NetworkAllocation {
+            vni: 4097,
+            subnet,
+            gateway: subnet.host(1),
+            next_host: 2,
+        }),
+        ..model::Network::default()
+    };
+    let task = model::Task {
+        attachments: vec![model::Attachment {
+            address: subnet.host(2),
+            ..model::Attachment::default()
+        }],
+        ..model::Task::default()
+    };
+    let mut shown = NetworkResource::from_core(&network, &[]);
+    shown.add_status(&network, &[], &[task], &[]);
+    let expected = serde_json::json!({"IPsInUse": 4, "DynamicIPsAvailable": 252});
+    assert_eq!(
+        shown.status.unwrap()["IPAM"]["Subnets"]["10.8.0.0/24"],
+        expected
+    );
+}

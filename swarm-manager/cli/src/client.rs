@@ -90,7 +90,7 @@ impl Client {
             .get("Api-Version")
             .and_then(|value| value.to_str().ok());
         let theirs = header.and_then(version::parse).unwrap_or(UNTOLD);
-        Ok(*self.version.get_or_init(|| theirs.min(version::CURRENT)))
+        Ok(*self.version.get_or_init(|| theirs.min(version::DEFAULT)))
     }
 
     /// GET of an object or a list.

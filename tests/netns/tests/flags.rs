@@ -275,3 +275,19 @@ fn stacks_pin_images_and_send_credentials(swarm: &Swarm, image: &str) {
     let pinned = ours(host, stored);
     assert!(pinned.starts_with(&format!("{image}@sha256:")), "{pinned}");
 }
+
+#[test]
+fn service_ps_names_volume_options_without_effect() {
+    let swarm = Swarm::up(1).unwrap();
+    let (host, tmpfs) = (
+        swarm.manager(),
+        "volume-opt=type=tmpfs,volume-opt=device=tmpfs",
+    );
+    ours(host, "volume create data");
+    let directory = ours(host, "volume inspect --format {{.Mountpoint}} data");
+    fs::write(Path::new(directory.trim()).join("file"), "").unwrap();
+    let mount = format!("source=data,target=/data,{tmpfs}");
+    swarm.create("web", 1, &["--mount", &mount]).unwrap();
+    let text = "volume data keeps its old options: the new options would hide its data";
+    until_shown(text, || host.swarm(&["service", "ps", "--no-trunc", "web"]));
+}

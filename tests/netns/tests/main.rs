@@ -14,6 +14,7 @@ mod backup;
 mod certificates;
 mod commands;
 mod crowds;
+mod dockerd;
 mod encryption;
 mod flags;
 mod host;

@@ -22,7 +22,7 @@ async fn pings_negotiate_version_and_role() {
         let head = engine.send(Method::HEAD, "/_ping", None, &[]).await;
         for ping in [&get, &head] {
             for (name, value) in [
-                ("api-version", "1.51"),
+                ("api-version", "1.52"),
                 ("ostype", "linux"),
                 ("docker-experimental", "false"),
                 ("swarm", role),
@@ -57,7 +57,7 @@ async fn paths_and_versions_that_do_not_exist() {
         engine.get("/v1.99/info").await.refusal(),
         refused(
             400,
-            "client version 1.99 is too new. Maximum supported API version is 1.51"
+            "client version 1.99 is too new. Maximum supported API version is 1.52"
         )
     );
     let old = engine.get("/v1.10/info").await;
@@ -69,7 +69,7 @@ async fn paths_and_versions_that_do_not_exist() {
     for path in ["/nodes", "/v1.24/nodes", "/v1.51/nodes"] {
         assert_eq!(engine.get(path).await.status, 200, "{path}");
     }
-    assert_eq!(engine.get("/nodes").await.header("api-version"), "1.51");
+    assert_eq!(engine.get("/nodes").await.header("api-version"), "1.52");
 }
 
 async fn a_worker_shows_networks_that_reach_it() {
@@ -457,7 +457,7 @@ async fn info_and_version() {
     let version = engine.get("/version").await.json();
     assert_eq!(
         (&version["ApiVersion"], &version["MinAPIVersion"]),
-        (&json!("1.51"), &json!("1.24"))
+        (&json!("1.52"), &json!("1.24"))
     );
     assert_eq!(version["Arch"], "amd64");
 }

@@ -236,7 +236,7 @@ async fn the_client_shows_nodes_info_and_version() {
     }
     let version = engine.prints("version").await;
     assert!(
-        version.contains("API version:      1.51 (minimum version 1.24)"),
+        version.contains("API version:      1.52 (minimum version 1.24)"),
         "{version}"
     );
 }

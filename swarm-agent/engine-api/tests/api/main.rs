@@ -14,3 +14,4 @@ mod metrics;
 mod objects;
 mod storage;
 mod support;
+mod versions;
