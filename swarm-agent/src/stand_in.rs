@@ -181,7 +181,14 @@ async fn answer(options: &Options) -> anyhow::Result<()> {
     dismiss(&socket).await?;
     swarm_disk::remove(&socket)?;
     let next_agent = UnixListener::bind(&socket)?;
-    let text = fs::read(names_file(&options.run_dir))?;
+    let file = names_file(&options.run_dir);
+    let text = match fs::read(&file) {
+        // The agent has ended before it had a task.
+        Err(error) if error.kind() == io::ErrorKind::NotFound => {
+            return Ok(swarm_disk::remove(&socket)?);
+        }
+        read => read.map_err(|error| anyhow::anyhow!("cannot read {}: {error}", file.display()))?,
+    };
     let answers: BTreeMap<String, Answers> = serde_json::from_slice(&text)?;
     let namespaces = NetnsDir::open(options.namespaces_dir())?;
     let resolvers = open_resolvers(&namespaces, answers).await;

@@ -45,3 +45,18 @@ fn a_terminal_shows_colours_unless_no_color_forbids_them() {
         assert_eq!(said.contains('\x1b'), coloured, "{said:?}");
     }
 }
+
+#[test]
+fn the_standby_resolver_of_an_agent_without_tasks_ends_silently() {
+    let directory = tempfile::tempdir().unwrap();
+    let mut standby = Command::new(env!("CARGO_BIN_EXE_swarm-agent"));
+    standby
+        .arg("--run-dir")
+        .arg(directory.path())
+        .arg("stand-in");
+    let ended = standby.output().unwrap();
+    assert!(
+        ended.status.success() && ended.stderr.is_empty(),
+        "{ended:?}"
+    );
+}
