@@ -11,7 +11,8 @@ pub struct ApiVersion {
     pub minor: u16,
 }
 
-/// The highest supported version, that of Docker 29.0. Clients use the lower one of this and their own.
+/// The highest supported version, that of Docker 29.0. Clients use the lower one of this and
+/// their own.
 pub const CURRENT: ApiVersion = V1_52;
 /// The version that changed the replies about events, containers, networks and disk usage.
 pub const V1_52: ApiVersion = ApiVersion {

@@ -341,3 +341,32 @@ impl fmt::Debug for ExecStream {
         f.debug_struct("ExecStream").finish_non_exhaustive()
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_image_fills_in_what_the_specification_leaves_out() {
+        let words = |text: &str| text.split(' ').map(str::to_owned).collect::<Vec<_>>();
+        let image = ImageDefaults {
+            entrypoint: words("tini --"),
+            env: words("A=image B=image"),
+            labels: [("l".to_owned(), "image".to_owned())].into(),
+            user: "image".to_owned(),
+            workdir: "/image".to_owned(),
+            ..ImageDefaults::default()
+        };
+        let mut spec = ContainerSpec {
+            env: words("B=own"),
+            user: "own".to_owned(),
+            ..ContainerSpec::default()
+        };
+        let effective = EffectiveConfig::new(&spec, &image);
+        effective.apply(&mut spec);
+        assert_eq!(effective.entrypoint_words, 2);
+        assert_eq!(spec.env, ["B=own", "A=image"]);
+        assert_eq!([spec.user, spec.dir], ["own", "/image"]);
+        assert_eq!(spec.labels, image.labels);
+    }
+}

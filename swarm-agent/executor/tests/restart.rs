@@ -190,6 +190,8 @@ async fn a_restart_of_containerd_is_survived() {
     let status = executor.inspect(&id).await.unwrap().status;
     assert!(matches!(status, Status::Running { pid: now, .. } if now == pid));
     executor.kill(&id, SIGTERM).await.unwrap();
+    let mut events =
+        events.filter(|event| std::future::ready(!matches!(event, Event::Signalled { .. })));
     let exited = within(events.next()).await.unwrap();
     assert!(
         matches!(&exited, Event::Exited { exit, .. } if exit.code == 3),

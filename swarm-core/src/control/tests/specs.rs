@@ -73,7 +73,7 @@ fn what_jobs_health_checks_and_log_drivers_cannot_do_is_refused() {
             retries,
             "ContainerSpec: Retries in HealthConfig cannot be negative",
         ),
-        (driver, "logger: no log driver named 'gelf' is registered"),
+        (driver, "the log driver 'gelf' is not supported"),
     ] {
         let refused = refusal(&mut cluster, spec);
         assert_eq!(refused, (Code::InvalidArgument, text.to_string()));
