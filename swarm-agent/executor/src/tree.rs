@@ -6,7 +6,7 @@ use std::io;
 use std::os::fd::AsRawFd;
 use std::path::{Path, PathBuf};
 
-use nix::fcntl::{OFlag, openat};
+use nix::fcntl::{OFlag, OpenHow, ResolveFlag, openat, openat2};
 use nix::sys::stat::Mode;
 
 use crate::state::random_hex;
@@ -24,18 +24,24 @@ pub(crate) fn remove(path: &Path) -> io::Result<()> {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
         opened => opened?,
     };
+    empty(&top)?;
+    fs::remove_dir(path)
+}
+
+/// Removes everything in a directory, as [`remove`] does.
+pub(crate) fn empty(top: &File) -> io::Result<()> {
     let mut removal = Removal {
-        top: descriptor_path(&top),
+        top: descriptor_path(top),
         prefix: random_hex().map_err(io::Error::other)?,
         moved: 0,
     };
-    removal.empty(&top, 0)?;
+    removal.empty(top, 0)?;
     let mut next = 0;
     while next < removal.moved {
-        removal.remove_folder(&top, removal.name(next).as_ref(), 0)?;
+        removal.remove_folder(top, removal.name(next).as_ref(), 0)?;
         next += 1;
     }
-    fs::remove_dir(path)
+    Ok(())
 }
 
 struct Removal {
@@ -95,6 +101,14 @@ pub(crate) fn size(path: &Path) -> u64 {
         }
     }
     bytes
+}
+
+/// Opens a folder below `root`. There may be no link on the way.
+pub(crate) fn subfolder(root: &File, path: &Path) -> io::Result<File> {
+    let how = OpenHow::new()
+        .flags(OFlag::O_RDONLY | OFlag::O_DIRECTORY | OFlag::O_CLOEXEC)
+        .resolve(ResolveFlag::RESOLVE_BENEATH | ResolveFlag::RESOLVE_NO_SYMLINKS);
+    Ok(File::from(openat2(root, path, how)?))
 }
 
 /// A path that leads to the open file itself, whatever happens to its name.

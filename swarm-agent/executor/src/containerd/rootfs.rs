@@ -4,10 +4,10 @@
 //! container itself would see it (a link to `/etc/shadow` leads to the image's own file, never to the host's), nothing
 //! but regular files is opened, and what is copied goes where no container can reach it yet.
 
-use std::fs::{self, File, OpenOptions, Permissions};
+use std::fs::{self, File, OpenOptions};
 use std::io::{self, Read};
 use std::os::fd::OwnedFd;
-use std::os::unix::fs::{MetadataExt, OpenOptionsExt, PermissionsExt, fchown, lchown, symlink};
+use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
 use containerd_client::types;
@@ -91,70 +91,11 @@ impl Root {
         }
     }
 
-    /// Copies what is in the folder `target` into the new, empty folder `destination`.
-    pub(crate) fn copy_folder(&self, target: &str, destination: &Path) -> io::Result<()> {
-        match self.find(target, OFlag::O_RDONLY | OFlag::O_DIRECTORY)? {
-            Some(source) => copy_tree(&File::from(source), &File::open(destination)?),
-            None => Ok(()),
-        }
+    /// Opens a directory; `None` if there is none at this path.
+    pub(crate) fn directory(&self, path: &str) -> io::Result<Option<File>> {
+        let found = self.find(path, OFlag::O_RDONLY | OFlag::O_DIRECTORY)?;
+        Ok(found.map(File::from))
     }
-}
-
-/// Folders, files and links with owner and mode. Devices, sockets and pipes stay behind. Every folder is opened without
-/// following links, and named by its descriptor from then on.
-fn copy_tree(source: &File, destination: &File) -> io::Result<()> {
-    let mut folders = vec![PathBuf::from(".")];
-    while let Some(folder) = folders.pop() {
-        let (from, to) = (
-            subfolder(source, &folder)?,
-            subfolder(destination, &folder)?,
-        );
-        for entry in fs::read_dir(descriptor_path(&from))? {
-            let entry = entry?;
-            let (name, kind) = (entry.file_name(), entry.file_type()?);
-            let (old, new) = (entry.path(), descriptor_path(&to).join(&name));
-            if kind.is_dir() {
-                fs::create_dir(&new)?;
-                folders.push(folder.join(name));
-            } else if kind.is_symlink() {
-                symlink(fs::read_link(&old)?, &new)?;
-                let metadata = fs::symlink_metadata(&old)?;
-                lchown(&new, Some(metadata.uid()), Some(metadata.gid()))?;
-            } else if kind.is_file() {
-                copy_file(&old, &new)?;
-            } else {
-                tracing::debug!(path = %folder.join(name).display(), ?kind, "not copied into the volume");
-            }
-        }
-        copy_attributes(&from, &to)?;
-    }
-    Ok(())
-}
-
-/// Opens a folder below `root`. There may be no link on the way.
-pub(crate) fn subfolder(root: &File, path: &Path) -> io::Result<File> {
-    let how = OpenHow::new()
-        .flags(OFlag::O_RDONLY | OFlag::O_DIRECTORY | OFlag::O_CLOEXEC)
-        .resolve(ResolveFlag::RESOLVE_BENEATH | ResolveFlag::RESOLVE_NO_SYMLINKS);
-    Ok(File::from(openat2(root, path, how)?))
-}
-
-fn copy_file(from: &Path, to: &Path) -> io::Result<()> {
-    let mut source = OpenOptions::new()
-        .read(true)
-        .custom_flags((OFlag::O_NOFOLLOW | OFlag::O_NONBLOCK).bits())
-        .open(from)?;
-    // Fails on anything that is there, a link included.
-    let mut copy = OpenOptions::new().write(true).create_new(true).open(to)?;
-    io::copy(&mut source, &mut copy)?;
-    copy_attributes(&source, &copy)
-}
-
-fn copy_attributes(from: &File, to: &File) -> io::Result<()> {
-    let metadata = from.metadata()?;
-    fchown(to, Some(metadata.uid()), Some(metadata.gid()))?;
-    // After the change of owner, which clears set-user-ID.
-    to.set_permissions(Permissions::from_mode(metadata.mode() & 0o7777))
 }
 
 /// A mounted root file system; gone when dropped.
@@ -218,6 +159,8 @@ fn split_options(options: &[String]) -> (MsFlags, String) {
 
 #[cfg(test)]
 mod tests {
+    use std::os::unix::fs::symlink;
+
     use nix::sys::stat::Mode;
     use nix::unistd::mkfifo;
 
@@ -268,44 +211,14 @@ mod tests {
     }
 
     #[test]
-    fn a_folder_is_copied_with_modes_and_links_as_they_are() {
+    fn directories_are_found_within_the_image() {
         let (directory, root) = root();
-        let (from, to) = (root.join("data"), directory.path().join("to"));
-        fs::create_dir_all(from.join("sub")).unwrap();
-        fs::write(from.join("sub/file"), "text").unwrap();
-        fs::set_permissions(from.join("sub/file"), Permissions::from_mode(0o640)).unwrap();
-        fs::set_permissions(from.join("sub"), Permissions::from_mode(0o1750)).unwrap();
-        symlink("/etc", from.join("link")).unwrap();
-        mkfifo(&from.join("pipe"), Mode::S_IRWXU).unwrap();
-        symlink("/data", root.join("alias")).unwrap();
-        fs::create_dir(&to).unwrap();
-        let image = Root::open(&root).unwrap();
-        image.copy_folder("/alias", &to).unwrap();
-        let mode = |path: &str| fs::metadata(to.join(path)).unwrap().mode() & 0o7777;
-        assert_eq!((mode("sub/file"), mode("sub")), (0o640, 0o1750));
-        assert_eq!(fs::read_to_string(to.join("sub/file")).unwrap(), "text");
-        assert_eq!(fs::read_link(to.join("link")).unwrap(), Path::new("/etc"));
-        assert!(!to.join("pipe").exists());
-        // Nothing there, no folder, and a way out: the volume stays empty.
-        let empty = directory.path().join("empty");
-        fs::create_dir(&empty).unwrap();
+        fs::write(root.join("file"), "").unwrap();
+        symlink("/etc", root.join("alias")).unwrap();
         symlink(directory.path(), root.join("out")).unwrap();
-        for target in ["/nosuch", "/data/sub/file", "/out"] {
-            image.copy_folder(target, &empty).unwrap();
-            assert_eq!(fs::read_dir(&empty).unwrap().count(), 0, "{target}");
-        }
-    }
-
-    #[test]
-    fn a_link_at_the_destination_is_not_written_through() {
-        let (directory, root) = root();
-        let secret = directory.path().join("secret");
-        let to = directory.path().join("to");
-        fs::create_dir(&to).unwrap();
-        fs::write(root.join("etc/passwd"), "of the image").unwrap();
-        symlink(&secret, to.join("passwd")).unwrap();
-        let copied = Root::open(&root).unwrap().copy_folder("/etc", &to);
-        assert_eq!(copied.unwrap_err().kind(), io::ErrorKind::AlreadyExists);
-        assert_eq!(fs::read_to_string(secret).unwrap(), "of the host");
+        let image = Root::open(&root).unwrap();
+        let found = ["/alias", "/nosuch", "/file", "/out"]
+            .map(|path| image.directory(path).unwrap().is_some());
+        assert_eq!(found, [true, false, false, false]);
     }
 }
