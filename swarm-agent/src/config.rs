@@ -9,7 +9,7 @@ use std::{
 
 use clap::{Args, Parser, Subcommand, value_parser};
 use sha2::{Digest as _, Sha256};
-use swarm_agent_datapath::IngressHook;
+use swarm_agent_datapath::{IngressHook, SnatRange};
 use swarm_agent_executor::{Registries, Server};
 use swarm_common::verdict::Program;
 use swarm_core::{model::Subnet, traffic};
@@ -295,6 +295,14 @@ pub(crate) struct Options {
         value_parser = traffic::source
     )]
     pub(crate) allow_published_from: Vec<Subnet>,
+    /// Source ports of the tasks' outbound connections, for a firewall that admits replies only to some [default: 61000-65535, then 10000-32767]
+    #[arg(
+        long,
+        global = true,
+        env = "SWARM_SNAT_PORT_RANGE",
+        value_name = "FIRST-LAST"
+    )]
+    pub(crate) snat_port_range: Option<SnatRange>,
     /// Forget a connection of a task or to a published port after so many hours without a packet
     #[arg(
         long,

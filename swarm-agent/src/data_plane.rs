@@ -329,7 +329,7 @@ impl Plane {
         let desired = self.desired().ok_or(DataPlaneError::NothingAssigned)?;
         let report = self.datapath.verify(&desired, true);
         let report = report.map_err(|error| kernel(&error))?;
-        self.repaired += report.differences.len();
+        self.repaired += report.foreign().count();
         Ok(report)
     }
 
@@ -367,13 +367,14 @@ impl Plane {
     }
 }
 
-/// Writes to the log which entries were not as planned, the first few by name.
+/// Writes to the log which entries were not as planned, the first few by name. Full maps have a
+/// warning of their own.
 fn report_repairs(report: &VerifyReport) {
     const NAMED: usize = 10;
-    for difference in report.differences.iter().take(NAMED) {
+    for difference in report.foreign().take(NAMED) {
         warn!("the data path's maps were changed by somebody else, repaired: {difference}");
     }
-    let others = report.differences.len().saturating_sub(NAMED);
+    let others = report.foreign().count().saturating_sub(NAMED);
     if others > 0 {
         warn!("{others} more entries of the data path's maps were repaired");
     }

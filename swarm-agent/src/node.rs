@@ -503,6 +503,8 @@ async fn open_data_plane(
         ingress_hook: parts.options.ingress_hook,
         nics: network.nics.clone(),
         idle_connections: parts.options.idle_connections(),
+        snat_ports: parts.options.snat_port_range.clone(),
+        reserved_ports: parts.options.run_dir.join("reserved-ports"),
     };
     let opened = tokio::task::spawn_blocking(|| DataPath::open(config)).await;
     let datapath = opened.map_err(io::Error::other)??;

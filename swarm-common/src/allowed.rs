@@ -1,9 +1,11 @@
 //! Who may reach a published port: the entries of the map `allowed`.
 //!
-//! The map finds the longest prefix that matches. A key begins with the port and the protocol, which always count, so that one map
-//! holds the lists of all ports. A port whose list is empty is reached by nobody.
+//! The map finds the longest prefix that matches. A key begins with the number of a list, which
+//! always counts, so that one map holds all lists. Ports with the same sources share a list, so a
+//! port range costs as much as one port. A port whose list is empty is reached by nobody.
 //!
-//! The entries of port 0 are the subnets of this node's tasks. A client outside whose address is also in one of them is shown to a task as its gateway.
+//! List 0 has the subnets of this node's tasks. A client outside whose address is also in one of
+//! them is shown to a task as its gateway.
 
 use crate::addr::Addr;
 
@@ -13,7 +15,7 @@ use crate::addr::Addr;
 pub struct AllowedKey {
     /// How many bits of `client` count, from its first one on.
     pub prefix_len: u32,
-    /// The port, and the first address that reaches it.
+    /// The list, and the first address of a subnet on it.
     pub client: AllowedClient,
 }
 
@@ -21,12 +23,8 @@ pub struct AllowedKey {
 #[repr(C)]
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
 pub struct AllowedClient {
-    /// Published port in network byte order.
-    pub port_be: u16,
-    /// IP protocol (6 or 17).
-    pub proto: u8,
-    /// Zero.
-    pub pad: u8,
+    /// [`crate::maps::PublishedValue::allow_list`] of the port.
+    pub list: u32,
     /// The client's address.
     pub addr: Addr,
 }
@@ -39,7 +37,9 @@ pub struct AllowedValue {
     pub flags: u32,
 }
 
-/// Bits of a whole client: two bytes port, two of protocol and padding, sixteen of address.
+/// The list of the subnets to which tasks of this node are attached.
+pub const TASK_SUBNETS: u32 = 0;
+/// Bits of a whole client: four bytes of list number, sixteen of address.
 pub const CLIENT_BITS: u32 = 160;
 /// Bits of an IPv4 address, which are the last ones.
 const IPV4_BITS: u32 = 32;
@@ -47,17 +47,15 @@ const IPV4_BITS: u32 = 32;
 impl AllowedKey {
     /// A subnet to which a task of this node is attached.
     pub const fn of_tasks(first: [u8; 4], prefix_len: u8) -> Self {
-        Self::subnet(0, 0, first, prefix_len)
+        Self::subnet(TASK_SUBNETS, first, prefix_len)
     }
 
     /// The clients of an IPv4 subnet.
-    pub const fn subnet(port_be: u16, proto: u8, first: [u8; 4], prefix_len: u8) -> Self {
+    pub const fn subnet(list: u32, first: [u8; 4], prefix_len: u8) -> Self {
         Self {
             prefix_len: CLIENT_BITS - IPV4_BITS + prefix_len as u32,
             client: AllowedClient {
-                port_be,
-                proto,
-                pad: 0,
+                list,
                 addr: Addr::v4(first),
             },
         }

@@ -14,6 +14,14 @@ pub const DEFAULT_DATA_PATH_PORT: u16 = 4789;
 pub const DEFAULT_MASQUERADE_PORT_MIN: u16 = 10_000;
 /// Last source port of masqueraded flows, below those that Linux gives to a node's own connections (32768 to 60999).
 pub const DEFAULT_MASQUERADE_PORT_MAX: u16 = 32_767;
+/// First port above those that Linux gives to a node's own connections.
+pub const FIRST_HIGH_PORT: u16 = 61_000;
+/// Only privileged processes can bind ports below this one.
+pub const FIRST_UNPRIVILEGED_PORT: u16 = 1_024;
+
+/// The address at which every task reaches its own host, as that of Docker's default bridge. It is
+/// also the gateway of the node-local network.
+pub const HOST_GATEWAY: [u8; 4] = [172, 17, 0, 1];
 
 /// [`Config::route_flags`] of kernels from 6.7 on: `BPF_FIB_LOOKUP_SKIP_NEIGH | BPF_FIB_LOOKUP_SRC` (linux/bpf.h). The routing table
 /// then names the source address too; before, the programs take the one of the interface (`nics`).
@@ -53,6 +61,11 @@ pub struct Config {
     pub random_ports: u16,
     /// Whether the programs can log their reasons. With 0 the verifier removes that code.
     pub logs: u16,
+    /// Outbound UDP keeps an unpublished source port from [`FIRST_UNPRIVILEGED_PORT`] to the one
+    /// before this, if it is free. 0: none is kept.
+    pub kept_ports_end: u32,
+    /// Whether outbound flows get a port from [`FIRST_HIGH_PORT`] up while one is free.
+    pub prefers_high_ports: u32,
 }
 
 /// Offsets in the kernel's `struct sk_buff`, in bits. They differ from kernel to kernel, and the loader reads them from its type information.
@@ -97,5 +110,7 @@ impl Config {
         announced_addr: Addr::NONE,
         random_ports: 0,
         logs: 0,
+        kept_ports_end: 0,
+        prefers_high_ports: 0,
     };
 }

@@ -59,8 +59,8 @@ layout! { LAYOUT:
     InterfaceKey { ifindex: u32 = 0 } = 4;
     InterfaceValue {
         vni: u32 = 0, flags: u32 = 4, addr: Addr = 8, gateway: Addr = 24, netmask_be: u32 = 40,
-        mac: [u8; 6] = 44, pad: [u8; 2] = 50,
-    } = 52;
+        mac: [u8; 6] = 44, pad: [u8; 2] = 50, ingress_ports: u32 = 52, host_ports: u32 = 56,
+    } = 60;
     SourceKey { ifindex: u32 = 0, addr: Addr = 4 } = 20;
     SourceValue { vni: u32 = 0 } = 4;
     ServiceKey { vni: u32 = 0, addr: Addr = 4, port_be: u16 = 20, proto: u8 = 22, pad: u8 = 23 } = 24;
@@ -75,10 +75,11 @@ layout! { LAYOUT:
     PublishedKey { port_be: u16 = 0, proto: u8 = 2, pad: u8 = 3 } = 4;
     PublishedValue {
         service: u32 = 0, target_port_be: u16 = 4, pad: u16 = 6, backend_count: u32 = 8, flags: u32 = 12,
-    } = 16;
+        allow_list: u32 = 16,
+    } = 20;
     ShareKey { kind: u32 = 0, vni: u32 = 4, addr: Addr = 8 } = 24;
     Share { flows: u32 = 0 } = 4;
-    AllowedClient { port_be: u16 = 0, proto: u8 = 2, pad: u8 = 3, addr: Addr = 4 } = 20;
+    AllowedClient { list: u32 = 0, addr: Addr = 4 } = 20;
     AllowedKey { prefix_len: u32 = 0, client: AllowedClient = 4 } = 24;
     AllowedValue { flags: u32 = 0 } = 4;
     SiteKey { service: u32 = 0, position: u32 = 4 } = 8;
@@ -128,7 +129,8 @@ layout! { LAYOUT:
         masquerade_port_min: u16 = 30, masquerade_port_max: u16 = 32, packet_id: u16 = 34, skb: SkbLayout = 36, tunnel_ifindex: u32 = 44,
         flows_per_client: u32 = 48,
         announced_addr: Addr = 52, random_ports: u16 = 68, logs: u16 = 70,
-    } = 72;
+        kept_ports_end: u32 = 72, prefers_high_ports: u32 = 76,
+    } = 80;
 }
 
 /// FNV-1a over every size and offset, the numbers of counters and the schema version.

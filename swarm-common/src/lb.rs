@@ -227,7 +227,7 @@ impl Expiry {
 
 /// Seconds since the last packet: 0 when another CPU has noted one after `now_s` was read.
 #[inline(always)]
-const fn silence_s(value: &FlowValue, now_s: u32) -> u32 {
+pub const fn silence_s(value: &FlowValue, now_s: u32) -> u32 {
     now_s.saturating_sub(value.seen_s)
 }
 

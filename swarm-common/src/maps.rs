@@ -169,12 +169,13 @@ pub mod capacity {
     pub const BACKENDS: usize = 65_536;
     /// Entries of `maglev`.
     pub const MAGLEV: usize = 16_384;
-    /// Entries of `published`.
-    pub const PUBLISHED: usize = 16_384;
+    /// Entries of `published`: every port of TCP and of UDP.
+    pub const PUBLISHED: usize = 2 * 65_536;
     /// Entries of `sites`.
     pub const SITES: usize = ENDPOINTS;
-    /// Entries of `allowed`: one for each source of each port.
-    pub const ALLOWED: usize = 65_536;
+    /// Entries of `allowed`: one for each subnet of each distinct allow-list. A trie takes no
+    /// memory for unused capacity.
+    pub const ALLOWED: usize = 1_048_576;
     /// Entries of `peers`.
     pub const PEERS: usize = 16_384;
     /// Entries of `local_addresses`.
@@ -223,6 +224,12 @@ pub const ENCRYPTED: u32 = 0x0080_0000;
 #[inline(always)]
 pub const fn is_encrypted(vni: u32) -> bool {
     vni & ENCRYPTED != 0 && vni <= LAST_VNI
+}
+
+/// Whether a number in a flow stands for the outside, not for a network of tasks.
+#[inline(always)]
+pub const fn is_outside(vni: u32) -> bool {
+    vni > LAST_VNI
 }
 
 /// Slots of a Maglev table (prime).
@@ -294,6 +301,10 @@ pub struct InterfaceValue {
     pub mac: [u8; 6],
     /// Zero.
     pub pad: [u8; 2],
+    /// [`PublishedValue::service`] of the ingress-mode ports that lead to the task; 0 for none.
+    pub ingress_ports: u32,
+    /// The same for its host-mode ports.
+    pub host_ports: u32,
 }
 
 /// `sources` key: a further address the task behind a veth owns (on its other attachments).
@@ -414,12 +425,12 @@ pub struct PublishedValue {
     pub pad: u16,
     /// Backends that take new flows; 0 refuses them.
     pub backend_count: u32,
-    /// [`BY_CLIENT`], [`RESTRICTED`], [`OF_ONE_NODE`], [`DIRECT`].
+    /// [`BY_CLIENT`], [`OF_ONE_NODE`], [`DIRECT`].
     pub flags: u32,
+    /// Number of the list in `allowed` whose sources reach the port; 0: every source does.
+    pub allow_list: u32,
 }
 
-/// [`PublishedValue::flags`]: only the sources in `allowed` reach the port ([`crate::allowed`]).
-pub const RESTRICTED: u32 = 2;
 /// [`PublishedValue::flags`]: only this node publishes the port.
 pub const OF_ONE_NODE: u32 = 4;
 /// [`PublishedValue::flags`]: the task's node sends answers to the client itself, with the address of the node that the client speaks to. That node asks for

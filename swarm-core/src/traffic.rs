@@ -14,7 +14,11 @@
 //!
 //! A label that begins like these and is none of them is refused: a list with a spelling mistake would protect nothing.
 
-use alloc::{collections::BTreeMap, string::String, vec::Vec};
+use alloc::{
+    collections::{BTreeMap, BTreeSet},
+    string::String,
+    vec::Vec,
+};
 use core::time::Duration;
 
 use crate::model::{
@@ -189,10 +193,21 @@ impl Rules {
         Ok(rules)
     }
 
-    /// The sources that reach a published port; `None`: everybody.
-    pub fn sources(&self, port: &PortConfig) -> Option<&[Subnet]> {
+    /// The sources that reach ports without a list of their own; `None`: everybody.
+    pub fn common_sources(&self) -> Option<&[Subnet]> {
+        self.common.as_deref()
+    }
+
+    /// The sources that reach a published port, if it has a list of its own.
+    pub fn own_sources(&self, port: &PortConfig) -> Option<&[Subnet]> {
         let own = self.of_port.get(&(port.published_port, port.protocol));
-        own.or(self.common.as_ref()).map(Vec::as_slice)
+        own.map(Vec::as_slice)
+    }
+
+    /// How many subnets the lists have together. Equal lists count once.
+    pub fn subnets(&self) -> usize {
+        let lists: BTreeSet<_> = self.common.iter().chain(self.of_port.values()).collect();
+        lists.into_iter().map(Vec::len).sum()
     }
 }
 
@@ -254,6 +269,7 @@ fn has_virtual_address(spec: &ServiceSpec) -> bool {
 
 /// Checks that the service publishes every port that a label names.
 fn ports_exist(labels: &Labels, ports: &[PortConfig]) -> Result<(), InvalidRule> {
+    let published: BTreeSet<_> = ports.iter().map(PortConfig::published).collect();
     for label in labels.keys() {
         let port = label.strip_prefix(PREFIX).and_then(|name| {
             let (_allow, port) = name.split_once('.')?;
@@ -262,10 +278,10 @@ fn ports_exist(labels: &Labels, ports: &[PortConfig]) -> Result<(), InvalidRule>
         let Some((port, protocols)) = port else {
             continue;
         };
-        let is_this = |found: &PortConfig| {
-            found.published_port == port && protocols.contains(&found.protocol)
-        };
-        if !ports.iter().any(is_this) {
+        if !protocols
+            .iter()
+            .any(|protocol| published.contains(&(*protocol, port)))
+        {
             return Err(InvalidRule::NotPublished(label.clone()));
         }
     }
@@ -356,14 +372,15 @@ mod tests {
         ]))
         .unwrap();
         assert!(!rules.by_client);
-        assert_eq!(shown(rules.sources(&port(8080, 80))), "10.1.2.0/24");
+        assert_eq!(shown(rules.own_sources(&port(8080, 80))), "10.1.2.0/24");
         let udp = PortConfig {
             protocol: Protocol::Udp,
             ..port(8080, 80)
         };
-        assert_eq!(shown(rules.sources(&udp)), "10.0.0.0/8 192.0.2.7/32");
+        assert_eq!(rules.own_sources(&udp), None);
+        assert_eq!(shown(rules.common_sources()), "10.0.0.0/8 192.0.2.7/32");
         let none = Rules::read(&Labels::new()).unwrap();
-        assert_eq!(shown(none.sources(&udp)), "everybody");
+        assert_eq!(shown(none.common_sources()), "everybody");
     }
 
     #[test]

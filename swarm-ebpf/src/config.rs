@@ -109,6 +109,18 @@ pub fn masquerade_ports() -> (u16, u16) {
     (read!(masquerade_port_min), read!(masquerade_port_max))
 }
 
+/// The first port after those that outbound UDP keeps without publishing them.
+#[inline(always)]
+pub fn kept_ports_end() -> u32 {
+    read!(kept_ports_end)
+}
+
+/// Whether outbound flows get a port above the node's ephemeral range while one is free.
+#[inline(always)]
+pub fn prefers_high_ports() -> bool {
+    read!(prefers_high_ports) != 0
+}
+
 /// Cookie of the agent's network namespace.
 #[inline(always)]
 pub fn host_netns_cookie() -> u64 {

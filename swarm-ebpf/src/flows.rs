@@ -13,6 +13,7 @@
 
 mod numbers;
 mod room;
+pub mod snat;
 
 use aya_ebpf::bindings::{__sk_buff, bpf_sock_tuple};
 use aya_ebpf::btf_maps::PerCpuArray;
@@ -45,7 +46,8 @@ const NANOSECONDS: u64 = 1_000_000_000;
 /// How many ports are tried for one flow before its packet is dropped.
 const ATTEMPTS: u32 = 48;
 /// After so many attempts a new flow takes the port of any flow that is not established. Without that, a task that opens flows faster than
-/// they end would keep all others of its node from a server.
+/// they end would keep all others of its node from a server. It also takes a published port then,
+/// because a published range may cover all SNAT ports.
 const PATIENT_ATTEMPTS: u32 = 24;
 
 /// A kind of flow, with its maps and the functions that work on them.
@@ -164,6 +166,8 @@ pub struct Scratch {
     pub segment: Segment,
     /// Where its port is from, if it gets one of the node's.
     part: Part,
+    /// Whether [`snat::prepare`] has given the new flow its port.
+    has_port: bool,
     /// Whether the last packet that [`forward`] has seen begins a new connection with the addresses and ports of one that was closing.
     pub begins_anew: bool,
     /// Whether that packet could go to another backend without harm: it is a datagram, or a SYN that its backend has not accepted.
@@ -180,6 +184,15 @@ impl Scratch {
         self.segment.is_request = parsed.is_request;
         self.segment.seq = parsed.seq;
         self.segment.acked = parsed.acked;
+    }
+
+    /// Gives the new flow this source port, or an echo this identifier.
+    #[inline(always)]
+    fn set_source_port(&mut self, port_be: u16) {
+        self.this.value.sport_be = port_be;
+        if self.this.key.proto == ipv4::ICMP {
+            self.this.value.dport_be = port_be;
+        }
     }
 
     /// Writes what the packets of a new flow become: they get these addresses and ports in the network `vni`. Field by field, because the whole
@@ -530,6 +543,9 @@ pub fn open<K: Kind>(
         parsed.seq
     };
     scratch.note_segment(parsed);
+    if !K::KEEPS_PORT {
+        scratch.has_port = snat::prepare(packet);
+    }
     if K::open(packet.skb(), parsed.tcp_flags.into()) == 0 {
         return Err(DropReason::PortsExhausted);
     }
@@ -544,32 +560,27 @@ pub fn open<K: Kind>(
 #[inline(always)]
 fn enter<K: Kind>(packet: Packet, scratch: &mut Scratch, tcp_flags: u8) -> bool {
     let now_s = now_s();
-    room::forget::<K>(scratch);
+    if K::KEEPS_PORT {
+        room::forget::<K>(scratch); // `snat::prepare` does it for the others
+    }
     let state = lb::first_state(tcp_flags) | scratch.this.value.state & FLOW_UNSEEN;
     set(&mut scratch.this.value, state, now_s);
-    scratch.part = Part::Calm;
-    if !K::KEEPS_PORT && scratch.this.key.proto == ipv4::TCP && shares::begin(scratch) {
-        scratch.part = Part::Crowded;
-    }
+    let has_port = K::KEEPS_PORT || scratch.has_port;
     for attempt in 0..ATTEMPTS {
-        if attempt > 0 || !K::KEEPS_PORT {
+        let is_chosen = attempt > 0 || !has_port;
+        if is_chosen {
             let is_tcp = scratch.this.key.proto == ipv4::TCP;
             let port_be = if is_tcp && !K::KEEPS_PORT {
                 ports::of_the_node(attempt, scratch.part)
             } else {
                 ports::candidate(attempt, !K::KEEPS_PORT, is_tcp)
             };
-            scratch.this.value.sport_be = port_be;
-            if scratch.this.key.proto == ipv4::ICMP {
-                scratch.this.value.dport_be = port_be;
-            }
+            scratch.set_source_port(port_be);
         }
-        let is_taken = !K::KEEPS_PORT && room::is_of_the_node(packet, scratch);
-        let judged_at_s = if attempt < PATIENT_ATTEMPTS {
-            now_s
-        } else {
-            u32::MAX
-        };
+        let is_patient = attempt < PATIENT_ATTEMPTS;
+        let is_taken =
+            !K::KEEPS_PORT && is_chosen && room::is_of_the_node(packet, scratch, is_patient);
+        let judged_at_s = if is_patient { now_s } else { u32::MAX };
         if !is_taken && room::claim::<K>(scratch, judged_at_s) {
             opening::put::<K>(&scratch.this);
             return true;

@@ -33,6 +33,7 @@ pub fn translate<K: Kind>(
     match K::follow(packet.skb(), vni, direction.into()) {
         UNKNOWN => return Ok(false),
         TRANSLATED => {}
+        EXPIRED => return Err(DropReason::TtlExpired),
         _ => return Err(DropReason::Rewrite),
     }
     parsed.tuple.src = Addr::v4(packet.load(L3 + ipv4::SRC_OFFSET)?);
@@ -43,6 +44,7 @@ pub fn translate<K: Kind>(
 const UNKNOWN: u32 = 0;
 const TRANSLATED: u32 = 1;
 const FAILED: u32 = 2;
+const EXPIRED: u32 = 3;
 
 /// The body of the global functions `*_follow`. It parses the packet again, because a global function cannot take the parsed headers as
 /// an argument.
@@ -54,12 +56,14 @@ pub fn find_and_rewrite<K: Kind>(packet: Packet, vni: u32, direction: u8) -> u32
     let parsed = &mut parsed;
     if parsed.fragment {
         scratch.this.key = parsed.fragment_key(vni);
-        return if fragments::find_first(scratch, K::NUMBER, direction) {
-            let to = &scratch.this.value;
-            code(rewrite::addresses(packet, parsed, to.src, to.dst))
-        } else {
-            UNKNOWN
-        };
+        if !fragments::find_first(scratch, K::NUMBER, direction) {
+            return UNKNOWN;
+        }
+        if !rewrite::count_hop(packet, &scratch.this) {
+            return EXPIRED;
+        }
+        let to = &scratch.this.value;
+        return code(rewrite::addresses(packet, parsed, to.src, to.dst));
     }
     let Some(quoted) = parse::quoted(packet, parsed) else {
         return UNKNOWN;
@@ -67,6 +71,9 @@ pub fn find_and_rewrite<K: Kind>(packet: Packet, vni: u32, direction: u8) -> u32
     scratch.this.key = quoted.reversed().key(vni, direction);
     if !flows::find::<K>(scratch) {
         return UNKNOWN;
+    }
+    if !rewrite::count_hop(packet, &scratch.this) {
+        return EXPIRED;
     }
     code(change(packet, parsed, &quoted, &scratch.this.value))
 }

@@ -6,7 +6,7 @@ use aya_ebpf::btf_maps::{Array, HashMap, LruHashMap, PerCpuArray, PerCpuHashMap,
 use aya_ebpf::macros::btf_map;
 use core::ptr;
 use swarm_common::Addr;
-use swarm_common::allowed::{AllowedClient, AllowedValue, CLIENT_BITS};
+use swarm_common::allowed::{AllowedClient, AllowedValue, CLIENT_BITS, TASK_SUBNETS};
 use swarm_common::maps::{
     BackendKey, BackendValue, Counter, DropCount, ENDPOINT_HOST, EndpointKey, EndpointValue, Event,
     FlowKey, FlowValue, Frame, HostFlowKey, HostFlowValue, INGRESS_VNI, InterfaceKey,
@@ -255,7 +255,7 @@ pub fn is_node(addr_be: u32) -> bool {
 /// Not inlined, for the same reason.
 #[inline(never)]
 pub fn seen_from(ifindex: u32, client_be: u32) -> u32 {
-    if !is_allowed(0, 0, client_be) {
+    if !is_allowed(TASK_SUBNETS, client_be) {
         return client_be;
     }
     find_interface(&InterfaceKey { ifindex }).map_or(client_be, |task| task.gateway.to_be32())
@@ -273,13 +273,11 @@ pub fn maglev(key: &MaglevKey, slot: usize) -> Option<u32> {
     Some(lookup::read(|| MAGLEV.get_ptr(key), copy)?.1)
 }
 
-/// Whether an IPv4 client is among the sources that reach a restricted port. Not inlined: the callers' stacks have no room for the key.
+/// Whether an IPv4 client is on a list of `allowed`. Not inlined: the callers' stacks have no room for the key.
 #[inline(never)]
-pub fn is_allowed(proto: u8, port_be: u16, client_be: u32) -> bool {
+pub fn is_allowed(list: u32, client_be: u32) -> bool {
     let client = AllowedClient {
-        port_be,
-        proto,
-        pad: 0,
+        list,
         addr: Addr::from_be32(client_be),
     };
     ALLOWED.get(&Key::new(CLIENT_BITS, client)).is_some()

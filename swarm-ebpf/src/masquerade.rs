@@ -1,10 +1,14 @@
 //! Masquerading: packets from tasks to the outside get the node's address as source. Supported are TCP, UDP and ICMP echo.
 //!
 //! The source address is the one that the node's own packets to the same destination have. The source port is from a range that Linux does
-//! not use for the node's own connections. Packets to the node's own addresses are masqueraded as well (see `own_node`).
+//! not use for the node's own connections, unless UDP keeps its own (`flows::snat`).
+//! Packets to the node's own addresses are masqueraded as well (see `own_node`).
 
 use aya_ebpf::bindings::__sk_buff;
 use core::hint::black_box;
+use swarm_common::config::{
+    DEFAULT_MASQUERADE_PORT_MAX, DEFAULT_MASQUERADE_PORT_MIN, FIRST_HIGH_PORT,
+};
 use swarm_common::flow::Half;
 use swarm_common::hdr::{icmp, ipv4};
 use swarm_common::lb;
@@ -18,9 +22,6 @@ use crate::parse::Parsed;
 use crate::{
     config, deliver, followers, maps, own_node, path_mtu, published, refuse, rewrite, route,
 };
-
-/// Release 0.1.0 used the ports from this one on, and its connections outlive an upgrade.
-const FORMER_FIRST_PORT: u16 = 61_000;
 
 /// Handles a packet from a task to the outside, or from a process of this node to a published port (`is_own`).
 #[inline(always)]
@@ -37,7 +38,7 @@ pub fn outgoing(
     if !carried {
         return Err(DropReason::Protocol);
     }
-    if parsed.ttl <= 1 && !maps::is_local_address(parsed.tuple.dst) {
+    if parsed.ttl <= 1 && !own_node::has(parsed.tuple.dst) {
         return Err(DropReason::TtlExpired); // before anything of it is remembered
     }
     let scratch = flows::scratch()?;
@@ -72,7 +73,6 @@ pub fn outgoing(
         rewrite::translate(packet, parsed, value)?;
         return own_node::deliver(packet, parsed, value.vni, &to);
     }
-    rewrite::decrement_ttl(packet, parsed)?;
     rewrite::translate(packet, parsed, value)?;
     deliver::out(packet, parsed, Verdict::MasqueradeOut)
 }
@@ -84,7 +84,7 @@ fn asks_own_node(parsed: &Parsed, is_own: bool) -> bool {
     if is_own {
         return !is_in_range(tuple.dport_be); // otherwise a process answers a task
     }
-    maps::is_local_address(tuple.dst) && published::is_published(tuple.proto, tuple.dport_be)
+    own_node::has(tuple.dst) && published::is_published(tuple.proto, tuple.dport_be)
 }
 
 /// Whether the known flow in the scratch memory leads nowhere any more: its backend is gone, or an address has moved to this node or away from
@@ -121,7 +121,7 @@ fn choose(
     parsed: &Parsed,
     is_own: bool,
 ) -> Result<(), DropReason> {
-    if is_own || maps::is_local_address(parsed.tuple.dst) {
+    if is_own || own_node::has(parsed.tuple.dst) {
         return own_node::choose(packet);
     }
     let tuple = &parsed.tuple;
@@ -147,8 +147,8 @@ pub fn incoming(
         return followers::masqueraded(packet, parsed, vni);
     }
     let port_be = parsed.tuple.dport_be;
-    let may_be_ours = is_in_range(port_be) || u16::from_be(port_be) >= FORMER_FIRST_PORT;
-    if !may_be_ours || !parsed.has_ends() {
+    let may_be_kept = vni == MASQUERADE_VNI && parsed.tuple.proto == ipv4::UDP;
+    if !(may_be_kept || may_be_given(port_be)) || !parsed.has_ends() {
         return None;
     }
     let scratch = match flows::scratch() {
@@ -158,9 +158,22 @@ pub fn incoming(
     if !flows::reply::<Nat>(scratch, parsed, vni) {
         return None;
     }
+    if may_be_kept && flows::snat::gives_way(packet) {
+        return None;
+    }
     let translated = rewrite::translate(packet, parsed, &scratch.this.value);
     let delivered = translated.and_then(|()| deliver::to_task(packet));
     Some(delivered.map(|()| Verdict::MasqueradeIn))
+}
+
+/// Whether a flow may have been given this port. That includes the default ports, because
+/// connections outlive a restart of the agent with another range.
+#[inline(always)]
+fn may_be_given(port_be: u16) -> bool {
+    let port = u16::from_be(port_be);
+    is_in_range(port_be)
+        || port >= FIRST_HIGH_PORT
+        || (DEFAULT_MASQUERADE_PORT_MIN..=DEFAULT_MASQUERADE_PORT_MAX).contains(&port)
 }
 
 /// Whether a port is one of those that masqueraded flows get.

@@ -5,12 +5,15 @@
 //! packet is delivered to the node's own network stack. It arrives there through `swhost0` with the gateway of the ingress network as
 //! source, so the node's firewall applies to it, as to packets from Docker's bridge.
 //!
+//! [`HOST_GATEWAY`] counts as an address of the node, whether or not an interface has it.
+//!
 //! A process of the node speaks to the gateway of the ingress network for it (`host`), from any address, and reaches every port.
 //!
 //! The sender's address is masqueraded as for the outside (see `masquerade`), and answers are translated back by the same flow.
 
 use aya_ebpf::bindings::__sk_buff;
 use core::hint::black_box;
+use swarm_common::config::HOST_GATEWAY;
 use swarm_common::flow::{FiveTuple, Half};
 use swarm_common::hdr::ipv4;
 use swarm_common::maps::{EndpointKey, EndpointValue, FlowValue, INGRESS_VNI};
@@ -24,6 +27,31 @@ use crate::{balance, config, deliver, maps, published, sockets, stats};
 
 /// [`FlowValue::mac`] of a flow to the node's own network stack. A flow to a backend has the backend's.
 const TO_ITSELF: [u8; 6] = [0; 6];
+
+/// Whether a task reaches its own node at this address.
+#[inline(always)]
+pub fn has(addr: Addr) -> bool {
+    is_address_of_node(addr.to_be32())
+}
+
+/// Not inlined: the callers' stacks have no room for the keys.
+#[inline(never)]
+fn is_address_of_node(addr_be: u32) -> bool {
+    // An operator may have given the ingress network that subnet.
+    (addr_be == u32::from_ne_bytes(HOST_GATEWAY) && !maps::is_on_ingress_network(addr_be))
+        || maps::is_local_address(Addr::from_be32(addr_be))
+}
+
+/// Whether packets to [`HOST_GATEWAY`] keep that destination: an interface has it, as `docker0`
+/// does. A UDP server on 0.0.0.0 would reply from the node's data path address, so datagrams keep it
+/// only for a socket that is bound to it.
+#[inline(always)]
+fn keeps_host_gateway(packet: Packet, scratch: &mut Scratch) -> bool {
+    let key = &scratch.this.key;
+    scratch.ends = sockets::ends(key.src, key.dst, key.sport_be, key.dport_be);
+    maps::is_local_address(key.dst)
+        && (key.proto != ipv4::UDP || sockets::is_bound_udp(packet.context(), &mut scratch.ends))
+}
 
 /// Writes the translation of a new flow into the scratch memory, which contains the packet's addresses and ports.
 #[inline(always)]
@@ -59,10 +87,21 @@ extern "C" fn choose_for_own_node(skb: *mut __sk_buff) -> u32 {
     value.mac = TO_ITSELF;
     value.pad = 0;
     let is_process = key.dst == own.gateway;
+    if key.dst == Addr::v4(HOST_GATEWAY) && !keeps_host_gateway(packet, scratch) {
+        scratch.this.value.dst = config::node_addr();
+    }
+    choose_backend(packet, scratch, own.addr, is_process)
+}
+
+/// Leads the flow in the scratch memory to a backend if its port is published, and no process has
+/// it. `client` is the node's address on the ingress network.
+#[inline(always)]
+fn choose_backend(packet: Packet, scratch: &mut Scratch, client: Addr, is_process: bool) -> u32 {
+    let Half { key, value } = &mut scratch.this;
     if published::lookup(key.proto, key.dport_be).is_none() {
         return is_process.into();
     }
-    scratch.ends = sockets::ends(key.src, key.dst, key.sport_be, key.dport_be);
+    scratch.ends = sockets::ends(key.src, value.dst, key.sport_be, key.dport_be);
     if !is_process && sockets::receives(packet.context(), key.proto, &mut scratch.ends) {
         return 0;
     }
@@ -77,7 +116,7 @@ extern "C" fn choose_for_own_node(skb: *mut __sk_buff) -> u32 {
         return 2;
     };
     value.vni = backend.vni;
-    value.src = own.addr;
+    value.src = client;
     value.dst = backend.addr;
     value.dport_be = published.target_port_be;
     value.mac = mac::of(backend.addr.v4_octets());
@@ -90,10 +129,8 @@ extern "C" fn choose_for_own_node(skb: *mut __sk_buff) -> u32 {
 #[inline(always)]
 pub fn is_outdated(packet: Packet, scratch: &mut Scratch, opens: bool) -> bool {
     let Half { key, value } = &scratch.this;
-    let has_moved = opens
-        && !maps::is_local_address(key.dst)
-        && !maps::is_on_ingress_network(key.dst.to_be32());
     if value.mac != TO_ITSELF {
+        let has_moved = opens && !has(key.dst) && !maps::is_on_ingress_network(key.dst.to_be32());
         let (vni, addr) = (value.vni, value.dst);
         let Some(task) = maps::endpoint(&EndpointKey { vni, addr }) else {
             return true;
@@ -103,11 +140,11 @@ pub fn is_outdated(packet: Packet, scratch: &mut Scratch, opens: bool) -> bool {
                 .is_some_and(|port| balance::has_choice(&port));
         return has_moved || scratch.begins_anew || is_left;
     }
-    if !opens || has_moved {
-        return has_moved;
+    if !opens || !maps::is_local_address(value.dst) {
+        return opens;
     }
     // A process may have connected its socket to the client, whom it knows by the translated address.
-    scratch.ends = sockets::ends(value.src, key.dst, value.sport_be, key.dport_be);
+    scratch.ends = sockets::ends(value.src, value.dst, value.sport_be, key.dport_be);
     published::is_published(key.proto, key.dport_be)
         && !sockets::receives(packet.context(), key.proto, &mut scratch.ends)
 }
@@ -134,9 +171,13 @@ extern "C" fn admit(length: u32, is_new: u32) -> u32 {
     let Some(port) = published::lookup(key.proto, key.dport_be) else {
         return 1;
     };
+    let source = if key.dst == Addr::v4(HOST_GATEWAY) {
+        config::node_addr().to_be32()
+    } else {
+        key.dst.to_be32()
+    };
     // A process of the node speaks to the gateway, which is no address of the node.
-    let is_allowed = published::is_allowed(&port, key.proto, key.dport_be, key.dst)
-        || !maps::is_local_address(key.dst);
+    let is_allowed = published::is_allowed(&port, Addr::from_be32(source)) || !has(key.dst);
     if is_allowed {
         stats::segment(
             stats::key(port.service, value.mac),

@@ -2,15 +2,13 @@
 
 use aya_ebpf::helpers::bpf_get_prandom_u32;
 use core::ptr;
+use swarm_common::config::{FIRST_HIGH_PORT, FIRST_UNPRIVILEGED_PORT};
 
 use crate::config;
 use crate::maps::NAT_PORT;
 
 /// How many of the attempts for one flow take the next port in turn. The others take a random one.
 const IN_TURN: u32 = 3;
-
-/// Ports below this one are for services.
-const FIRST_OF_CLIENTS: u16 = 1024;
 
 /// One part in so many of the node's ports is for tasks with many connections that are not established.
 const PARTS: u32 = 4;
@@ -61,12 +59,18 @@ pub fn candidate(attempt: u32, is_nodes: bool, is_tcp: bool) -> u16 {
     let range = if is_nodes || attempt < IN_TURN {
         config::masquerade_ports()
     } else {
-        (FIRST_OF_CLIENTS, u16::MAX)
+        (FIRST_UNPRIVILEGED_PORT, u16::MAX)
     };
     choose(
         range,
         attempt < IN_TURN && (is_tcp || !config::has_random_ports()),
     )
+}
+
+/// A random port above the node's ephemeral range, network byte order.
+#[inline(always)]
+pub fn high() -> u16 {
+    choose((FIRST_HIGH_PORT, u16::MAX), false)
 }
 
 /// A port of the range from the first number to the second, network byte order: the next one in turn, or any.

@@ -17,7 +17,7 @@ use swarm_common::mac;
 use swarm_common::maps::{
     BY_CLIENT, BackendValue, DIRECT, ENDPOINT_RETIRED, EndpointKey, EndpointValue, FLOW_ANSWERED,
     FLOW_UNSEEN, FlowValue, INGRESS_FORWARD_VNI, INGRESS_RETURN_VNI, INGRESS_VNI, MASQUERADE_VNI,
-    OF_ONE_NODE, PublishedKey, PublishedValue, RESTRICTED,
+    OF_ONE_NODE, PublishedKey, PublishedValue,
 };
 use swarm_common::verdict::{DropReason, Verdict};
 
@@ -387,13 +387,7 @@ fn is_service(src_be: u32, sport_be: u16) -> bool {
 /// that exist. The node the client speaks to checks it, and the backend's node again, whose own list may be shorter.
 #[inline(always)]
 fn check_allowed(parsed: &Parsed, published: &PublishedValue) -> Result<(), DropReason> {
-    let FiveTuple {
-        proto,
-        dport_be,
-        src,
-        ..
-    } = parsed.tuple;
-    if is_allowed(published, proto, dport_be, src) {
+    if is_allowed(published, parsed.tuple.src) {
         Ok(())
     } else {
         Err(DropReason::NotAllowed)
@@ -402,8 +396,8 @@ fn check_allowed(parsed: &Parsed, published: &PublishedValue) -> Result<(), Drop
 
 /// Whether a source may reach a published port.
 #[inline(always)]
-pub fn is_allowed(published: &PublishedValue, proto: u8, port_be: u16, source: Addr) -> bool {
-    published.flags & RESTRICTED == 0 || maps::is_allowed(proto, port_be, source.to_be32())
+pub fn is_allowed(published: &PublishedValue, source: Addr) -> bool {
+    published.allow_list == 0 || maps::is_allowed(published.allow_list, source.to_be32())
 }
 
 /// An answer that the backend's node has sent back, without its wrapping: out to the client. Never up

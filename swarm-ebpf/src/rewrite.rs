@@ -7,7 +7,7 @@ use aya_ebpf::bindings::__sk_buff;
 use swarm_common::Addr;
 use swarm_common::flow::Half;
 use swarm_common::hdr::{icmp, ipv4, tcp, udp};
-use swarm_common::maps::FlowValue;
+use swarm_common::maps::{FlowValue, is_outside};
 use swarm_common::verdict::DropReason;
 
 use crate::flows;
@@ -18,8 +18,10 @@ use crate::parse::{L3, L4, Parsed};
 /// the key.
 #[inline(always)]
 pub fn translate(packet: Packet, parsed: &mut Parsed, to: &FlowValue) -> Result<(), DropReason> {
-    if translate_packet(packet.skb()) != 0 {
-        return Err(DropReason::Rewrite);
+    match translate_packet(packet.skb()) {
+        0 => {}
+        EXPIRED => return Err(DropReason::TtlExpired),
+        _ => return Err(DropReason::Rewrite),
     }
     parsed.tuple.src = to.src;
     parsed.tuple.dst = to.dst;
@@ -28,6 +30,9 @@ pub fn translate(packet: Packet, parsed: &mut Parsed, to: &FlowValue) -> Result<
     Ok(())
 }
 
+/// What [`translate_packet`] returns for a packet whose TTL has run out.
+const EXPIRED: u32 = 2;
+
 /// A global BPF function for the reason given at `flows::Kind`.
 #[unsafe(no_mangle)]
 #[inline(never)]
@@ -35,7 +40,11 @@ extern "C" fn translate_packet(skb: *mut __sk_buff) -> u32 {
     let Ok(scratch) = flows::scratch() else {
         return 1;
     };
-    u32::from(write(Packet::new(skb), &scratch.this).is_err())
+    let packet = Packet::new(skb);
+    if !count_hop(packet, &scratch.this) {
+        return EXPIRED;
+    }
+    u32::from(write(packet, &scratch.this).is_err())
 }
 
 #[inline(always)]
@@ -66,18 +75,25 @@ pub fn addresses(
     Ok(())
 }
 
-/// Decrements the time to live, as a router does.
+/// Decrements the TTL of a packet that its flow leads from a task to the outside or back: the node
+/// is a router between them, as with Docker's bridge. Returns `false` if the TTL has run out.
+/// Clouds rely on that to keep their instance credentials from containers.
 #[inline(always)]
-pub fn decrement_ttl(packet: Packet, parsed: &mut Parsed) -> Result<(), DropReason> {
-    if parsed.ttl <= 1 {
+pub fn count_hop(packet: Packet, flow: &Half) -> bool {
+    is_outside(flow.key.vni) == is_outside(flow.value.vni) || decrement_ttl(packet).is_ok()
+}
+
+#[inline(always)]
+fn decrement_ttl(packet: Packet) -> Result<(), DropReason> {
+    // The checksum is over 16-bit words, and the protocol follows the TTL.
+    let from: u16 = packet.load(L3 + ipv4::TTL_OFFSET)?;
+    let [ttl, proto] = from.to_ne_bytes();
+    if ttl <= 1 {
         return Err(DropReason::TtlExpired);
     }
-    let proto = parsed.tuple.proto;
-    let from = u16::from_ne_bytes([parsed.ttl, proto]);
-    parsed.ttl -= 1;
-    let to = u16::from_ne_bytes([parsed.ttl, proto]);
+    let to = u16::from_ne_bytes([ttl - 1, proto]);
     packet.replace_l3(L3 + ipv4::CSUM_OFFSET, from.into(), to.into(), 2)?;
-    packet.store(L3 + 8, &parsed.ttl)
+    packet.store(L3 + ipv4::TTL_OFFSET, &to)
 }
 
 #[inline(always)]

@@ -27,6 +27,20 @@ pub fn receives(context: *mut c_void, proto: u8, ends: &mut bpf_sock_tuple) -> b
     }
 }
 
+/// Whether the UDP socket that receives these datagrams is bound to their destination address, not
+/// to 0.0.0.0.
+#[inline(never)]
+pub fn is_bound_udp(context: *mut c_void, ends: &mut bpf_sock_tuple) -> bool {
+    // SAFETY: a valid context; the ends are initialised as far as said.
+    let socket = unsafe { bpf_sk_lookup_udp(context, ends, SIZE, HERE, 0) };
+    if socket.is_null() {
+        return false;
+    }
+    // SAFETY: the look-up took a reference, so the socket is valid.
+    let bound_be = unsafe { (*socket).src_ip4 };
+    is_there(socket) && bound_be != 0
+}
+
 /// Whether a socket of the node receives what is sent to `::1`.
 #[inline(always)]
 pub fn receives_v6(context: *mut c_void, proto: u8, dport_be: u16) -> bool {

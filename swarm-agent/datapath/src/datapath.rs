@@ -4,7 +4,7 @@
 //! After a change of the map layout the agent has to fill new maps first. The old programs and maps stay in use until the first plan is
 //! complete in the new maps. Both use the same maps of flows, which have a layout of their own.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -27,7 +27,7 @@ use crate::kernel::KernelMaps;
 use crate::links::{self, AttachMode, Hook, Links};
 use crate::loader;
 use crate::orphans;
-use crate::ports;
+use crate::ports::{self, Reserved, SnatRange};
 use crate::probe::probe;
 use crate::reconcile::{self, Reconciler};
 use crate::report::{ApplyReport, Crowded, VerifyReport};
@@ -55,6 +55,10 @@ pub struct DataPathConfig {
     pub nics: Vec<Nic>,
     /// How long a connection may be silent before the flow maps forget it.
     pub idle_connections: Duration,
+    /// The source ports of connections to the outside; `None`: beside the host's own.
+    pub snat_ports: Option<SnatRange>,
+    /// The file that lists the ports which the agent has reserved. It must not survive a reboot.
+    pub reserved_ports: PathBuf,
 }
 
 /// A loaded data path. Dropping it leaves everything running.
@@ -69,7 +73,7 @@ pub struct DataPath {
     active: bool,
     /// Whether the map of those who use virtual addresses is as old as their flows.
     knows_clients: bool,
-    published: ports::Published,
+    reserved: Reserved,
     /// For each interface whose driver has refused the XDP program, a sentence for the operator.
     refusals: BTreeMap<u32, String>,
 }
@@ -100,7 +104,8 @@ impl DataPath {
         for layout in LAYOUTS {
             bpffs::create(&config.bpffs.join(layout))?;
         }
-        ports::take(&mut config.programs);
+        let record = config.reserved_ports.clone();
+        let reserved = ports::take(&mut config.programs, config.snat_ports.as_ref(), record);
         let links = Links::open(&config.bpffs, tcx)?;
         let knows_clients = bpffs::pin_of(&config.bpffs, names::VIP_CLIENTS).exists();
         let ebpf = loader::load(&config.bpffs, &config.programs)?;
@@ -114,7 +119,7 @@ impl DataPath {
             reconciler: Reconciler::default(),
             active: false,
             knows_clients,
-            published: ports::Published::default(),
+            reserved,
             refusals: BTreeMap::new(),
         };
         datapath.links.sweep()?;
@@ -263,7 +268,7 @@ impl DataPath {
         }
         let published = desired.published.keys();
         let published = published.map(|key| u16::from_be(key.port_be)).collect();
-        self.published.follow(published);
+        self.reserved.follow(published);
         Ok(report)
     }
 
@@ -322,7 +327,8 @@ impl DataPath {
     }
 
     /// Removes every program, link and map of this host, as on `swarm leave`.
-    pub fn destroy(self) -> Result<(), DataPathError> {
+    pub fn destroy(mut self) -> Result<(), DataPathError> {
+        self.reserved.follow(BTreeSet::new());
         for nic in &self.config.nics {
             self.detach_nic(nic.ifindex)?;
         }

@@ -45,6 +45,7 @@ pub use datapath::{DataPath, DataPathConfig, Observer};
 pub use drivers::{IngressHook, cards, has_large_receive_offload, longest_send};
 pub use error::DataPathError;
 pub use links::AttachMode;
+pub use ports::SnatRange;
 pub use probe::{Probe, probe};
 pub use reconcile::Reconciler;
 pub use report::{ApplyReport, Crowded, Difference, VerifyReport};

@@ -80,6 +80,13 @@ impl Reconciler {
     ) -> Result<VerifyReport, StoreError> {
         let actual = read(store)?;
         let mut report = compare(&actual, desired);
+        let crowded = crowded(store, desired)?;
+        for difference in &mut report.differences {
+            let is_full = |map: &Crowded| map.map == difference.map && map.wanted > map.capacity;
+            if difference.kind == DifferenceKind::Missing && crowded.iter().any(is_full) {
+                difference.kind = DifferenceKind::NoRoom;
+            }
+        }
         if repair && !report.differences.is_empty() {
             self.known = None;
             report.repair = Some(self.transform(store, actual, desired)?);
@@ -334,13 +341,13 @@ impl<S: MapStore> Change<'_, S> {
             // Some entries did not fit before the removals.
             Additions(self).referred_first()?;
         }
-        Crowding(self).referred_first()
+        self.report.crowded = crowded(self.store, self.desired)?;
+        Ok(())
     }
 }
 
 struct Additions<'a, 'b, S>(&'a mut Change<'b, S>);
 struct Removals<'a, 'b, S>(&'a mut Change<'b, S>);
-struct Crowding<'a, 'b, S>(&'a mut Change<'b, S>);
 
 impl<S: MapStore> ForEachTable for Additions<'_, '_, S> {
     type Error = StoreError;
@@ -372,20 +379,35 @@ impl<S: MapStore> ForEachTable for Removals<'_, '_, S> {
     }
 }
 
-impl<S: MapStore> ForEachTable for Crowding<'_, '_, S> {
-    type Error = StoreError;
-    fn visit<T: Table>(&mut self) -> Result<(), StoreError> {
-        let wanted = T::of(self.0.desired).len();
-        let capacity = self.0.store.capacity::<T>()?;
-        if Crowded::begins_at(capacity) <= wanted {
-            self.0.report.crowded.push(Crowded {
-                map: T::NAME,
-                wanted,
-                capacity,
-            });
-        }
-        Ok(())
+/// The maps that a plan fills, or almost.
+fn crowded(store: &impl MapStore, desired: &DesiredMaps) -> Result<Vec<Crowded>, StoreError> {
+    struct Crowding<'a, S> {
+        store: &'a S,
+        desired: &'a DesiredMaps,
+        found: Vec<Crowded>,
     }
+    impl<S: MapStore> ForEachTable for Crowding<'_, S> {
+        type Error = StoreError;
+        fn visit<T: Table>(&mut self) -> Result<(), StoreError> {
+            let wanted = T::of(self.desired).len();
+            let capacity = self.store.capacity::<T>()?;
+            if Crowded::begins_at(capacity) <= wanted {
+                self.found.push(Crowded {
+                    map: T::NAME,
+                    wanted,
+                    capacity,
+                });
+            }
+            Ok(())
+        }
+    }
+    let mut crowding = Crowding {
+        store,
+        desired,
+        found: Vec::new(),
+    };
+    crowding.referred_first()?;
+    Ok(crowding.found)
 }
 
 #[cfg(test)]

@@ -245,6 +245,8 @@ fn a_full_map_takes_what_fits_after_the_removals_and_the_others_are_complete() {
     );
     assert_eq!(store.maps.endpoints.len(), 2);
     assert_eq!(store.maps.services, wanted.services);
+    let found = reconciler.verify(&mut store, &wanted, true).unwrap();
+    assert_eq!((found.differences.len(), found.foreign().count()), (3, 0));
 
     store.capacity = None;
     let report = reconciler.apply(&mut store, &wanted).unwrap();

@@ -51,6 +51,8 @@ pub enum DifferenceKind {
     Missing,
     Changed,
     Unexpected,
+    /// Missing because its map is full.
+    NoRoom,
 }
 
 /// One entry that is not as the plan wants it.
@@ -74,12 +76,21 @@ pub struct VerifyReport {
     pub repair: Option<ApplyReport>,
 }
 
+impl VerifyReport {
+    /// The differences that the agent has not caused itself.
+    pub fn foreign(&self) -> impl Iterator<Item = &Difference> {
+        let all = self.differences.iter();
+        all.filter(|difference| difference.kind != DifferenceKind::NoRoom)
+    }
+}
+
 impl DifferenceKind {
     fn text(self) -> &'static str {
         match self {
             Self::Missing => "missing",
             Self::Changed => "changed",
             Self::Unexpected => "unexpected",
+            Self::NoRoom => "no room in",
         }
     }
 }

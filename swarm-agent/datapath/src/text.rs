@@ -2,7 +2,8 @@
 
 use std::fmt;
 
-use swarm_common::maps::{ENDPOINT_HOST, NIC_APART};
+use swarm_common::allowed::TASK_SUBNETS;
+use swarm_common::maps::{ENDPOINT_HOST, NIC_APART, PublishedKey, PublishedValue};
 use swarm_core::datapath::DesiredMaps;
 
 /// Prints every map of a plan or of the kernel.
@@ -96,32 +97,61 @@ impl Tables<'_> {
 
     fn published(self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(f, "published ({})", self.0.published.len())?;
-        for (key, value) in &self.0.published {
-            let (port, target) = (
-                u16::from_be(key.port_be),
-                u16::from_be(value.target_port_be),
-            );
+        for (key, value, more) in self.port_ranges() {
+            let range = |first_be: u16| match u16::from_be(first_be) {
+                first if more == 0 => first.to_string(),
+                first => format!("{first}-{}", first + more),
+            };
+            let (port, target) = (range(key.port_be), range(value.target_port_be));
             let protocol = protocol(key.proto);
             let (service, count) = (value.service, value.backend_count);
-            writeln!(
+            write!(
                 f,
                 "  {port:>6}/{protocol:<4} port {target} of service {service} backends {count}"
             )?;
+            match value.allow_list {
+                0 => writeln!(f)?,
+                list => writeln!(f, " allow-list {list}")?,
+            }
         }
         writeln!(f, "allowed ({})", self.0.allowed.len())?;
         for key in self.0.allowed.keys() {
-            let (port, protocol) = (u16::from_be(key.client.port_be), protocol(key.client.proto));
-            let (addr, bits) = (key.client.addr, key.ipv4_prefix_len());
-            if port == 0 {
+            let (list, addr, bits) = (key.client.list, key.client.addr, key.ipv4_prefix_len());
+            if list == TASK_SUBNETS {
                 writeln!(
                     f,
                     "  clients in {addr}/{bits}, a network of tasks here, are seen as its gateway"
                 )?;
             } else {
-                writeln!(f, "  {port:>6}/{protocol:<4} {addr}/{bits}")?;
+                writeln!(f, "  {list:>10} {addr}/{bits}")?;
             }
         }
         Ok(())
+    }
+
+    /// The published ports in numerical order: the first of each range, and how many follow it.
+    fn port_ranges(self) -> Vec<(PublishedKey, PublishedValue, u16)> {
+        let mut ports: Vec<_> = self.0.published.iter().collect();
+        ports.sort_by_key(|(key, _)| (key.proto, u16::from_be(key.port_be)));
+        let mut ranges: Vec<(PublishedKey, PublishedValue, u16)> = Vec::new();
+        for (key, value) in ports {
+            let step = |first_be, be| u16::from_be(be).checked_sub(u16::from_be(first_be));
+            if let Some((first, leads_to, more)) = ranges.last_mut()
+                && first.proto == key.proto
+                && step(first.port_be, key.port_be) == Some(*more + 1)
+                && step(leads_to.target_port_be, value.target_port_be) == Some(*more + 1)
+                && *value
+                    == (PublishedValue {
+                        target_port_be: value.target_port_be,
+                        ..*leads_to
+                    })
+            {
+                *more += 1;
+            } else {
+                ranges.push((*key, *value, 0));
+            }
+        }
+        ranges
     }
 
     fn nodes(self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -162,7 +192,7 @@ fn protocol(number: u8) -> String {
 mod tests {
     use swarm_common::Addr;
     use swarm_common::allowed::{AllowedKey, AllowedValue};
-    use swarm_common::maps::{EndpointKey, EndpointValue, PublishedKey, PublishedValue};
+    use swarm_common::maps::{EndpointKey, EndpointValue};
 
     use super::*;
 
@@ -189,17 +219,31 @@ mod tests {
                 service: 5,
                 target_port_be: 80_u16.to_be(),
                 backend_count: 2,
+                allow_list: 3,
                 ..PublishedValue::default()
             },
         );
-        let subnet = AllowedKey::subnet(8080_u16.to_be(), 6, [10, 0, 0, 0], 8);
+        for port_be in (49_152..=u16::MAX).map(u16::to_be) {
+            let key = PublishedKey {
+                port_be,
+                proto: 17,
+                pad: 0,
+            };
+            let value = PublishedValue {
+                target_port_be: port_be,
+                ..PublishedValue::default()
+            };
+            maps.published.insert(key, value);
+        }
+        let subnet = AllowedKey::subnet(3, [10, 0, 0, 0], 8);
         maps.allowed.insert(subnet, AllowedValue::default());
         maps.maglev.insert(5, vec![7, 7, 9]);
         let text = Tables(&maps).to_string();
         for line in [
             "    4097 10.0.1.3         on 192.0.2.7\n",
-            "    8080/tcp  port 80 of service 5 backends 2\n",
-            "    8080/tcp  10.0.0.0/8\n",
+            "    8080/tcp  port 80 of service 5 backends 2 allow-list 3\n",
+            "  49152-65535/udp  port 49152-65535 of service 0 backends 0\n",
+            "           3 10.0.0.0/8\n",
             "           5 7: 2, 9: 1\n",
         ] {
             assert!(text.contains(line), "{line:?} is missing in\n{text}");

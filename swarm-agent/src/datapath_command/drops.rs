@@ -98,7 +98,7 @@ fn advice(reason: DropReason) -> &'static str {
         }
         R::Rewrite => "The kernel had no memory for the packet. Look at `dmesg` and `free`.",
         R::TtlExpired => {
-            "Ordinary for `traceroute`. Otherwise two routers send the packet to each other: look at `ip route`."
+            "Ordinary for `traceroute`, and for replies of a cloud's metadata service with a hop limit of 1. Otherwise two routers send the packet to each other: look at `ip route`."
         }
         R::OwnNode => {
             "The node joins the ingress network within seconds of its start. If the number grows, `swarm-manager node inspect self` has the node's state."

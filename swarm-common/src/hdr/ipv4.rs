@@ -20,6 +20,8 @@ pub const SRC_OFFSET: usize = 12;
 pub const DST_OFFSET: usize = 16;
 /// Offset of the flags and the fragment offset in the header.
 pub const FRAGMENT_OFFSET: usize = 6;
+/// Offset of the time to live.
+pub const TTL_OFFSET: usize = 8;
 /// Offset of the protocol in the header.
 pub const PROTO_OFFSET: usize = 9;
 /// "Don't fragment", network byte order.

@@ -11,7 +11,8 @@ mod vni;
 pub(crate) use endpoint::{allocate_node, allocate_service, is_allocated};
 pub(crate) use ipam::allocate_network;
 pub use ipam::{clashing_network, pool_is_exhausted};
-pub use ports::{FIRST_DYNAMIC_PORT, LAST_DYNAMIC_PORT};
+use ports::LAST_DYNAMIC_PORT;
+pub use ports::{DYNAMIC_PORTS, FIRST_DYNAMIC_PORT};
 pub(crate) use task::allocate_task;
 
 use crate::{

@@ -4,15 +4,21 @@
 use super::AllocationError;
 use crate::{
     id::ServiceId,
-    model::{EndpointSpec, HeldPort, PortConfig, PublishMode},
+    model::{EndpointSpec, PortConfig, Protocol, PublishMode},
     store::Draft,
 };
-use alloc::{collections::BTreeSet, vec::Vec};
+use alloc::{
+    collections::{BTreeMap, BTreeSet},
+    vec::Vec,
+};
+use core::{iter, ops::RangeInclusive};
 
 /// First port for services whose user names none.
 pub const FIRST_DYNAMIC_PORT: u16 = 30_000;
 /// Last port for services whose user names none.
-pub const LAST_DYNAMIC_PORT: u16 = 32_767;
+pub(super) const LAST_DYNAMIC_PORT: u16 = 32_767;
+/// The ports for services whose user names none.
+pub const DYNAMIC_PORTS: RangeInclusive<u16> = FIRST_DYNAMIC_PORT..=LAST_DYNAMIC_PORT;
 
 /// Fills in the numbers of a service's ports. Ports that had a number before keep it. The scheduler chooses
 /// the numbers of host-mode ports, for each task and its node. The search for free ports starts at `cursor` and moves it.
@@ -23,25 +29,29 @@ pub(super) fn assign(
     before: &[PortConfig],
     cursor: &mut u16,
 ) -> Result<Vec<PortConfig>, AllocationError> {
-    let mut own = BTreeSet::new();
+    let mut own = Ports::new();
     let mut assigned = Vec::with_capacity(spec.ports.len());
+    let mut former = former_numbers(before);
+    let mut avoided = None;
     for port in &spec.ports {
         let mut port = port.clone();
         if port.publish_mode == PublishMode::Ingress {
+            let protocol = port.protocol;
             if port.published_port == 0 {
-                port.published_port = if let Some(number) = kept(&port, before, &own) {
-                    number
-                } else {
-                    let free = free_port(draft, service, &port, spec, &own, *cursor)?;
-                    *cursor = if free == LAST_DYNAMIC_PORT {
-                        FIRST_DYNAMIC_PORT
-                    } else {
-                        free + 1
-                    };
-                    free
+                let is_unused = |number: &u16| !own.contains(&(protocol, *number));
+                let numbers = former.get_mut(&(protocol, port.target_port));
+                let kept =
+                    numbers.and_then(|numbers| iter::from_fn(|| numbers.pop()).find(is_unused));
+                let is_free = |number: &u16| {
+                    let avoided = avoided.get_or_insert_with(|| avoided_ports(draft, spec));
+                    is_unused(number)
+                        && !avoided.contains(&(protocol, *number))
+                        && !draft.port_taken(protocol, *number, service)
                 };
+                let number = kept.or_else(|| next_free(cursor, is_free));
+                port.published_port = number.ok_or(AllocationError::NoPort)?;
             }
-            let (protocol, number) = (port.protocol, port.published_port);
+            let number = port.published_port;
             if draft.port_taken(protocol, number, service) || !own.insert((protocol, number)) {
                 return Err(AllocationError::PortTaken {
                     protocol,
@@ -54,47 +64,38 @@ pub(super) fn assign(
     Ok(assigned)
 }
 
-type Own = BTreeSet<(crate::model::Protocol, u16)>;
+type Ports = BTreeSet<(Protocol, u16)>;
 
-/// The number that the same port of the service had before.
-fn kept(port: &PortConfig, before: &[PortConfig], own: &Own) -> Option<u16> {
-    let same = |old: &&PortConfig| {
-        old.protocol == port.protocol
-            && old.target_port == port.target_port
-            && old.publish_mode == port.publish_mode
-            && (FIRST_DYNAMIC_PORT..=LAST_DYNAMIC_PORT).contains(&old.published_port)
-            && !own.contains(&(old.protocol, old.published_port))
-    };
-    before.iter().find(same).map(|old| old.published_port)
+/// The numbers from the dynamic range that each target port had before, the first one last.
+fn former_numbers(before: &[PortConfig]) -> BTreeMap<(Protocol, u16), Vec<u16>> {
+    let mut numbers = BTreeMap::<_, Vec<u16>>::new();
+    for old in before.iter().rev() {
+        if old.publish_mode == PublishMode::Ingress && DYNAMIC_PORTS.contains(&old.published_port) {
+            let of_target = numbers.entry((old.protocol, old.target_port));
+            of_target.or_default().push(old.published_port);
+        }
+    }
+    numbers
 }
 
-fn free_port(
-    draft: &Draft<'_>,
-    service: &ServiceId,
-    port: &PortConfig,
-    spec: &EndpointSpec,
-    own: &Own,
-    cursor: u16,
-) -> Result<u16, AllocationError> {
+/// The ports that processes of nodes have, and those that the specification names.
+fn avoided_ports(draft: &Draft<'_>, spec: &EndpointSpec) -> Ports {
     let descriptions = draft.nodes().filter_map(|node| node.description.as_ref());
-    let held: BTreeSet<&HeldPort> = descriptions.flat_map(|found| &found.held_ports).collect();
-    let span = LAST_DYNAMIC_PORT - FIRST_DYNAMIC_PORT + 1;
-    let start = cursor.clamp(FIRST_DYNAMIC_PORT, LAST_DYNAMIC_PORT) - FIRST_DYNAMIC_PORT;
-    let wanted = |number: u16| {
-        let mut fixed = spec.ports.iter();
-        fixed.any(|other| other.protocol == port.protocol && other.published_port == number)
+    let held = descriptions.flat_map(|found| &found.held_ports);
+    let held = held.map(|held| (held.protocol, held.port));
+    held.chain(spec.ports.iter().map(PortConfig::published))
+        .collect()
+}
+
+/// The first free number from `cursor` on, which then points behind it.
+fn next_free(cursor: &mut u16, is_free: impl FnMut(&u16) -> bool) -> Option<u16> {
+    let start = (*cursor).clamp(FIRST_DYNAMIC_PORT, LAST_DYNAMIC_PORT);
+    let mut candidates = (start..=LAST_DYNAMIC_PORT).chain(FIRST_DYNAMIC_PORT..start);
+    let free = candidates.find(is_free)?;
+    *cursor = if free == LAST_DYNAMIC_PORT {
+        FIRST_DYNAMIC_PORT
+    } else {
+        free + 1
     };
-    let mut candidates = (0..span).map(|step| FIRST_DYNAMIC_PORT + (start + step) % span);
-    candidates
-        .find(|number| {
-            let by_process = HeldPort {
-                port: *number,
-                protocol: port.protocol,
-            };
-            !draft.port_taken(port.protocol, *number, service)
-                && !held.contains(&by_process)
-                && !own.contains(&(port.protocol, *number))
-                && !wanted(*number)
-        })
-        .ok_or(AllocationError::NoPort)
+    Some(free)
 }

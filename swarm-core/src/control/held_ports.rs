@@ -2,7 +2,13 @@
 //! This is shown where operators look: in the errors of the service's tasks, in the node's status, and as a warning when the
 //! service is created or changed. It is worked out when somebody asks, from what the agents report, so nothing is written for it.
 
-use alloc::{borrow::ToOwned as _, collections::BTreeMap, format, string::String, vec::Vec};
+use alloc::{
+    borrow::ToOwned as _,
+    collections::{BTreeMap, BTreeSet},
+    format,
+    string::String,
+    vec::Vec,
+};
 
 use crate::{
     model::{
@@ -41,23 +47,24 @@ impl HeldPorts {
         let runs = task.status.state == TaskState::Running && task.is_wanted();
         if runs && task.status.err.is_empty() {
             let ports = task.endpoint.iter().flat_map(|endpoint| &endpoint.ports);
-            let problems = ports.filter_map(|port| self.problem(store, &task, port));
+            let here = store.node(&task.node);
+            let held_here: BTreeSet<_> = here.into_iter().flat_map(of_node).collect();
+            let problems = ports.filter_map(|port| {
+                self.problem(&task, port, here.filter(|_| held_here.contains(&key(port))))
+            });
             task.status.err = listed(problems.collect());
         }
         task
     }
 
-    fn problem(&self, store: &Store, task: &Task, port: &PortConfig) -> Option<String> {
+    /// `holder`: the task's node, if one of its processes has the port.
+    fn problem(&self, task: &Task, port: &PortConfig, holder: Option<&Node>) -> Option<String> {
         let held = key(port);
         let nodes = match port.publish_mode {
             PublishMode::Ingress => self.nodes.get(&held)?.clone(),
             // The process may be the task's own.
             PublishMode::Host if task.spec.node_network == Some(NodeNetwork::Host) => return None,
-            PublishMode::Host => {
-                let node = store.node(&task.node)?;
-                let is_held = of_node(node).contains(&held);
-                is_held.then(|| [name(node).to_owned()].into())?
-            }
+            PublishMode::Host => [name(holder?).to_owned()].into(),
         };
         Some(format!("port {held} in use on {}", some(&nodes)))
     }
@@ -65,22 +72,22 @@ impl HeldPorts {
 
 /// The node with a status that names the published ports which its processes have.
 pub fn with_held_ports(store: &Store, mut node: Node) -> Node {
-    let service_of = |held: &HeldPort| {
-        let meshed = store.port_holder(held.protocol, held.port);
-        if let Some(service) = meshed {
-            return Some(service.spec.annotations.name.clone());
+    let mut of_tasks: BTreeMap<HeldPort, Option<&String>> =
+        of_node(&node).iter().map(|held| (*held, None)).collect();
+    let here = store.tasks_of_node(&node.id).filter(|task| {
+        !task.status.state.is_terminal() && task.spec.node_network != Some(NodeNetwork::Host)
+    });
+    for task in here {
+        for port in task.host_ports() {
+            if let Some(service) = of_tasks.get_mut(&key(port)) {
+                service.get_or_insert(&task.service_annotations.name);
+            }
         }
-        let mut here = store.tasks_of_node(&node.id);
-        let task = here.find(|task| {
-            let is_live = !task.status.state.is_terminal();
-            is_live
-                && task.spec.node_network != Some(NodeNetwork::Host)
-                && task.host_ports().any(|port| key(port) == *held)
-        });
-        task.map(|task| task.service_annotations.name.clone())
-    };
+    }
     let taken = of_node(&node).iter().filter_map(|held| {
-        let service = service_of(held)?;
+        let meshed = store.port_holder(held.protocol, held.port);
+        let meshed = meshed.map(|service| &service.spec.annotations.name);
+        let service = meshed.or_else(|| *of_tasks.get(held)?)?;
         Some(format!("{held} of service {service}"))
     });
     let taken: Vec<String> = taken.collect();
@@ -99,23 +106,35 @@ pub fn with_held_ports(store: &Store, mut node: Node) -> Node {
 pub fn port_warnings(spec: &ServiceSpec, nodes: &[Node]) -> Vec<String> {
     let ports = spec.endpoint.as_ref().map_or(&[][..], |spec| &spec.ports);
     if spec.task.node_network == Some(NodeNetwork::Host) {
-        return ports.iter().filter_map(discarded).collect();
+        return first_warnings(ports.iter().filter_map(discarded));
+    }
+    let mut holders = BTreeMap::<HeldPort, Vec<String>>::new();
+    for node in nodes.iter().filter(|node| is_up(node)) {
+        for held in of_node(node) {
+            holders
+                .entry(*held)
+                .or_default()
+                .push(name(node).to_owned());
+        }
     }
     let warning = |port: &PortConfig| {
         let held = key(port);
-        let with = nodes.iter().filter(|node| is_up(node));
-        let with: Vec<String> = with
-            .filter(|node| of_node(node).contains(&held))
-            .map(|node| name(node).to_owned())
-            .collect();
-        (!with.is_empty()).then(|| {
-            format!(
-                "WARNING: port {held} is in use by a process on {}: connections to it there do not reach the service",
-                some(&with)
-            )
-        })
+        Some(format!(
+            "WARNING: port {held} is in use by a process on {}: connections to it there do not reach the service",
+            some(holders.get(&held)?)
+        ))
     };
-    ports.iter().filter_map(warning).collect()
+    first_warnings(ports.iter().filter_map(warning))
+}
+
+/// A range may have thousands of ports with the same warning.
+fn first_warnings(mut all: impl Iterator<Item = String>) -> Vec<String> {
+    let mut first: Vec<String> = all.by_ref().take(LISTED).collect();
+    let more = all.count();
+    if more > 0 {
+        first.push(format!("WARNING: the same is true of {more} more ports"));
+    }
+    first
 }
 
 /// On the network `host`, tasks are reached at their own ports, and a process that has such a port may be theirs.

@@ -13,6 +13,7 @@ mod lookup;
 mod members;
 mod network;
 mod node;
+mod ports;
 mod preview;
 mod quorum;
 mod restore;

@@ -4,17 +4,16 @@
 use alloc::{borrow::ToOwned as _, boxed::Box, format, vec::Vec};
 use core::mem::discriminant;
 
-use super::{Code, ControlError, check_version, validate};
+use super::{Code, ControlError, check_version, ports, validate};
 use crate::{
-    allocator::{FIRST_DYNAMIC_PORT, LAST_DYNAMIC_PORT},
     home,
     id::{Random, ServiceId},
     level,
     model::{
-        FeatureLevel, JobStatus, Meta, Network, PortConfig, Protocol, PublishMode, Service,
-        ServiceSpec, Task, UpdateState, UpdateStatus, Version,
+        FeatureLevel, JobStatus, Meta, Network, Service, ServiceSpec, UpdateState, UpdateStatus,
+        Version,
     },
-    store::{Conflict, Object, ObjectId, Store, Transaction, check_references, subnets},
+    store::{Object, ObjectId, Store, Transaction, check_references, subnets},
     time::Timestamp,
     traffic,
 };
@@ -139,66 +138,6 @@ fn check_update(old: &ServiceSpec, new: &ServiceSpec) -> Result<(), ControlError
     Ok(())
 }
 
-/// What the swarm itself listens on cannot be published: on every node its packets would go to the service, and the swarm would
-/// lose its managers or its networks.
-fn check_own_ports(store: &Store, spec: &ServiceSpec) -> Result<(), ControlError> {
-    let is_managers = |port: u16| {
-        let mut managers = store.members().filter_map(|node| node.manager.as_ref());
-        managers.any(|manager| manager.addr.port() == port)
-    };
-    let is_data_path = |port: u16| {
-        let cluster = store.cluster();
-        // The two ports after it carry encrypted networks.
-        cluster
-            .is_some_and(|cluster| matches!(port.checked_sub(cluster.data_path_port), Some(0..=2)))
-    };
-    for config in spec.endpoint.iter().flat_map(|endpoint| &endpoint.ports) {
-        let port = config.published_port;
-        let user = match config.protocol {
-            Protocol::Tcp if is_managers(port) => "the swarm's managers",
-            Protocol::Udp if is_data_path(port) => "the swarm's data path",
-            Protocol::Tcp | Protocol::Udp | Protocol::Sctp => continue,
-        };
-        return Err(ControlError::new(
-            Code::InvalidArgument,
-            format!("port '{port}' is already in use by {user}"),
-        ));
-    }
-    Ok(())
-}
-
-/// Refuses a port of the mesh that a task has on its node: the scheduler has chosen it, so no specification names it.
-fn check_chosen_ports(
-    store: &Store,
-    spec: &ServiceSpec,
-    own: Option<&ServiceId>,
-) -> Result<(), ControlError> {
-    let ports = spec.endpoint.iter().flat_map(|endpoint| &endpoint.ports);
-    let chosen = |port: &&PortConfig| {
-        port.publish_mode == PublishMode::Ingress
-            && (FIRST_DYNAMIC_PORT..=LAST_DYNAMIC_PORT).contains(&port.published_port)
-    };
-    for port in ports.filter(chosen) {
-        let has_it = |task: &&Task| {
-            let mut here = task.host_ports();
-            !task.status.state.is_terminal()
-                && Some(&task.service) != own
-                && here.any(|taken| {
-                    (taken.protocol, taken.published_port) == (port.protocol, port.published_port)
-                })
-        };
-        if let Some(task) = store.tasks().find(has_it) {
-            return Err(ControlError::from(Conflict::PortTaken {
-                port: port.published_port,
-                holder: task.service.clone(),
-                name: task.service_annotations.name.clone(),
-                mode: PublishMode::Host,
-            }));
-        }
-    }
-    Ok(())
-}
-
 /// Refuses labels that managers of an earlier release would accept without a check.
 fn check_labels(store: &Store, spec: &ServiceSpec) -> Result<(), ControlError> {
     const NEEDED: FeatureLevel = FeatureLevel(2);
@@ -221,8 +160,7 @@ fn check_needs(
     own: Option<&ServiceId>,
 ) -> Result<(), ControlError> {
     check_references(store, spec, own)?;
-    check_own_ports(store, spec)?;
-    check_chosen_ports(store, spec, own)?;
+    ports::check(store, spec, own)?;
     check_labels(store, spec)?;
     check_networks(store, spec)
 }

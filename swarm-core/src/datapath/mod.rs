@@ -7,6 +7,7 @@ mod maglev;
 mod names;
 mod numbers;
 mod plan;
+mod published;
 mod shortcuts;
 mod upkeep;
 

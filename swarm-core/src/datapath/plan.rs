@@ -296,7 +296,7 @@ fn local_endpoint(interface: &LocalInterface, vni: u32, is_internal: bool, maps:
         gateway: Addr::from(interface.gateway),
         netmask_be: netmask_be(interface.subnet.prefix_len),
         mac,
-        pad: [0; 2],
+        ..InterfaceValue::default()
     };
     maps.interfaces.insert(InterfaceKey { ifindex }, value);
     if interface.owner == Owner::Host {

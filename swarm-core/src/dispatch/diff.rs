@@ -1,6 +1,9 @@
 //! What an agent does with its assignment set.
 
-use alloc::{collections::BTreeMap, vec::Vec};
+use alloc::{
+    collections::{BTreeMap, BTreeSet},
+    vec::Vec,
+};
 
 use super::{Assignment, AssignmentKey, Assignments, Delta, Former, ServiceInfo};
 use crate::{
@@ -119,9 +122,9 @@ fn keep(set: &mut Assignments, mut former: ServiceInfo, tasks: &BTreeMap<Service
         set.insert(key, Assignment::Service(former));
         return;
     };
-    let is_gone = |port: &PortConfig| {
-        port.publish_mode == PublishMode::Ingress && !service.ports.contains(port)
-    };
+    let ports: BTreeSet<&PortConfig> = service.ports.iter().collect();
+    let is_gone =
+        |port: &PortConfig| port.publish_mode == PublishMode::Ingress && !ports.contains(port);
     former.ports.retain(is_gone);
     let is_kept = |ip: &Attachment| {
         service

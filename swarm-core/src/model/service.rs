@@ -229,6 +229,13 @@ pub struct PortConfig {
     pub publish_mode: PublishMode,
 }
 
+impl PortConfig {
+    /// Protocol and number of the port on the nodes.
+    pub fn published(&self) -> (Protocol, u16) {
+        (self.protocol, self.published_port)
+    }
+}
+
 /// Transport protocol of a port.
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,

@@ -2,12 +2,12 @@
 //!
 //! The search begins at the end of the range, and the one for ports of the mesh at its beginning, so that the two rarely meet.
 
-use alloc::vec::Vec;
+use alloc::collections::{BTreeMap, BTreeSet};
 
 use super::placements::Usage;
 use crate::{
-    allocator::{FIRST_DYNAMIC_PORT, LAST_DYNAMIC_PORT},
-    model::{HeldPort, Node, NodeNetwork, Protocol, PublishMode, Task},
+    allocator::DYNAMIC_PORTS,
+    model::{Node, NodeNetwork, PortConfig, Protocol, PublishMode, Task},
     store::Draft,
 };
 
@@ -22,31 +22,28 @@ pub(super) fn number(draft: &Draft<'_>, node: &Node, usage: &Usage, task: &mut T
     };
     let description = node.description.as_ref();
     let held = description.map_or(&[][..], |found| found.held_ports.as_slice());
-    let ports = endpoint.ports.iter();
-    let mut own: Vec<(Protocol, u16)> = ports
-        .map(|port| (port.protocol, port.published_port))
-        .collect();
-    for port in &mut endpoint.ports {
-        if port.publish_mode != PublishMode::Host || port.published_port != 0 {
-            continue;
-        }
+    let is_unnumbered =
+        |port: &PortConfig| port.publish_mode == PublishMode::Host && port.published_port == 0;
+    if !endpoint.ports.iter().any(is_unnumbered) {
+        return true;
+    }
+    let held = held.iter().map(|held| (held.protocol, held.port));
+    let named = endpoint.ports.iter().map(PortConfig::published);
+    let avoided: BTreeSet<(Protocol, u16)> = held.chain(named).collect();
+    // Each search goes on where the last one for its protocol has ended.
+    let mut candidates = BTreeMap::new();
+    for port in endpoint.ports.iter_mut().filter(|port| is_unnumbered(port)) {
         let protocol = port.protocol;
         let is_free = |number: &u16| {
-            let held_port = HeldPort {
-                protocol,
-                port: *number,
-            };
             !usage.host_ports.contains_key(&(protocol, *number))
-                && !own.contains(&(protocol, *number))
-                && !held.contains(&held_port)
+                && !avoided.contains(&(protocol, *number))
                 && !draft.port_taken(protocol, *number, &service)
         };
-        let mut numbers = (FIRST_DYNAMIC_PORT..=LAST_DYNAMIC_PORT).rev();
-        let Some(free) = numbers.find(is_free) else {
+        let numbers = candidates.entry(protocol).or_insert(DYNAMIC_PORTS);
+        let Some(free) = numbers.rfind(is_free) else {
             return false;
         };
         port.published_port = free;
-        own.push((protocol, free));
     }
     true
 }

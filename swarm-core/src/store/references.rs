@@ -10,7 +10,7 @@
 //! These rules are frozen, like everything in this folder (see [`crate::store`]). All other conditions for a request belong to
 //! [`crate::control`], which also has the messages for users.
 
-use alloc::{string::String, vec::Vec};
+use alloc::{collections::BTreeMap, string::String, vec::Vec};
 
 use super::{Change, Draft, Object, ObjectId, Store, StoreError, Transaction};
 use crate::{
@@ -274,22 +274,36 @@ fn check_ports(
     spec: &ServiceSpec,
     own: Option<&ServiceId>,
 ) -> Result<(), Conflict> {
-    for port in wanted(spec).filter(|port| port.published_port != 0) {
-        // Two services may publish the same port in host mode: the scheduler places their tasks on different nodes.
-        let clashes = |taken: &&PortConfig| {
-            taken.protocol == port.protocol
-                && taken.published_port == port.published_port
-                && (is_meshed(taken) || is_meshed(port))
-        };
-        for other in objects.services().filter(|other| Some(&other.id) != own) {
-            if let Some(taken) = ports(other).find(clashes) {
-                return Err(Conflict::PortTaken {
-                    port: port.published_port,
-                    holder: other.id.clone(),
-                    name: other.spec.annotations.name.clone(),
-                    mode: taken.publish_mode,
-                });
+    let fixed = || wanted(spec).filter(|port| port.published_port != 0);
+    if fixed().next().is_none() {
+        return Ok(());
+    }
+    // Two services may publish the same port in host mode: the scheduler places their tasks on
+    // different nodes. So the key says whether the wanted port is meshed; the value is the first
+    // port that it clashes with.
+    let key = |port: &PortConfig| (port.published(), is_meshed(port));
+    let mut clashes: BTreeMap<_, Option<(&Service, PublishMode)>> =
+        fixed().map(|port| (key(port), None)).collect();
+    for other in objects.services().filter(|other| Some(&other.id) != own) {
+        for taken in ports(other) {
+            for meshed in [true, false]
+                .into_iter()
+                .filter(|meshed| *meshed || is_meshed(taken))
+            {
+                if let Some(clash) = clashes.get_mut(&(taken.published(), meshed)) {
+                    clash.get_or_insert((other, taken.publish_mode));
+                }
             }
+        }
+    }
+    for port in fixed() {
+        if let Some(Some((other, mode))) = clashes.get(&key(port)) {
+            return Err(Conflict::PortTaken {
+                port: port.published_port,
+                holder: other.id.clone(),
+                name: other.spec.annotations.name.clone(),
+                mode: *mode,
+            });
         }
     }
     Ok(())

@@ -2,7 +2,7 @@
 //! bounded, because nobody knows whether a process will ever listen.
 
 use alloc::{collections::BTreeSet, format, string::String, vec::Vec};
-use core::time::Duration;
+use core::{ops::RangeInclusive, time::Duration};
 
 use crate::model::{NodeNetwork, Protocol, Task};
 
@@ -14,6 +14,11 @@ const PATIENCE_WITH_THE_REST: Duration = Duration::from_secs(3);
 const CURIOSITY: Duration = Duration::from_secs(1);
 /// After this time the user is told what the task waits for.
 const SILENCE: Duration = Duration::from_secs(5);
+/// So many consecutive ports are a pool, as for RTP, TURN or passive FTP. A process opens them on
+/// demand, so nothing waits for them.
+const POOL: usize = 8;
+/// Ports or ranges that a message names; the others are counted.
+const NAMED: usize = 5;
 /// The kernel gives ports from this one on to sockets whose process asks for none. A UDP socket with such a port belongs to a client.
 const FIRST_OUTGOING: u16 = 32_768;
 
@@ -43,13 +48,18 @@ impl OpenPorts<'_> {
 /// The ports that a task should listen on.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Listening {
-    /// The published ports of the service. If there are none, then any port will do.
+    /// The published ports of the service outside of pools. If there are none, then any port will do.
     published: BTreeSet<(Protocol, u16)>,
+    /// The pools among the published ports.
+    pools: Vec<Run>,
     /// How long to wait for the first port.
     patience: Duration,
     /// When the first one was seen open, as time since the wait began.
     first: Option<Duration>,
 }
+
+/// Consecutive ports.
+type Run = (Protocol, RangeInclusive<u16>);
 
 /// What a look at the task's sockets tells.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -78,8 +88,13 @@ impl Listening {
             return None;
         }
         let expected = task.serves || !published.is_empty();
+        let (pools, others): (Vec<Run>, Vec<Run>) = runs(published)
+            .into_iter()
+            .partition(|(_, ports)| ports.len() >= POOL);
+        let single = |(protocol, ports): Run| ports.map(move |port| (protocol, port));
         Some(Self {
-            published,
+            published: others.into_iter().flat_map(single).collect(),
+            pools,
             patience: if expected { PATIENCE } else { CURIOSITY },
             first: None,
         })
@@ -90,10 +105,14 @@ impl Listening {
         let closed: Vec<_> = self
             .published
             .iter()
+            .copied()
             .filter(|(protocol, port)| !open.contains(*protocol, *port))
             .collect();
         let some = if self.published.is_empty() {
-            open.has_server()
+            let is_open = |(protocol, ports): &Run| {
+                *protocol == Protocol::Udp && open.udp.range(ports.clone()).next().is_some()
+            };
+            open.has_server() || self.pools.iter().any(is_open)
         } else {
             closed.len() < self.published.len()
         };
@@ -106,7 +125,11 @@ impl Listening {
         let end = self.first.map_or(self.patience, |first| {
             first.saturating_add(PATIENCE_WITH_THE_REST)
         });
-        let text = problem(&closed);
+        let text = if self.published.is_empty() {
+            problem(&self.pools)
+        } else {
+            problem(&runs(closed))
+        };
         if waited >= end {
             Look::TooLate(text)
         } else if waited >= SILENCE && text.is_empty() {
@@ -122,13 +145,35 @@ impl Listening {
 /// A process that listens on the loopback address only does not count.
 const NOBODY: &str = "no process of the task listens for other hosts on";
 
-fn problem(closed: &[&(Protocol, u16)]) -> String {
-    let name = |(protocol, port): &&(Protocol, u16)| format!("{port}/{protocol}");
-    let names: Vec<String> = closed.iter().map(name).collect();
-    match names.as_slice() {
-        [] => String::new(),
-        [port] => format!("{NOBODY} port {port}"),
-        ports => format!("{NOBODY} ports {}", ports.join(", ")),
+/// Joins ports, which are in order.
+fn runs(ports: impl IntoIterator<Item = (Protocol, u16)>) -> Vec<Run> {
+    let mut runs: Vec<Run> = Vec::new();
+    for (protocol, port) in ports {
+        match runs.last_mut() {
+            Some((of_run, run))
+                if *of_run == protocol && run.end().checked_add(1) == Some(port) =>
+            {
+                *run = *run.start()..=port;
+            }
+            Some(_) | None => runs.push((protocol, port..=port)),
+        }
+    }
+    runs
+}
+
+fn problem(closed: &[Run]) -> String {
+    let name = |(protocol, ports): &Run| match ports.clone().into_inner() {
+        (first, last) if first == last => format!("{first}/{protocol}"),
+        (first, last) => format!("{first}-{last}/{protocol}"),
+    };
+    let count = |runs: &[Run]| runs.iter().map(|(_, ports)| ports.len()).sum::<usize>();
+    let (named, others) = closed.split_at(closed.len().min(NAMED));
+    let names = named.iter().map(name).collect::<Vec<_>>().join(", ");
+    match (count(named), count(others)) {
+        (0, _) => String::new(),
+        (1, _) => format!("{NOBODY} port {names}"),
+        (_, 0) => format!("{NOBODY} ports {names}"),
+        (_, more) => format!("{NOBODY} ports {names} and {more} more"),
     }
 }
 
@@ -202,11 +247,32 @@ mod tests {
         assert_eq!(found, expected);
         let three = published(&[80, 81, 82]);
         let found = looks(&three, &[(1000, &[80]), (3999, &[80]), (4000, &[80])]);
-        let text = "no process of the task listens for other hosts on ports 81/tcp, 82/tcp";
+        let text = "no process of the task listens for other hosts on ports 81-82/tcp";
         assert_eq!(
             found,
             ["waits ".into(), "waits ".into(), format!("too late {text}")]
         );
+    }
+
+    #[test]
+    fn a_range_whose_ports_are_opened_on_demand_is_not_waited_for() {
+        let range: Vec<u16> = (10_000..=20_000).collect();
+        let sip = published(&[&[5060][..], &range].concat());
+        assert_eq!(looks(&sip, &[(0, &[5060])]), ["serves"]);
+        let found = looks(&sip, &[(30_000, &[10_000])]);
+        assert_eq!(found, [format!("too late {NOBODY} port 5060/tcp")]);
+        let only_range = published(&range);
+        assert_eq!(looks(&only_range, &[(0, &[10_002])]), ["serves"]);
+        let found = looks(&only_range, &[(30_000, &[])]);
+        assert_eq!(found, [format!("too late {NOBODY} ports 10000-20000/tcp")]);
+    }
+
+    #[test]
+    fn a_long_list_of_closed_ports_is_shortened() {
+        let even: Vec<u16> = (2..=2_000).step_by(2).collect();
+        let text = "ports 2/tcp, 4/tcp, 6/tcp, 8/tcp, 10/tcp and 995 more";
+        let found = looks(&published(&even), &[(30_000, &[])]);
+        assert_eq!(found, [format!("too late {NOBODY} {text}")]);
     }
 
     #[test]

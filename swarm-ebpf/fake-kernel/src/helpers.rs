@@ -289,14 +289,16 @@ pub unsafe fn bpf_sk_release(_socket: *mut c_void) -> i64 {
     0
 }
 
-/// A pointer that is not null stands for the socket; the programs look no further.
+/// Every socket is bound to 0.0.0.0; the programs read nothing else of it.
 fn look_up(proto: u8, ends: *mut bpf_sock_tuple) -> *mut bpf_sock {
+    // SAFETY: the struct has only integers.
+    static SOCKET: bpf_sock = unsafe { std::mem::zeroed() };
     // SAFETY: the caller's ends are initialised.
     let ends = unsafe { &*ends };
     // SAFETY: the programs know IPv4 only.
     let ends = unsafe { ends.__bindgen_anon_1.ipv4 };
     if kernel::has_socket(proto, (ends.saddr, ends.sport), (ends.daddr, ends.dport)) {
-        NonNull::dangling().as_ptr()
+        (&raw const SOCKET).cast_mut()
     } else {
         ptr::null_mut()
     }

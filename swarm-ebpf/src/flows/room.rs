@@ -6,7 +6,7 @@ use swarm_common::maps::INGRESS_RETURN_VNI;
 
 use super::{Kind, Scratch, read_established, read_opening};
 use crate::packet::Packet;
-use crate::{opening, published, sockets};
+use crate::{config, opening, published, sockets};
 
 /// [`FlowKey::direction`](swarm_common::maps::FlowKey::direction) of the entry that serves as a lock in [`take_over`].
 const TAKING: u8 = 2;
@@ -104,14 +104,20 @@ fn take_over<K: Kind>(scratch: &mut Scratch, now_s: u32) -> bool {
 }
 
 /// Whether the answers to the flow in `scratch.this` would come to a port that the node has for something else: a published one, whose clients
-/// would reach the task instead, or that of one of the node's own processes.
+/// would reach the task instead (if `spares_published`), the data path's, or that of one of the
+/// node's own processes.
 #[inline(always)]
-pub(super) fn is_of_the_node(packet: Packet, scratch: &mut Scratch) -> bool {
-    let value = &scratch.this.value;
-    if published::is_published(scratch.this.key.proto, value.sport_be) {
+pub(super) fn is_of_the_node(
+    packet: Packet,
+    scratch: &mut Scratch,
+    spares_published: bool,
+) -> bool {
+    let (proto, value) = (scratch.this.key.proto, &scratch.this.value);
+    if value.sport_be == config::data_path_port_be()
+        || (spares_published && published::is_published(proto, value.sport_be))
+    {
         return true;
     }
     scratch.ends = sockets::ends(value.dst, value.src, value.dport_be, value.sport_be);
-    let proto = scratch.this.key.proto;
     sockets::receives(packet.context(), proto, &mut scratch.ends)
 }

@@ -9,11 +9,13 @@
 //! - to a virtual address: backend chosen, remembered, translated;
 //! - to an endpoint: delivered here or wrapped to its node; a reply is translated back first;
 //! - nothing else leaves an internal network;
-//! - anything else: a published port's reply goes back to its client, the rest is masqueraded, to the node's own addresses too.
+//! - anything else: a published port's reply goes back to its client, the rest is masqueraded, to the node's own addresses
+//!   and 172.17.0.1 too.
 
 use aya_ebpf::macros::classifier;
 use aya_ebpf::programs::TcContext;
 use swarm_common::Addr;
+use swarm_common::config::HOST_GATEWAY;
 use swarm_common::hdr::{EthHdr, eth, icmp, ipv4};
 use swarm_common::maps::{
     ENDPOINT_GUARDED, ENDPOINT_HOST, EndpointKey, EndpointValue, INTERNAL, InterfaceKey,
@@ -166,7 +168,7 @@ fn route(
         if let Some(outcome) = published::reply(packet, parsed, source_vni) {
             return outcome;
         }
-        if is_own || is_to_gateway {
+        if is_own || (is_to_gateway && addr != Addr::v4(HOST_GATEWAY)) {
             return Err(DropReason::NoEndpoint);
         }
     }

@@ -15,13 +15,13 @@ use swarm_common::Addr;
 use swarm_common::flow::FiveTuple;
 use swarm_common::hdr::{ENCAP_LEN, EthHdr, OuterHdr, VxlanHdr, eth, ipv4, tcp, udp};
 use swarm_common::maps::{
-    DIRECT, EndpointValue, INGRESS_FORWARD_VNI, INGRESS_RETURN_VNI, PublishedValue,
+    DIRECT, EndpointValue, INGRESS_FORWARD_VNI, INGRESS_RETURN_VNI, MASQUERADE_VNI, PublishedValue,
 };
 use swarm_common::paths::Stamp;
 use swarm_common::verdict::{DropReason, Program, Verdict};
 use swarm_common::{lb, mac};
 
-use crate::flows::{self, Port, Scratch};
+use crate::flows::{self, Nat, Port, Scratch};
 use crate::packet::{Bytes, Wire};
 use crate::parse::{self, L4, Parsed};
 use crate::reasons::Reason;
@@ -221,12 +221,7 @@ fn find_forward(frame: Frame, parsed: &Parsed, stamp: Stamp) -> Result<&'static 
     let packets = Packets::new(frame.ifindex(), 0, tuple);
     only_if(!masquerade::is_in_range(tuple.dport_be) && maps::is_local_address(tuple.dst))?;
     let published = published::lookup(tuple.proto, tuple.dport_be).ok_or(Left::ToKernel)?;
-    only_if(published::is_allowed(
-        &published,
-        tuple.proto,
-        tuple.dport_be,
-        tuple.src,
-    ))?;
+    only_if(published::is_allowed(&published, tuple.src))?;
     let scratch = flows::scratch()?;
     scratch.this.key = tuple.forward_key(INGRESS_FORWARD_VNI);
     let is_of_flood = allowance::is_flooded() && !flows::find::<Port>(scratch);
@@ -279,6 +274,9 @@ fn task_of_hash(
     let task = balance::locate(&published::choose(parsed, port)?)?;
     only_if(!task.node.is_none())?;
     let tuple = &parsed.tuple;
+    // A task of this node may have sent from the published port, and this is its reply.
+    scratch.this.key = tuple.reply_key(MASQUERADE_VNI);
+    only_if(tuple.proto != ipv4::UDP || !flows::find::<Nat>(scratch))?;
     scratch.ends = sockets::ends(tuple.src, tuple.dst, tuple.sport_be, tuple.dport_be);
     let context = frame.context.cast();
     only_if(!sockets::receives(context, tuple.proto, &mut scratch.ends))?;

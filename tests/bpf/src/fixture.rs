@@ -8,8 +8,7 @@ use aya::{Ebpf, EbpfLoader, Pod};
 use swarm_common::allowed::{AllowedClient, AllowedKey, AllowedValue};
 use swarm_common::config::{CONFIG_GLOBAL, Config};
 use swarm_common::maps::{
-    Counter, DropCount, Meta, PublishedKey, PublishedValue, RESTRICTED, VipClient, names,
-    vip_client,
+    Counter, DropCount, Meta, PublishedKey, PublishedValue, VipClient, names, vip_client,
 };
 use swarm_common::verdict::{COUNTERS, DropReason, Program, Verdict};
 use swarm_tests_engine::maps::Maps;
@@ -161,9 +160,10 @@ impl Fixture {
 
     /// Lets only these subnets reach a published port; without any, nobody.
     pub fn allow(&mut self, key: PublishedKey, sources: &[([u8; 4], u8)]) -> Result<()> {
+        const LIST: u32 = 1;
         let mut published = self.map::<PublishedKey, PublishedValue>(names::PUBLISHED)?;
         let mut value = published.get(&key, 0)?;
-        value.flags |= RESTRICTED;
+        value.allow_list = LIST;
         published.insert(key, value, 0)?;
         let map = self.ebpf.map_mut(names::ALLOWED).context("no allowed")?;
         let mut allowed: LpmTrie<_, AllowedClient, AllowedValue> = LpmTrie::try_from(map)?;
@@ -172,7 +172,7 @@ impl Fixture {
             allowed.remove(&entry)?;
         }
         for (first, prefix_len) in sources {
-            let subnet = AllowedKey::subnet(key.port_be, key.proto, *first, *prefix_len);
+            let subnet = AllowedKey::subnet(LIST, *first, *prefix_len);
             let entry = Key::new(subnet.prefix_len, subnet.client);
             allowed.insert(&entry, AllowedValue::default(), 0)?;
         }

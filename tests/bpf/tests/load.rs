@@ -179,6 +179,8 @@ fn no_program_takes_more_than_two_fifths_of_the_verifiers_limit() {
         tunnel_ifindex: 2,
         random_ports: 1,
         logs: 1,
+        kept_ports_end: 32_768,
+        prefers_high_ports: 1,
         flows_per_client: 1_000,
         skb: SkbLayout::of_running_kernel().unwrap(),
         ..Config::UNSET

@@ -1,21 +1,31 @@
 //! Connections of tasks to the outside, behind the node's address: what `tc_task_ingress` makes of their packets.
+#![expect(
+    clippy::unwrap_used,
+    reason = "helpers of tests: a failure ends the test"
+)]
 
 use std::collections::BTreeSet;
 
 use swarm_common::config::{
     Config, DEFAULT_MASQUERADE_PORT_MAX as LAST_PORT, DEFAULT_MASQUERADE_PORT_MIN as FIRST_PORT,
+    FIRST_HIGH_PORT, HOST_GATEWAY,
 };
+use swarm_common::csum::checksum;
 use swarm_common::maps::{
-    FlowKey, FlowValue, INGRESS_VNI, MASQUERADE_VNI, PublishedKey, PublishedValue, names,
+    EndpointKey, EndpointValue, FlowKey, FlowValue, INGRESS_VNI, INTERNAL, MASQUERADE_VNI,
+    PublishedKey, PublishedValue, names,
 };
 use swarm_common::verdict::{DropReason, Program, Verdict};
 use swarm_common::{Addr, lb, mac};
+use swarm_tests_bpf::fixture::Outcome;
 use swarm_tests_bpf::golden::Bench;
-use swarm_tests_bpf::packet::{ACK, Body, FIN, Ip, RST, SYN, ip};
+use swarm_tests_bpf::packet::{ACK, Body, FIN, Ip, RST, SYN, ip, unreachable};
 use swarm_tests_bpf::world::{
-    CLIENT, FAR_INGRESS, HOST_A, INGRESS_GATEWAY, NODE_A, NODE_B, ONE, PUBLISHED, TARGET,
-    TWO_INGRESS, VNI, add_local, config, host,
+    CLIENT, FAR_INGRESS, HOST_A, INGRESS_GATEWAY, NODE_A, NODE_B, ONE, PUBLISHED, TARGET, TWO,
+    TWO_INGRESS, VNI, add_local, config, endpoint, host, table,
 };
+
+const SIP: u16 = 5_060;
 
 fn bench() -> Bench {
     Bench::new(Program::TaskIngress)
@@ -279,6 +289,225 @@ fn a_task_that_floods_a_server_leaves_the_other_tasks_ports_that_the_server_has_
     let of_other = ports_of(OTHER, PORTS / 10);
     assert_eq!(of_other.len(), usize::from(PORTS / 10));
     assert_eq!(of_flood.intersection(&of_other).count(), 0);
+}
+
+/// What `tc_underlay_ingress` makes of a packet.
+fn from_outside(bench: &mut Bench, frame: &[u8]) -> Outcome {
+    bench.fixture.run("tc_underlay_ingress", frame).unwrap()
+}
+
+#[test]
+fn whatever_returns_to_a_task_has_its_ttl_decremented() {
+    const MORE_FRAGMENTS: u16 = 0x2000;
+    let mut bench = bench();
+    let query = ip(ONE, CLIENT, Body::Udp(5000, 53));
+    let port = sport(&mut bench, &query);
+    let reply = ip(CLIENT, NODE_A, Body::Udp(53, port));
+    let first = Ip {
+        fragment: MORE_FRAGMENTS,
+        ..reply
+    };
+    let later = Ip {
+        fragment: 1,
+        ..reply.with(Body::Other(17))
+    };
+    let error = unreachable(
+        CLIENT,
+        NODE_A,
+        &query.from(NODE_A).with(Body::Udp(port, 53)).bytes(),
+    );
+    for packet in [reply.bytes(), first.bytes(), later.bytes(), error] {
+        for (ttl, expected) in [
+            (2, None),
+            (1, Some(DropReason::TtlExpired)),
+            (0, Some(DropReason::TtlExpired)),
+        ] {
+            let mut frame = [&reply.sent()[..14], &packet].concat();
+            frame[22] = ttl;
+            frame[24..26].fill(0);
+            let sum = checksum(&frame[14..34]);
+            frame[24..26].copy_from_slice(&sum.to_ne_bytes());
+            let outcome = from_outside(&mut bench, &frame);
+            assert_eq!(outcome.drops.first(), expected.as_ref(), "{packet:?} {ttl}");
+            if expected.is_none() {
+                let header = &outcome.packet[14..34];
+                assert_eq!(
+                    (header[8], &header[16..], checksum(header)),
+                    (1, &ONE[..], 0)
+                );
+            }
+        }
+    }
+}
+
+/// A node with the agent's default ports, on which [`TWO_INGRESS`] sends and has UDP port [`SIP`].
+fn publishing_sip() -> Bench {
+    let config = Config {
+        kept_ports_end: 32_768,
+        prefers_high_ports: 1,
+        ..config(NODE_A, 0)
+    };
+    let mut bench = Bench::configured(Program::TaskIngress, config);
+    table(&mut bench.fixture, 9, &[3]).unwrap();
+    for (port, service, target) in [
+        (SIP, 9, SIP),
+        (40_000, 9, 40_000),
+        (5_061, 11, 5_061),
+        (6_000, 9, 5_070),
+    ] {
+        let key = PublishedKey {
+            port_be: port.to_be(),
+            proto: 17,
+            pad: 0,
+        };
+        let value = PublishedValue {
+            service,
+            target_port_be: u16::to_be(target),
+            backend_count: 1,
+            ..PublishedValue::default()
+        };
+        bench.fixture.put(names::PUBLISHED, key, value).unwrap();
+    }
+    bench.send_as(INGRESS_VNI, TWO_INGRESS);
+    bench
+}
+
+/// The task that gets a datagram from the client's port 9 to this port of the node.
+fn receiver(bench: &mut Bench, port: u16) -> Option<[u8; 4]> {
+    let outcome = from_outside(bench, &ip(CLIENT, NODE_A, Body::Udp(9, port)).sent());
+    (outcome.action == 7).then(|| outcome.packet[30..34].try_into().unwrap())
+}
+
+#[test]
+fn udp_keeps_its_source_port_where_that_is_safe() {
+    let mut bench = publishing_sip();
+    let _process = std::net::UdpSocket::bind(("0.0.0.0", 5_063)).unwrap();
+    for (name, port, is_kept) in [
+        ("published for the task", SIP, true),
+        ("published among the host's ephemeral ports", 40_000, true),
+        ("not published", 5_062, true),
+        ("the target of another port", 5_070, true),
+        ("published for another service", 5_061, false),
+        ("published for another port of the task", 6_000, false),
+        ("of a process of the host", 5_063, false),
+        ("privileged", 123, false),
+        ("the data path's", 4_789, false),
+        ("ephemeral", 40_001, false),
+    ] {
+        let seen = sport(&mut bench, &ip(TWO_INGRESS, CLIENT, Body::Udp(port, 9)));
+        assert!(
+            if is_kept {
+                seen == port
+            } else {
+                seen >= FIRST_HIGH_PORT
+            },
+            "{name}: {seen}"
+        );
+        assert_eq!(receiver(&mut bench, seen), Some(TWO_INGRESS), "{name}");
+    }
+    // The other node would take it for one of two services that reply to each other for ever.
+    let to_node = ip(TWO_INGRESS, NODE_B, Body::Udp(SIP, SIP));
+    assert!((FIRST_PORT..=LAST_PORT).contains(&sport(&mut bench, &to_node)));
+    let _later_process = std::net::UdpSocket::bind(("0.0.0.0", 5_062)).unwrap();
+    assert_eq!(receiver(&mut bench, 5_062), None);
+}
+
+#[test]
+fn a_kept_port_stays_with_its_task_until_that_is_gone() {
+    let mut bench = publishing_sip();
+    let from = |task| ip(task, CLIENT, Body::Udp(5_062, 9));
+    assert_eq!(sport(&mut bench, &from(TWO_INGRESS)), 5_062);
+    assert_eq!(receiver(&mut bench, 5_062), Some(TWO_INGRESS));
+    assert_eq!(sport(&mut bench, &from(TWO_INGRESS)), 5_062);
+    bench.send_as(VNI, ONE);
+    let other = sport(&mut bench, &from(ONE));
+    assert_eq!(receiver(&mut bench, other), Some(ONE));
+    assert_eq!(receiver(&mut bench, 5_062), Some(TWO_INGRESS));
+
+    let mut endpoints = bench
+        .fixture
+        .map::<EndpointKey, EndpointValue>(names::ENDPOINTS)
+        .unwrap();
+    endpoints
+        .remove(&endpoint(INGRESS_VNI, TWO_INGRESS))
+        .unwrap();
+    bench.send_as(VNI, TWO);
+    assert_eq!(sport(&mut bench, &from(TWO)), 5_062);
+    assert_eq!(receiver(&mut bench, 5_062), Some(TWO));
+}
+
+#[test]
+fn a_task_does_not_take_the_client_of_another_replica() {
+    let mut bench = publishing_sip();
+    assert_eq!(receiver(&mut bench, SIP), Some(TWO_INGRESS));
+    bench.send_as(INGRESS_VNI, FAR_INGRESS);
+    assert_ne!(
+        sport(&mut bench, &ip(FAR_INGRESS, CLIENT, Body::Udp(SIP, 9))),
+        SIP
+    );
+    assert_eq!(
+        sport(&mut bench, &ip(FAR_INGRESS, CLIENT, Body::Udp(SIP, 10))),
+        SIP
+    );
+    assert_eq!(receiver(&mut bench, SIP), Some(TWO_INGRESS));
+}
+
+#[test]
+fn high_ports_come_first_and_none_is_used_twice_within_time_wait() {
+    let mut bench = publishing_sip();
+    let ports: Vec<u16> = (1..=5_000)
+        .map(|from| {
+            let (_, sent) = bench
+                .fixture
+                .pass(
+                    "tc_task_ingress",
+                    &ip(TWO_INGRESS, CLIENT, tcp(from, 443, SYN)).sent(),
+                )
+                .unwrap();
+            u16::from_be_bytes([sent[34], sent[35]])
+        })
+        .collect();
+    assert!(ports[..500].iter().all(|port| *port >= FIRST_HIGH_PORT));
+    assert_eq!(ports.iter().collect::<BTreeSet<_>>().len(), ports.len());
+}
+
+#[test]
+fn a_published_range_that_covers_the_snat_ports_does_not_cut_tasks_off() {
+    let config = Config {
+        masquerade_port_max: FIRST_PORT + 7,
+        ..config(NODE_A, 0)
+    };
+    let mut bench = Bench::configured(Program::TaskIngress, config);
+    for port in FIRST_PORT..=FIRST_PORT + 7 {
+        let key = PublishedKey {
+            port_be: port.to_be(),
+            proto: 17,
+            pad: 0,
+        };
+        bench
+            .fixture
+            .put(names::PUBLISHED, key, PublishedValue::default())
+            .unwrap();
+    }
+    let port = sport(&mut bench, &ip(ONE, CLIENT, Body::Udp(40_000, 9)));
+    assert_eq!(receiver(&mut bench, port), Some(ONE));
+}
+
+#[test]
+fn the_host_gateway_is_no_way_around_an_allow_list_or_an_internal_network() {
+    let mut bench = bench();
+    let key = PublishedKey {
+        port_be: PUBLISHED.to_be(),
+        proto: 6,
+        pad: 0,
+    };
+    let syn = |from| ip(ONE, HOST_GATEWAY, tcp(from, PUBLISHED, SYN)).sent();
+    bench.fixture.allow(key, &[(CLIENT, 32)]).unwrap();
+    bench.drops("not on the list", &syn(5000), DropReason::NotAllowed);
+    bench.fixture.allow(key, &[(NODE_A, 32)]).unwrap();
+    assert_eq!(bench.run(&syn(5001)).verdicts[0].1, Verdict::OwnNode);
+    bench.send_as_one_with(VNI, ONE, INTERNAL);
+    bench.drops("internal", &syn(5002), DropReason::Internal);
 }
 
 /// The source port with which a packet leaves.

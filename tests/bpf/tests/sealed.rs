@@ -339,7 +339,9 @@ fn a_client_does_not_speak_for_a_neighbour_of_the_task() {
     world::publish(&mut bench.fixture, 9, &[1]).unwrap();
     for (port, from) in [(4000, ONE), (4001, VIP), (4002, [10, 0, 1, 99])] {
         let packet = ip(from, NODE_A, Body::Tcp(port, PUBLISHED, SYN)).sent();
-        let expected = ip(GATEWAY, TWO, Body::Tcp(port, TARGET, SYN)).delivered();
+        let expected = ip(GATEWAY, TWO, Body::Tcp(port, TARGET, SYN))
+            .routed()
+            .delivered();
         let name = format!("{from:?}");
         bench.sends(&name, &packet, Verdict::PublishedLocal, &expected);
     }

@@ -469,7 +469,9 @@ fn a_published_ports_answer_goes_back_the_way_the_client_came() {
     let translated = answer.from(NODE_B).with(tcp(PUBLISHED, 6000, SYN | ACK));
     let (vni, node) = (INGRESS_FORWARD_VNI, Addr::v4(NODE_B));
     bench.know(names::PORT_FLOWS, key, vni, &translated, node);
-    let wrapped = translated.wrapped(INGRESS_RETURN_VNI, NODE_A, NODE_B, CLIENT);
+    let wrapped = translated
+        .routed()
+        .wrapped(INGRESS_RETURN_VNI, NODE_A, NODE_B, CLIENT);
     bench.sends(
         "other node",
         &answer.sent(),
@@ -479,7 +481,7 @@ fn a_published_ports_answer_goes_back_the_way_the_client_came() {
 
     let translated = answer.from(NODE_A).with(tcp(PUBLISHED, 6000, SYN | ACK));
     bench.know(names::PORT_FLOWS, key, vni, &translated, Addr::NONE);
-    let mut expected = translated.sent();
+    let mut expected = translated.routed().sent();
     expected[0..12].copy_from_slice(&answer.sent()[0..12]);
     bench.sends(
         "this node",

@@ -261,7 +261,7 @@ fn a_published_port_leads_to_the_backend_of_the_hash() {
     ];
     for (name, body) in kinds {
         let near = to_published(0, body);
-        let expected = with_target(near.to(TWO_INGRESS)).delivered();
+        let expected = with_target(near.to(TWO_INGRESS)).routed().delivered();
         bench.sends(name, &near.sent(), Verdict::PublishedLocal, &expected);
         let far = to_published(1, body);
         let wrapped = far.wrapped(INGRESS_FORWARD_VNI, NODE_A, NODE_B, FAR_INGRESS);
@@ -269,7 +269,7 @@ fn a_published_port_leads_to_the_backend_of_the_hash() {
     }
     let near = to_published(0, |sport| Body::Udp(sport, PUBLISHED));
     publish(&mut bench.fixture, 9, &[4]).unwrap();
-    let expected = with_target(near.to(TWO_INGRESS)).delivered();
+    let expected = with_target(near.to(TWO_INGRESS)).routed().delivered();
     bench.sends(
         "keeps its backend",
         &near.sent(),
@@ -308,7 +308,7 @@ fn a_client_gets_the_mtu_of_the_tunnel_for_a_packet_that_does_not_fit() {
         payload: 1451 - 28,
         ..near
     };
-    let expected = with_target(near.to(TWO_INGRESS)).delivered();
+    let expected = with_target(near.to(TWO_INGRESS)).routed().delivered();
     bench.sends(
         "local backend",
         &near.sent(),
@@ -322,7 +322,7 @@ fn a_forwarded_packet_is_translated_on_the_backends_node() {
     let mut bench = bench();
     let packet = ip(CLIENT, NODE_B, tcp(6000, PUBLISHED, SYN));
     let arrives = packet.tunnelled(INGRESS_FORWARD_VNI, TWO_INGRESS);
-    let expected = with_target(packet.to(TWO_INGRESS)).delivered();
+    let expected = with_target(packet.to(TWO_INGRESS)).routed().delivered();
     bench.sends("first", &arrives, Verdict::PublishedDeliver, &expected);
     bench.sends("second", &arrives, Verdict::PublishedDeliver, &expected);
     let answer = ip(TWO_INGRESS, CLIENT, tcp(TARGET, 6000, ACK)).tuple();
@@ -419,7 +419,7 @@ fn masqueraded_answers_reach_their_task() {
             ([10, 0, 1, 77], Err(DropReason::NoEndpoint)),
             (FAR, Err(DropReason::NotLocal)),
         ] {
-            let expected = answer.to(task).with(translated);
+            let expected = answer.to(task).with(translated).routed();
             bench.know(names::NAT_FLOWS, key, VNI, &expected, Addr::NONE);
             match outcome {
                 Ok(verdict) => {

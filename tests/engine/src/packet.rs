@@ -95,6 +95,14 @@ impl Ip {
         }
     }
 
+    /// As a router passes it on.
+    pub fn routed(self) -> Self {
+        Self {
+            ttl: self.ttl - 1,
+            ..self
+        }
+    }
+
     /// The IP packet.
     pub fn bytes(&self) -> Vec<u8> {
         let transport = self.transport();

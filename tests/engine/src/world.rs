@@ -182,7 +182,13 @@ pub fn add_local(maps: &mut impl Maps, attachment: Attachment) -> Result<()> {
         gateway: Addr::v4([addr[0], addr[1], addr[2], 1]),
         netmask_be: u32::from_ne_bytes([255, 255, 255, 0]),
         mac: mac::of(addr),
-        pad: [0; 2],
+        // Service 9 of [`fill`].
+        ingress_ports: if [TWO_INGRESS, FAR_INGRESS].contains(&addr) {
+            9
+        } else {
+            0
+        },
+        ..InterfaceValue::default()
     };
     if flags & ENDPOINT_HOST != 0 {
         maps.put(names::INTERFACES, InterfaceKey { ifindex: 0 }, value)?;

@@ -27,6 +27,7 @@ mod neighbours;
 mod networks;
 mod no_loss;
 mod operating;
+mod outbound;
 mod overlay;
 mod places;
 mod ports;

@@ -9,7 +9,9 @@ use std::{
 };
 
 use swarm_testkit::{lab::Host, wait};
-use swarm_tests_netns::{CONVERGED_AT_MOST, PUBLISHED, Swarm, page};
+use swarm_tests_netns::{CONVERGED_AT_MOST, PUBLISHED, Swarm, Task, page};
+
+use crate::outbound::{exchange, udp};
 
 /// A port that no service publishes yet.
 const LATER: u16 = 8081;
@@ -155,4 +157,54 @@ fn only_the_clients_that_a_label_names_reach_a_published_port() {
     let refused = crate::refusal(swarm.manager(), &words);
     let reason = "names a port that the service does not publish";
     assert!(refused.contains(reason), "{refused}");
+}
+
+#[test]
+fn a_turn_servers_ranges_work_beside_other_services() {
+    let swarm = Swarm::up(2).unwrap();
+    let client = swarm.lab.client();
+    let allow = format!(
+        "swarm.traffic.allow=10.1.0.0/16,10.2.0.0/16,10.3.0.0/16,10.4.0.0/16,{}",
+        swarm.lab.client_ip()
+    );
+    let ranges = [
+        "-p",
+        "49152-65535:49152-65535/udp",
+        "-p",
+        "49152-65535:49152-65535/tcp",
+    ];
+    let flags = [&ranges[..], &["--label", &allow]].concat();
+    let turn = swarm.create("turn", 2, &flags).unwrap();
+    swarm.create_web(1).unwrap();
+    swarm.until_served().unwrap();
+    for port in [49_152, 57_000, 65_535] {
+        for task in &turn {
+            // Each task opens a relay port and sends first, so that its peer's replies reach it.
+            let peer = udp(&client, swarm.lab.client_ip(), 0);
+            let relay = udp(&task.netns(), Ipv4Addr::UNSPECIFIED, port);
+            let seen = exchange(&relay, peer.local_addr().unwrap(), &peer);
+            assert_eq!(seen, (swarm.lab.host(task.host).ip(), port).into());
+        }
+        let listen = |task: &Task| {
+            task.netns()
+                .run(|| Ok(TcpListener::bind((Ipv4Addr::UNSPECIFIED, port))?))
+                .unwrap()
+        };
+        let _listeners: Vec<_> = turn.iter().map(listen).collect();
+        for host in swarm.lab.hosts() {
+            let to = SocketAddr::from((host.ip(), port));
+            client
+                .run(|| Ok(TcpStream::connect_timeout(&to, CONVERGED_AT_MOST)?))
+                .unwrap();
+        }
+    }
+    let errors = [
+        "service",
+        "ps",
+        "--no-trunc",
+        "--format",
+        "{{.Error}}",
+        "turn",
+    ];
+    assert_eq!(swarm.manager().swarm(&errors).unwrap().trim(), "");
 }

@@ -93,6 +93,8 @@ impl Host {
             ingress_hook: IngressHook::default(),
             nics: vec![nic],
             idle_connections: Duration::from_hours(24),
+            snat_ports: None,
+            reserved_ports: directory.join("reserved-ports"),
         };
         Self {
             config,

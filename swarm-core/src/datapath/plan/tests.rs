@@ -1,9 +1,11 @@
 //! Complete plans of small nodes, and properties of every plan.
 
+mod ports;
+
 use alloc::string::{String, ToString};
 
 use swarm_common::maps::{
-    BY_CLIENT, DIRECT, ENDPOINT_GUARDED, ENDPOINT_RETIRED, INGRESS_VNI, MAGLEV_SIZE, RESTRICTED,
+    BY_CLIENT, DIRECT, ENDPOINT_GUARDED, ENDPOINT_RETIRED, INGRESS_VNI, MAGLEV_SIZE,
 };
 
 use super::*;
@@ -147,7 +149,8 @@ fn a_former_port_is_as_restricted_as_before_and_gets_no_new_connections() {
     }];
     assignments.insert(key, Assignment::Service(info));
     let published = plan(&assignments, &facts()).published[&port(8080)];
-    assert_eq!((published.backend_count, published.flags), (0, RESTRICTED));
+    assert_eq!((published.backend_count, published.flags), (0, 0));
+    assert_ne!(published.allow_list, 0);
 }
 
 fn peer(node: char, address: [u8; 4]) -> (AssignmentKey, Assignment) {
@@ -430,114 +433,6 @@ fn without_networks() -> LocalFacts {
         interface.address = Ipv4Addr::new(172, 17, 0, 2);
     }
     facts
-}
-
-#[test]
-fn other_tasks_do_not_get_around_the_list_of_a_host_mode_port() {
-    let on_ingress = endpoint_key(INGRESS_VNI, [10, 0, 0, 5]);
-    let on_node = endpoint_key(LOCAL_VNI, [172, 17, 0, 2]);
-    for (facts, endpoint) in [(facts(), on_ingress), (without_networks(), on_node)] {
-        let is_guarded = |labels: &[(&str, &str)]| {
-            let maps = plan(&labelled(labels), &facts);
-            maps.endpoints[&endpoint].flags & ENDPOINT_GUARDED != 0
-        };
-        assert!(!is_guarded(&[]));
-        assert!(is_guarded(&[("swarm.traffic.allow.32767", "192.0.2.0/24")]));
-    }
-}
-
-#[test]
-fn a_host_mode_port_leads_to_its_task_alone() {
-    let maps = plan(&labelled(&[]), &facts());
-    let on_ingress = maps.published[&port(32_767)];
-    assert_eq!(on_ingress.backend_count, 1);
-    let expected = (INGRESS_VNI, Addr::v4([10, 0, 0, 5]));
-    assert_eq!(backend(&maps, on_ingress), expected);
-
-    let maps = plan(&labelled(&[]), &without_networks());
-    let local = maps.published[&port(32_767)];
-    let expected = (LOCAL_VNI, Addr::v4([172, 17, 0, 2]));
-    assert_eq!(backend(&maps, local), expected);
-}
-
-#[test]
-fn an_internal_network_leads_to_nobody_outside() {
-    let mut assignments = labelled(&[]);
-    let Some(Assignment::Network(network)) = assignments.get_mut(&AssignmentKey::Network(id('n')))
-    else {
-        panic!("the network is assigned");
-    };
-    network.spec.internal = true;
-    let maps = plan(&assignments, &facts());
-    let flags = |ifindex| maps.interfaces[&InterfaceKey { ifindex }].flags;
-    assert_eq!((flags(11), flags(12)), (0, INTERNAL));
-    let endpoint = maps.endpoints[&endpoint_key(4097, [10, 0, 1, 5])];
-    assert_eq!(endpoint.flags, 0);
-
-    let mut only_internal = facts();
-    let is_left = |interface: &LocalInterface| {
-        interface.owner == Owner::Host || interface.network == Some(id('n'))
-    };
-    only_internal.interfaces.retain(is_left);
-    let maps = plan(&assignments, &only_internal);
-    assert_eq!(maps.published.get(&port(32_767)), None);
-}
-
-#[test]
-fn a_port_is_restricted_by_the_service_and_by_the_node() {
-    let here = |sources: Option<&str>| LocalFacts {
-        allowed_sources: sources.map(|text| alloc::vec![text.parse().unwrap()]),
-        ..facts()
-    };
-    let all = "swarm.traffic.allow";
-    for (labels, node, expected) in [
-        (&[][..], None, [None, None]),
-        (
-            &[(all, "10.0.0.0/8")],
-            None,
-            [Some("10.0.0.0/8"), Some("10.0.0.0/8")],
-        ),
-        (
-            &[],
-            Some("10.1.0.0/16"),
-            [Some("10.1.0.0/16"), Some("10.1.0.0/16")],
-        ),
-        (
-            &[
-                (all, "10.0.0.0/8"),
-                ("swarm.traffic.allow.8080", "192.0.2.7"),
-            ],
-            Some("10.1.0.0/16"),
-            [Some(""), Some("10.1.0.0/16")],
-        ),
-        (
-            &[("swarm.traffic.allow", "nonsense")],
-            None,
-            [Some(""), Some("")],
-        ),
-    ] {
-        let maps = plan(&labelled(labels), &here(node));
-        for (number, expected) in [8080, 32_767].into_iter().zip(expected) {
-            let restricted = maps.published[&port(number)].flags & RESTRICTED != 0;
-            let keys = maps.allowed.keys();
-            let sources: Vec<String> = keys
-                .filter(|key| key.client.port_be == number.to_be())
-                .map(|key| alloc::format!("{}/{}", key.client.addr, key.ipv4_prefix_len()))
-                .collect();
-            let found = restricted.then(|| sources.join(" "));
-            assert_eq!(found.as_deref(), expected, "{labels:?} {node:?} {number}");
-        }
-        for last in [5, 6] {
-            let on = |vni, third| maps.endpoints[&endpoint_key(vni, [10, 0, third, last])].flags;
-            let guarded = expected[0].map_or(0, |_| ENDPOINT_GUARDED);
-            assert_eq!(
-                on(4096, 0) & ENDPOINT_GUARDED,
-                guarded,
-                "{labels:?} {node:?}"
-            );
-            assert_eq!(on(4097, 1) & ENDPOINT_GUARDED, 0);
-        }
-    }
 }
 
 #[test]

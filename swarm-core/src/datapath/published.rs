@@ -1,0 +1,296 @@
+//! The part of a node's plan for published ports: where each leads, and which sources reach it.
+//!
+//! A range has tens of thousands of ports, so whatever its ports share is worked out once for all.
+
+use alloc::{
+    collections::{BTreeMap, BTreeSet},
+    vec::Vec,
+};
+use core::net::Ipv4Addr;
+
+use swarm_common::{
+    Addr,
+    allowed::{AllowedKey, AllowedValue},
+    hdr::ipv4,
+    maps::{
+        DIRECT, ENDPOINT_GUARDED, EndpointKey, INGRESS_VNI, InterfaceKey, InterfaceValue,
+        LOCAL_VNI, OF_ONE_NODE, PublishedKey, PublishedValue, SiteKey, SiteValue,
+    },
+};
+
+use super::{
+    balancing::{Balanced, Tables, by_client},
+    numbers::{hash_bytes, numbers},
+    plan::{DesiredMaps, Owner, View},
+};
+use crate::{
+    dispatch::ServiceInfo,
+    id::{NodeId, ServiceId},
+    level,
+    model::{Labels, PortConfig, Protocol, PublishMode, Subnet, Task},
+    traffic::{Rules, in_both},
+};
+
+/// Plans the published ports and their allow-lists.
+pub(super) fn published(view: &View<'_>, tables: &Tables<'_>, maps: &mut DesiredMaps) {
+    let mut planner = Planner {
+        view,
+        tables,
+        maps,
+        lists: BTreeMap::new(),
+    };
+    for service in &view.services {
+        planner.mesh_ports(service, &service.ports, &service.labels, service.removed);
+    }
+    // A new service may have got the port already.
+    for service in &view.services {
+        for former in &service.former {
+            planner.mesh_ports(service, &former.ports, &former.labels, true);
+        }
+    }
+    // After the mesh: should a port of the mesh get the number that was chosen for a task, then the
+    // task keeps it on its node.
+    for task in view.tasks.values() {
+        planner.host_ports(task);
+    }
+    planner.allow_lists();
+    mark_interfaces(view, tables, maps);
+}
+
+struct Planner<'a, 'v> {
+    view: &'a View<'v>,
+    tables: &'a Tables<'v>,
+    maps: &'a mut DesiredMaps,
+    /// The distinct allow-lists, each with a provisional number from 1.
+    lists: BTreeMap<Vec<Subnet>, u32>,
+}
+
+impl Planner<'_, '_> {
+    /// Ports that every node publishes. Former ones are only there for the connections that exist,
+    /// until the tasks that serve them have ended.
+    fn mesh_ports(
+        &mut self,
+        service: &ServiceInfo,
+        ports: &[PortConfig],
+        labels: &Labels,
+        is_former: bool,
+    ) {
+        let view = self.view;
+        let mut ports = ports
+            .iter()
+            .filter(|port| port.publish_mode == PublishMode::Ingress)
+            .peekable();
+        let (Some((number, backends)), Some(_)) =
+            (mesh_table(view, self.tables, &service.id), ports.peek())
+        else {
+            return;
+        };
+        let rules = Rules::read(labels).ok();
+        let is_direct = rules.as_ref().is_some_and(|rules| rules.direct);
+        let shared = PublishedValue {
+            service: number,
+            backend_count: if is_former { 0 } else { backends },
+            flags: by_client(labels) | if is_direct { DIRECT } else { 0 },
+            ..PublishedValue::default()
+        };
+        let is_restricted = self.publish(ports, rules.as_ref(), shared, is_former);
+        let tasks = view.endpoints.iter().filter(|endpoint| {
+            endpoint.service.as_ref() == Some(&service.id)
+                && Some(&endpoint.network) == view.ingress
+        });
+        if is_restricted {
+            for task in tasks.clone() {
+                guard(INGRESS_VNI, task.address, self.maps);
+            }
+        }
+        sites(
+            view,
+            number,
+            tasks.map(|task| &task.node).collect(),
+            self.maps,
+        );
+    }
+
+    /// The ports that a task of this node publishes here alone.
+    fn host_ports(&mut self, task: &Task) {
+        let view = self.view;
+        let Some(&(number, backend_count)) = self.tables.get(&Balanced::Task(&task.id)) else {
+            return; // it has none, or its interfaces are not there yet
+        };
+        let Some(service) = view
+            .services
+            .iter()
+            .find(|service| service.id == task.service)
+        else {
+            return; // the service was removed
+        };
+        let shared = PublishedValue {
+            service: number,
+            backend_count,
+            flags: OF_ONE_NODE,
+            ..PublishedValue::default()
+        };
+        // A manager of an earlier release leaves ports without a number.
+        let ports = task.host_ports().filter(|port| port.published_port != 0);
+        if !self.publish(
+            ports,
+            Rules::read(&service.labels).ok().as_ref(),
+            shared,
+            false,
+        ) {
+            return;
+        }
+        for interface in &view.facts.interfaces {
+            if matches!(&interface.owner, Owner::Task(owner) if *owner == task.id)
+                && let Some(vni) = view.vni(interface.network.as_ref())
+            {
+                guard(vni, interface.address, self.maps);
+            }
+        }
+    }
+
+    /// Publishes ports that lead to the same backends; former ones only where they are free. Returns
+    /// whether one of them is restricted.
+    fn publish<'p>(
+        &mut self,
+        ports: impl Iterator<Item = &'p PortConfig>,
+        rules: Option<&Rules>,
+        shared: PublishedValue,
+        is_former: bool,
+    ) -> bool {
+        // Labels are checked before they are stored. Should they say nothing after all, then nobody
+        // reaches the ports.
+        let common = self.list(rules.map_or(Some(&[]), Rules::common_sources));
+        let mut is_restricted = false;
+        for (key, port) in ports.filter_map(|port| Some((key(port)?, port))) {
+            let own = rules.and_then(|rules| rules.own_sources(port));
+            let value = PublishedValue {
+                target_port_be: port.target_port.to_be(),
+                allow_list: own.map_or(common, |own| self.list(Some(own))),
+                ..shared
+            };
+            is_restricted |= value.allow_list != 0;
+            if !is_former || !self.maps.published.contains_key(&key) {
+                self.maps.published.insert(key, value);
+            }
+        }
+        is_restricted
+    }
+
+    /// The provisional number of the list of sources that both the service and this node allow; 0 if
+    /// they allow all.
+    fn list(&mut self, of_service: Option<&[Subnet]>) -> u32 {
+        let sources = match (of_service, self.view.facts.allowed_sources.as_deref()) {
+            (None, None) => return 0,
+            (Some(some), None) | (None, Some(some)) => some.to_vec(),
+            (Some(one), Some(other)) => in_both(one, other),
+        };
+        let next = u32::try_from(self.lists.len() + 1).unwrap_or(u32::MAX);
+        *self.lists.entry(sources).or_insert(next)
+    }
+
+    /// Writes the lists that ports refer to. A list's number is a hash of its content, so a port
+    /// changes from one complete list to another by a single update.
+    fn allow_lists(self) {
+        let numbered = numbers(self.lists.keys().map(|list| (list, hash_of(list))));
+        let lists = self.lists.iter();
+        let lists: BTreeMap<u32, (u32, &Vec<Subnet>)> = lists
+            .filter_map(|(list, provisional)| Some((*provisional, (*numbered.get(list)?, list))))
+            .collect();
+        let mut used = BTreeMap::new();
+        for port in self.maps.published.values_mut() {
+            if let Some((number, list)) = lists.get(&port.allow_list) {
+                port.allow_list = *number;
+                used.insert(*number, *list);
+            }
+        }
+        for (number, list) in used {
+            for subnet in list {
+                let key = AllowedKey::subnet(number, subnet.address.octets(), subnet.prefix_len);
+                self.maps.allowed.insert(key, AllowedValue::default());
+            }
+        }
+    }
+}
+
+fn hash_of(list: &[Subnet]) -> u64 {
+    let bytes = |subnet: &Subnet| {
+        subnet
+            .address
+            .octets()
+            .into_iter()
+            .chain([subnet.prefix_len])
+    };
+    hash_bytes(&[&list.iter().flat_map(bytes).collect::<Vec<u8>>()])
+}
+
+/// Number and backend count of a service's table on the ingress network.
+fn mesh_table<'t>(
+    view: &View<'t>,
+    tables: &Tables<'t>,
+    service: &'t ServiceId,
+) -> Option<(u32, u32)> {
+    tables
+        .get(&Balanced::Service(service, view.ingress?))
+        .copied()
+}
+
+/// Notes in each task's interfaces which ports lead to it: its outbound UDP keeps those.
+fn mark_interfaces(view: &View<'_>, tables: &Tables<'_>, maps: &mut DesiredMaps) {
+    let number = |table: Option<(u32, u32)>| table.map_or(0, |(number, _)| number);
+    for interface in &view.facts.interfaces {
+        let key = InterfaceKey {
+            ifindex: interface.ifindex,
+        };
+        if let Owner::Task(id) = &interface.owner
+            && let (Some(task), Some(value)) = (view.tasks.get(id), maps.interfaces.get_mut(&key))
+        {
+            *value = InterfaceValue {
+                ingress_ports: number(mesh_table(view, tables, &task.service)),
+                host_ports: number(tables.get(&Balanced::Task(id)).copied()),
+                ..*value
+            };
+        }
+    }
+}
+
+/// Lists the other nodes that may have a connection of a service. The list is empty while one of them would not answer the question for it.
+fn sites(view: &View<'_>, service: u32, mut nodes: BTreeSet<&NodeId>, maps: &mut DesiredMaps) {
+    nodes.remove(&view.facts.node);
+    let peers = nodes.iter().filter_map(|node| view.peers.get(node));
+    if peers
+        .clone()
+        .all(|peer| peer.feature_level >= level::SEARCHING)
+    {
+        for (position, peer) in (0..).zip(peers) {
+            let node = Addr::from(peer.data_path_addr);
+            maps.sites
+                .insert(SiteKey { service, position }, SiteValue { node });
+        }
+    }
+}
+
+/// Keeps tasks away from another one that has a restricted port, on the networks that tasks share without having been put there: the ingress
+/// network, and the one of a node's tasks without a network.
+fn guard(vni: u32, address: Ipv4Addr, maps: &mut DesiredMaps) {
+    let addr = Addr::from(address);
+    if [INGRESS_VNI, LOCAL_VNI].contains(&vni)
+        && let Some(endpoint) = maps.endpoints.get_mut(&EndpointKey { vni, addr })
+    {
+        endpoint.flags |= ENDPOINT_GUARDED;
+    }
+}
+
+/// `None` for protocols whose ports the data path cannot publish.
+fn key(port: &PortConfig) -> Option<PublishedKey> {
+    let proto = match port.protocol {
+        Protocol::Tcp => ipv4::TCP,
+        Protocol::Udp => ipv4::UDP,
+        Protocol::Sctp => return None,
+    };
+    Some(PublishedKey {
+        port_be: port.published_port.to_be(),
+        proto,
+        pad: 0,
+    })
+}
