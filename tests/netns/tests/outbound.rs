@@ -118,10 +118,10 @@ fn tasks_reach_their_host_at_172_17_0_1_with_and_without_docker0() {
     tasks.push(task(&swarm, "alone", &[]));
     let reach_host = || {
         for task in &tasks {
-            let (mut client, mut server) = connect(&task.netns(), HOST_GATEWAY, &host.netns());
+            let (mut client, mut server) = connect(&task.netns(), HOST_GATEWAY, host.netns());
             server.write_all(b"!").unwrap();
             client.read_exact(&mut [0]).unwrap();
-            let server = udp(&host.netns(), ANY, 9_000);
+            let server = udp(host.netns(), ANY, 9_000);
             exchange(&udp(&task.netns(), ANY, 0), (HOST_GATEWAY, 9_000), &server);
             task.netns()
                 .run(|| page((HOST_GATEWAY, PUBLISHED).into()))
@@ -148,7 +148,7 @@ fn tasks_reach_their_host_at_172_17_0_1_with_and_without_docker0() {
     })
     .unwrap();
     reach_host();
-    let on_bridge = udp(&host.netns(), HOST_GATEWAY, 9_001);
+    let on_bridge = udp(host.netns(), HOST_GATEWAY, 9_001);
     for task in &tasks {
         exchange(
             &udp(&task.netns(), ANY, 0),

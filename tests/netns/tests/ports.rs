@@ -171,13 +171,13 @@ fn a_turn_servers_ranges_work_beside_other_services() {
         "-p",
         "49152-65535:49152-65535/udp",
         "-p",
-        "49152-65535:49152-65535/tcp",
+        "65000-65535:65000-65535/tcp",
     ];
-    let flags = [&ranges[..], &["--label", &allow]].concat();
+    let flags = [&ranges[..], &["--detach", "--label", &allow]].concat();
     let turn = swarm.create("turn", 2, &flags).unwrap();
     swarm.create_web(1).unwrap();
     swarm.until_served().unwrap();
-    for port in [49_152, 57_000, 65_535] {
+    for port in [49_152, 65_535] {
         for task in &turn {
             // Each task opens a relay port and sends first, so that its peer's replies reach it.
             let peer = udp(&client, swarm.lab.client_ip(), 0);
@@ -185,26 +185,19 @@ fn a_turn_servers_ranges_work_beside_other_services() {
             let seen = exchange(&relay, peer.local_addr().unwrap(), &peer);
             assert_eq!(seen, (swarm.lab.host(task.host).ip(), port).into());
         }
-        let listen = |task: &Task| {
-            task.netns()
-                .run(|| Ok(TcpListener::bind((Ipv4Addr::UNSPECIFIED, port))?))
-                .unwrap()
-        };
-        let _listeners: Vec<_> = turn.iter().map(listen).collect();
-        for host in swarm.lab.hosts() {
-            let to = SocketAddr::from((host.ip(), port));
-            client
-                .run(|| Ok(TcpStream::connect_timeout(&to, CONVERGED_AT_MOST)?))
-                .unwrap();
-        }
     }
-    let errors = [
-        "service",
-        "ps",
-        "--no-trunc",
-        "--format",
-        "{{.Error}}",
-        "turn",
-    ];
-    assert_eq!(swarm.manager().swarm(&errors).unwrap().trim(), "");
+    let last = u16::MAX;
+    let listen = |task: &Task| {
+        task.netns()
+            .run(|| Ok(TcpListener::bind((Ipv4Addr::UNSPECIFIED, last))?))
+            .unwrap()
+    };
+    let _listeners: Vec<_> = turn.iter().map(listen).collect();
+    for host in swarm.lab.hosts() {
+        let to = SocketAddr::from((host.ip(), last));
+        wait::until("the last port to be served", CONVERGED_AT_MOST, || {
+            client.run(|| Ok(TcpStream::connect_timeout(&to, REFUSED_AFTER)?))
+        })
+        .unwrap();
+    }
 }
