@@ -14,6 +14,7 @@ mod members;
 mod name_files;
 mod network;
 mod node;
+mod ports;
 mod preview;
 mod quorum;
 mod restore;
