@@ -25,7 +25,7 @@ pub(crate) use swarm_api::container::TASK_ID_LABEL as TASK_LABEL;
 /// Longest IP packet of a task in bytes, as Docker has it: 1500 on the underlay less 50 of VXLAN (RFC 7348 section 5).
 const TASK_MTU: u32 = 1450;
 /// Gateway of the node-local network of tasks that are on no overlay.
-pub(crate) const LOCAL_GATEWAY: Ipv4Addr = Ipv4Addr::new(172, 17, 0, 1);
+pub(crate) const LOCAL_GATEWAY: Ipv4Addr = Ipv4Addr::from_octets(swarm_common::config::HOST_GATEWAY);
 /// Prefix length of that network.
 pub(crate) const LOCAL_PREFIX_LEN: u8 = 16;
 
