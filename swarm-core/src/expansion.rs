@@ -12,11 +12,12 @@ use serde_json::{Value, json};
 
 use crate::{
     id::{FileId, NodeId, ServiceId, TaskId},
+    limits::MAX_TEMPLATE_BYTES,
     model::{
         ContainerSpec, FileData, FileReference, Mount, MountKind, NodeDescription, Platform,
         ServiceSpec, Task,
     },
-    template::{Functions, Mode, Template, go_function, show},
+    template::{Budget, Functions, Template, go_function, show},
 };
 
 /// Stands for identifiers while a specification is checked.
@@ -39,9 +40,10 @@ impl Context<'_> {
     /// environment, and in mounts.
     pub fn container(&self) -> Result<ContainerSpec, String> {
         let mut spec = self.task.spec.container.clone();
+        let mut filler = self.filler();
         for entry in &mut spec.env {
             if let Some((name, value)) = entry.split_once('=') {
-                let value = self.fill(value).map_err(|error| {
+                let value = filler.fill(value).map_err(|error| {
                     format!("expanding env failed: expanding env {entry:?}: {error}")
                 })?;
                 *entry = format!("{name}={value}");
@@ -49,16 +51,15 @@ impl Context<'_> {
         }
         for mount in &mut spec.mounts {
             let failed = |error| format!("expanding mounts failed: {error}");
-            self.fill_mount(mount).map_err(failed)?;
+            filler.fill_mount(mount).map_err(failed)?;
         }
-        spec.hostname = self.hostname()?;
+        spec.hostname = filler.hostname(&spec.hostname)?;
         Ok(spec)
     }
 
     /// The hostname that the user wants for the container. Empty if there is none.
     pub fn hostname(&self) -> Result<String, String> {
-        let hostname = self.fill(&self.task.spec.container.hostname);
-        hostname.map_err(|error| format!("expanding hostname failed: {error}"))
+        self.filler().hostname(&self.task.spec.container.hostname)
     }
 
     /// The content of a secret or config that is a template. It can contain others of the same task, and the task's environment.
@@ -66,36 +67,14 @@ impl Context<'_> {
         let functions = SwarmFunctions {
             files: Some((&self.task.spec.container, contents)),
         };
-        let filled = run(text(template)?, &self.data(), &functions)?;
+        let filled = self.filler().run(text(template)?, &functions)?;
         Ok(filled.into_bytes().into())
     }
 
-    fn fill_mount(&self, mount: &mut Mount) -> Result<(), String> {
-        self.replace("mount target", &mut mount.target)?;
-        match &mut mount.kind {
-            MountKind::Bind(bind) => self.replace("mount source", &mut bind.source),
-            MountKind::Volume(volume) => {
-                self.replace("mount source", &mut volume.source)?;
-                self.replace("volume subpath", &mut volume.subpath)?;
-                let labels = volume.labels.values_mut();
-                let mut values = labels.chain(volume.options.values_mut());
-                values.try_for_each(|value| self.replace("volume label or option", value))
-            }
-            MountKind::Tmpfs(_) => Ok(()),
-        }
-    }
-
-    fn replace(&self, what: &str, text: &mut String) -> Result<(), String> {
-        let filled = self.fill(text);
-        *text = filled.map_err(|error| format!("expanding {what} {text:?}: {error}"))?;
-        Ok(())
-    }
-
-    fn fill(&self, text: &str) -> Result<String, String> {
-        if text.contains("{{") {
-            run(text, &self.data(), &SwarmFunctions { files: None })
-        } else {
-            Ok(text.to_owned())
+    fn filler(&self) -> Filler {
+        Filler {
+            data: self.data(),
+            budget: Budget::default(),
         }
     }
 
@@ -121,6 +100,54 @@ impl Context<'_> {
                 },
             },
         })
+    }
+}
+
+/// Fills in templates that share one limit of work, however many they are.
+struct Filler {
+    data: Value,
+    budget: Budget,
+}
+
+impl Filler {
+    fn hostname(&mut self, template: &str) -> Result<String, String> {
+        let hostname = self.fill(template);
+        hostname.map_err(|error| format!("expanding hostname failed: {error}"))
+    }
+
+    fn fill_mount(&mut self, mount: &mut Mount) -> Result<(), String> {
+        self.replace("mount target", &mut mount.target)?;
+        match &mut mount.kind {
+            MountKind::Bind(bind) => self.replace("mount source", &mut bind.source),
+            MountKind::Volume(volume) => {
+                self.replace("mount source", &mut volume.source)?;
+                self.replace("volume subpath", &mut volume.subpath)?;
+                let labels = volume.labels.values_mut();
+                let mut values = labels.chain(volume.options.values_mut());
+                values.try_for_each(|value| self.replace("volume label or option", value))
+            }
+            MountKind::Tmpfs(_) => Ok(()),
+        }
+    }
+
+    fn replace(&mut self, what: &str, text: &mut String) -> Result<(), String> {
+        let filled = self.fill(text);
+        *text = filled.map_err(|error| format!("expanding {what} {text:?}: {error}"))?;
+        Ok(())
+    }
+
+    fn fill(&mut self, text: &str) -> Result<String, String> {
+        if text.contains("{{") {
+            self.run(text, &SwarmFunctions { files: None })
+        } else {
+            Ok(text.to_owned())
+        }
+    }
+
+    fn run(&mut self, source: &str, functions: &SwarmFunctions<'_>) -> Result<String, String> {
+        Template::parse(source, functions)
+            .and_then(|template| template.execute_within(&self.data, functions, &mut self.budget))
+            .map_err(|error| error.describe(NAME))
     }
 }
 
@@ -160,12 +187,6 @@ pub fn check_file(template: &FileData) -> Result<(), String> {
 /// The name of these templates in errors, as SwarmKit has it.
 const NAME: &str = "expansion";
 
-fn run(source: &str, data: &Value, functions: &SwarmFunctions<'_>) -> Result<String, String> {
-    let template = Template::parse(source, functions);
-    let filled = template.and_then(|template| template.execute(data, Mode::Strict, functions));
-    filled.map_err(|error| error.describe(NAME))
-}
-
 fn text(content: &FileData) -> Result<&str, String> {
     let read = core::str::from_utf8(content.bytes());
     read.map_err(|_| "the content is not text in UTF-8".to_owned())
@@ -186,6 +207,10 @@ impl Functions for SwarmFunctions<'_> {
     fn call(&self, name: &str, args: &[Value]) -> Result<Value, String> {
         match (name, args, self.files) {
             ("join", [Value::String(separator), texts @ ..], _) => {
+                if separator.len().saturating_mul(texts.len()) > MAX_TEMPLATE_BYTES {
+                    let limit = MAX_TEMPLATE_BYTES >> 20;
+                    return Err(format!("the text is too long: the limit is {limit} MiB"));
+                }
                 let texts: Vec<_> = texts.iter().map(show).collect();
                 Ok(texts.join(separator).into())
             }

@@ -29,6 +29,7 @@ pub mod id;
 pub mod image;
 pub mod leader;
 pub mod level;
+pub mod limits;
 pub mod lock;
 pub mod logs;
 pub mod model;

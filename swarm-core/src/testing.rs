@@ -17,7 +17,7 @@ use crate::{
         NodeSpec, NodeState, NodeStatus, Platform, PortConfig, Protocol, PublishMode, Resources,
         Role, Service, ServiceSpec, Task, TaskSpec, TaskState, TaskStatus, Version,
     },
-    store::{Change, Object, Store, Transaction},
+    store::{Capacity, Change, Object, Store, Transaction},
     time::Timestamp,
 };
 
@@ -216,19 +216,29 @@ impl Cluster {
             .open_sessions(&self.store, decided.sessions, self.uptime);
     }
 
+    /// The leader's next transaction, which is not committed.
+    pub(crate) fn propose(&mut self) -> Option<Transaction> {
+        if self.is_forgetful {
+            self.leader.focus.clear();
+        }
+        let (store, now, uptime) = (&self.store, self.now, self.uptime);
+        self.leader
+            .step(store, now, uptime, &mut self.rng)
+            .transaction
+    }
+
+    /// Gives the leader's transactions another size.
+    pub(crate) fn set_capacity(&mut self, capacity: Capacity) {
+        self.leader = core::mem::take(&mut self.leader).with_capacity(capacity);
+    }
+
     /// Lets the leader decide until it has nothing to write.
     pub(crate) fn settle(&mut self) {
         for _ in 0..1000 {
-            if self.is_forgetful {
-                self.leader.focus.clear();
-            }
-            let step = self
-                .leader
-                .step(&self.store, self.now, self.uptime, &mut self.rng);
-            let Some(transaction) = step.transaction else {
+            let Some(transaction) = self.propose() else {
                 return;
             };
-            assert!(transaction.changes.len() < 3000);
+            assert!(transaction.changes.len() < Capacity::default().objects + 10);
             self.commit(transaction);
         }
         panic!("the leader never comes to rest");

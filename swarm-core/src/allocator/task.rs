@@ -2,7 +2,12 @@
 //! specification in their order. A task with all its addresses moves from New to Pending. If one is missing, the task stays New
 //! and its status says why.
 
-use alloc::{string::ToString as _, vec::Vec};
+use alloc::{
+    collections::BTreeMap,
+    string::{String, ToString as _},
+    vec::Vec,
+};
+use core::cmp::Reverse;
 
 use super::{
     AllocationError,
@@ -15,29 +20,36 @@ use crate::{
     store::Draft,
 };
 
-/// Gives a new task its addresses; on failure the task stays New and its error says why.
-pub(crate) fn allocate_task(
+/// Gives new tasks of one service their addresses. The newest come first, so that an address that a
+/// task frees goes to its replacement.
+pub(crate) fn allocate_tasks(
     draft: &mut Draft<'_>,
-    id: &TaskId,
+    ids: impl IntoIterator<Item = TaskId>,
     service_problem: Option<&AllocationError>,
-) -> Result<(), AllocationError> {
-    let Some(task) = draft.task(id).cloned() else {
-        return Ok(());
-    };
-    if task.status.state != TaskState::New || !task.is_wanted() {
-        return Ok(());
-    }
-    let outcome = match service_problem {
-        Some(problem) => Err(problem.clone()),
-        None => attach_task(draft, task.clone()),
-    };
-    if let Err(error) = &outcome {
-        let text = error.to_string();
-        if task.status.err != text {
-            draft.edit_task(id, |task| task.status.err = text);
+) {
+    let tasks = ids.into_iter().filter_map(|id| draft.task(&id));
+    let mut tasks: Vec<_> = tasks
+        .filter(|task| task.status.state == TaskState::New && task.is_wanted())
+        .map(|task| (Reverse(task.meta.age()), task.id.clone()))
+        .collect();
+    tasks.sort();
+    // Tasks of one specification fail alike, and each attempt searches a whole subnet.
+    let mut problems: BTreeMap<u64, String> = BTreeMap::new();
+    for (_age, id) in tasks {
+        let Some(task) = draft.task(&id).filter(|_| draft.may_touch(&id)) else {
+            continue;
+        };
+        let version = task.spec_version;
+        if !problems.contains_key(&version) {
+            let task = task.clone();
+            let problem = service_problem.cloned();
+            let problem = problem.or_else(|| attach_task(draft, task).err());
+            problems.extend(problem.map(|problem| (version, problem.to_string())));
+        }
+        if let Some(problem) = problems.get(&version) {
+            draft.explain_task(&id, problem);
         }
     }
-    outcome
 }
 
 fn attach_task(draft: &mut Draft<'_>, mut task: Task) -> Result<(), AllocationError> {

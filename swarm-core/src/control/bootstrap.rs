@@ -2,7 +2,7 @@
 
 use alloc::{string::String, vec::Vec};
 
-use super::{ControlError, NewNode, network::ingress_spec, node::new_node, validate};
+use super::{ControlError, NewNode, network::ingress_spec, node::new_node, sizes, validate};
 use crate::{
     ca::{RemovedNodes, new_secret},
     id::{ClusterId, NetworkId, Random},
@@ -42,6 +42,8 @@ pub fn bootstrap(
     now: Timestamp,
     rng: &mut dyn Random,
 ) -> Result<Transaction, ControlError> {
+    sizes::cluster(&request.spec, None)?;
+    sizes::address_pools(&request.default_address_pools)?;
     validate::cluster_spec(&request.spec)?;
     validate::address_pools(&request.default_address_pools, request.subnet_size)?;
     validate::data_path_port(request.data_path_port)?;

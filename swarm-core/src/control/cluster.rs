@@ -1,6 +1,6 @@
 //! Cluster settings and join tokens.
 
-use super::{Code, ControlError, check_version, validate};
+use super::{Code, ControlError, check_version, sizes, validate};
 use crate::{
     ca::new_secret,
     id::Random,
@@ -55,6 +55,7 @@ pub fn update_cluster(
     let cluster = store.cluster();
     let cluster = cluster.ok_or_else(|| ControlError::new(Code::NotFound, "cluster not found"))?;
     check_version(update.version, cluster.meta)?;
+    sizes::cluster(&update.spec, Some(&cluster.spec))?;
     validate::cluster_spec(&update.spec)?;
     let mut cluster = cluster.clone();
     let autolock = update.spec.auto_lock_managers;

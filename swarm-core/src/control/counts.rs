@@ -1,39 +1,71 @@
-//! The numbers of a service's tasks, as `service ls` shows them.
+//! Tasks and their numbers as users see them. A task on a node that is down stays wanted in the
+//! store until its replacement runs, so that the node can keep it if it returns. For users it does
+//! not run, and is to be shut down.
+
+use alloc::collections::BTreeSet;
 
 use crate::{
-    model::{Service, ServiceMode, TaskState},
+    home,
+    model::{Node, NodeState, Service, ServiceMode, Task, TaskState},
     store::Store,
+    time::Timestamp,
 };
 
 /// How many tasks of a service run, and how many should. Of a job, only the tasks of its current run count.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct TaskCounts {
-    /// Tasks that run and are wanted.
+    /// Tasks that are wanted, and run on a node that is not down.
     pub running: u64,
     /// Tasks that should run: the replicas, or the tasks of a job that may run at the same time. If each node has its own
-    /// task, those that are wanted and have not succeeded.
+    /// task, the nodes whose task is wanted and has not succeeded.
     pub desired: u64,
     /// Tasks of a job that have succeeded.
     pub completed: u64,
 }
 
 /// Counts the tasks of a service.
-pub fn task_counts(store: &Store, service: &Service) -> TaskCounts {
+pub fn task_counts(store: &Store, service: &Service, now: Timestamp) -> TaskCounts {
     let run = service.job_status.map(|job| job.iteration);
     let mut counts = TaskCounts::default();
+    let mut nodes = BTreeSet::new();
     let tasks = store.tasks_of_service(&service.id);
     for task in tasks.filter(|task| task.job_iteration == run) {
-        let succeeded = run.is_some() && task.status.state == TaskState::Complete;
-        let runs = task.is_wanted() && task.status.state == TaskState::Running;
-        counts.running = counts.running.saturating_add(runs.into());
-        counts.completed = counts.completed.saturating_add(succeeded.into());
-        let missing = task.is_wanted() && !succeeded;
-        counts.desired = counts.desired.saturating_add(missing.into());
+        if run.is_some() && task.status.state == TaskState::Complete {
+            counts.completed += 1;
+        } else if task.is_wanted() && !is_lost(store, task, now) {
+            let runs = task.status.state == TaskState::Running;
+            counts.running += u64::from(runs && store.node(&task.node).is_some_and(is_up));
+            nodes.insert(&task.node);
+        }
     }
-    match service.spec.mode {
-        ServiceMode::Replicated { replicas } => counts.desired = replicas,
-        ServiceMode::ReplicatedJob { max_concurrent, .. } => counts.desired = max_concurrent,
-        ServiceMode::Global | ServiceMode::GlobalJob => {}
-    }
+    counts.desired = match service.spec.mode {
+        ServiceMode::Replicated { replicas } => replicas,
+        ServiceMode::ReplicatedJob { max_concurrent, .. } => max_concurrent,
+        ServiceMode::Global | ServiceMode::GlobalJob => nodes.len() as u64,
+    };
     counts
+}
+
+/// A task as `service ps` shows it.
+pub fn shown_task(store: &Store, mut task: Task, now: Timestamp) -> Task {
+    if task.is_wanted() && !task.status.state.is_terminal() && is_lost(store, &task, now) {
+        task.desired_state = TaskState::Shutdown;
+    }
+    task
+}
+
+fn is_up(node: &Node) -> bool {
+    node.status.state != NodeState::Down
+}
+
+/// Whether the task's node was removed, or is down and the service does not wait for it.
+fn is_lost(store: &Store, task: &Task, now: Timestamp) -> bool {
+    let Some(node) = store.node(&task.node) else {
+        return !task.node.is_empty();
+    };
+    let is_waited_for = |service: &Service| {
+        let wait = home::wait(&service.spec.annotations.labels).unwrap_or_default();
+        wait.is_some_and(|wait| home::is_home(node, wait, now))
+    };
+    !is_up(node) && !store.service(&task.service).is_some_and(is_waited_for)
 }

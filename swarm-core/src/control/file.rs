@@ -2,7 +2,7 @@
 
 use alloc::format;
 
-use super::{Code, ControlError, check_version, validate};
+use super::{Code, ControlError, check_version, sizes, validate};
 use crate::{
     id::{FileId, Random},
     model::{FileKind, FileSpec, Meta, StoredFile, Version},
@@ -18,6 +18,7 @@ pub fn create_file(
     now: Timestamp,
     rng: &mut dyn Random,
 ) -> Result<(FileId, Transaction), ControlError> {
+    sizes::object(kind.name(), &spec.annotations, None)?;
     validate::file_spec(kind, &spec)?;
     let name = &spec.annotations.name;
     if store.file_by_name(kind, name).is_some() {
@@ -50,6 +51,7 @@ pub fn update_file(
         let text = "only updates to Labels are allowed";
         return Err(ControlError::new(Code::InvalidArgument, text));
     }
+    sizes::object(kind.name(), &spec.annotations, Some(&file.spec.annotations))?;
     validate::labels(&spec.annotations.labels)?;
     file.spec
         .annotations

@@ -17,12 +17,13 @@ mod preview;
 mod quorum;
 mod restore;
 mod service;
+mod sizes;
 mod skew;
 mod validate;
 
 pub use bootstrap::{InitRequest, bootstrap};
 pub use cluster::{ClusterUpdate, RootChange, TokenRotation, update_cluster};
-pub use counts::{TaskCounts, task_counts};
+pub use counts::{TaskCounts, shown_task, task_counts};
 pub use error::{Code, ControlError, NO_LEADER, Reason};
 pub use file::{create_file, remove_file, update_file};
 pub use held_ports::{HeldPorts, port_warnings, with_held_ports};

@@ -2,7 +2,7 @@
 
 use alloc::{format, string::String};
 
-use super::{Code, ControlError, validate};
+use super::{Code, ControlError, sizes, validate};
 use crate::{
     allocator::{clashing_network, pool_is_exhausted},
     id::{NetworkId, Random},
@@ -39,6 +39,7 @@ pub fn create_network(
             .entry(String::from(network_options::ENCRYPTED))
             .or_default();
     }
+    sizes::object("network", &spec, None)?;
     validate::network_spec(&spec)?;
     let name = &spec.annotations.name;
     if store.network_by_name(name).is_some() {

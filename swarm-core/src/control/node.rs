@@ -4,7 +4,7 @@ use alloc::{collections::BTreeSet, format};
 use core::net::{IpAddr, SocketAddr};
 
 use super::{
-    Code, ControlError, check_quorum_without, check_version, quorum::only_member, validate,
+    Code, ControlError, check_quorum_without, check_version, quorum::only_member, sizes, validate,
 };
 use crate::{
     id::NodeId,
@@ -12,7 +12,7 @@ use crate::{
         Annotations, Availability, ManagerStatus, Meta, Node, NodeSpec, NodeState, NodeStatus,
         Role, Task, TaskState, Version,
     },
-    store::{Object, ObjectId, Store, Transaction},
+    store::{Draft, Object, ObjectId, Store, Transaction},
     time::Timestamp,
     traffic,
 };
@@ -137,6 +137,7 @@ pub fn update_node(
 ) -> Result<Transaction, ControlError> {
     let node = current(store, id)?;
     check_version(version, node.meta)?;
+    sizes::object("node", &spec, Some(&node.spec))?;
     validate::labels(&spec.annotations.labels)?;
     let weight = traffic::weight(&spec.annotations.labels);
     weight.map_err(|error| ControlError::new(Code::InvalidArgument, format!("{error}")))?;
@@ -199,12 +200,14 @@ pub fn remove_node(
         ));
     }
     let mut transaction = without(store, node, now);
+    // The orchestrators end the tasks that do not fit into this transaction.
+    let mut draft = Draft::new(store, now);
     for task in store.tasks_of_node(id) {
-        if !task.status.state.is_terminal() {
-            let version = task.meta.version;
-            transaction = transaction.put(Object::Task(orphaned(task.clone(), now)), version);
+        if !task.status.state.is_terminal() && !draft.is_full() {
+            draft.put_task(orphaned(task.clone(), now));
         }
     }
+    transaction.changes.extend(draft.into_transaction().changes);
     Ok(transaction)
 }
 

@@ -11,9 +11,9 @@ use alloc::{
 
 use super::{Code, ControlError, create_service};
 use crate::{
-    allocator::{allocate_service, allocate_task},
+    allocator::{allocate_service, allocate_tasks},
     id::{NodeId, Random, ServiceId, TaskId},
-    model::{Node, ServiceMode, ServiceSpec, Task},
+    model::{Node, ServiceMode, ServiceSpec, Task, TaskState},
     orchestrator::{Programmed, settle_service},
     scheduler::{Placements, refused_nodes, schedule},
     store::{Draft, Store, Transaction},
@@ -107,13 +107,22 @@ fn step(
 ) -> Transaction {
     let mut draft = Draft::new(world, now);
     let problem = allocate_service(&mut draft, id).err();
-    settle_service(&mut draft, id, &mut None, &Programmed::default(), rng);
-    let new: Vec<TaskId> = draft.new_tasks().collect();
-    for task in new {
-        // The task's status says why it has no addresses.
-        drop(allocate_task(&mut draft, &task, problem.as_ref()));
-    }
-    let pending: Vec<TaskId> = draft.pending_tasks().collect();
+    settle_service(
+        &mut draft,
+        id,
+        &mut None,
+        &Programmed::default(),
+        placements,
+        rng,
+    );
+    let waiting = |draft: &Draft<'_>, state| -> Vec<TaskId> {
+        let tasks = draft.tasks_of_service(id);
+        let tasks = tasks.filter(|task| task.status.state == state);
+        tasks.map(|task| task.id.clone()).collect()
+    };
+    let new = waiting(&draft, TaskState::New);
+    allocate_tasks(&mut draft, new, problem.as_ref());
+    let pending = waiting(&draft, TaskState::Pending);
     schedule(&mut draft, placements, &pending);
     draft.into_transaction()
 }
@@ -122,7 +131,7 @@ fn describe(world: &Store, placements: &Placements, id: &ServiceId) -> Preview {
     let name = |id: &NodeId| world.node(id).map_or_else(String::new, hostname);
     let mut placed: BTreeMap<&NodeId, u64> = BTreeMap::new();
     let mut preview = Preview::default();
-    let has_node = |task: &Task| task.status.state >= crate::model::TaskState::Assigned;
+    let has_node = |task: &Task| task.status.state >= TaskState::Assigned;
     for task in world.tasks_of_service(id) {
         if has_node(task) {
             let count = placed.entry(&task.node).or_default();

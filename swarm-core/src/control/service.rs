@@ -4,7 +4,7 @@
 use alloc::{borrow::ToOwned as _, boxed::Box, format, vec::Vec};
 use core::mem::discriminant;
 
-use super::{Code, ControlError, check_version, validate};
+use super::{Code, ControlError, check_version, sizes, validate};
 use crate::{
     allocator::{FIRST_DYNAMIC_PORT, LAST_DYNAMIC_PORT},
     home,
@@ -26,6 +26,7 @@ pub fn create_service(
     now: Timestamp,
     rng: &mut dyn Random,
 ) -> Result<(ServiceId, Transaction), ControlError> {
+    sizes::service(&spec, None)?;
     validate::service_spec(&spec)?;
     let name = &spec.annotations.name;
     if store.service_by_name(name).is_some() {
@@ -70,12 +71,11 @@ pub fn update_service(
     let current = find(store, id)?;
     check_version(version, current.meta)?;
     let mut service = current.clone();
-    let wanted = if rollback {
-        previous(&service)?
-    } else {
-        validate::service_spec(&spec)?;
-        spec
-    };
+    let wanted = if rollback { previous(&service)? } else { spec };
+    sizes::service(&wanted, Some(&service.spec))?;
+    if !rollback {
+        validate::service_spec(&wanted)?;
+    }
     check_update(&service.spec, &wanted)?;
     check_needs(store, &wanted, Some(id))?;
     service.spec_version = service.spec_version.saturating_add(1);

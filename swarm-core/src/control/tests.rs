@@ -25,6 +25,7 @@ use crate::{
 
 mod files;
 mod lookup;
+mod sizes;
 mod specs;
 
 fn refusal(cluster: &mut Cluster, spec: ServiceSpec) -> (Code, String) {

@@ -5,12 +5,11 @@ use alloc::{format, string::String, vec::Vec};
 
 use crate::{
     control::{Code, ControlError},
+    limits::shorten,
     model::{NodeDescription, Task, TaskStatus},
     store::size_of,
 };
 
-/// Longest text of a status, in bytes. Messages of containerd and of registries are below it.
-const TEXT: usize = 4096;
 /// Length of a container's identifier.
 const CONTAINER_ID: usize = 64;
 /// Most warnings of a host.
@@ -25,8 +24,8 @@ const DESCRIPTION: usize = 64 * 1024;
 
 /// The status as it is stored.
 pub(super) fn status(task: &Task, mut status: TaskStatus) -> TaskStatus {
-    cut(&mut status.message, TEXT);
-    cut(&mut status.err, TEXT);
+    shorten(&mut status.message);
+    shorten(&mut status.err);
     if let Some(container) = &mut status.container {
         cut(&mut container.container_id, CONTAINER_ID);
     }
@@ -39,7 +38,7 @@ pub(super) fn description(given: &NodeDescription) -> Result<NodeDescription, Co
     let mut stored = given.clone();
     stored.warnings.truncate(WARNINGS);
     for warning in &mut stored.warnings {
-        cut(warning, TEXT);
+        shorten(warning);
     }
     stored.held_ports.truncate(HELD_PORTS);
     stored.tunnel_keys.truncate(TUNNEL_KEYS);
@@ -66,7 +65,10 @@ fn cut(text: &mut String, bytes: usize) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::{ContainerStatus, HeldPort, PortConfig};
+    use crate::{
+        limits::MAX_ERROR_BYTES,
+        model::{ContainerStatus, HeldPort, PortConfig},
+    };
 
     #[test]
     fn a_status_cannot_be_larger_than_its_task_needs() {
@@ -81,7 +83,11 @@ mod tests {
             ..TaskStatus::default()
         };
         let stored = status(&Task::default(), huge);
-        assert!(size_of(&stored) < 3 * TEXT, "{}", size_of(&stored));
+        assert!(
+            size_of(&stored) < 3 * MAX_ERROR_BYTES,
+            "{}",
+            size_of(&stored)
+        );
         let usual = TaskStatus {
             err: "task: non-zero exit (1)".into(),
             ..TaskStatus::default()

@@ -7,13 +7,14 @@
 //!                              └────────────── transaction through Raft, applied by every manager ◄──────────┘
 //! ```
 //!
-//! A dirty object stays dirty until a step has nothing to write, so a transaction that was refused is decided again.
+//! A dirty object stays dirty until a look at it has nothing to write, so a transaction that was refused is decided again.
 
 mod bounds;
 mod reports;
 mod session;
 mod settle;
 mod sync;
+mod waiting;
 
 use alloc::{
     collections::{BTreeMap, BTreeSet},
@@ -29,7 +30,7 @@ use crate::{
     id::{NodeId, Random, ServiceId, TaskId},
     orchestrator::{Focus, Programmed, Wait},
     scheduler::Placements,
-    store::{Draft, Store, Transaction},
+    store::{Capacity, Draft, Store, Transaction},
     time::Timestamp,
 };
 
@@ -49,6 +50,13 @@ pub struct Leader {
     /// Store index up to which changes were read; `None` before the first step.
     seen: Option<u64>,
     dirty: Dirty,
+    capacity: Capacity,
+    /// New tasks without addresses.
+    unallocated: waiting::Waiting,
+    /// Tasks without a node.
+    unplaced: waiting::Waiting,
+    turns: settle::Turns,
+    proposed: Proposed,
     /// The dirty slots of services. All slots of the other services are dirty.
     pub(crate) focus: BTreeMap<ServiceId, Focus>,
     /// The manager's uptime at which to decide about a service again even if nothing changes.
@@ -66,13 +74,33 @@ pub struct Leader {
 struct Dirty {
     services: BTreeSet<ServiceId>,
     nodes: BTreeSet<NodeId>,
-    /// New tasks without addresses.
-    unallocated: BTreeSet<TaskId>,
-    /// Tasks without a node.
-    unplaced: BTreeSet<TaskId>,
-    /// Whether something changed that may make room for waiting tasks.
+    /// Services whose waiting tasks are to be tried again.
+    retries: BTreeSet<ServiceId>,
+    /// Whether something changed that may make room on a node.
     room: bool,
+    /// Whether something changed that may have freed an address or a port.
+    addresses: bool,
     networks: bool,
+}
+
+/// What the last step's transaction changes. That step has counted on these changes, but the
+/// transaction may be refused, so the next step reads the objects from the store again.
+#[derive(Debug, Default)]
+struct Proposed {
+    nodes: Vec<NodeId>,
+    tasks: Vec<(TaskId, ServiceId)>,
+}
+
+impl Proposed {
+    fn of(draft: &Draft<'_>) -> Self {
+        let tasks = draft.touched_tasks();
+        Self {
+            nodes: draft.touched_nodes().map(|node| node.id.clone()).collect(),
+            tasks: tasks
+                .map(|task| (task.id.clone(), task.service.clone()))
+                .collect(),
+        }
+    }
 }
 
 impl Leader {
@@ -83,6 +111,12 @@ impl Leader {
             sessions: session::Sessions::new(uptime, predecessor),
             ..Self::default()
         }
+    }
+
+    /// The same leader with transactions of another size.
+    #[must_use]
+    pub fn with_capacity(self, capacity: Capacity) -> Self {
+        Self { capacity, ..self }
     }
 
     /// Decides about everything that changed. Call after every commit and after `rest`, until it returns no transaction.
@@ -97,7 +131,7 @@ impl Leader {
         self.sync(store);
         self.expire_timers(uptime);
         self.look_at_drained();
-        let mut draft = Draft::new(store, now);
+        let mut draft = Draft::with_capacity(store, now, self.capacity);
         let late = self.sessions.detect(&mut draft, uptime);
         for node in draft.touched_nodes() {
             self.note_node(store, &node.id);
@@ -111,13 +145,10 @@ impl Leader {
             draft.put_cluster(next);
         }
         self.settle(&mut draft, uptime, rng);
+        self.proposed = Proposed::of(&draft);
         let transaction = Some(draft.into_transaction()).filter(|found| !found.is_empty());
         if transaction.is_none() {
-            self.dirty = Dirty {
-                unallocated: core::mem::take(&mut self.dirty.unallocated),
-                unplaced: core::mem::take(&mut self.dirty.unplaced),
-                ..Dirty::default()
-            };
+            self.dirty = Dirty::default();
         }
         let timer = self.timers.values().min();
         let timer = timer.map(|at| at.saturating_sub(uptime));

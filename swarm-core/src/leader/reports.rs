@@ -106,7 +106,7 @@ impl Leader {
         reports: impl Iterator<Item = (&'r NodeId, &'r Report)>,
         now: Timestamp,
     ) -> Decided {
-        let mut draft = Draft::new(store, now);
+        let mut draft = Draft::with_capacity(store, now, self.capacity);
         let (mut outcomes, mut sessions) = (Vec::new(), BTreeMap::new());
         for (node, report) in reports {
             if draft.is_full() {

@@ -214,6 +214,9 @@ impl Sessions {
             self.calm_until = at.saturating_add(next.unwrap_or_default());
         }
         for node in changed {
+            if draft.is_full() {
+                break;
+            }
             draft.put_node(node);
         }
         next

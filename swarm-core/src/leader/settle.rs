@@ -1,48 +1,87 @@
-//! One pass of the controllers over all dirty objects. Each phase sees the decisions of the earlier ones.
+//! One pass of the controllers over all dirty objects. Networks and nodes come first. Then the
+//! services take turns: each goes through the orchestrator, the allocator and the scheduler before
+//! the next one begins, and sees the decisions of the earlier ones.
 
-use alloc::{
-    collections::{BTreeMap, BTreeSet},
-    vec::Vec,
-};
-use core::time::Duration;
+use alloc::{collections::BTreeMap, vec::Vec};
+use core::{mem::take, time::Duration};
 
 use super::Leader;
 use crate::{
-    allocator::{
-        AllocationError, allocate_network, allocate_node, allocate_service, allocate_task,
-    },
-    id::{NetworkId, NodeId, Random, ServiceId, TaskId},
-    orchestrator::settle_service,
+    allocator::{allocate_network, allocate_node, allocate_service, allocate_tasks},
+    id::{NetworkId, NodeId, Random, ServiceId},
+    model::TaskState,
+    orchestrator::{is_updating, settle_service},
     scheduler::schedule,
     store::Draft,
 };
+
+/// The order of the services in a step. A service that fills a transaction goes to the end, so
+/// those with little work come first, and those with much get a transaction each in turn.
+#[derive(Debug, Default)]
+pub(super) struct Turns {
+    /// For services that have work left: the number of the last transaction that they filled.
+    filled: BTreeMap<ServiceId, u64>,
+    count: u64,
+}
 
 impl Leader {
     pub(super) fn settle(&mut self, draft: &mut Draft<'_>, uptime: Duration, rng: &mut dyn Random) {
         self.settle_networks(draft);
         self.settle_nodes(draft);
-        let problems = self.settle_services(draft, uptime, rng);
-        let mut waiting = self.retried(&self.dirty.unallocated);
-        waiting.extend(draft.new_tasks());
-        for id in waiting {
-            if !draft.may_touch(&id) {
-                continue;
+        for id in self.due_services() {
+            if draft.is_full() {
+                break;
             }
-            let service = draft.task(&id).map(|task| task.service.clone());
-            let problem = service.and_then(|service| problems.get(&service));
-            // The task's status says why it has no addresses. It is tried again when something changes.
-            drop(allocate_task(draft, &id, problem));
+            let before = draft.writes();
+            self.take_turn(draft, &id, uptime, rng);
+            if draft.writes() == before {
+                self.dirty.services.remove(&id);
+                self.dirty.retries.remove(&id);
+                self.turns.filled.remove(&id);
+            } else if draft.is_full() {
+                self.turns.count += 1;
+                self.turns.filled.insert(id, self.turns.count);
+            }
         }
-        self.settle_placements(draft);
     }
 
-    /// Waiting tasks are tried again only when something changed that may help them.
-    fn retried(&self, waiting: &BTreeSet<TaskId>) -> BTreeSet<TaskId> {
-        if self.dirty.room || self.dirty.networks {
-            waiting.clone()
-        } else {
-            BTreeSet::new()
+    /// The services that may have work, in the order of their turns. Waiting tasks are tried again
+    /// only when something changed that may help them.
+    fn due_services(&mut self) -> Vec<ServiceId> {
+        let dirty = &mut self.dirty;
+        if take(&mut dirty.room) {
+            dirty.retries.extend(self.unplaced.services());
         }
+        if take(&mut dirty.addresses) {
+            dirty.retries.extend(self.unallocated.services());
+        }
+        let mut due: Vec<ServiceId> = dirty.services.union(&dirty.retries).cloned().collect();
+        due.sort_by_key(|id| self.turns.filled.get(id));
+        due
+    }
+
+    fn take_turn(
+        &mut self,
+        draft: &mut Draft<'_>,
+        id: &ServiceId,
+        uptime: Duration,
+        rng: &mut dyn Random,
+    ) {
+        let problem = allocate_service(draft, id).err();
+        // How an update goes on depends on the room on the nodes.
+        if self.dirty.services.contains(id) || draft.service(id).is_some_and(is_updating) {
+            self.orchestrate(draft, id, uptime, rng);
+        }
+        let mut new = self.unallocated.tasks(id);
+        new.extend(draft.waiting(id, TaskState::New));
+        allocate_tasks(draft, new, problem.as_ref());
+        // Tasks that this step stops make room for those it starts.
+        for task in draft.touched_tasks_of(id) {
+            self.dirty.room |= self.placements.account(task);
+        }
+        let mut pending = self.unplaced.tasks(id);
+        pending.extend(draft.waiting(id, TaskState::Pending));
+        schedule(draft, &mut self.placements, &Vec::from_iter(pending));
     }
 
     fn settle_networks(&self, draft: &mut Draft<'_>) {
@@ -96,59 +135,34 @@ impl Leader {
                 break;
             }
             // Without an address, only the node's own processes cannot reach published ports.
-            drop(allocate_node(draft, &id, &ingress));
-        }
-    }
-
-    /// Allocates the endpoints of services and runs their orchestrators. Returns the services whose allocation failed.
-    fn settle_services(
-        &mut self,
-        draft: &mut Draft<'_>,
-        uptime: Duration,
-        rng: &mut dyn Random,
-    ) -> BTreeMap<ServiceId, AllocationError> {
-        let mut problems = BTreeMap::new();
-        let mut dirty = self.dirty.services.clone();
-        for id in self.retried(&self.dirty.unallocated) {
-            dirty.extend(draft.task(&id).map(|task| task.service.clone()));
-        }
-        for id in &dirty {
-            if draft.is_full() {
+            if allocate_node(draft, &id, &ingress).is_err() {
                 break;
             }
-            if let Err(problem) = allocate_service(draft, id) {
-                problems.insert(id.clone(), problem);
-            }
-            let mut focus = self.focus.remove(id);
-            let settled = settle_service(draft, id, &mut focus, &self.programmed, rng);
-            self.focus.extend(focus.map(|focus| (id.clone(), focus)));
-            match settled.wake {
-                Some(at) => {
-                    let due = uptime.saturating_add(at.since(draft.now()));
-                    self.timers.insert(id.clone(), due);
-                }
-                None => drop(self.timers.remove(id)),
-            }
-            if settled.waits.is_empty() {
-                self.draining.remove(id);
-            } else {
-                self.draining.insert(id.clone(), settled.waits);
-            }
         }
-        problems
     }
 
-    fn settle_placements(&mut self, draft: &mut Draft<'_>) {
-        let mut waiting = self.retried(&self.dirty.unplaced);
-        waiting.extend(draft.pending_tasks());
-        let waiting: Vec<TaskId> = waiting.into_iter().collect();
-        if waiting.is_empty() {
-            return;
+    fn orchestrate(
+        &mut self,
+        draft: &mut Draft<'_>,
+        id: &ServiceId,
+        uptime: Duration,
+        rng: &mut dyn Random,
+    ) {
+        let mut focus = self.focus.remove(id);
+        let (programmed, placements) = (&self.programmed, &self.placements);
+        let settled = settle_service(draft, id, &mut focus, programmed, placements, rng);
+        self.focus.extend(focus.map(|focus| (id.clone(), focus)));
+        match settled.wake {
+            Some(at) => {
+                let due = uptime.saturating_add(at.since(draft.now()));
+                self.timers.insert(id.clone(), due);
+            }
+            None => drop(self.timers.remove(id)),
         }
-        // Tasks that this step stops make room for those it starts. If its transaction is refused, the next step corrects this.
-        for task in draft.touched_tasks() {
-            self.placements.account(task);
+        if settled.waits.is_empty() {
+            self.draining.remove(id);
+        } else {
+            self.draining.insert(id.clone(), settled.waits);
         }
-        schedule(draft, &mut self.placements, &waiting);
     }
 }

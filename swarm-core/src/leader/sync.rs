@@ -1,16 +1,23 @@
 //! Marks objects as dirty after changes of the store. A changed task makes its service dirty; a changed node makes the services with
 //! tasks on it dirty, and all global services.
 
-use super::Leader;
+use super::{Leader, waiting::Waiting};
 use crate::{
     id::{NodeId, ServiceId, TaskId},
-    model::{ServiceMode, Task, TaskState},
+    model::{ServiceMode, TaskState},
     store::{ObjectId, Store, Touched},
 };
 
 impl Leader {
     /// Reads everything that was applied since the last step.
     pub(super) fn sync(&mut self, store: &Store) {
+        let proposed = core::mem::take(&mut self.proposed);
+        for id in &proposed.nodes {
+            self.note_node(store, id);
+        }
+        for (id, service) in &proposed.tasks {
+            self.note_task(store, id, service);
+        }
         let changes = self.seen.and_then(|seen| store.changes_since(seen));
         match changes {
             Some(changes) => {
@@ -27,21 +34,26 @@ impl Leader {
         match &touched.id {
             ObjectId::Cluster(_) => {
                 self.dirty.networks = true;
+                self.dirty.addresses = true;
                 self.focus.clear();
             }
             ObjectId::Network(_) => {
                 self.dirty.networks = true;
-                self.dirty.room = true;
+                self.dirty.addresses = true;
             }
             ObjectId::File(..) => {} // services refer only to existing ones
             ObjectId::Service(id) => {
                 self.focus.remove(id);
+                self.dirty.addresses = true;
+                self.dirty.room |= store.service(id).is_none();
                 self.dirty.services.insert(id.clone());
             }
             ObjectId::Node(id) => self.note_node(store, id),
             ObjectId::Task(id) => {
-                let service = touched.service.as_ref();
-                if let Some(focus) = service.and_then(|service| self.focus.get_mut(service)) {
+                let Some(service) = &touched.service else {
+                    return;
+                };
+                if let Some(focus) = self.focus.get_mut(service) {
                     let node = touched.node.clone().unwrap_or_default();
                     focus.note_task(id, (touched.slot, &node), store.task(id).is_some());
                 }
@@ -71,50 +83,25 @@ impl Leader {
             }
         }
         if store.node(id).is_none() {
+            self.dirty.addresses = true;
             self.sessions.forget(id);
             self.programmed.forget(id);
         }
     }
 
-    fn note_task(&mut self, store: &Store, id: &TaskId, service: Option<&ServiceId>) {
-        self.dirty.services.extend(service.cloned());
-        self.dirty.unallocated.remove(id);
-        self.dirty.unplaced.remove(id);
-        self.programmed.note_task(id, store.task(id));
-        let Some(task) = store.task(id) else {
-            self.dirty.room |= self.placements.forget(id);
-            return;
+    fn note_task(&mut self, store: &Store, id: &TaskId, service: &ServiceId) {
+        let task = store.task(id);
+        self.dirty.services.insert(service.clone());
+        self.programmed.note_task(id, task);
+        let wanted = task.filter(|task| task.is_wanted());
+        let is = |state| wanted.is_some_and(|task| task.status.state == state);
+        self.unallocated.note(service, id, is(TaskState::New));
+        self.unplaced.note(service, id, is(TaskState::Pending));
+        self.dirty.addresses |= task.is_none_or(|task| task.status.state.is_terminal());
+        self.dirty.room |= match task {
+            Some(task) => self.placements.account(task),
+            None => self.placements.forget(id),
         };
-        self.dirty.room |= self.placements.account(task);
-        self.note_waiting(task);
-    }
-
-    fn note_waiting(&mut self, task: &Task) {
-        if !task.is_wanted() {
-            return;
-        }
-        match task.status.state {
-            TaskState::New => {
-                self.dirty.unallocated.insert(task.id.clone());
-                self.dirty.room = true;
-            }
-            TaskState::Pending => {
-                self.dirty.unplaced.insert(task.id.clone());
-                self.dirty.room = true;
-            }
-            TaskState::Assigned
-            | TaskState::Accepted
-            | TaskState::Preparing
-            | TaskState::Ready
-            | TaskState::Starting
-            | TaskState::Running
-            | TaskState::Complete
-            | TaskState::Shutdown
-            | TaskState::Failed
-            | TaskState::Rejected
-            | TaskState::Remove
-            | TaskState::Orphaned => {}
-        }
     }
 
     /// Marks everything as dirty: at the first step of a leader, and when the store no longer remembers all changes since the
@@ -123,8 +110,9 @@ impl Leader {
         self.focus.clear();
         self.programmed.forget_deleted_tasks(store);
         self.placements = crate::scheduler::Placements::default();
+        self.unallocated = Waiting::default();
+        self.unplaced = Waiting::default();
         self.dirty.networks = true;
-        self.dirty.room = true;
         self.dirty
             .nodes
             .extend(store.nodes().map(|node| node.id.clone()));
@@ -134,7 +122,7 @@ impl Leader {
             .services
             .extend(store.services_with_tasks().cloned());
         for task in store.tasks() {
-            self.note_task(store, &task.id, Some(&task.service));
+            self.note_task(store, &task.id, &task.service);
         }
     }
 }

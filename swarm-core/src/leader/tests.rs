@@ -12,6 +12,8 @@ use crate::{
     testing::{Cluster, id, port, publish, service_spec},
 };
 
+mod progress;
+
 const SECOND: Duration = Duration::from_secs(1);
 
 fn session(name: &str) -> SessionId {

@@ -12,10 +12,7 @@ use crate::{
     constraint::Constraint,
     home,
     id::{NodeId, Random, ServiceId, TaskId},
-    model::{
-        Meta, Service, Task, TaskState, TaskStatus, UpdateState, UpdateStatus,
-        transition::{self, Component},
-    },
+    model::{Meta, Service, Task, TaskState, TaskStatus, UpdateState, UpdateStatus},
     store::Draft,
 };
 
@@ -35,12 +32,14 @@ pub(super) fn carry_out(
             homes: homes(draft, service),
         }
     };
+    let mut replaced = None;
     for action in plan.actions {
-        if draft.is_full() {
+        if draft.is_full() && !completes(draft, service, &action, replaced.as_ref()) {
             break;
         }
         match action {
             Action::Create(new) => {
+                replaced = Some(new.slot.clone());
                 let task = make_task(draft, service, new, &past, rng);
                 draft.put_task(task);
             }
@@ -52,11 +51,25 @@ pub(super) fn carry_out(
             Action::Enforce { task } => draft.edit_task(&task, |task| {
                 enforce::ENFORCED.clone_into(&mut task.status.err);
             }),
-            Action::Orphan { task } => orphan(draft, &task),
             Action::Status(status) => write_status(draft, &service.id, status),
             Action::RollBack { message } => roll_back(draft, &service.id, message),
         }
     }
+}
+
+/// Whether the action stops the task that the last new one replaces. The two belong into one
+/// transaction: a replacement does not wait for a task that is not stopping.
+fn completes(
+    draft: &Draft<'_>,
+    service: &Service,
+    action: &Action,
+    replaced: Option<&SlotKey>,
+) -> bool {
+    let (Action::Stop { task, .. } | Action::Enforce { task }) = action else {
+        return false;
+    };
+    let task = draft.task(task).filter(|task| task.is_wanted());
+    task.is_some_and(|task| Some(&SlotKey::of(service, task)) == replaced)
 }
 
 /// What new tasks take over from the service's earlier ones.
@@ -152,22 +165,11 @@ pub(super) fn undrain(draft: &mut Draft<'_>, service: &Service, part: Option<&Pa
         .filter(|task| task.draining && task.is_wanted() && !plan.stopping.contains(&task.id));
     let kept: Vec<TaskId> = kept.map(|task| task.id.clone()).collect();
     for id in kept {
+        if draft.is_full() {
+            break;
+        }
         draft.edit_task(&id, |task| task.draining = false);
     }
-}
-
-fn orphan(draft: &mut Draft<'_>, id: &TaskId) {
-    let now = draft.now();
-    draft.edit_task(id, |task| {
-        let next = TaskStatus {
-            timestamp: now,
-            state: TaskState::Orphaned,
-            ..task.status.clone()
-        };
-        if transition::allowed(Component::Orchestrator, task.status.state, next.state) {
-            task.status = next;
-        }
-    });
 }
 
 fn write_status(draft: &mut Draft<'_>, id: &ServiceId, status: UpdateStatus) {
@@ -203,17 +205,13 @@ pub(super) fn remove_tasks_of_missing_service(
     id: &ServiceId,
     barrier: &mut Barrier<'_>,
 ) {
-    let tasks: Vec<(TaskId, bool)> = draft
-        .tasks_of_service(id)
-        .map(|task| (task.id.clone(), draft.node(&task.node).is_none()))
-        .collect();
-    for (task, homeless) in tasks {
+    let tasks = draft.tasks_of_service(id);
+    let tasks = tasks.filter(|task| task.desired_state != TaskState::Remove);
+    let tasks: Vec<TaskId> = tasks.map(|task| task.id.clone()).collect();
+    for task in tasks {
         if draft.is_full() {
             break;
         }
         barrier.stop(draft, &task, TaskState::Remove);
-        if homeless {
-            orphan(draft, &task);
-        }
     }
 }

@@ -8,8 +8,8 @@ use super::{
     slots::{Slot, SlotKey, Slots},
 };
 use crate::{
+    limits,
     model::{Service, Task, TaskState},
-    store::MAX_OBJECTS,
 };
 
 /// Whether the task belongs to the job's current run. Tasks of other services always do.
@@ -54,8 +54,9 @@ pub(super) fn decide(
     let free = (0..total_completions)
         .map(SlotKey::Number)
         .filter(|key| !taken.contains(key));
+    let max_concurrent = max_concurrent.min(limits::most_tasks(&context.service.spec));
     let room = usize::try_from(max_concurrent.saturating_sub(busy)).unwrap_or(usize::MAX);
-    for key in free.take(room.min(MAX_OBJECTS)) {
+    for key in free.take(room.min(context.draft.capacity().objects)) {
         plan.create(NewTask::at_once(key));
     }
 }

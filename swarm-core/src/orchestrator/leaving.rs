@@ -11,7 +11,9 @@
 use alloc::vec::Vec;
 
 use super::{
-    Context, NewTask, Plan, enforce, pace, restart,
+    Context, NewTask, Plan,
+    blocked::has_no_place,
+    enforce, pace, restart,
     slots::{Slot, SlotKey},
 };
 use crate::model::{Availability, MountKind, NodeState, Task, TaskState};
@@ -123,10 +125,6 @@ fn progress<'t>(slot: &Slot<'t>, leaving: &Task) -> Move<'t> {
             }
         }
     }
-}
-
-fn has_no_place(task: &Task) -> bool {
-    task.status.state == TaskState::Pending && !task.status.err.is_empty()
 }
 
 /// Whether the slot's task left its node before its replacement runs.

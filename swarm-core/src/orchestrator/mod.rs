@@ -6,11 +6,13 @@
 //! another, because a restart or an update makes a new task beside the old one.
 
 mod act;
+mod blocked;
 mod enforce;
 mod focus;
 mod global;
 mod job;
 mod leaving;
+mod orphans;
 mod pace;
 mod programmed;
 mod reaper;
@@ -28,11 +30,13 @@ pub(crate) use focus::Focus;
 pub(crate) use programmed::{Programmed, Wait};
 pub use stop::NOT_ACKNOWLEDGED;
 pub use update::is_task_dirty;
+pub(crate) use update::is_updating;
 
 use crate::{
     home,
     id::{NodeId, Random, ServiceId, TaskId},
     model::{Service, ServiceMode, TaskState, UpdateStatus},
+    scheduler::Placements,
     store::Draft,
     time::Timestamp,
 };
@@ -51,8 +55,6 @@ enum Action {
     Release { task: TaskId },
     /// Note in the task's status that its node no longer fits it.
     Enforce { task: TaskId },
-    /// End a task whose node will not report again.
-    Orphan { task: TaskId },
     /// Record the progress of the update.
     Status(UpdateStatus),
     /// Return to the previous specification.
@@ -129,6 +131,7 @@ impl Plan {
 struct Context<'c> {
     draft: &'c Draft<'c>,
     service: &'c Service,
+    placements: &'c Placements,
     constraints: &'c [crate::constraint::Constraint],
     /// How long tasks wait for their node, see [`home`].
     wait: Option<Duration>,
@@ -161,29 +164,42 @@ pub(crate) fn settle_service(
     id: &ServiceId,
     focus: &mut Option<Focus>,
     programmed: &Programmed,
+    placements: &Placements,
     rng: &mut dyn Random,
 ) -> Settled {
     let mut barrier = Barrier::new(programmed);
     let Some(service) = draft.service(id).cloned() else {
         act::remove_tasks_of_missing_service(draft, id, &mut barrier);
+        let wake = orphans::give_up(draft, id, None);
         reaper::reap(draft, id, None, None);
-        return barrier.settled(None);
+        return barrier.settled(wake);
     };
-    let (plan, part) = decide(draft, &service, focus);
-    act::undrain(draft, &service, part.as_ref(), &plan);
-    let wake = plan.wake;
+    let (plan, part) = decide(draft, &service, placements, focus);
+    let (wake, part) = (plan.wake, part.as_ref());
+    act::undrain(draft, &service, part, &plan);
+    if !plan.created.is_empty() {
+        // Otherwise a service whose restarts fill every transaction would never lose its history.
+        reaper::reap(draft, id, Some(&service), part);
+    }
     act::carry_out(draft, &service, plan, &mut barrier, rng);
-    reaper::reap(draft, id, Some(&service), part.as_ref());
-    barrier.settled(wake)
+    let wake = wake.into_iter().chain(orphans::give_up(draft, id, part));
+    reaper::reap(draft, id, Some(&service), part);
+    barrier.settled(wake.min())
 }
 
 /// The plan, and the part of the service that it is about, unless it is about all.
-fn decide(draft: &Draft<'_>, service: &Service, focus: &mut Option<Focus>) -> (Plan, Option<Part>) {
+fn decide(
+    draft: &Draft<'_>,
+    service: &Service,
+    placements: &Placements,
+    focus: &mut Option<Focus>,
+) -> (Plan, Option<Part>) {
     let constraints = &service.spec.task.placement.constraints;
     let constraints = crate::constraint::Constraint::parse_all(constraints);
     let context = Context {
         draft,
         service,
+        placements,
         constraints: &constraints,
         wait: home::wait(&service.spec.annotations.labels).unwrap_or_default(),
         now: draft.now(),

@@ -9,6 +9,7 @@ use super::{
 };
 use crate::{
     id::{ServiceId, TaskId},
+    limits::MAX_TASK_HISTORY,
     model::{ClusterSpec, Service, Task, TaskState},
     store::Draft,
 };
@@ -41,10 +42,9 @@ pub(super) fn reap(
         gone.extend(surplus(&slot, limit(draft)));
     }
     for id in gone {
-        if draft.is_full() {
-            break;
+        if draft.may_touch(&id) {
+            draft.remove_task(&id);
         }
-        draft.remove_task(&id);
     }
 }
 
@@ -71,13 +71,15 @@ pub(super) fn surplus(slot: &[&Task], limit: i64) -> Vec<TaskId> {
         policy.map_or(0, |policy| policy.max_attempts)
     });
     let keep = match attempts {
-        Some(attempts) if attempts > 0 => i64::try_from(attempts.saturating_add(1)).ok(),
-        Some(_) | None => Some(limit),
+        Some(attempts) if attempts > 0 => attempts.min(MAX_TASK_HISTORY) + 1,
+        // A negative limit asks for all tasks.
+        Some(_) | None => limit.cast_unsigned().min(MAX_TASK_HISTORY),
     };
-    let Some(keep) = keep.and_then(|keep| usize::try_from(keep).ok()) else {
-        return Vec::new();
-    };
-    let surplus = slot.len().saturating_sub(keep.max(1));
+    // An update asks whether a task without a node replaces one that ran.
+    let waits = |task: &&Task| task.status.state < TaskState::Assigned;
+    let least = 1 + usize::from(slot.last().is_some_and(waits));
+    let keep = usize::try_from(keep).unwrap_or(usize::MAX);
+    let surplus = slot.len().saturating_sub(keep.max(least));
     // The newest task stays: the pause before the next one follows from how it ended.
     let older = slot.split_last().map_or(slot, |(_newest, older)| older);
     let dead = older.iter().filter(|task| is_dead(task));

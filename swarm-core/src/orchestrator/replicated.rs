@@ -11,7 +11,7 @@ use super::{
     slots::{Slot, SlotKey, Slots},
     update,
 };
-use crate::{id::NodeId, model::TaskState, store::MAX_OBJECTS};
+use crate::{id::NodeId, limits, model::TaskState};
 
 pub(super) fn decide(context: Context<'_>, slots: &Slots<'_>, replicas: u64, plan: &mut Plan) {
     let filled: Vec<(&SlotKey, &Slot<'_>)> = slots
@@ -29,7 +29,7 @@ pub(super) fn decide(context: Context<'_>, slots: &Slots<'_>, replicas: u64, pla
     for (key, slot) in &kept_slots {
         restart::tend(context, key, slot, true, plan);
     }
-    add_missing(&kept, replicas, plan);
+    add_missing(context, &kept, replicas, plan);
     for (key, slot) in &slots.by_key {
         // Removes all tasks of slots that were scaled away, and of dead slots whose number was not used again.
         if !kept.contains(key) && !plan.created.contains(key) {
@@ -101,14 +101,19 @@ impl Worth {
     }
 }
 
-fn add_missing(kept: &BTreeSet<SlotKey>, replicas: u64, plan: &mut Plan) {
+fn add_missing(context: Context<'_>, kept: &BTreeSet<SlotKey>, replicas: u64, plan: &mut Plan) {
     let have = u64::try_from(kept.len()).unwrap_or(u64::MAX);
+    if have >= replicas {
+        return;
+    }
+    // Earlier releases stored any number of replicas.
+    let replicas = replicas.min(limits::most_tasks(&context.service.spec));
     let missing = usize::try_from(replicas.saturating_sub(have)).unwrap_or(usize::MAX);
     let free = (1..=u64::MAX)
         .map(SlotKey::Number)
         .filter(|key| !kept.contains(key));
     // The next step adds the rest, so that no transaction is too large.
-    for key in free.take(missing.min(MAX_OBJECTS)) {
+    for key in free.take(missing.min(context.draft.capacity().objects)) {
         plan.create(NewTask::at_once(key));
     }
 }

@@ -20,13 +20,10 @@ use crate::{
     home,
     id::NodeId,
     model::{Availability, NodeState, RestartCondition, RestartPolicy, Task, TaskState},
-    time::Timestamp,
 };
 
 /// How long a replacement waits at most for the old task to stop.
 const OLD_TASK_TIMEOUT: Duration = Duration::from_mins(1);
-/// How long a node may be down before its tasks are given up.
-const ORPHAN_TIMEOUT: Duration = Duration::from_hours(24);
 
 /// Whether a slot needs no new task: something in it is wanted, or its last task ended and is not to be replaced.
 pub(super) fn is_filled(slot: &Slot<'_>) -> bool {
@@ -165,7 +162,6 @@ pub(super) fn tend(
             release(context, slot, task, plan);
         }
     }
-    give_up(context, slot, plan);
 }
 
 /// Stops all but one of a slot's tasks. There are several if the node was activated again or returned before the old one was stopped, and if
@@ -267,37 +263,7 @@ fn release(context: Context<'_>, slot: &Slot<'_>, task: &Task, plan: &mut Plan) 
     });
 }
 
-fn reachable(context: Context<'_>, node: &NodeId) -> bool {
+pub(super) fn reachable(context: Context<'_>, node: &NodeId) -> bool {
     let node = context.node(node);
     node.is_some_and(|node| node.status.state != NodeState::Down)
-}
-
-/// Tasks whose node was removed or has been down for a day end as orphaned, so that their addresses are free again.
-fn give_up(context: Context<'_>, slot: &Slot<'_>, plan: &mut Plan) {
-    for task in &slot.tasks {
-        if task.status.state.is_terminal() || task.node.is_empty() {
-            continue;
-        }
-        let lost_at: Option<Timestamp> = match context.node(&task.node) {
-            None => Some(Timestamp::default()),
-            Some(node) if node.status.state == NodeState::Down => {
-                let wait = context.wait.filter(|_| task.is_wanted());
-                match wait.filter(|wait| home::is_home(node, *wait, context.now)) {
-                    Some(wait) => {
-                        plan.wake_at(node.status.since + wait);
-                        None
-                    }
-                    None => Some(node.status.since + ORPHAN_TIMEOUT),
-                }
-            }
-            Some(_) => None,
-        };
-        match lost_at.filter(|_| task.status.state >= TaskState::Assigned) {
-            Some(at) if at <= context.now => plan.actions.push(Action::Orphan {
-                task: task.id.clone(),
-            }),
-            Some(at) => plan.wake_at(at),
-            None => {}
-        }
-    }
 }

@@ -1,6 +1,7 @@
 //! Tests of the orchestrators through the leader. Most compare the complete table of a service's tasks.
 
 mod barrier;
+mod blocked;
 mod clocks;
 mod focus;
 mod health;

@@ -12,7 +12,7 @@ use alloc::{format, string::String, vec::Vec};
 use core::time::Duration;
 
 use super::{
-    Action, Context, NewTask, Plan, pace, restart,
+    Action, Context, NewTask, Plan, blocked, pace, restart,
     slots::{Slot, SlotKey},
 };
 use crate::{
@@ -92,6 +92,11 @@ pub(super) fn is_paused(service: &Service) -> bool {
             UpdateState::Paused | UpdateState::RollbackPaused
         )
     })
+}
+
+/// Whether an update or rollback is under way.
+pub(crate) fn is_updating(service: &Service) -> bool {
+    Phase::of(service, Timestamp::default()).is_some_and(|phase| phase.running)
 }
 
 impl Phase {
@@ -206,7 +211,7 @@ fn stage(
         (true, true) => Stage::Moving,
         (true, false) => Stage::Dirty,
         (false, _) if finished_old => Stage::Dirty,
-        (false, _) if !running => Stage::Clean,
+        (false, _) if !running || blocked::lacked_room_before(context, slot) => Stage::Clean,
         (false, _) => {
             let done = fresh(context, slot).filter_map(done_at).min();
             match (done, fresh(context, slot).next()) {
@@ -320,13 +325,15 @@ impl Progress<'_> {
 
     /// Moves slots on and begins as many new ones as the parallelism allows.
     fn advance(&self, context: Context<'_>, plan: &mut Plan) {
+        let mut slots = self.stages.iter();
+        let room_comes = slots.any(|(_key, slot, _stage)| blocked::frees_room(context, slot));
         let mut busy = 0u64;
         for (_key, slot, stage) in &self.stages {
             match stage {
                 Stage::Clean | Stage::Dirty => {}
                 Stage::Moving => {
                     busy = busy.saturating_add(1);
-                    self.stop_old(context, slot, plan);
+                    self.stop_old(context, slot, room_comes, plan);
                 }
                 Stage::Done(at) => {
                     if !plan.has_passed(*at, self.config.delay, context.now) {
@@ -334,6 +341,9 @@ impl Progress<'_> {
                     }
                 }
             }
+        }
+        if self.begin_waiting(context, plan) {
+            return;
         }
         let limit = match self.config.parallelism {
             0 => u64::MAX,
@@ -348,18 +358,33 @@ impl Progress<'_> {
         }
     }
 
-    /// Stops the old tasks of a moving slot: at once, or with start-first when the new one runs.
-    fn stop_old(&self, context: Context<'_>, slot: &Slot<'_>, plan: &mut Plan) {
-        let runs = |task: &Task| !dirty(context, task) && task.status.state == TaskState::Running;
-        let ready = match self.config.order {
-            UpdateOrder::StopFirst => true,
-            UpdateOrder::StartFirst => slot.live().any(runs),
-        };
-        if ready {
-            for task in slot.live().filter(|task| dirty(context, task)) {
-                plan.stop(&task.id, TaskState::Shutdown);
+    /// Begins the slots that lack room, and returns whether there were any. Nothing runs in them, so
+    /// the parallelism does not apply. They come first, or their old tasks would take the places
+    /// that the update frees.
+    fn begin_waiting(&self, context: Context<'_>, plan: &mut Plan) -> bool {
+        let mut begun = 0;
+        for (key, slot, stage) in &self.stages {
+            if begun < MAX_BEGUN && *stage == Stage::Dirty && blocked::lacks_room(slot) {
+                begun += usize::from(self.begin(context, key, slot, plan));
             }
         }
+        begun > 0
+    }
+
+    /// Stops the old tasks of a moving slot: at once, or with start-first when the new one runs or
+    /// needs their place.
+    fn stop_old(&self, context: Context<'_>, slot: &Slot<'_>, room_comes: bool, plan: &mut Plan) {
+        let runs = |task: &Task| !dirty(context, task) && task.status.state == TaskState::Running;
+        let ready = self.stops_first(slot) || slot.live().any(runs);
+        for old in slot.live().filter(|task| dirty(context, task)) {
+            if ready || blocked::is_in_the_way(context, slot, old, room_comes) {
+                plan.stop(&old.id, TaskState::Shutdown);
+            }
+        }
+    }
+
+    fn stops_first(&self, slot: &Slot<'_>) -> bool {
+        self.config.order == UpdateOrder::StopFirst || blocked::lacks_room(slot)
     }
 
     /// Makes the slot's new task. Returns false if one failed beside the old task before (start-first) and its pause is not
@@ -372,7 +397,7 @@ impl Progress<'_> {
         {
             return false;
         }
-        let stop_first = self.config.order == UpdateOrder::StopFirst;
+        let stop_first = self.stops_first(slot);
         let waits = stop_first && slot.live().any(|task| !task.status.state.is_terminal());
         plan.create(NewTask {
             waits,

@@ -2,10 +2,7 @@
 
 use alloc::{string::String, vec::Vec};
 
-use super::{
-    explain::Reason,
-    placements::{Placements, Usage},
-};
+use super::{explain::Reason, placements::Usage};
 use crate::{
     constraint::Constraint,
     id::ServiceId,
@@ -52,8 +49,7 @@ impl Filters {
     }
 
     /// Checks a node.
-    pub(super) fn check(&self, node: &Node, placements: &Placements) -> Result<(), Reason> {
-        let usage = placements.usage(&node.id);
+    pub(super) fn check(&self, node: &Node, usage: &Usage) -> Result<(), Reason> {
         let checks = [
             (Reason::NotReady, node.accepts_tasks()),
             (Reason::Version, self.is_known_to(node)),

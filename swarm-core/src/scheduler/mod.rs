@@ -9,6 +9,7 @@ mod placements;
 mod spread;
 
 use alloc::{collections::BTreeMap, string::String, vec::Vec};
+use core::cmp::Reverse;
 
 pub(crate) use placements::Placements;
 
@@ -46,8 +47,10 @@ pub(crate) fn schedule(draft: &mut Draft<'_>, placements: &mut Placements, waiti
         }
     }
     for mut ids in groups.into_values() {
-        // Lower slots first: people expect `web.1` on the best node.
-        ids.sort_by_key(|id| draft.task(id).map(|task| task.slot));
+        // The newest first, so that the place that a task frees goes to its replacement. Then lower
+        // slots: people expect `web.1` on the best node.
+        let order = |task: &Task| (Reverse(task.meta.age()), task.slot);
+        ids.sort_by_cached_key(|id| draft.task(id).map(order));
         place_group(draft, placements, &ids);
     }
 }
@@ -62,7 +65,7 @@ pub(crate) fn refused_nodes<'a>(
     let filters = Filters::new(task, draft);
     let mut refused: BTreeMap<Reason, Vec<NodeId>> = BTreeMap::new();
     for node in nodes {
-        if let Err(reason) = filters.check(node, placements) {
+        if let Err(reason) = filters.check(node, placements.usage(&node.id)) {
             refused.entry(reason).or_default().push(node.id.clone());
         }
     }
@@ -72,20 +75,30 @@ pub(crate) fn refused_nodes<'a>(
         .collect()
 }
 
+/// Whether the node of `old` could take `new` if `old` had ended.
+pub(crate) fn fits_instead(
+    draft: &Draft<'_>,
+    placements: &Placements,
+    new: &Task,
+    old: &Task,
+) -> bool {
+    let is_allowed = new.node.is_empty() || new.node == old.node;
+    let node = draft.node(&old.node).filter(|_| is_allowed);
+    node.is_some_and(|node| {
+        let usage = placements.usage_without(old);
+        Filters::new(new, draft).check(node, &usage).is_ok()
+    })
+}
+
 /// Places a task of a global service. Its node is fixed, so it is only checked.
 fn confirm(draft: &mut Draft<'_>, placements: &mut Placements, task: &Task) {
     let filters = Filters::new(task, draft);
-    let mut refusals = Refusals::default();
-    let verdict = draft
-        .node(&task.node)
-        .map(|node| filters.check(node, placements));
-    match verdict {
-        Some(Ok(())) => assign(draft, placements, &filters, task, &task.node),
-        Some(Err(reason)) => {
+    if let Err(reason) = assign(draft, placements, &filters, &task.id, &task.node) {
+        let mut refusals = Refusals::default();
+        if let Some(reason) = reason {
             refusals.count(reason);
-            explain(draft, &task.id, refusals.text());
         }
-        None => explain(draft, &task.id, refusals.text()),
+        draft.explain_task(&task.id, &refusals.text());
     }
 }
 
@@ -97,68 +110,52 @@ fn place_group(draft: &mut Draft<'_>, placements: &mut Placements, ids: &[TaskId
     let mut refusals = Refusals::default();
     let mut fitting: Vec<&Node> = Vec::new();
     for node in draft.nodes() {
-        match filters.check(node, placements) {
+        match filters.check(node, placements.usage(&node.id)) {
             Ok(()) => fitting.push(node),
             Err(reason) => refusals.count(reason),
         }
     }
     let mut ranking = Ranking::new(&first, &fitting, placements, draft.now());
-    for id in ids {
-        let Some(task) = draft.task(id).cloned().filter(|_task| draft.may_touch(id)) else {
-            continue;
-        };
-        match next_node(draft, placements, &filters, &mut ranking, &mut refusals) {
-            Some(node) => {
-                ranking.placed(&node);
-                assign(draft, placements, &filters, &task, &node);
+    let mut ids = ids.iter().peekable();
+    while let Some(id) = ids.peek()
+        && let Some(node) = ranking.best()
+    {
+        if !draft.may_touch(id) {
+            ids.next();
+        } else if let Err(reason) = assign(draft, placements, &filters, id, &node) {
+            // The node has become full with earlier tasks of the group.
+            if let Some(reason) = reason {
+                refusals.count(reason);
             }
-            None => explain(draft, id, refusals.text()),
+            ranking.remove(&node);
+        } else {
+            ranking.placed(&node);
+            ids.next();
         }
+    }
+    let reasons = refusals.text();
+    for id in ids {
+        draft.explain_task(id, &reasons);
     }
 }
 
-/// The best node that can still take a task. A ranked node may have become full with earlier tasks of the group.
-fn next_node(
-    draft: &Draft<'_>,
-    placements: &Placements,
-    filters: &Filters,
-    ranking: &mut Ranking,
-    refusals: &mut Refusals,
-) -> Option<NodeId> {
-    loop {
-        let node = ranking.best()?;
-        let verdict = draft
-            .node(&node)
-            .map(|node| filters.check(node, placements));
-        match verdict {
-            Some(Ok(())) => return Some(node),
-            Some(Err(reason)) => refusals.count(reason),
-            None => {}
-        }
-        ranking.remove(&node);
-    }
-}
-
-/// Gives a task its node, and what the node's filters have found free there.
+/// Gives a task the node, and what the filters have found free there. The error has no reason if
+/// the node does not exist.
 fn assign(
     draft: &mut Draft<'_>,
     placements: &mut Placements,
     filters: &Filters,
-    task: &Task,
+    id: &TaskId,
     node: &NodeId,
-) {
+) -> Result<(), Option<Reason>> {
+    let (task, found) = draft.task(id).zip(draft.node(node)).ok_or(None)?;
+    let usage = placements.usage(node);
+    filters.check(found, usage)?;
     let mut task = task.clone();
     task.node = node.clone();
-    let usage = placements.usage(node);
-    let found = draft.node(node);
-    let generic = found.and_then(|found| filters.generic(found, usage));
-    task.generic_resources = generic.unwrap_or_default();
-    let numbered = found.is_some_and(|found| host_ports::number(draft, found, usage, &mut task));
-    if !numbered {
-        let mut refusals = Refusals::default();
-        refusals.count(Reason::HostPort);
-        explain(draft, &task.id, refusals.text());
-        return;
+    task.generic_resources = filters.generic(found, usage).unwrap_or_default();
+    if !host_ports::number(draft, found, usage, &mut task) {
+        return Err(Some(Reason::HostPort));
     }
     let next = TaskStatus {
         timestamp: draft.now(),
@@ -170,13 +167,7 @@ fn assign(
         placements.reserve(&task, node);
         draft.put_task(task);
     }
-}
-
-fn explain(draft: &mut Draft<'_>, id: &TaskId, text: String) {
-    let known = draft.task(id).is_some_and(|task| task.status.err == text);
-    if !known && draft.may_touch(id) {
-        draft.edit_task(id, |task| task.status.err = text);
-    }
+    Ok(())
 }
 
 #[cfg(test)]

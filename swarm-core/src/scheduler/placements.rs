@@ -26,6 +26,19 @@ impl Usage {
         self.services.get(service).copied().unwrap_or_default()
     }
 
+    fn release(&mut self, task: &TaskId, footprint: &Footprint) {
+        subtract(&mut self.reserved, footprint.reserved);
+        self.given.remove(&footprint.given);
+        if footprint.wanted {
+            self.discount(&footprint.service);
+        }
+        for port in &footprint.host_ports {
+            if self.host_ports.get(port) == Some(task) {
+                self.host_ports.remove(port);
+            }
+        }
+    }
+
     fn discount(&mut self, service: &ServiceId) {
         self.tasks = self.tasks.saturating_sub(1);
         if let Some(count) = self.services.get_mut(service) {
@@ -74,6 +87,15 @@ const FAILURE_MEMORY: core::time::Duration = core::time::Duration::from_mins(5);
 impl Placements {
     pub(super) fn usage(&self, node: &NodeId) -> &Usage {
         self.nodes.get(node).unwrap_or(&self.unused)
+    }
+
+    /// What would be in use on the task's node if the task had ended.
+    pub(super) fn usage_without(&self, task: &Task) -> Usage {
+        let mut usage = self.usage(&task.node).clone();
+        if let Some(footprint) = self.tasks.get(&task.id) {
+            usage.release(&task.id, footprint);
+        }
+        usage
     }
 
     /// Updates the usage with a task's current state. Returns whether the task released its place.
@@ -125,16 +147,7 @@ impl Placements {
             return false;
         };
         if let Some(usage) = self.nodes.get_mut(&footprint.node) {
-            subtract(&mut usage.reserved, footprint.reserved);
-            usage.given.remove(&footprint.given);
-            if footprint.wanted {
-                usage.discount(&footprint.service);
-            }
-            for port in &footprint.host_ports {
-                if usage.host_ports.get(port) == Some(task) {
-                    usage.host_ports.remove(port);
-                }
-            }
+            usage.release(task, &footprint);
         }
         true
     }

@@ -11,6 +11,7 @@ use super::placements::Placements;
 use crate::{
     constraint,
     id::NodeId,
+    limits::MAX_PREFERENCES,
     model::{Node, Task},
     time::Timestamp,
 };
@@ -45,7 +46,8 @@ impl Ranking {
             root: Branch::default(),
         };
         for node in nodes {
-            let keys = task.spec.placement.spread.iter();
+            // Each preference is a level of recursion, and earlier releases stored any number.
+            let keys = task.spec.placement.spread.iter().take(MAX_PREFERENCES);
             let path: Vec<String> = keys.map(|key| constraint::node_value(key, node)).collect();
             let usage = placements.usage(&node.id);
             let rank = (

@@ -1,5 +1,8 @@
 //! Uncommitted changes on top of the store. Each phase of a leader step reads what the earlier phases decided. The result
 //! becomes one transaction, and each of its writes names the version that was read.
+//!
+//! A draft holds only objects that differ from the stored ones. So a full draft is never an empty
+//! transaction, and a loop that stops at a full draft gets further in the next one.
 
 use alloc::{boxed::Box, collections::BTreeSet, vec::Vec};
 use core::net::Ipv4Addr;
@@ -16,12 +19,26 @@ use crate::{
     time::Timestamp,
 };
 
-/// Maximal number of objects in one transaction, so that the size of a Raft entry does not depend on the size of the cluster. Each node hears of every
-/// transaction with a task for it, so a service of many tasks is placed faster in few transactions.
-pub(crate) const MAX_OBJECTS: usize = 4000;
-/// Size in bytes at which a transaction takes no further objects. A Raft entry must fit into one message between managers, and
-/// each task contains a copy of its service's specification.
-const MAX_BYTES: usize = 4 * 1024 * 1024;
+/// The size at which a transaction takes no further objects, so that the size of a Raft entry does
+/// not depend on the size of the cluster.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Capacity {
+    /// Number of objects, at least 1. Each node hears of every transaction with a task for it, so a
+    /// service of many tasks is placed faster in few transactions.
+    pub objects: usize,
+    /// Approximate bytes, at least 1. A Raft entry must fit into one message between managers, and
+    /// each task contains a copy of its service's specification.
+    pub bytes: usize,
+}
+
+impl Default for Capacity {
+    fn default() -> Self {
+        Self {
+            objects: 4000,
+            bytes: 4 * 1024 * 1024,
+        }
+    }
+}
 
 /// From this level on, every manager knows [`Change::Advance`].
 const ADVANCE: FeatureLevel = FeatureLevel(2);
@@ -34,16 +51,24 @@ pub(crate) struct Draft<'a> {
     removed_tasks: BTreeSet<TaskId>,
     /// Approximate size in bytes of the objects in `over`.
     bytes: usize,
+    capacity: Capacity,
+    writes: u64,
     now: Timestamp,
 }
 
 impl<'a> Draft<'a> {
     pub(crate) fn new(base: &'a Store, now: Timestamp) -> Self {
+        Self::with_capacity(base, now, Capacity::default())
+    }
+
+    pub(crate) fn with_capacity(base: &'a Store, now: Timestamp, capacity: Capacity) -> Self {
         Self {
             base,
             over: Tables::default(),
             removed_tasks: BTreeSet::new(),
             bytes: 0,
+            capacity,
+            writes: 0,
             now,
         }
     }
@@ -57,6 +82,15 @@ impl<'a> Draft<'a> {
         self.base.index()
     }
 
+    pub(crate) fn capacity(&self) -> Capacity {
+        self.capacity
+    }
+
+    /// A number that grows whenever the draft gets a change.
+    pub(crate) fn writes(&self) -> u64 {
+        self.writes
+    }
+
     /// Whether further changes have to wait for the next transaction.
     pub(crate) fn is_full(&self) -> bool {
         let over = &self.over;
@@ -65,12 +99,14 @@ impl<'a> Draft<'a> {
             + over.tasks.len()
             + over.networks.len()
             + self.removed_tasks.len();
-        touched >= MAX_OBJECTS || self.bytes >= MAX_BYTES
+        touched >= self.capacity.objects || self.bytes >= self.capacity.bytes
     }
 
-    /// Whether a task may be changed: the draft is not full, or already contains the task.
+    /// Whether a task may be changed: the draft is not full, or already contains the task. The
+    /// tasks of a full draft may grow by half its capacity, as they get their service's ports.
     pub(crate) fn may_touch(&self, id: &TaskId) -> bool {
-        self.over.tasks.contains_key(id) || !self.is_full()
+        let may_grow = self.bytes.saturating_sub(self.capacity.bytes) < self.capacity.bytes / 2;
+        !self.is_full() || (may_grow && self.over.tasks.contains_key(id))
     }
 
     /// Tasks that the draft changes or adds.
@@ -78,19 +114,14 @@ impl<'a> Draft<'a> {
         self.over.tasks.values()
     }
 
-    /// Tasks in the draft that the allocator has not seen yet.
-    pub(crate) fn new_tasks(&self) -> impl Iterator<Item = TaskId> {
-        self.waiting_in(TaskState::New)
+    /// Those of them that belong to a service.
+    pub(crate) fn touched_tasks_of(&self, id: &ServiceId) -> impl Iterator<Item = &Task> {
+        self.over.tasks_of_service(id)
     }
 
-    /// Tasks in the draft that have no node yet.
-    pub(crate) fn pending_tasks(&self) -> impl Iterator<Item = TaskId> {
-        self.waiting_in(TaskState::Pending)
-    }
-
-    fn waiting_in(&self, state: TaskState) -> impl Iterator<Item = TaskId> {
-        let tasks = self.over.tasks.values();
-        tasks
+    /// The wanted tasks of a service in the draft that are in this state.
+    pub(crate) fn waiting(&self, id: &ServiceId, state: TaskState) -> impl Iterator<Item = TaskId> {
+        self.touched_tasks_of(id)
             .filter(move |task| task.status.state == state && task.is_wanted())
             .map(|task| task.id.clone())
     }
@@ -231,9 +262,30 @@ impl<'a> Draft<'a> {
     }
 
     fn put(&mut self, object: Object) {
-        self.bytes = self.bytes.saturating_add(size_of(&object));
-        if let Some(replaced) = self.over.insert(object) {
+        self.discard(&object.id());
+        if !self.is_stored(&object) {
+            self.writes += 1;
+            self.bytes = self.bytes.saturating_add(size_of(&object));
+            self.over.insert(object);
+        }
+    }
+
+    /// Forgets the draft's change of an object.
+    fn discard(&mut self, id: &ObjectId) {
+        if let Some(replaced) = self.over.remove(id) {
             self.bytes = self.bytes.saturating_sub(size_of(&replaced));
+        }
+    }
+
+    fn is_stored(&self, object: &Object) -> bool {
+        let base = self.base;
+        match object {
+            Object::Cluster(cluster) => base.cluster() == Some(cluster),
+            Object::Node(node) => base.node(&node.id) == Some(node),
+            Object::Service(service) => base.service(&service.id) == Some(service),
+            Object::Task(task) => base.task(&task.id) == Some(task),
+            Object::Network(network) => base.network(&network.id) == Some(network),
+            Object::File(file) => base.file(file.kind, &file.id) == Some(file),
         }
     }
 
@@ -269,11 +321,20 @@ impl<'a> Draft<'a> {
         }
     }
 
-    pub(crate) fn remove_task(&mut self, id: &TaskId) {
-        if let Some(replaced) = self.over.remove(&ObjectId::Task(id.clone())) {
-            self.bytes = self.bytes.saturating_sub(size_of(&replaced));
+    /// Writes into a task's status why it waits, if there is room.
+    pub(crate) fn explain_task(&mut self, id: &TaskId, reason: &str) {
+        let is_new = self.task(id).is_some_and(|task| task.status.err != reason);
+        if is_new && self.may_touch(id) {
+            self.edit_task(id, |task| task.status.err = reason.into());
         }
-        self.removed_tasks.insert(id.clone());
+    }
+
+    pub(crate) fn remove_task(&mut self, id: &TaskId) {
+        self.discard(&ObjectId::Task(id.clone()));
+        if self.base.task(id).is_some() {
+            self.writes += 1;
+            self.removed_tasks.insert(id.clone());
+        }
     }
 
     /// The transaction that commits the draft. It is empty if the draft changes nothing.
@@ -290,7 +351,7 @@ impl<'a> Draft<'a> {
         let objects = self.over.into_objects();
         let level = self.base.cluster().map(|found| found.feature_level);
         let short = level.is_some_and(|level| level >= ADVANCE);
-        changes.extend(objects.filter_map(|object| change(self.base, object, short)));
+        changes.extend(objects.map(|object| change(self.base, object, short)));
         Transaction {
             now: self.now,
             changes,
@@ -298,27 +359,24 @@ impl<'a> Draft<'a> {
     }
 }
 
-/// The change that leads to this object; `None` if it is stored already. With `short` the specification of a task is not repeated.
-fn change(base: &Store, object: Object, short: bool) -> Option<Change> {
+/// The change that leads to this object. With `short` the specification of a task is not repeated.
+fn change(base: &Store, object: Object, short: bool) -> Change {
     let stored = base.get(&object.id());
-    if stored.as_ref() == Some(&object) {
-        return None;
-    }
     let expect = stored.as_ref().map(|stored| stored.meta().version);
     if let (Object::Task(task), Some(Object::Task(stored))) = (&object, stored)
         && short
     {
         let progress = task.progress();
         if stored.with_progress(progress.clone()) == *task {
-            return Some(Change::Advance {
+            return Change::Advance {
                 id: task.id.clone(),
                 progress,
                 expect,
-            });
+            };
         }
     }
-    Some(Change::Put {
+    Change::Put {
         object,
         expect: Some(expect.unwrap_or_default()),
-    })
+    }
 }

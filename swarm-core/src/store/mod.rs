@@ -23,7 +23,8 @@ use alloc::{
 use core::net::Ipv4Addr;
 
 pub use change::{Change, Event, Kind, Object, ObjectId, StoreError, Transaction};
-pub(crate) use draft::{Draft, MAX_OBJECTS};
+pub use draft::Capacity;
+pub(crate) use draft::Draft;
 pub(crate) use index::Tables;
 pub use references::Conflict;
 pub(crate) use references::{

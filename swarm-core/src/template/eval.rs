@@ -1,17 +1,18 @@
 //! Runs a parsed template over JSON data.
 
-use alloc::{borrow::ToOwned, format, string::String, vec, vec::Vec};
+use alloc::{borrow::ToOwned, format, string::String, vec::Vec};
 
 use serde_json::Value;
 
 use super::{
-    ABSENT, Functions, LABELS, Mode, TemplateError, functions, is_hidden,
+    ABSENT, Budget, Functions, LABELS, Mode, TemplateError, functions, is_hidden,
     parser::{Base, Node, Operand, Pipeline, Place},
     show::{show, truth},
 };
+use crate::limits::MAX_TEMPLATE_BYTES;
 
-/// Bytes that a template in [`Mode::Strict`] may copy or print, each step counted as one more. The largest config has 1 MB.
-const MAX_WORK: usize = 16 * 1024 * 1024;
+/// What a step or a value counts besides its text, in bytes: about the size of a value in memory.
+const STEP: usize = 32;
 
 static NULL: Value = Value::Null;
 const START: Place = Place { line: 1, column: 0 };
@@ -33,15 +34,14 @@ pub(super) fn run(
     data: &Value,
     mode: Mode,
     functions: &dyn Functions,
+    budget: &mut Budget,
 ) -> Result<String, TemplateError> {
     let mut scope = Scope {
-        variables: vec![(String::new(), data.clone())],
+        root: data,
+        variables: Vec::new(),
         mode,
         functions,
-        work_left: match mode {
-            Mode::Strict => MAX_WORK,
-            Mode::Rows | Mode::Headers => usize::MAX,
-        },
+        budget,
         out: String::new(),
     };
     scope.nodes(nodes, data)?;
@@ -49,10 +49,12 @@ pub(super) fn run(
 }
 
 struct Scope<'a> {
+    /// The value of `$`.
+    root: &'a Value,
     variables: Vec<(String, Value)>,
     mode: Mode,
     functions: &'a dyn Functions,
-    work_left: usize,
+    budget: &'a mut Budget,
     out: String,
 }
 
@@ -106,9 +108,13 @@ fn items(value: Value, over: &Pipeline) -> Result<Vec<(Value, Value)>, TemplateE
 impl Scope<'_> {
     /// Counts work, so that a few nested loops cannot occupy a host for hours.
     fn spend(&mut self, amount: usize, place: &Place) -> Result<(), TemplateError> {
-        let left = self.work_left.checked_sub(amount.saturating_add(1));
-        let too_much = || error(place, "", "the template takes too long".to_owned());
-        self.work_left = left.ok_or_else(too_much)?;
+        let left = self.budget.0.checked_sub(amount.saturating_add(STEP));
+        let too_much = || {
+            let limit = MAX_TEMPLATE_BYTES >> 20;
+            let reason = format!("the template takes too long: the limit is {limit} MiB of text");
+            error(place, "", reason)
+        };
+        self.budget.0 = left.ok_or_else(too_much)?;
         Ok(())
     }
 
@@ -343,7 +349,11 @@ impl Scope<'_> {
                     let reason = "undefined variable".to_owned();
                     error(&operand.place, &format!("${name}"), reason)
                 };
-                known.map(|(_, value)| value).ok_or_else(undefined)?
+                let root = name.is_empty().then_some(self.root);
+                known
+                    .map(|(_, value)| value)
+                    .or(root)
+                    .ok_or_else(undefined)?
             }
             Base::Function(name) => return self.function(name, operand, &[], None, dot),
             Base::Text(_)
@@ -379,12 +389,12 @@ impl Scope<'_> {
 /// Bytes that a copy of the value takes, roughly.
 fn weight(value: &Value) -> usize {
     match value {
-        Value::Null | Value::Bool(_) | Value::Number(_) => 1,
-        Value::String(text) => 1 + text.len(),
-        Value::Array(items) => 1 + items.iter().map(weight).sum::<usize>(),
+        Value::Null | Value::Bool(_) | Value::Number(_) => STEP,
+        Value::String(text) => STEP + text.len(),
+        Value::Array(items) => STEP + items.iter().map(weight).sum::<usize>(),
         Value::Object(map) => {
             let members = map.iter().map(|(name, value)| name.len() + weight(value));
-            1 + members.sum::<usize>()
+            STEP + members.sum::<usize>()
         }
     }
 }

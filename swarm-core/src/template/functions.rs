@@ -187,7 +187,9 @@ fn printf(format: &str, args: &[Value]) -> Result<String, String> {
         };
         out.push_str(&padded);
         if out.len() > MAX_PRINTED {
-            return Err("printf: the text is too long".to_owned());
+            return Err(format!(
+                "printf: the text is too long: the limit is {MAX_PRINTED} bytes"
+            ));
         }
     }
     Ok(out)

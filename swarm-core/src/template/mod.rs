@@ -98,6 +98,16 @@ pub enum Mode {
     Strict,
 }
 
+/// The work that is left to templates in [`Mode::Strict`], in bytes.
+#[derive(Debug)]
+pub(crate) struct Budget(usize);
+
+impl Default for Budget {
+    fn default() -> Self {
+        Self(crate::limits::MAX_TEMPLATE_BYTES)
+    }
+}
+
 /// A parsed template.
 #[derive(Debug, Clone)]
 pub struct Template {
@@ -120,6 +130,20 @@ impl Template {
         mode: Mode,
         functions: &dyn Functions,
     ) -> Result<String, TemplateError> {
-        eval::run(&self.nodes, data, mode, functions)
+        let mut budget = match mode {
+            Mode::Strict => Budget::default(),
+            Mode::Rows | Mode::Headers => Budget(usize::MAX),
+        };
+        eval::run(&self.nodes, data, mode, functions, &mut budget)
+    }
+
+    /// Runs the template in [`Mode::Strict`], on a budget that it shares with others.
+    pub(crate) fn execute_within(
+        &self,
+        data: &Value,
+        functions: &dyn Functions,
+        budget: &mut Budget,
+    ) -> Result<String, TemplateError> {
+        eval::run(&self.nodes, data, Mode::Strict, functions, budget)
     }
 }

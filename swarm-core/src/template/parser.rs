@@ -6,6 +6,7 @@ use super::{
     Functions, TemplateError, functions,
     lexer::{Token, TokenKind},
 };
+use crate::limits::MAX_TEMPLATE_DEPTH;
 
 /// A piece of a template.
 #[derive(Debug, Clone)]
@@ -102,9 +103,6 @@ struct Parser<'a> {
     /// Blocks and parentheses that are open.
     depth: usize,
 }
-
-/// Deepest nesting of blocks and parentheses, including the branches of an `{{else if}}` chain. Each level needs stack.
-const MAX_DEPTH: usize = 100;
 
 impl Parser<'_> {
     fn error(&self, reason: impl Into<String>) -> TemplateError {
@@ -207,8 +205,10 @@ impl Parser<'_> {
         &mut self,
         parse: impl FnOnce(&mut Self) -> Result<T, TemplateError>,
     ) -> Result<T, TemplateError> {
-        if self.depth == MAX_DEPTH {
-            return Err(self.error("nested too deeply"));
+        if self.depth == MAX_TEMPLATE_DEPTH {
+            return Err(self.error(format!(
+                "nested too deeply: the limit is {MAX_TEMPLATE_DEPTH} levels"
+            )));
         }
         self.depth += 1;
         let parsed = parse(self)?;

@@ -437,7 +437,9 @@ impl Control for ControlApi {
                 tasks.filter(matching).cloned().collect()
             };
             let held = control::HeldPorts::find(store);
+            let now = now();
             let tasks = tasks.into_iter();
+            let tasks = tasks.map(|task| control::shown_task(store, task, now));
             tasks.map(|task| held.shown_in(store, task)).collect()
         })
         .await
@@ -451,6 +453,7 @@ impl Control for ControlApi {
         let task: Task = self
             .read(|store, _| {
                 let task = control::find_task(store, &reference)?.clone();
+                let task = control::shown_task(store, task, now());
                 Ok(control::HeldPorts::find(store).shown_in(store, task))
             })
             .await?;
@@ -508,7 +511,7 @@ fn shown(store: &Store, running: &Running, node: Node) -> Node {
 
 /// The task counts that `service ls` shows.
 fn counts(store: &Store, service: &Service) -> ServiceCounts {
-    let counts = control::task_counts(store, service);
+    let counts = control::task_counts(store, service, now());
     ServiceCounts {
         service: service.id.clone(),
         running: counts.running,

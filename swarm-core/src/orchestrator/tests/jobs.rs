@@ -45,7 +45,7 @@ fn counts(cluster: &Cluster, id: &ServiceId) -> (u64, u64, u64) {
         running,
         desired,
         completed,
-    } = task_counts(&cluster.store, cluster.service(id));
+    } = task_counts(&cluster.store, cluster.service(id), cluster.now);
     (running, desired, completed)
 }
 

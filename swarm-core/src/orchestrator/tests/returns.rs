@@ -106,3 +106,50 @@ fn a_wait_that_cannot_be_read_is_refused() {
     let refused = cluster.create(spec).unwrap_err().message;
     assert!(refused.contains("swarm.node.wait"), "{refused}");
 }
+
+/// The counts of `service ls`, and the desired states that `service ps` shows for the node n2.
+fn shown(cluster: &Cluster, id: &ServiceId) -> (u64, u64, Vec<TaskState>) {
+    let (store, now) = (&cluster.store, cluster.now);
+    let counts = control::task_counts(store, cluster.service(id), now);
+    let tasks = store
+        .tasks_of_service(id)
+        .filter(|task| task.node == self::id::<NodeId>("n2"));
+    let desired = tasks.map(|task| control::shown_task(store, task.clone(), now).desired_state);
+    (counts.running, counts.desired, desired.collect())
+}
+
+#[test]
+fn tasks_of_a_node_that_is_down_or_removed_do_not_count() {
+    let (mut cluster, waits) = waiting("always");
+    cluster.silent.clear();
+    let (mut pinned, mut global) = (service_spec("pinned", 1), service_spec("global", 1));
+    pinned.task.placement.constraints = ["node.hostname==n2".into()].into();
+    global.mode = ServiceMode::Global;
+    let [pinned, global] = [pinned, global].map(|spec| cluster.create(spec).unwrap());
+    cluster.run();
+    let n2 = id::<NodeId>("n2");
+    cluster.silent.push(n2.clone());
+    cluster.pass(3 * SECOND);
+    assert_eq!(
+        shown(&cluster, &pinned),
+        (0, 1, [TaskState::Shutdown].into())
+    );
+    assert_eq!(
+        shown(&cluster, &global),
+        (1, 1, [TaskState::Shutdown].into())
+    );
+    assert_eq!(shown(&cluster, &waits), (0, 1, [TaskState::Running].into()));
+    cluster.register("n2");
+    cluster.run();
+    assert_eq!(
+        shown(&cluster, &global),
+        (2, 2, [TaskState::Running].into())
+    );
+    cluster.commit(control::remove_node(&cluster.store, &n2, true, cluster.now).unwrap());
+    cluster.run();
+    assert_eq!(
+        shown(&cluster, &pinned),
+        (0, 1, [TaskState::Shutdown].into())
+    );
+    assert_eq!(shown(&cluster, &global), (1, 1, Vec::new()));
+}

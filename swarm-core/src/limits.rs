@@ -1,0 +1,67 @@
+//! The limits of requests and of the model, which `docs/limits.md` states. They are far above real
+//! use, and keep one request from taking a manager's memory or time. Stored objects may exceed
+//! them, because earlier releases had none.
+
+use alloc::{format, string::String};
+
+use crate::{model::ServiceSpec, store::size_of};
+
+const KIB: usize = 1024;
+const MIB: usize = 1024 * KIB;
+
+/// Replicas of a service, and concurrent tasks and completions of a job.
+pub const MAX_REPLICAS: u64 = 100_000;
+/// Bytes of a service's specification without its published ports.
+pub const MAX_SERVICE_BYTES: usize = MIB;
+/// Bytes of all tasks of a service. Each has a copy of the specification.
+pub const MAX_TASKS_BYTES: usize = 512 * MIB;
+/// Bytes of the specification of a node, a network or the cluster, and of the labels of a secret or
+/// config.
+pub const MAX_OBJECT_BYTES: usize = 256 * KIB;
+/// Environment variables of a service.
+pub const MAX_ENV: usize = 10_000;
+/// Constraints, platforms, generic resources, mounts, secrets or configs of a service, and default
+/// address pools.
+pub const MAX_ITEMS: usize = 1000;
+/// Networks of a service.
+pub const MAX_NETWORKS: usize = 256;
+/// Placement preferences of a service.
+pub const MAX_PREFERENCES: usize = 64;
+/// Ended tasks that a slot keeps.
+pub const MAX_TASK_HISTORY: u64 = 10_000;
+
+/// Nesting of blocks and parentheses in a template, including the branches of an `{{else if}}`
+/// chain. Each level needs stack.
+pub const MAX_TEMPLATE_DEPTH: usize = 100;
+/// Bytes that the templates of one task, secret or config may copy or print.
+pub const MAX_TEMPLATE_BYTES: usize = 16 * MIB;
+
+/// Bytes of the JSON body of a request.
+pub const MAX_BODY_BYTES: usize = 8 * MIB;
+/// Values in it. Each takes up to some hundred bytes once it is parsed.
+pub const MAX_JSON_VALUES: usize = 250_000;
+/// Nesting of its arrays and objects.
+pub const MAX_JSON_DEPTH: usize = 100;
+
+/// Bytes of the text of an error. gRPC sends it in a header, which may have 16 KiB, with up to
+/// three characters for a byte.
+pub const MAX_ERROR_BYTES: usize = 4 * KIB;
+
+/// How many tasks of this specification a service may have.
+pub fn most_tasks(spec: &ServiceSpec) -> u64 {
+    // A task has the ports twice: as they were asked for, and as they were allocated.
+    let task = size_of(spec) + size_of(&spec.endpoint);
+    MAX_REPLICAS.min((MAX_TASKS_BYTES / task) as u64)
+}
+
+/// Shortens the text of an error to [`MAX_ERROR_BYTES`]. The middle goes, because errors begin with
+/// the operation, quote the input, and end with the cause.
+pub fn shorten(text: &mut String) {
+    const GAP: &str = " [...] ";
+    const KEPT: usize = (MAX_ERROR_BYTES - GAP.len()) / 2;
+    if text.len() > MAX_ERROR_BYTES {
+        let head = &text[..text.floor_char_boundary(KEPT)];
+        let tail = &text[text.ceil_char_boundary(text.len() - KEPT)..];
+        *text = format!("{head}{GAP}{tail}");
+    }
+}

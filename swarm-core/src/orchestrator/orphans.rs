@@ -1,0 +1,69 @@
+//! Tasks whose node was removed or has been down for a day end as orphaned, so that their addresses
+//! are free again and they can be deleted. This also holds for tasks that are being removed.
+
+use alloc::vec::Vec;
+use core::time::Duration;
+
+use super::focus::{self, Part};
+use crate::{
+    home,
+    id::{ServiceId, TaskId},
+    model::{
+        NodeState, TaskState,
+        transition::{self, Component},
+    },
+    store::Draft,
+    time::Timestamp,
+};
+
+/// How long a node may be down before its tasks are given up.
+const ORPHAN_TIMEOUT: Duration = Duration::from_hours(24);
+
+/// Ends the tasks whose node will not report again. Returns when to look at the others again.
+pub(super) fn give_up(
+    draft: &mut Draft<'_>,
+    id: &ServiceId,
+    part: Option<&Part>,
+) -> Option<Timestamp> {
+    let now = draft.now();
+    let labels = draft
+        .service(id)
+        .map(|found| &found.spec.annotations.labels);
+    let wait = labels.and_then(|labels| home::wait(labels).unwrap_or_default());
+    let mut lost: Vec<TaskId> = Vec::new();
+    let mut wakes = Vec::new();
+    for task in focus::tasks(draft, id, part) {
+        let state = task.status.state;
+        if state.is_terminal() || task.node.is_empty() {
+            continue;
+        }
+        // A task that is bound to the node and not assigned yet is stopped instead.
+        let may_end = transition::allowed(Component::Orchestrator, state, TaskState::Orphaned);
+        let lost_at = match draft.node(&task.node) {
+            None => now,
+            Some(node) if node.status.state == NodeState::Down => {
+                let wait = wait.filter(|wait| task.is_wanted() && home::is_home(node, *wait, now));
+                if let Some(wait) = wait {
+                    wakes.push(node.status.since + wait);
+                    continue;
+                }
+                node.status.since + ORPHAN_TIMEOUT
+            }
+            Some(_) => continue,
+        };
+        if lost_at > now {
+            wakes.push(lost_at);
+        } else if may_end {
+            lost.push(task.id.clone());
+        }
+    }
+    for id in lost {
+        if draft.may_touch(&id) {
+            draft.edit_task(&id, |task| {
+                task.status.timestamp = now;
+                task.status.state = TaskState::Orphaned;
+            });
+        }
+    }
+    wakes.into_iter().min()
+}
