@@ -115,7 +115,8 @@ impl<P: Platform> Drive<P> {
     async fn lead(&mut self, predecessor: Option<Duration>) {
         let began = self.raft.uptime();
         let lately = |heard: &Duration| began.saturating_sub(*heard) < AWAY_AFTER;
-        let mut leader = Leader::new(began, predecessor.filter(lately));
+        let mut leader = Leader::new(began, predecessor.filter(lately))
+            .with_capacity(self.raft.platform().capacity());
         let mut reports = Reports::default();
         let mut applied = self.raft.store().watch();
         let mut metrics = self.raft.raft().server_metrics();

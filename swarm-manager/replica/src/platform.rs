@@ -1,7 +1,7 @@
 //! The environment that a manager runs in.
 
 use openraft::storage::RaftStateMachine;
-use swarm_core::{id::Random, time::Timestamp};
+use swarm_core::{id::Random, store::Capacity, time::Timestamp};
 
 use crate::types::{Snapshot, Types};
 
@@ -17,6 +17,11 @@ pub trait Platform: Clone + Send + Sync + 'static {
 
     /// A source of random bytes.
     fn random(&self) -> impl Random;
+
+    /// The size of the leader's transactions.
+    fn capacity(&self) -> Capacity {
+        Capacity::default()
+    }
 }
 
 /// The openraft instance of a platform.

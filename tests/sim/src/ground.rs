@@ -9,7 +9,7 @@ use std::{
 use openraft::{AsyncRuntime as _, Instant as _};
 use openraft_rt_sim::{SimInstant, SimJoinHandle, SimRuntime};
 use sha2::{Digest as _, Sha256};
-use swarm_core::{id::Random, time::Timestamp};
+use swarm_core::{id::Random, store::Capacity, time::Timestamp};
 
 /// 2026-01-01 00:00:00 UTC, when every simulation begins.
 const EPOCH: Timestamp = Timestamp(1_767_225_600_000_000_000);
@@ -44,6 +44,7 @@ pub(crate) struct Ground {
     random: Mutex<u64>,
     trace: Mutex<Trace>,
     pub(crate) sabotage: Option<Sabotage>,
+    pub(crate) capacity: Capacity,
 }
 
 #[derive(Debug)]
@@ -52,6 +53,23 @@ struct Trace {
     digest: Sha256,
     /// Kept only when asked for.
     text: Option<Vec<String>>,
+}
+
+/// Every fourth seed has tiny transactions, by their objects or by their bytes.
+fn capacity(seed: u64) -> Capacity {
+    let usual = Capacity::default();
+    let size = 1 + (seed / 8 % 4) as usize;
+    match seed % 8 {
+        2 => Capacity {
+            objects: size,
+            ..usual
+        },
+        6 => Capacity {
+            bytes: size * 2000,
+            ..usual
+        },
+        _ => usual,
+    }
 }
 
 impl Ground {
@@ -64,6 +82,7 @@ impl Ground {
                 text: keep_trace.then(Vec::new),
             }),
             sabotage,
+            capacity: capacity(seed),
         })
     }
 

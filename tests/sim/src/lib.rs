@@ -12,6 +12,7 @@
 
 mod clients;
 mod cluster;
+mod crowded;
 mod ground;
 mod history;
 mod invariants;
@@ -28,6 +29,7 @@ mod session;
 mod suspended;
 mod worker;
 
+pub use crowded::a_small_service_beside_a_huge_one;
 pub use ground::Sabotage;
 
 pub use overlap::a_demotion_during_a_join;

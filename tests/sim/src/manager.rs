@@ -12,7 +12,7 @@ use swarm_core::{
     dispatch::{Assignment, Feed},
     id::{NodeId, Random},
     level::CURRENT,
-    store::{Store, Transaction},
+    store::{Capacity, Store, Transaction},
     time::Timestamp,
 };
 use swarm_manager_replica::{
@@ -56,6 +56,10 @@ impl Platform for Seat {
 
     fn random(&self) -> impl Random {
         Dice(&self.cluster.ground)
+    }
+
+    fn capacity(&self) -> Capacity {
+        self.cluster.ground.capacity
     }
 }
 

@@ -6,7 +6,10 @@ use std::{
     thread,
 };
 
-use swarm_tests_sim::{Options, Sabotage, a_demotion_during_a_join, run, suspended_managers};
+use swarm_tests_sim::{
+    Options, Sabotage, a_demotion_during_a_join, a_small_service_beside_a_huge_one, run,
+    suspended_managers,
+};
 
 /// Seeds in every run of the tests.
 const SEEDS: u64 = 200;
@@ -152,5 +155,17 @@ fn stale_reads_break_an_invariant() {
 fn a_postponed_change_of_the_managers_is_carried_out() {
     for seed in 0..5 {
         assert_eq!(a_demotion_during_a_join(seed), Ok(()), "seed {seed}");
+    }
+}
+
+/// The transactions of these seeds take 3 objects, and 6000 bytes.
+#[test]
+fn a_huge_service_does_not_starve_a_small_one_and_its_work_ends() {
+    for seed in [18, 22] {
+        assert_eq!(
+            a_small_service_beside_a_huge_one(seed),
+            Ok(()),
+            "seed {seed}"
+        );
     }
 }

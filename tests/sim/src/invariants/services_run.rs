@@ -39,7 +39,7 @@ pub(crate) fn check(
     }
     let orphan = store
         .tasks()
-        .find(|task| !task.status.state.is_terminal() && store.service(&task.service).is_none());
+        .find(|task| store.service(&task.service).is_none());
     match orphan {
         Some(task) => Err(format!(
             "task {} is {:?}, its service is gone",
