@@ -13,6 +13,7 @@ use swarm_core::{
     control::{Code, ControlError},
     dispatch::{Assignment, Delta},
     id::{NodeId, TaskId},
+    limits::shorten,
     model::{Availability, CertificateIssuer, NodeDescription, Role, TaskStatus},
 };
 use tokio::sync::mpsc;
@@ -190,15 +191,13 @@ pub struct SessionSender {
 impl SessionSender {
     /// Queues a message. Fails if the session has ended. Long lists of task states are sent in several messages.
     pub async fn send(&self, event: &AgentEvent) -> Result<(), ControlError> {
-        if let AgentEvent::TaskStatuses(reports) = event
-            && reports.len() > MAX_ASSIGNMENTS_PER_MESSAGE
-        {
-            for part in reports.chunks(MAX_ASSIGNMENTS_PER_MESSAGE) {
-                self.queue(&AgentEvent::TaskStatuses(part.to_vec())).await?;
-            }
-            return Ok(());
+        let AgentEvent::TaskStatuses(reports) = event else {
+            return self.queue(event).await;
+        };
+        for part in split_statuses(reports) {
+            self.queue(&part).await?;
         }
-        self.queue(event).await
+        Ok(())
     }
 
     async fn queue(&self, event: &AgentEvent) -> Result<(), ControlError> {
@@ -287,6 +286,19 @@ pub fn encode(item: &Assignment) -> Bytes {
     item.to_wire().encode_to_vec().into()
 }
 
+/// Splits task states into messages of limited size. A manager ends the session at a message that is
+/// too large, and the next session would send it again.
+fn split_statuses(reports: &[(TaskId, TaskStatus)]) -> impl Iterator<Item = AgentEvent> {
+    reports.chunks(MAX_ASSIGNMENTS_PER_MESSAGE).map(|part| {
+        let mut part = part.to_vec();
+        for (_task, status) in &mut part {
+            shorten(&mut status.message);
+            shorten(&mut status.err);
+        }
+        AgentEvent::TaskStatuses(part)
+    })
+}
+
 /// Splits a delta into messages of limited size.
 pub fn split_delta(delta: Delta<Bytes>) -> Vec<wire::ManagerMessage> {
     let removals = delta.removals.chunks(MAX_ASSIGNMENTS_PER_MESSAGE);
@@ -347,6 +359,20 @@ mod tests {
     use swarm_core::{dispatch::AssignmentKey, model::Network};
 
     use super::*;
+
+    #[test]
+    fn long_errors_of_many_tasks_fit_into_messages() {
+        let status = TaskStatus {
+            err: "ü".repeat(50_000),
+            ..TaskStatus::default()
+        };
+        let reports = vec![(TaskId::default(), status); 300];
+        let sizes: Vec<usize> = split_statuses(&reports)
+            .map(|part| part.to_wire().encoded_len())
+            .collect();
+        assert_eq!(sizes.len(), 2);
+        assert!(sizes[0] < 2 << 20, "{sizes:?}");
+    }
 
     /// A delta that needs several messages is received unchanged, and only after its last part.
     #[test]

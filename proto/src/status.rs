@@ -3,7 +3,10 @@
 
 use std::error::Error;
 
-use swarm_core::control::{Code, ControlError, Reason};
+use swarm_core::{
+    control::{Code, ControlError, Reason},
+    limits::shorten,
+};
 use tonic::{Status, metadata::MetadataValue};
 
 use crate::{ConvertError, tls::NotAManager};
@@ -11,8 +14,10 @@ use crate::{ConvertError, tls::NotAManager};
 /// The header that contains the name of the reason.
 const REASON: &str = "swarm-reason";
 
-/// Converts an error to a gRPC status.
-pub fn to_status(error: ControlError) -> Status {
+/// Converts an error to a gRPC status. A long text is shortened, because a header that is too large
+/// ends the call with a protocol error.
+pub fn to_status(mut error: ControlError) -> Status {
+    shorten(&mut error.message);
     let mut status = Status::new(tonic::Code::from_i32(error.code as i32), error.message);
     if let Some(reason) = error.reason {
         let name = MetadataValue::from_static(reason.name());
@@ -90,6 +95,23 @@ fn core_code(code: tonic::Code) -> Code {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_long_text_keeps_both_ends_and_fits_into_the_headers() {
+        for filler in ["x", " ", "\n", "ü", "語", "🦀"] {
+            let text = format!("expanding {}: undefined variable", filler.repeat(100_000));
+            let status = to_status(ControlError::new(Code::InvalidArgument, text));
+            let reply = status.into_http::<()>();
+            assert!(
+                reply.headers()["grpc-message"].len() <= 12 * 1024,
+                "{filler}"
+            );
+            let error = from_status(&Status::from_header_map(reply.headers()).unwrap());
+            assert_eq!(error.code, Code::InvalidArgument);
+            let (head, tail) = error.message.split_once(" [...] ").unwrap();
+            assert!(head.starts_with("expanding ") && tail.ends_with(": undefined variable"));
+        }
+    }
 
     #[test]
     fn code_text_and_reason_are_received_as_they_were_sent() {

@@ -188,6 +188,24 @@ async fn updates_in_quick_succession_are_accepted() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn long_errors_and_specifications_are_refused_with_their_cause() {
+    let host = Host::start().await;
+    host.try_init(patient()).await.unwrap();
+    let template = |filler: &str| format!("A={} {{{{ $labels.job }}}}", filler.repeat(30_000));
+    for (variable, cause) in [
+        (template("1\n"), "undefined variable"),
+        (template("語"), "undefined variable"),
+        ("x".repeat(7 << 20), "the limit is 1048576"),
+    ] {
+        let mut spec = service("web", 1);
+        spec.task.container.env = vec![variable];
+        let refused = host.control().create_service(&spec).await.unwrap_err();
+        assert_eq!(refused.code, Code::InvalidArgument, "{refused}");
+        assert!(refused.message.ends_with(cause), "{refused}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_service_is_assigned_to_its_node_and_survives_a_kill_of_the_manager() {
     let mut host = Host::start().await;
     host.try_init(patient()).await.unwrap();

@@ -22,7 +22,8 @@ impl IntoResponse for ApiError {
     fn into_response(self) -> Response {
         let status =
             StatusCode::from_u16(self.0.status()).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
-        let message = self.0.to_string();
+        let mut message = self.0.to_string();
+        swarm_core::limits::shorten(&mut message);
         if status.is_server_error() {
             tracing::warn!(%status, %message, "request failed");
         }

@@ -43,6 +43,9 @@ pub(crate) async fn service_networks(
 ) -> Result<ResolvedNetworks, ApiError> {
     let mut resolved = ResolvedNetworks::new();
     for target in spec.network_targets() {
+        if resolved.contains_key(target) {
+            continue;
+        }
         match api.control.network(target).await {
             Ok(network) => {
                 resolved.insert(target.to_owned(), network.id);

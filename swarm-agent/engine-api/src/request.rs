@@ -14,7 +14,11 @@ use axum::{
 use http_body_util::BodyExt;
 use serde::Serialize;
 use swarm_api::Refusal;
-use swarm_core::{model::Version, time::Timestamp};
+use swarm_core::{
+    limits::{MAX_BODY_BYTES, MAX_JSON_DEPTH, MAX_JSON_VALUES},
+    model::Version,
+    time::Timestamp,
+};
 
 use crate::{HostError, error::ApiError};
 
@@ -24,8 +28,8 @@ pub(crate) type Query = axum::extract::Query<BTreeMap<String, String>>;
 /// Result of a handler.
 pub(crate) type Answer = Result<Response, ApiError>;
 
-/// Largest request body. A service with many labels and mounts is far smaller.
-const MAX_BODY_BYTES: usize = 8 * 1024 * 1024;
+/// How much of a body that is too large is read before the reply is sent.
+const MAX_DISCARDED_BYTES: usize = 32 * MAX_BODY_BYTES;
 
 /// A JSON answer. It ends with a newline, as Go's encoder writes it.
 pub(crate) fn json_body(status: StatusCode, value: &impl Serialize) -> Response {
@@ -75,13 +79,60 @@ pub(crate) async fn json_request(request: Request) -> Result<(HeaderMap, Vec<u8>
             format!("unsupported Content-Type header ({content_type}): must be 'application/json'");
         return Err(Refusal::invalid(text).into());
     }
+    check_shape(&body)?;
     Ok((parts.headers, body))
 }
 
-async fn read_body(body: Body) -> Result<Vec<u8>, ApiError> {
-    let limited = http_body_util::Limited::new(body, MAX_BODY_BYTES);
-    let collected = limited.collect().await.map_err(Refusal::invalid_json)?;
-    Ok(collected.to_bytes().to_vec())
+/// Refuses JSON with too many values or levels before it is parsed, which takes a hundred times the
+/// memory of a value such as `{}`. The syntax is left to the parser.
+fn check_shape(json: &[u8]) -> Result<(), Refusal> {
+    let (mut values, mut depth, mut in_string) = (0, 0_usize, false);
+    let mut bytes = json.iter();
+    while let Some(byte) = bytes.next() {
+        match byte {
+            b'"' => in_string = !in_string,
+            b'\\' if in_string => {
+                bytes.next();
+            }
+            _ if in_string => {}
+            b'[' | b'{' => (values, depth) = (values + 1, depth + 1),
+            b']' | b'}' => depth = depth.saturating_sub(1),
+            b',' => values += 1,
+            _ => {}
+        }
+        if depth > MAX_JSON_DEPTH {
+            let reason = format!("nested too deeply: the limit is {MAX_JSON_DEPTH} levels");
+            return Err(Refusal::invalid_json(reason));
+        }
+        if values > MAX_JSON_VALUES {
+            let text = format!("too many values in the request: the limit is {MAX_JSON_VALUES}");
+            return Err(Refusal::new(413, text));
+        }
+    }
+    Ok(())
+}
+
+async fn read_body(mut body: Body) -> Result<Vec<u8>, ApiError> {
+    let mut bytes = Vec::new();
+    let mut length = 0_usize;
+    // The rest of a body that is too large is dropped: a client that cannot write its whole request
+    // does not read the reply.
+    while length <= MAX_DISCARDED_BYTES
+        && let Some(frame) = body.frame().await
+    {
+        let frame = frame.map_err(Refusal::invalid_json)?;
+        let data = frame.into_data().unwrap_or_default();
+        length += data.len();
+        if length <= MAX_BODY_BYTES {
+            bytes.extend_from_slice(&data);
+        }
+    }
+    if length > MAX_BODY_BYTES {
+        let limit = MAX_BODY_BYTES >> 20;
+        let text = format!("the request is too large: the limit is {limit} MiB");
+        return Err(Refusal::new(413, text).into());
+    }
+    Ok(bytes)
 }
 
 /// Reads the body of a request that is refused whatever it says. A client that cannot write its whole request does not read the answer.

@@ -83,7 +83,10 @@ where
         .http2_max_header_list_size(MAX_HEADER_BYTES)
         .layer(GateLayer::new(Arc::clone(&manager)))
         .add_service(LocalServer::new(LocalApi::new(Arc::clone(&manager))))
-        .add_service(ControlServer::new(ControlApi::new(Arc::clone(&manager))))
+        .add_service(
+            ControlServer::new(ControlApi::new(Arc::clone(&manager)))
+                .max_decoding_message_size(MAX_MESSAGE_BYTES),
+        )
         .add_service(CaServer::new(CaApi::new(Arc::clone(&manager))))
         .add_service(DispatcherServer::new(DispatcherApi::new(Arc::clone(
             &manager,

@@ -10,6 +10,7 @@ mod cluster;
 mod docker;
 mod files;
 mod host;
+mod limits;
 mod metrics;
 mod objects;
 mod storage;
