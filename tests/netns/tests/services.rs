@@ -122,6 +122,12 @@ fn a_job_runs_to_its_end_and_again_with_every_update() {
     assert_eq!(replicas(host, "each"), "global job 0/0 (2/2 completed)");
     let logs = host.swarm(&["service", "logs", "each"]).unwrap();
     assert_eq!(logs.matches(" works").count(), 2, "{logs}");
+
+    let never = "--restart-condition=none";
+    let failing = ["service", "update", "--entrypoint=false", never, "each"];
+    let error = format!("{:#}", host.swarm(&failing).unwrap_err());
+    let expected = "job each failed: 2 out of 2 tasks failed and will not be restarted";
+    assert!(error.contains(expected), "{error}");
 }
 
 #[test]

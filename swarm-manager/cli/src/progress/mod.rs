@@ -2,13 +2,15 @@
 //! [`Reducer`] takes each poll of the service, its tasks and the nodes, and returns the lines to show and
 //! whether to go on. Requests, the clock and the terminal are the caller's part.
 
+mod failed;
 mod modes;
 pub(crate) mod rotation;
 mod screen;
 
 use std::collections::BTreeSet;
 
-use swarm_api::{node::Node, service::Service, task::Task};
+use swarm_api::{json::parse_rfc3339, node::Node, service::Service, task::Task};
+use swarm_core::time::Timestamp;
 
 use modes::Mode;
 pub(crate) use screen::Screen;
@@ -61,6 +63,16 @@ pub(crate) enum ProgressError {
     UpdatePaused(String),
     #[error("service rollback paused: {0}")]
     RollbackPaused(String),
+    #[error(
+        "job {name} failed: {failed} out of {total} tasks failed and will not be restarted: {error}"
+    )]
+    JobFailed {
+        name: String,
+        failed: u64,
+        total: u64,
+        /// The error of the last of them.
+        error: String,
+    },
     #[error("unrecognized service mode")]
     Mode,
     #[error("no replica count")]
@@ -231,6 +243,7 @@ struct TaskView {
     state_name: String,
     error: String,
     iteration: Option<u64>,
+    created: Option<Timestamp>,
 }
 
 impl TaskView {
@@ -243,6 +256,7 @@ impl TaskView {
             state_name: task.status.state.clone(),
             error: task.status.err.clone(),
             iteration: task.job_iteration.map(|iteration| iteration.index),
+            created: parse_rfc3339(&task.created_at),
         }
     }
 
@@ -263,6 +277,7 @@ impl TaskView {
 
 const RUNNING: u32 = 9;
 const COMPLETE: u32 = 10;
+const FAILED: u32 = 12;
 
 /// A state's place in a task's life; 0 for states that are not shown.
 fn rank(state: &str) -> u32 {
@@ -278,7 +293,7 @@ fn rank(state: &str) -> u32 {
         "running" => RUNNING,
         "complete" => COMPLETE,
         "shutdown" => 11,
-        "failed" => 12,
+        "failed" => FAILED,
         "rejected" => 13,
         _ => 0,
     }

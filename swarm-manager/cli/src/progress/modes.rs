@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use swarm_api::service::Service;
 
-use super::{COMPLETE, Line, ProgressError, RUNNING, TaskView, View};
+use super::{COMPLETE, Line, ProgressError, RUNNING, TaskView, View, failed};
 use crate::format::text::short_id;
 
 /// With more tasks than this, only the overall line is shown.
@@ -47,8 +47,8 @@ impl Mode {
         match self {
             Self::Replicated(mode) => mode.update(view, lines),
             Self::Global(mode) => Ok(mode.update(view, lines)),
-            Self::ReplicatedJob(mode) => Ok(mode.update(view, lines)),
-            Self::GlobalJob(mode) => Ok(mode.update(view, lines)),
+            Self::ReplicatedJob(mode) => mode.update(view, lines),
+            Self::GlobalJob(mode) => mode.update(view, lines),
         }
     }
 }
@@ -229,7 +229,7 @@ impl ReplicatedJob {
         })
     }
 
-    fn update(&mut self, view: &View<'_>, lines: &mut Vec<Line>) -> bool {
+    fn update(&mut self, view: &View<'_>, lines: &mut Vec<Line>) -> Result<bool, ProgressError> {
         if !self.started {
             self.overall(0, 0, lines);
             expected(self.total, lines);
@@ -237,7 +237,7 @@ impl ReplicatedJob {
         }
         let current = |t: &&TaskView| t.is_ranked() && t.iteration == Some(self.iteration);
         let current = view.tasks.iter().filter(current);
-        let tasks = least_advanced(current, |task| task.slot, |task| task.state);
+        let tasks = least_advanced(current.clone(), |task| task.slot, |task| task.state);
         let (mut active, mut complete) = (0, 0);
         for task in tasks.values() {
             if self.total <= MOST_BARS {
@@ -251,7 +251,8 @@ impl ReplicatedJob {
             complete += u64::from(task.state == COMPLETE);
         }
         self.overall(active, complete, lines);
-        complete == self.total
+        failed::check(view.service, current, |task| task.slot, self.total)?;
+        Ok(complete == self.total)
     }
 
     fn overall(&self, active: u64, complete: u64, lines: &mut Vec<Line>) {
@@ -280,13 +281,13 @@ pub(super) struct GlobalJob {
 }
 
 impl GlobalJob {
-    fn update(&mut self, view: &View<'_>, lines: &mut Vec<Line>) -> bool {
+    fn update(&mut self, view: &View<'_>, lines: &mut Vec<Line>) -> Result<bool, ProgressError> {
         let iteration = iteration(view.service).unwrap_or_default();
         let current = view.tasks.iter();
         let current = current.filter(|task| task.iteration == Some(iteration));
-        if self.nodes.is_none() && view.tasks.is_empty() && !view.active.is_empty() {
+        if self.nodes.is_none() && current.clone().next().is_none() && !view.active.is_empty() {
             lines.push(Line::new("job progress", "waiting for tasks"));
-            return false;
+            return Ok(false);
         }
         let nodes = self.nodes.get_or_insert_with(|| {
             let nodes: BTreeSet<String> = current.clone().map(|task| task.node.clone()).collect();
@@ -294,8 +295,9 @@ impl GlobalJob {
             nodes
         });
         let expected = current.filter(|task| nodes.contains(&task.node));
-        let tasks = least_advanced(expected, |task| &task.node, |task| task.state);
-        let total = nodes.len() as u64;
+        let tasks = least_advanced(expected.clone(), |task| &task.node, |task| task.state);
+        // The tasks of a node that was removed are deleted.
+        let total = tasks.len() as u64;
         if total <= MOST_BARS {
             let shown = tasks.iter();
             lines.extend(shown.map(|(node, task)| task_line((*node).clone(), task, COMPLETE)));
@@ -303,6 +305,7 @@ impl GlobalJob {
         let complete = tasks.values().filter(|task| task.state == COMPLETE);
         let complete = complete.count() as u64;
         lines.push(job_progress(complete, total));
-        complete == total
+        failed::check(view.service, expected, |task| &task.node, total)?;
+        Ok(complete == total)
     }
 }

@@ -177,6 +177,50 @@ fn a_job_ends_without_verification() {
     );
 }
 
+/// The verdict about a job with two slots or nodes. Its tasks are `place observed desired`, oldest
+/// first.
+fn job_verdict(mode: &Value, tasks: &[&str]) -> Result<Verdict, String> {
+    let service =
+        json!({"JobStatus": {"JobIteration": {}}, "Spec": {"Name": "migrate", "Mode": mode}});
+    let tasks = tasks.iter().enumerate().map(|(second, task)| {
+        let words: Vec<&str> = task.split(' ').collect();
+        json!({"Slot": words[0].parse::<u64>().unwrap(), "NodeID": words[0], "JobIteration": {},
+               "CreatedAt": format!("2026-01-01T00:00:0{second}Z"), "DesiredState": words[2],
+               "Status": {"State": words[1], "Err": format!("exit {second}")}})
+    });
+    let (_, verdict) = polls(&[(service, tasks.collect(), 0)]);
+    verdict.map_err(|error| error.to_string())
+}
+
+#[test]
+fn a_job_that_has_failed_for_good_is_an_error() {
+    let replicated = json!({"ReplicatedJob": {"MaxConcurrent": 1, "TotalCompletions": 2}});
+    let (done, failed) = ("0 complete complete", "1 failed shutdown");
+    let error = |count: u8, last: u8| {
+        Err(format!(
+            "job migrate failed: {count} out of 2 tasks failed and will not be restarted: exit {last}"
+        ))
+    };
+    for mode in [&replicated, &json!({"GlobalJob": {}})] {
+        for (tasks, expected) in [
+            (&[done, failed][..], error(1, 1)),
+            (&["0 rejected shutdown", failed, failed], error(2, 2)),
+            (&[done, "1 shutdown shutdown", failed], error(1, 2)),
+            (&[done, "1 failed complete"], Ok(Verdict::Continue)),
+            (&[done, failed, "1 ready ready"], Ok(Verdict::Continue)),
+            (
+                &[done, failed, "1 shutdown shutdown"],
+                Ok(Verdict::Continue),
+            ),
+            (&["0 running complete", failed], Ok(Verdict::Continue)),
+            (&[done, failed, "1 complete complete"], Ok(Verdict::Done)),
+        ] {
+            assert_eq!(job_verdict(mode, tasks), expected, "{mode} {tasks:?}");
+        }
+    }
+    assert_eq!(job_verdict(&replicated, &[failed]), Ok(Verdict::Continue));
+}
+
 #[test]
 fn unknown_modes_are_errors() {
     let (_, verdict) = polls(&[(json!({"Spec": {"Mode": {}}}), vec![], 0)]);
