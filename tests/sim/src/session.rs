@@ -194,9 +194,8 @@ pub(crate) async fn talk(cluster: Arc<Cluster>, host: HostId) {
     loop {
         remembered.extend(cluster.managers());
         if cluster.host(host).has_agent()
-            && let Some(way) = connect(&cluster, host, &remembered, last).await
+            && let Some(way) = connect(&cluster, host, &remembered, &mut last).await
         {
-            last = Some(way.relay);
             serve(way).await;
         }
         sleep(cluster.ground.millis(RECONNECT_MS.0, RECONNECT_MS.1)).await;
@@ -234,17 +233,17 @@ impl Way {
     }
 }
 
-/// Finds the first manager that accepts a connection, the one of the last session at the end, and asks it for the leader.
+/// Finds the first manager that accepts a connection, the one of the last attempt at the end, and asks it for the leader.
 async fn connect(
     cluster: &Arc<Cluster>,
     host: HostId,
     managers: &BTreeSet<HostId>,
-    last: Option<HostId>,
+    last: &mut Option<HostId>,
 ) -> Option<Way> {
     let mut managers: Vec<HostId> = managers.iter().copied().collect();
     let first = cluster.ground.index(managers.len());
     managers.rotate_left(first);
-    managers.sort_by_key(|manager| Some(*manager) == last);
+    managers.sort_by_key(|manager| Some(*manager) == *last);
     for relay in managers {
         let mut way = Way {
             cluster: Arc::clone(cluster),
@@ -259,6 +258,7 @@ async fn connect(
         if within(HEAD_START, accepted).await.flatten().is_none() {
             continue;
         }
+        *last = Some(relay);
         let process = cluster.process(relay)?;
         way.leader = within(WELCOME, process.leader_host()).await??;
         return Some(way);
