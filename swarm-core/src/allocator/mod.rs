@@ -13,7 +13,7 @@ pub(crate) use ipam::allocate_network;
 pub use ipam::{clashing_network, pool_is_exhausted};
 use ports::LAST_DYNAMIC_PORT;
 pub use ports::{DYNAMIC_PORTS, FIRST_DYNAMIC_PORT};
-pub(crate) use task::allocate_task;
+pub(crate) use task::allocate_tasks;
 
 use crate::{
     id::NetworkId,
