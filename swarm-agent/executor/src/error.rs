@@ -166,6 +166,9 @@ pub enum PullFailure {
     NotFound,
     #[error("registry {registry} is unreachable: {reason}")]
     Unreachable { registry: String, reason: String },
+    /// It has failed in a way that may be transient: overload, a rate limit, a broken connection.
+    #[error("registry {registry} is unavailable: {reason}")]
+    Unavailable { registry: String, reason: String },
     #[error("pull access denied, repository does not exist or may require 'docker login'")]
     Unauthorized { registry: String },
     #[error("no matching manifest for {wanted} in the manifest list entries")]
@@ -182,6 +185,22 @@ pub enum PullFailure {
     Malformed { what: &'static str, reason: String },
     #[error("{0}")]
     Store(String),
+}
+
+/// What goes wrong in containerd during a pull.
+impl From<Error> for PullFailure {
+    fn from(error: Error) -> Self {
+        Self::Store(error.to_string())
+    }
+}
+
+/// The innermost error: "connection refused" rather than "transport error".
+pub(crate) fn root_cause(error: &(dyn std::error::Error + 'static)) -> String {
+    let mut innermost = error;
+    while let Some(source) = innermost.source() {
+        innermost = source;
+    }
+    innermost.to_string()
 }
 
 /// `--user` and `--group` that the image cannot satisfy; runc's and Docker's words.

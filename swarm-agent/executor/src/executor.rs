@@ -41,6 +41,17 @@ pub trait Executor: Send + Sync + fmt::Debug {
     /// Pulls an image. An image named by digest that is in the local store needs no registry. Otherwise the registry is
     /// asked; if it cannot provide the image, one of the same name in the local store is used.
     async fn pull(&self, request: &PullRequest) -> Result<PullOutcome, Error>;
+    /// Like [`Executor::pull`], for a user who asked for the pull itself: an image in the local
+    /// store neither makes up for a failure nor shortens the wait for the registry.
+    async fn pull_or_fail(&self, request: &PullRequest) -> Result<Image, Error> {
+        match self.pull(request).await? {
+            PullOutcome::Pulled(image) | PullOutcome::Present(image) => Ok(image),
+            PullOutcome::Kept { failure, .. } => Err(Error::NoSuchImage {
+                image: request.image.clone(),
+                failure: Some(failure),
+            }),
+        }
+    }
     /// What all pulls do from now on.
     fn pulling(&self) -> BoxStream<'static, PullProgress>;
     async fn images(&self) -> Result<Vec<Image>, Error>;

@@ -14,7 +14,7 @@ use swarm_core::model::Healthcheck;
 pub struct Image {
     /// The complete reference it was pulled as.
     pub reference: String,
-    /// Digest of the platform's manifest.
+    /// Digest by which its registry knows it: that of the index, if it came from one.
     pub manifest_digest: String,
     /// Digest of the configuration: Docker's image ID.
     pub config_digest: String,

@@ -18,6 +18,8 @@ mod keyed_lock;
 pub mod logs;
 mod memory;
 mod oci;
+mod pem;
+mod registry;
 mod signal;
 mod spec;
 mod state;
@@ -28,10 +30,7 @@ mod tree;
 mod user;
 mod volumes;
 
-pub use containerd::{
-    ContainerdConfig, ContainerdExecutor, InvalidMirror, Registries, ResolvedImage, Server, log_in,
-    resolve_image,
-};
+pub use containerd::{ContainerdConfig, ContainerdExecutor};
 pub use error::{Error, PullFailure, UserError};
 pub use executor::{
     Change, ChangeKind, Container, DiskUsage, Event, EventStream, ExecOutput, ExecStream, Executor,
@@ -44,6 +43,10 @@ pub use image::{Image, PullOutcome, PullProgress, PullStep};
 pub use images::ImageRetention;
 pub use logs::shim::{LOG_SHIM_COMMAND, log_shim_main};
 pub use logs::{LogLine, LogQuery, LogSource, LogStream};
+pub use registry::{
+    InsecureRegistry, InvalidRegistry, Mirror, Proxies, Registries, RegistryTimeouts,
+    ResolvedImage, log_in, resolve_image,
+};
 pub use signal::{SIGKILL, SIGTERM, parse_signal};
 pub use spec::{
     ContainerFile, ContainerId, ContainerSetup, ExecSpec, LogRotation, PullRequest,

@@ -9,22 +9,88 @@
 
 #[path = "images/credentials.rs"]
 mod credentials;
+#[path = "images/faults.rs"]
+mod faults;
+#[path = "images/front.rs"]
+mod front;
+#[path = "images/servers.rs"]
+mod servers;
+#[path = "images/shapes.rs"]
+mod shapes;
 mod support;
 
+use std::path::Path;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
-use futures::future::{FutureExt as _, join_all};
-use oci_client::manifest::{ImageIndexEntry, OciImageIndex, Platform};
-use oci_client::secrets::RegistryAuth;
+use front::{Action, Front, Request, status, status_with};
+use futures::StreamExt as _;
+use futures::future::join_all;
+use serde_json::{Value, json};
 use support::{World, id, run_script, setup_of, within};
 use swarm_agent_executor::{
-    ContainerdConfig, ContainerdExecutor, Error, Executor, ImageRetention, PullFailure,
-    PullOutcome, PullRequest, Registries, RegistryCredentials, log_in,
+    ContainerdConfig, ContainerdExecutor, Error, Executor, Image, ImageRetention, PullFailure,
+    PullOutcome, PullRequest, PullStep, Registries, RegistryCredentials, log_in, resolve_image,
 };
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
-use tokio::sync::{mpsc, oneshot};
+
+const MANIFEST: &str = "application/vnd.oci.image.manifest.v1+json";
+const INDEX: &str = "application/vnd.oci.image.index.v1+json";
+
+/// The usual settings, with short pauses.
+fn registries() -> Registries {
+    let mut registries = Registries::default();
+    registries.timeouts.backoff = Duration::from_millis(2);
+    registries
+}
+
+/// For a registry that never responds.
+fn impatient() -> Registries {
+    let mut registries = registries();
+    registries.timeouts.connect = Duration::from_secs(1);
+    registries
+}
+
+async fn connect(world: &World, registries: Registries) -> ContainerdExecutor {
+    let config = ContainerdConfig {
+        registries,
+        ..world.config()
+    };
+    ContainerdExecutor::connect(config).await.unwrap()
+}
+
+/// The image, which the registry has confirmed.
+async fn pulled(executor: &dyn Executor, image: &str) -> Image {
+    match within(executor.pull(&request(image.to_owned()))).await {
+        Ok(PullOutcome::Pulled(image)) => image,
+        other => panic!("{other:?}"),
+    }
+}
+
+async fn refused(executor: &dyn Executor, image: &str) -> String {
+    let outcome = within(executor.pull(&request(image.to_owned()))).await;
+    outcome.unwrap_err().to_string()
+}
+
+fn http() -> reqwest::Client {
+    reqwest::Client::builder().no_proxy().build().unwrap()
+}
+
+/// A document of the real registry.
+async fn get(world: &World, path: &str) -> Value {
+    let request = http().get(format!("http://{}/v2/{path}", world.registry));
+    let response = request.header("accept", MANIFEST).send().await.unwrap();
+    response.error_for_status().unwrap().json().await.unwrap()
+}
+
+fn ctr(world: &World, line: &str) -> String {
+    let mut ctr = std::process::Command::new("ctr");
+    ctr.arg("--address").arg(world.socket());
+    ctr.args(["--namespace", &world.config().namespace]);
+    let output = ctr.args(line.split(' ')).output().unwrap();
+    assert!(output.status.success(), "{line}: {output:?}");
+    String::from_utf8(output.stdout).unwrap()
+}
 
 fn request(image: String) -> PullRequest {
     PullRequest { image, auth: None }
@@ -68,22 +134,15 @@ async fn tags_and_digests_are_pulled_and_kept_while_the_registry_is_down() {
         (image.manifest_digest, &registry),
         (digest, &world.registry)
     );
-    let back = TcpListener::bind(&world.registry).await.unwrap();
-    let outcome = within(executor.pull(&by_tag)).await.unwrap();
-    assert!(matches!(outcome, PullOutcome::Kept { .. }), "{outcome:?}");
-    let asked = back.accept().now_or_never();
-    assert!(asked.is_none(), "the registry was away a moment ago");
-    drop((back, executor));
-    let executor = world.connect().await;
+    let executor = connect(&world, impatient()).await;
     let unreachable = deaf_listener(&world.registry).await;
-    let outcome = tokio::time::timeout(Duration::from_secs(9), executor.pull(&by_tag)).await;
-    let outcome = outcome.expect("a copy does not wait long for a registry that is gone");
+    let outcome = within(executor.pull(&by_tag)).await;
     assert!(
         matches!(outcome, Ok(PullOutcome::Kept { .. })),
         "{outcome:?}"
     );
     drop((unreachable, executor));
-    let executor = world.connect().await;
+    let executor = connect(&world, impatient()).await;
     let silent = TcpListener::bind(&world.registry).await.unwrap();
     let outcome = within(executor.pull(&by_tag)).await;
     assert!(
@@ -120,6 +179,9 @@ async fn cached_images_wait_for_a_silent_registry_together_and_then_start() {
         world.setup(&executor, name).await;
     }
     world.stop_registry();
+    let mut registries = registries();
+    registries.timeouts.connect = Duration::from_hours(1);
+    let executor = connect(&world, registries).await;
     let silent = TcpListener::bind(&world.registry).await.unwrap();
     let start = async |name: &str| {
         let image = world.image(name);
@@ -127,7 +189,7 @@ async fn cached_images_wait_for_a_silent_registry_together_and_then_start() {
         assert!(matches!(outcome, PullOutcome::Kept { .. }), "{outcome:?}");
         run_script(&executor, &name[4..], &setup_of(&image), "echo ok").await
     };
-    // After the first pull has given up, no other one asks. So three connections are those of pulls that wait together.
+    // No pull times out, so three connections are those of pulls that wait together.
     let asked = async move {
         let mut waiting = Vec::new();
         while waiting.len() < names.len() {
@@ -151,60 +213,19 @@ async fn deaf_listener(address: &str) -> (TcpListener, TcpStream) {
 #[tokio::test(flavor = "multi_thread")]
 async fn tasks_that_pull_the_same_image_share_one_pull() {
     let world = World::new().await;
-    let executor = Arc::new(world.connect().await);
-    let (registry, mut requests) = slow_registry().await;
-    let request = request(format!("{registry}/app:1"));
-    let stopped = tokio::spawn({
-        let (executor, request) = (Arc::clone(&executor), request.clone());
-        async move { executor.pull(&request).await }
-    });
-    let mut count = 0;
-    let answering = async {
-        while let Some(answer) = requests.recv().await {
-            count += 1;
-            stopped.abort();
-            answer.send(()).unwrap();
-        }
-    };
-    let others = join_all([(); 3].map(|()| executor.pull(&request)));
-    let outcomes = within(async {
-        tokio::select! {
-            biased;
-            outcomes = others => outcomes,
-            () = answering => panic!("the registry has ended"),
-        }
-    });
-    for outcome in outcomes.await {
-        let text = outcome.unwrap_err().to_string();
-        assert!(text.contains("503"), "{text}");
+    let executor = world.connect().await;
+    let front = Front::start(&world.registry, None).await;
+    let request = request(front.image("app:exit7"));
+    let mut pulls = Vec::from([(); 4].map(|()| executor.pull(&request)));
+    for pull in &mut pulls {
+        assert!(futures::poll!(pull).is_pending());
     }
-    assert_eq!(count, 1, "the registry was asked once");
-}
-
-/// Refuses every request; those for manifests only when the test says so.
-async fn slow_registry() -> (String, mpsc::UnboundedReceiver<oneshot::Sender<()>>) {
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let address = listener.local_addr().unwrap().to_string();
-    let (sender, requests) = mpsc::unbounded_channel();
-    tokio::spawn(async move {
-        while let Ok((mut stream, _)) = listener.accept().await {
-            let sender = sender.clone();
-            tokio::spawn(async move {
-                let mut buffer = [0; 4096];
-                let count = stream.read(&mut buffer).await.unwrap();
-                if buffer[..count].starts_with(b"GET /v2/app/manifests/") {
-                    let (answer, answered) = oneshot::channel();
-                    sender.send(answer).unwrap();
-                    answered.await.unwrap();
-                }
-                let refusal =
-                    b"HTTP/1.1 503 Busy\r\nContent-Length: 0\r\nConnection: close\r\n\r\n";
-                // A client that has hung up needs no answer.
-                drop(stream.write_all(refusal).await);
-            });
-        }
-    });
-    (address, requests)
+    // The task that began the pull is stopped.
+    drop(pulls.remove(0));
+    for outcome in within(join_all(pulls)).await {
+        assert!(matches!(outcome, Ok(PullOutcome::Pulled(_))), "{outcome:?}");
+    }
+    assert_eq!(front.seen("HEAD").len(), 1, "the registry was asked once");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -236,184 +257,50 @@ async fn unused_images_are_removed_when_the_disk_is_full() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_index_gives_this_machines_image() {
-    let world = World::new().await;
-    let executor = world.connect().await;
-    let ours = world
-        .push("multi:ours", &serde_json::json!({ "Cmd": ["/bin/true"] }))
-        .await;
-    let client = World::registry_client();
-    let entry = |architecture: &str, digest: &str| {
-        let platform = serde_json::json!({ "os": "linux", "architecture": architecture });
-        let platform: Platform = serde_json::from_value(platform).unwrap();
-        serde_json::from_value::<ImageIndexEntry>(serde_json::json!({
-            "mediaType": "application/vnd.oci.image.manifest.v1+json",
-            "digest": digest, "size": 1, "platform": platform,
-        }))
-        .unwrap()
-    };
-    let foreign = world
-        .push("multi:foreign", &serde_json::json!({ "Cmd": ["/foreign"] }))
-        .await;
-    for (tag, entries) in [
-        ("index", vec![entry("arm", &foreign), entry("amd64", &ours)]),
-        ("arm", vec![entry("arm", &foreign)]),
-    ] {
-        let index: OciImageIndex = serde_json::from_value(serde_json::json!({
-            "schemaVersion": 2,
-            "mediaType": "application/vnd.oci.image.index.v1+json",
-            "manifests": entries,
-        }))
-        .unwrap();
-        let reference = world.image(&format!("multi:{tag}")).parse().unwrap();
-        client
-            .push_manifest_list(&reference, &RegistryAuth::Anonymous, index)
-            .await
-            .unwrap();
-    }
-    let outcome = within(executor.pull(&request(world.image("multi:index"))))
-        .await
-        .unwrap();
-    assert_eq!(outcome.image().manifest_digest, ours);
-    let index = client
-        .fetch_manifest_digest(
-            &world.image("multi:index").parse().unwrap(),
-            &RegistryAuth::Anonymous,
-        )
-        .await
-        .unwrap();
-    let by_index = request(world.image(&format!("multi@{index}")));
-    let outcome = within(executor.pull(&by_index)).await.unwrap();
-    assert!(
-        matches!(outcome, PullOutcome::Present(_)),
-        "known by the index's digest too"
-    );
-    let setup = setup_of(&by_index.image);
-    assert_eq!(
-        run_script(&executor, "indexed", &setup, "echo ok").await,
-        (0, "ok\n".into())
-    );
-    let error = within(executor.pull(&request(world.image("multi:arm"))))
-        .await
-        .unwrap_err();
-    assert!(
-        error
-            .to_string()
-            .contains("no matching manifest for linux/amd64"),
-        "{error}"
-    );
-    executor.delete(&id("indexed"), false).await.unwrap();
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn a_registry_that_refuses_or_sends_wrong_content_fails_the_pull() {
     let world = World::new().await;
-    let executor = world.connect().await;
-    let challenge = "HTTP/1.1 401 Unauthorized\r\nWWW-Authenticate: Basic realm=\"r\"\r\n\
-         Content-Length: 0\r\nConnection: close\r\n\r\n";
-    let lie = "HTTP/1.1 200 OK\r\nContent-Type: application/vnd.oci.image.manifest.v1+json\r\n\
-         Content-Length: 2\r\nConnection: close\r\n\r\n{}";
-    let refusing = serve(challenge).await;
-    let lying = serve(lie).await;
-    let credentials = RegistryCredentials::Password {
-        username: "u".into(),
-        password: "secret".into(),
-    };
-    assert!(!format!("{credentials:?}").contains("secret"));
-    let registries = Registries::default();
-    let refused = within(log_in(&refusing, &credentials, &registries)).await;
-    let refused = refused.unwrap_err().to_string();
-    assert!(refused.contains("docker login"), "{refused}");
-    let welcoming =
-        serve("HTTP/1.1 200 OK\r\nContent-Length: 0\r\nConnection: close\r\n\r\n").await;
-    let known = within(log_in(&welcoming, &credentials, &registries)).await;
-    known.unwrap();
-    for auth in [None, Some(credentials)] {
-        let request = PullRequest {
-            image: format!("{refusing}/app:1"),
-            auth,
-        };
-        let error = within(executor.pull(&request)).await.unwrap_err();
-        assert!(
-            error.to_string().contains("may require 'docker login'"),
-            "{error}"
-        );
+    let executor = connect(&world, registries()).await;
+    let front = Front::start(&world.registry, None).await;
+    let (tagged, pinned) = ("app:exit7", &*format!("app@sha256:{}", "2".repeat(64)));
+    let body = |text: String| Action::Reply(200, String::new(), text);
+    for (name, path, action, expected) in [
+        (
+            tagged,
+            "manifests",
+            status(403),
+            "may require 'docker login'",
+        ),
+        (
+            pinned,
+            "manifests",
+            body("{}".into()),
+            "digest of manifest is",
+        ),
+        (
+            tagged,
+            "manifests",
+            body("{}".into()),
+            "manifest cannot be read",
+        ),
+        (
+            tagged,
+            "manifests",
+            body(" ".repeat(5 << 20)),
+            "longer than",
+        ),
+        (
+            tagged,
+            "blobs",
+            Action::Corrupt,
+            "digest of image configuration",
+        ),
+        (tagged, "blobs", status(404), "unknown blob sha256:"),
+    ] {
+        front.script_for(path, std::iter::repeat(action));
+        let error = refused(&executor, &front.image(name)).await;
+        assert!(error.contains(expected), "{error}");
     }
-    let image = format!("{lying}/app@sha256:{}", "2".repeat(64));
-    let error = within(executor.pull(&request(image))).await.unwrap_err();
-    let Error::NoSuchImage {
-        failure: Some(failure),
-        ..
-    } = &error
-    else {
-        panic!("{error:?}")
-    };
-    assert!(
-        matches!(
-            failure,
-            PullFailure::DigestMismatch { .. } | PullFailure::Registry { .. }
-        ),
-        "{failure:?}"
-    );
-    let error = within(executor.pull(&request(format!("{lying}/app:1"))))
-        .await
-        .unwrap_err();
-    assert!(
-        matches!(
-            error,
-            Error::NoSuchImage {
-                failure: Some(PullFailure::Malformed { .. }),
-                ..
-            }
-        ),
-        "{error:?}"
-    );
-    let endless = serve_endless_manifest().await;
-    let error = within(executor.pull(&request(format!("{endless}/app:1"))))
-        .await
-        .unwrap_err();
-    assert!(
-        error
-            .to_string()
-            .contains("manifest cannot be read: longer than"),
-        "{error}"
-    );
     assert_eq!(executor.images().await.unwrap(), []);
-}
-
-/// Answers every request with the same bytes; ends with the test.
-async fn serve(answer: &'static str) -> String {
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let address = listener.local_addr().unwrap().to_string();
-    tokio::spawn(async move {
-        while let Ok((mut stream, _)) = listener.accept().await {
-            let mut buffer = [0; 4096];
-            let count = stream.read(&mut buffer).await.unwrap_or(0);
-            if count > 0 {
-                // A client that has hung up needs no answer.
-                drop(stream.write_all(answer.as_bytes()).await);
-            }
-        }
-    });
-    address
-}
-
-/// Answers every request with spaces until the client hangs up.
-async fn serve_endless_manifest() -> String {
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let address = listener.local_addr().unwrap().to_string();
-    tokio::spawn(async move {
-        while let Ok((mut stream, _)) = listener.accept().await {
-            tokio::spawn(async move {
-                // A client refuses an answer that comes before its request.
-                let mut request = [0; 4096];
-                assert_ne!(stream.read(&mut request).await.unwrap(), 0);
-                let mut answer = b"HTTP/1.1 200 OK\r\nConnection: close\r\n\r\n".to_vec();
-                while stream.write_all(&answer).await.is_ok() {
-                    answer = vec![b' '; 1 << 16];
-                }
-            });
-        }
-    });
-    address
+    let user = RegistryCredentials::of_user("u".into(), "secret".into());
+    assert!(!format!("{user:?}").contains("secret"));
 }

@@ -1,7 +1,7 @@
 //! The connection to containerd: clients of its services, the metadata that each call needs, and the conversion of its
 //! errors. The channel reconnects by itself when containerd has been restarted.
 
-use std::error::Error as StdError;
+use std::error::Error as _;
 use std::path::{Path, PathBuf};
 
 use containerd_client::services::v1::containers_client::ContainersClient;
@@ -20,6 +20,7 @@ use tonic::transport::Channel;
 use tonic::{Code, Request, Status};
 
 use crate::Error;
+use crate::error::root_cause;
 
 /// Lists of images and tasks come in one message; containerd itself sends up to 16 MiB.
 const MAX_MESSAGE_BYTES: usize = 64 << 20;
@@ -152,13 +153,4 @@ pub(crate) fn unless_missing<T>(result: Result<T, Status>) -> Result<Option<T>, 
         Err(status) if status.code() == Code::NotFound => Ok(None),
         Err(status) => Err(status),
     }
-}
-
-/// The innermost error: "connection refused" rather than "transport error".
-pub(crate) fn root_cause(error: &(dyn StdError + 'static)) -> String {
-    let mut innermost = error;
-    while let Some(source) = innermost.source() {
-        innermost = source;
-    }
-    innermost.to_string()
 }

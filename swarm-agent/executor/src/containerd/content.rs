@@ -1,31 +1,62 @@
 //! containerd's content store: blobs by digest, written under a lease and read back whole.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::pin::pin;
 
 use bytes::Bytes;
 use containerd_client::services::v1::{
-    AddResourceRequest, Info, InfoRequest, ReadContentRequest, Resource, UpdateRequest,
-    WriteAction, WriteContentRequest,
+    AbortRequest, AddResourceRequest, Info, InfoRequest, ReadContentRequest, Resource,
+    StatusRequest, UpdateRequest, WriteAction, WriteContentRequest,
 };
-use futures::stream::{self, BoxStream};
-use futures::{Stream, StreamExt};
+use futures::TryStreamExt;
+use futures::future::{Either, select};
+use futures::stream::BoxStream;
 use prost_types::FieldMask;
-use tonic::Code;
+use tokio::sync::mpsc;
+use tokio_stream::wrappers::ReceiverStream;
+use tonic::{Code, Status};
 
 use super::client::{Api, unless_missing};
+use crate::registry::MAX_BYTES;
 use crate::{Error, PullFailure};
 
 /// A blob to store.
 #[derive(Clone, Debug)]
 pub(crate) struct Blob {
-    pub(crate) digest: String,
-    pub(crate) size_bytes: u64,
+    digest: String,
+    size_bytes: u64,
     /// Read by containerd's garbage collector, and by other users of the store.
-    pub(crate) labels: HashMap<String, String>,
+    labels: HashMap<String, String>,
 }
 
-pub(crate) type Body = BoxStream<'static, Result<Bytes, PullFailure>>;
+impl Blob {
+    pub(crate) fn new(digest: &str, size_bytes: u64, labels: HashMap<String, String>) -> Self {
+        Self {
+            digest: digest.to_owned(),
+            size_bytes,
+            labels,
+        }
+    }
+
+    /// The name of its unfinished write, which containerd calls an ingest.
+    fn ingest(&self) -> String {
+        format!("swarm-{}", self.digest)
+    }
+}
+
+type Chunks<'a> = BoxStream<'a, Result<Bytes, PullFailure>>;
+
+/// Why a blob is not complete.
+#[derive(Debug)]
+pub(crate) enum WriteError {
+    /// What was written stays.
+    Source(PullFailure),
+    /// containerd has not yet noticed the end of a cancelled write.
+    Busy,
+    /// The bytes do not have the blob's digest or size, and were discarded.
+    Damaged,
+    Store(Error),
+}
 
 impl Api {
     /// Whether the blob is in the store. If it is, it is added to the lease, so that it stays.
@@ -96,6 +127,12 @@ impl Api {
             let message =
                 unless_missing(stream.message().await).map_err(self.failed("read content"))?;
             match message {
+                Some(Some(_)) if bytes.len() > MAX_BYTES => {
+                    return Err(Error::Answer {
+                        call: "read content",
+                        reason: format!("{digest} is longer than {MAX_BYTES} bytes"),
+                    });
+                }
                 Some(Some(chunk)) => bytes.extend_from_slice(&chunk.data),
                 Some(None) => return Ok(Some(bytes)),
                 None => return Ok(None),
@@ -103,116 +140,94 @@ impl Api {
         }
     }
 
-    /// Writes and commits a blob; containerd checks its size and digest. Succeeds as well if the blob is there already.
+    /// How many bytes of the blob an unfinished write has left.
+    pub(crate) async fn written(&self, blob: &Blob) -> Result<u64, Error> {
+        let r#ref = blob.ingest();
+        let status = self
+            .content()
+            .status(self.request(StatusRequest { r#ref }))
+            .await;
+        let status = unless_missing(status).map_err(self.failed("content status"))?;
+        let status = status.and_then(|response| response.into_inner().status);
+        Ok(status.map_or(0, |status| u64::try_from(status.offset).unwrap_or(0)))
+    }
+
+    /// Writes a blob from `offset` on and commits it; containerd checks its size and digest.
+    /// Succeeds as well if the blob is there already.
     pub(crate) async fn write_content(
         &self,
         blob: &Blob,
         lease: &str,
-        body: Body,
-    ) -> Result<(), PullFailure> {
-        let failure: Arc<Mutex<Option<PullFailure>>> = Arc::default();
-        let requests = write_requests(blob, lease, body, Arc::clone(&failure));
-        let sent = self.send(requests, lease).await;
-        let broken = failure
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .take();
-        match (broken, sent) {
-            (Some(failure), _) => Err(failure),
-            (None, sent) => sent.map_err(|error| PullFailure::Store(error.to_string())),
+        offset: u64,
+        body: Chunks<'_>,
+    ) -> Result<(), WriteError> {
+        // The connection's task owns the stream of requests. Fed through a channel, it ends when
+        // this future is dropped.
+        let (requests, receiver) = mpsc::channel(1);
+        let feeding = pin!(feed(blob, offset, body, requests));
+        let (fed, sent) = match select(feeding, pin!(self.send(receiver, lease))).await {
+            Either::Left((fed, sending)) => (fed, sending.await),
+            Either::Right((sent, _)) => (Ok(()), sent),
+        };
+        let status = match sent {
+            Ok(()) => return fed.map_err(WriteError::Source),
+            Err(status) if status.code() == Code::AlreadyExists => return Ok(()),
+            Err(status) if status.message().contains("locked") => return Err(WriteError::Busy),
+            Err(status) => status,
+        };
+        let r#ref = blob.ingest();
+        let aborted = self
+            .content()
+            .abort(self.request(AbortRequest { r#ref }))
+            .await;
+        if let Err(status) = unless_missing(aborted) {
+            tracing::warn!(blob = %blob.digest, %status, "cannot discard an unfinished write");
         }
+        if matches!(status.code(), Code::FailedPrecondition | Code::OutOfRange) {
+            return Err(WriteError::Damaged);
+        }
+        Err(WriteError::Store(self.failed("write content")(status)))
     }
 
     async fn send(
         &self,
-        requests: impl Stream<Item = WriteContentRequest> + Send + 'static,
+        requests: mpsc::Receiver<WriteContentRequest>,
         lease: &str,
-    ) -> Result<(), Error> {
-        let exists = |status: tonic::Status| {
-            if status.code() == Code::AlreadyExists {
-                Ok(())
-            } else {
-                Err(self.failed("write content")(status))
-            }
-        };
-        let mut responses = match self.content().write(self.leased(requests, lease)).await {
-            Ok(response) => response.into_inner(),
-            Err(status) => return exists(status),
-        };
-        loop {
-            match responses.message().await {
-                Ok(Some(_)) => {}
-                Ok(None) => return Ok(()),
-                Err(status) => return exists(status),
-            }
-        }
+    ) -> Result<(), Status> {
+        let requests = self.leased(ReceiverStream::new(requests), lease);
+        let mut responses = self.content().write(requests).await?.into_inner();
+        while responses.message().await?.is_some() {}
+        Ok(())
     }
 }
 
-struct Writing {
-    body: Body,
-    template: WriteContentRequest,
-    labels: HashMap<String, String>,
-    failure: Arc<Mutex<Option<PullFailure>>>,
-    committed: bool,
-}
-
-/// WRITE for every chunk, COMMIT at the end; after a broken body the stream ends without a COMMIT.
-fn write_requests(
+/// WRITE for every chunk, COMMIT at the end; after a broken body there is no COMMIT.
+async fn feed(
     blob: &Blob,
-    lease: &str,
-    body: Body,
-    failure: Arc<Mutex<Option<PullFailure>>>,
-) -> impl Stream<Item = WriteContentRequest> + Send + 'static {
-    let template = WriteContentRequest {
-        // Each attempt has a name of its own. What an abandoned attempt wrote is removed with its lease.
-        r#ref: format!("{lease}-{}", blob.digest),
-        total: i64::try_from(blob.size_bytes).unwrap_or(0),
+    mut offset: u64,
+    mut body: Chunks<'_>,
+    requests: mpsc::Sender<WriteContentRequest>,
+) -> Result<(), PullFailure> {
+    let request = |action: WriteAction, offset: u64| WriteContentRequest {
+        action: action.into(),
+        r#ref: blob.ingest(),
+        total: i64::try_from(blob.size_bytes).unwrap_or(i64::MAX),
         expected: blob.digest.clone(),
+        offset: i64::try_from(offset).unwrap_or(i64::MAX),
         ..WriteContentRequest::default()
     };
-    let labels = blob.labels.clone();
-    let start = Writing {
-        body,
-        template,
-        labels,
-        failure,
-        committed: false,
-    };
-    stream::unfold(start, |mut writing| async move {
-        let request = writing.next().await?;
-        Some((request, writing))
-    })
-}
-
-impl Writing {
-    async fn next(&mut self) -> Option<WriteContentRequest> {
-        if self.committed {
-            return None;
-        }
-        match self.body.next().await {
-            Some(Ok(chunk)) => {
-                let request = WriteContentRequest {
-                    action: WriteAction::Write.into(),
-                    data: chunk.to_vec(),
-                    ..self.template.clone()
-                };
-                self.template.offset += i64::try_from(chunk.len()).unwrap_or(0);
-                Some(request)
-            }
-            Some(Err(failure)) => {
-                let mut slot = self.failure.lock().unwrap_or_else(PoisonError::into_inner);
-                *slot = Some(failure);
-                None
-            }
-            None => {
-                self.committed = true;
-                Some(WriteContentRequest {
-                    action: WriteAction::Commit.into(),
-                    labels: std::mem::take(&mut self.labels),
-                    ..self.template.clone()
-                })
-            }
-        }
+    let mut next = request(WriteAction::Stat, offset);
+    // If containerd stops reading, its response has the reason.
+    while requests.send(next).await.is_ok() {
+        let Some(chunk) = body.try_next().await? else {
+            let mut commit = request(WriteAction::Commit, offset);
+            commit.labels.clone_from(&blob.labels);
+            drop(requests.send(commit).await);
+            break;
+        };
+        next = request(WriteAction::Write, offset);
+        next.data = chunk.to_vec();
+        offset += chunk.len() as u64;
     }
+    Ok(())
 }

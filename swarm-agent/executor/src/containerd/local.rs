@@ -1,15 +1,20 @@
 //! Images in the local store, found by name or digest. An image of which a part is missing counts as not there.
 
 use containerd_client::services::v1::{
-    DeleteImageRequest, GetImageRequest, Image as StoredImage, ListImagesRequest,
+    CreateImageRequest, DeleteImageRequest, GetImageRequest, Image as StoredImage,
+    ListImagesRequest, UpdateImageRequest,
 };
-use oci_client::manifest::OciImageManifest;
+use tonic::Code;
 
 use super::Engine;
 use super::client::unless_missing;
-use super::pull::INDEX_LABEL;
 use crate::image::{ImageConfig, ImageDefaults, chain_ids};
+use crate::registry::{Content, ImageManifest, Manifest, Search};
 use crate::{Error, Image, ImageReference, Timestamp, time};
+
+/// On an image that was pulled through an index: that index's digest. The image's target is the
+/// manifest of this platform. `ctr` makes the index itself the target.
+pub(crate) const INDEX_LABEL: &str = "swarm.index";
 
 /// A complete image: everything a container needs is in the stores.
 #[derive(Clone, Debug)]
@@ -35,6 +40,33 @@ pub(crate) fn store_name(reference: &ImageReference) -> String {
     }
 }
 
+/// The digest by which the registry knows the image.
+fn registry_digest<'a>(stored: &'a StoredImage, target: &'a str) -> &'a str {
+    let pinned = stored.name.split_once('@').map(|(_, digest)| digest);
+    let index = stored.labels.get(INDEX_LABEL).map(String::as_str);
+    pinned.or(index).unwrap_or(target)
+}
+
+/// Counts an image that cannot be read as missing. Only a lost connection to containerd is an error.
+pub(crate) fn if_readable(
+    image: Result<Option<LocalImage>, Error>,
+) -> Result<Option<LocalImage>, Error> {
+    match image {
+        Err(error) if !matches!(error, Error::Unreachable { .. }) => {
+            tracing::warn!(%error, "ignoring an image that cannot be read");
+            Ok(None)
+        }
+        image => image,
+    }
+}
+
+fn unusable(stored: &StoredImage, reason: &dyn std::fmt::Display) -> Error {
+    Error::UnusableImage {
+        image: stored.name.clone(),
+        reason: reason.to_string(),
+    }
+}
+
 impl Engine {
     pub(crate) async fn local_image(
         &self,
@@ -44,19 +76,37 @@ impl Engine {
         if let Some(stored) = self.stored_image(&name).await? {
             return self.complete(&stored).await;
         }
-        let Some(digest) = reference.digest() else {
-            return Ok(None);
-        };
-        // The image may have been pulled under another name, such as a tag.
-        let Some(mut stored) = self.stored_by_digest(digest).await? else {
-            return Ok(None);
-        };
-        stored.name = name;
-        let complete = self.complete(&stored).await?;
-        if complete.is_some() {
-            self.save_image(stored).await?;
+        match reference.digest() {
+            Some(digest) => self.name_by_digest(reference, digest).await,
+            None => Ok(None),
         }
-        Ok(complete)
+    }
+
+    /// Gives the name `reference` to the image with this digest, if that is here under any name.
+    pub(crate) async fn name_by_digest(
+        &self,
+        reference: &ImageReference,
+        digest: &str,
+    ) -> Result<Option<LocalImage>, Error> {
+        let filters = vec![
+            format!("target.digest=={digest}"),
+            format!("labels.\"{INDEX_LABEL}\"=={digest}"),
+        ];
+        for mut stored in self.stored_images(filters).await? {
+            stored.name = store_name(reference);
+            if stored
+                .target
+                .as_ref()
+                .is_some_and(|own| own.digest == digest)
+            {
+                stored.labels.remove(INDEX_LABEL);
+            }
+            if let Some(complete) = if_readable(self.complete(&stored).await)? {
+                self.save_image(stored).await?;
+                return Ok(Some(complete));
+            }
+        }
+        Ok(None)
     }
 
     pub(crate) async fn stored_image(&self, name: &str) -> Result<Option<StoredImage>, Error> {
@@ -75,21 +125,44 @@ impl Engine {
         }
     }
 
-    async fn stored_by_digest(&self, digest: &str) -> Result<Option<StoredImage>, Error> {
-        let filters = vec![
-            format!("target.digest=={digest}"),
-            format!("labels.\"{INDEX_LABEL}\"=={digest}"),
-        ];
+    /// Those that match any of the filters; all without a filter.
+    async fn stored_images(&self, filters: Vec<String>) -> Result<Vec<StoredImage>, Error> {
         let request = self.api.request(ListImagesRequest { filters });
-        let images = self
-            .api
-            .images()
-            .list(request)
-            .await
-            .map_err(self.api.failed("list images"))?
-            .into_inner()
-            .images;
-        Ok(images.into_iter().next())
+        let listed = self.api.images().list(request).await;
+        let listed = listed.map_err(self.api.failed("list images"))?;
+        Ok(listed.into_inner().images)
+    }
+
+    /// The manifest and the configuration for this machine. Of an index, the store usually has
+    /// only some entries.
+    async fn parts(
+        &self,
+        stored: &StoredImage,
+        target: &str,
+    ) -> Result<Option<(ImageManifest, Vec<u8>)>, Error> {
+        let mut search = Search::new();
+        let (mut digest, mut entry) = (target.to_owned(), None);
+        loop {
+            let bytes = self.api.read_content(&digest).await?;
+            let manifest = bytes.map(Manifest::parse).transpose();
+            let manifest = manifest.map_err(|failure| unusable(stored, &failure))?;
+            match manifest.map(|manifest| manifest.content) {
+                Some(Content::Index(entries)) => search.descend(&entries),
+                Some(Content::Image(parts)) => {
+                    if let Some(config) = self.api.read_content(&parts.config.digest).await?
+                        && entry.is_none_or(|entry| search.accepts(&entry, &config))
+                    {
+                        return Ok(Some((*parts, config)));
+                    }
+                }
+                None => {}
+            }
+            let Some(next) = search.next() else {
+                return Ok(None);
+            };
+            digest.clone_from(&next.digest);
+            entry = Some(next);
+        }
     }
 
     /// `None` when a part is missing, for example because somebody removed it with `ctr`.
@@ -97,17 +170,10 @@ impl Engine {
         let Some(target) = &stored.target else {
             return Ok(None);
         };
-        let Some(bytes) = self.api.read_content(&target.digest).await? else {
+        let Some((manifest, bytes)) = self.parts(stored, &target.digest).await? else {
             return Ok(None);
         };
-        let unusable = |error: serde_json::Error| Error::UnusableImage {
-            image: stored.name.clone(),
-            reason: error.to_string(),
-        };
-        let manifest: OciImageManifest = serde_json::from_slice(&bytes).map_err(unusable)?;
-        let Some(bytes) = self.api.read_content(&manifest.config.digest).await? else {
-            return Ok(None);
-        };
+        let unusable = |error: serde_json::Error| unusable(stored, &error);
         let config = ImageConfig::parse(&bytes).map_err(unusable)?;
         let document = serde_json::from_slice(&bytes).map_err(unusable)?;
         let top_snapshot = chain_ids(config.diff_ids()).pop().unwrap_or_default();
@@ -115,17 +181,14 @@ impl Engine {
             return Ok(None);
         }
         let defaults = config.defaults();
-        let layers: Vec<(String, u64)> = manifest
-            .layers
-            .iter()
-            .map(|layer| (layer.digest.clone(), u64::try_from(layer.size).unwrap_or(0)))
-            .collect();
-        let layer_bytes: u64 = layers.iter().map(|(_, size)| size).sum();
+        let layers = manifest.layers.into_iter();
+        let layers: Vec<(String, u64)> = layers.map(|layer| (layer.digest, layer.size)).collect();
+        let sizes = layers.iter().map(|(_, size)| *size);
         let image = Image {
             reference: stored.name.clone(),
-            manifest_digest: target.digest.clone(),
+            manifest_digest: registry_digest(stored, &target.digest).to_owned(),
             config_digest: manifest.config.digest,
-            size_bytes: layer_bytes + u64::try_from(manifest.config.size).unwrap_or(0),
+            size_bytes: sizes.fold(manifest.config.size, u64::saturating_add),
             labels: defaults.labels.clone(),
             exposed_ports: defaults.exposed_ports.clone(),
             layers,
@@ -141,24 +204,36 @@ impl Engine {
 
     /// All complete images, sorted by name.
     pub(crate) async fn local_images(&self) -> Result<Vec<LocalImage>, Error> {
-        let request = self.api.request(ListImagesRequest::default());
-        let stored = self
-            .api
-            .images()
-            .list(request)
-            .await
-            .map_err(self.api.failed("list images"))?
-            .into_inner()
-            .images;
         let mut images = Vec::new();
-        for stored in stored {
-            match self.complete(&stored).await {
-                Err(error @ Error::UnusableImage { .. }) => tracing::warn!(%error, "not listed"),
-                complete => images.extend(complete?),
-            }
+        for stored in self.stored_images(Vec::new()).await? {
+            images.extend(if_readable(self.complete(&stored).await)?);
         }
         images.sort_by(|a, b| a.image.reference.cmp(&b.image.reference));
         Ok(images)
+    }
+
+    pub(crate) async fn save_image(&self, image: StoredImage) -> Result<(), Error> {
+        let create = CreateImageRequest {
+            image: Some(image.clone()),
+            ..CreateImageRequest::default()
+        };
+        let created = self.api.images().create(self.api.request(create)).await;
+        match created {
+            Ok(_) => Ok(()),
+            Err(status) if status.code() == Code::AlreadyExists => self.update_image(image).await,
+            Err(status) => Err(self.api.failed("create image")(status)),
+        }
+    }
+
+    /// Succeeds as well if there is no such image.
+    async fn update_image(&self, image: StoredImage) -> Result<(), Error> {
+        let update = UpdateImageRequest {
+            image: Some(image),
+            ..UpdateImageRequest::default()
+        };
+        unless_missing(self.api.images().update(self.api.request(update)).await)
+            .map_err(self.api.failed("update image"))?;
+        Ok(())
     }
 
     pub(crate) async fn remove_image(&self, image: &str) -> Result<(), Error> {

@@ -4,8 +4,8 @@
 //! | file | what |
 //! |---|---|
 //! | `client`, `content` | the connection, blobs |
-//! | `registry`, `resolve`, `pull`, `unpack`, `local` | images |
-//! | `create`, `rootfs` | from specification to container |
+//! | `pull`, `unpack`, `local` | images |
+//! | `create`, `rootfs`, `mount` | from specification to container |
 //! | `prepare`, `run`, `cgroup` | start, wait, signals, delete |
 //! | `runtime` | the node's OCI runtime, snapshotter and ulimits |
 //! | `exec` | commands in a running container |
@@ -26,22 +26,17 @@ mod disk;
 mod exec;
 mod health;
 mod local;
-mod login;
+mod mount;
 mod prepare;
 mod pull;
-mod pulls;
 mod query;
 mod record;
-mod registries;
-mod registry;
-mod resolve;
 mod rootfs;
 mod run;
 mod runtime;
 mod shims;
 mod supervise;
 mod sweep;
-mod token;
 mod unpack;
 
 use std::collections::BTreeMap;
@@ -61,10 +56,7 @@ use tokio_stream::wrappers::BroadcastStream;
 
 use self::client::Api;
 use self::health::Monitors;
-pub use self::login::log_in;
-use self::pulls::Pulls;
-pub use self::registries::{InvalidMirror, Registries, Server};
-pub use self::resolve::{ResolvedImage, resolve_image};
+use self::pull::{Fallback, Pulls};
 use crate::executor::{
     Change, Container, DiskUsage, Event, EventStream, ExecOutput, ExecStream, Executor, Exit,
     Runtime,
@@ -75,6 +67,7 @@ use crate::images::ImageRetention;
 use crate::keyed_lock::KeyedLock;
 use crate::logs::{LogQuery, LogStream, reader};
 use crate::memory::MemoryFiles;
+use crate::registry::Registries;
 use crate::spec::{ContainerId, ContainerSetup, ExecSpec, LogRotation, PullRequest, uses_volume};
 use crate::state::ContainerFolders;
 use crate::sync::blocking;
@@ -182,9 +175,6 @@ impl ContainerdExecutor {
     /// Connects, removes what an earlier agent left half-made, records which containers have ended in the meantime, and
     /// watches from then on. Containers that run are taken over as they are.
     pub async fn connect(config: ContainerdConfig) -> Result<Self, Error> {
-        // The registry client needs one. This fails if the process has one already, which serves as well.
-        let installed = rustls::crypto::ring::default_provider().install_default();
-        drop(installed);
         let engine = Arc::new(Engine::new(config).await?);
         for warning in engine.warnings() {
             tracing::warn!("{warning}");
@@ -228,7 +218,12 @@ impl Executor for ContainerdExecutor {
     }
 
     async fn pull(&self, request: &PullRequest) -> Result<PullOutcome, Error> {
-        Engine::pull(&self.engine, request).await
+        self.engine.pull(request, Fallback::LocalImage).await
+    }
+
+    async fn pull_or_fail(&self, request: &PullRequest) -> Result<Image, Error> {
+        let outcome = self.engine.pull(request, Fallback::Fail).await?;
+        Ok(outcome.image().clone())
     }
 
     fn pulling(&self) -> BoxStream<'static, PullProgress> {

@@ -13,8 +13,9 @@ use std::path::{Path, PathBuf};
 use containerd_client::types;
 use nix::errno::Errno;
 use nix::fcntl::{OFlag, OpenHow, ResolveFlag, openat2};
-use nix::mount::{MntFlags, MsFlags, mount, umount2};
+use nix::mount::{MntFlags, umount2};
 
+use super::mount::mount;
 use crate::Error;
 use crate::tree::descriptor_path;
 use crate::user::Accounts;
@@ -170,15 +171,7 @@ impl Mounted {
             path: path.to_owned(),
         };
         for entry in mounts {
-            let (flags, data) = split_options(&entry.options);
-            mount(
-                Some(entry.source.as_str()),
-                path,
-                Some(entry.r#type.as_str()),
-                flags,
-                Some(data.as_str()),
-            )
-            .map_err(|errno| Error::file("mount image on", path)(errno.into()))?;
+            mount(entry, path).map_err(Error::file("mount image on", path))?;
         }
         Ok(mounted)
     }
@@ -198,22 +191,6 @@ impl Drop for Mounted {
             tracing::warn!(path = %self.path.display(), %error, "cannot remove a mount point");
         }
     }
-}
-
-/// The flags and the data of mount(2). The host runs nothing of an image and uses none of its devices.
-fn split_options(options: &[String]) -> (MsFlags, String) {
-    let mut flags = MsFlags::MS_NOSUID | MsFlags::MS_NODEV | MsFlags::MS_NOEXEC;
-    let mut data = Vec::new();
-    for option in options {
-        match option.as_str() {
-            "ro" => flags |= MsFlags::MS_RDONLY,
-            "bind" => flags |= MsFlags::MS_BIND,
-            "rbind" => flags |= MsFlags::MS_BIND | MsFlags::MS_REC,
-            "rw" => {}
-            other => data.push(other),
-        }
-    }
-    (flags, data.join(","))
 }
 
 #[cfg(test)]

@@ -4,10 +4,7 @@
 use std::collections::BTreeSet;
 
 use containerd_client::services::v1::snapshots::{Kind, ListSnapshotsRequest};
-use containerd_client::services::v1::{DeleteRequest, ListRequest};
 
-use super::client::unless_missing;
-use super::pull::LEASE_LABEL;
 use super::record::Record;
 use super::{Engine, cgroup, shims, tolerate};
 use crate::Error;
@@ -34,7 +31,7 @@ impl Engine {
 
     /// What cannot be removed now stays until the next start.
     pub(crate) async fn sweep(&self) -> Result<(), Error> {
-        tolerate("remove a lease", self.sweep_leases().await)?;
+        tolerate("remove a lease", self.api.sweep_leases().await)?;
         let containers = self.stored_containers().await?;
         let known: BTreeSet<&str> = containers.iter().map(|stored| stored.id.as_str()).collect();
         tolerate("remove a task", self.sweep_tasks(&known).await)?;
@@ -55,29 +52,6 @@ impl Engine {
             }
         }
         tolerate("remove pipes", self.sweep_pipes())
-    }
-
-    async fn sweep_leases(&self) -> Result<(), Error> {
-        let request = ListRequest {
-            filters: vec![format!("labels.\"{LEASE_LABEL}\"==true")],
-        };
-        let leases = self
-            .api
-            .leases()
-            .list(self.api.request(request))
-            .await
-            .map_err(self.api.failed("list leases"))?
-            .into_inner()
-            .leases;
-        for lease in leases {
-            let delete = DeleteRequest {
-                id: lease.id,
-                sync: false,
-            };
-            unless_missing(self.api.leases().delete(self.api.request(delete)).await)
-                .map_err(self.api.failed("delete lease"))?;
-        }
-        Ok(())
     }
 
     async fn sweep_tasks(&self, known: &BTreeSet<&str>) -> Result<(), Error> {

@@ -7,12 +7,12 @@ use containerd_client::services::v1::ApplyRequest;
 use containerd_client::services::v1::snapshots::{
     CommitSnapshotRequest, PrepareSnapshotRequest, RemoveSnapshotRequest, StatSnapshotRequest,
 };
-use containerd_client::types::{Descriptor, Mount};
-use oci_client::manifest::OciDescriptor;
+use containerd_client::types::{self, Mount};
 use tonic::Code;
 
 use super::client::unless_missing;
 use super::{Engine, joined};
+use crate::registry::Descriptor;
 use crate::sync::sync_tree;
 use crate::{Error, ImageReference, PullStep};
 
@@ -21,7 +21,7 @@ pub(crate) const EXTRACT_PREFIX: &str = "extract-";
 impl Engine {
     pub(crate) async fn unpack(
         &self,
-        layers: &[OciDescriptor],
+        layers: &[Descriptor],
         diff_ids: &[String],
         chain: &[String],
         lease: &str,
@@ -56,7 +56,7 @@ impl Engine {
 
     async fn unpack_layer(
         &self,
-        layer: &OciDescriptor,
+        layer: &Descriptor,
         diff_id: &str,
         parent: &str,
         name: &str,
@@ -76,7 +76,7 @@ impl Engine {
 
     async fn apply(
         &self,
-        layer: &OciDescriptor,
+        layer: &Descriptor,
         diff_id: &str,
         parent: &str,
         key: &str,
@@ -84,11 +84,11 @@ impl Engine {
     ) -> Result<(), Error> {
         let mounts = self.prepare(parent, key, lease).await?;
         let directory = writable_directory(&mounts);
-        let descriptor = Descriptor {
+        let descriptor = types::Descriptor {
             media_type: layer.media_type.clone(),
             digest: layer.digest.clone(),
-            size: layer.size,
-            ..Descriptor::default()
+            size: i64::try_from(layer.size).unwrap_or(i64::MAX),
+            ..types::Descriptor::default()
         };
         let apply = ApplyRequest {
             diff: Some(descriptor),

@@ -6,11 +6,12 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use rustls::pki_types::pem::PemObject as _;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
+use rustls::pki_types::{PrivateKeyDer, ServerName};
 use rustls::{ClientConfig, ClientConnection, RootCertStore};
 use swarm_core::logs::SyslogTls;
 
 use super::connection::PATIENCE;
+use crate::pem::{certificates, unusable};
 
 /// Reads the files that the options name. The error says which one cannot be used.
 pub(super) fn config(files: &SyslogTls) -> io::Result<Arc<ClientConfig>> {
@@ -30,19 +31,6 @@ pub(super) fn config(files: &SyslogTls) -> io::Result<Arc<ClientConfig>> {
     let secret = PrivateKeyDer::from_pem_file(key).map_err(|error| unusable(key, &error))?;
     let config = config.with_client_auth_cert(certificates(cert)?, secret);
     Ok(Arc::new(config.map_err(|error| unusable(key, &error))?))
-}
-
-fn certificates(path: &str) -> io::Result<Vec<CertificateDer<'static>>> {
-    let all = CertificateDer::pem_file_iter(path).and_then(Iterator::collect::<Result<Vec<_>, _>>);
-    match all {
-        Ok(all) if all.is_empty() => Err(unusable(path, &"it contains no certificate")),
-        Ok(all) => Ok(all),
-        Err(error) => Err(unusable(path, &error)),
-    }
-}
-
-fn unusable(path: &str, why: &dyn std::fmt::Display) -> io::Error {
-    io::Error::other(format!("{path} cannot be used for TLS: {why}"))
 }
 
 /// A socket that waits until a certain moment at most. A limit for each call would let a server that sends single bytes hold the

@@ -1,72 +1,66 @@
 //! Registries that give their images only to those who log in.
 
+use std::collections::BTreeSet;
+
 use super::*;
 
 /// `user:secret`.
 const PASSWORD: &str = "Basic dXNlcjpzZWNyZXQ=";
-const ACCESS_TOKEN: &str = "Bearer granted";
+const GRANT: &str = "grant_type=refresh_token&refresh_token=se%2Bcret&service=guard&";
 
-/// Stands before a registry and lets requests with this `Authorization` pass. Grants an access token for the identity token `se+cret`.
-async fn guard(registry: &str, wanted: &'static str) -> String {
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let address = listener.local_addr().unwrap().to_string();
-    let registry = registry.to_owned();
-    tokio::spawn(async move {
-        while let Ok((client, _)) = listener.accept().await {
-            tokio::spawn(answer(client, registry.clone(), wanted));
-        }
-    });
-    address
+fn password(password: &str) -> RegistryCredentials {
+    RegistryCredentials::of_user("user".into(), password.into())
 }
 
-async fn answer(mut client: TcpStream, registry: String, wanted: &str) -> std::io::Result<()> {
-    let mut head = String::new();
-    while !head.ends_with("\r\n\r\n") {
-        head.push(client.read_u8().await?.into());
-    }
-    if head.contains(wanted) {
-        let mut registry = TcpStream::connect(registry).await?;
-        let head = head.replace("\r\n\r\n", "\r\nConnection: close\r\n\r\n");
-        registry.write_all(head.as_bytes()).await?;
-        return tokio::io::copy(&mut registry, &mut client).await.map(drop);
-    }
-    let length = head
-        .lines()
-        .find_map(|line| line.strip_prefix("content-length: "));
-    let mut form = vec![0; length.map_or(0, |length| length.parse().unwrap())];
-    client.read_exact(&mut form).await?;
-    let known = "grant_type=refresh_token&refresh_token=se%2Bcret&service=guard&scope=repository%3Aapp%3Apull&";
-    let answer = if head.starts_with("POST /token ") && form.starts_with(known.as_bytes()) {
-        "HTTP/1.1 200 OK\r\nConnection: close\r\n\r\n{\"access_token\":\"granted\"}".to_owned()
-    } else {
-        let (scheme, _) = wanted.split_once(' ').unwrap();
-        format!(
-            "HTTP/1.1 401 Unauthorized\r\nConnection: close\r\n\
-             WWW-Authenticate: {scheme} realm=\"http://{}/token\",service=\"guard\"\r\n\r\n",
-            client.local_addr()?
-        )
-    };
-    client.write_all(answer.as_bytes()).await
+/// Demands tokens, and grants them for the password or the identity token `se+cret`. A token has
+/// expired once it was used, but `lasting` never does.
+fn demand_tokens(front: &Front, mut granted: impl FnMut(&Request) -> Action + Send + 'static) {
+    let mut valid = BTreeSet::new();
+    let mut numbers = 0..;
+    front.script(move |request| {
+        let shown = request.header("authorization").unwrap_or_default();
+        if request.has(" /token") {
+            if shown != PASSWORD && !request.body.starts_with(GRANT) {
+                return status(if request.has("POST") { 400 } else { 401 });
+            }
+            let token = numbers.next().unwrap().to_string();
+            valid.insert(format!("Bearer {token}"));
+            return Action::Reply(200, String::new(), json!({ "token": token }).to_string());
+        }
+        if valid.remove(shown) || shown == "Bearer lasting" {
+            return granted(request);
+        }
+        let realm = format!("realm=\"http://{}/token\",service=\"guard\"", request.front);
+        status_with(401, &format!("WWW-Authenticate: Bearer {realm}"))
+    });
+}
+
+fn demand_password(front: &Front) {
+    front.script(|request| match request.header("authorization") {
+        Some(PASSWORD) => Action::Pass,
+        _ => status_with(401, "WWW-Authenticate: Basic realm=\"guard\""),
+    });
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_private_image_is_pulled_with_a_password_or_a_token() {
     let world = World::new().await;
-    let executor = world.connect().await;
-    let password = |password: &str| RegistryCredentials::Password {
-        username: "user".into(),
-        password: password.into(),
-    };
+    let executor = connect(&world, registries()).await;
     let token = |token: &str| RegistryCredentials::IdentityToken(token.into());
     let access = |token: &str| RegistryCredentials::AccessToken(token.into());
-    for (wanted, tag, wrong, right) in [
-        (ACCESS_TOKEN, "server", token("other"), token("se+cret")),
-        (ACCESS_TOKEN, "stubborn", access("other"), access("granted")),
-        (PASSWORD, "exit7", password("other"), password("secret")),
+    for (has_tokens, tag, wrong, right) in [
+        (true, "server", token("other"), token("se+cret")),
+        (true, "broken", password("other"), password("secret")),
+        (true, "stubborn", access("other"), access("lasting")),
+        (false, "exit7", password("other"), password("secret")),
     ] {
-        let image = format!("{}/app:{tag}", guard(&world.registry, wanted).await);
+        let front = Front::start(&world.registry, None).await;
+        demand_password(&front);
+        if has_tokens {
+            demand_tokens(&front, |_| Action::Pass);
+        }
         let pull = async |auth| {
-            let image = image.clone();
+            let image = front.image(&format!("app:{tag}"));
             within(executor.pull(&PullRequest { image, auth })).await
         };
         for auth in [None, Some(wrong)] {
@@ -75,5 +69,78 @@ async fn a_private_image_is_pulled_with_a_password_or_a_token() {
         }
         let outcome = pull(Some(right)).await.unwrap();
         assert!(matches!(outcome, PullOutcome::Pulled(_)), "{outcome:?}");
+        for request in front.seen(" /token") {
+            let query = request.line + &request.body;
+            assert!(query.contains("scope=repository%3Aapp%3Apull"), "{query}");
+        }
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_target_of_a_redirect_gets_no_credentials() {
+    let world = World::new().await;
+    let executor = connect(&world, registries()).await;
+    let front = Front::start(&world.registry, None).await;
+    let storage = Front::start(&world.registry, None).await;
+    let address = storage.address.clone();
+    demand_tokens(&front, move |request| {
+        let location = format!("Location: http://{address}/first{}", request.target());
+        if request.has("/blobs/") {
+            return status_with(307, &location);
+        }
+        Action::Pass
+    });
+    let private = PullRequest {
+        image: front.image("app:exit7"),
+        auth: Some(password("secret")),
+    };
+    // Not even if it demands them.
+    demand_tokens(&storage, |_| Action::Pass);
+    let error = within(executor.pull(&private)).await.unwrap_err();
+    assert!(error.to_string().contains("denied"), "{error}");
+    let asked = storage.seen("/token");
+    assert_eq!(asked.len(), 1);
+    assert_eq!(asked[0].header("authorization"), None);
+    // It may demand a token that anybody gets.
+    storage.script(|request| {
+        if let Some(path) = request.target().strip_prefix("/first") {
+            return status_with(302, &format!("Location: {path}"));
+        }
+        let challenge = format!("Bearer realm=\"http://{}/token\"", request.front);
+        match request.header("authorization") {
+            Some(_) => Action::Pass,
+            None if request.has("/token") => {
+                Action::Reply(200, String::new(), r#"{"access_token":"public"}"#.into())
+            }
+            None => status_with(401, &format!("WWW-Authenticate: {challenge}")),
+        }
+    });
+    within(executor.pull(&private)).await.unwrap();
+    let seen = storage.seen("");
+    let shown = seen.iter().filter_map(|it| it.header("authorization"));
+    assert_eq!(shown.collect::<Vec<_>>(), ["Bearer public"; 3]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_login_asks_for_no_repository_and_tells_a_refusal_from_an_outage() {
+    let (front, registries) = (Front::start("", None).await, registries());
+    let login = async |secret| {
+        let known = within(log_in(&front.address, &password(secret), &registries)).await;
+        known.map_err(|failure| failure.to_string())
+    };
+    demand_tokens(&front, |_| status(200));
+    assert_eq!(login("secret").await, Ok(()));
+    let asked = &front.seen("/token")[0].line;
+    assert_eq!(asked, "GET /token?service=guard&account=user");
+    assert!(login("other").await.unwrap_err().contains("denied"));
+    front.script(|request| {
+        let challenge = format!(
+            "WWW-Authenticate: Bearer realm=\"http://{}/token\"",
+            request.front
+        );
+        status_with(if request.has("/token") { 503 } else { 401 }, &challenge)
+    });
+    assert!(login("secret").await.unwrap_err().contains("503"));
+    front.script(|_| status(404));
+    assert!(login("secret").await.unwrap_err().contains("no registry"));
 }

@@ -1,0 +1,66 @@
+//! Pulls that are under way, and registries that are down. Equal requests share one pull and its
+//! outcome: the tasks of one service often start together.
+
+use std::collections::BTreeMap;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+
+use futures::FutureExt;
+use futures::future::{BoxFuture, Shared, WeakShared};
+
+use super::Fallback;
+use crate::spec::PullRequest;
+use crate::{Error, PullFailure, PullOutcome};
+
+/// How long after its last failure a registry counts as down, unless it responds earlier.
+const OUTAGE: Duration = Duration::from_mins(5);
+
+type Pull = BoxFuture<'static, Result<PullOutcome, Error>>;
+/// Requests differ by their credentials too: a registry may refuse one and accept another.
+type Key = (PullRequest, Fallback);
+
+#[derive(Debug, Default)]
+pub(crate) struct Pulls {
+    running: Mutex<Vec<(Key, WeakShared<Pull>)>>,
+    /// By registry: its last failure, and when that was.
+    outages: Mutex<BTreeMap<String, (Instant, PullFailure)>>,
+}
+
+impl Pulls {
+    /// Notes how a request to a registry has ended. Any proper response ends an outage.
+    pub(super) fn note(&self, registry: &str, failure: Option<&PullFailure>) {
+        match failure {
+            Some(down @ (PullFailure::Unreachable { .. } | PullFailure::Unavailable { .. })) => {
+                let outage = (Instant::now(), down.clone());
+                self.outages().insert(registry.to_owned(), outage)
+            }
+            Some(_) | None => self.outages().remove(registry),
+        };
+    }
+
+    /// The last failure of a registry that is down.
+    pub(super) fn outage(&self, registry: &str) -> Option<PullFailure> {
+        let outages = self.outages();
+        outages.get(registry).map(|(_, failure)| failure.clone())
+    }
+
+    fn outages(&self) -> MutexGuard<'_, BTreeMap<String, (Instant, PullFailure)>> {
+        let mut outages = self.outages.lock().unwrap_or_else(PoisonError::into_inner);
+        outages.retain(|_, (since, _)| since.elapsed() < OUTAGE);
+        outages
+    }
+
+    /// The pull that is under way for an equal request, else a new one. A pull is dropped with the
+    /// last caller that waits for it.
+    pub(super) fn join(&self, key: Key, start: impl FnOnce() -> Pull) -> Shared<Pull> {
+        let mut running = self.running.lock().unwrap_or_else(PoisonError::into_inner);
+        running.retain(|(_, pull)| pull.upgrade().is_some());
+        let same = running.iter().find(|(other, _)| *other == key);
+        if let Some(pull) = same.and_then(|(_, pull)| pull.upgrade()) {
+            return pull;
+        }
+        let pull = start().shared();
+        running.extend(pull.downgrade().map(|pull| (key, pull)));
+        pull
+    }
+}

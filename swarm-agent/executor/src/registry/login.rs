@@ -1,0 +1,17 @@
+//! Asks a registry whether it knows a user, as `docker login` does before it stores the credentials.
+
+use super::repository::Repository;
+use super::settings::{Endpoint, Registries};
+use crate::PullFailure;
+use crate::spec::RegistryCredentials;
+
+/// Fails with [`PullFailure::Unauthorized`] if the registry `HOST[:PORT]` refuses the user.
+pub async fn log_in(
+    registry: &str,
+    credentials: &RegistryCredentials,
+    registries: &Registries,
+) -> Result<(), PullFailure> {
+    let endpoints = vec![Endpoint::registry(registry)?];
+    let server = Repository::on(registries, endpoints, Some(credentials));
+    server.log_in().await
+}

@@ -1,0 +1,34 @@
+//! The client of registries (OCI distribution specification, "Pull"). It knows nothing of
+//! containerd.
+//!
+//! | file | what |
+//! |---|---|
+//! | `settings`, `proxy`, `tls` | which servers are asked, through which proxy, and who is trusted |
+//! | `transport` | one HTTP exchange: redirects, timeouts, the kinds of failure |
+//! | `session`, `auth` | one server: its scheme, its tokens, its manifests and blobs |
+//! | `repository`, `retry` | mirrors, then the registry; repetition after transient failures |
+//! | `manifest`, `platform` | the documents, and this machine's entry of an index |
+//! | `resolve`, `login` | the Engine API's queries that store nothing |
+
+mod auth;
+mod login;
+mod manifest;
+mod platform;
+mod proxy;
+mod repository;
+mod resolve;
+mod retry;
+mod session;
+mod settings;
+mod tls;
+mod transport;
+
+pub use self::login::log_in;
+pub(crate) use self::manifest::{Content, Descriptor, ImageManifest, MAX_BYTES, Manifest, version};
+pub(crate) use self::platform::Search;
+pub use self::proxy::Proxies;
+pub(crate) use self::repository::Repository;
+pub use self::resolve::{ResolvedImage, resolve_image};
+pub(crate) use self::retry::{Fault, Retry};
+pub(crate) use self::session::Session;
+pub use self::settings::{InsecureRegistry, InvalidRegistry, Mirror, Registries, RegistryTimeouts};
