@@ -10,7 +10,7 @@ use std::{
 use clap::{Args, Parser, Subcommand, value_parser};
 use sha2::{Digest as _, Sha256};
 use swarm_agent_datapath::IngressHook;
-use swarm_agent_executor::{Registries, Server};
+use swarm_agent_executor::{InsecureRegistry, Mirror, Proxies, Registries};
 use swarm_common::verdict::Program;
 use swarm_core::{model::Subnet, traffic};
 use swarm_proto::{client::LocalClient, tls};
@@ -227,15 +227,15 @@ pub(crate) struct Options {
     /// Group that may use the API socket, by name or number; its members are as good as root [default: swarm, if it exists]
     #[arg(long, global = true, env = "SWARM_API_GROUP", value_name = "GROUP")]
     pub(crate) api_group: Option<String>,
-    /// Registry that is spoken to without TLS (repeatable, or separated by commas)
+    /// Registry, or subnet of registries, that may have an unverified certificate or no TLS (repeatable, or separated by commas)
     #[arg(
         long = "insecure-registry",
         global = true,
         env = "SWARM_INSECURE_REGISTRIES",
         value_delimiter = ',',
-        value_name = "HOST[:PORT]"
+        value_name = "HOST[:PORT]|CIDR"
     )]
-    pub(crate) insecure_registries: Vec<String>,
+    pub(crate) insecure_registries: Vec<InsecureRegistry>,
     /// Mirror of docker.io, which is asked first (repeatable, or separated by commas)
     #[arg(
         long = "registry-mirror",
@@ -244,7 +244,17 @@ pub(crate) struct Options {
         value_delimiter = ',',
         value_name = "URL"
     )]
-    pub(crate) registry_mirrors: Vec<Server>,
+    pub(crate) registry_mirrors: Vec<Mirror>,
+    /// Directory with CAs and client certificates of registries, each in a subdirectory HOST:PORT (repeatable, or separated by commas)
+    #[arg(
+        long = "registry-certs-dir",
+        global = true,
+        env = "SWARM_REGISTRY_CERTS_DIRS",
+        value_delimiter = ',',
+        value_name = "DIR",
+        default_value = "/etc/swarm/certs.d,/etc/docker/certs.d"
+    )]
+    pub(crate) registry_certs_dirs: Vec<PathBuf>,
     /// Size at which a container's log file is rotated; 0 lets it grow without bound
     #[arg(long, global = true, env = "SWARM_LOG_MAX_SIZE", value_name = "SIZE", default_value = "10m", value_parser = size)]
     pub(crate) log_max_size: u64,
@@ -389,9 +399,13 @@ impl Options {
 
     /// How registries are spoken to.
     pub(crate) fn registries(&self) -> Registries {
+        let usual = Registries::default();
         Registries {
-            insecure: self.insecure_registries.clone(),
+            insecure: [self.insecure_registries.clone(), usual.insecure].concat(),
             mirrors: self.registry_mirrors.clone(),
+            certs_dirs: self.registry_certs_dirs.clone(),
+            proxies: Proxies::from_variables(|name| std::env::var(name).ok()),
+            ..usual
         }
     }
 

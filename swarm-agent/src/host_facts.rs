@@ -56,7 +56,12 @@ impl HostFacts {
             containerd_address: options.containerd.display().to_string(),
             containerd_namespace: options.containerd_namespace.clone(),
             cgroup_version: cgroup_version(),
-            insecure_registries: options.insecure_registries.clone(),
+            insecure_registries: options
+                .registries()
+                .insecure
+                .iter()
+                .map(ToString::to_string)
+                .collect(),
             registry_mirrors: options
                 .registry_mirrors
                 .iter()

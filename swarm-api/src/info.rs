@@ -49,7 +49,7 @@ pub struct HostFacts {
     pub init_binary: String,
     /// Version of the cgroup hierarchy: `1` or `2`.
     pub cgroup_version: String,
-    /// Registries that are used without TLS.
+    /// Registries that are used without verified TLS, by name or by subnet.
     pub insecure_registries: Vec<String>,
     /// Mirrors of Docker's own registry.
     pub registry_mirrors: Vec<String>,

@@ -39,14 +39,17 @@ impl LoggedIn {
 impl Login {
     /// `HOST[:PORT]` of the registry.
     pub fn registry(&self) -> &str {
-        let address = self.server_address.as_str();
-        let address = address
-            .split_once("://")
-            .map_or(address, |(_, address)| address);
-        match address.split('/').next().unwrap_or_default() {
-            "" | "index.docker.io" => "docker.io",
-            host => host,
-        }
+        registry_of(&self.server_address)
+    }
+}
+
+/// `HOST[:PORT]` of a registry that is named by that or by a URL; `docker.io` for Docker Hub.
+pub fn registry_of(server: &str) -> &str {
+    let address = server.split_once("://").map_or(server, |(_, rest)| rest);
+    match address.split('/').next().unwrap_or_default() {
+        _ if server.is_empty() => "docker.io",
+        "index.docker.io" | "registry-1.docker.io" => "docker.io",
+        host => host,
     }
 }
 
@@ -60,6 +63,7 @@ mod tests {
             ("", "docker.io"),
             ("https://index.docker.io/v1/", "docker.io"),
             ("quay.io", "quay.io"),
+            ("https:///path", ""),
             ("http://10.0.0.1:5000/v2/", "10.0.0.1:5000"),
         ] {
             let login = Login {

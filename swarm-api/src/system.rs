@@ -161,7 +161,7 @@ pub struct Plugins {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
 pub struct RegistryConfig {
-    /// Addresses of registries that are used without TLS.
+    /// Subnets of registries that are used without verified TLS.
     #[serde(rename = "InsecureRegistryCIDRs")]
     pub insecure_registry_cidrs: Vec<String>,
     /// Registries by name.
@@ -287,10 +287,11 @@ impl RegistryConfig {
             (name.clone(), config)
         };
         let mirrors = &facts.registry_mirrors;
+        let insecure = facts.insecure_registries.iter().cloned();
+        let (subnets, names): (Vec<_>, Vec<_>) = insecure.partition(|entry| entry.contains('/'));
         Self {
-            // The agent uses no TLS for registries on the host itself.
-            insecure_registry_cidrs: vec![String::from("127.0.0.0/8")],
-            index_configs: facts.insecure_registries.iter().map(index).collect(),
+            insecure_registry_cidrs: subnets,
+            index_configs: names.iter().map(index).collect(),
             mirrors: (!mirrors.is_empty()).then(|| mirrors.clone()),
         }
     }

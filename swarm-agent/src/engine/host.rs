@@ -426,13 +426,14 @@ impl Host for LocalHost {
         let registry = login.registry();
         let registries = self.member.parts().options.registries();
         let known = executor::log_in(registry, &credentials, &registries).await;
-        known.map_err(|error| {
-            let error = registry_error(registry, &error);
-            if matches!(&error, HostError::Refused(refusal) if refusal.status() == 401) {
+        known.map_err(|failure| {
+            let refusal = if matches!(failure, PullFailure::Unauthorized { .. }) {
                 let text = format!("{registry}: unauthorized: incorrect username or password");
-                return Refusal::new(401, text).into();
-            }
-            error
+                Refusal::new(401, text)
+            } else {
+                Refusal::new(500, format!("login failed: {failure}"))
+            };
+            refusal.into()
         })
     }
 

@@ -9,7 +9,7 @@ use futures::{
 };
 use swarm_agent_engine_api::{HostError, PullEvent};
 use swarm_agent_executor::{
-    self as executor, Executor, ImageReference, PullOutcome, PullProgress, PullRequest, PullStep,
+    self as executor, Executor, ImageReference, PullProgress, PullRequest, PullStep,
 };
 use swarm_api::{
     Refusal,
@@ -56,7 +56,7 @@ async fn report(executor: &dyn Executor, request: &PullRequest, client: &mpsc::S
     let mut steps = executor
         .pulling()
         .filter(|step| std::future::ready(step.image == name));
-    let mut pulling = executor.pull(request);
+    let mut pulling = executor.pull_or_fail(request);
     let outcome = loop {
         match select(pulling, steps.next()).await {
             Either::Left((outcome, _)) => break outcome,
@@ -71,18 +71,10 @@ async fn report(executor: &dyn Executor, request: &PullRequest, client: &mpsc::S
         tell(client, layer(step)).await;
     }
     let end = match outcome {
-        Ok(PullOutcome::Pulled(image) | PullOutcome::Present(image)) => PullEvent::Done {
+        Ok(image) => PullEvent::Done {
             is_new: before.as_ref() != Some(&image.manifest_digest),
             digest: image.manifest_digest,
         },
-        // An explicit pull fails if the registry did not answer, although the image is present.
-        Ok(PullOutcome::Kept { failure, .. }) => {
-            let error = executor::Error::NoSuchImage {
-                image: request.image.clone(),
-                failure: Some(failure),
-            };
-            PullEvent::Failed(registry_error(&request.image, &error))
-        }
         Err(error) => PullEvent::Failed(registry_error(&request.image, &error)),
     };
     tell(client, end).await;

@@ -9,7 +9,7 @@ use std::{
     sync::Arc,
 };
 
-use swarm_agent_executor::{ContainerFile, ContainerId, Error as ExecutorError};
+use swarm_agent_executor::{ContainerFile, ContainerId, Error as ExecutorError, PullOutcome};
 use swarm_agent_net::{
     AppliedSandbox, NetError,
     dns::{self, Resolver, SharedNames},
@@ -37,6 +37,9 @@ use super::{
     },
 };
 use crate::data_plane::DataPlaneError;
+
+/// How the error of a task begins whose image may be outdated. It stays while the task runs.
+const LOCAL_IMAGE: &str = "pull failed, using the node's local image";
 
 /// Why a step failed. The text is shown by `service ps`.
 #[derive(Debug, thiserror::Error)]
@@ -179,7 +182,10 @@ impl Runner {
     }
 
     async fn try_to_prepare(&mut self) -> Result<(), StepError> {
-        self.host.executor.pull(&pull_request(&self.task)).await?;
+        let pulled = self.host.executor.pull(&pull_request(&self.task)).await?;
+        if let PullOutcome::Kept { failure, .. } = pulled {
+            self.local.status.err = format!("{LOCAL_IMAGE}: {failure}");
+        }
         let netns = self.connect().await?;
         let id = self.container_id()?;
         let addresses: Vec<IpAddr> = self.addresses().map(IpAddr::V4).collect();
@@ -312,7 +318,9 @@ impl Runner {
         status.state = state;
         status.timestamp = now();
         message.clone_into(&mut status.message);
-        status.err = err;
+        if state.is_terminal() || !err.is_empty() || !status.err.starts_with(LOCAL_IMAGE) {
+            status.err = err;
+        }
         debug!(task = %self.task.id, name = self.task.name(), ?state, err = status.err, "task");
         self.send(Report::Status(self.task.clone(), self.local.clone()));
     }

@@ -195,6 +195,21 @@ async fn a_task_that_is_to_stop_while_its_image_is_pulled_ends_at_once() {
 }
 
 #[tokio::test]
+async fn a_task_that_runs_from_the_local_image_says_why() {
+    let bench = Bench::new();
+    let task = task(TASK, TaskState::Running);
+    let request = spec::pull_request(&task);
+    bench.containers.pull(&request).await.unwrap();
+    let gone = swarm_agent_executor::PullFailure::NotFound;
+    bench.containers.fail_pull(IMAGE, gone).unwrap();
+    let mut session = bench.start().await;
+    session.assign(1, &[task]);
+    let status = session.status(|it| it.state >= TaskState::Running).await;
+    let said = "pull failed, using the node's local image: manifest unknown";
+    assert_eq!((status.state, &*status.err), (TaskState::Running, said));
+}
+
+#[tokio::test]
 async fn a_task_waits_for_containerd_before_it_is_rejected() {
     let bench = Bench::new();
     let mut session = bench.start().await;
