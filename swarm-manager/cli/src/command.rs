@@ -248,12 +248,13 @@ fn leaf_help(command: &Command, leaf: &Leaf, path: &str, width: usize) -> String
 fn rows<'a>(commands: impl Iterator<Item = &'a Command>) -> String {
     let mut text = String::new();
     for command in commands {
+        let (summary, _) = (command.about.split_once(".\n")).unwrap_or((command.about, ""));
         append(
             &mut text,
             format_args!(
                 "  {:<11} {}
 ",
-                command.name, command.about
+                command.name, summary
             ),
         );
     }

@@ -11,6 +11,7 @@ mod command;
 mod commands;
 mod complete;
 mod compose;
+mod credentials;
 mod error;
 mod flags;
 mod format;

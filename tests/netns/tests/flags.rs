@@ -205,6 +205,40 @@ fn private_images_need_credentials_and_a_node_shows_and_removes_what_it_stores()
     let listed = ours(host, "image ls --format={{.Repository}}:{{.Tag}}");
     assert!(listed.lines().any(|line| line == image), "{listed}");
     events_are_told(&swarm);
+    a_login_lasts_until_the_logout(&swarm, &image);
+}
+
+fn a_login_lasts_until_the_logout(swarm: &Swarm, image: &str) {
+    let directory = swarm.lab.folder().join("new-user");
+    let client = |line: &str, input: &str| {
+        let typed = swarm.lab.folder().join("typed");
+        fs::write(&typed, input).unwrap();
+        let mut client = swarm.manager().swarm_command();
+        client
+            .env("DOCKER_CONFIG", &directory)
+            .args(line.split(' '));
+        let output = client.stdin(fs::File::open(typed).unwrap()).output();
+        let output = output.unwrap();
+        let said = String::from_utf8([output.stderr, output.stdout].concat());
+        (output.status.success(), said.unwrap())
+    };
+    let login = format!("login --username=user --password-stdin {PRIVATE}");
+    let pull = format!("pull {image}");
+    for (line, input, succeeds, text) in [
+        (&login, "wrong\n", false, "incorrect username or password"),
+        (&pull, "", false, "pull access denied"),
+        (&login, "sesame\n", true, "stored unencrypted"),
+        (&format!("login {PRIVATE}"), "", true, "Login Succeeded"),
+        (&pull, "", true, "up to date"),
+        (&format!("logout {PRIVATE}"), "", true, "Removing login"),
+        (&pull, "", false, "pull access denied"),
+    ] {
+        let (succeeded, said) = client(line, input);
+        assert!(
+            succeeded == succeeds && said.contains(text),
+            "{line}: {said}"
+        );
+    }
 }
 
 fn events_are_told(swarm: &Swarm) {

@@ -8,9 +8,11 @@ mod flags_test;
 mod image;
 mod info;
 mod inspect;
+mod login;
 mod logs;
 mod network;
 mod node;
+mod prompt;
 mod prune;
 mod resolve;
 mod service;
@@ -128,6 +130,8 @@ pub(crate) const COMMANDS: &[Command] = &[
     container::PS.section(Section::Common),
     image::PULL.section(Section::Common),
     image::IMAGES.section(Section::Common),
+    login::LOGIN.section(Section::Common),
+    login::LOGOUT.section(Section::Common),
     version::VERSION.section(Section::Common),
     info::INFO.section(Section::Common),
     group(

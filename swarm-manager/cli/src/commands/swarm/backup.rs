@@ -12,9 +12,10 @@ use swarm_api::swarm::Swarm;
 use swarm_core::control::REJOIN_GRACE;
 use swarm_core::lock::SecretKey;
 
-use super::{address_flags, availability, init::with_hint, unlock::read_key};
+use super::{address_flags, availability, init::with_hint};
 use crate::app::App;
 use crate::command::PROGRAM;
+use crate::commands::prompt::read_key;
 use crate::error::{CliError, Outcome};
 use crate::flags::{Flag, Kind, Matches, flag};
 

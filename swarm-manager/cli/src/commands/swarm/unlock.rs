@@ -1,12 +1,11 @@
 //! `swarm unlock` and `swarm unlock-key`.
 
-use std::io::BufRead;
-
 use swarm_api::{swarm::UnlockKey, system::Info};
 
 use super::{fetch, token};
 use crate::app::App;
 use crate::command::PROGRAM;
+use crate::commands::prompt::read_key;
 use crate::error::{CliError, Outcome};
 use crate::flags::{Flag, Kind, Matches, flag};
 
@@ -20,51 +19,6 @@ pub(super) async fn run(app: &mut App, _: &Matches) -> Outcome {
     let unlock_key = read_key(app, "Enter unlock key: ")?;
     let request = UnlockKey { unlock_key };
     app.client.send("/swarm/unlock", &[], &request).await
-}
-
-pub(super) fn read_key(app: &mut App, prompt: &str) -> Result<String, CliError> {
-    if app.terminal.interactive {
-        app.put(prompt)?;
-    }
-    let hidden = app.terminal.interactive.then(HiddenInput::begin);
-    let mut line = String::new();
-    let read = app.terminal.input.read_line(&mut line);
-    if hidden.is_some() {
-        drop(hidden);
-        app.say("")?;
-    }
-    read.map_err(|source| CliError::Input {
-        path: "stdin".to_owned(),
-        source,
-    })?;
-    Ok(line.trim().to_owned())
-}
-
-/// Switches the terminal's echo off until dropped.
-struct HiddenInput(Option<nix::sys::termios::Termios>);
-
-impl HiddenInput {
-    fn begin() -> Self {
-        use nix::sys::termios::{LocalFlags, SetArg, tcgetattr, tcsetattr};
-        let stdin = std::io::stdin();
-        let Ok(before) = tcgetattr(&stdin) else {
-            return Self(None);
-        };
-        let mut silent = before.clone();
-        silent.local_flags.remove(LocalFlags::ECHO);
-        let changed = tcsetattr(&stdin, SetArg::TCSANOW, &silent).is_ok();
-        Self(changed.then_some(before))
-    }
-}
-
-impl Drop for HiddenInput {
-    fn drop(&mut self) {
-        use nix::sys::termios::{SetArg, tcsetattr};
-        if let Some(before) = &self.0 {
-            // This fails only when the terminal is closed.
-            tcsetattr(std::io::stdin(), SetArg::TCSANOW, before).unwrap_or_default();
-        }
-    }
 }
 
 pub(super) fn key_flags() -> Vec<Flag> {
