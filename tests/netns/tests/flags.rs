@@ -217,13 +217,14 @@ fn a_login_lasts_until_the_logout(swarm: &Swarm, image: &str) {
         client
             .env("DOCKER_CONFIG", &directory)
             .args(line.split(' '));
-        let output = client.stdin(fs::File::open(typed).unwrap()).output();
+        let output = client.stdin(File::open(typed).unwrap()).output();
         let output = output.unwrap();
         let said = String::from_utf8([output.stderr, output.stdout].concat());
         (output.status.success(), said.unwrap())
     };
     let login = format!("login --username=user --password-stdin {PRIVATE}");
     let pull = format!("pull {image}");
+    let with_flag = format!("login --username=user --password=sesame {PRIVATE}");
     for (line, input, succeeds, text) in [
         (&login, "wrong\n", false, "incorrect username or password"),
         (&pull, "", false, "pull access denied"),
@@ -232,6 +233,7 @@ fn a_login_lasts_until_the_logout(swarm: &Swarm, image: &str) {
         (&pull, "", true, "up to date"),
         (&format!("logout {PRIVATE}"), "", true, "Removing login"),
         (&pull, "", false, "pull access denied"),
+        (&with_flag, "", true, "Login Succeeded"),
     ] {
         let (succeeded, said) = client(line, input);
         assert!(
