@@ -38,8 +38,9 @@ pub const MAX_TEMPLATE_BYTES: usize = 16 * MIB;
 
 /// Bytes of the JSON body of a request.
 pub const MAX_BODY_BYTES: usize = 8 * MIB;
-/// Values in it. Each takes up to some hundred bytes once it is parsed.
-pub const MAX_JSON_VALUES: usize = 250_000;
+/// Values in it. Each takes up to some hundred bytes once it is parsed, and a published port
+/// has six.
+pub const MAX_JSON_VALUES: usize = 400_000;
 /// Nesting of its arrays and objects.
 pub const MAX_JSON_DEPTH: usize = 100;
 

@@ -18,20 +18,19 @@ mod keyed_lock;
 pub mod logs;
 mod memory;
 mod oci;
+mod registry;
 mod signal;
 mod spec;
 mod state;
 mod sync;
 mod time;
+mod tls;
 mod transfer;
 mod tree;
 mod user;
 mod volumes;
 
-pub use containerd::{
-    ContainerdConfig, ContainerdExecutor, InvalidMirror, Registries, ResolvedImage, Server, log_in,
-    resolve_image,
-};
+pub use containerd::{ContainerdConfig, ContainerdExecutor};
 pub use error::{Error, PullFailure, UserError};
 pub use executor::{
     Change, ChangeKind, Container, DiskUsage, EffectiveConfig, Event, EventStream, ExecOutput,
@@ -45,6 +44,10 @@ pub use images::ImageRetention;
 pub use logs::shim::{LOG_SHIM_COMMAND, log_shim_main};
 pub use logs::{LogLine, LogQuery, LogSource, LogStream};
 pub use oci::linux::{MASKED_PATHS, READONLY_PATHS};
+pub use registry::{
+    InsecureRegistry, InvalidRegistry, Mirror, Proxies, Registries, RegistryTimeouts,
+    ResolvedImage, log_in, resolve_image,
+};
 pub use signal::{SIGKILL, SIGTERM, parse_signal};
 pub use spec::{
     ContainerFile, ContainerId, ContainerSetup, ExecSpec, LogRotation, PullRequest,

@@ -65,6 +65,7 @@ impl Runner {
             }
             self.container_status().listens = true;
             self.local.status.err.clear();
+            self.add_warnings();
             self.send(Report::Status(self.task.clone(), self.local.clone()));
         }
         self.end().await

@@ -473,6 +473,7 @@ impl Worker {
             orders: inbox,
             reports: self.reports.clone(),
             host: Arc::clone(&self.host),
+            pull_warning: None,
             resolver: None,
         })
     }

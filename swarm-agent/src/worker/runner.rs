@@ -3,7 +3,7 @@
 
 use std::{collections::BTreeMap, net::Ipv4Addr, path::PathBuf, sync::Arc};
 
-use swarm_agent_executor::{ContainerFile, ContainerId, Error as ExecutorError};
+use swarm_agent_executor::{ContainerFile, ContainerId, Error as ExecutorError, PullOutcome};
 use swarm_agent_net::{
     AppliedSandbox, NetError,
     dns::{Resolver, SharedNames},
@@ -56,6 +56,8 @@ pub(super) struct Runner {
     pub(super) networks: BTreeMap<NetworkId, Network>,
     /// Its secrets and configs, until the container has them.
     pub(super) files: Vec<ContainerFile>,
+    /// Why its container was made from an image that may be outdated.
+    pub(super) pull_warning: Option<String>,
     /// The names that its resolver answers.
     pub(super) names: Arc<SharedNames>,
     /// The state that the managers want the task to reach.
@@ -174,7 +176,12 @@ impl Runner {
     }
 
     async fn try_to_prepare(&mut self) -> Result<(), StepError> {
-        self.host.executor.pull(&pull_request(&self.task)).await?;
+        let pulled = self.host.executor.pull(&pull_request(&self.task)).await?;
+        if let PullOutcome::Kept { failure, .. } = pulled {
+            self.pull_warning = Some(format!(
+                "pull failed, using the node's local image: {failure}"
+            ));
+        }
         let netns = self.connect().await?;
         let id = self.container_id()?;
         let own = names::own_addresses(&self.task, &self.networks, self.local.local_address);
@@ -276,14 +283,22 @@ impl Runner {
         status.timestamp = now();
         message.clone_into(&mut status.message);
         status.err = err;
-        if matches!(state, TaskState::Running | TaskState::Complete)
-            && status.err.is_empty()
-            && let Ok(id) = ContainerId::new(self.local.container_id.clone())
-        {
-            status.err = self.host.executor.warnings(&id).join("; ");
+        if matches!(state, TaskState::Running | TaskState::Complete) {
+            self.add_warnings();
         }
-        debug!(task = %self.task.id, name = self.task.name(), ?state, err = status.err, "task");
+        debug!(task = %self.task.id, name = self.task.name(), ?state, err = self.local.status.err, "task");
         self.send(Report::Status(self.task.clone(), self.local.clone()));
+    }
+
+    /// Adds to the status' error what the task runs without.
+    pub(super) fn add_warnings(&mut self) {
+        let of_container = self
+            .container_id()
+            .map(|id| self.host.executor.warnings(&id));
+        let err = Some(self.local.status.err.clone()).filter(|err| !err.is_empty());
+        let all = err.into_iter().chain(self.pull_warning.clone());
+        let all: Vec<String> = all.chain(of_container.unwrap_or_default()).collect();
+        self.local.status.err = all.join("; ");
     }
 
     /// Reports why the task does not get on, without a change of its state.

@@ -45,14 +45,16 @@ impl HeldPorts {
     /// The task with an error if it runs and one of its published ports does not lead to it everywhere.
     pub fn shown_in(&self, store: &Store, mut task: Task) -> Task {
         let runs = task.status.state == TaskState::Running && task.is_wanted();
-        if runs && task.status.err.is_empty() {
+        if runs {
             let ports = task.endpoint.iter().flat_map(|endpoint| &endpoint.ports);
             let here = store.node(&task.node);
             let held_here: BTreeSet<_> = here.into_iter().flat_map(of_node).collect();
             let problems = ports.filter_map(|port| {
                 self.problem(&task, port, here.filter(|_| held_here.contains(&key(port))))
             });
-            task.status.err = listed(problems.collect());
+            let texts = [listed(problems.collect()), task.status.err];
+            let texts: Vec<String> = texts.into_iter().filter(|text| !text.is_empty()).collect();
+            task.status.err = texts.join("; ");
         }
         task
     }

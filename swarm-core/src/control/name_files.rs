@@ -3,10 +3,28 @@
 use alloc::{format, string::String};
 use core::net::IpAddr;
 
-use crate::model::{ContainerSpec, HOST_GATEWAY};
+use super::{Code, ControlError};
+use crate::{
+    expansion,
+    model::{ContainerSpec, HOST_GATEWAY, ServiceSpec},
+};
+
+/// A service that an earlier release has `stored` with the same fault can still be updated.
+pub(super) fn service(
+    spec: &ServiceSpec,
+    stored: Option<&ServiceSpec>,
+) -> Result<(), ControlError> {
+    let fault = |spec| expansion::example(spec).and_then(|it| check(&it)).err();
+    match fault(spec) {
+        Some(text) if stored.and_then(fault).as_ref() != Some(&text) => {
+            Err(ControlError::new(Code::InvalidArgument, text))
+        }
+        Some(_) | None => Ok(()),
+    }
+}
 
 /// Refuses addresses that are none, and text that would begin another line.
-pub(super) fn check(spec: &ContainerSpec) -> Result<(), String> {
+fn check(spec: &ContainerSpec) -> Result<(), String> {
     single_line("hostname", &spec.hostname)?;
     for entry in &spec.hosts {
         host(entry)?;
@@ -55,6 +73,15 @@ fn single_line(what: &str, text: &str) -> Result<(), String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_stored_fault_does_not_block_an_update() {
+        let mut spec = ServiceSpec::replicated("web", "web:1", 1);
+        let sound = spec.clone();
+        spec.task.container.hosts.push("not-an-ip db".into());
+        assert!(service(&spec, Some(&sound)).is_err());
+        assert_eq!(service(&spec, Some(&spec)), Ok(()));
+    }
 
     #[test]
     fn addresses_are_addresses_and_no_text_begins_a_line() {

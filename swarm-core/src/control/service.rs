@@ -4,7 +4,7 @@
 use alloc::{borrow::ToOwned as _, boxed::Box, format, vec::Vec};
 use core::mem::discriminant;
 
-use super::{Code, ControlError, check_version, ports, sizes, validate};
+use super::{Code, ControlError, check_version, name_files, ports, sizes, validate};
 use crate::{
     home,
     id::{Random, ServiceId},
@@ -27,6 +27,7 @@ pub fn create_service(
 ) -> Result<(ServiceId, Transaction), ControlError> {
     sizes::service(&spec, None)?;
     validate::service_spec(&spec)?;
+    name_files::service(&spec, None)?;
     let name = &spec.annotations.name;
     if store.service_by_name(name).is_some() {
         return Err(ControlError::new(
@@ -74,6 +75,7 @@ pub fn update_service(
     sizes::service(&wanted, Some(&service.spec))?;
     if !rollback {
         validate::service_spec(&wanted)?;
+        name_files::service(&wanted, Some(&service.spec))?;
     }
     check_update(&service.spec, &wanted)?;
     check_needs(store, &wanted, Some(id))?;

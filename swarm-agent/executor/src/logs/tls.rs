@@ -5,16 +5,14 @@ use std::net::{Shutdown, TcpStream};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature};
 use rustls::pki_types::pem::PemObject as _;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
-use rustls::{
-    ClientConfig, ClientConnection, DigitallySignedStruct, RootCertStore, SignatureScheme,
-};
+use rustls::pki_types::{PrivateKeyDer, ServerName};
+use rustls::{ClientConfig, ClientConnection, RootCertStore};
 use swarm_core::logs::SyslogTls;
 
 use super::connection::PATIENCE;
+use crate::tls::Verifier;
+use crate::tls::pem::{certificates, unusable};
 
 /// Reads the files that the options name. The error says which one cannot be used.
 pub(super) fn config(files: &SyslogTls) -> io::Result<Arc<ClientConfig>> {
@@ -24,15 +22,12 @@ pub(super) fn config(files: &SyslogTls) -> io::Result<Arc<ClientConfig>> {
         None => rustls_native_certs::load_native_certs().certs,
     });
     let provider = Arc::new(rustls::crypto::ring::default_provider());
-    let algorithms = provider.signature_verification_algorithms;
+    let any = Arc::new(Verifier::accepting_any(&provider));
     let config = ClientConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()
         .map_err(io::Error::other)?;
     let config = if files.skip_verify {
-        let verifier = Arc::new(AnyCertificate(algorithms));
-        config
-            .dangerous()
-            .with_custom_certificate_verifier(verifier)
+        config.dangerous().with_custom_certificate_verifier(any)
     } else {
         config.with_root_certificates(roots)
     };
@@ -42,58 +37,6 @@ pub(super) fn config(files: &SyslogTls) -> io::Result<Arc<ClientConfig>> {
     let secret = PrivateKeyDer::from_pem_file(key).map_err(|error| unusable(key, &error))?;
     let config = config.with_client_auth_cert(certificates(cert)?, secret);
     Ok(Arc::new(config.map_err(|error| unusable(key, &error))?))
-}
-
-/// For `syslog-tls-skip-verify`: the server only has to own the key of its certificate.
-#[derive(Debug)]
-struct AnyCertificate(WebPkiSupportedAlgorithms);
-
-impl ServerCertVerifier for AnyCertificate {
-    fn verify_server_cert(
-        &self,
-        _: &CertificateDer<'_>,
-        _: &[CertificateDer<'_>],
-        _: &ServerName<'_>,
-        _: &[u8],
-        _: UnixTime,
-    ) -> Result<ServerCertVerified, rustls::Error> {
-        Ok(ServerCertVerified::assertion())
-    }
-
-    fn verify_tls12_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signed: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        verify_tls12_signature(message, certificate, signed, &self.0)
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signed: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        verify_tls13_signature(message, certificate, signed, &self.0)
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.0.supported_schemes()
-    }
-}
-
-fn certificates(path: &str) -> io::Result<Vec<CertificateDer<'static>>> {
-    let all = CertificateDer::pem_file_iter(path).and_then(Iterator::collect::<Result<Vec<_>, _>>);
-    match all {
-        Ok(all) if all.is_empty() => Err(unusable(path, &"it contains no certificate")),
-        Ok(all) => Ok(all),
-        Err(error) => Err(unusable(path, &error)),
-    }
-}
-
-fn unusable(path: &str, why: &dyn std::fmt::Display) -> io::Error {
-    io::Error::other(format!("{path} cannot be used for TLS: {why}"))
 }
 
 /// A socket that waits until a certain moment at most. A limit for each call would let a server that sends single bytes hold the
