@@ -8,6 +8,7 @@ use jiff::tz::TimeZone;
 
 use crate::client::Client;
 use crate::error::CliError;
+use crate::format::escape;
 
 /// Where a command reads and writes. Tests put buffers and a stopped clock here.
 #[derive(derive_more::Debug)]
@@ -101,14 +102,14 @@ impl App {
         Ok(())
     }
 
-    /// Prints a line on standard output.
+    /// Prints a line on standard output, with its control characters escaped.
     pub(crate) fn say(&mut self, line: impl Display) -> Result<(), CliError> {
-        self.put(&format!("{line}\n"))
+        self.put(&escape::lines(&format!("{line}\n")))
     }
 
-    /// Prints a line on standard error.
+    /// Prints a line on standard error, with its control characters escaped.
     pub(crate) fn warn(&mut self, line: impl Display) -> Result<(), CliError> {
-        writeln!(self.terminal.err, "{line}")?;
+        writeln!(self.terminal.err, "{}", escape::lines(&line.to_string()))?;
         Ok(())
     }
 

@@ -8,13 +8,27 @@ use crate::command::{Command, Leaf, Node};
 use crate::commands::COMMANDS;
 use crate::error::{CliError, Outcome};
 use crate::flags::Matches;
+use crate::format::escape;
+use crate::values::shell;
 
 /// The hidden command that the scripts call.
 pub(crate) const COMPLETE: &str = "__complete";
 
+/// Bash inserts a word as it is, so the script quotes it, in the way that the user has begun. Zsh and fish quote by themselves.
 const BASH: &str = r#"_swarm_manager() {
-    local IFS=$'\n'
-    COMPREPLY=($(swarm-manager __complete "${COMP_WORDS[@]:1:COMP_CWORD}" 2>/dev/null))
+    local word single="'\\''" mark
+    COMPREPLY=()
+    while IFS= read -r word; do
+        case ${COMP_WORDS[COMP_CWORD]} in
+        \'*) word=${word//\'/"$single"} ;;
+        \"*)
+            for mark in \\ \" \$ \`; do word=${word//"$mark"/\\"$mark"}; done
+            word=${word//!/'"\!"'}
+            ;;
+        *) printf -v word %q "$word" ;;
+        esac
+        COMPREPLY+=("$word")
+    done < <(swarm-manager __complete "${COMP_WORDS[@]:1:COMP_CWORD}" 2>/dev/null)
 }
 complete -o default -F _swarm_manager swarm-manager
 "#;
@@ -87,7 +101,9 @@ pub(crate) async fn print(app: &mut App, words: &[String]) -> Outcome {
         Some(leaf) if last.starts_with('-') => flags(leaf),
         Some(leaf) => names(app, leaf).await,
     };
-    offered.retain(|word| word.starts_with(last.as_str()));
+    // A line break would make two words of a name, and an escape sequence would reach the terminal.
+    let typed = unquoted(last);
+    offered.retain(|word| word.starts_with(&typed) && !word.contains(escape::is_unsafe));
     offered.sort_unstable();
     offered.dedup();
     let mut text = offered.join("\n");
@@ -95,6 +111,13 @@ pub(crate) async fn print(app: &mut App, words: &[String]) -> Outcome {
         text.push('\n');
     }
     app.put(&text)
+}
+
+/// The word under the cursor, which shells pass as it is typed: with its backslashes, and perhaps with an open quote.
+fn unquoted(typed: &str) -> String {
+    let closed = |quote| shell::split(&format!("{typed}{quote}")).ok();
+    let words = ["", "'", "\""].into_iter().find_map(closed);
+    words.map_or_else(|| typed.to_owned(), |words| words.join(" "))
 }
 
 /// The flags that have an effect.
@@ -134,6 +157,28 @@ mod tests {
         assert_eq!(*place, format!("/Spec/Labels/{NAMESPACE}"));
     }
 
+    /// What bash puts on the line is read back as the name, whichever quote the user has opened.
+    #[test]
+    fn bash_quotes_names() {
+        let name = r#"x $(echo hi); `echo ho` * 'a' "b" \ ! & y"#;
+        for quote in ["", "'", "\""] {
+            let test = format!(
+                "swarm-manager() {{ printf '%s\\n' \"$NAME\"; }}\n{BASH}\n\
+                 COMP_WORDS=(swarm-manager \"$QUOTE\"x) COMP_CWORD=1\n_swarm_manager\n\
+                 eval \"printf '<%s>' $QUOTE${{COMPREPLY[*]}}$QUOTE\""
+            );
+            let mut bash = std::process::Command::new("bash");
+            bash.args(["-c", &test])
+                .env("NAME", name)
+                .env("QUOTE", quote);
+            let printed = String::from_utf8(bash.output().unwrap().stdout).unwrap();
+            assert_eq!(printed, format!("<{name}>"), "{quote}");
+        }
+        for typed in [r"x\ \$", "'x $", r#""x \$"#] {
+            assert_eq!(unquoted(typed), "x $");
+        }
+    }
+
     /// The script asks this program, and offers its lines.
     #[test]
     fn bash_offers_what_this_program_prints() {
@@ -148,7 +193,7 @@ mod tests {
             .unwrap();
         assert_eq!(
             String::from_utf8(ran.stdout).unwrap(),
-            "<__complete><service><ps>complete -o default -F _swarm_manager swarm-manager\n"
+            "<__complete><service><ps><''>complete -o default -F _swarm_manager swarm-manager\n"
         );
     }
 }

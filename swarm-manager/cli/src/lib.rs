@@ -85,8 +85,9 @@ pub async fn run_with(args: &[String], host: Option<String>, terminal: Terminal)
 }
 
 fn report(terminal: &mut Terminal, error: &CliError) {
+    let text = format::escape::lines(&error.to_string());
     // When standard error is closed, the exit code is the only report.
-    drop(writeln!(terminal.err, "{error}"));
+    drop(writeln!(terminal.err, "{text}"));
 }
 
 async fn dispatch(app: &mut App, args: &[String], env_host: Option<String>) -> Outcome {

@@ -54,14 +54,14 @@ struct Ran {
     complaints: Vec<String>,
 }
 
-/// Runs a command against the recording `name`.
+/// Runs a command against the recording `name`, or against several that are joined by `+`.
 fn run(name: &str, words: &[&str]) -> Ran {
     run_at(name, words, 0)
 }
 
 /// Runs a command so many milliseconds into the second of the recorded answers.
 fn run_at(name: &str, words: &[&str], millis: i64) -> Ran {
-    let recorded = exchanges(name);
+    let recorded: Vec<_> = name.split('+').flat_map(exchanges).collect();
     let date = recorded
         .iter()
         .filter_map(|e| e.headers.get("date"))
@@ -278,7 +278,11 @@ fn a_stack_is_deployed_with_the_recorded_requests() {
         "hello {{.Node.Hostname}} {{.Service.Name}} {{.Task.Slot}}\n",
     );
     let file = write("stack.yml", STACK);
-    let ran = run("stack_deploy", &["stack", "deploy", "-c", &file, "st"]);
+    // The second recording has the requests by which we check a stack first.
+    let ran = run(
+        "stack_deploy+stack_checks",
+        &["stack", "deploy", "-c", &file, "st"],
+    );
     let (text, code) = golden("stack_deploy");
     assert_eq!(ran.code, code, "{}", ran.err);
     let sorted = |text: &str| {

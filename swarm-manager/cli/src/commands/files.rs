@@ -1,7 +1,5 @@
 //! `secret` and `config`. Both have the same commands for the same kind of object.
 
-use std::io::Read;
-
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::json;
@@ -17,11 +15,13 @@ use crate::app::App;
 use crate::client::{decode, filters};
 use crate::error::{CliError, Outcome, join};
 use crate::flags::{Flag, Kind, Matches, flag};
+use crate::format::escape;
 use crate::format::natural;
 use crate::format::table::{Columns, Row, render};
 use crate::format::time;
 use crate::template::LABELS;
-use crate::values::{check, pairs};
+use crate::values::input::{self, MAX_CONTENT};
+use crate::values::pairs;
 
 /// The commands of a kind, after its `create`. `$word` and `$place` are its name in texts and in usage lines.
 macro_rules! commands {
@@ -134,15 +134,13 @@ async fn create(app: &mut App, matches: &Matches, kind: FileKind) -> Outcome {
 
 /// What a file holds, or standard input for `-`.
 fn content(app: &mut App, source: &str) -> Result<Vec<u8>, String> {
-    let mut data = Vec::new();
     let (name, read) = if source == "-" {
-        let read = app.terminal.input.read_to_end(&mut data);
-        ("STDIN", read.map(drop).map_err(|error| error.to_string()))
+        let read = input::limited("STDIN", &mut app.terminal.input, MAX_CONTENT);
+        ("STDIN", read)
     } else {
-        let read = check::read_bytes(source).map(|bytes| data = bytes);
-        (source, read)
+        (source, input::bytes(source.as_ref(), MAX_CONTENT))
     };
-    read.and_then(|()| match data.len() {
+    read.and_then(|data| match data.len() {
         0 => Err("data is empty".to_owned()),
         _ => Ok(data),
     })
@@ -178,7 +176,7 @@ async fn run_inspect(app: &mut App, matches: &Matches, kind: FileKind) -> Outcom
     }
     for text in found {
         let file: File = decode(path(kind), &text?)?;
-        app.put(&pretty(&file, kind))?;
+        app.put(&escape::lines(&pretty(&escape::fields(file), kind)))?;
     }
     Ok(())
 }

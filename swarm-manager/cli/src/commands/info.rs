@@ -34,7 +34,7 @@ async fn run(app: &mut App, matches: &Matches) -> Outcome {
         let template = Template::parse(format).map_err(CliError::TemplateSyntax)?;
         let mut info: Value = decode("GET /info", &answer?)?;
         info["ClientInfo"] = json!({"Version": version, "Debug": false});
-        return app.say(template.execute(&info, Mode::Rows)?);
+        return app.put(&(template.execute(&info, Mode::Rows)? + "\n"));
     }
     app.put(&format!(
         "Client:\n Version:    {version}\n Debug Mode: false\n\nServer:\n"

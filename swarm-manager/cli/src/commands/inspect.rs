@@ -36,6 +36,6 @@ pub(super) fn print<T: DeserializeOwned>(
         "json" => format!("[{}]", shown.join(",")),
         _ => shown.join("\n"),
     };
-    app.say(text)?;
+    app.put(&(text + "\n"))?;
     join(errors)
 }

@@ -1,6 +1,6 @@
 //! What the commands that remove unused objects have in common: the question before it, and the report after it.
 
-use std::io::BufRead;
+use std::io::{BufRead, Read as _};
 
 use futures_util::future::LocalBoxFuture;
 use serde::de::DeserializeOwned;
@@ -11,6 +11,7 @@ use crate::client::filters;
 use crate::error::{CliError, Outcome};
 use crate::flags::{Flag, Kind, Matches, flag};
 use crate::format::human;
+use crate::values::input::MAX_LINE;
 
 /// The report of a removal, and the bytes that it freed.
 pub(super) type Prune<'a> = LocalBoxFuture<'a, Result<(String, u64), CliError>>;
@@ -75,7 +76,9 @@ pub(super) fn list(kind: &str, lines: &str) -> String {
 pub(super) fn confirm(app: &mut App, question: &str) -> Result<bool, CliError> {
     app.put(question)?;
     let mut answer = String::new();
-    let read = app.terminal.input.read_line(&mut answer);
+    let read = (&mut app.terminal.input)
+        .take(MAX_LINE)
+        .read_line(&mut answer);
     read.map_err(|source| CliError::Input {
         path: "stdin".to_owned(),
         source,

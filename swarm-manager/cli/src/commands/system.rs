@@ -15,6 +15,7 @@ use crate::app::App;
 use crate::client::each_line;
 use crate::error::{CliError, Outcome};
 use crate::flags::{Flag, Kind, Matches, flag};
+use crate::format::escape;
 use crate::format::human;
 use crate::format::table::{Columns, Row, render};
 use crate::template::{Mode, Template};
@@ -215,8 +216,8 @@ async fn events(app: &mut App, matches: &Matches) -> Outcome {
         .collect();
     let answer = app.client.stream("/events", &query).await?;
     each_line(answer, |event: Value| match &template {
-        Some(template) => app.say(template.execute(&event, Mode::Rows)?),
-        None => app.say(describe(&event)),
+        Some(template) => app.put(&(template.execute(&event, Mode::Rows)? + "\n")),
+        None => app.say(escape::line(&describe(&event).to_string())),
     })
     .await
 }

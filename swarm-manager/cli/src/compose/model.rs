@@ -1,11 +1,8 @@
-//! The fields of Compose files that a swarm honours. A file that has others is refused by name, except for those that
-//! `ignored.rs` lists.
+//! The fields of Compose files that a swarm honours. The values have been checked against `schema.rs`.
 
 use std::collections::BTreeMap;
-use std::fmt::Display;
-use std::str::FromStr;
 
-use serde::de::Error as _;
+use serde::de::{Error as _, IgnoredAny};
 use serde::{Deserialize, Deserializer};
 
 use crate::values::{cpus, duration};
@@ -14,9 +11,8 @@ use crate::values::{cpus, duration};
 pub(super) type Texts = BTreeMap<String, Option<String>>;
 
 #[derive(Debug, Default, Deserialize)]
-#[serde(default)]
-pub(crate) struct Project {
-    pub(super) services: BTreeMap<String, Service>,
+#[serde(default, deny_unknown_fields)]
+pub(super) struct Project {
     pub(super) networks: BTreeMap<String, Network>,
     pub(super) volumes: BTreeMap<String, Volume>,
     pub(super) secrets: BTreeMap<String, Stored>,
@@ -24,7 +20,7 @@ pub(crate) struct Project {
 }
 
 #[derive(Debug, Default, Deserialize)]
-#[serde(default)]
+#[serde(default, deny_unknown_fields)]
 pub(super) struct Service {
     pub(super) image: String,
     pub(super) command: Vec<String>,
@@ -35,13 +31,9 @@ pub(super) struct Service {
     pub(super) user: String,
     pub(super) group_add: Vec<String>,
     pub(super) working_dir: String,
-    #[serde(deserialize_with = "parsed")]
     pub(super) stdin_open: Option<bool>,
-    #[serde(deserialize_with = "parsed")]
     pub(super) tty: Option<bool>,
-    #[serde(deserialize_with = "parsed")]
     pub(super) read_only: Option<bool>,
-    #[serde(deserialize_with = "parsed")]
     pub(super) init: Option<bool>,
     pub(super) stop_signal: String,
     #[serde(deserialize_with = "nanoseconds")]
@@ -54,12 +46,12 @@ pub(super) struct Service {
     pub(super) cap_drop: Vec<String>,
     pub(super) sysctls: Texts,
     pub(super) ulimits: BTreeMap<String, Limit>,
-    #[serde(deserialize_with = "parsed")]
     pub(super) oom_score_adj: Option<i64>,
     pub(super) healthcheck: Option<Check>,
     pub(super) logging: Option<Driver>,
     pub(super) networks: BTreeMap<String, Attachment>,
-    pub(super) ports: Vec<Port>,
+    /// `ports.rs` reads them.
+    ports: IgnoredAny,
     pub(super) volumes: Vec<Mount>,
     pub(super) tmpfs: Vec<String>,
     pub(super) secrets: Vec<Reference>,
@@ -69,16 +61,14 @@ pub(super) struct Service {
 }
 
 #[derive(Debug, Default, Deserialize)]
-#[serde(default)]
+#[serde(default, deny_unknown_fields)]
 pub(super) struct Limit {
-    #[serde(deserialize_with = "parsed")]
     pub(super) soft: Option<i64>,
-    #[serde(deserialize_with = "parsed")]
     pub(super) hard: Option<i64>,
 }
 
 #[derive(Debug, Default, Deserialize)]
-#[serde(default)]
+#[serde(default, deny_unknown_fields)]
 pub(super) struct Check {
     pub(super) test: Vec<String>,
     #[serde(deserialize_with = "nanoseconds")]
@@ -89,46 +79,31 @@ pub(super) struct Check {
     pub(super) start_period: Option<i64>,
     #[serde(deserialize_with = "nanoseconds")]
     pub(super) start_interval: Option<i64>,
-    #[serde(deserialize_with = "parsed")]
     pub(super) retries: Option<i64>,
-    #[serde(deserialize_with = "parsed")]
     pub(super) disable: Option<bool>,
 }
 
 #[derive(Debug, Default, Deserialize)]
-#[serde(default)]
+#[serde(default, deny_unknown_fields)]
 pub(super) struct Driver {
     pub(super) driver: String,
     pub(super) options: Texts,
 }
 
 #[derive(Debug, Default, Deserialize)]
-#[serde(default)]
+#[serde(default, deny_unknown_fields)]
 pub(super) struct Attachment {
     pub(super) aliases: Vec<String>,
     pub(super) driver_opts: Texts,
 }
 
 #[derive(Debug, Default, Deserialize)]
-#[serde(default)]
-pub(super) struct Port {
-    pub(super) name: String,
-    #[serde(deserialize_with = "parsed")]
-    pub(super) target: Option<u32>,
-    #[serde(deserialize_with = "parsed")]
-    pub(super) published: Option<u32>,
-    pub(super) protocol: String,
-    pub(super) mode: String,
-}
-
-#[derive(Debug, Default, Deserialize)]
-#[serde(default)]
+#[serde(default, deny_unknown_fields)]
 pub(super) struct Mount {
     #[serde(rename = "type")]
     pub(super) kind: String,
     pub(super) source: String,
     pub(super) target: String,
-    #[serde(deserialize_with = "parsed")]
     pub(super) read_only: Option<bool>,
     pub(super) bind: Option<Bind>,
     pub(super) volume: Option<VolumeMount>,
@@ -136,43 +111,42 @@ pub(super) struct Mount {
 }
 
 #[derive(Debug, Default, Deserialize)]
-#[serde(default)]
+#[serde(default, deny_unknown_fields)]
 pub(super) struct Bind {
     pub(super) propagation: String,
+    pub(super) create_host_path: bool,
+    pub(super) recursive: String,
 }
 
 #[derive(Debug, Default, Deserialize)]
-#[serde(default)]
+#[serde(default, deny_unknown_fields)]
 pub(super) struct VolumeMount {
-    #[serde(deserialize_with = "parsed")]
     pub(super) nocopy: Option<bool>,
     pub(super) subpath: String,
+    pub(super) labels: Texts,
 }
 
 #[derive(Debug, Default, Deserialize)]
-#[serde(default)]
+#[serde(default, deny_unknown_fields)]
 pub(super) struct Tmpfs {
-    #[serde(deserialize_with = "bytes")]
-    pub(super) size: Option<i64>,
-    pub(super) mode: String,
+    pub(super) size: i64,
+    pub(super) mode: u32,
 }
 
 #[derive(Debug, Default, Deserialize)]
-#[serde(default)]
+#[serde(default, deny_unknown_fields)]
 pub(super) struct Reference {
     pub(super) source: String,
     pub(super) target: String,
     pub(super) uid: String,
     pub(super) gid: String,
-    #[serde(deserialize_with = "parsed")]
     pub(super) mode: Option<u32>,
 }
 
 #[derive(Debug, Default, Deserialize)]
-#[serde(default)]
+#[serde(default, deny_unknown_fields)]
 pub(super) struct Deploy {
     pub(super) mode: String,
-    #[serde(deserialize_with = "parsed")]
     pub(super) replicas: Option<u64>,
     pub(super) endpoint_mode: String,
     pub(super) labels: Texts,
@@ -184,118 +158,109 @@ pub(super) struct Deploy {
 }
 
 #[derive(Debug, Default, Deserialize)]
-#[serde(default)]
+#[serde(default, deny_unknown_fields)]
 pub(super) struct Update {
-    #[serde(deserialize_with = "parsed")]
     pub(super) parallelism: Option<u64>,
     #[serde(deserialize_with = "nanoseconds")]
     pub(super) delay: Option<i64>,
     pub(super) failure_action: String,
     #[serde(deserialize_with = "nanoseconds")]
     pub(super) monitor: Option<i64>,
-    #[serde(deserialize_with = "parsed")]
     pub(super) max_failure_ratio: Option<f64>,
     pub(super) order: String,
 }
 
 #[derive(Debug, Default, Deserialize)]
-#[serde(default)]
+#[serde(default, deny_unknown_fields)]
 pub(super) struct Restart {
     pub(super) condition: String,
     #[serde(deserialize_with = "nanoseconds")]
     pub(super) delay: Option<i64>,
-    #[serde(deserialize_with = "parsed")]
     pub(super) max_attempts: Option<u64>,
     #[serde(deserialize_with = "nanoseconds")]
     pub(super) window: Option<i64>,
 }
 
 #[derive(Debug, Default, Deserialize)]
-#[serde(default)]
+#[serde(default, deny_unknown_fields)]
 pub(super) struct Placement {
     pub(super) constraints: Vec<String>,
     pub(super) preferences: Vec<Spread>,
-    #[serde(deserialize_with = "parsed")]
     pub(super) max_replicas_per_node: Option<u64>,
 }
 
 #[derive(Debug, Default, Deserialize)]
-#[serde(default)]
+#[serde(default, deny_unknown_fields)]
 pub(super) struct Spread {
     pub(super) spread: String,
 }
 
 #[derive(Debug, Default, Deserialize)]
-#[serde(default)]
+#[serde(default, deny_unknown_fields)]
 pub(super) struct Resources {
     pub(super) limits: Option<Amounts>,
     pub(super) reservations: Option<Amounts>,
 }
 
 #[derive(Debug, Default, Deserialize)]
-#[serde(default)]
+#[serde(default, deny_unknown_fields)]
 pub(super) struct Amounts {
     #[serde(deserialize_with = "billionths")]
     pub(super) cpus: Option<i64>,
     #[serde(deserialize_with = "bytes")]
     pub(super) memory: Option<i64>,
-    #[serde(deserialize_with = "parsed")]
     pub(super) pids: Option<i64>,
     pub(super) generic_resources: Vec<Generic>,
 }
 
 #[derive(Debug, Default, Deserialize)]
-#[serde(default)]
+#[serde(default, deny_unknown_fields)]
 pub(super) struct Generic {
     pub(super) discrete_resource_spec: Quantity,
 }
 
 #[derive(Debug, Default, Deserialize)]
-#[serde(default)]
+#[serde(default, deny_unknown_fields)]
 pub(super) struct Quantity {
     pub(super) kind: String,
-    #[serde(deserialize_with = "parsed")]
     pub(super) value: Option<i64>,
 }
 
 #[derive(Debug, Default, Deserialize)]
-#[serde(default)]
+#[serde(default, deny_unknown_fields)]
 pub(super) struct Network {
     pub(super) name: String,
-    #[serde(deserialize_with = "parsed")]
     pub(super) external: Option<bool>,
     pub(super) driver: String,
     pub(super) driver_opts: Texts,
     pub(super) labels: Texts,
-    #[serde(deserialize_with = "parsed")]
     pub(super) internal: Option<bool>,
-    #[serde(deserialize_with = "parsed")]
     pub(super) attachable: Option<bool>,
-    #[serde(deserialize_with = "parsed")]
+    pub(super) enable_ipv4: Option<bool>,
     pub(super) enable_ipv6: Option<bool>,
     pub(super) ipam: Ipam,
 }
 
 #[derive(Debug, Default, Deserialize)]
-#[serde(default)]
+#[serde(default, deny_unknown_fields)]
 pub(super) struct Ipam {
     pub(super) driver: String,
     pub(super) config: Vec<Pool>,
 }
 
 #[derive(Debug, Default, Deserialize)]
-#[serde(default)]
+#[serde(default, deny_unknown_fields)]
 pub(super) struct Pool {
     pub(super) subnet: String,
     pub(super) gateway: String,
     pub(super) ip_range: String,
+    pub(super) aux_addresses: Texts,
 }
 
 #[derive(Debug, Default, Deserialize)]
-#[serde(default)]
+#[serde(default, deny_unknown_fields)]
 pub(super) struct Volume {
     pub(super) name: String,
-    #[serde(deserialize_with = "parsed")]
     pub(super) external: Option<bool>,
     pub(super) driver: String,
     pub(super) driver_opts: Texts,
@@ -304,38 +269,25 @@ pub(super) struct Volume {
 
 /// A secret or config.
 #[derive(Debug, Default, Deserialize)]
-#[serde(default)]
+#[serde(default, deny_unknown_fields)]
 pub(super) struct Stored {
     pub(super) name: String,
-    #[serde(deserialize_with = "parsed")]
     pub(super) external: Option<bool>,
-    pub(super) file: String,
-    /// The content itself.
-    pub(super) content: Option<String>,
-    /// The variable that has the content.
-    pub(super) environment: String,
+    /// The sources of the content, which are read where their lines are known.
+    file: IgnoredAny,
+    content: IgnoredAny,
+    environment: IgnoredAny,
     pub(super) labels: Texts,
     pub(super) template_driver: String,
 }
 
-/// Reads a text as something else. The loader has made texts of all scalars, because variables are texts as well.
-fn read<'de, D: Deserializer<'de>, T>(
+/// Reads a string that has a unit.
+fn read<'de, D: Deserializer<'de>>(
     source: D,
-    read: impl Fn(&str) -> Result<T, String>,
-) -> Result<Option<T>, D::Error> {
-    let text = Option::<String>::deserialize(source)?;
-    let text = text.filter(|text| !text.is_empty());
-    text.map(|text| read(&text).map_err(|problem| D::Error::custom(format!("{text:?}: {problem}"))))
-        .transpose()
-}
-
-fn parsed<'de, D: Deserializer<'de>, T: FromStr>(source: D) -> Result<Option<T>, D::Error>
-where
-    T::Err: Display,
-{
-    read(source, |text| {
-        text.parse().map_err(|error: T::Err| error.to_string())
-    })
+    read: fn(&str) -> Result<i64, String>,
+) -> Result<Option<i64>, D::Error> {
+    let text = String::deserialize(source)?;
+    read(&text).map(Some).map_err(D::Error::custom)
 }
 
 fn nanoseconds<'de, D: Deserializer<'de>>(source: D) -> Result<Option<i64>, D::Error> {

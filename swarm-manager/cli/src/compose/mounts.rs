@@ -3,22 +3,72 @@
 use swarm_api::mount::{BindOptions, Mount, TmpfsOptions, VolumeDriver, VolumeOptions};
 
 use super::model::{self, Service};
-use super::stack::Stack;
+use super::stack::{Stack, texts};
 use crate::values::mount;
 
 pub(super) fn of(stack: &Stack, service: &Service) -> Result<Vec<Mount>, String> {
     let volumes = service.volumes.iter().map(|volume| convert(stack, volume));
-    volumes
-        .chain(service.tmpfs.iter().map(|text| tmpfs(text)))
-        .collect()
+    let memory = service.tmpfs.iter().map(|text| Ok(tmpfs(text)?.0));
+    volumes.chain(memory).collect()
 }
 
-/// `TARGET[:size=64m,mode=1777]`.
-fn tmpfs(text: &str) -> Result<Mount, String> {
-    let (target, options) = text.split_once(':').unwrap_or((text, ""));
-    let options = options.split(',').filter(|option| !option.is_empty());
-    let options = options.fold(String::new(), |all, option| all + ",tmpfs-" + option);
-    mount::parse(&format!("type=tmpfs,target={target}{options}"))
+/// The options of a tmpfs in `docker run` that the mounts of a service cannot have.
+const IGNORED: &[&str] = &[
+    "async",
+    "atime",
+    "dev",
+    "diratime",
+    "dirsync",
+    "gid",
+    "huge",
+    "inode32",
+    "inode64",
+    "mand",
+    "mpol",
+    "noatime",
+    "nodiratime",
+    "nomand",
+    "norelatime",
+    "nostrictatime",
+    "noswap",
+    "nr_blocks",
+    "nr_inodes",
+    "relatime",
+    "strictatime",
+    "suid",
+    "sync",
+    "uid",
+];
+
+/// `TARGET[:rw,exec,size=64m,mode=1777]`. Also returns the options that are ignored.
+pub(super) fn tmpfs(text: &str) -> Result<(Mount, Vec<&str>), String> {
+    let (target, given) = text.split_once(':').unwrap_or((text, ""));
+    let (mut options, mut read_only, mut ignored) = (TmpfsOptions::default(), false, Vec::new());
+    for option in given.split(',').map(str::trim) {
+        let invalid = || format!("invalid tmpfs option {option:?}");
+        match option.split_once('=').unwrap_or((option, "")) {
+            // Every tmpfs has these.
+            ("" | "defaults" | "nosuid" | "nodev", "") => {}
+            ("ro" | "rw", "") => read_only = option == "ro",
+            ("exec", "") => options.options = vec![vec![option.to_owned()]],
+            ("noexec", "") => options.options.clear(),
+            ("size", share) if share.ends_with('%') => ignored.push(option),
+            ("size", size) => {
+                options.size_bytes = swarm_core::size::parse(size).map_err(|_| invalid())?;
+            }
+            ("mode", mode) => options.mode = u32::from_str_radix(mode, 8).map_err(|_| invalid())?,
+            (name, _) if IGNORED.contains(&name) => ignored.push(option),
+            _ => return Err(invalid()),
+        }
+    }
+    let mount = Mount {
+        kind: "tmpfs".to_owned(),
+        target: target.to_owned(),
+        read_only,
+        tmpfs_options: Some(options).filter(|it| *it != TmpfsOptions::default()),
+        ..Mount::default()
+    };
+    Ok((mount, ignored))
 }
 
 fn convert(stack: &Stack, given: &model::Mount) -> Result<Mount, String> {
@@ -47,20 +97,29 @@ fn convert(stack: &Stack, given: &model::Mount) -> Result<Mount, String> {
             let volumes = &stack.project.volumes;
             let volume = volumes.get(source);
             let volume = volume.ok_or_else(|| format!("undefined volume {source:?}"))?;
+            if volume.external != Some(true) && !matches!(&*volume.driver, "" | "local") {
+                let driver = &volume.driver;
+                return Err(format!(
+                    "the driver {driver:?} of volume {source:?} is not supported: there are no plugins"
+                ));
+            }
             mount.source = stack.name_of(source, &volume.name, volume.external);
             mount.volume_options = Some(volume_options(stack, given, volume));
         }
         ("bind", "") => return Err("invalid bind source, source cannot be empty".to_owned()),
         ("bind", _) => {
-            mount.bind_options = given.bind.as_ref().map(|bind| BindOptions {
-                propagation: bind.propagation.clone(),
-                ..BindOptions::default()
-            });
+            if let Some(bind) = &given.bind {
+                mount.bind_options = Some(BindOptions {
+                    propagation: bind.propagation.clone(),
+                    create_mountpoint: bind.create_host_path,
+                    ..BindOptions::default()
+                });
+                if !bind.recursive.is_empty() {
+                    mount::recursive(&mut mount, &bind.recursive)?;
+                }
+            }
         }
-        ("tmpfs", "") => {
-            let options = given.tmpfs.as_ref();
-            mount.tmpfs_options = options.map(tmpfs_options).transpose()?;
-        }
+        ("tmpfs", "") => mount.tmpfs_options = given.tmpfs.as_ref().map(tmpfs_options),
         ("tmpfs", _) => return Err("invalid tmpfs source, source must be empty".to_owned()),
         _ => return Err(format!("volume type {kind:?} is not supported in a swarm")),
     }
@@ -71,6 +130,7 @@ fn own_options(own: &model::VolumeMount) -> VolumeOptions {
     VolumeOptions {
         no_copy: own.nocopy.unwrap_or_default(),
         subpath: own.subpath.clone(),
+        labels: texts(&own.labels),
         ..VolumeOptions::default()
     }
 }
@@ -78,30 +138,20 @@ fn own_options(own: &model::VolumeMount) -> VolumeOptions {
 fn volume_options(stack: &Stack, given: &model::Mount, volume: &model::Volume) -> VolumeOptions {
     let mut options = given.volume.as_ref().map(own_options).unwrap_or_default();
     if volume.external != Some(true) {
-        options.labels = stack.labels(&volume.labels);
+        options.labels.extend(stack.labels(&volume.labels));
         let has_driver = !volume.driver.is_empty() || !volume.driver_opts.is_empty();
-        let settings = volume.driver_opts.iter();
         options.driver_config = has_driver.then(|| VolumeDriver {
             name: volume.driver.clone(),
-            options: settings
-                .map(|(name, value)| (name.clone(), value.clone().unwrap_or_default()))
-                .collect(),
+            options: texts(&volume.driver_opts),
         });
     }
     options
 }
 
-fn tmpfs_options(given: &model::Tmpfs) -> Result<TmpfsOptions, String> {
-    let mode = match given.mode.as_str() {
-        "" => 0,
-        // The octal number was read with the file.
-        mode => mode
-            .parse()
-            .map_err(|_| format!("invalid tmpfs mode: {mode}"))?,
-    };
-    Ok(TmpfsOptions {
-        size_bytes: given.size.unwrap_or_default(),
-        mode,
+fn tmpfs_options(given: &model::Tmpfs) -> TmpfsOptions {
+    TmpfsOptions {
+        size_bytes: given.size,
+        mode: given.mode,
         ..TmpfsOptions::default()
-    })
+    }
 }

@@ -1,15 +1,16 @@
 //! The objects of a stack, as the Engine API takes them.
 
-use std::collections::BTreeMap;
-use std::fs;
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use serde_json::{Value, json};
+use serde::de::DeserializeOwned;
 use swarm_api::container_spec::{
     ConfigReference, ContainerSpec, DnsConfig, Healthcheck, ReferenceFile, SecretReference, Ulimit,
 };
-use swarm_api::endpoint::{EndpointSpec, PortConfig};
+use swarm_api::endpoint::EndpointSpec;
+use swarm_api::file::{FileSpec, Templating};
 use swarm_api::network::{Ipam, IpamConfig, NetworkCreate};
 use swarm_api::service_spec::{
     Global, Replicated, ReplicatedJob, ServiceMode, ServiceSpec, UpdateConfig,
@@ -21,11 +22,13 @@ use swarm_api::task_spec::{
 use swarm_core::model::Labels;
 
 use super::model::{
-    Amounts, Attachment, Check, Deploy, Limit, Network, Port, Project, Reference, Restart, Service,
+    Amounts, Attachment, Check, Deploy, Limit, Network, Project, Reference, Restart, Service,
     Stored, Texts, Update,
 };
-use super::mounts;
+use super::node::{Node, Problem};
+use super::{Document, mounts, ports};
 use crate::values::capabilities_of;
+use crate::values::input::MAX_CONTENT;
 
 /// The label of every object of a stack. Its value is the stack's name.
 pub(crate) const NAMESPACE: &str = "com.docker.stack.namespace";
@@ -39,11 +42,16 @@ const DEFAULT_NETWORK: &str = "default";
 #[derive(Debug)]
 pub(crate) struct Stack {
     pub(crate) name: String,
-    pub(crate) project: Project,
+    pub(super) document: Document,
+    pub(super) project: Project,
+}
+
+fn typed<T: DeserializeOwned>(node: &Node) -> Result<T, String> {
+    serde_json::from_value(node.to_json()).map_err(|error| error.to_string())
 }
 
 /// The values of names that have none are empty.
-fn texts(given: &Texts) -> Labels {
+pub(super) fn texts(given: &Texts) -> Labels {
     let pairs = given.iter();
     pairs
         .map(|(name, value)| (name.clone(), value.clone().unwrap_or_default()))
@@ -51,6 +59,25 @@ fn texts(given: &Texts) -> Labels {
 }
 
 impl Stack {
+    pub(super) fn new(name: &str, document: Document) -> Result<Self, String> {
+        let mut objects = document.root.clone();
+        objects.remove("services");
+        Ok(Self {
+            name: name.to_owned(),
+            project: typed(&objects)?,
+            document,
+        })
+    }
+
+    /// An error with the file and line of a field, or of as much of its path as the files have.
+    pub(crate) fn refusal(&self, path: &[&str], text: &str) -> String {
+        let (mut node, mut found) = (&self.document.root, 0);
+        while let Some(inner) = path.get(found).and_then(|name| node.get(name)) {
+            (node, found) = (inner, found + 1);
+        }
+        node.problem(text).at(&path[..found]).into()
+    }
+
     /// The name in the swarm of what the file calls `name`.
     pub(super) fn scoped(&self, name: &str) -> String {
         format!("{}_{name}", self.name)
@@ -71,49 +98,45 @@ impl Stack {
         labels
     }
 
-    /// The networks that services use: the requests to create those of the stack, and the names of the others.
-    pub(crate) fn networks(&self) -> Result<(Vec<NetworkCreate>, Vec<String>), String> {
-        let (mut own, mut external) = (Vec::new(), Vec::new());
-        let mut used: Vec<&str> = Vec::new();
-        for service in self.project.services.values() {
-            used.extend(service.networks.keys().map(String::as_str));
-            if service.networks.is_empty() {
-                used.push(DEFAULT_NETWORK);
+    /// The networks that services use and the files define.
+    pub(super) fn used_networks(&self) -> BTreeSet<String> {
+        let mut used = BTreeSet::new();
+        for (_, service) in self.document.root.members("services") {
+            let names = service.members("networks").map(|(name, _)| name);
+            used.extend(names.filter(|name| self.is_network(name)).cloned());
+            if service.members("networks").next().is_none() {
+                used.insert(DEFAULT_NETWORK.to_owned());
             }
         }
-        used.sort_unstable();
-        used.dedup();
-        let none = Network::default();
-        for name in used {
-            let network = self.project.networks.get(name);
-            if network.is_none() && name != DEFAULT_NETWORK {
-                return Err(format!("undefined network {name:?}"));
-            }
-            let network = network.unwrap_or(&none);
-            let full_name = self.name_of(name, &network.name, network.external);
-            if network.external == Some(true) {
-                external.push(full_name);
-            } else {
-                own.push(self.network(full_name, network));
-            }
-        }
-        Ok((own, external))
+        used
     }
 
-    fn network(&self, name: String, network: &Network) -> NetworkCreate {
+    fn is_network(&self, key: &str) -> bool {
+        key == DEFAULT_NETWORK || self.project.networks.contains_key(key)
+    }
+
+    /// The name of a network in the swarm, and whether it is external.
+    pub(super) fn network_name(&self, key: &str) -> (String, bool) {
+        let known = self.project.networks.get(key);
+        let (given, external) = known.map_or(("", None), |it| (&it.name, it.external));
+        (self.name_of(key, given, external), external == Some(true))
+    }
+
+    pub(super) fn network(&self, key: &str, node: &Node) -> Result<NetworkCreate, String> {
+        let network: Network = typed(node)?;
         let pools = network.ipam.config.iter().map(|pool| IpamConfig {
             subnet: pool.subnet.clone(),
             gateway: pool.gateway.clone(),
             ip_range: pool.ip_range.clone(),
-            ..IpamConfig::default()
+            auxiliary_addresses: texts(&pool.aux_addresses),
         });
         let pools: Vec<_> = pools.collect();
         let driver = match network.driver.as_str() {
             "" => "overlay",
             driver => driver,
         };
-        NetworkCreate {
-            name,
+        Ok(NetworkCreate {
+            name: self.name_of(key, &network.name, None),
             driver: driver.to_owned(),
             ipam: Ipam {
                 driver: network.ipam.driver.clone(),
@@ -124,67 +147,55 @@ impl Stack {
             attachable: network.attachable.unwrap_or_default(),
             options: texts(&network.driver_opts),
             labels: self.labels(&network.labels),
+            enable_ipv4: network.enable_ipv4,
             enable_ipv6: network.enable_ipv6,
             ..NetworkCreate::default()
-        }
+        })
     }
 
-    /// The specifications of the stack's own secrets or configs, with their content.
-    pub(crate) fn files(&self, kind: &str) -> Result<Vec<Value>, String> {
-        let files = if kind == "secret" {
-            &self.project.secrets
-        } else {
-            &self.project.configs
+    /// The content of a secret or config.
+    pub(super) fn content(&self, node: &Node) -> Result<Vec<u8>, Problem> {
+        let sources = ["content", "environment", "file"].into_iter();
+        let mut given = sources.filter_map(|field| Some((field, node.get(field)?)));
+        let (Some((field, source)), None) = (given.next(), given.next()) else {
+            return Err(
+                node.problem("must have exactly one of file, content, environment and external")
+            );
         };
-        let own = files.iter().filter(|(_, file)| file.external != Some(true));
-        own.map(|(name, file)| self.file(name, file)).collect()
-    }
-
-    fn file(&self, name: &str, file: &Stored) -> Result<Value, String> {
-        let data = match (&file.content, file.environment.as_str()) {
-            (Some(content), _) => content.clone().into_bytes(),
-            (None, "") => {
-                let path = &file.file;
-                fs::read(path).map_err(|error| format!("open {path}: {error}"))?
+        let text = source.text().unwrap_or_default();
+        let data = match field {
+            "file" => (self.document.read)(Path::new(text), MAX_CONTENT),
+            "environment" => {
+                let value = self.document.variables.get(text).cloned();
+                let unset = || format!("environment variable {text:?} is not set");
+                value.map(String::into_bytes).ok_or_else(unset)
             }
-            (None, variable) => {
-                let value = std::env::var(variable);
-                let unset = |_| format!("environment variable {variable:?} of {name:?} is not set");
-                value.map_err(unset)?.into_bytes()
-            }
+            _ => Ok(text.into()),
         };
-        let mut spec = json!({
-            "Name": self.name_of(name, &file.name, None),
-            "Labels": self.labels(&file.labels),
-            "Data": STANDARD.encode(data),
-        });
-        if !file.template_driver.is_empty() {
-            spec["Templating"] = json!({"Name": file.template_driver});
-        }
-        Ok(spec)
+        data.map_err(|text| source.problem(text).within(field))
     }
 
-    /// The specifications of all services. Networks, secrets and configs have names and no identifiers.
-    pub(crate) fn services(&self) -> Result<Vec<ServiceSpec>, String> {
-        let services = self.project.services.iter();
-        services
-            .map(|(name, service)| {
-                self.service(name, service)
-                    .map_err(|problem| format!("service {name}: {problem}"))
-            })
-            .collect()
+    pub(super) fn file(&self, key: &str, node: &Node, data: &[u8]) -> Result<FileSpec, String> {
+        let file: Stored = typed(node)?;
+        let language = Some(file.template_driver).filter(|name| !name.is_empty());
+        Ok(FileSpec {
+            name: self.name_of(key, &file.name, None),
+            labels: self.labels(&file.labels),
+            data: STANDARD.encode(data),
+            templating: language.map(|name| Templating {
+                name,
+                ..Templating::default()
+            }),
+            ..FileSpec::default()
+        })
     }
 
-    fn service(&self, name: &str, service: &Service) -> Result<ServiceSpec, String> {
-        if service.image.is_empty() {
-            return Err("no image specified".to_owned());
-        }
+    pub(super) fn service(&self, name: &str, node: &Node) -> Result<ServiceSpec, String> {
+        let service = &typed::<Service>(node)?;
         let deploy = &service.deploy;
         let mut labels = self.labels(&deploy.labels);
         labels.insert(IMAGE.to_owned(), service.image.clone());
         let logging = service.logging.as_ref();
-        let mut ports: Vec<PortConfig> = service.ports.iter().map(port).collect();
-        ports.sort_by_key(|port| (port.published_port, port.target_port));
         Ok(ServiceSpec {
             name: self.scoped(name),
             labels,
@@ -193,7 +204,7 @@ impl Stack {
                 resources: Some(resources(deploy)),
                 restart_policy: restart(service)?,
                 placement: Some(placement(deploy)),
-                networks: self.attachments(name, service),
+                networks: self.attachments(name, service)?,
                 log_driver: logging.map(|logging| LogDriver {
                     name: logging.driver.clone(),
                     options: texts(&logging.options),
@@ -204,8 +215,8 @@ impl Stack {
             update_config: deploy.update_config.as_ref().map(update),
             rollback_config: deploy.rollback_config.as_ref().map(update),
             endpoint_spec: Some(EndpointSpec {
-                mode: deploy.endpoint_mode.to_lowercase(),
-                ports,
+                mode: deploy.endpoint_mode.clone(),
+                ports: ports::of(node),
             }),
             ..ServiceSpec::default()
         })
@@ -302,7 +313,11 @@ impl Stack {
         Ok(files)
     }
 
-    fn attachments(&self, name: &str, service: &Service) -> Vec<NetworkAttachmentConfig> {
+    fn attachments(
+        &self,
+        name: &str,
+        service: &Service,
+    ) -> Result<Vec<NetworkAttachmentConfig>, String> {
         let default = [(DEFAULT_NETWORK.to_owned(), Attachment::default())].into();
         let networks = if service.networks.is_empty() {
             &default
@@ -310,24 +325,26 @@ impl Stack {
             &service.networks
         };
         let attachment = |(network, given): (&String, &Attachment)| {
-            let known = self.project.networks.get(network);
-            let target = known.map_or_else(
-                || self.scoped(network),
-                |known| self.name_of(network, &known.name, known.external),
-            );
+            if !self.is_network(network) {
+                return Err(format!("undefined network {network:?}"));
+            }
+            let (target, _) = self.network_name(network);
             let mut aliases = given.aliases.clone();
             if !is_predefined(&target) {
                 aliases.push(name.to_owned());
             }
-            NetworkAttachmentConfig {
+            Ok(NetworkAttachmentConfig {
                 target,
                 aliases,
                 driver_opts: texts(&given.driver_opts),
-            }
+            })
         };
-        let mut attachments: Vec<_> = networks.iter().map(attachment).collect();
+        let mut attachments = networks
+            .iter()
+            .map(attachment)
+            .collect::<Result<Vec<_>, _>>()?;
         attachments.sort_by(|a, b| a.target.cmp(&b.target));
-        attachments
+        Ok(attachments)
     }
 }
 
@@ -340,20 +357,6 @@ pub(crate) fn is_predefined(network: &str) -> bool {
 fn host(text: &str) -> String {
     let (name, address) = text.split_once(':').unwrap_or((text, ""));
     format!("{address} {name}")
-}
-
-fn port(port: &Port) -> PortConfig {
-    let given = |text: &str, default: &str| match text {
-        "" => default.to_owned(),
-        text => text.to_owned(),
-    };
-    PortConfig {
-        name: port.name.clone(),
-        protocol: given(&port.protocol, "tcp"),
-        target_port: port.target.unwrap_or_default(),
-        published_port: port.published.unwrap_or_default(),
-        publish_mode: given(&port.mode, "ingress"),
-    }
 }
 
 fn mode(deploy: &Deploy) -> Result<ServiceMode, String> {

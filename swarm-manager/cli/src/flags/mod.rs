@@ -136,7 +136,7 @@ impl Kind {
             Self::Resource => check::resource(value),
             Self::Preference => check::preference(value),
             Self::Ulimit => ulimit::parse(value).map(|_| kept()),
-            Self::Port => publish::parse(value).map(|_| kept()),
+            Self::Port => publish::ranges(value).map(|_| kept()),
             Self::Mount => mount::parse(value).map(|_| kept()),
             Self::Network => attachment::parse(value).map(|_| kept()),
             Self::File(kind) => file::parse(kind, value).map(|_| kept()),

@@ -2,6 +2,7 @@
 
 use std::fmt::{Arguments, Write as _};
 
+pub(crate) mod escape;
 pub(crate) mod human;
 pub(crate) mod json;
 pub(crate) mod natural;

@@ -6,6 +6,7 @@ use std::io::Write;
 use serde_json::{Map, Value};
 use tabwriter::TabWriter;
 
+use super::escape;
 use crate::error::CliError;
 use crate::template::{Mode, Template};
 
@@ -45,7 +46,11 @@ pub(crate) fn render(
         // Docker prints an object's fields by name.
         let mut row = row.clone();
         row.sort_keys();
-        let value = Value::Object(row);
+        let mut value = Value::Object(row);
+        // JSON has its own escapes, and programs read it.
+        if is_table || !source.contains("json ") && !source.contains("json}") {
+            value = escape::value(&value);
+        }
         body.push_str(&template.execute(&value, Mode::Rows)?);
         body.push('\n');
     }
@@ -148,6 +153,17 @@ mod tests {
                 .to_string()
                 .starts_with("template parsing error: ")
         );
+    }
+
+    #[test]
+    fn a_name_stays_in_its_cell_and_json_keeps_it() {
+        let rows = [row([("ID", "1"), ("Name", "a\x1b[2J\n\tb")])];
+        let show = |format| render(&COLUMNS, format, false, &rows).unwrap();
+        assert_eq!(show(""), "ID        NAME\n1         a\\u001b[2J\\n\\tb\n");
+        assert_eq!(show("\x1b[1m{{.Name}}"), "\x1b[1ma\\u001b[2J\\n\\tb\n");
+        for format in ["json", "{{json .}}", "{{. | json}}"] {
+            assert_eq!(serde_json::from_str::<Row>(&show(format)).unwrap(), rows[0]);
+        }
     }
 
     #[test]

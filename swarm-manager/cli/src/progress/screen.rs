@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::Line;
-use crate::format::append;
+use crate::format::{append, escape};
 
 /// A screen narrower than this shows no bars.
 const WIDE: usize = 110;
@@ -26,6 +26,16 @@ impl Screen {
 
     /// The bytes that show `line`.
     pub(crate) fn draw(&mut self, line: &Line) -> String {
+        let escape = if line.lasting {
+            escape::lines
+        } else {
+            escape::line
+        };
+        let line = &Line {
+            id: escape::line(&line.id),
+            text: escape(&line.text),
+            ..*line
+        };
         match self.width {
             Some(width) => self.draw_on_screen(line, width),
             None => Self::draw_in_file(line),

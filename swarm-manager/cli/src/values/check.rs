@@ -168,32 +168,12 @@ pub(crate) enum PemProblem {
 
 /// The contents of a file that holds PEM.
 pub(crate) fn pem_file(path: &str) -> Result<String, PemProblem> {
-    let contents = read_file(path).map_err(PemProblem::Unreadable)?;
+    let contents = super::input::text(path).map_err(PemProblem::Unreadable)?;
     if contents.contains("-----BEGIN ") {
         Ok(contents)
     } else {
         Err(PemProblem::NotPem)
     }
-}
-
-/// A file's text; the reason in Go's words when it cannot be read.
-pub(crate) fn read_file(path: &str) -> Result<String, String> {
-    std::fs::read_to_string(path).map_err(|error| unreadable(path, &error))
-}
-
-/// A file's content; the reason in Go's words when it cannot be read.
-pub(crate) fn read_bytes(path: &str) -> Result<Vec<u8>, String> {
-    std::fs::read(path).map_err(|error| unreadable(path, &error))
-}
-
-fn unreadable(path: &str, error: &std::io::Error) -> String {
-    let missing = error.kind() == std::io::ErrorKind::NotFound;
-    let reason = if missing {
-        "no such file or directory".to_owned()
-    } else {
-        error.to_string()
-    };
-    format!("open {path}: {reason}")
 }
 
 #[cfg(test)]

@@ -1,28 +1,67 @@
 //! Files of environment variables, one `NAME=value` a line. `#` starts a comment.
 
-use super::check::{env, read_file};
-use super::key;
+use super::input;
+use crate::format::text::ellipsis;
 
-/// Reads the variables of a file. A name without a value takes it from this process's environment, and is
-/// left out if it is not set there.
-pub(crate) fn read(path: &str) -> Result<Vec<String>, String> {
-    let contents = read_file(path)?;
-    let contents = contents.strip_prefix('\u{feff}').unwrap_or(&contents);
-    let mut variables = Vec::new();
-    for line in contents.lines().map(str::trim_start) {
-        if line.is_empty() || line.starts_with('#') {
+/// A variable of a file. One without a value has that of this process.
+#[derive(Debug)]
+pub(crate) struct Entry {
+    pub(crate) name: String,
+    pub(crate) value: Option<String>,
+}
+
+/// The number of a line, and what is wrong with it.
+#[derive(Debug)]
+pub(crate) struct Invalid(pub(crate) usize, pub(crate) String);
+
+/// The most variables in one file.
+const MAX_ENTRIES: usize = 100_000;
+
+impl Entry {
+    /// Adds a variable that is named on `line`.
+    pub(crate) fn add(
+        all: &mut Vec<Self>,
+        line: usize,
+        name: &str,
+        value: Option<String>,
+    ) -> Result<(), Invalid> {
+        let why = if name.is_empty() || name.contains(char::is_whitespace) {
+            let name = ellipsis(name, 80);
+            format!("variable '{name}' contains whitespaces or has no name")
+        } else if all.len() == MAX_ENTRIES {
+            format!("too many variables: the limit is {MAX_ENTRIES}")
+        } else {
+            let name = name.to_owned();
+            all.push(Self { name, value });
+            return Ok(());
+        };
+        Err(Invalid(line, why))
+    }
+}
+
+/// The variables of a file as Docker reads it: a value is the rest of its line, with any quotes.
+pub(crate) fn parse(text: &str) -> Result<Vec<Entry>, Invalid> {
+    let mut entries = Vec::new();
+    for (text, line) in text.lines().map(str::trim_start).zip(1..) {
+        if text.is_empty() || text.starts_with('#') {
             continue;
         }
-        let name = key(line);
-        if name.is_empty() || name.contains(char::is_whitespace) {
-            return Err(format!(
-                "invalid env file ({path}): variable '{name}' contains whitespaces or has no name"
-            ));
-        }
-        variables.push(env(line)?);
+        let pair = text.split_once('=');
+        let value = pair.map(|(_, value)| value.to_owned());
+        Entry::add(&mut entries, line, pair.map_or(text, |it| it.0), value)?;
     }
-    variables.retain(|variable| variable.contains('='));
-    Ok(variables)
+    Ok(entries)
+}
+
+/// Reads a file as `NAME=value` texts. A name without a value is left out if this process does not have it.
+pub(crate) fn read(path: &str) -> Result<Vec<String>, String> {
+    let entries = parse(&input::text(path)?)
+        .map_err(|Invalid(line, why)| format!("invalid env file ({path}:{line}): {why}"))?;
+    let variable = |Entry { name, value }| {
+        let value = value.or_else(|| std::env::var(&name).ok())?;
+        Some(format!("{name}={value}"))
+    };
+    Ok(entries.into_iter().filter_map(variable).collect())
 }
 
 #[cfg(test)]

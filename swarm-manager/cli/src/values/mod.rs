@@ -12,6 +12,7 @@ pub(crate) mod env_file;
 pub(crate) mod file;
 pub(crate) mod go;
 pub(crate) mod image;
+pub(crate) mod input;
 pub(crate) mod mount;
 pub(crate) mod publish;
 pub(crate) mod shell;

@@ -5,7 +5,7 @@ use swarm_api::mount::{
 };
 use swarm_core::size;
 
-use super::{csv, go};
+use super::{csv, go, input};
 
 /// Reads one flag value.
 pub(crate) fn parse(text: &str) -> Result<Mount, String> {
@@ -89,7 +89,7 @@ fn pair(text: &str) -> Option<(String, String)> {
     (!key.is_empty()).then(|| (key.to_owned(), value.to_owned()))
 }
 
-fn recursive(mount: &mut Mount, value: &str) -> Result<(), String> {
+pub(crate) fn recursive(mount: &mut Mount, value: &str) -> Result<(), String> {
     match value {
         "enabled" => {}
         "disabled" => bind(mount).non_recursive = true,
@@ -110,24 +110,8 @@ fn source(value: &str) -> String {
     if !value.starts_with('.') {
         return value.to_owned();
     }
-    let absolute = std::path::absolute(value)
-        .ok()
-        .and_then(|path| clean(&path));
-    absolute.unwrap_or_else(|| value.to_owned())
-}
-
-/// Removes `.` and `..` without looking at the disk.
-fn clean(path: &std::path::Path) -> Option<String> {
-    use std::path::{Component, PathBuf};
-    let mut cleaned = PathBuf::new();
-    for part in path.components() {
-        if part == Component::ParentDir {
-            cleaned.pop();
-        } else if part != Component::CurDir {
-            cleaned.push(part);
-        }
-    }
-    cleaned.to_str().map(str::to_owned)
+    let absolute = std::path::absolute(value).map(|path| input::clean(&path));
+    absolute.map_or_else(|_| value.to_owned(), |path| path.display().to_string())
 }
 
 fn boolean(key: &str, value: &str) -> Result<bool, String> {

@@ -6,10 +6,56 @@ use swarm_api::endpoint::PortConfig;
 
 use super::{csv, go};
 
+/// Ports that are published together. A range is its first and last number.
+#[derive(Debug)]
+pub(crate) struct Ranges {
+    pub(crate) targets: (u16, u16),
+    /// Zeros if the swarm chooses the numbers.
+    pub(crate) published: (u16, u16),
+    pub(crate) protocol: String,
+    pub(crate) mode: String,
+}
+
+impl Ranges {
+    /// The steps from the first to the last target, and the same for the published ports.
+    fn steps(&self) -> [u16; 2] {
+        [self.targets, self.published].map(|(first, last)| last - first)
+    }
+
+    /// Whether each published port has one target. Several may lead to the same.
+    pub(crate) fn is_paired(&self) -> bool {
+        let [targets, published] = self.steps();
+        targets == published || targets == 0 || self.published == (0, 0)
+    }
+
+    pub(crate) fn count(&self) -> usize {
+        let [targets, published] = self.steps();
+        usize::from(targets.max(published)) + 1
+    }
+
+    pub(crate) fn ports(&self) -> Vec<PortConfig> {
+        let numbers = |(first, last): (u16, u16)| (first..=last).map(u32::from).cycle();
+        let port = |(target_port, published_port)| PortConfig {
+            protocol: self.protocol.clone(),
+            target_port,
+            published_port,
+            publish_mode: self.mode.clone(),
+            ..PortConfig::default()
+        };
+        let pairs = numbers(self.targets).zip(numbers(self.published));
+        pairs.take(self.count()).map(port).collect()
+    }
+}
+
 /// Reads one flag value; a range makes several ports.
 pub(crate) fn parse(text: &str) -> Result<Vec<PortConfig>, String> {
+    Ok(ranges(text)?.ports())
+}
+
+/// Reads one flag value, and leaves a range as it is.
+pub(crate) fn ranges(text: &str) -> Result<Ranges, String> {
     if has_field(text) {
-        long(text).map(|port| vec![port])
+        long(text)
     } else {
         short(text)
     }
@@ -26,8 +72,8 @@ pub(super) fn has_field(text: &str) -> bool {
         .any(|(at, byte)| *byte == b'=' && around(at))
 }
 
-fn long(text: &str) -> Result<PortConfig, String> {
-    let mut port = ingress("tcp", 0, 0);
+fn long(text: &str) -> Result<Ranges, String> {
+    let mut port = ingress("tcp", (0, 0), (0, 0));
     for field in csv::split(text)? {
         let lower = field.to_lowercase();
         let (key, value) = lower
@@ -37,25 +83,25 @@ fn long(text: &str) -> Result<PortConfig, String> {
         match key {
             "protocol" if matches!(value, "tcp" | "udp" | "sctp") => port.protocol = value.into(),
             "protocol" => return Err(format!("invalid protocol value '{value}'")),
-            "mode" if matches!(value, "ingress" | "host") => port.publish_mode = value.into(),
+            "mode" if matches!(value, "ingress" | "host") => port.mode = value.into(),
             "mode" => {
                 return Err(format!(
                     "invalid publish mode value ({value}): must be either 'ingress' or 'host'"
                 ));
             }
-            "target" => port.target_port = long_number("target", value)?,
-            "published" => port.published_port = long_number("published", value)?,
+            "target" => port.targets = long_number("target", value)?,
+            "published" => port.published = long_number("published", value)?,
             _ => return Err(format!("invalid field key: {key}")),
         }
     }
-    if port.target_port == 0 {
+    if port.targets == (0, 0) {
         return Err("missing mandatory field 'target'".to_owned());
     }
     Ok(port)
 }
 
-fn long_number(what: &str, value: &str) -> Result<u32, String> {
-    number(value).map(u32::from).map_err(|reason| {
+fn long_number(what: &str, value: &str) -> Result<(u16, u16), String> {
+    number(value).map(|port| (port, port)).map_err(|reason| {
         format!("invalid {what} port ({value}): value must be an integer: {reason}")
     })
 }
@@ -70,13 +116,14 @@ fn number(text: &str) -> Result<u16, &'static str> {
     }
 }
 
-fn range(text: &str) -> Option<(u16, u16)> {
+/// `80` or `8000-8010`.
+pub(crate) fn range(text: &str) -> Option<(u16, u16)> {
     let (first, last) = text.split_once('-').unwrap_or((text, text));
     let (first, last) = (number(first).ok()?, number(last).ok()?);
     (first <= last).then_some((first, last))
 }
 
-fn short(text: &str) -> Result<Vec<PortConfig>, String> {
+fn short(text: &str) -> Result<Ranges, String> {
     let mut parts = text.rsplitn(3, ':');
     let target_part = parts.next().unwrap_or_default();
     let host_part = parts.next().unwrap_or_default();
@@ -91,16 +138,13 @@ fn short(text: &str) -> Result<Vec<PortConfig>, String> {
         return Err(format!("no port specified: {text}<empty>"));
     }
     let invalid_target = || format!("invalid containerPort: {target_text}");
-    let (first, last) = range(target_text).ok_or_else(invalid_target)?;
-    let published = if host_part.is_empty() {
-        None
-    } else {
-        Some(range(host_part).ok_or_else(|| format!("invalid hostPort: {host_part}"))?)
+    let targets = range(target_text).ok_or_else(invalid_target)?;
+    let published = match host_part {
+        "" => (0, 0),
+        _ => range(host_part).ok_or_else(|| format!("invalid hostPort: {host_part}"))?,
     };
-    if let Some((from, to)) = published
-        && last - first != to - from
-        && first != last
-    {
+    let ports = ingress(&protocol, targets, published);
+    if !ports.is_paired() {
         return Err(format!(
             "invalid ranges specified for container and host Ports: {target_text} and {host_part}"
         ));
@@ -111,7 +155,7 @@ fn short(text: &str) -> Result<Vec<PortConfig>, String> {
     if !address.is_empty() {
         return Err("hostip is not supported".to_owned());
     }
-    Ok(expand((first, last), published, &protocol))
+    Ok(ports)
 }
 
 fn check_address(address: &str) -> Result<(), String> {
@@ -125,30 +169,13 @@ fn check_address(address: &str) -> Result<(), String> {
     Ok(())
 }
 
-/// Pairs targets with published ports. Several published ports may lead to one target.
-fn expand(targets: (u16, u16), published: Option<(u16, u16)>, protocol: &str) -> Vec<PortConfig> {
-    let port = |target, published| ingress(protocol, target, published);
-    let (first, last) = targets;
-    match published {
-        None => (first..=last).map(|target| port(target, 0)).collect(),
-        Some((from, to)) if first == last => (from..=to)
-            .map(|published| port(first, published))
-            .collect(),
-        Some((from, to)) => (first..=last)
-            .zip(from..=to)
-            .map(|(target, published)| port(target, published))
-            .collect(),
-    }
-}
-
-/// A port published on every node. The swarm chooses the number when `published` is 0.
-fn ingress(protocol: &str, target: u16, published: u16) -> PortConfig {
-    PortConfig {
+/// Ports that are published on every node.
+fn ingress(protocol: &str, targets: (u16, u16), published: (u16, u16)) -> Ranges {
+    Ranges {
+        targets,
+        published,
         protocol: protocol.to_owned(),
-        target_port: u32::from(target),
-        published_port: u32::from(published),
-        publish_mode: "ingress".to_owned(),
-        ..PortConfig::default()
+        mode: "ingress".to_owned(),
     }
 }
 

@@ -1,6 +1,8 @@
 //! A stack from Compose files on real hosts, deployed by our command line and by Docker's client, with two programs beside it that live on
 //! the Engine API: Traefik, which routes requests to services by their labels, and Prometheus, which finds what it is to measure.
 
+mod refusals;
+
 use std::{
     fs,
     net::SocketAddr,

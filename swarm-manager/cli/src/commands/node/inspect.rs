@@ -9,6 +9,7 @@ use crate::commands::resolve::node_reference;
 use crate::commands::{PRETTY, inspect, inspect_format};
 use crate::error::{CliError, Outcome};
 use crate::flags::{Flag, Matches};
+use crate::format::escape;
 
 pub(super) fn flags() -> Vec<Flag> {
     vec![inspect_format(), PRETTY]
@@ -20,7 +21,7 @@ pub(super) async fn run(app: &mut App, matches: &Matches) -> Outcome {
         for node in &matches.args {
             let text = fetch(app, node).await?;
             let node: Node = decode(&format!("GET /nodes/{node}"), &text)?;
-            app.put(&pretty::show(&node))?;
+            app.put(&pretty::show(&escape::fields(node)))?;
         }
         return Ok(());
     }

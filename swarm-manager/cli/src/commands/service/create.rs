@@ -13,6 +13,7 @@ use crate::app::App;
 use crate::commands::files;
 use crate::error::{CliError, Outcome};
 use crate::flags::Matches;
+use crate::format::escape;
 
 pub(super) async fn run(app: &mut App, matches: &Matches) -> Outcome {
     // Wrong flags are refused here, before the first request.
@@ -33,7 +34,7 @@ pub(super) async fn run(app: &mut App, matches: &Matches) -> Outcome {
     if matches.on("dry-run") {
         let path = swarm_api::service::PREVIEW_PATH;
         let preview = app.client.post(path, &[], &spec).await?;
-        return app.put(&preview::text(&spec.name, &preview));
+        return app.put(&preview::text(&spec.name, &escape::fields(preview)));
     }
     let path = "/services/create";
     let created: ServiceCreated = app.client.post_with(path, &[], &spec, &headers).await?;

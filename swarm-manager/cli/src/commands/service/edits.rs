@@ -129,15 +129,15 @@ pub(super) fn ports(list: &mut Vec<PortConfig>, edit: Edit<PortConfig>) -> Outco
         (port.target_port, protocol, mode)
     };
     let removed: Vec<PortConfig> = read_all(&edit.removed)?;
-    list.retain(|port| !removed.iter().any(|gone| target(gone) == target(port)));
-    for port in edit.added {
-        let same = |known: &PortConfig| {
-            known.published_port == port.published_port && target(known) == target(&port)
-        };
-        if !list.iter().any(same) {
-            list.push(port);
-        }
-    }
+    let removed: BTreeSet<_> = removed.iter().map(target).collect();
+    list.retain(|port| !removed.contains(&target(port)));
+    let identity = |port: &PortConfig| (port.published_port, target(port));
+    let mut known: BTreeSet<_> = list.iter().map(identity).collect();
+    list.extend(
+        edit.added
+            .into_iter()
+            .filter(|port| known.insert(identity(port))),
+    );
     list.sort_by_cached_key(|port| {
         let (published, (target, protocol, mode)) = (port.published_port, target(port));
         format!("{published}:{target}/{protocol}/{mode}")

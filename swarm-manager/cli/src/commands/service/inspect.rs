@@ -11,6 +11,7 @@ use crate::client::decode;
 use crate::commands::{PRETTY, inspect, inspect_format};
 use crate::error::{CliError, Outcome};
 use crate::flags::{Flag, Matches};
+use crate::format::escape;
 
 pub(super) fn flags() -> Vec<Flag> {
     vec![inspect_format(), PRETTY]
@@ -59,7 +60,11 @@ async fn run_pretty(app: &mut App, matches: &Matches) -> Outcome {
         let text = fetch(app, name).await?;
         let service: Service = decode(&format!("GET /services/{name}"), &text)?;
         let networks = network_names(app, &service).await;
-        shown.push_str(&pretty::show(&service, &networks, app.now()));
+        shown.push_str(&pretty::show(
+            &escape::fields(service),
+            &networks,
+            app.now(),
+        ));
     }
     app.put(&shown)
 }

@@ -1,24 +1,30 @@
-//! `stack deploy`. Everything that can be checked here is checked before the first change. A stack that is deployed again gets
-//! the changes of its files, and nothing else.
+//! `stack deploy`. Everything is checked before the first change. A stack that is deployed again gets the changes of its files, and
+//! nothing else.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
+use std::time::Duration;
 
-use serde_json::{Value, json};
-use swarm_api::container_spec::ContainerSpec;
-use swarm_api::network::{NetworkCreate, NetworkResource};
+use serde_json::json;
+use swarm_api::file::{File, FileSpec, path};
+use swarm_api::network::NetworkCreate;
 use swarm_api::service::{Service, ServiceCreated};
 use swarm_api::service_spec::ServiceSpec;
+use swarm_core::model::FileKind;
 
-use super::remove::remove_object;
-use super::{COMPOSE_FILE, changes, checked, load, members, profiles};
+use super::ports::{self, Holders};
+use super::preflight::{self, Existing, update_file};
+use super::remove::{POLL, remove_object};
+use super::{COMPOSE_FILE, changes, checked, load, stack};
 use crate::app::App;
 use crate::client::filters;
-use crate::command::PROGRAM;
 use crate::commands::service::{Extras, registry, send};
 use crate::commands::wait;
-use crate::compose::{self, IMAGE, Stack, is_predefined};
+use crate::compose::{IMAGE, Plan, Planned, file_references};
 use crate::error::{CliError, Outcome, join};
 use crate::flags::{Flag, Kind, Matches, flag};
+
+/// How long the managers may take to release a port that has moved to another service.
+const RELEASE_TIMEOUT: Duration = Duration::from_secs(30);
 
 const DETACHED: &str = "Since --detach=false was not specified, tasks will be created in the background.\n\
     In a future release, --detach=false will become the default.";
@@ -50,8 +56,9 @@ pub(super) fn flags() -> Vec<Flag> {
 }
 
 pub(super) async fn run(app: &mut App, matches: &Matches) -> Outcome {
-    let name = checked(&matches.args[0])?.to_owned();
-    let stack = stack(app, matches, name)?;
+    let name = checked(&matches.args[0])?;
+    let document = load(app, matches, true)?;
+    let stack = stack(app, document, name)?;
     let resolve = matches.text("resolve-image");
     if !matches!(resolve, "always" | "changed" | "never") {
         let text = format!("Invalid option {resolve} for flag --resolve-image");
@@ -60,25 +67,12 @@ pub(super) async fn run(app: &mut App, matches: &Matches) -> Outcome {
     if !matches.changed("detach") {
         app.warn(DETACHED)?;
     }
-    let (networks, external) = stack.networks().map_err(CliError::refused)?;
-    let mut services = stack.services().map_err(CliError::refused)?;
-    let files = |kind| stack.files(kind).map_err(CliError::refused);
-    let (secrets, configs) = (files("secret")?, files("config")?);
-    check_manager(app).await?;
-    check_external(app, &external).await?;
-    let known = known_services(app, &stack).await?;
-    if matches.on("prune") {
-        prune(app, &known, &services).await?;
-    }
-    create_networks(app, &stack, &networks).await?;
-    deploy_files(app, "secret", &secrets).await?;
-    deploy_files(app, "config", &configs).await?;
-    identify(app, &mut services).await?;
-    let mut ids = Vec::new();
-    for spec in services {
-        let known = known.get(&spec.name);
-        ids.push(deploy_service(app, matches, spec, known).await?);
-    }
+    let swarm = Existing::read(app).await?;
+    let mut plan = stack.plan(&swarm.networks).map_err(CliError::refused)?;
+    let mut pruned = swarm.obsolete(&stack, &plan);
+    pruned.retain(|_| matches.on("prune"));
+    preflight::check(app, &stack, &mut plan, &swarm, &pruned).await?;
+    let ids = apply(app, matches, plan, &swarm, &pruned).await?;
     if matches.on("detach") {
         return Ok(());
     }
@@ -90,70 +84,53 @@ pub(super) async fn run(app: &mut App, matches: &Matches) -> Outcome {
     join(errors)
 }
 
-/// Reads the files and names what a swarm ignores of them.
-fn stack(app: &mut App, matches: &Matches, name: String) -> Result<Stack, CliError> {
-    let document = load(app, matches, true)?;
-    let (project, notes) = compose::read(document, &profiles()).map_err(CliError::refused)?;
-    for note in notes {
-        app.warn(note)?;
-    }
-    Ok(Stack { name, project })
-}
-
-async fn check_manager(app: &App) -> Outcome {
-    let info: Value = app.client.get("/info", &[]).await?;
-    if info["Swarm"]["ControlAvailable"] == true {
-        return Ok(());
-    }
-    Err(CliError::refused(format!(
-        "this node is not a swarm manager. Use \"{PROGRAM} swarm init\" or \"{PROGRAM} swarm join\" to connect \
-         this node to swarm and try again"
-    )))
-}
-
-async fn check_external(app: &App, names: &[String]) -> Outcome {
-    for name in names.iter().filter(|name| !is_predefined(name)) {
-        let found = app.client.get(&format!("/networks/{name}"), &[]).await;
-        let network: NetworkResource = match found {
-            Err(error) if error.is_not_found() => {
-                return Err(CliError::refused(format!(
-                    "network {name:?} is declared as external, but could not be found. You need to create a \
-                     swarm-scoped network before the stack is deployed"
-                )));
-            }
-            found => found?,
-        };
-        let scope = network.scope;
-        if scope != "swarm" {
-            return Err(CliError::refused(format!(
-                "network {name:?} is declared as external, but it is not in the right scope: {scope:?} instead \
-                 of \"swarm\""
-            )));
-        }
-    }
-    Ok(())
-}
-
-async fn known_services(app: &App, stack: &Stack) -> Result<BTreeMap<String, Service>, CliError> {
-    let wanted = members(&stack.name, []);
-    let services: Vec<Service> = app.client.get("/services", &[("filters", &wanted)]).await?;
-    let by_name = services.into_iter();
-    Ok(by_name
-        .map(|service| (service.spec.name.clone(), service))
-        .collect())
-}
-
-/// Removes the services that the files do not have.
-async fn prune(
+/// Makes the changes, and returns the identifiers of the services.
+async fn apply(
     app: &mut App,
-    known: &BTreeMap<String, Service>,
-    wanted: &[ServiceSpec],
-) -> Outcome {
-    for (name, service) in known {
-        if !wanted.iter().any(|spec| spec.name == *name) {
-            let object = json!({"ID": service.id, "Name": name});
-            remove_object(app, "service", &object).await?;
+    matches: &Matches,
+    mut plan: Plan,
+    swarm: &Existing,
+    pruned: &[&Service],
+) -> Result<Vec<String>, CliError> {
+    // This can fail too, so it comes first.
+    let auths = plan
+        .services
+        .iter()
+        .map(|it| credentials(matches, &it.spec));
+    let auths = auths.collect::<Result<Vec<_>, _>>()?;
+    for service in pruned {
+        let object = json!({"ID": service.id, "Name": service.spec.name});
+        remove_object(app, "service", &object).await?;
+    }
+    for network in &plan.networks {
+        create_network(app, &network.spec, swarm).await?;
+    }
+    for (kind, file) in &plan.files {
+        deploy_file(app, *kind, &file.spec, swarm).await?;
+    }
+    identify(app, &mut plan.services).await?;
+    let (holders, mut ids) = (Holders::of(swarm.services.values()), Vec::new());
+    for (Planned { spec, .. }, auth) in plan.services.into_iter().zip(auths) {
+        wait_for_ports(app, &spec, &holders).await?;
+        ids.push(match swarm.services.get(&spec.name) {
+            Some(known) => update_service(app, matches, spec, auth, known).await?,
+            None => create_service(app, matches, spec, auth.as_deref()).await?,
+        });
+    }
+    Ok(ids)
+}
+
+/// Waits until the services that have given up ports of this one have lost them, which the leader does after their update.
+async fn wait_for_ports(app: &App, spec: &ServiceSpec, before: &Holders<'_>) -> Outcome {
+    let is_blocked =
+        |holders: &Holders<'_>| ports::obstacle(spec, holders, &BTreeSet::new()).is_some();
+    let deadline = tokio::time::Instant::now() + RELEASE_TIMEOUT;
+    while is_blocked(before) && tokio::time::Instant::now() < deadline {
+        let services: Vec<Service> = app.client.get("/services", &[]).await?;
+        if !is_blocked(&Holders::of(&services)) {
+            break;
         }
+        tokio::time::sleep(POLL).await;
     }
     Ok(())
 }
@@ -166,111 +143,75 @@ fn failed(what: &str, name: &str) -> impl FnOnce(CliError) -> CliError {
     }
 }
 
-async fn create_networks(app: &mut App, stack: &Stack, networks: &[NetworkCreate]) -> Outcome {
-    let wanted = members(&stack.name, []);
-    let known: Vec<NetworkResource> = app.client.get("/networks", &[("filters", &wanted)]).await?;
-    for network in networks {
-        let name = &network.name;
-        if let Some(known) = known.iter().find(|known| known.name == *name) {
-            let changed = changes::of_network(known, network).join(", ");
-            if !changed.is_empty() {
-                app.warn(format_args!(
-                    "Ignoring changed options of network {name}: {changed}. A network cannot be changed: \
-                     give it another name, or remove the stack first"
-                ))?;
-            }
-            continue;
-        }
+async fn create_network(app: &mut App, network: &NetworkCreate, swarm: &Existing) -> Outcome {
+    let name = &network.name;
+    let Some(known) = swarm.network(name) else {
         app.say(format_args!("Creating network {name}"))?;
         let created = app.client.send("/networks/create", &[], network).await;
-        created.map_err(failed("create network", name))?;
+        return created.map_err(failed("create network", name));
+    };
+    let changed = changes::of_network(known, network).join(", ");
+    if changed.is_empty() {
+        return Ok(());
     }
-    Ok(())
+    app.warn(format_args!(
+        "Ignoring changed options of network {name}: {changed}. A network cannot be changed: \
+         give it another name, or remove the stack first"
+    ))
 }
 
-/// Creates secrets or configs, or changes their labels. The content of an existing one cannot change.
-async fn deploy_files(app: &mut App, kind: &str, files: &[Value]) -> Outcome {
-    for file in files {
-        let name = file["Name"].as_str().unwrap_or_default();
-        let found: Result<Value, _> = app.client.get(&format!("/{kind}s/{name}"), &[]).await;
-        match found {
-            Ok(known) => {
-                let version = known["Version"]["Index"].to_string();
-                let id = known["ID"].as_str().unwrap_or_default();
-                let path = format!("/{kind}s/{id}/update");
-                let updated = app.client.send(&path, &[("version", &version)], file).await;
-                updated.map_err(failed(&format!("update {kind}"), name))?;
-            }
-            Err(error) if error.is_not_found() => {
-                app.say(format_args!("Creating {kind} {name}"))?;
-                let created = app
-                    .client
-                    .send(&format!("/{kind}s/create"), &[], file)
-                    .await;
-                created.map_err(failed(&format!("create {kind}"), name))?;
-            }
-            Err(error) => return Err(error),
+/// Creates a secret or config, or changes its labels. The content of an existing one cannot change.
+async fn deploy_file(app: &mut App, kind: FileKind, file: &FileSpec, swarm: &Existing) -> Outcome {
+    let (word, name) = (kind.name(), &file.name);
+    match swarm.file(kind, name) {
+        Some(known) if known.spec.labels == file.labels => Ok(()),
+        Some(known) => {
+            // The check of a secret's content has changed its version.
+            let route = format!("{}/{}", path(kind), known.id);
+            let known = app.client.get(&route, &[]).await?;
+            let updated = update_file(app, kind, &known, file).await;
+            updated.map_err(failed(&format!("update {word}"), name))
         }
-    }
-    Ok(())
-}
-
-/// The names and identifiers of the secrets or configs that containers refer to.
-fn references<'a>(container: &'a mut ContainerSpec, kind: &str) -> Vec<(&'a str, &'a mut String)> {
-    if kind == "secret" {
-        let secrets = container.secrets.iter_mut();
-        secrets
-            .map(|it| (it.secret_name.as_str(), &mut it.secret_id))
-            .collect()
-    } else {
-        let configs = container.configs.iter_mut();
-        configs
-            .map(|it| (it.config_name.as_str(), &mut it.config_id))
-            .collect()
+        None => {
+            app.say(format_args!("Creating {word} {name}"))?;
+            let route = format!("{}/create", path(kind));
+            let created = app.client.send(&route, &[], file).await;
+            created.map_err(failed(&format!("create {word}"), name))
+        }
     }
 }
 
 /// Looks up the identifiers of the secrets and configs that the services use.
-async fn identify(app: &App, services: &mut [ServiceSpec]) -> Outcome {
-    for kind in ["secret", "config"] {
-        let containers = services.iter_mut();
-        let containers = containers.filter_map(|spec| spec.task_template.container_spec.as_mut());
-        let mut used: Vec<_> = containers.flat_map(|spec| references(spec, kind)).collect();
+async fn identify(app: &App, services: &mut [Planned<ServiceSpec>]) -> Outcome {
+    for kind in [FileKind::Secret, FileKind::Config] {
+        let specs = services.iter_mut().map(|service| &mut service.spec);
+        let mut used: Vec<_> = specs.flat_map(|it| file_references(it, kind)).collect();
         if used.is_empty() {
             continue;
         }
         let names: BTreeSet<&str> = used.iter().map(|(name, _)| *name).collect();
         let wanted = filters(names.into_iter().map(|name| ("name", name)));
-        let list = format!("/{kind}s");
-        let found: Vec<Value> = app.client.get(&list, &[("filters", &wanted)]).await?;
+        let found: Vec<File> = app.client.get(path(kind), &[("filters", &wanted)]).await?;
         for (name, id) in &mut used {
-            let known = found.iter().find(|known| known["Spec"]["Name"] == *name);
-            let known = known.and_then(|known| known["ID"].as_str());
-            let known =
-                known.ok_or_else(|| CliError::refused(format!("{kind} not found: {name}")))?;
-            known.clone_into(id);
+            let known = found.iter().find(|known| known.spec.name == *name);
+            let missing = || CliError::refused(format!("{} not found: {name}", kind.name()));
+            id.clone_from(&known.ok_or_else(missing)?.id);
         }
     }
     Ok(())
 }
 
-/// Creates or updates a service and returns its identifier.
-async fn deploy_service(
+async fn create_service(
     app: &mut App,
     matches: &Matches,
     mut spec: ServiceSpec,
-    known: Option<&Service>,
+    auth: Option<&str>,
 ) -> Result<String, CliError> {
-    if let Some(known) = known {
-        update_service(app, matches, spec, known).await?;
-        return Ok(known.id.clone());
-    }
     let name = spec.name.clone();
-    let auth = credentials(matches, &spec)?;
     let resolve = matches.text("resolve-image") != "never";
     app.say(format_args!("Creating service {name}"))?;
-    let warning = registry::resolve(app, &mut spec, resolve, auth.as_deref()).await;
-    let headers = registry::headers(auth.as_deref());
+    let warning = registry::resolve(app, &mut spec, resolve, auth).await;
+    let headers = registry::headers(auth);
     let created = app
         .client
         .post_with("/services/create", &[], &spec, &headers);
@@ -292,10 +233,10 @@ async fn update_service(
     app: &mut App,
     matches: &Matches,
     mut spec: ServiceSpec,
+    auth: Option<String>,
     known: &Service,
-) -> Outcome {
+) -> Result<String, CliError> {
     let (name, id) = (spec.name.clone(), &known.id);
-    let auth = credentials(matches, &spec)?;
     let resolve = matches.text("resolve-image");
     app.say(format_args!("Updating service {name} (id: {id})"))?;
     let same_image = known.spec.labels.get(IMAGE) == spec.labels.get(IMAGE);
@@ -325,7 +266,7 @@ async fn update_service(
     if !changes.is_empty() {
         app.say(format_args!("  changed: {}", changes.join(", ")))?;
     }
-    Ok(())
+    Ok(now.id)
 }
 
 /// Takes over what the registry said when the service was deployed before.

@@ -2,9 +2,12 @@
 
 mod changes;
 mod deploy;
+mod ports;
+mod preflight;
 mod remove;
 
 use std::collections::BTreeMap;
+use std::ffi::OsString;
 use std::future::ready;
 
 use swarm_api::service::Service;
@@ -12,11 +15,12 @@ use swarm_api::service::Service;
 use super::{Arguments, Command, filter_pairs, handler, leaf, list_format, service, tasks};
 use crate::app::App;
 use crate::client::filters;
-use crate::compose::{self, Loader, NAMESPACE};
+use crate::compose::{Document, Loader, NAMESPACE, Stack};
 use crate::error::{CliError, Outcome};
 use crate::flags::{Flag, Kind, Matches, flag};
 use crate::format::natural;
 use crate::format::table::{self, Columns, Row, render};
+use crate::values::input;
 
 const COMPOSE_FILE: Flag = flag(
     "compose-file",
@@ -92,29 +96,27 @@ fn members<'a>(stack: &str, further: impl IntoIterator<Item = (&'a str, &'a str)
 }
 
 /// Reads the files that the command line names.
-fn load(
-    app: &mut App,
-    matches: &Matches,
-    interpolates: bool,
-) -> Result<serde_json::Value, CliError> {
+fn load(app: &mut App, matches: &Matches, interpolates: bool) -> Result<Document, CliError> {
     let names = matches.list("compose-file").iter();
     let names: Vec<String> = names
         .flat_map(|names| names.split(','))
         .map(str::to_owned)
         .collect();
-    let loader = Loader {
-        variables: std::env::vars().collect(),
-        interpolates,
-        open: Vec::new(),
-    };
-    loader
-        .load(&names, &mut app.terminal.input)
-        .map_err(CliError::refused)
+    let text = |text: OsString| text.to_string_lossy().into_owned();
+    let variables = std::env::vars_os().map(|(name, value)| (text(name), text(value)));
+    let loader = Loader::new(variables.collect(), interpolates, input::bytes);
+    let document = loader.load(&names, &mut app.terminal.input);
+    let mut document = document.map_err(CliError::refused)?;
+    document.select().iter().try_for_each(|it| app.warn(it))?;
+    Ok(document)
 }
 
-/// The active profiles, separated by commas.
-fn profiles() -> String {
-    std::env::var("COMPOSE_PROFILES").unwrap_or_default()
+/// Names what a swarm ignores of the files, and checks the rest as far as that needs no swarm.
+fn stack(app: &mut App, document: Document, name: &str) -> Result<Stack, CliError> {
+    let (stack, notes) = document.stack(name).map_err(CliError::refused)?;
+    notes.iter().try_for_each(|note| app.warn(note))?;
+    stack.plan(&[]).map_err(CliError::refused)?;
+    Ok(stack)
 }
 
 fn config_flags() -> Vec<Flag> {
@@ -129,12 +131,13 @@ fn config_flags() -> Vec<Flag> {
 }
 
 fn config(app: &mut App, matches: &Matches) -> Outcome {
-    let document = load(app, matches, !matches.on("skip-interpolation"))?;
-    let (document, notes) = compose::merged(document, &profiles());
-    for note in notes {
-        app.warn(note)?;
+    let interpolates = !matches.on("skip-interpolation");
+    let document = load(app, matches, interpolates)?;
+    if interpolates {
+        // The shortest name: what is too long with it is too long in every stack.
+        stack(app, document.clone(), "s")?;
     }
-    let text = serde_saphyr::to_string(&document);
+    let text = serde_saphyr::to_string(&document.printed());
     app.put(&text.map_err(|error| CliError::refused(error.to_string()))?)
 }
 

@@ -10,7 +10,7 @@ use crate::app::App;
 use crate::error::{CliError, Outcome, join};
 use crate::flags::{Flag, Kind, Matches, flag};
 
-const POLL: Duration = Duration::from_millis(200);
+pub(super) const POLL: Duration = Duration::from_millis(200);
 /// The states of tasks that have ended.
 const ENDED: [&str; 6] = [
     "complete", "shutdown", "failed", "rejected", "orphaned", "remove",

@@ -17,6 +17,7 @@ use crate::app::App;
 use crate::command::PROGRAM;
 use crate::error::{CliError, Outcome};
 use crate::flags::{Flag, Kind, Matches, flag};
+use crate::values::input::{self, MAX_TEXT};
 
 /// The name of standard input or output.
 const STANDARD: &str = "-";
@@ -178,8 +179,9 @@ fn new_key() -> Result<SecretKey, CliError> {
 }
 
 fn key_in(path: &str) -> Result<SecretKey, CliError> {
-    let bytes = fs::read(path).map_err(of_file(path))?;
-    parse_key(&String::from_utf8_lossy(&bytes), path)
+    let file = File::open(path).map_err(of_file(path))?;
+    let bytes = input::limited(path, file, MAX_TEXT).map_err(CliError::refused)?;
+    parse_key(&input::decode(path, &bytes).unwrap_or_default(), path)
 }
 
 fn parse_key(text: &str, source: &str) -> Result<SecretKey, CliError> {

@@ -1,6 +1,6 @@
 //! `swarm unlock` and `swarm unlock-key`.
 
-use std::io::BufRead;
+use std::io::{BufRead, Read as _};
 
 use swarm_api::{swarm::UnlockKey, system::Info};
 
@@ -9,6 +9,7 @@ use crate::app::App;
 use crate::command::PROGRAM;
 use crate::error::{CliError, Outcome};
 use crate::flags::{Flag, Kind, Matches, flag};
+use crate::values::input::MAX_LINE;
 
 pub(super) async fn run(app: &mut App, _: &Matches) -> Outcome {
     let info: Info = app.client.get("/info", &[]).await?;
@@ -28,7 +29,9 @@ pub(super) fn read_key(app: &mut App, prompt: &str) -> Result<String, CliError> 
     }
     let hidden = app.terminal.interactive.then(HiddenInput::begin);
     let mut line = String::new();
-    let read = app.terminal.input.read_line(&mut line);
+    let read = (&mut app.terminal.input)
+        .take(MAX_LINE)
+        .read_line(&mut line);
     if hidden.is_some() {
         drop(hidden);
         app.say("")?;

@@ -1,0 +1,105 @@
+//! Conflicts between the ports of a stack and those that services publish now.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use swarm_api::endpoint::PortConfig;
+use swarm_api::service::Service;
+use swarm_api::service_spec::ServiceSpec;
+
+use crate::compose::{Planned, Stack};
+
+pub(super) fn wanted(spec: &ServiceSpec) -> &[PortConfig] {
+    spec.endpoint_spec.as_ref().map_or(&[], |it| &it.ports)
+}
+
+/// The published number, and whether it is one of UDP.
+pub(super) fn number(port: &PortConfig) -> (u32, bool) {
+    (port.published_port, port.protocol == "udp")
+}
+
+/// The services that publish each port, and whether in host mode.
+#[derive(Default)]
+pub(super) struct Holders<'a>(BTreeMap<(u32, bool), BTreeSet<(&'a str, bool)>>);
+
+impl<'a> Holders<'a> {
+    pub(super) fn of(services: impl IntoIterator<Item = &'a Service>) -> Self {
+        let mut holders = Self::default();
+        for service in services {
+            let ports = wanted(&service.spec).iter().chain(&service.endpoint.ports);
+            for port in ports.filter(|port| port.published_port != 0) {
+                let holder = (service.spec.name.as_str(), port.publish_mode == "host");
+                holders.0.entry(number(port)).or_default().insert(holder);
+            }
+        }
+        holders
+    }
+
+    /// The services that keep another one from publishing a port. Several can publish one in host mode.
+    pub(super) fn clashing(&self, port: &PortConfig) -> impl Iterator<Item = &'a str> {
+        let on_host = port.publish_mode == "host";
+        let holders = self.0.get(&number(port)).into_iter().flatten();
+        holders.filter(move |it| !(on_host && it.1)).map(|it| it.0)
+    }
+}
+
+/// Puts each service after those that give up a port that it needs. Fails if a port does not become free.
+pub(super) fn order(
+    stack: &Stack,
+    services: &mut Vec<Planned<ServiceSpec>>,
+    holders: &Holders<'_>,
+    pruned: &[&Service],
+) -> Result<(), String> {
+    let mut done: BTreeSet<String> = pruned.iter().map(|it| it.spec.name.clone()).collect();
+    let mut waiting = std::mem::take(services);
+    while !waiting.is_empty() {
+        let before = waiting.len();
+        for service in std::mem::take(&mut waiting) {
+            if obstacle(&service.spec, holders, &done).is_some() {
+                waiting.push(service);
+            } else {
+                done.insert(service.spec.name.clone());
+                services.push(service);
+            }
+        }
+        if waiting.len() == before {
+            return Err(conflict(stack, &waiting, holders, &done));
+        }
+    }
+    Ok(())
+}
+
+/// A port of a service that another one holds, which is not among those that have been `done`.
+pub(super) fn obstacle<'a>(
+    spec: &ServiceSpec,
+    holders: &Holders<'a>,
+    done: &BTreeSet<String>,
+) -> Option<(u32, &'a str)> {
+    wanted(spec).iter().find_map(|port| {
+        let mut others = holders.clashing(port);
+        let holder = others.find(|name| *name != spec.name && !done.contains(*name))?;
+        Some((port.published_port, holder))
+    })
+}
+
+fn conflict(
+    stack: &Stack,
+    waiting: &[Planned<ServiceSpec>],
+    holders: &Holders<'_>,
+    done: &BTreeSet<String>,
+) -> String {
+    let obstacles = waiting.iter().filter_map(|service| {
+        let (port, holder) = obstacle(&service.spec, holders, done)?;
+        let is_exchange = waiting.iter().any(|other| other.spec.name == holder);
+        Some((is_exchange, &service.key, port, holder))
+    });
+    let message = |(is_exchange, key, port, holder): (bool, &String, u32, &str)| {
+        let advice = if is_exchange {
+            ": services cannot exchange ports in one step, so deploy one of them without its port first"
+        } else {
+            ""
+        };
+        let text = format!("port '{port}' is already in use by service '{holder}'{advice}");
+        stack.refusal(&["services", key, "ports"], &text)
+    };
+    obstacles.min().map(message).unwrap_or_default()
+}

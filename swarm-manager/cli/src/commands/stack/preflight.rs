@@ -1,0 +1,279 @@
+//! The checks of `stack deploy` that depend on what the swarm has. They run before the first change.
+
+use std::collections::BTreeMap;
+
+use serde_json::Value;
+use swarm_api::file::{File, FileSpec, path};
+use swarm_api::network::NetworkResource;
+use swarm_api::service::{PREVIEW_PATH, Service};
+use swarm_api::service_spec::{Replicated, ServiceMode, ServiceSpec};
+use swarm_core::model::{FileKind, Labels};
+
+use super::ports::{self, Holders};
+use crate::app::App;
+use crate::command::PROGRAM;
+use crate::compose::{NAMESPACE, Plan, Planned, Stack, is_predefined, reworded};
+use crate::error::{CliError, Outcome};
+
+/// What the swarm has before the stack is deployed.
+pub(super) struct Existing {
+    pub(super) networks: Vec<NetworkResource>,
+    /// By name, of all stacks.
+    pub(super) services: BTreeMap<String, Service>,
+    secrets: Vec<File>,
+    configs: Vec<File>,
+}
+
+impl Existing {
+    pub(super) async fn read(app: &App) -> Result<Self, CliError> {
+        let info: Value = app.client.get("/info", &[]).await?;
+        if info["Swarm"]["ControlAvailable"] != true {
+            return Err(CliError::refused(format!(
+                "this node is not a swarm manager. Use \"{PROGRAM} swarm init\" or \"{PROGRAM} swarm join\" to connect \
+                 this node to swarm and try again"
+            )));
+        }
+        let services: Vec<Service> = app.client.get("/services", &[]).await?;
+        let by_name = services.into_iter().map(|it| (it.spec.name.clone(), it));
+        Ok(Self {
+            networks: app.client.get("/networks", &[]).await?,
+            services: by_name.collect(),
+            secrets: app.client.get(path(FileKind::Secret), &[]).await?,
+            configs: app.client.get(path(FileKind::Config), &[]).await?,
+        })
+    }
+
+    /// A network of the swarm goes before a network of this node that has the same name.
+    pub(super) fn network(&self, name: &str) -> Option<&NetworkResource> {
+        let is_named = |it: &&NetworkResource| it.name == name || it.id == name;
+        let named = self.networks.iter().filter(is_named);
+        named.max_by_key(|network| network.scope == "swarm")
+    }
+
+    pub(super) fn file(&self, kind: FileKind, name: &str) -> Option<&File> {
+        let files = match kind {
+            FileKind::Secret => &self.secrets,
+            FileKind::Config => &self.configs,
+        };
+        files.iter().find(|file| file.spec.name == name)
+    }
+
+    /// The services of a stack that its files do not have.
+    pub(super) fn obsolete(&self, stack: &Stack, plan: &Plan) -> Vec<&Service> {
+        let is_wanted = |name: &str| plan.services.iter().any(|it| it.spec.name == name);
+        let services = self.services.values();
+        let own = services.filter(|service| belongs(&service.spec.labels, stack));
+        own.filter(|it| !is_wanted(&it.spec.name)).collect()
+    }
+}
+
+fn belongs(labels: &Labels, stack: &Stack) -> bool {
+    labels.get(NAMESPACE) == Some(&stack.name)
+}
+
+/// Checks a plan against the swarm, and orders its services so that none needs a port that a later one gives up.
+pub(super) async fn check(
+    app: &App,
+    stack: &Stack,
+    plan: &mut Plan,
+    swarm: &Existing,
+    pruned: &[&Service],
+) -> Outcome {
+    networks(stack, plan, swarm)
+        .and_then(|()| files(stack, plan, swarm))
+        .and_then(|()| services(stack, plan, swarm))
+        .map_err(CliError::refused)?;
+    let holders = Holders::of(swarm.services.values());
+    ports::order(stack, &mut plan.services, &holders, pruned).map_err(CliError::refused)?;
+    previews(app, stack, plan, swarm, &holders).await?;
+    secrets(app, stack, plan, swarm).await
+}
+
+fn networks(stack: &Stack, plan: &Plan, swarm: &Existing) -> Result<(), String> {
+    for Planned { key, spec: name } in plan.external.iter().filter(|it| !is_predefined(&it.spec)) {
+        let why = match swarm.network(name).map(|network| network.scope.as_str()) {
+            Some("swarm") => continue,
+            Some(scope) => format!("it is not in the right scope: {scope:?} instead of \"swarm\""),
+            None => "could not be found. You need to create a swarm-scoped network before the stack is deployed".to_owned(),
+        };
+        let text = format!("network {name:?} is declared as external, but {why}");
+        return Err(stack.refusal(&["networks", key], &text));
+    }
+    for Planned { key, spec } in &plan.networks {
+        let labels = swarm
+            .network(&spec.name)
+            .map(|it| it.labels.clone().unwrap_or_default());
+        if labels.is_some_and(|labels| !belongs(&labels, stack)) {
+            let text = format!(
+                "network with name {} already exists outside this stack: declare it as external, or give it another name",
+                spec.name
+            );
+            return Err(stack.refusal(&["networks", key], &text));
+        }
+    }
+    Ok(())
+}
+
+fn changed_file(stack: &Stack, kind: FileKind, file: &Planned<FileSpec>) -> String {
+    let (kind, name) = (kind.name(), &file.spec.name);
+    let text = format!(
+        "{kind} {name} exists with other content, and only updates to Labels are allowed: give it another name"
+    );
+    stack.refusal(&[&format!("{kind}s"), &file.key], &text)
+}
+
+fn files(stack: &Stack, plan: &Plan, swarm: &Existing) -> Result<(), String> {
+    for (kind, file) in &plan.files {
+        let Some(File { spec: known, .. }) = swarm.file(*kind, &file.spec.name) else {
+            continue;
+        };
+        let differs = *kind == FileKind::Config && known.data != file.spec.data;
+        if differs || known.templating.is_some() != file.spec.templating.is_some() {
+            return Err(changed_file(stack, *kind, file));
+        }
+    }
+    for (kind, Planned { key, spec: name }) in &plan.external_files {
+        let is_made =
+            |(own, it): &(FileKind, Planned<FileSpec>)| own == kind && it.spec.name == *name;
+        if swarm.file(*kind, name).is_none() && !plan.files.iter().any(is_made) {
+            let kind = kind.name();
+            let text =
+                format!("{kind} not found: {name}. It is declared as external, so create it first");
+            return Err(stack.refusal(&[&format!("{kind}s"), key], &text));
+        }
+    }
+    Ok(())
+}
+
+fn services(stack: &Stack, plan: &Plan, swarm: &Existing) -> Result<(), String> {
+    let kind = |mode: &ServiceMode| {
+        let jobs = [mode.replicated_job.is_some(), mode.global_job.is_some()];
+        (mode.global.is_some(), jobs)
+    };
+    for Planned { key, spec } in &plan.services {
+        let (name, known) = (&spec.name, swarm.services.get(&spec.name));
+        let Some(known) = known else { continue };
+        if !belongs(&known.spec.labels, stack) {
+            let text = format!("service {name} already exists outside this stack");
+            return Err(stack.refusal(&["services", key], &text));
+        }
+        if kind(&known.spec.mode) != kind(&spec.mode) {
+            let text =
+                format!("service mode change is not allowed: remove the service {name} first");
+            return Err(stack.refusal(&["services", key, "deploy", "mode"], &text));
+        }
+    }
+    Ok(())
+}
+
+/// Asks the managers about what only they know: the ports of the swarm itself, its feature level and its limits.
+async fn previews(
+    app: &App,
+    stack: &Stack,
+    plan: &Plan,
+    swarm: &Existing,
+    holders: &Holders<'_>,
+) -> Outcome {
+    let mut all_ports = BTreeMap::new();
+    let mut last = None;
+    for Planned { key, spec } in &plan.services {
+        let probe = probe(spec, swarm, holders);
+        if let Some(text) = refusal(app, &probe).await? {
+            let field = if text.starts_with("port ") {
+                "ports"
+            } else {
+                ""
+            };
+            return Err(CliError::refused(
+                stack.refusal(&["services", key, field], &text),
+            ));
+        }
+        let meshed = ports::wanted(&probe)
+            .iter()
+            .filter(|it| it.publish_mode != "host");
+        let before = all_ports.len();
+        all_ports.extend(meshed.map(|port| (ports::number(port), port.clone())));
+        if before > 0 && all_ports.len() > before {
+            last = Some((key, probe));
+        }
+    }
+    // The swarm limits the sum of all published ports.
+    let Some((key, mut probe)) = last else {
+        return Ok(());
+    };
+    probe.endpoint_spec.get_or_insert_default().ports = all_ports.into_values().collect();
+    let refused = refusal(app, &probe).await?;
+    let refused = refused.map(|text| stack.refusal(&["services", key, "ports"], &text));
+    refused.map_or(Ok(()), |text| Err(CliError::refused(text)))
+}
+
+/// A service without tasks that could be created now: what does not exist yet, or has been checked already, is left out.
+fn probe(spec: &ServiceSpec, swarm: &Existing, holders: &Holders<'_>) -> ServiceSpec {
+    let mut probe = spec.clone();
+    "stack-deploy-dry-run".clone_into(&mut probe.name);
+    probe.mode = ServiceMode {
+        replicated: Some(Replicated { replicas: Some(0) }),
+        ..ServiceMode::default()
+    };
+    let task = &mut probe.task_template;
+    task.networks
+        .retain(|it| swarm.network(&it.target).is_some());
+    if let Some(container) = &mut task.container_spec {
+        (container.secrets, container.configs) = (Vec::new(), Vec::new());
+    }
+    if let Some(endpoint) = &mut probe.endpoint_spec {
+        endpoint
+            .ports
+            .retain(|port| holders.clashing(port).next().is_none());
+    }
+    probe
+}
+
+/// Why the managers would refuse a service. An engine without dry runs, such as Docker, refuses nothing.
+async fn refusal(app: &App, probe: &ServiceSpec) -> Result<Option<String>, CliError> {
+    match app.client.send(PREVIEW_PATH, &[], probe).await {
+        Ok(())
+        | Err(CliError::Daemon {
+            status: 404 | 405 | 409,
+            ..
+        }) => Ok(None),
+        Err(CliError::Daemon {
+            status: 400..=499 | 501,
+            message,
+        }) => Ok(Some(reworded(&message))),
+        Err(error) => Err(error),
+    }
+}
+
+/// The content of a secret cannot be read. An update that keeps its labels changes nothing, and fails if the content differs.
+async fn secrets(app: &App, stack: &Stack, plan: &Plan, swarm: &Existing) -> Outcome {
+    for (kind, file) in plan.files.iter().filter(|it| it.0 == FileKind::Secret) {
+        let Some(known) = swarm.file(*kind, &file.spec.name) else {
+            continue;
+        };
+        let unchanged = FileSpec {
+            labels: known.spec.labels.clone(),
+            ..file.spec.clone()
+        };
+        match update_file(app, *kind, known, &unchanged).await {
+            Err(CliError::Daemon { status: 400, .. }) => {
+                return Err(CliError::refused(changed_file(stack, *kind, file)));
+            }
+            updated => updated?,
+        }
+    }
+    Ok(())
+}
+
+pub(super) async fn update_file(
+    app: &App,
+    kind: FileKind,
+    known: &File,
+    spec: &FileSpec,
+) -> Outcome {
+    let route = format!("{}/{}/update", path(kind), known.id);
+    let version = known.version.index.to_string();
+    app.client
+        .send(&route, &[("version", &version)], spec)
+        .await
+}
