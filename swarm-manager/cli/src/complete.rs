@@ -1,5 +1,6 @@
-//! Completion in shells. `completion SHELL` prints a script that calls this program with `__complete` and the words so far, and
-//! offers the lines that it prints: commands, flags, and the names of the objects that a command takes.
+//! Completion in shells. `completion SHELL` prints a script that calls this program with
+//! `__complete` and the words so far, and offers the lines that it prints: commands, flags, and the
+//! names of the objects that a command takes.
 
 use serde_json::Value;
 
@@ -14,16 +15,17 @@ use crate::values::shell;
 /// The hidden command that the scripts call.
 pub(crate) const COMPLETE: &str = "__complete";
 
-/// Bash inserts a word as it is, so the script quotes it, in the way that the user has begun. Zsh and fish quote by themselves.
+/// Bash inserts a word as it is, so the script quotes it, in the way that the user has begun. Zsh
+/// and fish quote by themselves.
 const BASH: &str = r#"_swarm_manager() {
     local word single="'\\''" mark
     COMPREPLY=()
     while IFS= read -r word; do
         case ${COMP_WORDS[COMP_CWORD]} in
-        \'*) word=${word//\'/"$single"} ;;
+        \'*) word=${word//\'/"$single"}\' ;;
         \"*)
             for mark in \\ \" \$ \`; do word=${word//"$mark"/\\"$mark"}; done
-            word=${word//!/'"\!"'}
+            word=${word//!/'"\!"'}\"
             ;;
         *) printf -v word %q "$word" ;;
         esac
@@ -113,7 +115,8 @@ pub(crate) async fn print(app: &mut App, words: &[String]) -> Outcome {
     app.put(&text)
 }
 
-/// The word under the cursor, which shells pass as it is typed: with its backslashes, and perhaps with an open quote.
+/// The word under the cursor, which shells pass as it is typed: with its backslashes, and perhaps
+/// with an open quote.
 fn unquoted(typed: &str) -> String {
     let closed = |quote| shell::split(&format!("{typed}{quote}")).ok();
     let words = ["", "'", "\""].into_iter().find_map(closed);
@@ -165,7 +168,7 @@ mod tests {
             let test = format!(
                 "swarm-manager() {{ printf '%s\\n' \"$NAME\"; }}\n{BASH}\n\
                  COMP_WORDS=(swarm-manager \"$QUOTE\"x) COMP_CWORD=1\n_swarm_manager\n\
-                 eval \"printf '<%s>' $QUOTE${{COMPREPLY[*]}}$QUOTE\""
+                 eval \"printf '<%s>' $QUOTE${{COMPREPLY[*]}}\""
             );
             let mut bash = std::process::Command::new("bash");
             bash.args(["-c", &test])

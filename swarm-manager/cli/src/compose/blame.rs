@@ -1,5 +1,5 @@
-//! Finds the field that causes an error. The managers' checks know no files, so fields are removed for as long as the error stays
-//! the same, and what remains is its cause.
+//! Finds the field that causes an error. The managers' checks know no files, so fields are removed
+//! for as long as the error stays the same, and what remains is its cause.
 
 use super::node::{Data, Node, Problem};
 
@@ -42,7 +42,8 @@ fn narrow(node: &Node, text: &str, fails: &dyn Fn(&Node) -> bool) -> Problem {
             let fails = |inner: &Node| fails(&rebuilt(vec![(name.clone(), inner.clone())]));
             narrow(only, text, &fails).within(name)
         }
-        // Of members that conflict, the last is the one that was added. The fields of a list's item belong together.
+        // Of members that conflict, the last is the one that was added. The fields of a list's item
+        // belong together.
         [.., (name, last)]
             if last.list().is_some() || last.map().is_some() || node.list().is_some() =>
         {

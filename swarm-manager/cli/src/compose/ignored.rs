@@ -1,4 +1,5 @@
-//! What a swarm does not honour. As in Docker, some fields are ignored and named in a warning, others are refused.
+//! What a swarm does not honour. As in Docker, some fields are ignored and named in a warning,
+//! others are refused.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -136,7 +137,8 @@ fn of_values(service: &Node) -> Vec<String> {
     notes
 }
 
-/// Removes services whose profiles are not among the `active` ones, and returns the texts that name them.
+/// Removes services whose profiles are not among the `active` ones, and returns the texts that name
+/// them.
 pub(super) fn remove_inactive(root: &mut Node, active: &str) -> Vec<String> {
     let active: BTreeSet<&str> = active.split(',').map(str::trim).collect();
     let mut notes = Vec::new();

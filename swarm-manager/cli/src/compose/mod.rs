@@ -1,8 +1,8 @@
 //! Compose files, as `stack deploy` and `stack config` read them.
 //!
-//! A [`Loader`] checks the files against `schema.rs` and merges them into a [`Document`]. [`Stack`] makes the objects of the swarm
-//! from that, and `rehearsal.rs` checks them with the managers' own functions. Values keep their line throughout, so every error names
-//! file, line and field.
+//! A [`Loader`] checks the files against `schema.rs` and merges them into a [`Document`]. [`Stack`]
+//! makes the objects of the swarm from that, and `rehearsal.rs` checks them with the managers' own
+//! functions. Values keep their line throughout, so every error names file, line and field.
 
 mod blame;
 mod ignored;
@@ -58,7 +58,8 @@ impl Document {
         distinct(std::mem::take(&mut self.notes).into_iter().chain(skipped))
     }
 
-    /// What `stack config` prints: the fields in the forms that Docker's client knows, so that it can deploy the result.
+    /// What `stack config` prints: the fields in the forms that Docker's client knows, so that it
+    /// can deploy the result.
     pub(crate) fn printed(mut self) -> Value {
         // The command line names the stack.
         self.root.remove("name");
@@ -82,7 +83,8 @@ fn distinct(notes: impl IntoIterator<Item = String>) -> Vec<String> {
     IndexSet::<String>::from_iter(notes).into_iter().collect()
 }
 
-/// Everything that `stack config` does with one file, without reading another. Returns the objects and the warnings.
+/// Everything that `stack config` does with one file, without reading another. Returns the objects
+/// and the warnings.
 #[cfg(any(test, fuzzing))]
 pub(crate) fn from_bytes(
     mut bytes: &[u8],

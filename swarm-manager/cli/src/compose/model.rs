@@ -1,4 +1,5 @@
-//! The fields of Compose files that a swarm honours. The values have been checked against `schema.rs`.
+//! The fields of Compose files that a swarm honours. The values have been checked against
+//! `schema.rs`.
 
 use std::collections::BTreeMap;
 

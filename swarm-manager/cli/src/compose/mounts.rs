@@ -94,36 +94,44 @@ fn convert(stack: &Stack, given: &model::Mount) -> Result<Mount, String> {
     match (kind, given.source.as_str()) {
         ("volume", "") => mount.volume_options = given.volume.as_ref().map(own_options),
         ("volume", source) => {
-            let volumes = &stack.project.volumes;
-            let volume = volumes.get(source);
-            let volume = volume.ok_or_else(|| format!("undefined volume {source:?}"))?;
-            if volume.external != Some(true) && !matches!(&*volume.driver, "" | "local") {
-                let driver = &volume.driver;
-                return Err(format!(
-                    "the driver {driver:?} of volume {source:?} is not supported: there are no plugins"
-                ));
-            }
+            let volume = defined(stack, source)?;
             mount.source = stack.name_of(source, &volume.name, volume.external);
             mount.volume_options = Some(volume_options(stack, given, volume));
         }
         ("bind", "") => return Err("invalid bind source, source cannot be empty".to_owned()),
-        ("bind", _) => {
-            if let Some(bind) = &given.bind {
-                mount.bind_options = Some(BindOptions {
-                    propagation: bind.propagation.clone(),
-                    create_mountpoint: bind.create_host_path,
-                    ..BindOptions::default()
-                });
-                if !bind.recursive.is_empty() {
-                    mount::recursive(&mut mount, &bind.recursive)?;
-                }
-            }
-        }
+        ("bind", _) => set_bind_options(&mut mount, given.bind.as_ref())?,
         ("tmpfs", "") => mount.tmpfs_options = given.tmpfs.as_ref().map(tmpfs_options),
         ("tmpfs", _) => return Err("invalid tmpfs source, source must be empty".to_owned()),
         _ => return Err(format!("volume type {kind:?} is not supported in a swarm")),
     }
     Ok(mount)
+}
+
+fn defined<'a>(stack: &'a Stack, name: &str) -> Result<&'a model::Volume, String> {
+    let volume = stack.project.volumes.get(name);
+    let volume = volume.ok_or_else(|| format!("undefined volume {name:?}"))?;
+    let driver = volume.driver.as_str();
+    if volume.external != Some(true) && !matches!(driver, "" | "local") {
+        return Err(format!(
+            "the driver {driver:?} of volume {name:?} is not supported: there are no plugins"
+        ));
+    }
+    Ok(volume)
+}
+
+fn set_bind_options(mount: &mut Mount, given: Option<&model::Bind>) -> Result<(), String> {
+    let Some(bind) = given else {
+        return Ok(());
+    };
+    mount.bind_options = Some(BindOptions {
+        propagation: bind.propagation.clone(),
+        create_mountpoint: bind.create_host_path,
+        ..BindOptions::default()
+    });
+    match bind.recursive.as_str() {
+        "" => Ok(()),
+        word => mount::recursive(mount, word),
+    }
 }
 
 fn own_options(own: &model::VolumeMount) -> VolumeOptions {

@@ -1,4 +1,5 @@
-//! The values of a stack file, each with the line on which it is written, and the errors that name such a line.
+//! The values of a stack file, each with the line on which it is written, and the errors that name
+//! such a line.
 
 use std::fmt;
 use std::rc::Rc;
@@ -101,6 +102,11 @@ impl Node {
             return None;
         };
         Some(items)
+    }
+
+    /// The items of a list, or else the value itself.
+    pub(super) fn one_or_more(&self) -> &[Self] {
+        self.list().unwrap_or_else(|| std::slice::from_ref(self))
     }
 
     pub(super) fn list_mut(&mut self) -> Option<&mut Vec<Self>> {

@@ -1,4 +1,5 @@
-//! The ports of services. A range stays one item until the ports of the whole stack have been counted.
+//! The ports of services. A range stays one item until the ports of the whole stack have been
+//! counted.
 
 use std::collections::BTreeSet;
 
@@ -33,7 +34,8 @@ fn singles(item: &Node, ports: impl Iterator<Item = PortConfig>) -> Vec<Node> {
     ports.map(single).collect()
 }
 
-/// Checks the ranges and their sum, and lets the ports of later files replace those of earlier ones.
+/// Checks the ranges and their sum, and lets the ports of later files replace those of earlier
+/// ones.
 pub(super) fn settle(root: &mut Node) -> Result<(), Problem> {
     let mut count = 0;
     for (name, service) in root.members("services") {
@@ -89,7 +91,8 @@ fn merged(items: &[Node]) -> Vec<Node> {
     layers.into_iter().rev().flatten().collect()
 }
 
-/// Replaces the ranges of a service by their ports, because Docker's client reads no range in the long form.
+/// Replaces the ranges of a service by their ports, because Docker's client reads no range in the
+/// long form.
 pub(super) fn expand(service: &mut Node) {
     let expanded = |item: &Node| match ranges(item) {
         Some(ranges) if ranges.count() > 1 => singles(item, ranges.ports().into_iter()),

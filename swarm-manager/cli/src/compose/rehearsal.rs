@@ -1,5 +1,5 @@
-//! A swarm that exists only in this process. A stack's objects are created in it with the managers' own functions, so what a manager
-//! would refuse is found before the first request.
+//! A swarm that exists only in this process. A stack's objects are created in it with the managers'
+//! own functions, so what a manager would refuse is found before the first request.
 
 use std::cell::Cell;
 use std::collections::BTreeSet;
@@ -217,7 +217,8 @@ fn refused(refusal: impl Display) -> String {
     reworded(&refusal.to_string())
 }
 
-/// A message of the Engine API without the names of its types, which the author of a stack file does not know.
+/// A message of the Engine API without the names of its types, which the author of a stack file
+/// does not know.
 pub(crate) fn reworded(message: &str) -> String {
     let text = message.split_once(" desc = ").map_or(message, |it| it.1);
     let types = [

@@ -1,5 +1,5 @@
-//! Makes names, labels and errors safe to print: a terminal would obey their control characters. These become `\u001b`, which keeps
-//! its meaning within JSON.
+//! Makes names, labels and errors safe to print: a terminal would obey their control characters.
+//! These become `\u001b`, which keeps its meaning within JSON.
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;

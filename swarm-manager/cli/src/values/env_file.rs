@@ -53,7 +53,8 @@ pub(crate) fn parse(text: &str) -> Result<Vec<Entry>, Invalid> {
     Ok(entries)
 }
 
-/// Reads a file as `NAME=value` texts. A name without a value is left out if this process does not have it.
+/// Reads a file as `NAME=value` texts. A name without a value is left out if this process does not
+/// have it.
 pub(crate) fn read(path: &str) -> Result<Vec<String>, String> {
     let entries = parse(&input::text(path)?)
         .map_err(|Invalid(line, why)| format!("invalid env file ({path}:{line}): {why}"))?;

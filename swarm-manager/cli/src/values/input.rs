@@ -1,4 +1,5 @@
-//! The files that the command line reads: their size is limited, and text can have the encodings that editors write.
+//! The files that the command line reads: their size is limited, and text can have the encodings
+//! that editors write.
 
 use std::fs::File;
 use std::io::{self, Read};

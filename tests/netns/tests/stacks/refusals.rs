@@ -2,8 +2,8 @@
 
 use std::fs;
 
-use swarm_testkit::netns::run;
-use swarm_tests_netns::Swarm;
+use swarm_testkit::{netns::run, wait};
+use swarm_tests_netns::{CONVERGED_AT_MOST, Swarm};
 
 /// Deploys the stack `st` from a file with these services, which have no tasks, and these other lines.
 fn deploy(swarm: &Swarm, services: &[(&str, &str)], rest: &str) -> anyhow::Result<String> {
@@ -33,7 +33,12 @@ fn objects(swarm: &Swarm) -> String {
 }
 
 /// The service `z`, the other lines of its file, and a part of the error.
-const REFUSED: [(&str, &str, &str); 11] = [
+const REFUSED: [(&str, &str, &str); 12] = [
+    (
+        "ports: ['30000:80']",
+        "  a: {<<: *idle, ports: [70]}",
+        "port '30000' is already in use by service 'st_a'",
+    ),
     (
         "ports: ['9000:80']",
         "",
@@ -101,12 +106,9 @@ fn a_stack_that_the_swarm_would_refuse_changes_nothing() {
         swarm.manager().swarm(&words).unwrap();
     }
     let files = "secrets: {s: {content: old}}\nconfigs: {c: {content: old}}";
-    deploy(
-        &swarm,
-        &[("a", "ports: ['81:80']"), ("b", "ports: ['82:80']")],
-        files,
-    )
-    .unwrap();
+    let services = [("a", "ports: ['81:80', 70]"), ("b", "ports: ['82:80']")];
+    deploy(&swarm, &services, files).unwrap();
+    until_published(&swarm, "*:30000->70/tcp");
     let before = objects(&swarm);
     for (fields, rest, error) in REFUSED {
         let refusal = deploy(&swarm, &[("a-first", ""), ("z", fields)], rest).unwrap_err();
@@ -116,27 +118,19 @@ fn a_stack_that_the_swarm_would_refuse_changes_nothing() {
 
     // The port moves to a service that comes first in the file, and the secret gets a label.
     let files = "secrets: {s: {content: old, labels: [a=b]}}";
-    deploy(
-        &swarm,
-        &[("a", "ports: ['82:80']"), ("b", "ports: ['83:80']")],
-        files,
-    )
-    .unwrap();
-    let ports = ["stack", "services", "--format={{.Name}} {{.Ports}}", "st"];
-    let moved = ["st_a *:82->80/tcp", "st_b *:83->80/tcp"];
-    swarm_testkit::wait::until(
-        "the ports to move",
-        swarm_tests_netns::CONVERGED_AT_MOST,
-        || {
-            let ports = swarm.manager().swarm(&ports)?;
-            anyhow::ensure!(ports.lines().eq(moved), "{ports}");
-            Ok(())
-        },
-    )
-    .unwrap();
-    let labels =
-        swarm
-            .manager()
-            .swarm(&["secret", "inspect", "--format={{.Spec.Labels.a}}", "st_s"]);
-    assert_eq!(labels.unwrap().trim(), "b");
+    let services = [("a", "ports: ['82:80']"), ("b", "ports: ['83:80']")];
+    deploy(&swarm, &services, files).unwrap();
+    until_published(&swarm, "st_a *:82->80/tcp\nst_b *:83->80/tcp");
+    let label = ["secret", "inspect", "--format={{.Spec.Labels.a}}", "st_s"];
+    assert_eq!(swarm.manager().swarm(&label).unwrap().trim(), "b");
+}
+
+fn until_published(swarm: &Swarm, wanted: &str) {
+    let list = ["stack", "services", "--format={{.Name}} {{.Ports}}", "st"];
+    let published = wait::until("the ports", CONVERGED_AT_MOST, || {
+        let ports = swarm.manager().swarm(&list)?;
+        anyhow::ensure!(ports.contains(wanted), "{ports}");
+        Ok(())
+    });
+    published.unwrap();
 }

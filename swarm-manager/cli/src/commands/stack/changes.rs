@@ -8,15 +8,16 @@ use swarm_api::network::{NetworkCreate, NetworkResource};
 /// The option that the managers add to every network.
 const VNI_OPTION: &str = "com.docker.network.driver.overlay.vxlanid_list";
 
-/// The paths of all fields that have another value, such as `TaskTemplate.ContainerSpec.Env`. A missing field equals an empty one.
+/// The paths of all fields that have another value, such as `TaskTemplate.ContainerSpec.Env`. A
+/// missing field equals an empty one.
 pub(super) fn between(old: &Value, new: &Value) -> Vec<String> {
     let mut paths = Vec::new();
     compare(old, new, "", &mut paths);
     paths
 }
 
-/// The fields of a Compose file in which a network differs from the one that exists. Addresses that the file leaves out are the
-/// swarm's choice.
+/// The fields of a Compose file in which a network differs from the one that exists. Addresses that
+/// the file leaves out are the swarm's choice.
 pub(super) fn of_network(known: &NetworkResource, wanted: &NetworkCreate) -> Vec<&'static str> {
     let mut options = known.options.clone().unwrap_or_default();
     options.retain(|name, _| name != VNI_OPTION || wanted.options.contains_key(name));

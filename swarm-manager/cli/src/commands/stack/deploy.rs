@@ -1,5 +1,5 @@
-//! `stack deploy`. Everything is checked before the first change. A stack that is deployed again gets the changes of its files, and
-//! nothing else.
+//! `stack deploy`. Everything is checked before the first change. A stack that is deployed again
+//! gets the changes of its files, and nothing else.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -120,7 +120,8 @@ async fn apply(
     Ok(ids)
 }
 
-/// Waits until the services that have given up ports of this one have lost them, which the leader does after their update.
+/// Waits until the services that have given up ports of this one have lost them, which the leader
+/// does after their update.
 async fn wait_for_ports(app: &App, spec: &ServiceSpec, before: &Holders<'_>) -> Outcome {
     let is_blocked =
         |holders: &Holders<'_>| ports::obstacle(spec, holders, &BTreeSet::new()).is_some();

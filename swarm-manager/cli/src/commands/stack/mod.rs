@@ -1,4 +1,5 @@
-//! `stack`: the services, networks, secrets and configs that Compose files describe. Each has a label with the stack's name.
+//! `stack`: the services, networks, secrets and configs that Compose files describe. Each has a
+//! label with the stack's name.
 
 mod changes;
 mod deploy;

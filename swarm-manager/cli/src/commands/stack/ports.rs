@@ -34,7 +34,8 @@ impl<'a> Holders<'a> {
         holders
     }
 
-    /// The services that keep another one from publishing a port. Several can publish one in host mode.
+    /// The services that keep another one from publishing a port. Several can publish one in host
+    /// mode.
     pub(super) fn clashing(&self, port: &PortConfig) -> impl Iterator<Item = &'a str> {
         let on_host = port.publish_mode == "host";
         let holders = self.0.get(&number(port)).into_iter().flatten();
@@ -42,7 +43,45 @@ impl<'a> Holders<'a> {
     }
 }
 
-/// Puts each service after those that give up a port that it needs. Fails if a port does not become free.
+/// Fails if a service asks for a port that the swarm has chosen for another one of the stack, which keeps it.
+pub(super) fn check_chosen(
+    stack: &Stack,
+    services: &[Planned<ServiceSpec>],
+    existing: &BTreeMap<String, Service>,
+) -> Result<(), String> {
+    let target = |port: &PortConfig| (port.target_port, port.protocol == "udp");
+    let mut kept = BTreeMap::new();
+    for Planned { spec, .. } in services {
+        let open = wanted(spec).iter().filter(|port| port.published_port == 0);
+        let open: BTreeSet<_> = open.map(target).collect();
+        let Some(known) = existing.get(&spec.name) else {
+            continue;
+        };
+        let fixed: BTreeSet<_> = wanted(&known.spec).iter().map(number).collect();
+        for port in &known.endpoint.ports {
+            let is_chosen = port.published_port != 0 && !fixed.contains(&number(port));
+            if is_chosen && open.contains(&target(port)) {
+                kept.insert(number(port), &spec.name);
+            }
+        }
+    }
+    for Planned { key, spec } in services {
+        for port in wanted(spec) {
+            if let Some(holder) = kept.get(&number(port)).filter(|name| ***name != spec.name) {
+                let text = in_use(port.published_port, holder);
+                return Err(stack.refusal(&["services", key, "ports"], &text));
+            }
+        }
+    }
+    Ok(())
+}
+
+fn in_use(port: u32, holder: &str) -> String {
+    format!("port '{port}' is already in use by service '{holder}'")
+}
+
+/// Puts each service after those that give up a port that it needs. Fails if a port does not become
+/// free.
 pub(super) fn order(
     stack: &Stack,
     services: &mut Vec<Planned<ServiceSpec>>,
@@ -98,7 +137,7 @@ fn conflict(
         } else {
             ""
         };
-        let text = format!("port '{port}' is already in use by service '{holder}'{advice}");
+        let text = in_use(port, holder) + advice;
         stack.refusal(&["services", key, "ports"], &text)
     };
     obstacles.min().map(message).unwrap_or_default()

@@ -1,4 +1,5 @@
-//! The checks of `stack deploy` that depend on what the swarm has. They run before the first change.
+//! The checks of `stack deploy` that depend on what the swarm has. They run before the first
+//! change.
 
 use std::collections::BTreeMap;
 
@@ -71,7 +72,8 @@ fn belongs(labels: &Labels, stack: &Stack) -> bool {
     labels.get(NAMESPACE) == Some(&stack.name)
 }
 
-/// Checks a plan against the swarm, and orders its services so that none needs a port that a later one gives up.
+/// Checks a plan against the swarm, and orders its services so that none needs a port that a later
+/// one gives up.
 pub(super) async fn check(
     app: &App,
     stack: &Stack,
@@ -82,6 +84,7 @@ pub(super) async fn check(
     networks(stack, plan, swarm)
         .and_then(|()| files(stack, plan, swarm))
         .and_then(|()| services(stack, plan, swarm))
+        .and_then(|()| ports::check_chosen(stack, &plan.services, &swarm.services))
         .map_err(CliError::refused)?;
     let holders = Holders::of(swarm.services.values());
     ports::order(stack, &mut plan.services, &holders, pruned).map_err(CliError::refused)?;
@@ -166,7 +169,8 @@ fn services(stack: &Stack, plan: &Plan, swarm: &Existing) -> Result<(), String> 
     Ok(())
 }
 
-/// Asks the managers about what only they know: the ports of the swarm itself, its feature level and its limits.
+/// Asks the managers about what only they know: the ports of the swarm itself, its feature level
+/// and its limits.
 async fn previews(
     app: &App,
     stack: &Stack,
@@ -207,7 +211,8 @@ async fn previews(
     refused.map_or(Ok(()), |text| Err(CliError::refused(text)))
 }
 
-/// A service without tasks that could be created now: what does not exist yet, or has been checked already, is left out.
+/// A service without tasks that could be created now: what does not exist yet, or has been checked
+/// already, is left out.
 fn probe(spec: &ServiceSpec, swarm: &Existing, holders: &Holders<'_>) -> ServiceSpec {
     let mut probe = spec.clone();
     "stack-deploy-dry-run".clone_into(&mut probe.name);
@@ -229,7 +234,8 @@ fn probe(spec: &ServiceSpec, swarm: &Existing, holders: &Holders<'_>) -> Service
     probe
 }
 
-/// Why the managers would refuse a service. An engine without dry runs, such as Docker, refuses nothing.
+/// Why the managers would refuse a service. An engine without dry runs, such as Docker, refuses
+/// nothing.
 async fn refusal(app: &App, probe: &ServiceSpec) -> Result<Option<String>, CliError> {
     match app.client.send(PREVIEW_PATH, &[], probe).await {
         Ok(())
@@ -245,7 +251,8 @@ async fn refusal(app: &App, probe: &ServiceSpec) -> Result<Option<String>, CliEr
     }
 }
 
-/// The content of a secret cannot be read. An update that keeps its labels changes nothing, and fails if the content differs.
+/// The content of a secret cannot be read. An update that keeps its labels changes nothing, and
+/// fails if the content differs.
 async fn secrets(app: &App, stack: &Stack, plan: &Plan, swarm: &Existing) -> Outcome {
     for (kind, file) in plan.files.iter().filter(|it| it.0 == FileKind::Secret) {
         let Some(known) = swarm.file(*kind, &file.spec.name) else {

@@ -1,4 +1,5 @@
-//! Env files in Compose's syntax: quotes, `export`, comments after a value, values of several lines, and variables.
+//! Env files in Compose's syntax: quotes, `export`, comments after a value, values of several
+//! lines, and variables.
 
 use super::interpolate::substitute;
 use crate::compose::Variables;

@@ -1,5 +1,6 @@
-//! Variables in Compose files: `$NAME`, `${NAME}`, `${NAME:-default}`, `${NAME:?error}` and `${NAME:+replacement}`. Without the
-//! colon, a variable that is set but empty counts as a value. `$$` stands for one `$`, and so does a `$` before anything else.
+//! Variables in Compose files: `$NAME`, `${NAME}`, `${NAME:-default}`, `${NAME:?error}` and
+//! `${NAME:+replacement}`. Without the colon, a variable that is set but empty counts as a value.
+//! `$$` stands for one `$`, and so does a `$` before anything else.
 
 use crate::compose::node::quoted;
 use crate::compose::{Variables, limits};
@@ -64,7 +65,8 @@ impl<'a> Reader<'a> {
         )
     }
 
-    /// Reads to the end, or within an expression to its closing brace. A default that is not used is only read.
+    /// Reads to the end, or within an expression to its closing brace. A default that is not used
+    /// is only read.
     fn text(&mut self, depth: usize, is_used: bool) -> Result<(), String> {
         let mut braces = 0_usize;
         loop {

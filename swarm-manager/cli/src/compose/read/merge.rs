@@ -38,7 +38,8 @@ fn lay_members(base: &mut Members, over: &Members, name: &str) {
     if name == "logging" && matches!(drivers, [Some(old), Some(new)] if old != new) {
         base.clear();
     }
-    // The variables in the files of a later document replace those that an earlier one has written out.
+    // The variables in the files of a later document replace those that an earlier one has written
+    // out.
     let later = over.get("env_file").and_then(Node::map);
     if let Some(later) = later
         && let Some(earlier) = base.get_mut("environment").and_then(Node::map_mut)

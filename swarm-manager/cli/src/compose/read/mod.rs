@@ -1,5 +1,5 @@
-//! Reads stack files. Each goes through these steps: YAML, variables, shapes and long forms, paths, `include`, `extends`. Later
-//! files are then laid over earlier ones.
+//! Reads stack files. Each goes through these steps: YAML, variables, shapes and long forms, paths,
+//! `include`, `extends`. Later files are then laid over earlier ones.
 
 pub(crate) mod dotenv;
 pub(crate) mod interpolate;
@@ -50,7 +50,8 @@ pub(crate) struct Loader {
     open: Vec<PathBuf>,
     documents: usize,
     shaper: Shaper,
-    /// Each step that can multiply its input counts for itself: the files, their aliases, and their uses with variables.
+    /// Each step that can multiply its input counts for itself: the files, their aliases, and their
+    /// uses with variables.
     on_disk: Size,
     parsed: Size,
     expanded: Size,
@@ -76,7 +77,8 @@ impl Loader {
         }
     }
 
-    /// Lays each file over the ones before it. `-` is standard input. Relative paths begin where the first file is.
+    /// Lays each file over the ones before it. `-` is standard input. Relative paths begin where
+    /// the first file is.
     pub(crate) fn load(
         mut self,
         names: &[String],
@@ -215,6 +217,23 @@ impl Loader {
         node.try_map(|inner| self.interpolated(inner, scope))
     }
 
+    /// A scope with the variables that an entry of `include` adds.
+    fn with_env_files(&mut self, entry: &Node, outer: &Scope) -> Result<Scope, Problem> {
+        let mut scope = outer.clone();
+        for user in entry.items("env_file") {
+            let path = outer.path(user.text().unwrap_or_default());
+            let parse = |text: &str| dotenv::parse(text, &scope.variables);
+            for entry in self.env_file(user, &path, parse)? {
+                if let Some(value) = entry.value
+                    && !outer.variables.contains_key(&entry.name)
+                {
+                    Rc::make_mut(&mut scope.variables).insert(entry.name, value);
+                }
+            }
+        }
+        Ok(scope)
+    }
+
     /// Adds the files of an entry of `include`.
     fn include(
         &mut self,
@@ -227,18 +246,8 @@ impl Loader {
             let text = format!("cannot include {} without interpolation", quoted(path));
             return Err(entry.problem(text));
         }
-        let mut scope = outer.clone();
+        let mut scope = self.with_env_files(entry, outer)?;
         let path_of = |node: &Node| outer.path(node.text().unwrap_or_default());
-        for user in entry.items("env_file") {
-            let parse = |text: &str| dotenv::parse(text, &scope.variables);
-            for entry in self.env_file(user, &path_of(user), parse)? {
-                if let Some(value) = entry.value
-                    && !outer.variables.contains_key(&entry.name)
-                {
-                    Rc::make_mut(&mut scope.variables).insert(entry.name, value);
-                }
-            }
-        }
         for user in entry.items("path") {
             let path = path_of(user);
             let file = self.file(&path).map_err(|text| user.problem(text))?;
@@ -258,8 +267,8 @@ impl Loader {
         Ok(())
     }
 
-    /// Resolves the paths of a service, and puts it on top of the one that it extends. `users` ends with the service itself, after
-    /// those that extend it.
+    /// Resolves the paths of a service, and puts it on top of the one that it extends. `users` ends
+    /// with the service itself, after those that extend it.
     fn complete(
         &mut self,
         service: &mut Node,
@@ -325,7 +334,8 @@ fn merged(layers: Vec<Node>) -> Option<Node> {
 
 /// Gives a merged service the forms that Docker's client reads.
 fn finish(service: &mut Node) {
-    // This is the last step, because a later file can reset `environment` or `env_file` and keep the other.
+    // This is the last step, because a later file can reset `environment` or `env_file` and keep
+    // the other.
     if service.get("env_file").is_some_and(|it| it.map().is_some())
         && let Some(mut all) = service.remove("env_file")
     {
@@ -336,7 +346,7 @@ fn finish(service: &mut Node) {
     }
     let mut hosts = Vec::new();
     for (name, addresses) in service.members("extra_hosts") {
-        for address in addresses.list().unwrap_or(std::slice::from_ref(addresses)) {
+        for address in addresses.one_or_more() {
             let bare = address.text().unwrap_or_default().trim_matches(['[', ']']);
             hosts.push(address.scalar(format!("{name}:{bare}")));
         }

@@ -1,4 +1,5 @@
-//! The fields that name paths of this host: bind mounts, the files of secrets and configs, and env files.
+//! The fields that name paths of this host: bind mounts, the files of secrets and configs, and env
+//! files.
 
 use std::path::{Path, PathBuf};
 
@@ -31,7 +32,8 @@ impl Loader {
         }
     }
 
-    /// Makes the sources of bind mounts absolute, and replaces `env_file` by the variables in its files.
+    /// Makes the sources of bind mounts absolute, and replaces `env_file` by the variables in its
+    /// files.
     pub(super) fn resolve_paths(
         &mut self,
         service: &mut Node,

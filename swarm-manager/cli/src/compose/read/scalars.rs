@@ -1,4 +1,5 @@
-//! The types of scalars. A string stays as it is typed; numbers and booleans are parsed only where a field needs one.
+//! The types of scalars. A string stays as it is typed; numbers and booleans are parsed only where
+//! a field needs one.
 
 use serde_json::Value;
 
@@ -94,7 +95,8 @@ impl Scalar {
     }
 }
 
-/// Without quotes, a number can have YAML's forms: `0440` and `0o440` are octal, and `1_000`, `0x10` and `2.0` are whole.
+/// Without quotes, a number can have YAML's forms: `0440` and `0o440` are octal, and `1_000`,
+/// `0x10` and `2.0` are whole.
 fn integer(text: &str, is_plain: bool) -> Option<i64> {
     if !is_plain {
         return text.parse().ok();

@@ -46,16 +46,16 @@ impl Shaper {
 
     /// A name alone is a variable or option without a value, or an object without settings.
     pub(super) fn named(&mut self, member: &Node, shape: &Shape) -> Result<Node, Problem> {
-        let empty = member.mapping([]);
-        let long = if let Shape::Short(_, _, long) = shape {
-            long
+        let is_object = matches!(
+            shape,
+            Shape::Fields(_) | Shape::Short(_, _, Shape::Fields(_))
+        );
+        if member.is_null() && is_object {
+            self.counted(&member.mapping([]), shape)
+        } else if member.is_null() && matches!(shape, Shape::Scalar(_)) {
+            Ok(member.clone())
         } else {
-            shape
-        };
-        match long {
-            Shape::Scalar(_) if member.is_null() => Ok(member.clone()),
-            Shape::Fields(_) if member.is_null() => self.counted(&empty, shape),
-            _ => self.counted(member, shape),
+            self.counted(member, shape)
         }
     }
 

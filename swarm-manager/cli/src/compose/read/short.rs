@@ -1,11 +1,6 @@
-//! The long forms of values that have short ones: `8080:80` for a port, `data:/var/lib` for a mount, `[A=b]` for `{A: b}`. A value
-//! in another form is returned as it is, and checked against the long form.
-
-#![expect(
-    clippy::unnecessary_wraps,
-    clippy::ptr_arg,
-    reason = "all functions of the schema have one type"
-)]
+//! The long forms of values that have short ones: `8080:80` for a port, `data:/var/lib` for a
+//! mount, `[A=b]` for `{A: b}`. A value in another form is returned as it is, and checked against
+//! the long form.
 
 use std::net::IpAddr;
 

@@ -1,6 +1,8 @@
-//! The YAML of a stack file: anchors, merge keys, and the tags `!reset` and `!override` of the Compose specification.
+//! The YAML of a stack file: anchors, merge keys, and the tags `!reset` and `!override` of the
+//! Compose specification.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::rc::Rc;
 
 use serde_saphyr::granit_parser::{
@@ -9,7 +11,10 @@ use serde_saphyr::granit_parser::{
 
 use crate::compose::limits::{self, Size};
 use crate::compose::node::{Data, Members, Node, Place, Problem};
-use crate::values::input::MAX_TEXT;
+use crate::values::input::MIB;
+
+/// How much of a file is parsed again after repairs.
+const MAX_REPEATED: usize = MIB;
 
 /// The documents of a file that are not empty. Their size is added to `size`.
 pub(super) fn parse(file: &str, text: &str, size: &mut Size) -> Result<Vec<Node>, Problem> {
@@ -34,16 +39,41 @@ pub(super) fn parse(file: &str, text: &str, size: &mut Size) -> Result<Vec<Node>
         };
         let problem = builder.place.problem(explained(&error));
         drop(builder);
-        // Docker reads `"a"# comment`. The parser has no option for that, so it gets the text again with a space there.
-        let at = error.marker().byte_offset();
-        let at = at.filter(|at| text.get(*at..).is_some_and(|rest| rest.starts_with('#')));
-        match at.filter(|_| matches!(error.kind(), ErrorKind::CommentNotSeparated)) {
-            Some(at) if repeated < MAX_TEXT / 4 => {
-                text.insert(at, ' ');
-                repeated += at;
+        match repair(&text, &error).filter(|_| repeated < MAX_REPEATED) {
+            Some((range, replacement)) => {
+                repeated += range.start + text.len() / 16;
+                text.replace_range(range, &replacement);
             }
-            Some(_) | None => return Err(problem),
+            None => return Err(problem),
         }
+    }
+}
+
+/// Docker reads some things that YAML forbids: `"a"# comment`, `[cat, -]`, and tabs that indent a
+/// line within brackets. The parser has no options for them, so it gets the text again with this
+/// replacement.
+fn repair(text: &str, error: &ScanError) -> Option<(Range<usize>, String)> {
+    let mut lines = text.split_inclusive('\n');
+    let earlier = lines.by_ref().take(error.marker().line().saturating_sub(1));
+    let start: usize = earlier.map(str::len).sum();
+    let line = lines.next()?;
+    let (column, letter) = line.char_indices().nth(error.marker().col())?;
+    let at = start + column;
+    let content = line.trim_start_matches([' ', '\t']);
+    let indent = line.len() - content.len();
+    let is_in_brackets =
+        text[..start].trim_end().ends_with(['[', '{', ',']) || content.starts_with([']', '}']);
+    match (error.kind(), letter) {
+        (ErrorKind::CommentNotSeparated, '#') => Some((at..at, " ".to_owned())),
+        (ErrorKind::PlainScalarStartsWithDashFlowIndicator, '-') => {
+            Some((at..at + 1, "'-'".to_owned()))
+        }
+        (ErrorKind::TabInBlockIndentation, _)
+            if is_in_brackets && line[..indent].contains('\t') =>
+        {
+            Some((start..start + indent, " ".repeat(indent)))
+        }
+        _ => None,
     }
 }
 
@@ -224,10 +254,11 @@ impl<'a> Builder<'a> {
     }
 }
 
-/// Adds what the merge keys name. A mapping's own members win, then the last merge key, then the first mapping in its list.
+/// Adds what the merge keys name. A mapping's own members win, then the last merge key, then the
+/// first mapping in its list.
 fn with_merged(mut members: Members, merged: &[Node]) -> Result<Data, Problem> {
     for value in merged.iter().rev() {
-        for source in value.list().unwrap_or(std::slice::from_ref(value)) {
+        for source in value.one_or_more() {
             let wrong = || source.must_be("a mapping or a list of mappings");
             for (name, member) in source.map().ok_or_else(|| wrong().within("<<"))? {
                 if !members.contains_key(name) {

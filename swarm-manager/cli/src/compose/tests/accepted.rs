@@ -79,6 +79,7 @@ fn numbers_and_booleans_have_the_forms_of_yaml() {
 fn yaml_is_read_as_by_docker() {
     for text in [
         "services:\n  web:\n    image: \"a\"# one\n    user: 'u'#two\n    dns: []#three\n",
+        "services:\n  web:\n    image: a\n    user: u\n    command: [\n\tcat, -,\n\t'é', -]\n",
         "---\nservices: {web: {image: a, user: u}}\n---\n# nothing\n...\n",
         "services: {web: {image: a}}\n---\nservices: {web: {user: u}}\n",
         "services:\r\n  web:\r\n    image:\ta\r\n    user: !!str u\r\n",

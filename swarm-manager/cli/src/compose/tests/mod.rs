@@ -38,7 +38,8 @@ fn container(fields: &str) -> Value {
     requested(fields)["TaskTemplate"]["ContainerSpec"].take()
 }
 
-/// Writes files to a directory, and loads the first `count` of them. Errors name them relative to it.
+/// Writes files to a directory, and loads the first `count` of them. Errors name them relative to
+/// it.
 fn load_in(directory: &Path, count: usize, files: &[(&str, &str)]) -> Result<Document, String> {
     for (name, text) in files {
         let path = directory.join(name);

@@ -24,7 +24,12 @@ fn places(
         Shape::Named(named) => member("k", "{k: ", "}", *named),
         Shape::Fields(fields) => {
             for (name, shape) in *fields {
-                member(name, &format!("{{{name}: "), "}", shape);
+                let others = fields.iter().filter(|(other, _)| other != name);
+                let required = others.filter(|(_, it)| matches!(it, Shape::Required(_)));
+                let required =
+                    required.map(|(name, it)| format!(", {name}: {}", json!(sample(it))));
+                let close = required.collect::<Vec<_>>().concat() + "}";
+                member(name, &format!("{{{name}: "), &close, shape);
             }
         }
         Shape::Short(_, _, inner)
@@ -63,13 +68,19 @@ fn every_field_of_a_wrong_shape_is_refused_with_its_line() {
     let mut all = Vec::new();
     places(&FILE, ["", ""], "", &mut all);
     assert!(all.len() > 250, "{}", all.len());
+    let mut missed = Vec::new();
     for ([before, after], field, shape) in all {
         for wrong in wrong_values(shape) {
-            let error = planned(&format!("\n\n{before}{wrong}{after}")).unwrap_err();
-            let named = error.starts_with(&format!("stdin:3: {}", &field[1..]));
-            assert!(named, "{field}: {wrong}: {error}");
+            let outcome = planned(&format!("\n\n{before}{wrong}{after}")).map(drop);
+            let named = format!("stdin:3: {}", &field[1..]);
+            // The form of old files, without the name.
+            let is_valid = field.ends_with(".external") && wrong == "{}";
+            if !is_valid && !outcome.as_ref().is_err_and(|it| it.starts_with(&named)) {
+                missed.push(format!("{field}: {wrong}: {outcome:?}"));
+            }
         }
     }
+    assert_eq!(missed, [""; 0]);
 }
 
 /// A value for every field that a swarm does not refuse.
