@@ -17,7 +17,7 @@ async fn a_body_beyond_a_limit_is_refused_with_the_limit() {
         (
             format!(r#"{{"TaskTemplate":{{"ContainerSpec":{{"Mounts":[{mounts}{{}}]}}}}}}"#),
             413,
-            "too many values in the request: the limit is 250000",
+            "too many values in the request: the limit is 400000",
         ),
         (
             "[".repeat(100_000),

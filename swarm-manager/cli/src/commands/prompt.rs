@@ -1,9 +1,10 @@
 //! Reads what the user types.
 
-use std::io::BufRead;
+use std::io::{BufRead, Read as _};
 
 use crate::app::App;
 use crate::error::CliError;
+use crate::values::input::MAX_LINE;
 
 /// A secret line: a terminal does not show it.
 pub(super) fn read_key(app: &mut App, prompt: &str) -> Result<String, CliError> {
@@ -23,8 +24,8 @@ pub(super) fn read_key(app: &mut App, prompt: &str) -> Result<String, CliError> 
 /// A line without the white space around it.
 pub(super) fn read_line(app: &mut App) -> Result<String, CliError> {
     let mut line = String::new();
-    app.terminal
-        .input
+    (&mut app.terminal.input)
+        .take(MAX_LINE)
         .read_line(&mut line)
         .map_err(stdin_error)?;
     Ok(line.trim().to_owned())

@@ -131,12 +131,12 @@ pub(super) fn ports(list: &mut Vec<PortConfig>, edit: Edit<PortConfig>) -> Outco
     let removed: Vec<PortConfig> = read_all(&edit.removed)?;
     let removed: BTreeSet<_> = removed.iter().map(target).collect();
     list.retain(|port| !removed.contains(&target(port)));
-    let whole = |port: &PortConfig| (port.published_port, target(port));
-    let mut known: BTreeSet<_> = list.iter().map(whole).collect();
+    let identity = |port: &PortConfig| (port.published_port, target(port));
+    let mut known: BTreeSet<_> = list.iter().map(identity).collect();
     list.extend(
         edit.added
             .into_iter()
-            .filter(|port| known.insert(whole(port))),
+            .filter(|port| known.insert(identity(port))),
     );
     list.sort_by_cached_key(|port| {
         let (published, (target, protocol, mode)) = (port.published_port, target(port));
