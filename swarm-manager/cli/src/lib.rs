@@ -15,6 +15,8 @@ mod credentials;
 mod error;
 mod flags;
 mod format;
+#[cfg(any(test, fuzzing))]
+pub mod fuzz;
 mod progress;
 mod template;
 mod values;
