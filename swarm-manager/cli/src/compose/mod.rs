@@ -26,7 +26,7 @@ use std::rc::Rc;
 use indexmap::IndexSet;
 use serde_json::{Map, Value};
 
-use node::Node;
+use node::{Data, Members, Node};
 pub(crate) use plan::{Plan, Planned};
 pub(crate) use read::Loader;
 pub(crate) use rehearsal::{file_references, reworded};
@@ -63,8 +63,14 @@ impl Document {
     pub(crate) fn printed(mut self) -> Value {
         // The command line names the stack.
         self.root.remove("name");
-        let services = self.root.members_mut("services");
-        services.for_each(|(_, service)| ports::expand(service));
+        for (_, service) in self.root.members_mut("services") {
+            ports::expand(service);
+            for (_, network) in service.members_mut("networks") {
+                if network.map().is_some_and(Members::is_empty) {
+                    *network = network.with(Data::Null);
+                }
+            }
+        }
         let mut whole = Map::from_iter([("version".to_owned(), LATEST.into())]);
         if let Value::Object(fields) = self.root.to_json() {
             whole.extend(fields);

@@ -25,7 +25,7 @@ fn short_forms_become_long_ones() {
             {"type": "volume", "target": "/anonymous"},
         ],
         "environment": {"A": "b", "SET": "outer", "NONE": null},
-        "networks": {"n": {}},
+        "networks": {"n": null},
         "secrets": [{"source": "s"}],
         "extra_hosts": ["a:1.2.3.4", "b:::1"],
         "ulimits": {"nproc": {"soft": 5, "hard": 5}, "nofile": {"soft": 1, "hard": 2}},
