@@ -4,7 +4,7 @@
 //! - Other flows get a port above the node's ephemeral range while one is free, because stateless
 //!   firewalls admit replies only to ports from 32768 up.
 //!
-//! The functions are global BPF functions for the reason given at [`Kind`](super::Kind).
+//! The functions are global BPF functions for the reason given at [`Kind`].
 
 use aya_ebpf::bindings::__sk_buff;
 use core::hint::black_box;

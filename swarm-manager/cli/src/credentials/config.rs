@@ -14,6 +14,8 @@ use swarm_disk::Survives;
 
 use super::Credentials;
 
+use crate::values::input;
+
 type Object = Map<String, Value>;
 
 #[derive(Default)]
@@ -40,10 +42,10 @@ impl Config {
 
     /// A missing file is an empty one.
     pub(super) fn read(path: &Path) -> io::Result<Self> {
-        match fs::read_to_string(path) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Self::default()),
-            text => Self::parse(&text?),
+        if !path.try_exists()? {
+            return Ok(Self::default());
         }
+        Self::parse(&input::text(&path.to_string_lossy()).map_err(io::Error::other)?)
     }
 
     /// Replaces the file, or the file that it links to, by one that only its owner can read.

@@ -36,7 +36,7 @@ pub(crate) fn lines(text: &str) -> String {
     escaped(&text.replace("\r\n", "\n"), &['\n', '\t'])
 }
 
-/// Applies [`line`] to every name and string.
+/// Applies [`line()`] to every name and string.
 pub(crate) fn value(given: &Value) -> Value {
     match given {
         Value::String(text) => line(text).into(),

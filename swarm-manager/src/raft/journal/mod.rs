@@ -251,18 +251,8 @@ mod tests {
         db.erase_void_records().unwrap();
         drop(db);
         let file = fs::read(dir.path().join(JOURNAL_FILE)).unwrap();
-        assert_eq!(file.chunks(BLOCK).filter_map(parse).count(), 1);
+        assert_eq!(file.chunks(BLOCK).filter_map(record::parse).count(), 1);
         assert_eq!(count(dir.path()), 10);
-    }
-
-    /// Later releases have to read what this one has written.
-    #[test]
-    fn the_form_of_a_record_is_frozen() {
-        let record = record(7, &[(3, b"abc".to_vec())]);
-        let head = b"\x07\0\0\0\0\0\0\0\x13\0\0\0\0\0\0\0";
-        let content = b"\x03\0\0\0\0\0\0\0\x03\0\0\0\0\0\0\0abc";
-        let sum = Sha256::digest([&head[..], content].concat());
-        assert_eq!(record, [&head[..], &sum, content, &[0; 4096 - 67]].concat());
     }
 
     /// That release does not read the file.

@@ -60,3 +60,18 @@ fn number(bytes: &[u8]) -> Option<(u64, &[u8])> {
     let (number, rest) = bytes.split_first_chunk()?;
     Some((u64::from_le_bytes(*number), rest))
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Later releases have to read what this one has written.
+    #[test]
+    fn the_form_of_a_record_is_frozen() {
+        let record = encode(7, &[(3, b"abc".to_vec())]);
+        let head = b"\x07\0\0\0\0\0\0\0\x13\0\0\0\0\0\0\0";
+        let content = b"\x03\0\0\0\0\0\0\0\x03\0\0\0\0\0\0\0abc";
+        let sum = Sha256::digest([&head[..], content].concat());
+        assert_eq!(record, [&head[..], &sum, content, &[0; 4096 - 67]].concat());
+    }
+}
