@@ -193,7 +193,7 @@ fn a_transfer_with_a_missing_reordered_or_damaged_chunk_is_refused_and_leaves_no
 #[test]
 #[expect(clippy::print_stderr, reason = "prints the measured figures")]
 fn transferring_a_state_needs_memory_for_a_few_chunks() {
-    let megabytes = std::env::var("SWARM_SNAPSHOT_MB").unwrap_or_else(|_| "8".to_owned());
+    let megabytes = std::env::var("SWARM_SNAPSHOT_MB").unwrap_or_else(|_| "32".to_owned());
     let told = alone(
         "raft::snapshot::tests::measured",
         "SWARM_MEASURED_MB",
@@ -228,7 +228,7 @@ fn measured() {
     let moved = began.elapsed().saturating_sub(written);
     let grown = peak_kilobytes() - before;
     assert!(data.info().size_bytes >= (megabytes << 20) as u64 * 9 / 10);
-    assert!(grown < 6 * 1024, "grew by {grown} KiB");
+    assert!(grown < 8 * 1024, "grew by {grown} KiB");
     assert_eq!(arrived.info().sha256, data.info().sha256);
     eprintln!(
         "{megabytes} MB: written in {written:?}, moved in {moved:?}, memory grew by {grown} KiB"

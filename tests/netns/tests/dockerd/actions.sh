@@ -73,10 +73,11 @@ docker kill "$(container killed)"
 await_task killed Failed
 
 create idle --replicas 0 --update-monitor 1ms --rollback-monitor 1ms "$image" sleep 600
-docker service update --detach --constraint-add node.labels.none==1 idle
-docker service scale --detach idle=1
 docker service update --detach --no-resolve-image --image other:1 idle
 docker service rollback --detach idle
+await '^rollback_completed' service inspect --format '{{.UpdateStatus.State}}' idle
+docker service update --detach --constraint-add node.labels.none==1 idle
+docker service scale --detach idle=1
 docker node update --label-add a=1 "$node"
 docker node update --availability pause "$node"
 docker node update --availability active "$node"
