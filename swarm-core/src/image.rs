@@ -102,13 +102,14 @@ impl ImageReference {
         }
     }
 
-    /// The name without tag and digest, as users write it: without `docker.io` and `library/`.
+    /// The name without tag and digest, as users write it: without `docker.io` and `library/`,
+    /// unless the rest would name another image.
     pub fn familiar_name(&self) -> String {
-        if self.domain == DEFAULT_DOMAIN {
-            let path = self.path.strip_prefix("library/");
-            path.unwrap_or(&self.path).to_owned()
-        } else {
-            format!("{}/{}", self.domain, self.path)
+        let path = self.path.as_str();
+        match path.strip_prefix("library/") {
+            Some(name) if self.domain == DEFAULT_DOMAIN && !name.contains('/') => name.to_owned(),
+            _ if split_domain(path) == (&self.domain, path) => path.to_owned(),
+            Some(_) | None => format!("{}/{path}", self.domain),
         }
     }
 
@@ -218,6 +219,13 @@ mod tests {
     use alloc::string::ToString;
 
     use super::*;
+
+    #[test]
+    fn a_familiar_name_never_names_another_image() {
+        for name in ["library/a/b", "docker.io/a.b/c", "docker.io/localhost/c"] {
+            assert_eq!(ImageReference::parse(name).unwrap().familiar_name(), name);
+        }
+    }
 
     #[test]
     fn references_are_completed_and_shown_as_docker_does() {
