@@ -34,6 +34,8 @@ pub enum Decision {
 
 /// Maximal size of a UDP answer. It fits every path without fragmentation (DNS flag day 2020).
 const MAX_UDP_BYTES: u16 = 1232;
+/// RFC 1035 section 2.3.4.
+const MAX_NAME_BYTES: usize = 255;
 
 /// Decides about one request. The addresses of a name are shuffled by `seed`: most clients use the
 /// first one, and a rotation would keep step with their other queries.
@@ -149,7 +151,7 @@ fn reply(request: &Message, answers: Vec<Record>, transport: Transport) -> Optio
     Some(Decision::Reply(bytes))
 }
 
-/// The bytes of the only question, if there is exactly one and it is not compressed.
+/// The bytes of the only question, if there is exactly one and its name is valid and not compressed.
 fn question_bytes(request: &[u8]) -> Option<&[u8]> {
     if request.get(4..6)? != [0, 1] {
         return None;
@@ -162,7 +164,8 @@ fn question_bytes(request: &[u8]) -> Option<&[u8]> {
             64..=255 => return None,
         }
     }
-    request.get(12..at + 5)
+    // With the root label, then type and class.
+    request.get(12..at + 5).filter(|_| at - 12 < MAX_NAME_BYTES)
 }
 
 #[cfg(test)]

@@ -111,6 +111,19 @@ fn every_address_comes_first_about_as_often_whichever_queries_lie_between() {
 }
 
 #[test]
+fn a_refusal_does_not_repeat_a_name_that_is_too_long() {
+    for labels in [127, 128, 1000] {
+        let header = [0, 7, 1, 0, 0, 1, 0, 0, 0, 0, 0, 0];
+        let query = [&header[..], &b"\x01a".repeat(labels), &[0, 0, 1, 0, 1]].concat();
+        let Decision::Reply(reply) = refuse(&query, ResponseCode::FormErr) else {
+            panic!("no reply")
+        };
+        let repeated = Message::from_vec(&reply).unwrap().queries.len();
+        assert_eq!(repeated, usize::from(labels == 127), "{labels}");
+    }
+}
+
+#[test]
 fn a_long_answer_is_truncated_on_udp_and_complete_on_tcp() {
     let mut message = request("many.", RecordType::A);
     let mut sizes = Vec::new();
