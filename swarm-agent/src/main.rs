@@ -1,42 +1,18 @@
 //! The agent of a host. This file reads the command line and starts what it asks for.
 
 mod api_socket;
-mod certificates;
-mod check;
+mod cli;
+mod cluster;
 mod config;
-mod container_options;
-mod data_plane;
-mod datapath_command;
-mod directory;
-mod encryption;
 mod engine;
-mod from_container;
-mod held_ports;
-mod host_facts;
-mod host_network;
-mod joining;
+mod host;
+mod inspect;
 mod logging;
-mod logs;
-mod long_sends;
-mod maintenance;
-mod making;
-mod membership;
-mod moving;
-mod node;
-mod node_key;
-mod phase;
-mod rejoin;
-mod remains;
-mod restore;
-mod roles;
+mod network;
 mod serve;
-mod shutdown;
-mod stand_in;
 mod state;
-mod supervisor;
 #[cfg(test)]
 mod testing;
-mod tunnel;
 mod worker;
 
 use std::{
@@ -50,8 +26,8 @@ use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use tracing::error;
 
 use crate::{
+    cli::datapath::ReaderGone,
     config::{Cli, Command},
-    datapath_command::ReaderGone,
     serve::Ended,
 };
 
@@ -76,12 +52,12 @@ fn main() -> ExitCode {
 
 fn run(cli: Cli) -> anyhow::Result<()> {
     match cli.command {
-        Some(Command::Datapath(command)) => datapath_command::run(command, &cli.options),
-        Some(Command::Check) => check::run(&cli.options),
-        Some(Command::Shutdown) => datapath_command::ask(&cli.options, maintenance::SHUT_DOWN),
+        Some(Command::Datapath(command)) => cli::datapath::run(command, &cli.options),
+        Some(Command::Check) => cli::check::run(&cli.options),
+        Some(Command::Shutdown) => cli::datapath::ask(&cli.options, engine::admin::SHUT_DOWN),
         Some(Command::KeepSocket) => api_socket::keep(&cli.options),
-        Some(Command::FromContainer) => from_container::run(&cli.options),
-        Some(Command::StandIn) => stand_in::run(&cli.options),
+        Some(Command::FromContainer) => cli::from_container::run(&cli.options),
+        Some(Command::StandIn) => network::dns_standby::run(&cli.options),
         Some(Command::LogShim { .. }) => anyhow::bail!("log-shim is started by containerd only"),
         None => {
             open_as_many_files_as_allowed()?;

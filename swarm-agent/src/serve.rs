@@ -17,12 +17,9 @@ use tracing::{info, warn};
 
 use crate::{
     api_socket::Claim,
-    config::Options,
-    container_options::connect_containerd,
-    host_facts::HostFacts,
-    membership::Member,
-    node::Parts,
-    node_key::NodeKey,
+    cluster::{membership::Member, node::Parts, node_key::NodeKey},
+    config::{Options, containers::connect_containerd},
+    host::facts::HostFacts,
     state::{StateDir, make_dir},
 };
 
@@ -63,9 +60,9 @@ pub(crate) async fn serve(options: Options) -> anyhow::Result<Ended> {
         options,
     };
     let moved = parts.moved.clone();
-    let maintenance = parts.options.run_dir.join(crate::maintenance::SOCKET);
+    let maintenance = parts.options.run_dir.join(crate::engine::admin::SOCKET);
     let member = Member::resume(parts).await;
-    let maintenance = crate::maintenance::bind(&maintenance)?;
+    let maintenance = crate::engine::admin::bind(&maintenance)?;
     info!(socket = %socket.display(), "serving the Engine API");
     let shutdown = CancellationToken::new();
     let mut terminate = signal(SignalKind::terminate())?;
@@ -76,7 +73,7 @@ pub(crate) async fn serve(options: Options) -> anyhow::Result<Ended> {
     tokio::select! {
         ended = crate::engine::serve(Arc::clone(&member), listener, shutdown.clone()) => ended?,
         ended = crate::engine::serve_metrics(Arc::clone(&member), metrics) => ended?,
-        ended = crate::maintenance::serve(member, maintenance) => ended?,
+        ended = crate::engine::admin::serve(member, maintenance) => ended?,
         () = return_memory() => {}
         () = moved.cancelled() => return Ok(Ended::Moved),
         _ = terminate.recv() => info!("SIGTERM: exiting; what runs goes on running"),

@@ -17,7 +17,7 @@ use swarm_core::{
 };
 use swarm_disk::Survives;
 
-use crate::{host_network::Announced, worker::LocalTasks};
+use crate::{host::interfaces::Announced, worker::LocalTasks};
 
 /// What to do about a lost part of the node's identity, which nothing on this host can rebuild.
 pub(crate) const RECOVERY: &str = "Put a copy of the file back and restart the agent. Or run `swarm-manager swarm leave --force`, which keeps the volumes, and join again. On the only manager that deletes the swarm's state: first save it with `swarm-agent shutdown` and `swarm-manager recover --backup FILE`, then `swarm-manager restore` it";

@@ -35,10 +35,9 @@ use tokio_util::sync::CancellationToken;
 use tonic::{Request, Response, Status, transport::Server};
 
 use crate::{
+    cluster::{node::Parts, node_key::NodeKey},
     config::{Cli, Options},
-    host_facts::HostFacts,
-    node::Parts,
-    node_key::NodeKey,
+    host::facts::HostFacts,
     state::{KnownManager, NodeState, StateDir},
 };
 

@@ -29,7 +29,7 @@ use swarm_proto::{
     tls::{TlsError, root_issuer},
 };
 
-use crate::membership::Member;
+use crate::cluster::membership::Member;
 
 /// The cluster behind this host's manager.
 pub(super) struct Cluster {

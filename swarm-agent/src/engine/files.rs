@@ -107,6 +107,6 @@ fn failure(error: &io::Error, container: &Container, path: &str) -> HostError {
         io::ErrorKind::ReadOnlyFilesystem => {
             Refusal::new(403, "container rootfs is marked read-only").into()
         }
-        _ => crate::membership::failed(path, error),
+        _ => crate::cluster::membership::failed(path, error),
     }
 }

@@ -44,7 +44,7 @@ use super::{
     events, exec, files, manager_error, measures, store, usage,
 };
 use crate::{
-    membership::{Member, failed},
+    cluster::membership::{Member, failed},
     worker::spec::{LOCAL_GATEWAY, LOCAL_PREFIX_LEN, credentials},
 };
 

@@ -8,8 +8,8 @@ use swarm_api::metrics::{Kind, Metrics};
 use swarm_common::{maps::ServiceStats, verdict::DropReason};
 
 use crate::{
-    directory::Directory,
-    membership::{Member, failed},
+    cluster::membership::{Member, failed},
+    inspect::names::Directory,
 };
 
 /// The labels of each backend, and what was counted for it.

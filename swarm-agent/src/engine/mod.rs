@@ -1,5 +1,6 @@
 //! Serves the Engine API of this host: the HTTP server asks `cluster`, which asks this host's manager, and `host`.
 
+pub(crate) mod admin;
 mod cluster;
 mod containers;
 mod events;
@@ -19,7 +20,7 @@ use swarm_agent_engine_api::{Api, ServeError};
 use tokio::net::{TcpListener, UnixListener};
 use tokio_util::sync::CancellationToken;
 
-use crate::membership::Member;
+use crate::cluster::membership::Member;
 
 /// Serves the Engine API until `shutdown`.
 pub(crate) async fn serve(

@@ -21,7 +21,7 @@ use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 
 use super::{containers, host::registry_error};
-use crate::membership::failed;
+use crate::cluster::membership::failed;
 
 /// Messages about a pull that a slow client may be behind. Further ones wait.
 const BACKLOG: usize = 64;

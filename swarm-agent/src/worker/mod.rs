@@ -3,13 +3,13 @@
 //! with the last assignments.
 
 mod adoption;
-mod life;
-mod listening;
+mod host_endpoint;
+mod lifecycle;
 mod local;
-mod memory;
 mod names;
-mod notices;
-mod presence;
+mod notifications;
+mod persist;
+mod readiness;
 mod runner;
 mod shutdown;
 pub(crate) mod spec;
@@ -26,10 +26,10 @@ use std::{
     time::Duration,
 };
 
+use host_endpoint::{HostPairError, Presence};
 pub(crate) use local::LocalTasks;
 use local::{LocalTask, free_local_address};
-use memory::Memory;
-use presence::{HostPairError, Presence};
+use persist::Memory;
 use runner::{Runner, rejected};
 use shutdown::Shutdown;
 use swarm_agent_executor::{Container, ContainerFile, ContainerId, Executor};
@@ -52,8 +52,7 @@ use tokio_util::task::AbortOnDropHandle;
 use tracing::{debug, error, warn};
 
 use crate::{
-    data_plane::DataPlane,
-    stand_in::StandIn,
+    network::{datapath::DataPlane, dns_standby::StandIn},
     state::{StateDir, StateError},
 };
 
@@ -134,7 +133,7 @@ pub(crate) struct Worker {
     notice: watch::Sender<Notice>,
     /// Those of other nodes.
     heard: Heard,
-    received: mpsc::Sender<notices::Received>,
+    received: mpsc::Sender<notifications::Received>,
     started: Instant,
     shortcuts: datapath::Shortcuts,
     /// The sweep that is under way, or was last.
@@ -190,7 +189,7 @@ impl Worker {
         mut self,
         mut inbox: mpsc::UnboundedReceiver<Command>,
         mut outcomes: mpsc::UnboundedReceiver<Report>,
-        mut notices: mpsc::Receiver<notices::Received>,
+        mut notices: mpsc::Receiver<notifications::Received>,
     ) {
         let mut sweeps = interval(SWEEP_PERIOD);
         sweeps.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -321,7 +320,7 @@ impl Worker {
     }
 
     /// Takes the tasks out of service of which other nodes say that they have ended.
-    async fn hear(&mut self, notices: impl Iterator<Item = notices::Received>) {
+    async fn hear(&mut self, notices: impl Iterator<Item = notifications::Received>) {
         let (mut is_news, uptime) = (false, self.started.elapsed());
         for (sender, tasks) in notices {
             is_news |= self.heard.hear(&self.assignments, sender, &tasks, uptime);
@@ -395,9 +394,9 @@ impl Worker {
 
     /// Gives the host its address on the ingress network, through which its own processes reach published ports.
     async fn follow_host_pair(&mut self) -> Result<(), HostPairError> {
-        let Some(interface) = presence::wanted(&self.assignments) else {
+        let Some(interface) = host_endpoint::wanted(&self.assignments) else {
             return match self.host_pair.take().map(drop) {
-                Some(()) => presence::end(&self.host).await,
+                Some(()) => host_endpoint::end(&self.host).await,
                 None => Ok(()),
             };
         };

@@ -23,7 +23,7 @@ use tracing::{debug, warn};
 
 use super::{
     HostServices, Report,
-    life::{PREPARE_PATIENCE, RETRY},
+    lifecycle::{PREPARE_PATIENCE, RETRY},
     local::LocalTask,
     names::{self, HostNames},
     spec::{
@@ -31,7 +31,7 @@ use super::{
         sandbox, uses_host_network,
     },
 };
-use crate::data_plane::DataPlaneError;
+use crate::network::datapath::DataPlaneError;
 
 /// Why a step failed. The text is shown by `service ps`.
 #[derive(Debug, thiserror::Error)]

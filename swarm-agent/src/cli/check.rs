@@ -1,0 +1,227 @@
+//! `swarm-agent check`: gathers facts about the host and prints what
+//! [`swarm_core::host_check`] finds. It works with or without a running agent.
+
+use std::{
+    fs,
+    io::{self, Write as _},
+    net::{IpAddr, Ipv4Addr, TcpListener},
+    os::unix::net::UnixStream,
+    time::Duration,
+};
+
+use anyhow::ensure;
+use containerd_client::services::v1::version_client::VersionClient;
+use swarm_agent_datapath::{IngressHook, cards, has_large_receive_offload, probe};
+use swarm_agent_net::{Netlink, link::Link, sandbox::is_of_overlay, tunnel};
+use swarm_core::{
+    dispatch::Assignment,
+    host_check::{Finding, Host, Interface, Verdict, findings},
+    model::{DEFAULT_ADDRESS_POOL, DEFAULT_DATA_PATH_PORT, HeldPort, Protocol, Subnet},
+};
+use tabwriter::TabWriter;
+use tokio::time::timeout;
+
+use crate::{
+    cli::datapath::put,
+    config::Options,
+    host::interfaces,
+    state::{NodeState, StateDir},
+};
+
+/// Where managers listen unless `--listen-addr` says otherwise.
+const MANAGER_PORT: u16 = 2377;
+/// How long containerd may take to say its version.
+const CONTAINERD_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Prints the table. Fails if the host cannot be a node.
+pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build()?;
+    let findings = findings(&runtime.block_on(gather(options))?);
+    put(table(&findings)?)?;
+    let is_fit = findings.iter().all(|it| it.verdict != Verdict::Failure);
+    ensure!(
+        is_fit,
+        "this host cannot be a node yet: see the rows with FAIL"
+    );
+    Ok(())
+}
+
+fn table(findings: &[Finding]) -> anyhow::Result<String> {
+    let mut table = TabWriter::new(Vec::new()).padding(3);
+    writeln!(table, "CHECK\tRESULT\tFOUND")?;
+    for finding in findings {
+        let result = match finding.verdict {
+            Verdict::Ok => "ok",
+            Verdict::Warning => "warn",
+            Verdict::Failure => "FAIL",
+        };
+        writeln!(table, "{}\t{result}\t{}", finding.subject, finding.found)?;
+        if !finding.advice.is_empty() {
+            writeln!(table, "\t\t-> {}", finding.advice)?;
+        }
+    }
+    Ok(String::from_utf8(table.into_inner()?)?)
+}
+
+async fn gather(options: &Options) -> anyhow::Result<Host> {
+    let netlink = Netlink::open()?;
+    let links = netlink.links().await?;
+    let state = StateDir::at(&options.state_dir);
+    let node = state.node().ok().flatten();
+    let underlay = underlay(&netlink, node.as_ref()).await?;
+    let own = links.iter().filter(|link| !is_of_overlay(&link.name));
+    let kernel = probe(&options.bpffs);
+    Ok(Host {
+        kernel: match kernel.require() {
+            Ok(()) => Ok(kernel.kernel.clone()),
+            Err(problem) => Err(problem.to_string()),
+        },
+        btf: kernel.btf,
+        cgroup2: kernel.cgroup2.is_some(),
+        controllers: controllers(),
+        containerd: containerd_version(options).await,
+        ports: ports(options, node.as_ref(), &links),
+        underlay: links
+            .iter()
+            .find(|link| Some(link.index) == underlay)
+            .map(interface),
+        interfaces: own.map(interface).collect(),
+        routes: routes(&fs::read_to_string("/proc/thread-self/net/route")?),
+        subnets: subnets(&state),
+        clock_synchronised: is_clock_synchronised(),
+        dockerd: is_running("dockerd"),
+        uses_xdp: options.ingress_hook != IngressHook::Tc,
+    })
+}
+
+/// The index of the node's interface; outside a swarm, of the one with the default route.
+async fn underlay(netlink: &Netlink, node: Option<&NodeState>) -> anyhow::Result<Option<u32>> {
+    let own: Option<IpAddr> = node.map(|node| node.data_path_addr);
+    let addresses = netlink.addresses().await?;
+    Ok(match addresses.iter().find(|it| Some(it.address) == own) {
+        Some(found) => Some(found.ifindex),
+        None => netlink.default_route().await?.map(|route| route.ifindex),
+    })
+}
+
+fn interface(link: &Link) -> Interface {
+    Interface {
+        name: link.name.clone(),
+        mtu: link.mtu,
+        large_receive_offload: has_large_receive_offload(&link.name),
+        gains_by_xdp: cards(IngressHook::Auto).iter().any(|it| it.0 == link.name),
+    }
+}
+
+/// Those of cgroup v2, or else the hierarchies of v1.
+fn controllers() -> Vec<String> {
+    if let Ok(listed) = fs::read_to_string("/sys/fs/cgroup/cgroup.controllers") {
+        return listed.split_whitespace().map(str::to_owned).collect();
+    }
+    let hierarchies = fs::read_dir("/sys/fs/cgroup")
+        .into_iter()
+        .flatten()
+        .flatten();
+    hierarchies
+        .filter_map(|it| it.file_name().into_string().ok())
+        .collect()
+}
+
+async fn containerd_version(options: &Options) -> Result<String, String> {
+    let asked = async {
+        let channel = containerd_client::connect(&options.containerd).await.ok()?;
+        let reply = VersionClient::new(channel).version(()).await.ok()?;
+        Some(reply.into_inner().version)
+    };
+    let version = timeout(CONTAINERD_TIMEOUT, asked).await.ok().flatten();
+    version.ok_or_else(|| format!("no reply on {}", options.containerd.display()))
+}
+
+/// The node's ports, and whether something else than the node has each.
+fn ports(options: &Options, node: Option<&NodeState>, links: &[Link]) -> Vec<(HeldPort, bool)> {
+    let data_path = node.map_or(DEFAULT_DATA_PATH_PORT, |node| node.data_path_port);
+    let is_up = |name| {
+        links
+            .iter()
+            .any(|link| link.up && link.name.starts_with(name))
+    };
+    let udp = |port, is_ours: bool| {
+        let protocol = Protocol::Udp;
+        let is_taken = !is_ours && interfaces::check_port(port).is_err();
+        (HeldPort { port, protocol }, is_taken)
+    };
+    let encrypted = |offset| udp(data_path.saturating_add(offset), is_up(tunnel::SECURE_NAME));
+    let (port, protocol) = (
+        node.map_or(MANAGER_PORT, |it| it.listen_addr.port()),
+        Protocol::Tcp,
+    );
+    let is_taken = UnixStream::connect(options.manager_socket()).is_err()
+        && TcpListener::bind((Ipv4Addr::UNSPECIFIED, port))
+            .is_err_and(|error| error.kind() == io::ErrorKind::AddrInUse);
+    vec![
+        udp(data_path, is_up(tunnel::NAME)),
+        encrypted(1),
+        encrypted(2),
+        (HeldPort { port, protocol }, is_taken),
+    ]
+}
+
+/// The host's own routes in the text of /proc/net/route.
+fn routes(table: &str) -> Vec<(Subnet, String)> {
+    // Addresses are printed as numbers in the host's byte order.
+    let number = |hex| u32::from_str_radix(hex, 16).ok();
+    let route = |line| {
+        let words: Vec<&str> = str::split_whitespace(line).collect();
+        let subnet = Subnet {
+            address: number(*words.get(1)?)?.to_ne_bytes().into(),
+            prefix_len: number(*words.get(7)?)?.count_ones().try_into().ok()?,
+        };
+        (!is_of_overlay(words[0])).then(|| (subnet, words[0].to_owned()))
+    };
+    table.lines().filter_map(route).collect()
+}
+
+/// The subnets of the networks that this node carries; outside a swarm, the default pool.
+fn subnets(state: &StateDir) -> Vec<Subnet> {
+    let Ok(Some(assignments)) = state.assignments() else {
+        return vec![DEFAULT_ADDRESS_POOL];
+    };
+    let of_network = |item: &Assignment| {
+        let Assignment::Network(network) = item else {
+            return None;
+        };
+        Some(network.allocation?.subnet)
+    };
+    assignments.values().filter_map(of_network).collect()
+}
+
+#[expect(unsafe_code, reason = "no crate here wraps this call")]
+fn is_clock_synchronised() -> bool {
+    // SAFETY: the struct has only integers, for which zero is valid.
+    let mut clock: libc::timex = unsafe { std::mem::zeroed() };
+    // SAFETY: the pointer is valid during the call, which only reads the clock if `modes` is zero.
+    let state = unsafe { libc::adjtimex(&raw mut clock) };
+    // As timedatectl: chrony leaves `STA_UNSYNC` set, and only lowers the error from its maximum.
+    state >= 0 && clock.maxerror < 16_000_000
+}
+
+fn is_running(name: &str) -> bool {
+    let mut processes = fs::read_dir("/proc").into_iter().flatten().flatten();
+    processes.any(|it| fs::read_to_string(it.path().join("comm")).is_ok_and(|it| it.trim() == name))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_routes_of_the_host_are_read_without_our_own() {
+        let table = "Iface Destination Gateway Flags RefCnt Use Metric Mask MTU Window IRTT
+            eth0 0000010A 00000000 0001 0 0 0 00FFFFFF 0 0 0
+            swhost0 0000FF0A 00000000 0001 0 0 0 0000FFFF 0 0 0";
+        let expected = ("10.1.0.0/24".parse().unwrap(), String::from("eth0"));
+        assert_eq!(routes(table), [expected]);
+    }
+}

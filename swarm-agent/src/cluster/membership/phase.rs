@@ -1,0 +1,197 @@
+//! Where this host stands with a swarm. One change of it is under way at a time (making, joining and leaving a swarm, and
+//! changes of role take seconds); everybody else sees what the last finished change left, without waiting.
+
+use std::{
+    ops::{Deref, DerefMut},
+    sync::{Arc, PoisonError},
+};
+
+use swarm_agent_session::Sessions;
+use swarm_api::info::{Membership, MembershipState};
+use swarm_core::model::Role;
+use tokio::sync::{Mutex, MutexGuard, watch};
+use tracing::error;
+
+use crate::{
+    cluster::{
+        certificates::Certificates,
+        membership::join::Attempt,
+        node::{Node, NodeError},
+    },
+    state::{KnownManager, NodeState},
+};
+
+/// The host's place in a swarm, with everything that runs for it.
+pub(crate) enum Phase {
+    Inactive,
+    Pending(Attempt),
+    Active(Box<Node>),
+    Error { text: String, expired: bool },
+}
+
+impl Phase {
+    /// The node could not be started.
+    pub(crate) fn failed(error: &NodeError) -> Self {
+        error!(%error, "node not started");
+        Self::Error {
+            text: error.to_string(),
+            expired: error.is_expired(),
+        }
+    }
+
+    fn view(&self) -> View {
+        match self {
+            Self::Inactive => View::Inactive,
+            Self::Pending(attempt) => View::Pending(attempt.clone()),
+            Self::Active(node) => View::Active(Box::new(ActiveView {
+                state: node.state.clone(),
+                role: node.role,
+                managers: node.managers.subscribe(),
+                certificates: node.certificates.clone(),
+                sessions: node.sessions.clone(),
+                manager_trouble: node.manager_trouble(),
+            })),
+            Self::Error { text, expired } => View::Error {
+                text: text.clone(),
+                expired: *expired,
+            },
+        }
+    }
+}
+
+/// What can be told of a phase while it is being changed.
+enum View {
+    Inactive,
+    Pending(Attempt),
+    Active(Box<ActiveView>),
+    Error { text: String, expired: bool },
+}
+
+struct ActiveView {
+    state: NodeState,
+    role: Role,
+    managers: watch::Receiver<Vec<KnownManager>>,
+    certificates: watch::Receiver<Option<Arc<Certificates>>>,
+    sessions: watch::Receiver<Sessions>,
+    manager_trouble: Option<watch::Receiver<String>>,
+}
+
+impl View {
+    /// What the Engine API shows. Whether the manager answers is not known here: see `LocalHost::membership`.
+    fn membership(&self) -> Membership {
+        let without_node = |state, error, certificate_expired| Membership {
+            state,
+            error,
+            certificate_expired,
+            ..Membership::default()
+        };
+        match self {
+            Self::Inactive => Membership::default(),
+            Self::Pending(attempt) => {
+                without_node(MembershipState::Pending, attempt.trouble(), false)
+            }
+            Self::Error { text, expired } => {
+                without_node(MembershipState::Error, text.clone(), *expired)
+            }
+            Self::Active(node) => Membership {
+                state: MembershipState::Active,
+                node_id: node.state.node_id.clone(),
+                node_addr: Some(node.state.advertise_addr.ip()),
+                manager: node.role == Role::Manager,
+                certificate_expired: (node.certificates.borrow().as_ref())
+                    .is_some_and(|certificates| certificates.expired()),
+                managers: (node.managers.borrow().iter())
+                    .map(|manager| (manager.node_id.clone(), manager.addr))
+                    .collect(),
+                error: (node.manager_trouble.as_ref())
+                    .map(|trouble| trouble.borrow().clone())
+                    .unwrap_or_default(),
+                ..Membership::default()
+            },
+        }
+    }
+}
+
+/// The phase of this host, shared by everybody who changes or shows it.
+pub(crate) struct SharedPhase {
+    phase: Mutex<Phase>,
+    view: std::sync::Mutex<View>,
+}
+
+impl SharedPhase {
+    pub(crate) fn new(phase: Phase) -> Self {
+        Self {
+            view: std::sync::Mutex::new(phase.view()),
+            phase: Mutex::new(phase),
+        }
+    }
+
+    /// Waits for the change that is under way and begins the next one.
+    pub(crate) async fn lock(&self) -> Change<'_> {
+        Change {
+            phase: self.phase.lock().await,
+            view: &self.view,
+        }
+    }
+
+    /// What the last finished change left. Never waits.
+    pub(crate) fn membership(&self) -> Membership {
+        let view = self.view.lock().unwrap_or_else(PoisonError::into_inner);
+        view.membership()
+    }
+
+    /// The sessions of this node with its managers; `None` unless the host is a node.
+    pub(crate) fn sessions(&self) -> Option<watch::Receiver<Sessions>> {
+        let view = self.view.lock().unwrap_or_else(PoisonError::into_inner);
+        match &*view {
+            View::Active(node) => Some(node.sessions.clone()),
+            View::Inactive | View::Pending(_) | View::Error { .. } => None,
+        }
+    }
+}
+
+/// A change of the phase. Others see its outcome from the moment it is dropped.
+pub(crate) struct Change<'a> {
+    phase: MutexGuard<'a, Phase>,
+    view: &'a std::sync::Mutex<View>,
+}
+
+impl Deref for Change<'_> {
+    type Target = Phase;
+
+    fn deref(&self) -> &Phase {
+        &self.phase
+    }
+}
+
+impl DerefMut for Change<'_> {
+    fn deref_mut(&mut self) -> &mut Phase {
+        &mut self.phase
+    }
+}
+
+impl Drop for Change<'_> {
+    fn drop(&mut self) {
+        *self.view.lock().unwrap_or_else(PoisonError::into_inner) = self.phase.view();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing;
+
+    #[tokio::test]
+    async fn what_a_finished_change_left_is_seen_while_the_next_one_is_under_way() {
+        let phase = SharedPhase::new(Phase::Inactive);
+        let mut change = phase.lock().await;
+        assert_eq!(phase.membership(), Membership::default());
+        let node = Node::bare(testing::node_state(), Role::Manager, None);
+        *change = Phase::Active(Box::new(node));
+        drop(change);
+        // The lock is held for a while, for example until the managers have confirmed the role of a node that has just joined.
+        let _next = phase.lock().await;
+        let seen = phase.membership();
+        assert_eq!((seen.state, seen.manager), (MembershipState::Active, true));
+    }
+}

@@ -1,0 +1,12 @@
+//! What runs only while this host is a node of a swarm: membership, certificates, the session with
+//! the managers, WireGuard tunnels, and on managers the manager's process.
+
+pub(crate) mod address_change;
+pub(crate) mod certificates;
+pub(crate) mod cleanup;
+pub(crate) mod log_publisher;
+pub(crate) mod manager_process;
+pub(crate) mod membership;
+pub(crate) mod node;
+pub(crate) mod node_key;
+pub(crate) mod wireguard;

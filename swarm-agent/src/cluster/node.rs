@@ -1,0 +1,554 @@
+//! Everything that runs while this host is a node of a swarm: the data plane, the worker, the session with the managers and, on
+//! managers, the manager's process. It is started together and ended together.
+
+use std::{collections::BTreeMap, io, net::IpAddr, sync::Arc, time::Duration};
+
+use swarm_agent_datapath::{AttachMode, DataPath, DataPathConfig, DataPathError};
+use swarm_agent_executor::Executor;
+use swarm_agent_net::{NetError, Netlink, Sandboxes, netns::current_cookie};
+use swarm_agent_session::{Session, Sessions, WantedRole, announce_start};
+use swarm_common::{Addr, hdr::SECURE_LEN};
+use swarm_core::{
+    datapath::LocalFacts,
+    model::{NodeTls, Role, TunnelKey},
+};
+use swarm_proto::client::Hello;
+use tokio::{
+    sync::{mpsc, oneshot, watch},
+    task::JoinHandle,
+    time::timeout,
+};
+use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
+use tracing::{error, warn};
+
+use crate::{
+    cluster::{
+        address_change,
+        certificates::{self, CertificateError, Certificates, Renewing},
+        log_publisher::LogPublishing,
+        manager_process::{ManagerCommand, Supervisor, SupervisorError},
+        node_key::{IdentityError, NodeKey},
+        wireguard::{self, Encryption},
+    },
+    config::Options,
+    host::{
+        facts::HostFacts,
+        interfaces::{self, Unsuited},
+        port_conflicts,
+    },
+    network::{
+        big_tcp,
+        datapath::{DataPlane, DataPlaneError},
+        dns_standby::StandIn,
+        vxlan_device,
+    },
+    state::{KnownManager, NodeState, StateDir, StateError},
+    worker::{self, HostServices, Worker, spec::task_mtu},
+};
+
+/// How long tasks may take to end when the node leaves. Those that take longer are killed.
+const CLEAR_DEADLINE: Duration = Duration::from_secs(30);
+
+/// Why a node could not be started.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum NodeError {
+    /// The node's certificate and key.
+    #[error(transparent)]
+    Identity(#[from] IdentityError),
+    /// The certificate.
+    #[error(transparent)]
+    Certificate(#[from] CertificateError),
+    /// The kernel's programs and maps.
+    #[error(transparent)]
+    DataPath(#[from] DataPathError),
+    /// Interfaces and namespaces.
+    #[error(transparent)]
+    Network(#[from] NetError),
+    /// The address for packets between nodes.
+    #[error(transparent)]
+    Underlay(#[from] Unsuited),
+    /// The agent's own files.
+    #[error(transparent)]
+    State(#[from] StateError),
+    /// The manager's process.
+    #[error(transparent)]
+    Supervisor(#[from] SupervisorError),
+    /// The data plane's thread.
+    #[error(transparent)]
+    Plane(#[from] DataPlaneError),
+    /// The system refused something else.
+    #[error(transparent)]
+    Io(#[from] io::Error),
+}
+
+impl NodeError {
+    /// Whether the node's certificate has expired.
+    pub(crate) fn is_expired(&self) -> bool {
+        matches!(self, Self::Certificate(CertificateError::Expired { .. }))
+    }
+}
+
+/// What the agent has made at its start, and every node uses.
+#[derive(Debug)]
+pub(crate) struct Parts {
+    pub(crate) options: Options,
+    pub(crate) facts: HostFacts,
+    pub(crate) state: StateDir,
+    pub(crate) executor: Arc<dyn Executor>,
+    pub(crate) netlink: Netlink,
+    pub(crate) key: Arc<NodeKey>,
+    /// Ends the agent, because the host has another address.
+    pub(crate) moved: CancellationToken,
+}
+
+/// A running member.
+#[derive(Debug)]
+pub(crate) struct Node {
+    /// Which node it is.
+    pub(crate) state: NodeState,
+    /// The role that is in effect. During a promotion or demotion the certificate already names the next one.
+    pub(crate) role: Role,
+    /// Its certificate, shared with all its connections; `None` while the swarm is locked.
+    pub(crate) certificates: watch::Receiver<Option<Arc<Certificates>>>,
+    /// The managers that the session tries.
+    pub(crate) managers: watch::Sender<Vec<KnownManager>>,
+    /// How its sessions go.
+    pub(crate) sessions: watch::Receiver<Sessions>,
+    supervisor: Option<Supervisor>,
+    /// On managers: seals the private key on disk with the key that the manager names.
+    sealing: Option<AbortOnDropHandle<()>>,
+    plane: DataPlane,
+    worker: mpsc::UnboundedSender<worker::Command>,
+    session: JoinHandle<()>,
+    stop: watch::Sender<bool>,
+    /// Announces a reboot or power-off to the managers.
+    shutting_down: watch::Sender<bool>,
+    /// Asks for new keys of encrypted networks.
+    renew: watch::Sender<()>,
+}
+
+impl Node {
+    /// Starts everything. `manager` is the manager's process if it runs already, because it made or joined the swarm.
+    pub(crate) async fn start(
+        parts: &Parts,
+        state: NodeState,
+        manager: Option<Supervisor>,
+        roles: mpsc::UnboundedSender<WantedRole>,
+    ) -> Result<Self, NodeError> {
+        let role = certified_role(&parts.key)?;
+        let _until_started = give_signs_of_life(parts, &state, role);
+        let supervisor = supervise(parts, role, manager).await?;
+        let underlay = interfaces::underlay(&parts.netlink, state.announced()).await?;
+        let tunnel_ifindex = vxlan_device::prepare(&parts.netlink, state.data_path_port).await;
+        let plane = open_data_plane(parts, &state, underlay.address, tunnel_ifindex).await?;
+        let host = Arc::new(HostServices {
+            address: underlay.address,
+            description: parts.facts.description(NodeTls::default()),
+            executor: Arc::clone(&parts.executor),
+            sandboxes: Sandboxes::open(parts.options.namespaces_dir())?,
+            plane: plane.clone(),
+            netlink: parts.netlink.clone(),
+            resolv_conf: parts.options.resolv_conf.clone(),
+            stand_in: StandIn::start(&parts.options),
+            task_mtu: task_mtu(underlay.mtu),
+        });
+        let mut encryption = encryption(parts, &state, plane.clone(), underlay.mtu);
+        encryption.resume(&parts.state).await;
+        let worker = Worker::start(parts.state.clone(), Arc::clone(&host)).await;
+        host.stand_in.dismiss_earlier().await;
+        let mut node = Self::connect(parts, state, role, worker, roles, encryption);
+        if let Some(ifindex) = tunnel_ifindex {
+            let follow = vxlan_device::follow(parts.netlink.clone(), plane.clone(), ifindex);
+            tokio::spawn(until(node.stop.subscribe(), follow));
+        }
+        let advertised = node.state.advertise_addr;
+        let follow = interfaces::follow(parts.netlink.clone(), plane, underlay.address, advertised);
+        tokio::spawn(until(node.stop.subscribe(), follow));
+        tokio::spawn(until(node.stop.subscribe(), big_tcp::follow(host)));
+        node.notice_moves(parts);
+        node.manage(parts, supervisor);
+        Ok(node)
+    }
+
+    /// Opens the session and follows what changes.
+    fn connect(
+        parts: &Parts,
+        state: NodeState,
+        role: Role,
+        worker: mpsc::UnboundedSender<worker::Command>,
+        roles: mpsc::UnboundedSender<WantedRole>,
+        encryption: Encryption,
+    ) -> Self {
+        let managers = watch::Sender::new(state.managers.clone());
+        let (stop, stopped) = watch::channel(false);
+        let remember = remember_managers(parts.state.clone(), managers.subscribe());
+        tokio::spawn(until(stop.subscribe(), remember));
+        let (opened, certificates) = watch::channel(None);
+        let (progress, sessions) = watch::channel(Sessions::default());
+        let shutting_down = watch::Sender::new(false);
+        let plane = encryption.plane.clone();
+        let (tunnel_keys, renew) = (encryption.told.subscribe(), encryption.renew.clone());
+        tokio::spawn(until(stop.subscribe(), encryption.run()));
+        let connection = Connection {
+            key: Arc::clone(&parts.key),
+            options: parts.options.clone(),
+            opened,
+            facts: parts.facts.clone(),
+            warnings: plane.warnings(),
+            tunnel_keys,
+            shutting_down: shutting_down.subscribe(),
+            state: state.clone(),
+            executor: Arc::clone(&parts.executor),
+            managers: managers.clone(),
+            worker: worker.clone(),
+            roles,
+            sessions: progress,
+        };
+        Self {
+            state,
+            role,
+            certificates,
+            managers,
+            sessions,
+            supervisor: None,
+            sealing: None,
+            plane,
+            worker,
+            session: tokio::spawn(connection.run(stopped)),
+            stop,
+            shutting_down,
+            renew,
+        }
+    }
+
+    /// Has the agent start again when the host has another address, unless an operator has chosen one.
+    fn notice_moves(&self, parts: &Parts) {
+        if parts.options.advertise_addr.is_some() {
+            return;
+        }
+        let (netlink, key) = (parts.netlink.clone(), Arc::clone(&parts.key));
+        let managers = self.managers.subscribe();
+        let moved = address_change::moved(netlink, key, self.state.clone(), managers);
+        let end = parts.moved.clone();
+        let noticed = async move {
+            moved.await;
+            end.cancel();
+        };
+        tokio::spawn(until(self.stop.subscribe(), noticed));
+    }
+
+    /// Keeps a started manager running, and the private key sealed as it says.
+    pub(crate) fn manage(&mut self, parts: &Parts, supervisor: Option<Supervisor>) {
+        let manager = || parts.options.local_manager();
+        let follow = |_: &Supervisor| tokio::spawn(Arc::clone(&parts.key).follow(manager()));
+        self.sealing = supervisor.as_ref().map(follow).map(AbortOnDropHandle::new);
+        self.supervisor = supervisor;
+    }
+
+    /// On managers: why the manager could not be started again.
+    pub(crate) fn manager_trouble(&self) -> Option<watch::Receiver<String>> {
+        Some(self.supervisor.as_ref()?.trouble.clone())
+    }
+
+    /// Ends the manager and removes its Raft state, because a node that is promoted again joins as a new member. The node counts as a
+    /// worker only after that, so a demotion that fails half-way is tried again.
+    pub(crate) async fn demote(&mut self, parts: &Parts) -> Result<(), StateError> {
+        self.sealing = None;
+        end_manager(parts, self.supervisor.take()).await?;
+        self.role = Role::Worker;
+        Ok(())
+    }
+
+    /// Ends the session, the tasks, the data plane and the manager. What does not end is removed afterwards by `remains`.
+    pub(crate) async fn leave(self) {
+        self.stop.send_replace(true);
+        if let Err(error) = self.session.await {
+            warn!(%error, "session ended badly");
+        }
+        let (done, cleared) = oneshot::channel();
+        if self.worker.send(worker::Command::Clear(done)).is_ok()
+            && timeout(CLEAR_DEADLINE, cleared).await.is_err()
+        {
+            warn!("tasks did not end within {CLEAR_DEADLINE:?}");
+        }
+        if let Err(error) = self.plane.destroy().await {
+            warn!(%error, "the data plane did not go by itself");
+        }
+        if let Some(supervisor) = self.supervisor {
+            supervisor.stop().await;
+        }
+    }
+
+    /// Stops the tasks without losing a request, reports them, and ends the session and the data
+    /// plane. The node stays a member. Returns its manager, which is still running.
+    pub(crate) async fn shut_down(self) -> Option<Supervisor> {
+        self.shutting_down.send_replace(true);
+        let (done, stopped) = oneshot::channel();
+        let sent = self.worker.send(worker::Command::ShutDown(done));
+        if sent.is_err() || stopped.await.is_err() {
+            warn!("the worker has ended before its tasks");
+        }
+        self.stop.send_replace(true);
+        if let Err(error) = self.session.await {
+            warn!(%error, "session ended badly");
+        }
+        if let Err(error) = self.plane.destroy().await {
+            warn!(%error, "the data plane did not go by itself");
+        }
+        self.supervisor
+    }
+
+    /// Has this node and all others change to new keys of encrypted networks.
+    pub(crate) fn renew_keys(&self) {
+        self.renew.send_replace(());
+    }
+
+    /// The node's data plane.
+    pub(crate) fn plane(&self) -> DataPlane {
+        self.plane.clone()
+    }
+}
+
+/// What keeps tunnels to the other nodes for encrypted networks. `mtu` is that of the underlay.
+fn encryption(parts: &Parts, state: &NodeState, plane: DataPlane, mtu: u32) -> Encryption {
+    let settings = wireguard::Settings {
+        run_dir: parts.options.run_dir.clone(),
+        suffix: parts.options.interface_suffix(),
+        port: state.data_path_port.saturating_add(1),
+        mtu: mtu.saturating_sub(SECURE_LEN),
+        period: parts.options.encryption_key_period(),
+    };
+    Encryption::new(settings, parts.netlink.clone(), plane)
+}
+
+/// Keeps the managers waiting for this node until the handle is dropped.
+fn give_signs_of_life(parts: &Parts, state: &NodeState, role: Role) -> AbortOnDropHandle<()> {
+    let (key, own_manager) = (Arc::clone(&parts.key), parts.options.local_manager());
+    let managers = state.managers.iter().map(|manager| manager.addr).collect();
+    AbortOnDropHandle::new(tokio::spawn(async move {
+        tokio::select! {
+            biased;
+            Ok((identity, _ca_pem)) = key.unlocked() => announce_start(managers, identity).await,
+            // With autolock, the manager on this host has what opens the node's key.
+            () = Arc::clone(&key).follow(own_manager), if role == Role::Manager => {}
+            else => {}
+        }
+    }))
+}
+
+/// The manager's process, if the role has one.
+async fn supervise(
+    parts: &Parts,
+    role: Role,
+    running: Option<Supervisor>,
+) -> Result<Option<Supervisor>, NodeError> {
+    match (role, running) {
+        (Role::Manager, None) => {
+            let command = ManagerCommand::new(&parts.options, &parts.state)?;
+            Ok(Some(Supervisor::start(command).await?))
+        }
+        (Role::Manager, running) => Ok(running),
+        (Role::Worker, _) => {
+            end_manager(parts, None).await?; // a demotion that an earlier agent began
+            // Releases before 0.3.0 let the group of `nobody` read the key, also on workers.
+            if let Ok(command) = ManagerCommand::new(&parts.options, &parts.state) {
+                command.share_certificates()?;
+            }
+            Ok(None)
+        }
+    }
+}
+
+/// The role in the node's certificate. Fails if the certificate has expired or its key cannot be read, except on a manager whose key
+/// is sealed: that one waits to be unlocked.
+fn certified_role(key: &NodeKey) -> Result<Role, NodeError> {
+    key.check_files()?;
+    let peer = key.peer()?;
+    certificates::check(&peer)?;
+    match key.identity() {
+        Err(error) if error.is_locked() && peer.role == Role::Manager => {}
+        read => drop(read?),
+    }
+    Ok(peer.role)
+}
+
+/// Ends the manager's process, also one that an earlier agent started, and removes its state.
+async fn end_manager(parts: &Parts, supervisor: Option<Supervisor>) -> Result<(), StateError> {
+    if let Some(supervisor) = supervisor {
+        supervisor.stop().await;
+    } else if let Ok(command) = ManagerCommand::new(&parts.options, &parts.state) {
+        command.stop_running().await;
+    }
+    parts.state.forget_manager()
+}
+
+/// What talks to the managers of the swarm, once the node's private key is open.
+struct Connection {
+    key: Arc<NodeKey>,
+    options: Options,
+    opened: watch::Sender<Option<Arc<Certificates>>>,
+    facts: HostFacts,
+    warnings: watch::Receiver<Vec<String>>,
+    tunnel_keys: watch::Receiver<Vec<TunnelKey>>,
+    shutting_down: watch::Receiver<bool>,
+    state: NodeState,
+    executor: Arc<dyn Executor>,
+    managers: watch::Sender<Vec<KnownManager>>,
+    worker: mpsc::UnboundedSender<worker::Command>,
+    roles: mpsc::UnboundedSender<WantedRole>,
+    sessions: watch::Sender<Sessions>,
+}
+
+impl Connection {
+    /// Keeps a session open, renews the certificate and publishes logs until `stop` becomes true. While the swarm is locked
+    /// there is no certificate to open a session with; tasks and packets go on meanwhile.
+    async fn run(self, mut stop: watch::Receiver<bool>) {
+        let opened = tokio::select! {
+            opened = self.key.unlocked() => opened,
+            ended = stop.wait_for(|stop| *stop) => return drop(ended),
+        };
+        let certificates = opened
+            .map_err(NodeError::from)
+            .and_then(|(identity, _ca_pem)| {
+                Ok(Certificates::of(&self.options, &self.key, identity)?)
+            });
+        match certificates {
+            Ok(certificates) => self.talk(certificates, stop).await,
+            Err(error) => error!(%error, "no session with the managers"),
+        }
+    }
+
+    async fn talk(self, certificates: Arc<Certificates>, stop: watch::Receiver<bool>) {
+        self.opened.send_replace(Some(Arc::clone(&certificates)));
+        let identity = certificates.identity();
+        let publishing = LogPublishing {
+            node: self.state.node_id,
+            identity: Arc::clone(identity),
+            managers: self.managers.subscribe(),
+            executor: self.executor,
+            options: self.options,
+        };
+        tokio::spawn(publishing.run(stop.clone()));
+        let (trust, wishes) = watch::channel(None);
+        let renewing = Renewing {
+            certificates: Arc::clone(&certificates),
+            managers: self.managers.subscribe(),
+            wishes,
+        };
+        tokio::spawn(renewing.run(stop.clone()));
+        let session = Session {
+            identity: Arc::clone(identity),
+            hello: Hello {
+                description: self.facts.description(identity.facts()),
+                data_path_addr: Some(self.state.data_path_addr),
+            },
+            facts: certificates.facts(),
+            held_ports: port_conflicts::follow().await,
+            warnings: self.warnings,
+            tunnel_keys: self.tunnel_keys,
+            shutting_down: self.shutting_down,
+            trust,
+            managers: self.managers,
+            worker: self.worker,
+            roles: self.roles,
+            sessions: self.sessions,
+            stop,
+        };
+        if let Err(error) = session.run().await {
+            error!(%error, "no session with the managers");
+        }
+    }
+}
+
+/// Runs something until the node stops, or is gone.
+async fn until(mut stop: watch::Receiver<bool>, work: impl Future<Output = ()>) {
+    tokio::select! {
+        () = work => {}
+        ended = stop.wait_for(|stop| *stop) => drop(ended),
+    }
+}
+
+/// Saves the list of managers whenever a session brings another one.
+async fn remember_managers(state: StateDir, mut managers: watch::Receiver<Vec<KnownManager>>) {
+    while managers.changed().await.is_ok() {
+        let known = managers.borrow_and_update().clone();
+        let state = state.clone();
+        let saved = tokio::task::spawn_blocking(move || state.save_managers(&known)).await;
+        if let Ok(Err(error)) = saved {
+            warn!(%error, "where the managers are is not remembered");
+        }
+    }
+}
+
+async fn open_data_plane(
+    parts: &Parts,
+    state: &NodeState,
+    own: IpAddr,
+    tunnel_ifindex: Option<u32>,
+) -> Result<DataPlane, NodeError> {
+    let mut packet_id = [0; 2];
+    getrandom::fill(&mut packet_id).map_err(|error| io::Error::other(error.to_string()))?;
+    let programs = swarm_common::config::Config {
+        host_netns_cookie: current_cookie()?,
+        node_addr: Addr::from(own),
+        data_path_port: state.data_path_port,
+        packet_id: u16::from_ne_bytes(packet_id),
+        tunnel_ifindex: tunnel_ifindex.unwrap_or_default(),
+        random_ports: 1,
+        announced_addr: Addr::from(state.data_path_addr),
+        ..swarm_common::config::Config::UNSET
+    };
+    let network = interfaces::look(&parts.netlink, own).await?;
+    let config = DataPathConfig {
+        bpffs: parts.options.bpffs.clone(),
+        cgroup_root: parts.options.cgroup_root(),
+        programs,
+        attach: AttachMode::default(),
+        ingress_hook: parts.options.ingress_hook,
+        nics: network.nics.clone(),
+        idle_connections: parts.options.idle_connections(),
+        snat_ports: parts.options.snat_port_range.clone(),
+        reserved_ports: parts.options.run_dir.join("reserved-ports"),
+    };
+    let opened = tokio::task::spawn_blocking(|| DataPath::open(config)).await;
+    let datapath = opened.map_err(io::Error::other)??;
+    let facts = LocalFacts {
+        node: state.node_id.clone(),
+        network,
+        interfaces: Vec::new(),
+        secure: BTreeMap::new(),
+        allowed_sources: parts.options.allowed_sources(),
+    };
+    let verify_period = parts.options.datapath_verify_period();
+    Ok(DataPlane::start(datapath, facts, verify_period)?)
+}
+
+#[cfg(test)]
+impl Node {
+    /// A node without data plane, worker and session.
+    pub(crate) fn bare(
+        state: NodeState,
+        role: Role,
+        certificates: Option<Arc<Certificates>>,
+    ) -> Self {
+        let managers = watch::Sender::new(state.managers.clone());
+        let (_, certificates) = watch::channel(certificates);
+        let (_, sessions) = watch::channel(Sessions::default());
+        let (worker, _) = mpsc::unbounded_channel();
+        Self {
+            state,
+            role,
+            certificates,
+            managers,
+            sessions,
+            supervisor: None,
+            sealing: None,
+            plane: DataPlane::scripted([]),
+            worker,
+            session: tokio::spawn(async {}),
+            stop: watch::Sender::default(),
+            shutting_down: watch::Sender::default(),
+            renew: watch::Sender::new(()),
+        }
+    }
+}

@@ -1,0 +1,276 @@
+//! Keeps the tunnels in which packets of encrypted networks travel to other nodes. `swarm_core::encryption` decides.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fs,
+    net::SocketAddr,
+    path::PathBuf,
+    time::Duration,
+};
+
+use swarm_agent_encryption::{Remote, Tunnel, TunnelError};
+use swarm_agent_net::{NetError, Netlink, tunnel::SECURE_NAME};
+use swarm_core::{
+    dispatch::Peer,
+    encryption::{Needs, Situation, Step, turn},
+    id::NodeId,
+    model::TunnelKey,
+};
+use tokio::{
+    sync::watch,
+    time::{Instant, sleep},
+};
+use tracing::{info, warn};
+
+use crate::{
+    network::datapath::{DataPlane, DataPlaneError},
+    state::StateDir,
+};
+
+/// How often it is looked who has answered, while a node has not and otherwise.
+const LOOKS: [Duration; 2] = [Duration::from_millis(200), Duration::from_secs(10)];
+/// Beginning of the names of the files with private keys, before the epoch.
+const KEY_FILE: &str = "encryption-key-";
+
+/// Why a tunnel could not be kept.
+#[derive(Debug, thiserror::Error)]
+enum Trouble {
+    #[error(transparent)]
+    Tunnel(#[from] TunnelError),
+    #[error(transparent)]
+    Network(#[from] NetError),
+    #[error(transparent)]
+    Plane(#[from] DataPlaneError),
+    #[error("remove an old key: {0}")]
+    Key(#[from] std::io::Error),
+}
+
+/// What the tunnels of a node have in common.
+#[derive(Clone, Debug)]
+pub(crate) struct Settings {
+    /// For the private keys. It is emptied when the host starts.
+    pub(crate) run_dir: PathBuf,
+    /// Follows the names of the interfaces, if several agents run on this machine.
+    pub(crate) suffix: String,
+    /// The tunnels take turns with the two ports from here on.
+    pub(crate) port: u16,
+    /// Longest packet of a tunnel.
+    pub(crate) mtu: u32,
+    /// After what time keys are replaced.
+    pub(crate) period: Duration,
+}
+
+/// Removes the private keys of this host.
+pub(crate) fn forget_keys(run_dir: &std::path::Path) -> std::io::Result<()> {
+    for entry in fs::read_dir(run_dir)? {
+        let entry = entry?;
+        if entry.file_name().to_string_lossy().starts_with(KEY_FILE) {
+            fs::remove_file(entry.path())?;
+        }
+    }
+    Ok(())
+}
+
+/// A tunnel with its age.
+struct Made {
+    tunnel: Tunnel,
+    at: Instant,
+    port: u16,
+    ifindex: u32,
+}
+
+/// The tunnels of this node.
+pub(crate) struct Encryption {
+    settings: Settings,
+    netlink: Netlink,
+    pub(crate) plane: DataPlane,
+    /// Takes the public keys, which the managers tell the other nodes.
+    pub(crate) told: watch::Sender<Vec<TunnelKey>>,
+    /// Changes when an operator wants new keys.
+    pub(crate) renew: watch::Sender<()>,
+    tunnels: BTreeMap<u64, Made>,
+    /// The interface that each node is spoken to through.
+    ways: BTreeMap<NodeId, u32>,
+    /// Whether an operator wants new keys.
+    is_asked: bool,
+}
+
+impl Encryption {
+    pub(crate) fn new(settings: Settings, netlink: Netlink, plane: DataPlane) -> Self {
+        Self {
+            settings,
+            netlink,
+            plane,
+            told: watch::Sender::default(),
+            renew: watch::Sender::default(),
+            tunnels: BTreeMap::new(),
+            ways: BTreeMap::new(),
+            is_asked: false,
+        }
+    }
+
+    /// Continues where the agent before this one has ended. Call it before the data plane gets a plan and before a session is opened: both would
+    /// otherwise say that this node has no tunnels, and packets would be lost.
+    pub(crate) async fn resume(&mut self, state: &StateDir) {
+        self.take_over().await;
+        self.tell();
+        if !self.tunnels.is_empty()
+            && let Ok(Some(assignments)) = state.assignments()
+            && let Err(error) = self.keep(Needs::of(&assignments)).await
+        {
+            warn!(%error, "encrypted networks are interrupted");
+        }
+    }
+
+    /// Keeps the tunnels until the data plane is taken down.
+    pub(crate) async fn run(mut self) {
+        let (mut needs, mut renewals) = (self.plane.needs(), self.renew.subscribe());
+        loop {
+            let wanted = needs.borrow_and_update().clone();
+            let rest = match self.keep(wanted).await {
+                Ok(rest) => rest,
+                Err(Trouble::Plane(DataPlaneError::Down)) => return,
+                Err(error) => {
+                    warn!(%error, "encrypted networks do not reach all nodes");
+                    LOOKS[1]
+                }
+            };
+            tokio::select! {
+                changed = needs.changed() => if changed.is_err() { return },
+                Ok(()) = renewals.changed() => self.is_asked = true,
+                () = sleep(rest) => {}
+            }
+        }
+    }
+
+    /// Continues the tunnels of the agent before this one.
+    async fn take_over(&mut self) {
+        let former = self.former();
+        let latest: BTreeMap<u8, u64> = former.iter().map(|epoch| (turn(*epoch), *epoch)).collect();
+        for epoch in former {
+            let taken = if latest[&turn(epoch)] == epoch {
+                self.make(epoch).await
+            } else {
+                let forgotten = fs::remove_file(self.key_file(epoch));
+                forgotten.map_err(Trouble::from)
+            };
+            if let Err(error) = taken {
+                warn!(%error, epoch, "a tunnel of the agent before this one is not taken over");
+            }
+        }
+    }
+
+    /// Epochs whose keys the agent before this one has left.
+    fn former(&self) -> BTreeSet<u64> {
+        let files = fs::read_dir(&self.settings.run_dir).into_iter().flatten();
+        let names = files.filter_map(|file| file.ok()?.file_name().into_string().ok());
+        let epochs = names.filter_map(|name| name.strip_prefix(KEY_FILE)?.parse().ok());
+        epochs.collect()
+    }
+
+    fn key_file(&self, epoch: u64) -> PathBuf {
+        self.settings.run_dir.join(format!("{KEY_FILE}{epoch}"))
+    }
+
+    /// Does what is to be done now, and says when to look again.
+    async fn keep(&mut self, needs: Needs) -> Result<Duration, Trouble> {
+        let mut situation = self.look(needs).await;
+        while let Some(step) = situation.next() {
+            info!(?step, "keys of encrypted networks change");
+            match step {
+                Step::Make(epoch) => self.make(epoch).await?,
+                Step::Remove(epoch) => {
+                    if let Some(made) = self.tunnels.remove(&epoch) {
+                        made.tunnel.remove().await?;
+                    }
+                }
+            }
+            self.tell();
+            situation = self.look(situation.needs).await;
+        }
+        for (epoch, made) in &mut self.tunnels {
+            let remotes = situation.needs.others.iter();
+            let remotes: Vec<Remote> = remotes.filter_map(|other| remote(other, *epoch)).collect();
+            made.tunnel.set_remotes(&remotes).await?;
+        }
+        let ways = situation.ways().into_iter();
+        let ways = ways.filter_map(|(node, epoch)| Some((node, self.tunnels.get(&epoch)?.ifindex)));
+        let ways: BTreeMap<NodeId, u32> = ways.collect();
+        if self.ways != ways {
+            self.plane.encrypt(ways.clone()).await?;
+            self.ways = ways;
+        }
+        Ok(LOOKS[usize::from(situation.is_settled())])
+    }
+
+    async fn look(&mut self, needs: Needs) -> Situation {
+        let mut answered = BTreeSet::new();
+        for epoch in self.tunnels.keys().copied().collect::<Vec<u64>>() {
+            let answering = match self.tunnels[&epoch].tunnel.answering().await {
+                Ok(answering) => answering,
+                Err(error) => {
+                    warn!(%error, epoch, "a tunnel is broken, and made anew if it is still needed");
+                    self.tunnels.remove(&epoch);
+                    continue;
+                }
+            };
+            let has_answered = |other: &&Peer| {
+                remote(other, epoch).is_some_and(|remote| answering.contains(&remote.key))
+            };
+            let others = needs.others.iter().filter(has_answered);
+            answered.extend(others.map(|other| (epoch, other.node.clone())));
+        }
+        let ages = self.tunnels.iter();
+        let ages = ages.map(|(epoch, made)| (*epoch, made.at.elapsed()));
+        Situation {
+            needs,
+            own: ages.collect(),
+            answered,
+            period: self.settings.period,
+            is_asked: self.is_asked,
+        }
+    }
+
+    async fn make(&mut self, epoch: u64) -> Result<(), Trouble> {
+        let turn = turn(epoch);
+        let settings = &self.settings;
+        let port = settings.port + u16::from(turn);
+        let name = format!("{SECURE_NAME}{turn}{}", settings.suffix);
+        let tunnel = Tunnel::open(&name, port, self.key_file(epoch)).await?;
+        let link = self.netlink.link_by_name(&name).await?;
+        let link = link.ok_or(NetError::Vanished { object: name })?;
+        let configured = self.netlink.configure_link(&link, settings.mtu, None);
+        configured.await?;
+        let now = Instant::now();
+        let made = Made {
+            at: now.checked_sub(tunnel.age()).unwrap_or(now),
+            tunnel,
+            port,
+            ifindex: link.index,
+        };
+        self.tunnels.insert(epoch, made);
+        self.is_asked = false;
+        Ok(())
+    }
+
+    /// Has the managers tell the other nodes this one's keys.
+    fn tell(&self) {
+        let key = |(epoch, made): (&u64, &Made)| TunnelKey {
+            epoch: *epoch,
+            port: made.port,
+            key: made.tunnel.key(),
+        };
+        let keys: Vec<TunnelKey> = self.tunnels.iter().map(key).collect();
+        self.told
+            .send_if_modified(|told| std::mem::replace(told, keys.clone()) != keys);
+    }
+}
+
+/// Another node in an epoch, if it has a key for it.
+fn remote(other: &Peer, epoch: u64) -> Option<Remote> {
+    let key = other.tunnel_keys.iter().find(|key| key.epoch == epoch)?;
+    Some(Remote {
+        key: key.key.clone(),
+        endpoint: SocketAddr::new(other.data_path_addr, key.port),
+    })
+}

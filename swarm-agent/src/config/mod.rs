@@ -1,0 +1,583 @@
+//! The agent's command line and its environment. Every path and name can be set, because several agents may share a machine.
+
+pub(crate) mod containers;
+
+use std::{
+    net::{IpAddr, SocketAddr},
+    path::{Path, PathBuf},
+    str::FromStr,
+    time::Duration,
+};
+
+use clap::{Args, Parser, Subcommand, value_parser};
+use sha2::{Digest as _, Sha256};
+use swarm_agent_datapath::{IngressHook, SnatRange};
+use swarm_agent_executor::{InsecureRegistry, Mirror, Proxies, Registries};
+use swarm_common::verdict::Program;
+use swarm_core::{model::Subnet, traffic};
+use swarm_proto::{client::LocalClient, tls};
+use tonic::transport::Channel;
+use tracing_subscriber::EnvFilter;
+
+/// The agent of a host: runs its containers, programs its data plane, serves the Docker Engine API.
+#[derive(Debug, Parser)]
+#[command(name = "swarm-agent", version, about)]
+pub(crate) struct Cli {
+    /// What to do; without one, run the agent.
+    #[command(subcommand)]
+    pub(crate) command: Option<Command>,
+    #[command(flatten)]
+    pub(crate) options: Options,
+}
+
+/// Everything but running the agent.
+#[derive(Debug, Subcommand)]
+pub(crate) enum Command {
+    /// Look into the pinned eBPF data plane of this host
+    #[command(subcommand)]
+    Datapath(DatapathCommand),
+    /// Check whether this host is fit to be a node, and say what to do where it is not
+    Check,
+    /// Stop this node's tasks and its manager in order, as before a reboot; the next agent starts the node again
+    Shutdown,
+    /// Keeps the API socket open while no agent runs, started by the agent
+    #[command(hide = true)]
+    KeepSocket,
+    /// Answers the tasks' DNS requests while no agent runs, started by the agent
+    #[command(hide = true)]
+    StandIn,
+    /// Runs the agent on the host of this container: the entry point of the agent's image
+    #[command(hide = true)]
+    FromContainer,
+    /// Container log writer, started by containerd
+    #[command(hide = true)]
+    LogShim {
+        /// What containerd passes on.
+        #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
+        arguments: Vec<String>,
+    },
+}
+
+/// Commands about the data plane.
+#[derive(Clone, Debug, Subcommand)]
+pub(crate) enum DatapathCommand {
+    /// Compare the kernel's maps with what they should hold, repair differences, count them
+    Verify,
+    /// Have all nodes change to new keys for encrypted networks
+    RenewKeys,
+    /// Print what crossed each program, drops with their reasons and per-service counters
+    Counters,
+    /// Print for each reason how many packets were dropped, the last one, and what to do about it
+    Drops,
+    /// Print what the maps hold
+    Show,
+    /// Print the connections that pass this node: who speaks to what, and who answers
+    Flows {
+        /// Only those to this service
+        #[arg(long, value_name = "NAME")]
+        service: Option<String>,
+        /// Go on with connections that begin or change, until interrupted
+        #[arg(long)]
+        follow: bool,
+    },
+    /// Print every second what the services of this node get, until interrupted
+    Top {
+        /// End after so many seconds
+        #[arg(long, value_name = "SECONDS")]
+        readings: Option<u32>,
+        /// Also what each task gets
+        #[arg(long)]
+        tasks: bool,
+    },
+    /// Print every packet that is dropped, with the reason, until interrupted
+    Watch,
+    /// Print what each program does with packets, until interrupted
+    Trace {
+        #[command(flatten)]
+        between: Between,
+        /// Also print why a program has decided so
+        #[arg(long)]
+        explain: bool,
+    },
+    /// Write the packets that each program sees, as they come and as they go on, as pcapng until interrupted
+    Capture {
+        #[command(flatten)]
+        between: Between,
+        /// To this file, and not to standard output
+        #[arg(long, value_name = "FILE")]
+        write: Option<PathBuf>,
+    },
+    /// Print what this kernel offers and what is used instead where it lacks something
+    Probe,
+}
+
+/// Which packets are meant.
+#[derive(Clone, Debug, clap::Args)]
+pub(crate) struct Between {
+    /// Only packets of this service, task or address, and their answers
+    #[arg(long, value_name = "NAME|IP")]
+    pub(crate) from: Option<String>,
+    /// Only packets to this one, and their answers
+    #[arg(long, value_name = "NAME|IP")]
+    pub(crate) to: Option<String>,
+    /// Only packets with an address in the subnet of this network
+    #[arg(long, value_name = "NAME")]
+    pub(crate) network: Option<String>,
+    /// Only in this program; may be repeated
+    #[arg(long = "program", value_name = "NAME", value_parser = program)]
+    pub(crate) programs: Vec<Program>,
+}
+
+fn program(name: &str) -> Result<Program, String> {
+    let mut all = Program::ALL.iter().copied();
+    let names: Vec<_> = all.clone().map(Program::text).collect();
+    all.find(|program| program.text() == name)
+        .ok_or_else(|| format!("the programs are {}", names.join(", ")))
+}
+
+/// The address of a node after its host has moved.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct NewAddress {
+    ip: IpAddr,
+    /// `None` stands for the port that the manager listens on.
+    port: Option<u16>,
+}
+
+impl NewAddress {
+    /// The address at which others reach a manager that listens on `listen`.
+    pub(crate) fn of_manager(self, listen: SocketAddr) -> SocketAddr {
+        SocketAddr::new(self.ip, self.port.unwrap_or_else(|| listen.port()))
+    }
+}
+
+impl FromStr for NewAddress {
+    type Err = InvalidAddress;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        let bare = text.parse().map(|ip| Self { ip, port: None });
+        let with_port = || {
+            text.parse().map(|addr: SocketAddr| Self {
+                ip: addr.ip(),
+                port: Some(addr.port()),
+            })
+        };
+        let given: Self = bare.or_else(|_| with_port()).map_err(|_| InvalidAddress)?;
+        if given.ip.is_unspecified() || given.port == Some(0) {
+            return Err(InvalidAddress);
+        }
+        Ok(given)
+    }
+}
+
+/// The text is no address at which others could reach this node.
+#[derive(Debug, thiserror::Error)]
+#[error("neither a non-zero IP address nor one with a port")]
+pub(crate) struct InvalidAddress;
+
+/// Where the agent keeps things and what it talks to.
+#[derive(Clone, Debug, Args)]
+pub(crate) struct Options {
+    /// Directory of everything that must survive a restart
+    #[arg(
+        long,
+        global = true,
+        env = "SWARM_STATE_DIR",
+        default_value = "/var/lib/swarm"
+    )]
+    pub(crate) state_dir: PathBuf,
+    /// Directory of sockets and namespaces
+    #[arg(
+        long,
+        global = true,
+        env = "SWARM_RUN_DIR",
+        default_value = "/run/swarm"
+    )]
+    pub(crate) run_dir: PathBuf,
+    /// Directory on a BPF file system for pinned maps, programs and links
+    #[arg(
+        long,
+        global = true,
+        env = "SWARM_BPFFS",
+        default_value = "/sys/fs/bpf/swarm"
+    )]
+    pub(crate) bpffs: PathBuf,
+    /// containerd's socket
+    #[arg(
+        long,
+        global = true,
+        env = "SWARM_CONTAINERD",
+        default_value = "/run/containerd/containerd.sock"
+    )]
+    pub(crate) containerd: PathBuf,
+    /// containerd namespace of this agent's containers
+    #[arg(
+        long,
+        global = true,
+        env = "SWARM_CONTAINERD_NAMESPACE",
+        default_value = "swarm"
+    )]
+    pub(crate) containerd_namespace: String,
+    /// Name of this host in the cluster [default: the system's]
+    #[arg(long, global = true, env = "SWARM_HOSTNAME")]
+    pub(crate) hostname: Option<String>,
+    /// File with the name servers, search domains and resolver options for tasks
+    #[arg(
+        long,
+        global = true,
+        env = "SWARM_RESOLV_CONF",
+        default_value = "/etc/resolv.conf"
+    )]
+    pub(crate) resolv_conf: PathBuf,
+    /// The manager's program [default: swarm-manager beside this program]
+    #[arg(long, global = true, env = "SWARM_MANAGER_BINARY")]
+    pub(crate) manager_binary: Option<PathBuf>,
+    /// Unprivileged user the manager runs as, by name or number [default: swarm-manager, or else an unused uid]
+    #[arg(long, global = true, env = "SWARM_MANAGER_USER", value_name = "USER")]
+    pub(crate) manager_user: Option<String>,
+    /// Group that may use the API socket, by name or number; its members are as good as root [default: swarm, if it exists]
+    #[arg(long, global = true, env = "SWARM_API_GROUP", value_name = "GROUP")]
+    pub(crate) api_group: Option<String>,
+    /// Registry, or subnet of registries, that may have an unverified certificate or no TLS (repeatable, or separated by commas)
+    #[arg(
+        long = "insecure-registry",
+        global = true,
+        env = "SWARM_INSECURE_REGISTRIES",
+        value_delimiter = ',',
+        value_name = "HOST[:PORT]|CIDR"
+    )]
+    pub(crate) insecure_registries: Vec<InsecureRegistry>,
+    /// Mirror of docker.io, which is asked first (repeatable, or separated by commas)
+    #[arg(
+        long = "registry-mirror",
+        global = true,
+        env = "SWARM_REGISTRY_MIRRORS",
+        value_delimiter = ',',
+        value_name = "URL"
+    )]
+    pub(crate) registry_mirrors: Vec<Mirror>,
+    /// Directory with CAs and client certificates of registries, each in a subdirectory HOST:PORT (repeatable, or separated by commas)
+    #[arg(
+        long = "registry-certs-dir",
+        global = true,
+        env = "SWARM_REGISTRY_CERTS_DIRS",
+        value_delimiter = ',',
+        value_name = "DIR",
+        default_value = "/etc/swarm/certs.d,/etc/docker/certs.d"
+    )]
+    pub(crate) registry_certs_dirs: Vec<PathBuf>,
+    /// Size at which a container's log file is rotated; 0 lets it grow without bound
+    #[arg(long, global = true, env = "SWARM_LOG_MAX_SIZE", value_name = "SIZE", default_value = "10m", value_parser = size)]
+    pub(crate) log_max_size: u64,
+    /// Log files kept of each container, the current one included
+    #[arg(long, global = true, env = "SWARM_LOG_MAX_FILE", value_name = "NUMBER", default_value = "3", value_parser = value_parser!(u32).range(1..))]
+    pub(crate) log_max_file: u32,
+    /// Remove unused images when the disk is fuller than this; 100 keeps them
+    #[arg(long, global = true, env = "SWARM_IMAGE_DISK_LIMIT", value_name = "PERCENT", default_value = "80", value_parser = value_parser!(u8).range(..=100))]
+    pub(crate) image_disk_limit: u8,
+    /// Keep an image for so many days after its last use in any case
+    #[arg(
+        long,
+        global = true,
+        env = "SWARM_IMAGE_KEEP_DAYS",
+        value_name = "DAYS",
+        default_value = "7"
+    )]
+    pub(crate) image_keep_days: u32,
+    /// Program that runs first in containers with --init; must need no shared library [default: the agent's own]
+    #[arg(long, global = true, env = "SWARM_INIT_PATH", value_name = "PATH")]
+    pub(crate) init_path: Option<PathBuf>,
+    #[command(flatten)]
+    pub(crate) containers: crate::config::containers::ContainerOptions,
+    /// What this host has for single tasks, such as GPU=uuid or SSD=2 (repeatable, or separated by commas)
+    #[arg(
+        long = "node-generic-resource",
+        global = true,
+        env = "SWARM_NODE_GENERIC_RESOURCES",
+        value_delimiter = ',',
+        value_name = "KIND=NAME|NUMBER"
+    )]
+    pub(crate) generic_resources: Vec<String>,
+    /// Address of this node after its host's address changed, instead of the one that init or join gave
+    #[arg(
+        long,
+        global = true,
+        env = "SWARM_ADVERTISE_ADDR",
+        value_name = "IP[:PORT]"
+    )]
+    pub(crate) advertise_addr: Option<NewAddress>,
+    /// Only source that reaches published ports on this node (repeatable, or separated by commas) [default: everybody]
+    #[arg(
+        long,
+        global = true,
+        env = "SWARM_ALLOW_PUBLISHED_FROM",
+        value_delimiter = ',',
+        value_name = "IP[/PREFIX]",
+        value_parser = traffic::source
+    )]
+    pub(crate) allow_published_from: Vec<Subnet>,
+    /// Source ports of the tasks' outbound connections, for a firewall that admits replies only to some [default: 61000-65535, then 10000-32767]
+    #[arg(
+        long,
+        global = true,
+        env = "SWARM_SNAT_PORT_RANGE",
+        value_name = "FIRST-LAST"
+    )]
+    pub(crate) snat_port_range: Option<SnatRange>,
+    /// Forget a connection of a task or to a published port after so many hours without a packet
+    #[arg(
+        long,
+        global = true,
+        env = "SWARM_IDLE_CONNECTION_HOURS",
+        default_value = "24",
+        value_name = "HOURS",
+        value_parser = value_parser!(u32).range(1..=8760)
+    )]
+    pub(crate) idle_connection_hours: u32,
+    /// Where packets to published ports are forwarded to other nodes: in the network card's driver (xdp), in the kernel (tc), or where it is faster (auto)
+    #[arg(
+        long,
+        global = true,
+        env = "SWARM_INGRESS_HOOK",
+        default_value = "tc",
+        value_name = "auto|xdp|tc"
+    )]
+    pub(crate) ingress_hook: IngressHook,
+    /// Hours after which the keys of encrypted networks are replaced
+    #[arg(
+        long,
+        global = true,
+        env = "SWARM_ENCRYPTION_KEY_HOURS",
+        default_value = "12",
+        value_name = "HOURS",
+        value_parser = value_parser!(u32).range(1..=8760)
+    )]
+    pub(crate) encryption_key_hours: u32,
+    /// Seconds between two comparisons of the eBPF maps with what they should hold; differences are repaired and logged
+    #[arg(
+        long,
+        global = true,
+        env = "SWARM_DATAPATH_VERIFY_PERIOD",
+        default_value = "300",
+        value_name = "SECONDS",
+        value_parser = value_parser!(u32).range(1..)
+    )]
+    pub(crate) datapath_verify_period: u32,
+    /// Serve measurements for Prometheus on this address, as http://IP:PORT/metrics [default: nowhere]
+    #[arg(
+        long,
+        global = true,
+        env = "SWARM_METRICS_ADDR",
+        value_name = "IP:PORT"
+    )]
+    pub(crate) metrics_addr: Option<SocketAddr>,
+    /// Root of the cgroup v2 hierarchy [default: where the system has it]
+    #[arg(long, global = true, env = "SWARM_CGROUP_ROOT")]
+    pub(crate) cgroup_root: Option<PathBuf>,
+    /// What the agent and its manager log: error, warn, info, debug or trace, also by module (swarm_agent::worker=debug)
+    #[arg(
+        long,
+        global = true,
+        env = "SWARM_LOG",
+        default_value = "info",
+        value_parser = log_filter,
+        value_name = "FILTER"
+    )]
+    pub(crate) log: String,
+}
+
+/// Refuses a filter that the logger would not understand.
+fn log_filter(text: &str) -> Result<String, tracing_subscriber::filter::ParseError> {
+    EnvFilter::try_new(text).map(|_valid| text.to_owned())
+}
+
+fn size(text: &str) -> Result<u64, String> {
+    swarm_core::size::parse(text).map(i64::cast_unsigned)
+}
+
+impl Options {
+    /// Socket of the Docker Engine API.
+    pub(crate) fn api_socket(&self) -> PathBuf {
+        self.run_dir.join("swarm.sock")
+    }
+
+    /// Directory of the manager's socket; owned by the manager's user.
+    pub(crate) fn manager_run_dir(&self) -> PathBuf {
+        self.run_dir.join("manager")
+    }
+
+    /// Socket of this host's manager.
+    pub(crate) fn manager_socket(&self) -> PathBuf {
+        self.manager_run_dir().join("manager.sock")
+    }
+
+    /// Directory of the manager's Raft data; owned by the manager's user.
+    pub(crate) fn manager_state_dir(&self) -> PathBuf {
+        self.state_dir.join("manager")
+    }
+
+    /// How registries are spoken to.
+    pub(crate) fn registries(&self) -> Registries {
+        let usual = Registries::default();
+        Registries {
+            insecure: [self.insecure_registries.clone(), usual.insecure].concat(),
+            mirrors: self.registry_mirrors.clone(),
+            certs_dirs: self.registry_certs_dirs.clone(),
+            proxies: Proxies::from_variables(|name| std::env::var(name).ok()),
+            ..usual
+        }
+    }
+
+    /// A connection to this host's manager.
+    pub(crate) fn manager_channel(&self) -> Channel {
+        tls::unix(&self.manager_socket())
+    }
+
+    /// The service of this host's manager that only its agent may call.
+    pub(crate) fn local_manager(&self) -> LocalClient {
+        LocalClient::new(self.manager_channel())
+    }
+
+    /// The only sources that reach published ports on this node; `None`: everybody.
+    pub(crate) fn allowed_sources(&self) -> Option<Vec<Subnet>> {
+        let sources = self.allow_published_from.clone();
+        Some(sources).filter(|sources| !sources.is_empty())
+    }
+
+    /// Time between two comparisons of the eBPF maps with what they should hold.
+    pub(crate) fn datapath_verify_period(&self) -> Duration {
+        Duration::from_secs(self.datapath_verify_period.into())
+    }
+
+    /// How long the data path remembers a connection without packets.
+    pub(crate) fn idle_connections(&self) -> Duration {
+        Duration::from_hours(self.idle_connection_hours.into())
+    }
+
+    /// After what time the keys of encrypted networks are replaced.
+    pub(crate) fn encryption_key_period(&self) -> Duration {
+        Duration::from_hours(self.encryption_key_hours.into())
+    }
+
+    /// What tells this agent's interfaces from those of another one on this machine: nothing, if it is the only one.
+    pub(crate) fn interface_suffix(&self) -> String {
+        if self.run_dir == Path::new("/run/swarm") {
+            return String::new();
+        }
+        let digest = Sha256::digest(self.run_dir.as_os_str().as_encoded_bytes());
+        hex::encode(&digest[..3])
+    }
+
+    /// Directory of the tasks' network namespaces.
+    pub(crate) fn namespaces_dir(&self) -> PathBuf {
+        self.run_dir.join("netns")
+    }
+
+    /// Directory of the node's key and certificates.
+    pub(crate) fn certificates_dir(&self) -> PathBuf {
+        self.state_dir.join("certificates")
+    }
+
+    /// The manager's program.
+    pub(crate) fn manager_program(&self) -> PathBuf {
+        self.manager_binary.clone().unwrap_or_else(|| {
+            std::env::current_exe()
+                .ok()
+                .as_deref()
+                .and_then(Path::parent)
+                .map_or_else(
+                    || PathBuf::from("swarm-manager"),
+                    |dir| dir.join("swarm-manager"),
+                )
+        })
+    }
+
+    /// Root of the cgroup v2 hierarchy: /sys/fs/cgroup, or its subdirectory `unified` on a host that uses version 1 as well.
+    pub(crate) fn cgroup_root(&self) -> PathBuf {
+        let whole = Path::new("/sys/fs/cgroup");
+        let found = || {
+            if whole.join("cgroup.controllers").exists() {
+                whole.to_owned()
+            } else {
+                whole.join("unified")
+            }
+        };
+        self.cgroup_root.clone().unwrap_or_else(found)
+    }
+
+    /// Name of this host in the cluster.
+    pub(crate) fn host_name(&self) -> String {
+        self.hostname.clone().unwrap_or_else(|| {
+            nix::unistd::gethostname()
+                .ok()
+                .and_then(|name| name.into_string().ok())
+                .unwrap_or_else(|| String::from("localhost"))
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_new_address_has_its_own_port_or_the_managers() {
+        let listen = "0.0.0.0:2400".parse().unwrap();
+        for (text, expected) in [
+            ("10.0.0.9", Some("10.0.0.9:2400")),
+            ("10.0.0.9:2377", Some("10.0.0.9:2377")),
+            ("fd00::9", Some("[fd00::9]:2400")),
+            ("[fd00::9]:5", Some("[fd00::9]:5")),
+            ("0.0.0.0", None),
+            ("10.0.0.9:0", None),
+            ("10.0.0.9:x", None),
+            ("eth0", None),
+            ("", None),
+        ] {
+            let parsed = text.parse::<NewAddress>().ok();
+            let reached = parsed.map(|given| given.of_manager(listen).to_string());
+            assert_eq!(reached.as_deref(), expected, "{text}");
+        }
+    }
+
+    #[test]
+    fn a_malformed_address_is_refused_on_the_command_line() {
+        let refused = Cli::try_parse_from(["swarm-agent", "--advertise-addr", "eth0"]);
+        let said = refused.unwrap_err().to_string();
+        assert!(said.contains("--advertise-addr"), "{said}");
+    }
+
+    #[test]
+    fn sources_of_published_ports_are_addresses_or_subnets() {
+        let parsed = |text: &str| {
+            let words = ["swarm-agent", "--allow-published-from", text];
+            let options = Cli::try_parse_from(words)?.options;
+            Ok::<_, clap::Error>(options.allowed_sources().unwrap_or_default())
+        };
+        let sources = parsed("10.0.0.0/8,192.0.2.7").unwrap();
+        let shown: Vec<String> = sources.iter().map(ToString::to_string).collect();
+        assert_eq!(shown, ["10.0.0.0/8", "192.0.2.7/32"]);
+        for wrong in ["10.0.0.0/40", "eth0", "::1", ""] {
+            let refused = parsed(wrong).unwrap_err().to_string();
+            assert!(refused.contains("--allow-published-from"), "{refused}");
+        }
+    }
+
+    /// The systemd unit passes options as environment variables only.
+    #[test]
+    fn every_option_can_be_given_in_the_environment() {
+        let command = <Cli as clap::CommandFactory>::command();
+        for option in command
+            .get_arguments()
+            .filter(|found| !found.is_positional())
+        {
+            let name = option.get_long().unwrap_or_default();
+            if !["help", "version"].contains(&name) {
+                let variable = option.get_env().and_then(|name| name.to_str());
+                assert!(
+                    variable.is_some_and(|name| name.starts_with("SWARM_")),
+                    "--{name}"
+                );
+            }
+        }
+    }
+}

@@ -1,0 +1,98 @@
+//! A socket beside the Engine API for commands about the agent itself, which only root may send. A client sends one word, closes its
+//! side and reads text for people.
+
+use std::{io, path::Path, sync::Arc, time::Duration};
+
+use tokio::{
+    io::{AsyncReadExt, AsyncWriteExt},
+    net::{UnixListener, UnixStream},
+    time::timeout,
+};
+use tracing::warn;
+
+use crate::cluster::membership::Member;
+
+/// Name of the socket in the run directory.
+pub(crate) const SOCKET: &str = "maintenance.sock";
+/// Compare the kernel's maps with the plan and repair them.
+pub(crate) const VERIFY: &str = "verify";
+/// Change to new keys of encrypted networks.
+pub(crate) const RENEW_KEYS: &str = "renew-keys";
+/// Load programs that can log their reasons.
+pub(crate) const ENABLE_LOG: &str = "enable-log";
+/// Stop the tasks and the manager, because the host goes down.
+pub(crate) const SHUT_DOWN: &str = "shutdown";
+/// Longest request.
+const MAX_REQUEST_BYTES: u64 = 64;
+/// How long a client may take to send its word.
+const REQUEST_DEADLINE: Duration = Duration::from_secs(5);
+/// First byte of an answer that reports a failure.
+const FAILED: u8 = b'!';
+
+/// The agent's answer.
+#[derive(Debug)]
+pub(crate) struct Report {
+    /// Whether the request could not be carried out.
+    pub(crate) failed: bool,
+    /// The answer.
+    pub(crate) text: String,
+}
+
+/// Makes the socket. Only root may connect.
+pub(crate) fn bind(path: &Path) -> io::Result<UnixListener> {
+    swarm_disk::remove(path)?;
+    let listener = UnixListener::bind(path)?;
+    std::fs::set_permissions(path, std::os::unix::fs::PermissionsExt::from_mode(0o600))?;
+    Ok(listener)
+}
+
+/// Serves until dropped.
+pub(crate) async fn serve(member: Arc<Member>, listener: UnixListener) -> io::Result<()> {
+    loop {
+        let (stream, _) = listener.accept().await?;
+        let member = Arc::clone(&member);
+        tokio::spawn(async move {
+            if let Err(error) = answer(&member, stream).await {
+                warn!(%error, "maintenance request not answered");
+            }
+        });
+    }
+}
+
+async fn answer(member: &Member, mut stream: UnixStream) -> io::Result<()> {
+    let mut request = String::new();
+    let mut word = (&mut stream).take(MAX_REQUEST_BYTES);
+    timeout(REQUEST_DEADLINE, word.read_to_string(&mut request)).await??;
+    let text = match carry_out(member, &request).await {
+        Ok(report) => format!(" {report}"),
+        Err(error) => format!("{}{error}\n", char::from(FAILED)),
+    };
+    stream.write_all(text.as_bytes()).await
+}
+
+async fn carry_out(member: &Member, request: &str) -> anyhow::Result<String> {
+    Ok(match request {
+        VERIFY => member.plane().await?.verify().await?,
+        RENEW_KEYS => member.renew_keys().await?,
+        SHUT_DOWN => member.shut_down().await.map(|()| String::new())?,
+        ENABLE_LOG => member
+            .plane()
+            .await?
+            .enable_log()
+            .await
+            .map(|()| String::new())?,
+        other => anyhow::bail!("unknown request {other:?}"),
+    })
+}
+
+/// Sends a request to the running agent.
+pub(crate) async fn ask(path: &Path, word: &str) -> io::Result<Report> {
+    let mut stream = UnixStream::connect(path).await?;
+    stream.write_all(word.as_bytes()).await?;
+    stream.shutdown().await?;
+    let mut answer = String::new();
+    stream.read_to_string(&mut answer).await?;
+    let failed = answer.as_bytes().first() == Some(&FAILED);
+    let text = answer.get(1..).unwrap_or_default().to_owned();
+    Ok(Report { failed, text })
+}

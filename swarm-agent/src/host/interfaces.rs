@@ -1,0 +1,499 @@
+//! The host's network outside the overlay: the interfaces and addresses through which clients and other nodes reach this one. They change
+//! while the agent runs: an address moves to another host, an interface is made anew, a VPN comes up. The data plane hears of it as soon as the
+//! kernel reports it.
+
+use std::{
+    io,
+    net::{IpAddr, Ipv4Addr, SocketAddr, UdpSocket},
+    time::Duration,
+};
+
+use swarm_agent_datapath::allow_questions;
+use swarm_agent_net::{
+    Changes, NetError, Netlink,
+    addr::{InterfaceAddress, Underlay},
+    link::{Framing, Link},
+    sandbox::is_of_overlay,
+    tunnel::SECURE_NAME,
+};
+use swarm_core::{
+    datapath::{HostNetwork, Nic},
+    model::LEAST_MTU,
+};
+use tokio::time::{sleep, timeout};
+use tracing::{info, warn};
+
+use crate::{
+    cluster::membership::join::source_towards,
+    network::datapath::{DataPlane, DataPlaneError},
+};
+
+/// Pause before the next attempt when something has failed and nothing changes meanwhile.
+const RETRY: Duration = Duration::from_secs(1);
+/// Index of the loopback interface in every network namespace (`LOOPBACK_IFINDEX`, net/flow.h).
+const LOOPBACK: u32 = 1;
+
+/// Why a host cannot be a node with the addresses that it was given.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum Unsuited {
+    /// The overlay is carried by IPv4.
+    #[error("traffic between tasks needs an IPv4 address, not {0}; name one with --data-path-addr")]
+    NotIpv4(IpAddr),
+    /// Neither is the address the host's own, nor is there one that a NAT could translate.
+    #[error(
+        "no interface of this host has the address {0}, and no route leads there; name one of this host's with --data-path-addr"
+    )]
+    Nowhere(IpAddr),
+    /// The programs cannot read what arrives there.
+    #[error(
+        "interface {0} has neither Ethernet nor bare IP packets; name another one with --data-path-addr"
+    )]
+    Framing(String),
+    /// Too little would be left for tasks.
+    #[error(
+        "interface {name} takes packets of up to {mtu} bytes, and traffic between tasks needs {LEAST_MTU}"
+    )]
+    Narrow {
+        /// The interface.
+        name: String,
+        /// Its MTU.
+        mtu: u32,
+    },
+    /// Another VXLAN user, or any other socket, would get this node's packets or lose its own.
+    #[error(
+        "the data path's port {0}/udp is in use on this host, as by a Docker swarm or flannel; stop what `ss -uln` shows there, or make the swarm with another --data-path-port"
+    )]
+    PortInUse(u16),
+    /// The kernel did not answer.
+    #[error(transparent)]
+    Network(#[from] NetError),
+}
+
+/// Where others reach a node's data path.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Announced {
+    /// The address that the managers tell them.
+    pub(crate) address: IpAddr,
+    /// Where the node's manager listens, if it is one.
+    pub(crate) listen: SocketAddr,
+    /// Whether the address need not be one of the host's own, because a NAT translates it.
+    pub(crate) behind_nat: bool,
+}
+
+/// The host's own address for packets between nodes, with its interface. Behind a NAT it is the address on which the manager listens, if that is a
+/// single one, or else the one that packets to the announced address carry.
+pub(crate) async fn underlay(
+    netlink: &Netlink,
+    announced: Announced,
+) -> Result<Underlay, Unsuited> {
+    let Announced {
+        address,
+        listen,
+        behind_nat,
+    } = announced;
+    if address.is_ipv6() {
+        return Err(Unsuited::NotIpv4(address));
+    }
+    if !behind_nat || !is_foreign(netlink, address).await? {
+        return suited(netlink.underlay(address).await?);
+    }
+    let given = Some(listen.ip()).filter(|ip| !ip.is_unspecified());
+    let own = given
+        .or_else(|| source_towards(&SocketAddr::new(address, listen.port()).to_string()))
+        .ok_or(Unsuited::Nowhere(address))?;
+    suited(netlink.underlay(own).await?)
+}
+
+/// Refuses addresses with which this host cannot be a node. Returns whether it is behind a NAT.
+pub(crate) async fn check(
+    netlink: &Netlink,
+    address: IpAddr,
+    listen: SocketAddr,
+) -> Result<bool, Unsuited> {
+    let behind_nat = is_foreign(netlink, address).await?;
+    let announced = Announced {
+        address,
+        listen,
+        behind_nat,
+    };
+    underlay(netlink, announced).await?;
+    Ok(behind_nat)
+}
+
+/// Refuses a port for the data path that something else on this host has.
+pub(crate) fn check_port(port: u16) -> Result<(), Unsuited> {
+    match UdpSocket::bind((Ipv4Addr::UNSPECIFIED, port)) {
+        Err(error) if error.kind() == io::ErrorKind::AddrInUse => Err(Unsuited::PortInUse(port)),
+        Ok(_) | Err(_) => Ok(()),
+    }
+}
+
+fn suited(underlay: Underlay) -> Result<Underlay, Unsuited> {
+    let Underlay { name, mtu, .. } = &underlay;
+    if underlay.framing == Framing::Other {
+        return Err(Unsuited::Framing(name.clone()));
+    }
+    if *mtu < LEAST_MTU {
+        let (name, mtu) = (name.clone(), *mtu);
+        return Err(Unsuited::Narrow { name, mtu });
+    }
+    Ok(underlay)
+}
+
+/// Whether an address is none of the host's own.
+pub(crate) async fn is_foreign(netlink: &Netlink, address: IpAddr) -> Result<bool, NetError> {
+    let addresses = netlink.addresses().await?;
+    Ok(!addresses.iter().any(|own| own.address == address))
+}
+
+/// What the host has now; `own` is its address for packets between nodes.
+pub(crate) async fn look(netlink: &Netlink, own: IpAddr) -> Result<HostNetwork, NetError> {
+    let links = netlink.links().await?;
+    let addresses = netlink.addresses().await?;
+    Ok(sorted(&links, &addresses, own))
+}
+
+fn sorted(links: &[Link], addresses: &[InterfaceAddress], own: IpAddr) -> HostNetwork {
+    let outside = || links.iter().filter(|link| !is_of_overlay(&link.name));
+    let on = |link: &Link| {
+        let index = link.index;
+        let of_link = addresses.iter().filter(move |found| found.ifindex == index);
+        of_link.map(|found| found.address)
+    };
+    let reachable = |ip: &IpAddr| ip.is_ipv4() && !ip.is_loopback();
+    // Linux answers ARP through a macvlan and its parent alike, so other nodes may send to either.
+    let own_links = links.iter().filter(|link| on(link).any(|ip| ip == own));
+    let own_wires: Vec<u32> = own_links.map(|link| link.wire).collect();
+    let nic = |link: &Link| Nic {
+        ifindex: link.index,
+        address: on(link).find_map(|ip| match ip {
+            IpAddr::V4(ip) => Some(ip),
+            IpAddr::V6(_) => None,
+        }),
+        mtu: link.mtu,
+        has_ethernet: link.framing == Framing::Ethernet,
+        is_secure: link.name.starts_with(SECURE_NAME),
+        is_apart: !own_wires.contains(&link.wire)
+            && (link.is_virtual || is_elsewhere(link, addresses, own)),
+    };
+    let receives =
+        |link: &&Link| link.index != LOOPBACK && !link.is_port && link.framing != Framing::Other;
+    HostNetwork {
+        addresses: outside()
+            .flat_map(|link| on(link).filter(reachable).map(move |ip| (ip, link.index)))
+            .collect(),
+        nics: outside().filter(receives).map(nic).collect(),
+    }
+}
+
+/// Whether an interface belongs to another network than the node's address `own`.
+fn is_elsewhere(link: &Link, addresses: &[InterfaceAddress], own: IpAddr) -> bool {
+    let of_link = addresses.iter().filter(|found| found.ifindex == link.index);
+    let mut of_link = of_link.filter(|found| found.address.is_ipv4()).peekable();
+    // Packets for an address that belongs to no subnet, such as one on a dummy interface, may come through any interface.
+    is_in_subnet(addresses, own)
+        && of_link.peek().is_some()
+        && !of_link.any(|found| found.is_beside(own))
+}
+
+/// Whether other hosts share a subnet with this address of the host.
+fn is_in_subnet(addresses: &[InterfaceAddress], own: IpAddr) -> bool {
+    let of_host = addresses.iter().find(|found| found.address == own);
+    of_host.is_some_and(|found| found.prefix_len < 32)
+}
+
+/// Tells the data plane about every change until it is taken down.
+pub(crate) async fn follow(
+    netlink: Netlink,
+    plane: DataPlane,
+    own: IpAddr,
+    advertised: SocketAddr,
+) {
+    let mut follower = Follower::new(plane, advertised.ip());
+    loop {
+        match Changes::open() {
+            Ok(changes) => {
+                if follower.follow(&netlink, own, changes).await.is_err() {
+                    return;
+                }
+            }
+            Err(error) => warn!(%error, "changes of the host's network are not followed"),
+        }
+        sleep(RETRY).await;
+    }
+}
+
+/// Remembers what the data plane was told.
+struct Follower {
+    plane: DataPlane,
+    known: Option<HostNetwork>,
+    /// The address at which other hosts reach this one. Behind a NAT it is none of the host's own.
+    advertised: IpAddr,
+    was_ours: bool,
+}
+
+impl Follower {
+    fn new(plane: DataPlane, advertised: IpAddr) -> Self {
+        Self {
+            plane,
+            known: None,
+            advertised,
+            was_ours: false,
+        }
+    }
+
+    /// Returns when there is no more news, with an error when there is no data plane any more.
+    async fn follow(
+        &mut self,
+        netlink: &Netlink,
+        own: IpAddr,
+        mut changes: Changes,
+    ) -> Result<(), DataPlaneError> {
+        loop {
+            allow_questions();
+            let told = match look(netlink, own).await {
+                Ok(network) => self.tell(network).await,
+                Err(error) => Err(DataPlaneError::Kernel(error.to_string())),
+            };
+            let goes_on = match told {
+                Ok(()) => changes.next().await,
+                Err(DataPlaneError::Down) => return Err(DataPlaneError::Down),
+                Err(error) => {
+                    warn!(%error, "the data plane does not follow the host's network yet");
+                    timeout(RETRY, changes.next()).await.unwrap_or(true)
+                }
+            };
+            if !goes_on {
+                return Ok(());
+            }
+        }
+    }
+
+    async fn tell(&mut self, network: HostNetwork) -> Result<(), DataPlaneError> {
+        if self.known.as_ref() == Some(&network) {
+            return Ok(());
+        }
+        self.plane.set_network(network.clone()).await?;
+        info!(
+            addresses = network.addresses.len(),
+            interfaces = network.nics.len(),
+            "network of this host"
+        );
+        if self.is_lost(&network) {
+            warn!(
+                address = %self.advertised,
+                "the advertised address is no longer on this host; start the agent with --advertise-addr"
+            );
+        }
+        self.known = Some(network);
+        Ok(())
+    }
+
+    /// Whether the advertised address was one of the host's own before and no longer is.
+    fn is_lost(&mut self, network: &HostNetwork) -> bool {
+        let mut addresses = network.addresses.iter();
+        let is_ours = addresses.any(|(ip, _)| *ip == self.advertised);
+        std::mem::replace(&mut self.was_ours, is_ours) && !is_ours
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn host(addresses: &[&str]) -> HostNetwork {
+        let all = addresses.iter().map(|ip| (ip.parse().unwrap(), 2));
+        HostNetwork {
+            addresses: all.collect(),
+            nics: Vec::new(),
+        }
+    }
+
+    fn follower(plane: DataPlane) -> Follower {
+        Follower::new(plane, "10.0.0.1".parse().unwrap())
+    }
+
+    fn link(index: u32, name: &str) -> Link {
+        Link {
+            index,
+            name: name.to_owned(),
+            mac: None,
+            mtu: 1500,
+            up: true,
+            framing: Framing::Ethernet,
+            is_port: false,
+            is_virtual: false,
+            is_veth: false,
+            peer_index: None,
+            wire: index,
+        }
+    }
+
+    #[test]
+    fn clients_come_through_every_interface_outside_the_overlay() {
+        let links = [
+            link(LOOPBACK, "lo"),
+            link(2, "eth0"),
+            Link {
+                is_port: true,
+                ..link(3, "eth1")
+            },
+            Link {
+                framing: Framing::None,
+                ..link(4, "wg0")
+            },
+            Link {
+                framing: Framing::Other,
+                ..link(5, "ib0")
+            },
+            Link {
+                is_virtual: true,
+                ..link(6, "docker0")
+            },
+            Link {
+                is_virtual: true,
+                ..link(7, "br0")
+            },
+            link(8, "swhost0"),
+        ];
+        let addresses = [
+            (LOOPBACK, "127.0.0.1"),
+            (LOOPBACK, "192.0.2.1"),
+            (2, "192.168.0.1"),
+            (2, "fe80::1"),
+            (4, "100.64.0.1"),
+            (6, "172.17.0.1"),
+            (7, "10.9.0.1"),
+            (8, "10.0.0.2"),
+        ];
+        let addresses = addresses.map(|(ifindex, ip)| InterfaceAddress {
+            ifindex,
+            address: ip.parse().unwrap(),
+            prefix_len: 24,
+        });
+        let network = sorted(&links, &addresses, "10.9.0.1".parse().unwrap());
+        let ips: Vec<_> = (network.addresses.iter())
+            .map(|(ip, ifindex)| format!("{ip} {ifindex}"))
+            .collect();
+        let expected = ["192.0.2.1 1", "192.168.0.1 2", "100.64.0.1 4"];
+        assert_eq!(ips[..3], expected);
+        assert_eq!(ips[3..], ["172.17.0.1 6", "10.9.0.1 7"]);
+        let nics: Vec<_> = (network.nics.iter())
+            .map(|nic| (nic.ifindex, nic.has_ethernet, nic.is_apart))
+            .collect();
+        let expected = [
+            (2, true, true), // another network
+            (4, false, true),
+            (6, true, true),
+            (7, true, false), // has the node's address
+        ];
+        assert_eq!(nics, expected);
+        assert_eq!(network.nics[0].address.unwrap().to_string(), "192.168.0.1");
+    }
+
+    /// Whoever can send through another interface, such as one to the internet, could otherwise speak in the name of a node.
+    #[test]
+    fn nodes_speak_only_through_interfaces_of_their_own_network() {
+        let links = [link(2, "eth0"), link(3, "eth1"), link(4, "eth2")];
+        let apart = |addresses: &[(u32, &str, u8)], own: &str| -> Vec<u32> {
+            let addresses = addresses
+                .iter()
+                .map(|(ifindex, ip, prefix_len)| InterfaceAddress {
+                    ifindex: *ifindex,
+                    address: ip.parse().unwrap(),
+                    prefix_len: *prefix_len,
+                });
+            let addresses: Vec<_> = addresses.collect();
+            let network = sorted(&links, &addresses, own.parse().unwrap());
+            let apart = network.nics.iter().filter(|nic| nic.is_apart);
+            apart.map(|nic| nic.ifindex).collect()
+        };
+        let two = [(2, "203.0.113.5", 24), (3, "10.1.0.5", 16)];
+        assert_eq!(apart(&two, "10.1.0.5"), [2]);
+        // A neighbour's ARP request may be answered through either interface.
+        let same = [(2, "10.1.0.4", 16), (3, "10.1.0.5", 16)];
+        assert!(apart(&same, "10.1.0.5").is_empty());
+        // Several ways lead to an address that is on none of the interfaces' subnets.
+        let routed = [
+            (2, "10.1.0.5", 31),
+            (3, "10.2.0.5", 31),
+            (4, "10.9.9.9", 32),
+        ];
+        assert!(apart(&routed, "10.9.9.9").is_empty());
+    }
+
+    #[test]
+    fn an_interface_that_cannot_carry_the_overlay_is_refused_with_the_reason() {
+        let underlay = Underlay {
+            ifindex: 2,
+            name: "eth0".to_owned(),
+            mac: None,
+            mtu: 1500,
+            framing: Framing::None,
+            address: "10.0.0.1".parse().unwrap(),
+            prefix_len: 24,
+        };
+        assert!(suited(underlay.clone()).is_ok());
+        let narrow = Underlay {
+            mtu: 500,
+            ..underlay.clone()
+        };
+        let framing = Framing::Other;
+        for (underlay, reason) in [
+            (narrow, "takes packets of up to 500 bytes"),
+            (
+                Underlay {
+                    framing,
+                    ..underlay
+                },
+                "neither Ethernet nor bare IP",
+            ),
+        ] {
+            let error = suited(underlay).unwrap_err().to_string();
+            assert!(error.contains(reason), "{error}");
+        }
+    }
+
+    #[tokio::test]
+    async fn what_the_kernel_refused_is_sent_again() {
+        let refusal = DataPlaneError::Kernel("no memory".to_owned());
+        let plane = DataPlane::scripted([Err(refusal), Ok(())]);
+        let mut follower = follower(plane);
+        let here = host(&["10.0.0.1"]);
+        let refused = follower.tell(here.clone()).await;
+        assert!(
+            matches!(refused, Err(DataPlaneError::Kernel(_))),
+            "{refused:?}"
+        );
+        follower.tell(here.clone()).await.unwrap();
+        follower.tell(here).await.unwrap(); // unchanged: nothing is sent
+        let down = follower.tell(host(&["10.0.0.2"])).await;
+        assert!(matches!(down, Err(DataPlaneError::Down)), "{down:?}");
+    }
+
+    #[tokio::test]
+    async fn following_goes_on_after_a_refusal_and_ends_with_the_data_plane() {
+        let refusal = DataPlaneError::Kernel("no memory".to_owned());
+        let plane = DataPlane::scripted([Err(refusal), Err(DataPlaneError::Down), Ok(())]);
+        let advertised: SocketAddr = "10.0.0.1:2377".parse().unwrap();
+        let netlink = Netlink::open().unwrap();
+        let follow = follow(netlink, plane.clone(), advertised.ip(), advertised);
+        let ended = timeout(RETRY * 10, follow).await;
+        assert!(ended.is_ok(), "it still follows a data plane that is gone");
+        let next = plane.set_network(HostNetwork::default()).await;
+        assert!(next.is_ok(), "it asked another number of times than twice");
+    }
+
+    #[tokio::test]
+    async fn an_advertised_address_is_lost_only_if_the_host_had_it() {
+        let mut follower = follower(DataPlane::scripted([]));
+        for (network, lost) in [
+            (host(&["192.168.0.1"]), false),
+            (host(&["192.168.0.1", "10.0.0.1"]), false),
+            (host(&["192.168.0.1"]), true),
+            (host(&[]), false),
+        ] {
+            assert_eq!(follower.is_lost(&network), lost, "{network:?}");
+        }
+    }
+}

@@ -1,0 +1,5 @@
+//! What the host has and the agent only reads: resources, interfaces, routes and bound ports.
+
+pub(crate) mod facts;
+pub(crate) mod interfaces;
+pub(crate) mod port_conflicts;
