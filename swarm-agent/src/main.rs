@@ -26,8 +26,7 @@ use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use tracing::error;
 
 use crate::{
-    cli::datapath::ReaderGone,
-    config::{Cli, Command},
+    cli::{Cli, Command, datapath::ReaderGone},
     serve::Ended,
 };
 
@@ -57,7 +56,7 @@ fn run(cli: Cli) -> anyhow::Result<()> {
         Some(Command::Shutdown) => cli::datapath::ask(&cli.options, engine::admin::SHUT_DOWN),
         Some(Command::KeepSocket) => api_socket::keep(&cli.options),
         Some(Command::FromContainer) => cli::from_container::run(&cli.options),
-        Some(Command::StandIn) => network::dns_standby::run(&cli.options),
+        Some(Command::DnsStandby) => network::dns_standby::run(&cli.options),
         Some(Command::LogShim { .. }) => anyhow::bail!("log-shim is started by containerd only"),
         None => {
             open_as_many_files_as_allowed()?;

@@ -35,8 +35,9 @@ use tokio_util::sync::CancellationToken;
 use tonic::{Request, Response, Status, transport::Server};
 
 use crate::{
+    cli::Cli,
     cluster::{node::Parts, node_key::NodeKey},
-    config::{Cli, Options},
+    config::Options,
     host::facts::HostFacts,
     state::{KnownManager, NodeState, StateDir},
 };

@@ -120,7 +120,7 @@ mod tests {
     use clap::Parser as _;
 
     use super::*;
-    use crate::config::Cli;
+    use crate::cli::Cli;
 
     fn options(words: &str) -> Result<Options, clap::Error> {
         let words = ["swarm-agent"].into_iter().chain(words.split_whitespace());

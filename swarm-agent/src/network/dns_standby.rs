@@ -124,7 +124,7 @@ fn spawn(options: &Options) -> io::Result<Child> {
     Command::new(std::env::current_exe()?)
         .arg("--run-dir")
         .arg(&options.run_dir)
-        .args(["--log", &options.log, "stand-in"])
+        .args(["--log", &options.log, "dns-standby"])
         .process_group(0)
         .stdin(Stdio::piped())
         .stdout(Stdio::null())

@@ -22,7 +22,7 @@ use super::{
     ReaderGone, follow, signals,
     trace::{chosen, ends},
 };
-use crate::{config::Between, inspect::names::Directory};
+use crate::{cli::Between, inspect::names::Directory};
 
 /// The programs that work on packets.
 const PROGRAMS: [Program; 2] = [Program::TaskIngress, Program::UnderlayIngress];

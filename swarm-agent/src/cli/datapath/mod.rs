@@ -26,9 +26,7 @@ use swarm_agent_datapath::{DataPath, Drops, Observer, Tables, probe};
 use swarm_api::traffic::{Connection, ServiceTraffic};
 
 use crate::{
-    config::{DatapathCommand, Options},
-    engine::admin,
-    inspect::names::Directory,
+    cli::DatapathCommand, config::Options, engine::admin, inspect::names::Directory,
     state::StateDir,
 };
 

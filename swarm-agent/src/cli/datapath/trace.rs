@@ -11,11 +11,7 @@ use swarm_common::{
 };
 
 use super::{Seen, ask, flows::protocol, follow, put, signals};
-use crate::{
-    config::{Between, Options},
-    engine::admin,
-    inspect::names::Directory,
-};
+use crate::{cli::Between, config::Options, engine::admin, inspect::names::Directory};
 
 /// One side of the traced packets: the addresses of a task or service, or a single one. Empty for all.
 pub(super) type End = BTreeSet<Addr>;
