@@ -11,7 +11,8 @@ use swarm_core::{
 };
 use tracing::{error, info};
 
-use super::{Worker, local::LocalTask, runner::Runner, spec};
+use super::{Worker, runner::Runner, spec};
+use crate::state::tasks::LocalTask;
 
 impl Worker {
     /// Takes over the tasks of an earlier agent. The data path learns every interface before it gets its first plan; otherwise

@@ -3,17 +3,12 @@
 //! with the last assignments.
 
 mod adoption;
-mod host_endpoint;
-mod lifecycle;
-mod local;
 mod names;
 mod notifications;
 mod persist;
-mod readiness;
 mod runner;
 mod shutdown;
 pub(crate) mod spec;
-mod stopping;
 mod sweep;
 #[cfg(test)]
 mod tests;
@@ -26,9 +21,9 @@ use std::{
     time::Duration,
 };
 
-use host_endpoint::{HostPairError, Presence};
-pub(crate) use local::LocalTasks;
-use local::{LocalTask, free_local_address};
+use crate::network::host_endpoint::{HostPairError, Presence};
+pub(crate) use crate::state::tasks::LocalTasks;
+use crate::state::tasks::{LocalTask, free_local_address};
 use persist::Memory;
 use runner::{Runner, rejected};
 use shutdown::Shutdown;
@@ -394,9 +389,9 @@ impl Worker {
 
     /// Gives the host its address on the ingress network, through which its own processes reach published ports.
     async fn follow_host_pair(&mut self) -> Result<(), HostPairError> {
-        let Some(interface) = host_endpoint::wanted(&self.assignments) else {
+        let Some(interface) = crate::network::host_endpoint::wanted(&self.assignments) else {
             return match self.host_pair.take().map(drop) {
-                Some(()) => host_endpoint::end(&self.host).await,
+                Some(()) => crate::network::host_endpoint::end(&self.host).await,
                 None => Ok(()),
             };
         };

@@ -9,7 +9,7 @@ use swarm_agent_net::Sandboxes;
 use tokio::sync::{mpsc, oneshot};
 use tracing::{debug, warn};
 
-use super::{LocalTasks, Report, lifecycle::has_ended, spec::TASK_LABEL};
+use super::{LocalTasks, Report, runner::lifecycle::has_ended, spec::TASK_LABEL};
 
 /// A container that is to end.
 #[derive(Clone, Debug, PartialEq, Eq)]

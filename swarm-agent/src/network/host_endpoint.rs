@@ -19,7 +19,7 @@ use tokio::{
 use tokio_util::task::AbortOnDropHandle;
 use tracing::{debug, warn};
 
-use super::{HostServices, notifications};
+use crate::worker::{HostServices, notifications};
 use crate::network::datapath::DataPlaneError;
 
 /// Shortest time between two checks. Every task that starts causes news of the kernel.

@@ -8,7 +8,8 @@ use swarm_agent_session::Backoff;
 use swarm_core::worker::{Health, HealthStatus, Outcome};
 use tokio::{sync::watch, time::sleep};
 
-use super::{Report, runner::Runner, spec::uses_host_network};
+use crate::worker::{Report, spec::uses_host_network};
+use super::Runner;
 
 /// Pauses before the executor is asked again after it failed.
 pub(super) const RETRY: Backoff = Backoff::new(Duration::from_millis(200), Duration::from_secs(5));

@@ -9,7 +9,8 @@ use swarm_core::worker::{Listening, Look, OpenPorts, Outcome};
 use tokio::time::{Instant, sleep};
 use tracing::warn;
 
-use super::{Report, runner::Runner};
+use crate::worker::Report;
+use super::Runner;
 
 /// Pauses between looks at a task that was just started.
 const STARTING: Backoff = Backoff::new(Duration::from_millis(10), Duration::from_millis(100));

@@ -1,6 +1,10 @@
 //! Drives one task on this node: asks `worker::task_step` what to do, does it and reports the outcome, until the task is to be
 //! forgotten. Every step can be repeated, because an agent may be killed in the middle of any of them.
 
+pub(crate) mod lifecycle;
+pub(crate) mod readiness;
+pub(crate) mod stopping;
+
 use std::{collections::BTreeMap, net::Ipv4Addr, path::PathBuf, sync::Arc};
 
 use swarm_agent_executor::{ContainerFile, ContainerId, Error as ExecutorError, PullOutcome};
@@ -21,16 +25,8 @@ use tokio::{
 };
 use tracing::{debug, warn};
 
-use super::{
-    HostServices, Report,
-    lifecycle::{PREPARE_PATIENCE, RETRY},
-    local::LocalTask,
-    names::{self, HostNames},
-    spec::{
-        LOCAL_GATEWAY, LOCAL_PREFIX_LEN, container_spec, has_resolver, has_way_out, pull_request,
-        sandbox, uses_host_network,
-    },
-};
+use super::{HostServices, Report, runner::lifecycle::{PREPARE_PATIENCE, RETRY}, names::{self, HostNames}, spec::{LOCAL_GATEWAY, LOCAL_PREFIX_LEN, container_spec, has_resolver, has_way_out, pull_request, sandbox, uses_host_network}};
+use crate::state::tasks::LocalTask;
 use crate::network::datapath::DataPlaneError;
 
 /// Why a step failed. The text is shown by `service ps`.

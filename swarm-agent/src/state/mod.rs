@@ -1,6 +1,8 @@
 //! The agent's files: which node this host is, and the last assignments and states of its tasks, with which the next agent continues
 //! while no manager answers. Files are replaced atomically; after a crash either the old or the new content is there.
 
+pub(crate) mod tasks;
+
 use std::{
     fs, io,
     net::{IpAddr, SocketAddr},
