@@ -17,9 +17,10 @@ use tracing::{info, warn};
 
 use crate::{
     api_socket::Claim,
-    cluster::{membership::Member, node::Parts, node_key::NodeKey},
+    cluster::{context::Parts, membership::Member, node_key::NodeKey},
     config::{Options, containers::connect_containerd},
     host::facts::HostFacts,
+    network::{Network, dns_standby::Standby},
     state::{StateDir, make_dir},
 };
 
@@ -50,9 +51,12 @@ pub(crate) async fn serve(options: Options) -> anyhow::Result<Ended> {
     let state = StateDir::open(&options.state_dir)?;
     make_dir(&options.run_dir, 0o711)?;
     let (socket, listener) = (options.api_socket(), claim.open(&options).await?);
+    let netlink = Netlink::open()?;
+    let network = Network::new(&options, netlink.clone(), Standby::start(&options))?;
     let parts = Parts {
         facts: HostFacts::read(&options).context("reading this host's facts")?,
-        netlink: Netlink::open()?,
+        netlink,
+        network: Arc::new(network),
         executor: Arc::new(executor),
         key: NodeKey::new(options.certificates_dir()),
         moved: CancellationToken::new(),

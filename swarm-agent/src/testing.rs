@@ -5,6 +5,10 @@ use std::{path::Path, pin::Pin, sync::Arc, time::Duration};
 
 use clap::Parser as _;
 use futures::{Stream, StreamExt as _, stream};
+use nix::{
+    mount::{MsFlags, mount},
+    sched::{CloneFlags, unshare},
+};
 use rcgen::{
     BasicConstraints, CertificateParams, CertificateSigningRequestParams, DistinguishedName,
     DnType, IsCa, Issuer, KeyPair, date_time_ymd,
@@ -36,9 +40,10 @@ use tonic::{Request, Response, Status, transport::Server};
 
 use crate::{
     cli::Cli,
-    cluster::{node::Parts, node_key::NodeKey},
+    cluster::{context::Parts, node_key::NodeKey},
     config::Options,
     host::facts::HostFacts,
+    network::{Network, dns_standby::Standby},
     state::{KnownManager, NodeState, StateDir},
 };
 
@@ -64,6 +69,19 @@ pub(crate) fn options(dir: &Path, more: &[&str]) -> Options {
     Cli::parse_from(words.iter().chain(more)).options
 }
 
+/// Puts the test's thread, and those it starts, into a network and a mount namespace that end with it.
+pub(crate) fn isolate() {
+    unshare(CloneFlags::CLONE_NEWNET | CloneFlags::CLONE_NEWNS).unwrap();
+    let (none, private) = (None::<&str>, MsFlags::MS_REC | MsFlags::MS_PRIVATE);
+    mount(none, "/", none, private, none).unwrap();
+}
+
+/// A network whose standby resolver has no process.
+pub(crate) fn network(options: &Options) -> Network {
+    let standby = Standby::with_process(&options.run_dir, None);
+    Network::new(options, Netlink::open().unwrap(), standby).unwrap()
+}
+
 pub(crate) fn parts(dir: &Path) -> Parts {
     drop(rustls::crypto::ring::default_provider().install_default());
     let options = options(dir, &[]);
@@ -72,6 +90,7 @@ pub(crate) fn parts(dir: &Path) -> Parts {
         state: StateDir::open(&options.state_dir).unwrap(),
         executor: Arc::new(FakeExecutor::default()),
         netlink: Netlink::open().unwrap(),
+        network: Arc::new(network(&options)),
         key: NodeKey::new(options.certificates_dir()),
         moved: CancellationToken::new(),
         options,

@@ -12,8 +12,8 @@ use tokio::{
 use tracing::info;
 
 use crate::{
-    cluster::{membership::join::source_towards, node_key::NodeKey},
-    host::interfaces::is_foreign,
+    cluster::node_key::NodeKey,
+    host::{interfaces::is_foreign, route::source_towards},
     state::{KnownManager, NodeState},
 };
 

@@ -1,12 +1,10 @@
 //! Removes what a node leaves on its host: the manager's process, containers, namespaces, pinned programs, interfaces and files. This
 //! needs no running node, and can be repeated.
 
-use swarm_agent_datapath::DataPath;
-use swarm_agent_net::{Sandboxes, host_pair, tunnel};
 use tracing::error;
 
 use crate::{
-    cluster::{manager_process::ManagerCommand, node::Parts, wireguard},
+    cluster::{context::Parts, manager_process::ManagerCommand, wireguard},
     worker,
 };
 
@@ -15,7 +13,7 @@ use crate::{
 pub(crate) async fn remove(parts: &Parts) -> Vec<String> {
     stop_manager(parts).await;
     let mut problems = worker::remove_containers(parts.executor.as_ref()).await;
-    problems.extend(remove_network(parts).await);
+    problems.extend(parts.network.leave().await);
     if let Err(error) = wireguard::forget_keys(&parts.options.run_dir) {
         problems.push(format!("keys of encrypted networks: {error}"));
     }
@@ -35,22 +33,4 @@ pub(crate) async fn stop_manager(parts: &Parts) {
     if let Ok(command) = ManagerCommand::new(&parts.options, &parts.state) {
         command.stop_running().await;
     }
-}
-
-/// Removes namespaces, pinned programs and interfaces. Returns what went wrong.
-pub(crate) async fn remove_network(parts: &Parts) -> Vec<String> {
-    let mut problems = match Sandboxes::open(parts.options.namespaces_dir()) {
-        Ok(sandboxes) => worker::remove_namespaces(&sandboxes, |_| true).await,
-        Err(error) => vec![format!("namespaces: {error}")],
-    };
-    if let Err(error) = DataPath::remove(&parts.options.bpffs) {
-        problems.push(format!("data path: {error}"));
-    }
-    if let Err(error) = host_pair::remove(&parts.netlink).await {
-        problems.push(format!("this host's own interfaces: {error}"));
-    }
-    if let Err(error) = tunnel::remove(&parts.netlink).await {
-        problems.push(format!("this host's end of the tunnel: {error}"));
-    }
-    problems
 }

@@ -4,6 +4,7 @@
 pub(crate) mod address_change;
 pub(crate) mod certificates;
 pub(crate) mod cleanup;
+pub(crate) mod context;
 pub(crate) mod log_publisher;
 pub(crate) mod manager_process;
 pub(crate) mod membership;

@@ -1,16 +1,13 @@
-//! The host's network outside the overlay: the interfaces and addresses through which clients and other nodes reach this one. They change
-//! while the agent runs: an address moves to another host, an interface is made anew, a VPN comes up. The data plane hears of it as soon as the
-//! kernel reports it.
+//! The host's network outside the overlay: the interfaces and addresses through which clients and
+//! other nodes reach this one, and on which of them VXLAN is trusted.
 
 use std::{
     io,
     net::{IpAddr, Ipv4Addr, SocketAddr, UdpSocket},
-    time::Duration,
 };
 
-use swarm_agent_datapath::allow_questions;
 use swarm_agent_net::{
-    Changes, NetError, Netlink,
+    NetError, Netlink,
     addr::{InterfaceAddress, Underlay},
     link::{Framing, Link},
     sandbox::is_of_overlay,
@@ -20,16 +17,9 @@ use swarm_core::{
     datapath::{HostNetwork, Nic},
     model::LEAST_MTU,
 };
-use tokio::time::{sleep, timeout};
-use tracing::{info, warn};
 
-use crate::{
-    cluster::membership::join::source_towards,
-    network::datapath::{DataPlane, DataPlaneError},
-};
+use super::route::{default_source, source_towards};
 
-/// Pause before the next attempt when something has failed and nothing changes meanwhile.
-const RETRY: Duration = Duration::from_secs(1);
 /// Index of the loopback interface in every network namespace (`LOOPBACK_IFINDEX`, net/flow.h).
 const LOOPBACK: u32 = 1;
 
@@ -104,6 +94,15 @@ pub(crate) async fn underlay(
     suited(netlink.underlay(own).await?)
 }
 
+/// The underlay of a host outside a swarm: the interface of its default route, or else any one with
+/// an IPv4 address, the loopback interface last.
+pub(crate) async fn default_underlay(netlink: &Netlink) -> Result<Underlay, NetError> {
+    let loopback = IpAddr::V4(Ipv4Addr::LOCALHOST);
+    let addresses = read(netlink, loopback).await?.addresses;
+    let address = default_source().or_else(|| Some(addresses.first()?.0));
+    netlink.underlay(address.unwrap_or(loopback)).await
+}
+
 /// Refuses addresses with which this host cannot be a node. Returns whether it is behind a NAT.
 pub(crate) async fn check(
     netlink: &Netlink,
@@ -147,7 +146,7 @@ pub(crate) async fn is_foreign(netlink: &Netlink, address: IpAddr) -> Result<boo
 }
 
 /// What the host has now; `own` is its address for packets between nodes.
-pub(crate) async fn look(netlink: &Netlink, own: IpAddr) -> Result<HostNetwork, NetError> {
+pub(crate) async fn read(netlink: &Netlink, own: IpAddr) -> Result<HostNetwork, NetError> {
     let links = netlink.links().await?;
     let addresses = netlink.addresses().await?;
     Ok(sorted(&links, &addresses, own))
@@ -202,116 +201,9 @@ fn is_in_subnet(addresses: &[InterfaceAddress], own: IpAddr) -> bool {
     of_host.is_some_and(|found| found.prefix_len < 32)
 }
 
-/// Tells the data plane about every change until it is taken down.
-pub(crate) async fn follow(
-    netlink: Netlink,
-    plane: DataPlane,
-    own: IpAddr,
-    advertised: SocketAddr,
-) {
-    let mut follower = Follower::new(plane, advertised.ip());
-    loop {
-        match Changes::open() {
-            Ok(changes) => {
-                if follower.follow(&netlink, own, changes).await.is_err() {
-                    return;
-                }
-            }
-            Err(error) => warn!(%error, "changes of the host's network are not followed"),
-        }
-        sleep(RETRY).await;
-    }
-}
-
-/// Remembers what the data plane was told.
-struct Follower {
-    plane: DataPlane,
-    known: Option<HostNetwork>,
-    /// The address at which other hosts reach this one. Behind a NAT it is none of the host's own.
-    advertised: IpAddr,
-    was_ours: bool,
-}
-
-impl Follower {
-    fn new(plane: DataPlane, advertised: IpAddr) -> Self {
-        Self {
-            plane,
-            known: None,
-            advertised,
-            was_ours: false,
-        }
-    }
-
-    /// Returns when there is no more news, with an error when there is no data plane any more.
-    async fn follow(
-        &mut self,
-        netlink: &Netlink,
-        own: IpAddr,
-        mut changes: Changes,
-    ) -> Result<(), DataPlaneError> {
-        loop {
-            allow_questions();
-            let told = match look(netlink, own).await {
-                Ok(network) => self.tell(network).await,
-                Err(error) => Err(DataPlaneError::Kernel(error.to_string())),
-            };
-            let goes_on = match told {
-                Ok(()) => changes.next().await,
-                Err(DataPlaneError::Down) => return Err(DataPlaneError::Down),
-                Err(error) => {
-                    warn!(%error, "the data plane does not follow the host's network yet");
-                    timeout(RETRY, changes.next()).await.unwrap_or(true)
-                }
-            };
-            if !goes_on {
-                return Ok(());
-            }
-        }
-    }
-
-    async fn tell(&mut self, network: HostNetwork) -> Result<(), DataPlaneError> {
-        if self.known.as_ref() == Some(&network) {
-            return Ok(());
-        }
-        self.plane.set_network(network.clone()).await?;
-        info!(
-            addresses = network.addresses.len(),
-            interfaces = network.nics.len(),
-            "network of this host"
-        );
-        if self.is_lost(&network) {
-            warn!(
-                address = %self.advertised,
-                "the advertised address is no longer on this host; start the agent with --advertise-addr"
-            );
-        }
-        self.known = Some(network);
-        Ok(())
-    }
-
-    /// Whether the advertised address was one of the host's own before and no longer is.
-    fn is_lost(&mut self, network: &HostNetwork) -> bool {
-        let mut addresses = network.addresses.iter();
-        let is_ours = addresses.any(|(ip, _)| *ip == self.advertised);
-        std::mem::replace(&mut self.was_ours, is_ours) && !is_ours
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    fn host(addresses: &[&str]) -> HostNetwork {
-        let all = addresses.iter().map(|ip| (ip.parse().unwrap(), 2));
-        HostNetwork {
-            addresses: all.collect(),
-            nics: Vec::new(),
-        }
-    }
-
-    fn follower(plane: DataPlane) -> Follower {
-        Follower::new(plane, "10.0.0.1".parse().unwrap())
-    }
 
     fn link(index: u32, name: &str) -> Link {
         Link {
@@ -451,49 +343,6 @@ mod tests {
         ] {
             let error = suited(underlay).unwrap_err().to_string();
             assert!(error.contains(reason), "{error}");
-        }
-    }
-
-    #[tokio::test]
-    async fn what_the_kernel_refused_is_sent_again() {
-        let refusal = DataPlaneError::Kernel("no memory".to_owned());
-        let plane = DataPlane::scripted([Err(refusal), Ok(())]);
-        let mut follower = follower(plane);
-        let here = host(&["10.0.0.1"]);
-        let refused = follower.tell(here.clone()).await;
-        assert!(
-            matches!(refused, Err(DataPlaneError::Kernel(_))),
-            "{refused:?}"
-        );
-        follower.tell(here.clone()).await.unwrap();
-        follower.tell(here).await.unwrap(); // unchanged: nothing is sent
-        let down = follower.tell(host(&["10.0.0.2"])).await;
-        assert!(matches!(down, Err(DataPlaneError::Down)), "{down:?}");
-    }
-
-    #[tokio::test]
-    async fn following_goes_on_after_a_refusal_and_ends_with_the_data_plane() {
-        let refusal = DataPlaneError::Kernel("no memory".to_owned());
-        let plane = DataPlane::scripted([Err(refusal), Err(DataPlaneError::Down), Ok(())]);
-        let advertised: SocketAddr = "10.0.0.1:2377".parse().unwrap();
-        let netlink = Netlink::open().unwrap();
-        let follow = follow(netlink, plane.clone(), advertised.ip(), advertised);
-        let ended = timeout(RETRY * 10, follow).await;
-        assert!(ended.is_ok(), "it still follows a data plane that is gone");
-        let next = plane.set_network(HostNetwork::default()).await;
-        assert!(next.is_ok(), "it asked another number of times than twice");
-    }
-
-    #[tokio::test]
-    async fn an_advertised_address_is_lost_only_if_the_host_had_it() {
-        let mut follower = follower(DataPlane::scripted([]));
-        for (network, lost) in [
-            (host(&["192.168.0.1"]), false),
-            (host(&["192.168.0.1", "10.0.0.1"]), false),
-            (host(&["192.168.0.1"]), true),
-            (host(&[]), false),
-        ] {
-            assert_eq!(follower.is_lost(&network), lost, "{network:?}");
         }
     }
 }

@@ -3,3 +3,4 @@
 pub(crate) mod facts;
 pub(crate) mod interfaces;
 pub(crate) mod port_conflicts;
+pub(crate) mod route;

@@ -51,7 +51,7 @@ type Served = BTreeMap<String, (Arc<SharedNames>, Servers)>;
 
 /// The agent's side.
 #[derive(Debug)]
-pub(crate) struct StandIn {
+pub(crate) struct Standby {
     served: Arc<Mutex<Served>>,
     changes: watch::Sender<()>,
     /// Its standard input ends with this agent, however that ends.
@@ -59,16 +59,16 @@ pub(crate) struct StandIn {
     socket: PathBuf,
 }
 
-impl StandIn {
+impl Standby {
     /// Starts the process, and keeps its names up to date. Without it, names stop with the agent.
     pub(crate) fn start(options: &Options) -> Self {
         let process = spawn(options)
             .inspect_err(|error| warn!(%error, "tasks will resolve no names while no agent runs"));
-        Self::informing(&options.run_dir, process.ok())
+        Self::with_process(&options.run_dir, process.ok())
     }
 
     /// Keeps the names in a directory up to date for a process.
-    pub(crate) fn informing(run_dir: &Path, process: Option<Child>) -> Self {
+    pub(crate) fn with_process(run_dir: &Path, process: Option<Child>) -> Self {
         let served = Arc::default();
         let (changes, changed) = watch::channel(());
         tokio::spawn(keep(names_file(run_dir), Arc::clone(&served), changed));

@@ -6,7 +6,7 @@ use tracing::{info, warn};
 use crate::network::datapath::DataPlane;
 
 /// Creates the interface and returns its index. Without it the node works, but long transfers take more processor time.
-pub(crate) async fn prepare(netlink: &Netlink, port: u16) -> Option<u32> {
+pub(crate) async fn create(netlink: &Netlink, port: u16) -> Option<u32> {
     let made = tunnel::ensure(netlink, port).await;
     made.inspect_err(|error| {
         warn!(%error, "long transfers between nodes are slower, and tunnels of tasks do not work");

@@ -1,7 +1,9 @@
 //! The agent's files: which node this host is, and the last assignments and states of its tasks, with which the next agent continues
 //! while no manager answers. Files are replaced atomically; after a crash either the old or the new content is there.
 
-pub(crate) mod tasks;
+mod tasks;
+#[cfg(test)]
+mod tests;
 
 use std::{
     fs, io,
@@ -19,7 +21,8 @@ use swarm_core::{
 };
 use swarm_disk::Survives;
 
-use crate::{host::interfaces::Announced, worker::LocalTasks};
+pub(crate) use self::tasks::{LocalTask, LocalTasks};
+use crate::host::interfaces::Announced;
 
 /// What to do about a lost part of the node's identity, which nothing on this host can rebuild.
 pub(crate) const RECOVERY: &str = "Put a copy of the file back and restart the agent. Or run `swarm-manager swarm leave --force`, which keeps the volumes, and join again. On the only manager that deletes the swarm's state: first save it with `swarm-agent shutdown` and `swarm-manager recover --backup FILE`, then `swarm-manager restore` it";
@@ -344,191 +347,5 @@ fn remove(path: &Path, how: impl FnOnce(&Path) -> io::Result<()>) -> Result<(), 
             source: error,
         }),
         Ok(()) | Err(_) => Ok(()),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use serde_json::Value;
-    use swarm_core::{
-        dispatch::{FileInfo, key_of},
-        model::Task,
-    };
-    use swarm_samples::{demands, lost, releases, samples};
-
-    use super::*;
-    use crate::testing::node_state;
-
-    fn write_release(dir: &Path) -> io::Result<()> {
-        let state = StateDir::open(dir).map_err(io::Error::other)?;
-        state.save_node(&node_state()).map_err(io::Error::other)?;
-        let items: Vec<Assignment> = samples().map_err(io::Error::other)?;
-        let keys: Vec<AssignmentKey> = items.iter().map(key_of).collect();
-        let tasks: Vec<LocalTasks> = samples().map_err(io::Error::other)?;
-        let files = [
-            state.assignments_file(keys.iter().zip(&items)),
-            state.local_tasks_file(&tasks[0]),
-        ];
-        let written = files
-            .into_iter()
-            .try_for_each(|file| file.and_then(Unwritten::write));
-        written.map_err(io::Error::other)
-    }
-
-    #[test]
-    fn the_files_of_every_release_mean_what_they_meant() {
-        for dir in releases("agent", write_release).unwrap() {
-            let state = StateDir {
-                root: dir.clone(),
-                writing: Arc::default(),
-            };
-            let now = [
-                ("node.json", serde_json::to_value(state.node().unwrap())),
-                (
-                    "tasks.json",
-                    serde_json::to_value(state.local_tasks().unwrap()),
-                ),
-            ];
-            for (name, now) in now {
-                let then: Value = read_json(&dir.join(name)).unwrap().unwrap();
-                assert_eq!(lost(&then, &now.unwrap()), None, "{name}");
-            }
-            // Each item by itself: the samples share their keys.
-            let path = dir.join("assignments.json");
-            let then: Vec<Value> = read_json(&path).unwrap().unwrap();
-            for then in then {
-                let now: (AssignmentKey, Assignment) =
-                    serde_json::from_value(then.clone()).unwrap();
-                let now = serde_json::to_value(now).unwrap();
-                assert_eq!(lost(&then, &now), None, "assignments.json");
-            }
-        }
-    }
-
-    /// The fields that the first release wrote are always there. Any other one needs a default.
-    #[test]
-    fn a_later_field_of_the_files_may_be_missing() {
-        let node = [
-            "KnownManager.addr",
-            "KnownManager.node_id",
-            "NodeState.advertise_addr",
-            "NodeState.data_path_addr",
-            "NodeState.data_path_port",
-            "NodeState.listen_addr",
-            "NodeState.managers",
-            "NodeState.node_id",
-        ];
-        assert_eq!(Vec::from_iter(demands::<NodeState>().unwrap()), node);
-        let tasks = ["LocalTask.container_id", "LocalTask.status"];
-        assert_eq!(Vec::from_iter(demands::<LocalTasks>().unwrap()), tasks);
-        let durations = ["Duration.*", "Duration.nanos", "Duration.secs"];
-        let assignments = demands::<Assignment>().unwrap();
-        assert_eq!(Vec::from_iter(assignments), durations);
-    }
-
-    #[test]
-    fn secrets_are_not_written_with_the_assignments() {
-        let dir = tempfile::tempdir().unwrap();
-        let state = StateDir::open(dir.path()).unwrap();
-        let secret = Assignment::File(FileInfo {
-            data: b"geheim".to_vec().into(),
-            ..FileInfo::default()
-        });
-        let task = Assignment::Task(Task::default());
-        let keys = [key_of(&secret), key_of(&task)];
-        let all = [(&keys[0], &secret), (&keys[1], &task)];
-        state.assignments_file(all).unwrap().write().unwrap();
-        let kept = Assignments::from([(keys[1].clone(), task.clone())]);
-        assert_eq!(state.assignments().unwrap(), Some(kept));
-    }
-
-    #[test]
-    fn a_node_is_remembered_and_forgotten() {
-        let dir = tempfile::tempdir().unwrap();
-        let state = StateDir::open(dir.path()).unwrap();
-        assert_eq!(state.node().unwrap(), None);
-        state.save_node(&node_state()).unwrap();
-        assert_eq!(state.node().unwrap(), Some(node_state()));
-        let others = [KnownManager {
-            node_id: NodeId::default(),
-            addr: "10.1.0.2:2377".parse().unwrap(),
-        }];
-        state.save_managers(&others).unwrap();
-        assert_eq!(state.node().unwrap().unwrap().managers, others);
-        state.forget().unwrap();
-        assert_eq!(state.node().unwrap(), None);
-        state.save_managers(&others).unwrap();
-        assert_eq!(
-            state.node().unwrap(),
-            None,
-            "a host that left stays outside"
-        );
-        state.forget().unwrap();
-    }
-
-    #[test]
-    fn a_node_that_moves_takes_what_was_at_its_old_address_along() {
-        let mut node = node_state();
-        node.move_to("10.9.0.1:2400".parse().unwrap());
-        assert_eq!(node.data_path_addr, node.advertise_addr.ip());
-        assert_eq!(node.managers[0].addr, node.advertise_addr);
-        let mut apart = node_state();
-        apart.data_path_addr = "172.16.0.1".parse().unwrap();
-        apart.move_to("10.9.0.1:2400".parse().unwrap());
-        assert_eq!(apart.data_path_addr.to_string(), "172.16.0.1");
-    }
-
-    #[test]
-    fn a_role_that_an_earlier_version_wrote_down_does_not_count() {
-        let dir = tempfile::tempdir().unwrap();
-        let state = StateDir::open(dir.path()).unwrap();
-        let mut json = serde_json::to_value(node_state()).unwrap();
-        assert!(json.get("role").is_none(), "{json}");
-        json["role"] = "Manager".into();
-        fs::write(dir.path().join("node.json"), json.to_string()).unwrap();
-        assert_eq!(state.node().unwrap(), Some(node_state()));
-    }
-
-    #[test]
-    fn a_damaged_file_is_named_and_refused() {
-        let dir = tempfile::tempdir().unwrap();
-        let state = StateDir::open(dir.path()).unwrap();
-        fs::write(dir.path().join("node.json"), b"{\"node_id\":").unwrap();
-        let error = state.node().unwrap_err().to_string();
-        assert!(error.contains("node.json is damaged"), "{error}");
-    }
-
-    #[test]
-    fn files_in_a_newer_format_are_refused_with_the_version_that_reads_them() {
-        let dir = tempfile::tempdir().unwrap();
-        let state = StateDir::open(dir.path()).unwrap();
-        state.save_node(&node_state()).unwrap();
-        assert_eq!(state.node().unwrap(), Some(node_state()));
-        let newer = format!(r#"{{"version": {}, "written_by": "9.1.0"}}"#, FORMAT + 1);
-        fs::write(dir.path().join("format.json"), newer).unwrap();
-        let error = state.node().unwrap_err().to_string();
-        assert!(error.contains("written by swarm-agent 9.1.0"), "{error}");
-        state.forget().unwrap();
-        assert_eq!(state.node().unwrap(), None);
-    }
-
-    #[test]
-    fn assignments_that_cannot_be_read_are_put_aside() {
-        let dir = tempfile::tempdir().unwrap();
-        let state = StateDir::open(dir.path()).unwrap();
-        assert_eq!(state.assignments().unwrap(), None);
-        let file = dir.path().join("assignments.json");
-        for content in ["", "[[{\"Task\":\"a\"},", r#"[["Later", {"Later": 1}]]"#] {
-            fs::write(&file, content).unwrap();
-            assert_eq!(state.assignments().unwrap(), None, "{content}");
-            assert!(!file.exists());
-            let aside = fs::read_to_string(dir.path().join("assignments.json.unreadable"));
-            assert_eq!(aside.unwrap(), content);
-            assert_eq!(state.assignments().unwrap(), None, "nor after a restart");
-        }
-        state.assignments_file([]).unwrap().write().unwrap();
-        assert_eq!(state.assignments().unwrap(), Some(Assignments::new()));
-        state.forget().unwrap();
-        assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 0);
     }
 }

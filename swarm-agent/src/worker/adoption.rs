@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use swarm_agent_executor::{Container, Status};
 use swarm_core::{
+    datapath::Owner,
     dispatch::{self, AssignmentKey},
     id::TaskId,
     model::{Task, TaskState},
@@ -12,18 +13,18 @@ use swarm_core::{
 use tracing::{error, info};
 
 use super::{Worker, runner::Runner, spec};
-use crate::state::tasks::LocalTask;
+use crate::state::LocalTask;
 
 impl Worker {
     /// Takes over the tasks of an earlier agent. The data path learns every interface before it gets its first plan; otherwise
     /// entries would vanish and come back while packets use them. Returns whether the kernel's maps are programmed.
     pub(super) async fn adopt_tasks(&mut self) -> bool {
         let tasks: Vec<Task> = dispatch::tasks(&self.assignments).cloned().collect();
-        let mut runners: Vec<Runner> = tasks
+        let runners: Vec<Runner> = tasks
             .into_iter()
             .filter_map(|task| self.runner(task))
             .collect();
-        for runner in &mut runners {
+        for runner in &runners {
             runner.adopt().await;
         }
         let programmed = self.follow().await;
@@ -61,6 +62,18 @@ impl Worker {
                 local.status.err = String::from("container vanished while the agent was away");
             }
             local.status.state = state;
+        }
+    }
+
+    /// Keeps the node-local addresses of live tasks from being leased again.
+    pub(super) fn restore_leases(&self) {
+        let mut addresses = self.host.network.addresses();
+        for (id, local) in &self.local {
+            if let Some(address) = local.local_address
+                && !local.status.state.is_terminal()
+            {
+                addresses.restore(Owner::Task(id.clone()), address);
+            }
         }
     }
 

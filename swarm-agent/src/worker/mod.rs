@@ -2,6 +2,7 @@
 //! task follow them. It saves what must survive a restart, and reports the tasks' states. While no manager answers, it continues
 //! with the last assignments.
 
+mod admission;
 mod adoption;
 mod names;
 mod notifications;
@@ -13,32 +14,21 @@ mod sweep;
 #[cfg(test)]
 mod tests;
 
-use std::{
-    collections::BTreeMap,
-    net::{IpAddr, Ipv4Addr},
-    path::PathBuf,
-    sync::Arc,
-    time::Duration,
-};
+use std::{collections::BTreeMap, net::Ipv4Addr, path::PathBuf, sync::Arc, time::Duration};
 
-use crate::network::host_endpoint::{HostPairError, Presence};
-pub(crate) use crate::state::tasks::LocalTasks;
-use crate::state::tasks::{LocalTask, free_local_address};
 use persist::Memory;
-use runner::{Runner, rejected};
 use shutdown::Shutdown;
-use swarm_agent_executor::{Container, ContainerFile, ContainerId, Executor};
-use swarm_agent_net::{Netlink, Sandboxes, dns::SharedNames, sockets::abort_connections};
+use swarm_agent_executor::{Container, Executor};
+use swarm_agent_net::{dns::SharedNames, sockets::abort_connections};
 pub(crate) use swarm_agent_session::WorkerCommand as Command;
 use swarm_core::{
-    datapath,
+    datapath::{self, Owner},
     dispatch::{self, Assignment, AssignmentKey, Assignments, Delta, Heard, Notice},
-    id::{NetworkId, TaskId},
-    model::{Network, NodeDescription, Task, TaskState},
-    worker::adopt,
+    id::TaskId,
+    model::{NodeDescription, Task, TaskState},
 };
 use swarm_proto::client::AgentEvent;
-pub(crate) use sweep::{remove_containers, remove_namespaces, stop_containers};
+pub(crate) use sweep::{remove_containers, stop_containers};
 use tokio::{
     sync::{mpsc, oneshot, watch},
     time::{Instant, MissedTickBehavior, interval},
@@ -47,8 +37,8 @@ use tokio_util::task::AbortOnDropHandle;
 use tracing::{debug, error, warn};
 
 use crate::{
-    network::{datapath::DataPlane, dns_standby::StandIn},
-    state::{StateDir, StateError},
+    network::Network,
+    state::{LocalTask, LocalTasks, StateDir, StateError},
 };
 
 /// Time between two looks for containers that belong to no task.
@@ -62,22 +52,12 @@ const MAX_COMMANDS: usize = 64;
 pub(crate) struct HostServices {
     /// The host, as templates of services name it.
     pub(crate) description: NodeDescription,
-    /// The host's address for packets between nodes.
-    pub(crate) address: IpAddr,
     /// Runs containers.
     pub(crate) executor: Arc<dyn Executor>,
-    /// Makes task networks.
-    pub(crate) sandboxes: Sandboxes,
-    /// Programs the kernel's maps.
-    pub(crate) plane: DataPlane,
-    /// The host's own interfaces.
-    pub(crate) netlink: Netlink,
+    /// Connects them.
+    pub(crate) network: Arc<Network>,
     /// The host's resolv.conf.
     pub(crate) resolv_conf: PathBuf,
-    /// Answers the tasks' DNS requests while no agent runs.
-    pub(crate) stand_in: StandIn,
-    /// Longest IP packet of a task, in bytes.
-    pub(crate) task_mtu: u32,
 }
 
 /// What runners and the sweep tell the worker.
@@ -122,13 +102,12 @@ pub(crate) struct Worker {
     running: BTreeMap<TaskId, Handle>,
     reports: mpsc::UnboundedSender<Report>,
     session: Option<mpsc::UnboundedSender<AgentEvent>>,
-    /// The host's own address on the ingress network, once its interface exists, and what keeps it.
-    host_pair: Option<(datapath::LocalInterface, AbortOnDropHandle<()>)>,
     /// The tasks of this node that have ended without the managers' knowledge.
     notice: watch::Sender<Notice>,
     /// Those of other nodes.
     heard: Heard,
-    received: mpsc::Sender<notifications::Received>,
+    /// Exchanges both with the other nodes.
+    _exchange: AbortOnDropHandle<()>,
     started: Instant,
     shortcuts: datapath::Shortcuts,
     /// The sweep that is under way, or was last.
@@ -149,6 +128,9 @@ impl Worker {
         let (commands, inbox) = mpsc::unbounded_channel();
         let (reports, outcomes) = mpsc::unbounded_channel();
         let (received, notices) = mpsc::channel(MAX_COMMANDS);
+        let notice = watch::Sender::default();
+        let exchange =
+            notifications::run(host.network.host_address(), notice.subscribe(), received);
         let assignments = readable(state.assignments(), "the last assignments").flatten();
         let mut worker = Self {
             assigned: assignments.is_some(),
@@ -162,10 +144,9 @@ impl Worker {
             running: BTreeMap::new(),
             reports,
             session: None,
-            host_pair: None,
-            notice: watch::Sender::default(),
+            notice,
             heard: Heard::default(),
-            received,
+            _exchange: AbortOnDropHandle::new(tokio::spawn(exchange)),
             started: Instant::now(),
             shortcuts: datapath::Shortcuts::default(),
             sweep: None,
@@ -173,6 +154,7 @@ impl Worker {
             shutdown: None,
         };
         worker.adopt_containers().await;
+        worker.restore_leases();
         if worker.assigned {
             worker.adopt_tasks().await;
         }
@@ -245,7 +227,6 @@ impl Worker {
             Command::Clear(done) => {
                 self.assignments.clear();
                 self.session = None;
-                self.host_pair = None;
                 self.follow().await;
                 self.clearing = Some(done);
                 self.finish_clearing().await;
@@ -342,11 +323,8 @@ impl Worker {
         if self.shutdown.as_ref().is_some_and(Shutdown::is_over) {
             return false; // the data path is being removed
         }
-        if let Err(problem) = self.follow_host_pair().await {
-            error!(error = %problem, "processes of this host do not reach published ports");
-        }
         let in_service = Arc::new(self.in_service());
-        let programmed = match self.host.plane.assign(Arc::clone(&in_service)).await {
+        let programmed = match self.host.network.assign(Arc::clone(&in_service)).await {
             Ok(()) => true,
             Err(problem) => {
                 error!(error = %problem, "data path not programmed");
@@ -372,7 +350,7 @@ impl Worker {
                 }
             }
         }
-        self.host.stand_in.note_changes();
+        self.host.network.standby().note_changes();
         programmed
     }
 
@@ -385,32 +363,6 @@ impl Worker {
         dispatch::withdraw(&self.assignments, |task| {
             has_ended(task) || self.heard.has_ended(task)
         })
-    }
-
-    /// Gives the host its address on the ingress network, through which its own processes reach published ports.
-    async fn follow_host_pair(&mut self) -> Result<(), HostPairError> {
-        let Some(interface) = crate::network::host_endpoint::wanted(&self.assignments) else {
-            return match self.host_pair.take().map(drop) {
-                Some(()) => crate::network::host_endpoint::end(&self.host).await,
-                None => Ok(()),
-            };
-        };
-        if self
-            .host_pair
-            .as_ref()
-            .is_some_and(|(present, _)| *present == interface)
-        {
-            return Ok(());
-        }
-        let presence = Presence {
-            host: Arc::clone(&self.host),
-            interface: interface.clone(),
-            notice: self.notice.subscribe(),
-            received: self.received.clone(),
-        };
-        self.host_pair = None; // or the former address would be put back
-        self.host_pair = Some((interface, presence.start().await?));
-        Ok(())
     }
 
     /// Tells the task's runner which state the managers want. A task without a runner gets one.
@@ -427,92 +379,6 @@ impl Worker {
         {
             tokio::spawn(runner.run());
         }
-    }
-
-    /// Makes the runner of a task. `None` if the node cannot take the task on, which is reported, or if its secrets are still to
-    /// come from a manager.
-    fn runner(&mut self, mut task: Task) -> Option<Runner> {
-        let files = self.complete(&mut task);
-        if files.is_err() && !self.has_files {
-            return None;
-        }
-        let taken = files.and_then(|files| Ok((self.take_on(&task)?, files)));
-        let (local, files) = match taken {
-            Ok(taken) => taken,
-            Err(err) => {
-                self.tell(AgentEvent::TaskStatuses(vec![(
-                    task.id.clone(),
-                    rejected(err),
-                )]));
-                return None;
-            }
-        };
-        let (orders, inbox) = watch::channel(task.desired_state);
-        let table = names::table(&self.assignments, &task, local.has_health_check());
-        let names = Arc::new(SharedNames::new(table));
-        self.running.insert(
-            task.id.clone(),
-            Handle {
-                orders,
-                names: Arc::clone(&names),
-            },
-        );
-        Some(Runner {
-            may_run: self.unseen || local.status.state >= TaskState::Starting,
-            networks: self.networks(&task),
-            files,
-            task,
-            local,
-            names,
-            orders: inbox,
-            reports: self.reports.clone(),
-            host: Arc::clone(&self.host),
-            pull_warning: None,
-            resolver: None,
-        })
-    }
-
-    /// What this node knows of the task. A new one gets its container's identifier; one that is on no overlay gets an address.
-    fn take_on(&mut self, task: &Task) -> Result<LocalTask, String> {
-        let mut local = match self.local.get(&task.id) {
-            Some(known) => known.clone(),
-            None => new_local_task(task)?,
-        };
-        let live = !local.status.state.is_terminal();
-        if live && spec::needs_local_address(task) && local.local_address.is_none() {
-            let full = || String::from("no free address on the node-local network 172.17.0.0/16");
-            local.local_address = Some(free_local_address(&self.local).ok_or_else(full)?);
-        }
-        let known = self.local.insert(task.id.clone(), local.clone());
-        if known.as_ref() != Some(&local) {
-            self.memory.tasks_changed();
-        }
-        if known.is_none() && !live {
-            let status = (task.id.clone(), local.status.clone());
-            self.tell(AgentEvent::TaskStatuses(vec![status]));
-        }
-        Ok(local)
-    }
-
-    /// Fills in the templates of a task whose container is still to be made, and returns its secrets and configs. They are not
-    /// on disk, so after a restart this node has them only when a manager has sent them again.
-    fn complete(&self, task: &mut Task) -> Result<Vec<ContainerFile>, String> {
-        let known = self.local.get(&task.id).map(|local| local.status.state);
-        if known.unwrap_or(task.status.state) >= TaskState::Ready {
-            return Ok(Vec::new());
-        }
-        spec::complete(task, &self.host.description, &self.assignments)
-    }
-
-    fn networks(&self, task: &Task) -> BTreeMap<NetworkId, Network> {
-        let of_task = task.attachments.iter().filter_map(|attachment| {
-            let key = AssignmentKey::Network(attachment.network.clone());
-            match self.assignments.get(&key) {
-                Some(Assignment::Network(network)) => Some((network.id.clone(), network.clone())),
-                Some(_) | None => None,
-            }
-        });
-        of_task.collect()
     }
 
     fn tell(&self, event: AgentEvent) {
@@ -541,9 +407,13 @@ impl Worker {
         // Without a runner: an earlier agent was killed after the assignment had been taken back and before the task was forgotten.
         let running = &self.running;
         self.local.retain(|id, _| running.contains_key(id));
-        let known = |name: &str| self.local.contains_key(name);
-        for problem in remove_namespaces(&self.host.sandboxes, |name| !known(name)).await {
-            warn!(problem, "something of a removed task stays");
+        let (network, known) = (&self.host.network, |name: &str| {
+            self.local.contains_key(name)
+        });
+        let is_stale = |owner: &Owner| matches!(owner, Owner::Task(_)) && !known(owner.name());
+        network.addresses().retain(|owner| !is_stale(owner));
+        for problem in network.remove_unused_namespaces(known).await {
+            warn!(problem, "cannot remove the namespace of a removed task");
         }
         sweep::strays(found, &self.local)
     }
@@ -557,24 +427,11 @@ fn is_finished(task: &LocalTask) -> bool {
 
 /// Tells the processes of a task that wait for lost backends.
 async fn abort_connections_to(backends: Vec<Ipv4Addr>, task: TaskId, host: Arc<HostServices>) {
-    if let Ok(Some(namespace)) = host.sandboxes.namespace(task.as_str())
+    if let Ok(Some(namespace)) = host.network.namespace(&Owner::Task(task.clone()))
         && let Err(error) = abort_connections(&namespace, &backends).await
     {
         warn!(%task, %error, "connections to a lost backend stay open");
     }
-}
-
-/// A task that nothing is known of here.
-fn new_local_task(task: &Task) -> Result<LocalTask, String> {
-    let mut bytes = [0; 32];
-    getrandom::fill(&mut bytes).map_err(|error| format!("no random numbers: {error}"))?;
-    let mut local = LocalTask::new(ContainerId::from_random(bytes).to_string());
-    if task.status.state > TaskState::Assigned {
-        // The managers have seen the task run here, and its container is gone: it must not run twice.
-        local.status = task.status.clone();
-        local.status.state = adopt(task.status.state, None);
-    }
-    Ok(local)
 }
 
 /// What a file held; `None` if it cannot be read.

@@ -1,5 +1,5 @@
-//! Everything that a task resolves names with: its hostname, `/etc/hosts`, `/etc/resolv.conf`, the
-//! table of its resolver and the servers behind it.
+//! Everything that a task resolves names with: its hostname, `/etc/hosts`, `/etc/resolv.conf`, and
+//! the table of its resolver.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -14,13 +14,13 @@ use swarm_agent_net::{
     files::{self, ResolvConf},
 };
 use swarm_core::{
+    allocator::LocalNetwork,
     datapath,
     dispatch::Assignments,
     id::NetworkId,
     model::{HOST_GATEWAY, Network, Task},
+    worker::{has_resolver, uses_host_network},
 };
-
-use super::spec::{LOCAL_GATEWAY, has_resolver, uses_host_network};
 
 /// What the host's own processes go by.
 #[derive(Clone, Debug, Default)]
@@ -62,7 +62,8 @@ impl HostNames {
             // The first line with a name wins.
             files::host_lines(&extra_hosts(&spec.hosts, Ipv4Addr::LOCALHOST)) + &self.hosts
         } else {
-            files::hosts(&hostname, own, &extra_hosts(&spec.hosts, LOCAL_GATEWAY))
+            let gateway = LocalNetwork::DEFAULT.gateway;
+            files::hosts(&hostname, own, &extra_hosts(&spec.hosts, gateway))
         };
         let dns = &spec.dns;
         let mut resolv_conf =
@@ -108,16 +109,6 @@ fn extra_hosts(entries: &[String], host: Ipv4Addr) -> Vec<(IpAddr, String)> {
         Some((address, names.to_owned()))
     };
     entries.iter().filter_map(pair).collect()
-}
-
-/// Where a task's queries for other names go. One that cannot reach the outside does not get the
-/// host's servers: a query can carry anything.
-pub(super) fn servers(task: &Task, has_egress: bool, resolv_conf: &Path) -> Servers {
-    match Servers::of_task(&task.spec.container.dns.nameservers) {
-        Some(own) => own,
-        None if has_egress => Servers::OfHost(resolv_conf.to_owned()),
-        None => Servers::OfTask(Vec::new()),
-    }
 }
 
 /// The names that a task resolves.

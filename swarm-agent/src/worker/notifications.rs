@@ -7,6 +7,7 @@ use std::{
     time::Duration,
 };
 
+use futures::future::OptionFuture;
 use swarm_agent_net::host_pair;
 use swarm_common::notices::PORT;
 use swarm_core::{
@@ -24,14 +25,37 @@ use tracing::{debug, warn};
 const HEAD_START: Duration = Duration::from_millis(500);
 /// Time between repetitions, for lost datagrams and for agents that have restarted.
 const PERIOD: Duration = Duration::from_secs(1);
+/// Another process may have the port for a while.
+const REBIND_DELAY: Duration = Duration::from_mins(1);
 /// So many fit into a datagram on the narrowest path between nodes.
 const TASKS_PER_DATAGRAM: usize = 16;
 
 /// A notice that has arrived: its sender, and the tasks.
 pub(super) type Received = (Ipv4Addr, Vec<TaskId>);
 
-/// Serves the node's address on the ingress network until the worker has ended.
-pub(super) async fn exchange(
+/// Exchanges notifications at the host's address on the ingress network, whichever that is.
+pub(super) async fn run(
+    mut address: watch::Receiver<Option<Ipv4Addr>>,
+    own: watch::Receiver<Notice>,
+    received: mpsc::Sender<Received>,
+) {
+    loop {
+        let present = *address.borrow_and_update();
+        let (own, received) = (&own, &received);
+        let serve = |address| async move {
+            loop {
+                exchange(address, own.clone(), received).await;
+                sleep(REBIND_DELAY).await;
+            }
+        };
+        tokio::select! {
+            Some(()) = OptionFuture::from(present.map(serve)) => {}
+            changed = address.changed() => if changed.is_err() { return },
+        }
+    }
+}
+
+async fn exchange(
     address: Ipv4Addr,
     own: watch::Receiver<Notice>,
     received: &mpsc::Sender<Received>,

@@ -5,8 +5,7 @@ use swarm_core::dispatch::Assignments;
 use tokio::task::JoinHandle;
 use tracing::error;
 
-use super::LocalTasks;
-use crate::state::{StateDir, StateError, Unwritten};
+use crate::state::{LocalTasks, StateDir, StateError, Unwritten};
 
 /// The worker's files, and which of them are behind.
 #[derive(Debug)]

@@ -80,7 +80,6 @@ impl Worker {
         for (task, _) in left {
             warn!(task = %task.id, name = task.name(), "the task does not end: the shutdown goes on");
         }
-        self.host_pair = None;
         self.memory.save_all(&self.assignments, &self.local).await;
         let done = self.shutdown.as_mut().and_then(|it| it.done.take());
         if done.is_some_and(|done| done.send(()).is_err()) {

@@ -5,18 +5,18 @@ use std::sync::Arc;
 
 use futures::future::join_all;
 use swarm_agent_executor::{Container, ContainerId, Error as ExecutorError, Executor, Status};
-use swarm_agent_net::Sandboxes;
+use swarm_core::worker::{Stray as Action, stray};
 use tokio::sync::{mpsc, oneshot};
 use tracing::{debug, warn};
 
-use super::{LocalTasks, Report, runner::lifecycle::has_ended, spec::TASK_LABEL};
+use super::{Report, runner::has_ended, spec::TASK_LABEL};
+use crate::state::LocalTasks;
 
 /// A container that is to end.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Stray {
     id: ContainerId,
-    /// Whether it is removed as well. The container of a task that has ended stays until the task is forgotten, for its log.
-    remove: bool,
+    action: Action,
 }
 
 /// Lists the containers, has the worker choose the strays and ends them. The worker chooses after the list was made: a container that
@@ -39,34 +39,23 @@ pub(super) async fn run(executor: Arc<dyn Executor>, worker: mpsc::UnboundedSend
 
 /// The containers that are to end, of those that are there.
 pub(super) fn strays(found: &[Container], tasks: &LocalTasks) -> Vec<Stray> {
-    let stray = |container: &Container| {
-        let id = &container.id;
-        let task = container.spec.labels.get(TASK_LABEL)?;
-        let task = tasks.get(task.as_str());
-        let remove = match task.filter(|task| task.container_id == id.as_str()) {
-            None => true,
-            Some(task) => {
-                let runs = matches!(container.status, Status::Running { .. });
-                if !runs || !task.status.state.is_terminal() {
-                    return None;
-                }
-                false
-            }
-        };
-        Some(Stray {
-            id: id.clone(),
-            remove,
-        })
+    let decide = |container: &Container| {
+        let id = container.id.clone();
+        let task = tasks.get(container.spec.labels.get(TASK_LABEL)?.as_str());
+        let task = task.filter(|task| task.container_id == id.as_str());
+        let is_running = matches!(container.status, Status::Running { .. });
+        let action = stray(task.map(|task| task.status.state), is_running)?;
+        Some(Stray { id, action })
     };
-    found.iter().filter_map(stray).collect()
+    found.iter().filter_map(decide).collect()
 }
 
 /// Stops a container as its task would have been stopped, with its grace period.
 async fn end(executor: &dyn Executor, stray: &Stray) {
-    let Stray { id, remove } = stray;
+    let (id, remove) = (&stray.id, stray.action == Action::Remove);
     // Its task may have ended it since the list was made.
     match executor.inspect(id).await {
-        Ok(found) if *remove || matches!(found.status, Status::Running { .. }) => {
+        Ok(found) if remove || matches!(found.status, Status::Running { .. }) => {
             warn!(container = %id, name = found.name, "ending a container that no task asks for");
         }
         Ok(_) | Err(ExecutorError::NoSuchContainer { .. }) => return,
@@ -79,7 +68,7 @@ async fn end(executor: &dyn Executor, stray: &Stray) {
         Ok(_) | Err(_) => Ok(()),
     };
     let ended = match stopped {
-        Ok(()) if *remove => executor.delete(id, true).await,
+        Ok(()) if remove => executor.delete(id, true).await,
         stopped => stopped,
     };
     match ended {
@@ -120,24 +109,6 @@ pub(crate) async fn remove_containers(executor: &dyn Executor) -> Vec<String> {
         match executor.delete(&id, true).await {
             Ok(()) | Err(ExecutorError::NoSuchContainer { .. }) => {}
             Err(error) => problems.push(format!("container {id}: {error}")),
-        }
-    }
-    problems
-}
-
-/// Removes these namespaces of tasks. Returns what went wrong.
-pub(crate) async fn remove_namespaces(
-    sandboxes: &Sandboxes,
-    unwanted: impl Fn(&str) -> bool,
-) -> Vec<String> {
-    let names = match sandboxes.list() {
-        Ok(names) => names,
-        Err(error) => return vec![format!("namespaces not listed: {error}")],
-    };
-    let mut problems = Vec::new();
-    for name in names.iter().filter(|name| unwanted(name)) {
-        if let Err(error) = sandboxes.remove(name).await {
-            problems.push(format!("namespace {name}: {error}"));
         }
     }
     problems

@@ -2,12 +2,9 @@
 
 use std::path::Path;
 
-use nix::{
-    mount::{MsFlags, mount},
-    sched::{CloneFlags, unshare},
-};
 use swarm_agent_executor::{
-    Behaviour, ContainerSetup, FailingExecutor, FakeExecutor, Health, PullRequest, Reaction, Status,
+    Behaviour, ContainerId, ContainerSetup, FailingExecutor, FakeExecutor, Health, PullRequest,
+    Reaction, Status,
 };
 use swarm_core::{
     model::{Endpoint, Healthcheck, PortConfig, TaskStatus},
@@ -16,7 +13,7 @@ use swarm_core::{
 use tokio::time::timeout;
 
 use super::*;
-use crate::testing::NODE;
+use crate::testing::{NODE, isolate};
 
 const IMAGE: &str = "registry.example/db:1";
 const TASK: &str = "0000000000000000000000001";
@@ -43,11 +40,8 @@ struct Bench {
 }
 
 impl Bench {
-    /// Puts the test's thread, and those it starts, into a network and a mount namespace that end with it.
     fn new() -> Self {
-        unshare(CloneFlags::CLONE_NEWNET | CloneFlags::CLONE_NEWNS).unwrap();
-        let (none, private) = (None::<&str>, MsFlags::MS_REC | MsFlags::MS_PRIVATE);
-        mount(none, "/", none, private, none).unwrap();
+        isolate();
         let containers = Arc::new(FakeExecutor::default());
         let behaviour = Behaviour::new(Reaction::RunUntilStopped(0));
         containers.add_image(IMAGE, behaviour).unwrap();
@@ -63,17 +57,11 @@ impl Bench {
     }
 
     fn host(&self) -> Arc<HostServices> {
-        let plane = DataPlane::scripted(std::iter::repeat_n(Ok(()), 1000));
         Arc::new(HostServices {
-            address: [127, 0, 0, 1].into(),
             description: NodeDescription::default(),
             executor: Arc::new(self.containerd.clone()),
-            sandboxes: Sandboxes::open(self.dir.path().join("netns")).unwrap(),
-            plane,
-            netlink: Netlink::open().unwrap(),
+            network: Arc::new(Network::without_kernel(self.dir.path())),
             resolv_conf: self.dir.path().join("resolv.conf"),
-            stand_in: StandIn::informing(self.dir.path(), None),
-            task_mtu: 1450,
         })
     }
 
@@ -419,7 +407,11 @@ async fn a_published_task_runs_once_its_port_is_open() {
     let status = session.status(|status| !status.err.is_empty()).await;
     assert_eq!(status.state, TaskState::Starting);
     assert!(status.err.ends_with("on port 80/tcp"), "{}", status.err);
-    let namespace = bench.host().sandboxes.namespace(TASK).unwrap().unwrap();
+    let namespace = bench
+        .host()
+        .network
+        .namespace(&Owner::Task(TASK.parse().unwrap()));
+    let namespace = namespace.unwrap().unwrap();
     let listen = || std::net::TcpListener::bind("0.0.0.0:80").unwrap();
     let _listener = namespace.run_in(listen).unwrap();
     let status = session

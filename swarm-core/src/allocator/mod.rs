@@ -4,6 +4,7 @@
 
 mod endpoint;
 mod ipam;
+mod local;
 mod ports;
 mod task;
 mod vni;
@@ -11,6 +12,7 @@ mod vni;
 pub(crate) use endpoint::{allocate_node, allocate_service, is_allocated};
 pub(crate) use ipam::allocate_network;
 pub use ipam::{clashing_network, pool_is_exhausted};
+pub use local::{Exhausted, LocalAllocator, LocalNetwork};
 use ports::LAST_DYNAMIC_PORT;
 pub use ports::{DYNAMIC_PORTS, FIRST_DYNAMIC_PORT};
 pub(crate) use task::allocate_tasks;

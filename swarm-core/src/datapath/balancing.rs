@@ -156,7 +156,7 @@ fn on_network(view: &View<'_>, service: &ServiceInfo, network: &NetworkId) -> Ba
 fn host_backend(view: &View<'_>, task: &TaskId) -> Option<Backend> {
     let of = |interface: &&LocalInterface| match &interface.owner {
         Owner::Task(owner) => owner == task,
-        Owner::Host => false,
+        Owner::Container(_) | Owner::Host => false,
     };
     let backend = |interface: &LocalInterface| {
         let network = interface.network.as_ref();

@@ -3,6 +3,7 @@
 
 mod balancing;
 mod diff;
+mod endpoint;
 mod maglev;
 mod names;
 mod numbers;
@@ -12,6 +13,7 @@ mod shortcuts;
 mod upkeep;
 
 pub use diff::{MapDelta, diff};
+pub use endpoint::{EndpointSpec, InterfaceSpec, NetworkMode, container_mtu, host_interface};
 pub use maglev::maglev;
 pub use names::{NetworkNames, TaskNames, names};
 pub use numbers::numbers;

@@ -5,6 +5,7 @@
 
 use alloc::{
     collections::{BTreeMap, BTreeSet},
+    string::String,
     vec::Vec,
 };
 use core::net::{IpAddr, Ipv4Addr};
@@ -72,7 +73,7 @@ impl DesiredMaps {
 /// The addresses and interfaces of this host.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LocalFacts {
-    /// This node.
+    /// This node; empty outside a swarm.
     pub node: NodeId,
     /// Everything outside the overlay.
     pub network: HostNetwork,
@@ -133,10 +134,23 @@ pub struct LocalInterface {
 /// The owner of a veth.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Owner {
-    /// A task's.
+    /// A task.
     Task(TaskId),
+    /// A container that belongs to no task, by its identifier.
+    Container(String),
     /// The node itself, for its address on the ingress network.
     Host,
+}
+
+impl Owner {
+    /// The name of its network namespace.
+    pub fn name(&self) -> &str {
+        match self {
+            Self::Task(id) => id.as_str(),
+            Self::Container(id) => id,
+            Self::Host => "host",
+        }
+    }
 }
 
 /// Computes the desired content of the node's maps.
@@ -274,7 +288,7 @@ fn local_endpoints(view: &View<'_>, maps: &mut DesiredMaps) {
 fn local_endpoint(interface: &LocalInterface, vni: u32, is_internal: bool, maps: &mut DesiredMaps) {
     let flags = match interface.owner {
         Owner::Host => ENDPOINT_HOST,
-        Owner::Task(_) => 0,
+        Owner::Task(_) | Owner::Container(_) => 0,
     };
     let addr = Addr::from(interface.address);
     let mac = mac::of(interface.address.octets());

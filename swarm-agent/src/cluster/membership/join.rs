@@ -3,7 +3,7 @@
 
 use std::{
     future::ready,
-    net::{IpAddr, Ipv4Addr, SocketAddr, UdpSocket},
+    net::SocketAddr,
     sync::{Arc, Mutex, PoisonError},
     time::Duration,
 };
@@ -30,7 +30,7 @@ use crate::{
         membership::{Member, READY_DEADLINE, failed, failed_text, phase::Phase, until_ready},
         node::Node,
     },
-    host::interfaces,
+    host::{interfaces, route::source_towards},
     state::{KnownManager, NodeState},
 };
 
@@ -268,18 +268,6 @@ fn own_address(remote: &str, request: &HostJoin) -> bool {
     };
     // For a packet to one of the host's own addresses the kernel chooses that address as the source.
     remote_addr.port() == request.listen.port() && source_towards(remote) == Some(remote_addr.ip())
-}
-
-/// This host's address on the route to `remote`: the source that the kernel chooses when a UDP socket is connected. Nothing is
-/// sent.
-pub(crate) fn source_towards(remote: &str) -> Option<IpAddr> {
-    let socket = UdpSocket::bind(SocketAddr::from((Ipv4Addr::UNSPECIFIED, 0))).ok()?;
-    socket.connect(remote).ok()?;
-    socket
-        .local_addr()
-        .ok()
-        .map(|address| address.ip())
-        .filter(|ip| !ip.is_unspecified())
 }
 
 /// The manager that was asked, known by its address alone: the first session tells its node's identifier.

@@ -32,9 +32,10 @@ use crate::{
     cluster::{
         address_change::{News, successor},
         cleanup,
+        context::Parts,
         manager_process::{ManagerCommand, Supervisor},
         membership::phase::{Phase, SharedPhase},
-        node::{Node, NodeError, Parts},
+        node::{Node, NodeError},
     },
     engine::manager_error,
     host::interfaces,

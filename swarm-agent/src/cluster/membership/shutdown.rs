@@ -48,7 +48,7 @@ impl Member {
         }
         // Those that no runner has: the node could not start, or has lost its assignments.
         let mut problems = worker::stop_containers(self.parts().executor.as_ref()).await;
-        problems.extend(cleanup::remove_network(self.parts()).await);
+        problems.extend(self.parts().network.shut_down().await);
         match manager {
             Some(manager) => manager.stop().await,
             None => cleanup::stop_manager(self.parts()).await,

@@ -1,49 +1,36 @@
-//! Everything that runs while this host is a node of a swarm: the data plane, the worker, the session with the managers and, on
-//! managers, the manager's process. It is started together and ended together.
+//! Everything that runs while this host is a node of a swarm: the worker, the session with the
+//! managers and, on managers, the manager's process. It is started together and ended together.
 
-use std::{collections::BTreeMap, io, net::IpAddr, sync::Arc, time::Duration};
+mod connection;
 
-use swarm_agent_datapath::{AttachMode, DataPath, DataPathConfig, DataPathError};
-use swarm_agent_executor::Executor;
-use swarm_agent_net::{NetError, Netlink, Sandboxes, netns::current_cookie};
-use swarm_agent_session::{Session, Sessions, WantedRole, announce_start};
-use swarm_common::{Addr, hdr::SECURE_LEN};
-use swarm_core::{
-    datapath::LocalFacts,
-    model::{NodeTls, Role, TunnelKey},
-};
-use swarm_proto::client::Hello;
+use std::{sync::Arc, time::Duration};
+
+use swarm_agent_net::NetError;
+use swarm_agent_session::{Sessions, WantedRole, announce_start};
+use swarm_common::hdr::SECURE_LEN;
+use swarm_core::model::{NodeTls, Role};
 use tokio::{
     sync::{mpsc, oneshot, watch},
     task::JoinHandle,
     time::timeout,
 };
-use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
-use tracing::{error, warn};
+use tokio_util::task::AbortOnDropHandle;
+use tracing::warn;
 
+use self::connection::Connection;
 use crate::{
     cluster::{
         address_change,
-        certificates::{self, CertificateError, Certificates, Renewing},
-        log_publisher::LogPublishing,
+        certificates::{self, CertificateError, Certificates},
+        context::Parts,
         manager_process::{ManagerCommand, Supervisor, SupervisorError},
         node_key::{IdentityError, NodeKey},
         wireguard::{self, Encryption},
     },
-    config::Options,
-    host::{
-        facts::HostFacts,
-        interfaces::{self, Unsuited},
-        port_conflicts,
-    },
-    network::{
-        big_tcp,
-        datapath::{DataPlane, DataPlaneError},
-        dns_standby::StandIn,
-        vxlan_device,
-    },
+    host::interfaces::{self, Unsuited},
+    network::{NetworkError, datapath::DataPlane},
     state::{KnownManager, NodeState, StateDir, StateError},
-    worker::{self, HostServices, Worker, spec::task_mtu},
+    worker::{self, HostServices, Worker},
 };
 
 /// How long tasks may take to end when the node leaves. Those that take longer are killed.
@@ -58,12 +45,12 @@ pub(crate) enum NodeError {
     /// The certificate.
     #[error(transparent)]
     Certificate(#[from] CertificateError),
-    /// The kernel's programs and maps.
-    #[error(transparent)]
-    DataPath(#[from] DataPathError),
     /// Interfaces and namespaces.
     #[error(transparent)]
-    Network(#[from] NetError),
+    Netlink(#[from] NetError),
+    /// The overlay.
+    #[error(transparent)]
+    Network(#[from] NetworkError),
     /// The address for packets between nodes.
     #[error(transparent)]
     Underlay(#[from] Unsuited),
@@ -73,12 +60,6 @@ pub(crate) enum NodeError {
     /// The manager's process.
     #[error(transparent)]
     Supervisor(#[from] SupervisorError),
-    /// The data plane's thread.
-    #[error(transparent)]
-    Plane(#[from] DataPlaneError),
-    /// The system refused something else.
-    #[error(transparent)]
-    Io(#[from] io::Error),
 }
 
 impl NodeError {
@@ -86,19 +67,6 @@ impl NodeError {
     pub(crate) fn is_expired(&self) -> bool {
         matches!(self, Self::Certificate(CertificateError::Expired { .. }))
     }
-}
-
-/// What the agent has made at its start, and every node uses.
-#[derive(Debug)]
-pub(crate) struct Parts {
-    pub(crate) options: Options,
-    pub(crate) facts: HostFacts,
-    pub(crate) state: StateDir,
-    pub(crate) executor: Arc<dyn Executor>,
-    pub(crate) netlink: Netlink,
-    pub(crate) key: Arc<NodeKey>,
-    /// Ends the agent, because the host has another address.
-    pub(crate) moved: CancellationToken,
 }
 
 /// A running member.
@@ -139,32 +107,18 @@ impl Node {
         let _until_started = give_signs_of_life(parts, &state, role);
         let supervisor = supervise(parts, role, manager).await?;
         let underlay = interfaces::underlay(&parts.netlink, state.announced()).await?;
-        let tunnel_ifindex = vxlan_device::prepare(&parts.netlink, state.data_path_port).await;
-        let plane = open_data_plane(parts, &state, underlay.address, tunnel_ifindex).await?;
+        parts.network.join(&state, &underlay).await?;
         let host = Arc::new(HostServices {
-            address: underlay.address,
             description: parts.facts.description(NodeTls::default()),
             executor: Arc::clone(&parts.executor),
-            sandboxes: Sandboxes::open(parts.options.namespaces_dir())?,
-            plane: plane.clone(),
-            netlink: parts.netlink.clone(),
+            network: Arc::clone(&parts.network),
             resolv_conf: parts.options.resolv_conf.clone(),
-            stand_in: StandIn::start(&parts.options),
-            task_mtu: task_mtu(underlay.mtu),
         });
-        let mut encryption = encryption(parts, &state, plane.clone(), underlay.mtu);
+        let mut encryption = encryption(parts, &state, underlay.mtu);
         encryption.resume(&parts.state).await;
-        let worker = Worker::start(parts.state.clone(), Arc::clone(&host)).await;
-        host.stand_in.dismiss_earlier().await;
+        let worker = Worker::start(parts.state.clone(), host).await;
+        parts.network.standby().dismiss_earlier().await;
         let mut node = Self::connect(parts, state, role, worker, roles, encryption);
-        if let Some(ifindex) = tunnel_ifindex {
-            let follow = vxlan_device::follow(parts.netlink.clone(), plane.clone(), ifindex);
-            tokio::spawn(until(node.stop.subscribe(), follow));
-        }
-        let advertised = node.state.advertise_addr;
-        let follow = interfaces::follow(parts.netlink.clone(), plane, underlay.address, advertised);
-        tokio::spawn(until(node.stop.subscribe(), follow));
-        tokio::spawn(until(node.stop.subscribe(), big_tcp::follow(host)));
         node.notice_moves(parts);
         node.manage(parts, supervisor);
         Ok(node)
@@ -259,7 +213,7 @@ impl Node {
         Ok(())
     }
 
-    /// Ends the session, the tasks, the data plane and the manager. What does not end is removed afterwards by `remains`.
+    /// Ends the session, the tasks and the manager. `cleanup` then removes the overlay state, and what did not end.
     pub(crate) async fn leave(self) {
         self.stop.send_replace(true);
         if let Err(error) = self.session.await {
@@ -271,16 +225,13 @@ impl Node {
         {
             warn!("tasks did not end within {CLEAR_DEADLINE:?}");
         }
-        if let Err(error) = self.plane.destroy().await {
-            warn!(%error, "the data plane did not go by itself");
-        }
         if let Some(supervisor) = self.supervisor {
             supervisor.stop().await;
         }
     }
 
-    /// Stops the tasks without losing a request, reports them, and ends the session and the data
-    /// plane. The node stays a member. Returns its manager, which is still running.
+    /// Stops the tasks without losing a request, reports them, and ends the session.
+    /// The node stays a member. Returns its manager, which is still running.
     pub(crate) async fn shut_down(self) -> Option<Supervisor> {
         self.shutting_down.send_replace(true);
         let (done, stopped) = oneshot::channel();
@@ -291,9 +242,6 @@ impl Node {
         self.stop.send_replace(true);
         if let Err(error) = self.session.await {
             warn!(%error, "session ended badly");
-        }
-        if let Err(error) = self.plane.destroy().await {
-            warn!(%error, "the data plane did not go by itself");
         }
         self.supervisor
     }
@@ -310,7 +258,7 @@ impl Node {
 }
 
 /// What keeps tunnels to the other nodes for encrypted networks. `mtu` is that of the underlay.
-fn encryption(parts: &Parts, state: &NodeState, plane: DataPlane, mtu: u32) -> Encryption {
+fn encryption(parts: &Parts, state: &NodeState, mtu: u32) -> Encryption {
     let settings = wireguard::Settings {
         run_dir: parts.options.run_dir.clone(),
         suffix: parts.options.interface_suffix(),
@@ -318,7 +266,11 @@ fn encryption(parts: &Parts, state: &NodeState, plane: DataPlane, mtu: u32) -> E
         mtu: mtu.saturating_sub(SECURE_LEN),
         period: parts.options.encryption_key_period(),
     };
-    Encryption::new(settings, parts.netlink.clone(), plane)
+    Encryption::new(
+        settings,
+        parts.netlink.clone(),
+        parts.network.plane().clone(),
+    )
 }
 
 /// Keeps the managers waiting for this node until the handle is dropped.
@@ -382,84 +334,6 @@ async fn end_manager(parts: &Parts, supervisor: Option<Supervisor>) -> Result<()
     parts.state.forget_manager()
 }
 
-/// What talks to the managers of the swarm, once the node's private key is open.
-struct Connection {
-    key: Arc<NodeKey>,
-    options: Options,
-    opened: watch::Sender<Option<Arc<Certificates>>>,
-    facts: HostFacts,
-    warnings: watch::Receiver<Vec<String>>,
-    tunnel_keys: watch::Receiver<Vec<TunnelKey>>,
-    shutting_down: watch::Receiver<bool>,
-    state: NodeState,
-    executor: Arc<dyn Executor>,
-    managers: watch::Sender<Vec<KnownManager>>,
-    worker: mpsc::UnboundedSender<worker::Command>,
-    roles: mpsc::UnboundedSender<WantedRole>,
-    sessions: watch::Sender<Sessions>,
-}
-
-impl Connection {
-    /// Keeps a session open, renews the certificate and publishes logs until `stop` becomes true. While the swarm is locked
-    /// there is no certificate to open a session with; tasks and packets go on meanwhile.
-    async fn run(self, mut stop: watch::Receiver<bool>) {
-        let opened = tokio::select! {
-            opened = self.key.unlocked() => opened,
-            ended = stop.wait_for(|stop| *stop) => return drop(ended),
-        };
-        let certificates = opened
-            .map_err(NodeError::from)
-            .and_then(|(identity, _ca_pem)| {
-                Ok(Certificates::of(&self.options, &self.key, identity)?)
-            });
-        match certificates {
-            Ok(certificates) => self.talk(certificates, stop).await,
-            Err(error) => error!(%error, "no session with the managers"),
-        }
-    }
-
-    async fn talk(self, certificates: Arc<Certificates>, stop: watch::Receiver<bool>) {
-        self.opened.send_replace(Some(Arc::clone(&certificates)));
-        let identity = certificates.identity();
-        let publishing = LogPublishing {
-            node: self.state.node_id,
-            identity: Arc::clone(identity),
-            managers: self.managers.subscribe(),
-            executor: self.executor,
-            options: self.options,
-        };
-        tokio::spawn(publishing.run(stop.clone()));
-        let (trust, wishes) = watch::channel(None);
-        let renewing = Renewing {
-            certificates: Arc::clone(&certificates),
-            managers: self.managers.subscribe(),
-            wishes,
-        };
-        tokio::spawn(renewing.run(stop.clone()));
-        let session = Session {
-            identity: Arc::clone(identity),
-            hello: Hello {
-                description: self.facts.description(identity.facts()),
-                data_path_addr: Some(self.state.data_path_addr),
-            },
-            facts: certificates.facts(),
-            held_ports: port_conflicts::follow().await,
-            warnings: self.warnings,
-            tunnel_keys: self.tunnel_keys,
-            shutting_down: self.shutting_down,
-            trust,
-            managers: self.managers,
-            worker: self.worker,
-            roles: self.roles,
-            sessions: self.sessions,
-            stop,
-        };
-        if let Err(error) = session.run().await {
-            error!(%error, "no session with the managers");
-        }
-    }
-}
-
 /// Runs something until the node stops, or is gone.
 async fn until(mut stop: watch::Receiver<bool>, work: impl Future<Output = ()>) {
     tokio::select! {
@@ -478,49 +352,6 @@ async fn remember_managers(state: StateDir, mut managers: watch::Receiver<Vec<Kn
             warn!(%error, "where the managers are is not remembered");
         }
     }
-}
-
-async fn open_data_plane(
-    parts: &Parts,
-    state: &NodeState,
-    own: IpAddr,
-    tunnel_ifindex: Option<u32>,
-) -> Result<DataPlane, NodeError> {
-    let mut packet_id = [0; 2];
-    getrandom::fill(&mut packet_id).map_err(|error| io::Error::other(error.to_string()))?;
-    let programs = swarm_common::config::Config {
-        host_netns_cookie: current_cookie()?,
-        node_addr: Addr::from(own),
-        data_path_port: state.data_path_port,
-        packet_id: u16::from_ne_bytes(packet_id),
-        tunnel_ifindex: tunnel_ifindex.unwrap_or_default(),
-        random_ports: 1,
-        announced_addr: Addr::from(state.data_path_addr),
-        ..swarm_common::config::Config::UNSET
-    };
-    let network = interfaces::look(&parts.netlink, own).await?;
-    let config = DataPathConfig {
-        bpffs: parts.options.bpffs.clone(),
-        cgroup_root: parts.options.cgroup_root(),
-        programs,
-        attach: AttachMode::default(),
-        ingress_hook: parts.options.ingress_hook,
-        nics: network.nics.clone(),
-        idle_connections: parts.options.idle_connections(),
-        snat_ports: parts.options.snat_port_range.clone(),
-        reserved_ports: parts.options.run_dir.join("reserved-ports"),
-    };
-    let opened = tokio::task::spawn_blocking(|| DataPath::open(config)).await;
-    let datapath = opened.map_err(io::Error::other)??;
-    let facts = LocalFacts {
-        node: state.node_id.clone(),
-        network,
-        interfaces: Vec::new(),
-        secure: BTreeMap::new(),
-        allowed_sources: parts.options.allowed_sources(),
-    };
-    let verify_period = parts.options.datapath_verify_period();
-    Ok(DataPlane::start(datapath, facts, verify_period)?)
 }
 
 #[cfg(test)]

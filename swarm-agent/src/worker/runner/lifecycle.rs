@@ -5,11 +5,11 @@ use std::time::Duration;
 
 use swarm_agent_executor::{Error as ExecutorError, Exit, Status};
 use swarm_agent_session::Backoff;
-use swarm_core::worker::{Health, HealthStatus, Outcome};
+use swarm_core::worker::{Health, HealthStatus, Outcome, uses_host_network};
 use tokio::{sync::watch, time::sleep};
 
-use crate::worker::{Report, spec::uses_host_network};
 use super::Runner;
+use crate::worker::Report;
 
 /// Pauses before the executor is asked again after it failed.
 pub(super) const RETRY: Backoff = Backoff::new(Duration::from_millis(200), Duration::from_secs(5));
@@ -184,7 +184,7 @@ async fn found(
 }
 
 /// Whether the error means that no process of the container runs, see [`swarm_agent_executor::Executor`].
-pub(super) fn has_ended(error: &ExecutorError) -> bool {
+pub(in crate::worker) fn has_ended(error: &ExecutorError) -> bool {
     matches!(
         error,
         ExecutorError::NoSuchContainer { .. }

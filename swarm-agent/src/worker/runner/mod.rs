@@ -1,22 +1,19 @@
 //! Drives one task on this node: asks `worker::task_step` what to do, does it and reports the outcome, until the task is to be
 //! forgotten. Every step can be repeated, because an agent may be killed in the middle of any of them.
 
-pub(crate) mod lifecycle;
-pub(crate) mod readiness;
-pub(crate) mod stopping;
+mod lifecycle;
+mod readiness;
+mod stopping;
 
-use std::{collections::BTreeMap, net::Ipv4Addr, path::PathBuf, sync::Arc};
+use std::{collections::BTreeMap, path::PathBuf, sync::Arc};
 
 use swarm_agent_executor::{ContainerFile, ContainerId, Error as ExecutorError, PullOutcome};
-use swarm_agent_net::{
-    AppliedSandbox, NetError,
-    dns::{Resolver, SharedNames},
-};
+use swarm_agent_net::{NetError, dns::SharedNames};
 use swarm_core::{
-    datapath::{LocalInterface, Owner},
+    datapath::Owner,
     id::NetworkId,
-    model::{ContainerStatus, Network, Subnet, Task, TaskState, TaskStatus},
-    worker::{Action, Outcome, conclude, task_step},
+    model::{ContainerStatus, Network, Task, TaskState, TaskStatus},
+    worker::{Action, Outcome, conclude, has_resolver, task_endpoint, task_step},
 };
 use swarm_proto::now;
 use tokio::{
@@ -25,9 +22,17 @@ use tokio::{
 };
 use tracing::{debug, warn};
 
-use super::{HostServices, Report, runner::lifecycle::{PREPARE_PATIENCE, RETRY}, names::{self, HostNames}, spec::{LOCAL_GATEWAY, LOCAL_PREFIX_LEN, container_spec, has_resolver, has_way_out, pull_request, sandbox, uses_host_network}};
-use crate::state::tasks::LocalTask;
-use crate::network::datapath::DataPlaneError;
+pub(super) use self::lifecycle::has_ended;
+use self::lifecycle::{PREPARE_PATIENCE, RETRY};
+use super::{
+    HostServices, Report,
+    names::{self, HostNames},
+    spec::{container_spec, pull_request},
+};
+use crate::{
+    network::{Dns, Endpoint, NetworkError, datapath::DataPlaneError},
+    state::LocalTask,
+};
 
 /// Why a step failed. The text is shown by `service ps`.
 #[derive(Debug, thiserror::Error)]
@@ -35,9 +40,18 @@ pub(super) enum StepError {
     #[error(transparent)]
     Container(#[from] ExecutorError),
     #[error("cannot set up the task's network: {0}")]
-    Network(#[from] NetError),
+    Network(NetError),
     #[error("cannot program the data path: {0}")]
-    DataPath(#[from] DataPlaneError),
+    DataPath(DataPlaneError),
+}
+
+impl From<NetworkError> for StepError {
+    fn from(error: NetworkError) -> Self {
+        match error {
+            NetworkError::Net(error) => Self::Network(error),
+            NetworkError::DataPath(error) => Self::DataPath(error),
+        }
+    }
 }
 
 /// One task's runner.
@@ -62,13 +76,11 @@ pub(super) struct Runner {
     pub(super) reports: mpsc::UnboundedSender<Report>,
     /// The host's services.
     pub(super) host: Arc<HostServices>,
-    /// The task's resolver, while it has a network.
-    pub(super) resolver: Option<Resolver>,
 }
 
 impl Runner {
     /// Connects a task that an earlier agent started to the data path.
-    pub(super) async fn adopt(&mut self) {
+    pub(super) async fn adopt(&self) {
         let state = self.local.status.state;
         if state >= TaskState::Ready
             && !state.is_terminal()
@@ -195,71 +207,28 @@ impl Runner {
         Ok(())
     }
 
-    /// Makes the task's namespace, its veths, their place in the data path, and its resolver. Returns the path of the namespace.
-    async fn connect(&mut self) -> Result<PathBuf, StepError> {
-        if uses_host_network(&self.task) {
-            return Ok(self.host.sandboxes.share_host(self.task.id.as_str())?);
-        }
-        let wanted = sandbox(
-            &self.task,
-            &self.networks,
-            self.local.local_address,
-            self.host.task_mtu,
-        );
-        let applied = self.host.sandboxes.apply(&wanted).await?;
-        let interfaces = self.interfaces(&applied);
-        self.host
-            .plane
-            .attach(Owner::Task(self.task.id.clone()), interfaces)
-            .await?;
-        if self.resolver.is_none()
-            && has_resolver(&self.task)
-            && let Some(namespace) = self.host.sandboxes.namespace(&wanted.name)?
-        {
-            let servers = names::servers(&self.task, has_way_out(&wanted), &self.host.resolv_conf);
-            let names = Arc::clone(&self.names);
-            let resolver = Resolver::start(namespace, self.names.clone(), servers.clone());
-            self.resolver = Some(resolver.await?);
-            self.host.stand_in.serve(&wanted.name, names, servers);
-        }
-        Ok(applied.netns_path)
+    /// Connects the task, and returns the path of its network namespace.
+    async fn connect(&self) -> Result<PathBuf, NetworkError> {
+        let network = &self.host.network;
+        let local_network = network.addresses().network();
+        let local = self.local.local_address.map(|own| (local_network, own));
+        let dns = || Dns {
+            names: Arc::clone(&self.names),
+            nameservers: self.task.spec.container.dns.nameservers.clone(),
+        };
+        let endpoint = Endpoint {
+            spec: task_endpoint(&self.task, &self.networks, local),
+            dns: has_resolver(&self.task).then(dns),
+        };
+        network.connect(endpoint).await
     }
 
-    fn interfaces(&self, applied: &AppliedSandbox) -> Vec<LocalInterface> {
-        let owner = Owner::Task(self.task.id.clone());
-        let local = self.local.local_address.map(|address| {
-            let subnet = Subnet {
-                address: Ipv4Addr::new(172, 17, 0, 0),
-                prefix_len: LOCAL_PREFIX_LEN,
-            };
-            (None, address, subnet, LOCAL_GATEWAY)
-        });
-        let overlays = self.task.attachments.iter().filter_map(|attachment| {
-            let allocation = self.networks.get(&attachment.network)?.allocation?;
-            let network = Some(attachment.network.clone());
-            Some((
-                network,
-                attachment.address,
-                allocation.subnet,
-                allocation.gateway,
-            ))
-        });
-        let wanted: Vec<_> = overlays.chain(local).collect();
-        wanted
-            .into_iter()
-            .zip(&applied.interfaces)
-            .map(
-                |((network, address, subnet, gateway), interface)| LocalInterface {
-                    owner: owner.clone(),
-                    network,
-                    address,
-                    subnet,
-                    gateway,
-                    ifindex: interface.host_ifindex,
-                    netns: applied.cookie,
-                },
-            )
-            .collect()
+    async fn disconnect(&self) -> Result<(), NetworkError> {
+        self.host.network.disconnect(&self.owner()).await
+    }
+
+    fn owner(&self) -> Owner {
+        Owner::Task(self.task.id.clone())
     }
 
     /// Records and reports a state. A task that has ended gives its network back at once.
@@ -304,19 +273,6 @@ impl Runner {
             self.local.status.err = err;
             self.send(Report::Status(self.task.clone(), self.local.clone()));
         }
-    }
-
-    async fn disconnect(&mut self) -> Result<(), StepError> {
-        if let Some(resolver) = self.resolver.take() {
-            resolver.stop().await;
-            self.host.stand_in.forget(self.task.id.as_str());
-        }
-        self.host
-            .plane
-            .detach(Owner::Task(self.task.id.clone()))
-            .await?;
-        self.host.sandboxes.remove(self.task.id.as_str()).await?;
-        Ok(())
     }
 
     /// Removes what is left of a task that has ended: its container with its log. What cannot be removed now is left to the worker's

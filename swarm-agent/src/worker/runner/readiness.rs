@@ -9,8 +9,8 @@ use swarm_core::worker::{Listening, Look, OpenPorts, Outcome};
 use tokio::time::{Instant, sleep};
 use tracing::warn;
 
-use crate::worker::Report;
 use super::Runner;
+use crate::worker::Report;
 
 /// Pauses between looks at a task that was just started.
 const STARTING: Backoff = Backoff::new(Duration::from_millis(10), Duration::from_millis(100));
@@ -94,8 +94,7 @@ impl Runner {
     }
 
     pub(super) async fn sockets(&self) -> Result<Sockets, NetError> {
-        let name = self.task.id.as_str();
-        let namespace = self.host.sandboxes.namespace(name)?;
+        let namespace = self.host.network.namespace(&self.owner())?;
         let missing = || NetError::System {
             action: "find the task's network namespace",
             source: ErrorKind::NotFound.into(),

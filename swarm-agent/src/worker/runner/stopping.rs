@@ -9,7 +9,7 @@ use swarm_core::worker::{Outcome, Patience, Pending, Unfinished};
 use tokio::time::{Instant, sleep};
 use tracing::{info, warn};
 
-use super::{lifecycle::exit_code, Runner};
+use super::{Runner, lifecycle::exit_code};
 
 /// Pauses between looks at the task's sockets.
 const PAUSES: Backoff = Backoff::new(Duration::from_millis(10), Duration::from_millis(100));

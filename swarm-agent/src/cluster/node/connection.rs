@@ -1,0 +1,102 @@
+//! The node's connections to the managers: its session, the renewal of its certificate, and the
+//! publisher of its tasks' logs.
+
+use std::sync::Arc;
+
+use swarm_agent_executor::Executor;
+use swarm_agent_session::{Session, Sessions, WantedRole};
+use swarm_core::model::TunnelKey;
+use swarm_proto::client::Hello;
+use tokio::sync::{mpsc, watch};
+use tracing::error;
+
+use super::NodeError;
+use crate::{
+    cluster::{
+        certificates::{Certificates, Renewing},
+        log_publisher::LogPublishing,
+        node_key::NodeKey,
+    },
+    config::Options,
+    host::{facts::HostFacts, port_conflicts},
+    state::{KnownManager, NodeState},
+    worker,
+};
+
+/// What talks to the managers of the swarm, once the node's private key is open.
+pub(super) struct Connection {
+    pub(super) key: Arc<NodeKey>,
+    pub(super) options: Options,
+    pub(super) opened: watch::Sender<Option<Arc<Certificates>>>,
+    pub(super) facts: HostFacts,
+    pub(super) warnings: watch::Receiver<Vec<String>>,
+    pub(super) tunnel_keys: watch::Receiver<Vec<TunnelKey>>,
+    pub(super) shutting_down: watch::Receiver<bool>,
+    pub(super) state: NodeState,
+    pub(super) executor: Arc<dyn Executor>,
+    pub(super) managers: watch::Sender<Vec<KnownManager>>,
+    pub(super) worker: mpsc::UnboundedSender<worker::Command>,
+    pub(super) roles: mpsc::UnboundedSender<WantedRole>,
+    pub(super) sessions: watch::Sender<Sessions>,
+}
+
+impl Connection {
+    /// Keeps a session open, renews the certificate and publishes logs until `stop` becomes true. While the swarm is locked
+    /// there is no certificate to open a session with; tasks and packets go on meanwhile.
+    pub(super) async fn run(self, mut stop: watch::Receiver<bool>) {
+        let opened = tokio::select! {
+            opened = self.key.unlocked() => opened,
+            ended = stop.wait_for(|stop| *stop) => return drop(ended),
+        };
+        let certificates = opened
+            .map_err(NodeError::from)
+            .and_then(|(identity, _ca_pem)| {
+                Ok(Certificates::of(&self.options, &self.key, identity)?)
+            });
+        match certificates {
+            Ok(certificates) => self.talk(certificates, stop).await,
+            Err(error) => error!(%error, "no session with the managers"),
+        }
+    }
+
+    async fn talk(self, certificates: Arc<Certificates>, stop: watch::Receiver<bool>) {
+        self.opened.send_replace(Some(Arc::clone(&certificates)));
+        let identity = certificates.identity();
+        let publishing = LogPublishing {
+            node: self.state.node_id,
+            identity: Arc::clone(identity),
+            managers: self.managers.subscribe(),
+            executor: self.executor,
+            options: self.options,
+        };
+        tokio::spawn(publishing.run(stop.clone()));
+        let (trust, wishes) = watch::channel(None);
+        let renewing = Renewing {
+            certificates: Arc::clone(&certificates),
+            managers: self.managers.subscribe(),
+            wishes,
+        };
+        tokio::spawn(renewing.run(stop.clone()));
+        let session = Session {
+            identity: Arc::clone(identity),
+            hello: Hello {
+                description: self.facts.description(identity.facts()),
+                data_path_addr: Some(self.state.data_path_addr),
+            },
+            facts: certificates.facts(),
+            held_ports: port_conflicts::follow().await,
+            warnings: self.warnings,
+            tunnel_keys: self.tunnel_keys,
+            shutting_down: self.shutting_down,
+            trust,
+            managers: self.managers,
+            worker: self.worker,
+            roles: self.roles,
+            sessions: self.sessions,
+            stop,
+        };
+        if let Err(error) = session.run().await {
+            error!(%error, "no session with the managers");
+        }
+    }
+}

@@ -1,0 +1,268 @@
+//! The data plane's thread. It collects changes (assignments, interfaces that were added or
+//! removed), makes one plan for all of them, writes it to the maps, and replies to every caller.
+
+use std::{
+    collections::BTreeMap,
+    sync::{
+        Arc,
+        mpsc::{Receiver, RecvTimeoutError},
+    },
+    time::{Duration, Instant},
+};
+
+use swarm_agent_datapath::{Crowded, DataPath, DataPathConfig, DataPathError, VerifyReport};
+use swarm_core::{
+    datapath::{Chore, DesiredMaps, LocalFacts, LocalInterface, Owner, Upkeep, plan},
+    dispatch::Assignments,
+    encryption::Needs,
+};
+use tracing::{error, warn};
+
+use super::{Change, DataPlaneError, Outputs, Reply, Request, answer};
+
+/// Serves requests until all handles are dropped. This loop has those without loaded programs.
+pub(super) fn run(inbox: &Receiver<Request>, outputs: &Outputs, verify_period: Duration) {
+    for request in inbox {
+        match request {
+            Request::Load(settings, reply) => match Plane::open(*settings, outputs) {
+                Ok(plane) => {
+                    answer(reply, Ok(()));
+                    plane.run(inbox, verify_period);
+                }
+                Err(error) => answer(reply, Err(kernel(&error))),
+            },
+            Request::Unload(reply) | Request::Change(Change::Detach(_), reply) => {
+                answer(reply, Ok(()));
+            }
+            Request::Change(_, reply) => answer(reply, Err(DataPlaneError::Down)),
+            Request::Verify(reply) => answer(reply, Err(DataPlaneError::Down)),
+        }
+    }
+}
+
+/// Loaded programs, and everything that their plan is made from.
+struct Plane {
+    datapath: DataPath,
+    facts: LocalFacts,
+    interfaces: BTreeMap<Owner, Vec<LocalInterface>>,
+    /// `None` until the first ones arrive. Nothing is planned before that, because an empty plan would remove what an earlier agent
+    /// programmed.
+    assignments: Option<Arc<Assignments>>,
+    /// Entries that were not as planned since the agent has started.
+    repaired: usize,
+    /// Maps that are almost full, or too small for the last plan.
+    crowded: Vec<Crowded>,
+    outputs: Outputs,
+}
+
+impl Plane {
+    fn open(
+        (config, facts): (DataPathConfig, LocalFacts),
+        outputs: &Outputs,
+    ) -> Result<Self, DataPathError> {
+        Ok(Self {
+            datapath: DataPath::open(config)?,
+            facts,
+            interfaces: BTreeMap::new(),
+            assignments: None,
+            repaired: 0,
+            crowded: Vec::new(),
+            outputs: outputs.clone(),
+        })
+    }
+
+    /// Replaces the programs as a restarted agent does, because their configuration is read-only.
+    fn reopen(
+        &mut self,
+        (config, facts): (DataPathConfig, LocalFacts),
+    ) -> Result<(), DataPathError> {
+        // Only the present reconciler knows which endpoints were removed since the last sweep.
+        self.datapath.sweep_flows()?;
+        self.datapath = DataPath::open(config)?;
+        self.facts = facts;
+        Ok(())
+    }
+
+    fn unload(self) -> Result<(), DataPlaneError> {
+        self.outputs.warnings.send_replace(Vec::new());
+        self.outputs.gro.send_replace(None);
+        self.outputs.needs.send_replace(Needs::default());
+        self.datapath.destroy().map_err(|error| kernel(&error))
+    }
+
+    /// Returns when the programs are unloaded, or all handles are dropped.
+    fn run(mut self, inbox: &Receiver<Request>, verify_period: Duration) {
+        let start = Instant::now();
+        let mut upkeep = Upkeep::new(verify_period, Duration::ZERO);
+        loop {
+            while let Some(chore) = upkeep.due(start.elapsed()) {
+                self.attend_to(chore);
+            }
+            let first = match inbox.recv_timeout(upkeep.rest(start.elapsed())) {
+                Ok(first) => first,
+                Err(RecvTimeoutError::Timeout) => continue,
+                Err(RecvTimeoutError::Disconnected) => return,
+            };
+            let mut waiting = Vec::new();
+            // All changes that are waiting share one plan, so a hundred tasks that start together cost one pass over the maps.
+            for request in std::iter::once(first).chain(inbox.try_iter()) {
+                match request {
+                    Request::Load(settings, reply) => match self.reopen(*settings) {
+                        Ok(()) => waiting.push(reply),
+                        Err(error) => answer(reply, Err(kernel(&error))),
+                    },
+                    Request::Change(change, reply) => match self.note(change) {
+                        Ok(()) => waiting.push(reply),
+                        Err(error) => answer(reply, Err(kernel(&error))),
+                    },
+                    Request::Verify(reply) => answer(reply, self.verify()),
+                    Request::Unload(reply) => return answer(reply, self.unload()),
+                }
+            }
+            if !waiting.is_empty() {
+                self.apply(waiting);
+            }
+        }
+    }
+
+    fn attend_to(&mut self, chore: Chore) {
+        match chore {
+            Chore::SweepFlows => {
+                if let Err(error) = self.datapath.sweep_flows() {
+                    warn!(%error, "connections that ended long ago are still remembered");
+                }
+                if let Err(error) = self.datapath.end_abandoned_watch() {
+                    warn!(%error, "the programs may still report packets to nobody");
+                }
+                self.warn();
+            }
+            Chore::Compare => match self.compare() {
+                Ok(report) => report_repairs(&report),
+                Err(DataPlaneError::NothingAssigned) => {}
+                Err(error) => warn!(%error, "the data path's maps are not compared with the plan"),
+            },
+        }
+    }
+
+    fn note(&mut self, change: Change) -> Result<(), DataPathError> {
+        match change {
+            Change::Attach(owner, interfaces) => self.attach(owner, interfaces)?,
+            Change::Detach(owner) => self.detach(&owner),
+            Change::Assign(assignments) => {
+                let needs = Needs::of(&assignments);
+                self.outputs.needs.send_if_modified(|known| {
+                    let is_new = *known != needs;
+                    *known = needs;
+                    is_new
+                });
+                self.assignments = Some(assignments);
+            }
+            Change::Log => self.datapath.enable_log()?,
+            Change::Secure(ways) => self.facts.secure = ways,
+            Change::Network(network) => {
+                self.facts.network = network;
+                self.datapath.set_nics(self.facts.network.nics.clone())?;
+            }
+            // The task program drops what comes through an interface that is not in the maps.
+            Change::Bar(ifindex) => self.datapath.attach_task_interface(ifindex)?,
+        }
+        Ok(())
+    }
+
+    fn apply(&mut self, waiting: Vec<Reply>) {
+        let applied = match self.desired() {
+            Some(desired) => self.datapath.apply(&desired).map(|report| {
+                self.crowded = report.crowded;
+                self.warn();
+                let merges = Some(desired.may_merge());
+                self.outputs
+                    .gro
+                    .send_if_modified(|known| std::mem::replace(known, merges) != merges);
+            }),
+            None => Ok(()),
+        };
+        let applied = applied.map_err(|error| kernel(&error));
+        if let Err(problem) = &applied {
+            error!(error = %problem, "data path not programmed");
+        }
+        for reply in waiting {
+            answer(reply, applied.clone());
+        }
+    }
+
+    /// Tells operators which maps are almost full, and which drivers have refused the XDP program.
+    fn warn(&self) {
+        let crowded = self.crowded.iter().chain(self.datapath.crowded_flows());
+        let refusals = self.datapath.refusals().cloned();
+        let warnings: Vec<String> = crowded.map(ToString::to_string).chain(refusals).collect();
+        self.outputs.warnings.send_if_modified(|known| {
+            let is_new = *known != warnings;
+            if is_new {
+                for warning in &warnings {
+                    warn!("{warning}");
+                }
+                *known = warnings;
+            }
+            is_new
+        });
+    }
+
+    /// Compares the kernel's maps with the plan and repairs them.
+    fn compare(&mut self) -> Result<VerifyReport, DataPlaneError> {
+        let desired = self.desired().ok_or(DataPlaneError::NothingAssigned)?;
+        let report = self.datapath.verify(&desired, true);
+        let report = report.map_err(|error| kernel(&error))?;
+        self.repaired += report.foreign().count();
+        Ok(report)
+    }
+
+    fn verify(&mut self) -> Result<String, DataPlaneError> {
+        let report = self.compare()?;
+        let repaired = self.repaired;
+        Ok(format!(
+            "{report}\n{repaired} entries repaired since the agent has started\n"
+        ))
+    }
+
+    fn desired(&mut self) -> Option<DesiredMaps> {
+        self.facts.interfaces = self.interfaces.values().flatten().cloned().collect();
+        Some(plan(self.assignments.as_ref()?, &self.facts))
+    }
+
+    fn attach(
+        &mut self,
+        owner: Owner,
+        interfaces: Vec<LocalInterface>,
+    ) -> Result<(), DataPathError> {
+        for interface in &interfaces {
+            self.datapath.attach_task_interface(interface.ifindex)?;
+        }
+        self.interfaces.insert(owner, interfaces);
+        Ok(())
+    }
+
+    fn detach(&mut self, owner: &Owner) {
+        for interface in self.interfaces.remove(owner).unwrap_or_default() {
+            if let Err(error) = self.datapath.detach_task_interface(interface.ifindex) {
+                warn!(ifindex = interface.ifindex, %error, "link of a removed interface stays");
+            }
+        }
+    }
+}
+
+/// Writes to the log which entries were not as planned, the first few by name. Full maps have a
+/// warning of their own.
+fn report_repairs(report: &VerifyReport) {
+    const NAMED: usize = 10;
+    for difference in report.foreign().take(NAMED) {
+        warn!("the data path's maps were changed by somebody else, repaired: {difference}");
+    }
+    let others = report.foreign().count().saturating_sub(NAMED);
+    if others > 0 {
+        warn!("{others} more entries of the data path's maps were repaired");
+    }
+}
+
+fn kernel(error: &DataPathError) -> DataPlaneError {
+    DataPlaneError::Kernel(error.to_string())
+}

@@ -1,0 +1,175 @@
+//! Loads the programs with this host's configuration, and removes everything again.
+
+use std::{collections::BTreeMap, net::IpAddr, sync::Arc};
+
+use swarm_agent_datapath::{AttachMode, DataPath, DataPathConfig};
+use swarm_agent_net::{NetError, addr::Underlay, host_pair, netns::current_cookie, tunnel};
+use swarm_common::{Addr, config::Config};
+use swarm_core::{
+    datapath::{HostNetwork, LocalFacts, container_mtu},
+    dispatch::Assignments,
+};
+use tokio::task::JoinSet;
+use tracing::warn;
+
+use super::{
+    Network, NetworkError, big_tcp, host_endpoint::HostEndpoint, lock, nics, vxlan_device,
+};
+use crate::{host::interfaces, state::NodeState};
+
+/// What exists while the programs are loaded.
+#[derive(Debug)]
+pub(super) struct Loaded {
+    /// The host's address on the underlay.
+    pub(super) address: IpAddr,
+    /// The MTU of containers.
+    pub(super) mtu: u32,
+    pub(super) is_in_swarm: bool,
+    /// Empty outside a swarm. `None` until the node has got its first ones.
+    pub(super) assignments: Option<Arc<Assignments>>,
+    pub(super) host_endpoint: Option<HostEndpoint>,
+    /// They follow changes of the host, and end when they are dropped.
+    pub(super) watchers: JoinSet<()>,
+}
+
+impl Network {
+    /// Loads the programs for a host outside a swarm, in place of those that it has.
+    pub(super) async fn load_standalone<'a>(
+        &self,
+        slot: &'a mut Option<Loaded>,
+    ) -> Result<&'a mut Loaded, NetworkError> {
+        let underlay = interfaces::default_underlay(&self.netlink).await?;
+        let loaded = self.load(slot, &underlay, None).await?;
+        self.plane.assign(Arc::default()).await?;
+        loaded.assignments = Some(Arc::default());
+        Ok(loaded)
+    }
+
+    /// Loads the programs, in place of those that the host has. `node` is the host in its swarm.
+    pub(super) async fn load<'a>(
+        &self,
+        slot: &'a mut Option<Loaded>,
+        underlay: &Underlay,
+        node: Option<&NodeState>,
+    ) -> Result<&'a mut Loaded, NetworkError> {
+        let (own, netlink, plane) = (underlay.address, &self.netlink, &self.plane);
+        let vxlan = match node {
+            Some(node) => vxlan_device::create(netlink, node.data_path_port).await,
+            None => None,
+        };
+        let network = interfaces::read(netlink, own).await?;
+        let config = self.config(programs(own, node, vxlan)?, &network);
+        plane.load(config, self.facts(node, network)).await?;
+        let sandboxes = self.sandboxes()?.clone();
+        let (mut assignments, mut host_endpoint) = (None, None);
+        if let Some(mut earlier) = slot.take() {
+            earlier.watchers.shutdown().await;
+            (assignments, host_endpoint) = (earlier.assignments, earlier.host_endpoint);
+        }
+        let mut watchers = JoinSet::new();
+        let advertised = node.map_or(own, |node| node.advertise_addr.ip());
+        watchers.spawn(nics::follow(
+            netlink.clone(),
+            plane.clone(),
+            own,
+            advertised,
+        ));
+        watchers.spawn(big_tcp::follow(netlink.clone(), sandboxes, own));
+        if let Some(ifindex) = vxlan {
+            watchers.spawn(vxlan_device::follow(
+                netlink.clone(),
+                plane.clone(),
+                ifindex,
+            ));
+        }
+        Ok(slot.insert(Loaded {
+            address: own,
+            mtu: container_mtu(underlay.mtu),
+            is_in_swarm: node.is_some(),
+            assignments,
+            host_endpoint,
+            watchers,
+        }))
+    }
+
+    fn config(&self, programs: Config, network: &HostNetwork) -> DataPathConfig {
+        let options = &self.options;
+        DataPathConfig {
+            bpffs: options.bpffs.clone(),
+            cgroup_root: options.cgroup_root(),
+            programs,
+            attach: AttachMode::default(),
+            ingress_hook: options.ingress_hook,
+            nics: network.nics.clone(),
+            idle_connections: options.idle_connections(),
+            snat_ports: options.snat_port_range.clone(),
+            reserved_ports: options.run_dir.join("reserved-ports"),
+        }
+    }
+
+    fn facts(&self, node: Option<&NodeState>, network: HostNetwork) -> LocalFacts {
+        LocalFacts {
+            node: node.map(|node| node.node_id.clone()).unwrap_or_default(),
+            network,
+            interfaces: Vec::new(),
+            secure: BTreeMap::new(),
+            allowed_sources: self.options.allowed_sources(),
+        }
+    }
+
+    /// Removes namespaces, programs, maps and interfaces, also those of an earlier agent, because
+    /// the host goes down. Returns what could not be removed.
+    pub(crate) async fn shut_down(&self) -> Vec<String> {
+        let mut slot = self.loaded.lock().await;
+        self.forget_endpoints(|_| true);
+        self.unload(&mut slot).await
+    }
+
+    /// The same for a network without endpoints. A step that fails does not prevent the others.
+    pub(super) async fn unload(&self, slot: &mut Option<Loaded>) -> Vec<String> {
+        debug_assert!(lock(&self.endpoints).is_empty());
+        if let Some(mut loaded) = slot.take() {
+            loaded.watchers.shutdown().await;
+            if let Some(endpoint) = loaded.host_endpoint {
+                endpoint.stop().await;
+            }
+        }
+        if let Err(error) = self.plane.unload().await {
+            warn!(%error, "cannot unload the data path; removing its pins");
+        }
+        let mut problems = self.remove_unused_namespaces(|_| false).await;
+        if let Err(error) = DataPath::remove(&self.options.bpffs) {
+            problems.push(format!("data path: {error}"));
+        }
+        if let Err(error) = host_pair::remove(&self.netlink).await {
+            problems.push(format!("the host's veth pair: {error}"));
+        }
+        problems.extend(self.remove_tunnels().await);
+        problems
+    }
+
+    /// Removes the VXLAN and WireGuard devices. Returns why that failed.
+    pub(super) async fn remove_tunnels(&self) -> Option<String> {
+        let error = tunnel::remove(&self.netlink).await.err()?;
+        Some(format!("the tunnel devices: {error}"))
+    }
+}
+
+/// The constants of the programs. Outside a swarm they take no UDP port for VXLAN.
+fn programs(own: IpAddr, node: Option<&NodeState>, vxlan: Option<u32>) -> Result<Config, NetError> {
+    let mut packet_id = [0; 2];
+    getrandom::fill(&mut packet_id).map_err(|error| NetError::System {
+        action: "get random numbers",
+        source: std::io::Error::other(error.to_string()),
+    })?;
+    Ok(Config {
+        host_netns_cookie: current_cookie()?,
+        node_addr: Addr::from(own),
+        data_path_port: node.map_or(0, |node| node.data_path_port),
+        packet_id: u16::from_ne_bytes(packet_id),
+        tunnel_ifindex: vxlan.unwrap_or_default(),
+        random_ports: 1,
+        announced_addr: Addr::from(node.map_or(own, |node| node.data_path_addr)),
+        ..Config::UNSET
+    })
+}

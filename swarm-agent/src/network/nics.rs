@@ -1,0 +1,166 @@
+//! Keeps the data plane up to date with the host's interfaces and addresses. They change while the
+//! agent runs: an address moves to another host, an interface is recreated, a VPN comes up.
+
+use std::{net::IpAddr, time::Duration};
+
+use swarm_agent_datapath::allow_questions;
+use swarm_agent_net::{Changes, Netlink};
+use swarm_core::datapath::HostNetwork;
+use tokio::time::{sleep, timeout};
+use tracing::{info, warn};
+
+use super::datapath::{DataPlane, DataPlaneError};
+use crate::host::interfaces;
+
+/// Delay before the next attempt when something has failed and nothing changes meanwhile.
+const RETRY: Duration = Duration::from_secs(1);
+
+/// Tells the data plane about every change until it is taken down.
+pub(crate) async fn follow(netlink: Netlink, plane: DataPlane, own: IpAddr, advertised: IpAddr) {
+    let mut follower = Follower::new(plane, advertised);
+    loop {
+        match Changes::open() {
+            Ok(changes) => {
+                if follower.follow(&netlink, own, changes).await.is_err() {
+                    return;
+                }
+            }
+            Err(error) => warn!(%error, "changes of the host's network are not followed"),
+        }
+        sleep(RETRY).await;
+    }
+}
+
+/// Remembers what the data plane was told.
+struct Follower {
+    plane: DataPlane,
+    known: Option<HostNetwork>,
+    /// The address at which other hosts reach this one. Behind a NAT it is none of the host's own.
+    advertised: IpAddr,
+    was_ours: bool,
+}
+
+impl Follower {
+    fn new(plane: DataPlane, advertised: IpAddr) -> Self {
+        Self {
+            plane,
+            known: None,
+            advertised,
+            was_ours: false,
+        }
+    }
+
+    /// Returns when there is no more news, with an error when there is no data plane any more.
+    async fn follow(
+        &mut self,
+        netlink: &Netlink,
+        own: IpAddr,
+        mut changes: Changes,
+    ) -> Result<(), DataPlaneError> {
+        loop {
+            allow_questions();
+            let told = match interfaces::read(netlink, own).await {
+                Ok(network) => self.tell(network).await,
+                Err(error) => Err(DataPlaneError::Kernel(error.to_string())),
+            };
+            let goes_on = match told {
+                Ok(()) => changes.next().await,
+                Err(DataPlaneError::Down) => return Err(DataPlaneError::Down),
+                Err(error) => {
+                    warn!(%error, "the data plane does not follow the host's network yet");
+                    timeout(RETRY, changes.next()).await.unwrap_or(true)
+                }
+            };
+            if !goes_on {
+                return Ok(());
+            }
+        }
+    }
+
+    async fn tell(&mut self, network: HostNetwork) -> Result<(), DataPlaneError> {
+        if self.known.as_ref() == Some(&network) {
+            return Ok(());
+        }
+        self.plane.set_network(network.clone()).await?;
+        info!(
+            addresses = network.addresses.len(),
+            interfaces = network.nics.len(),
+            "network of this host"
+        );
+        if self.is_lost(&network) {
+            warn!(
+                address = %self.advertised,
+                "the advertised address is no longer on this host; start the agent with --advertise-addr"
+            );
+        }
+        self.known = Some(network);
+        Ok(())
+    }
+
+    /// Whether the advertised address was one of the host's own before and no longer is.
+    fn is_lost(&mut self, network: &HostNetwork) -> bool {
+        let mut addresses = network.addresses.iter();
+        let is_ours = addresses.any(|(ip, _)| *ip == self.advertised);
+        std::mem::replace(&mut self.was_ours, is_ours) && !is_ours
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn host(addresses: &[&str]) -> HostNetwork {
+        let all = addresses.iter().map(|ip| (ip.parse().unwrap(), 2));
+        HostNetwork {
+            addresses: all.collect(),
+            nics: Vec::new(),
+        }
+    }
+
+    fn follower(plane: DataPlane) -> Follower {
+        Follower::new(plane, "10.0.0.1".parse().unwrap())
+    }
+
+    #[tokio::test]
+    async fn what_the_kernel_refused_is_sent_again() {
+        let refusal = DataPlaneError::Kernel("no memory".to_owned());
+        let plane = DataPlane::scripted([Err(refusal), Ok(())]);
+        let mut follower = follower(plane);
+        let here = host(&["10.0.0.1"]);
+        let refused = follower.tell(here.clone()).await;
+        assert!(
+            matches!(refused, Err(DataPlaneError::Kernel(_))),
+            "{refused:?}"
+        );
+        follower.tell(here.clone()).await.unwrap();
+        follower.tell(here).await.unwrap(); // unchanged: nothing is sent
+        let down = follower.tell(host(&["10.0.0.2"])).await;
+        assert!(matches!(down, Err(DataPlaneError::Down)), "{down:?}");
+    }
+
+    #[tokio::test]
+    async fn following_goes_on_after_a_refusal_and_ends_with_the_data_plane() {
+        let refusal = DataPlaneError::Kernel("no memory".to_owned());
+        let plane = DataPlane::scripted([Err(refusal), Err(DataPlaneError::Down), Ok(())]);
+        let advertised: IpAddr = "10.0.0.1".parse().unwrap();
+        let netlink = Netlink::open().unwrap();
+        let follow = follow(netlink, plane.clone(), advertised, advertised);
+        let ended = timeout(RETRY * 10, follow).await;
+        assert!(ended.is_ok(), "it still follows a data plane that is gone");
+        let next = plane.set_network(HostNetwork::default()).await;
+        assert!(next.is_ok(), "it asked another number of times than twice");
+    }
+
+    #[tokio::test]
+    async fn an_advertised_address_is_lost_only_if_the_host_had_it() {
+        let mut follower = follower(DataPlane::scripted([]));
+        for (network, lost) in [
+            (host(&["192.168.0.1"]), false),
+            (host(&["192.168.0.1", "10.0.0.1"]), false),
+            (host(&["192.168.0.1"]), true),
+            (host(&[]), false),
+        ] {
+            assert_eq!(follower.is_lost(&network), lost, "{network:?}");
+        }
+    }
+}

@@ -1,0 +1,67 @@
+//! The state that a swarm adds to the host's network: the VXLAN device, the peers, and the maps
+//! that follow from the node's assignments.
+
+use std::sync::Arc;
+
+use swarm_agent_net::addr::Underlay;
+use swarm_core::{datapath::Owner, dispatch::Assignments};
+
+use super::{Network, NetworkError, datapath::DataPlaneError, load::Loaded, lock};
+use crate::state::NodeState;
+
+impl Network {
+    /// Makes the host a node of the overlay. Maps that an earlier agent has filled stay as they are
+    /// until the first [`Self::assign`].
+    pub(crate) async fn join(
+        &self,
+        node: &NodeState,
+        underlay: &Underlay,
+    ) -> Result<(), NetworkError> {
+        let mut slot = self.loaded.lock().await;
+        self.load(&mut slot, underlay, Some(node)).await.map(drop)
+    }
+
+    /// Plans with these assignments from now on. Returns when the maps hold the plan.
+    pub(crate) async fn assign(&self, assignments: Arc<Assignments>) -> Result<(), DataPlaneError> {
+        let mut slot = self.loaded.lock().await;
+        let joined = slot.as_mut().filter(|loaded| loaded.is_in_swarm);
+        let loaded = joined.ok_or(DataPlaneError::Down)?;
+        loaded.assignments = Some(Arc::clone(&assignments));
+        self.update_host_endpoint(loaded).await;
+        drop(slot); // containers that connect meanwhile share the plan
+        self.plane.assign(assignments).await
+    }
+
+    /// Removes the overlay state and the tasks' endpoints, also those of an earlier agent. Other
+    /// containers stay connected. Can be repeated, and returns what could not be removed.
+    pub(crate) async fn leave(&self) -> Vec<String> {
+        let mut slot = self.loaded.lock().await;
+        let tasks = self.forget_endpoints(|owner| matches!(owner, Owner::Task(_)));
+        if lock(&self.endpoints).is_empty() {
+            return self.unload(&mut slot).await;
+        }
+        let mut problems = Vec::from_iter(self.remove_tunnels().await);
+        if slot.as_ref().is_some_and(|loaded| loaded.is_in_swarm)
+            && let Err(error) = self.remove_overlay(&mut slot, tasks).await
+        {
+            problems.push(format!("data path: {error}"));
+        }
+        problems.extend(self.remove_unused_namespaces(|_| false).await);
+        problems
+    }
+
+    async fn remove_overlay(
+        &self,
+        slot: &mut Option<Loaded>,
+        tasks: Vec<Owner>,
+    ) -> Result<(), NetworkError> {
+        for task in tasks {
+            self.plane.detach(task).await?;
+        }
+        // Before the programs are replaced, so that the overlay's conntrack entries are swept.
+        self.plane.assign(Arc::default()).await?;
+        let loaded = self.load_standalone(slot).await?;
+        self.update_host_endpoint(loaded).await;
+        Ok(())
+    }
+}

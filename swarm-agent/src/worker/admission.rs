@@ -1,0 +1,127 @@
+//! Accepts a task on this node: its container's identifier, its node-local address, its secrets and
+//! configs, and the runner that drives it.
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use swarm_agent_executor::{ContainerFile, ContainerId};
+use swarm_agent_net::dns::SharedNames;
+use swarm_core::{
+    datapath::Owner,
+    dispatch::{Assignment, AssignmentKey},
+    id::NetworkId,
+    model::{Network, Task, TaskState},
+    worker::{adopt, needs_local_address},
+};
+use swarm_proto::client::AgentEvent;
+use tokio::sync::watch;
+
+use super::{
+    Handle, Worker, names,
+    runner::{Runner, rejected},
+    spec,
+};
+use crate::state::LocalTask;
+
+impl Worker {
+    /// Makes the runner of a task. `None` if the node cannot take the task on, which is reported, or if its secrets are still to
+    /// come from a manager.
+    pub(super) fn runner(&mut self, mut task: Task) -> Option<Runner> {
+        let files = self.complete(&mut task);
+        if files.is_err() && !self.has_files {
+            return None;
+        }
+        let taken = files.and_then(|files| Ok((self.take_on(&task)?, files)));
+        let (local, files) = match taken {
+            Ok(taken) => taken,
+            Err(err) => {
+                self.tell(AgentEvent::TaskStatuses(vec![(
+                    task.id.clone(),
+                    rejected(err),
+                )]));
+                return None;
+            }
+        };
+        let (orders, inbox) = watch::channel(task.desired_state);
+        let table = names::table(&self.assignments, &task, local.has_health_check());
+        let names = Arc::new(SharedNames::new(table));
+        self.running.insert(
+            task.id.clone(),
+            Handle {
+                orders,
+                names: Arc::clone(&names),
+            },
+        );
+        Some(Runner {
+            may_run: self.unseen || local.status.state >= TaskState::Starting,
+            networks: self.networks(&task),
+            files,
+            task,
+            local,
+            names,
+            orders: inbox,
+            reports: self.reports.clone(),
+            host: Arc::clone(&self.host),
+            pull_warning: None,
+        })
+    }
+
+    /// What this node knows of the task. A new one gets its container's identifier; one that is on no overlay gets an address.
+    fn take_on(&mut self, task: &Task) -> Result<LocalTask, String> {
+        let mut local = match self.local.get(&task.id) {
+            Some(known) => known.clone(),
+            None => new_local_task(task)?,
+        };
+        let live = !local.status.state.is_terminal();
+        if live && needs_local_address(task) && local.local_address.is_none() {
+            let leased = self
+                .host
+                .network
+                .addresses()
+                .allocate(Owner::Task(task.id.clone()));
+            local.local_address = Some(leased.map_err(|error| error.to_string())?);
+        }
+        let known = self.local.insert(task.id.clone(), local.clone());
+        if known.as_ref() != Some(&local) {
+            self.memory.tasks_changed();
+        }
+        if known.is_none() && !live {
+            let status = (task.id.clone(), local.status.clone());
+            self.tell(AgentEvent::TaskStatuses(vec![status]));
+        }
+        Ok(local)
+    }
+
+    /// Fills in the templates of a task whose container is still to be made, and returns its secrets and configs. They are not
+    /// on disk, so after a restart this node has them only when a manager has sent them again.
+    fn complete(&self, task: &mut Task) -> Result<Vec<ContainerFile>, String> {
+        let known = self.local.get(&task.id).map(|local| local.status.state);
+        if known.unwrap_or(task.status.state) >= TaskState::Ready {
+            return Ok(Vec::new());
+        }
+        spec::complete(task, &self.host.description, &self.assignments)
+    }
+
+    fn networks(&self, task: &Task) -> BTreeMap<NetworkId, Network> {
+        let of_task = task.attachments.iter().filter_map(|attachment| {
+            let key = AssignmentKey::Network(attachment.network.clone());
+            match self.assignments.get(&key) {
+                Some(Assignment::Network(network)) => Some((network.id.clone(), network.clone())),
+                Some(_) | None => None,
+            }
+        });
+        of_task.collect()
+    }
+}
+
+/// A task that nothing is known of here.
+fn new_local_task(task: &Task) -> Result<LocalTask, String> {
+    let mut bytes = [0; 32];
+    getrandom::fill(&mut bytes).map_err(|error| format!("no random numbers: {error}"))?;
+    let mut local = LocalTask::new(ContainerId::from_random(bytes).to_string());
+    if task.status.state > TaskState::Assigned {
+        // The managers have seen the task run here, and its container is gone: it must not run twice.
+        local.status = task.status.clone();
+        local.status.state = adopt(task.status.state, None);
+    }
+    Ok(local)
+}

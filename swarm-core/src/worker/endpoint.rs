@@ -1,0 +1,184 @@
+//! The network of a task: its interfaces, its default route, and whether it has a resolver.
+
+use alloc::{borrow::ToOwned as _, collections::BTreeMap, string::String, vec::Vec};
+use core::net::Ipv4Addr;
+
+use swarm_common::maps::is_encrypted;
+
+use crate::{
+    allocator::LocalNetwork,
+    datapath::{EndpointSpec, InterfaceSpec, NetworkMode, Owner},
+    id::NetworkId,
+    model::{Attachment, Network, NodeNetwork, Subnet, Task},
+    network_options,
+};
+
+/// Whether the task has the host's interfaces instead of its own.
+pub fn uses_host_network(task: &Task) -> bool {
+    task.spec.node_network == Some(NodeNetwork::Host)
+}
+
+/// Whether the agent replies to the task's DNS queries.
+pub fn has_resolver(task: &Task) -> bool {
+    matches!(task.spec.node_network, None | Some(NodeNetwork::Bridge))
+}
+
+/// Whether the task gets an address on the node-local network.
+pub fn needs_local_address(task: &Task) -> bool {
+    task.attachments.is_empty() && has_resolver(task)
+}
+
+/// The network of a task: one interface for each attachment, or else one with its `local` address.
+pub fn task_endpoint(
+    task: &Task,
+    networks: &BTreeMap<NetworkId, Network>,
+    local: Option<(LocalNetwork, Ipv4Addr)>,
+) -> EndpointSpec {
+    let mut interfaces = overlay_interfaces(task, networks);
+    if let Some((LocalNetwork { subnet, gateway }, address)) = local
+        && interfaces.is_empty()
+    {
+        interfaces.push(InterfaceSpec::local(address, subnet, gateway));
+    }
+    let mut sysctls = task.spec.container.sysctls.clone();
+    sysctls.retain(|name, _| name.starts_with("net."));
+    for interface in &interfaces {
+        if let Some(options) = interface.network.as_ref().and_then(|id| options(task, id)) {
+            sysctls.extend(network_options::sysctls(options, &interface.name));
+        }
+    }
+    EndpointSpec {
+        owner: Owner::Task(task.id.clone()),
+        mode: if uses_host_network(task) {
+            NetworkMode::Host
+        } else {
+            NetworkMode::Private
+        },
+        interfaces,
+        sysctls,
+    }
+}
+
+/// The driver options of the task's interface on a network.
+fn options<'a>(task: &'a Task, network: &NetworkId) -> Option<&'a BTreeMap<String, String>> {
+    let mut configs = task.spec.networks.iter();
+    let config = configs.find(|config| config.network == *network)?;
+    Some(&config.driver_opts)
+}
+
+fn overlay_interfaces(task: &Task, networks: &BTreeMap<NetworkId, Network>) -> Vec<InterfaceSpec> {
+    let network = |attached: &Attachment| networks.get(&attached.network);
+    // An --internal network has no egress, so the default route takes the first one that has.
+    let egress = (task.attachments.iter())
+        .position(|attached| network(attached).is_some_and(|network| !network.spec.internal));
+    let interface = |(index, attached): (usize, &Attachment)| {
+        let allocation = network(attached).and_then(|network| network.allocation);
+        let name = options(task, &attached.network).and_then(network_options::ifname);
+        let around = Subnet {
+            address: attached.address,
+            prefix_len: attached.prefix_len,
+        };
+        InterfaceSpec {
+            name: name.map_or_else(|| InterfaceSpec::default_name(index), str::to_owned),
+            network: Some(attached.network.clone()),
+            address: attached.address,
+            subnet: Subnet {
+                address: around.host(0),
+                ..around
+            },
+            gateway: allocation.map(|allocation| allocation.gateway),
+            has_default_route: egress == Some(index),
+            is_encrypted: allocation.is_some_and(|allocation| is_encrypted(allocation.vni)),
+            max_mtu: network(attached).and_then(|found| network_options::mtu(&found.spec.options)),
+        }
+    };
+    task.attachments.iter().enumerate().map(interface).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use alloc::vec;
+
+    use super::*;
+    use crate::{
+        id::ID_LEN,
+        model::{NetworkAllocation, NetworkAttachmentConfig},
+    };
+
+    /// The network 10.0.`third`.0/24, and a task's attachment to it.
+    fn network(letter: &str, third: u8, internal: bool) -> (Network, Attachment) {
+        let mut network = Network {
+            id: letter.repeat(ID_LEN).parse().unwrap(),
+            allocation: Some(NetworkAllocation {
+                vni: 4097,
+                subnet: Subnet {
+                    address: Ipv4Addr::new(10, 0, third, 0),
+                    prefix_len: 24,
+                },
+                gateway: Ipv4Addr::new(10, 0, third, 1),
+                next_host: 2,
+            }),
+            ..Network::default()
+        };
+        network.spec.internal = internal;
+        let attachment = Attachment {
+            network: network.id.clone(),
+            address: Ipv4Addr::new(10, 0, third, 5),
+            prefix_len: 24,
+            aliases: Vec::new(),
+        };
+        (network, attachment)
+    }
+
+    #[test]
+    fn the_default_route_avoids_internal_networks() {
+        for (internal, expected) in [
+            ([false, false], [Some(Ipv4Addr::new(10, 0, 1, 1)), None]),
+            ([true, false], [None, Some(Ipv4Addr::new(10, 0, 2, 1))]),
+            ([true, true], [None, None]),
+        ] {
+            let both = [network("a", 1, internal[0]), network("b", 2, internal[1])];
+            let task = Task {
+                attachments: both.iter().map(|(_, attached)| attached.clone()).collect(),
+                ..Task::default()
+            };
+            let networks = both.map(|(network, _)| (network.id.clone(), network));
+            let spec = task_endpoint(&task, &networks.into(), None);
+            let gateways = spec.interfaces.iter().map(InterfaceSpec::default_gateway);
+            assert_eq!(gateways.collect::<Vec<_>>(), expected, "{internal:?}");
+            assert_eq!(spec.has_egress(), internal != [true, true]);
+            assert!(spec.interfaces.iter().all(|it| it.mtu(1410) == 1410));
+            assert_eq!(spec.interfaces[1].subnet, "10.0.2.0/24".parse().unwrap());
+        }
+    }
+
+    #[test]
+    fn a_network_can_have_shorter_packets_than_the_underlay() {
+        let (mut short, attachment) = network("a", 1, false);
+        let mut task = Task {
+            attachments: vec![attachment],
+            ..Task::default()
+        };
+        let driver_opts = [
+            (network_options::IFNAME, "lan"),
+            (
+                network_options::SYSCTLS,
+                "net.ipv4.conf.IFNAME.forwarding=1",
+            ),
+        ];
+        task.spec.networks = vec![NetworkAttachmentConfig {
+            network: short.id.clone(),
+            driver_opts: driver_opts
+                .map(|(name, value)| (name.into(), value.into()))
+                .into(),
+            ..NetworkAttachmentConfig::default()
+        }];
+        for (wanted, expected) in [("1280", 1280), ("9000", 1450)] {
+            short.spec.options = [(network_options::MTU.into(), wanted.into())].into();
+            let spec = task_endpoint(&task, &[(short.id.clone(), short.clone())].into(), None);
+            assert_eq!(spec.interfaces[0].mtu(1450), expected);
+            assert_eq!(spec.interfaces[0].name, "lan");
+            assert_eq!(spec.sysctls["net.ipv4.conf.lan.forwarding"], "1");
+        }
+    }
+}
