@@ -1,4 +1,17 @@
-//! The agent of a host. This file reads the command line and starts what it asks for.
+//! The agent of a host. This file parses the command line and starts what it asks for.
+//!
+//! A directory imports only from those below it:
+//!
+//! | directory | subject |
+//! |---|---|
+//! | [`cli`] | the subcommands |
+//! | [`engine`], [`api_socket`] | the Engine API and the admin socket |
+//! | [`cluster`] | what runs only in a swarm |
+//! | [`worker`], [`inspect`] | the node's tasks; reports from the pinned maps |
+//! | [`network`] | the container network, in a swarm and outside one |
+//! | [`state`] | the agent's files |
+//! | [`host`] | what the host has |
+//! | [`config`] | the options |
 
 mod api_socket;
 mod cli;
@@ -30,7 +43,7 @@ use crate::{
     serve::Ended,
 };
 
-/// How a shell reports a program that SIGPIPE ended: 128 and the signal's number.
+/// How a shell reports a process that SIGPIPE ended: 128 and the signal's number.
 const ENDED_BY_SIGPIPE: u8 = 141;
 
 fn main() -> ExitCode {
@@ -59,26 +72,26 @@ fn run(cli: Cli) -> anyhow::Result<()> {
         Some(Command::DnsStandby) => network::dns_standby::run(&cli.options),
         Some(Command::LogShim { .. }) => anyhow::bail!("log-shim is started by containerd only"),
         None => {
-            open_as_many_files_as_allowed()?;
+            raise_nofile_limit()?;
             serve::limit_kept_memory();
             let runtime = tokio::runtime::Builder::new_multi_thread()
                 .enable_all()
                 .build()?;
             match runtime.block_on(serve::serve(cli.options))? {
-                Ended::Told => Ok(()),
+                Ended::Signal => Ok(()),
                 // The socket's descriptor would not survive an exec. systemd starts the next agent.
-                Ended::Moved if api_socket::is_activated() => Ok(()),
-                Ended::Moved => Err(begin_anew()),
+                Ended::AddressChanged if api_socket::is_activated() => Ok(()),
+                Ended::AddressChanged => Err(exec_self()),
             }
         }
     }
 }
 
 /// Becomes the next agent, with the same arguments and process identifier. Returns only if the system refuses that.
-fn begin_anew() -> anyhow::Error {
+fn exec_self() -> anyhow::Error {
     let mut arguments = std::env::args_os();
     let name = arguments.next().unwrap_or_default();
-    // If its file was replaced, this is the new program. If it was removed, the old one is still there.
+    // If its file was replaced, this is the new binary. If it was removed, the old one is still there.
     let file = std::env::current_exe().ok().filter(|file| file.exists());
     let file = file.unwrap_or_else(|| PathBuf::from("/proc/self/exe"));
     let error = process::Command::new(file)
@@ -88,8 +101,8 @@ fn begin_anew() -> anyhow::Error {
     anyhow::Error::new(error).context("starting the agent again")
 }
 
-/// Shells give programs a limit of 1,024 open files, which a flood of questions for names could use up. The manager inherits the new one.
-fn open_as_many_files_as_allowed() -> nix::Result<()> {
+/// Shells give processes a limit of 1,024 open files, which a flood of DNS queries could use up. The manager inherits the new one.
+fn raise_nofile_limit() -> nix::Result<()> {
     let (_soft, hard) = getrlimit(Resource::RLIMIT_NOFILE)?;
     setrlimit(Resource::RLIMIT_NOFILE, hard, hard)
 }

@@ -28,9 +28,9 @@ use crate::{
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Ended {
     /// By a signal.
-    Told,
+    Signal,
     /// The host has another address, with which an agent has to start.
-    Moved,
+    AddressChanged,
 }
 
 /// Serves until SIGTERM or SIGINT, or until the host has another address.
@@ -72,18 +72,18 @@ pub(crate) async fn serve(options: Options) -> anyhow::Result<Ended> {
     let mut terminate = signal(SignalKind::terminate())?;
     let mut interrupt = signal(SignalKind::interrupt())?;
     if let Err(error) = sd_notify::notify(&[NotifyState::Ready]) {
-        warn!(%error, "cannot tell systemd that the agent is ready");
+        warn!(%error, "cannot notify systemd that the agent is ready");
     }
     tokio::select! {
         ended = crate::engine::serve(Arc::clone(&member), listener, shutdown.clone()) => ended?,
         ended = crate::engine::serve_metrics(Arc::clone(&member), metrics) => ended?,
         ended = crate::engine::admin::serve(member, maintenance) => ended?,
         () = return_memory() => {}
-        () = moved.cancelled() => return Ok(Ended::Moved),
-        _ = terminate.recv() => info!("SIGTERM: exiting; what runs goes on running"),
-        _ = interrupt.recv() => info!("interrupted: exiting; what runs goes on running"),
+        () = moved.cancelled() => return Ok(Ended::AddressChanged),
+        _ = terminate.recv() => info!("SIGTERM: exiting; tasks and the manager keep running"),
+        _ = interrupt.recv() => info!("interrupted: exiting; tasks and the manager keep running"),
     }
-    Ok(Ended::Told)
+    Ok(Ended::Signal)
 }
 
 /// Returns memory that is not used any more to the system. The C library keeps what a thread has freed, after the start two thirds of all.
@@ -124,5 +124,5 @@ async fn listen_for_prometheus(address: Option<SocketAddr>) -> anyhow::Result<Op
     let listener = TcpListener::bind(address).await;
     listener
         .map(Some)
-        .with_context(|| format!("cannot serve measurements on {address} (--metrics-addr)"))
+        .with_context(|| format!("cannot serve metrics on {address} (--metrics-addr)"))
 }

@@ -1,5 +1,5 @@
-//! Helpers for the tests of this crate: a host with a pretended containerd, certificates that expire in a given year, and managers with
-//! scripted answers.
+//! Helpers for the tests of this crate: a host with a fake containerd, certificates that expire in
+//! a given year, and managers with scripted responses.
 
 use std::{path::Path, pin::Pin, sync::Arc, time::Duration};
 

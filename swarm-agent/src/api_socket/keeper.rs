@@ -33,8 +33,8 @@ const BUSY: u8 = b'B';
 
 /// Clients wait so long for the next agent, which is enough for a restart. Then they get an error.
 const RESTART_TIME: Duration = Duration::from_secs(3);
-/// Time between two looks at the socket's file, in milliseconds.
-const LOOK_PERIOD_MS: u16 = 500;
+/// Time between two checks of the socket's file, in milliseconds.
+const POLL_INTERVAL_MS: u16 = 500;
 /// How long an agent waits for the keeper.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long the keeper waits for a client.
@@ -58,7 +58,7 @@ fn control_path(options: &Options) -> PathBuf {
 }
 
 /// Asks the keeper for the API socket.
-pub(super) fn ask(options: &Options) -> io::Result<Reply> {
+pub(super) fn request_socket(options: &Options) -> io::Result<Reply> {
     let Ok(keeper) = UnixStream::connect(control_path(options)) else {
         return Ok(Reply::Gone);
     };
@@ -189,7 +189,7 @@ fn readable(descriptors: [Option<BorrowedFd<'_>>; 2]) -> io::Result<[bool; 2]> {
     let mut given: Vec<_> = given
         .map(|it| PollFd::new(*it, PollFlags::POLLIN))
         .collect();
-    match poll(&mut given, LOOK_PERIOD_MS) {
+    match poll(&mut given, POLL_INTERVAL_MS) {
         Ok(_) | Err(nix::Error::EINTR) => {}
         Err(error) => return Err(error.into()),
     }
@@ -210,7 +210,7 @@ fn pass(agent: &UnixStream, api: &UnixListener) -> nix::Result<usize> {
     )
 }
 
-/// Tells one client that no agent runs, instead of letting it wait for ever.
+/// Responds to one client that no agent runs, instead of letting it wait for ever.
 fn refuse(api: &UnixListener) -> io::Result<()> {
     const BODY: &str = r#"{"message":"Cannot connect to the swarm agent: it is not running"}"#;
     let (mut client, _) = api.accept()?;

@@ -50,7 +50,7 @@ impl Claim {
         let path = options.api_socket();
         let source = match activated(options)? {
             Some(listener) => Source::Systemd(listener),
-            None => match keeper::ask(options).context("asking for the API socket")? {
+            None => match keeper::request_socket(options).context("asking for the API socket")? {
                 Reply::Socket(listener, attached) => Source::Keeper(listener, attached),
                 Reply::Gone if UnixStream::connect(&path).is_err() => Source::Nowhere,
                 Reply::Gone | Reply::Busy => return Err(ServeError::InUse { path }.into()),

@@ -1,5 +1,5 @@
-//! A worker follows its host to another address, such as that of a new DHCP lease. A manager does not: the others know it by its address, so only an
-//! operator can move it (`--advertise-addr`).
+//! A worker follows its host to another address, such as that of a new DHCP lease. A manager does
+//! not: the others know it by its address, so only an operator can move it (`--advertise-addr`).
 
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
@@ -19,8 +19,8 @@ use crate::{
 
 /// How long the old address has to be gone: `netplan apply` takes it away for a moment.
 const GONE_FOR: Duration = Duration::from_secs(3);
-/// Pause between two looks when the kernel reports nothing.
-const LOOK_PERIOD: Duration = Duration::from_secs(10);
+/// Time between two checks when the kernel reports nothing.
+const POLL_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The address that a worker has instead of the one that it has announced. `None` if it still has that one, or if an operator has chosen another
 /// address for packets between nodes.
@@ -50,38 +50,38 @@ pub(crate) async fn moved(
     state: NodeState,
     managers: watch::Receiver<Vec<KnownManager>>,
 ) {
-    let look = async || {
+    let new_address = async || {
         let managers = managers.borrow().clone();
         successor(&netlink, &key, &state, &managers).await
     };
-    let mut news = News::default();
+    let mut events = NetlinkEvents::default();
     loop {
-        if look().await.is_some() {
+        if new_address().await.is_some() {
             sleep(GONE_FOR).await;
-            if let Some(to) = look().await {
+            if let Some(to) = new_address().await {
                 info!(from = %state.advertise_addr, %to, "this host has another address; the agent starts again");
                 return;
             }
         }
-        news.wait().await;
+        events.wait().await;
     }
 }
 
 /// What the kernel reports about interfaces and addresses, and a clock for when it reports nothing.
 #[derive(Debug, Default)]
-pub(crate) struct News(Option<Changes>);
+pub(crate) struct NetlinkEvents(Option<Changes>);
 
-impl News {
+impl NetlinkEvents {
     /// Waits until something has changed, or for a while. The first call returns at once, so that nothing is missed before it.
     pub(crate) async fn wait(&mut self) {
-        let goes_on = match &mut self.0 {
-            Some(changes) => timeout(LOOK_PERIOD, changes.next()).await.unwrap_or(true),
+        let is_open = match &mut self.0 {
+            Some(changes) => timeout(POLL_INTERVAL, changes.next()).await.unwrap_or(true),
             None => false,
         };
-        if !goes_on {
+        if !is_open {
             self.0 = Changes::open().ok();
             if self.0.is_none() {
-                sleep(LOOK_PERIOD).await;
+                sleep(POLL_INTERVAL).await;
             }
         }
     }

@@ -35,9 +35,9 @@ use crate::{
 };
 
 /// Longest sleep before the clock is read again: it may have been set, or the host suspended, meanwhile.
-const LOOK_PERIOD: Duration = Duration::from_secs(30);
-/// Pause before this host's manager is told again that the files have changed.
-const TELL_PERIOD: Duration = Duration::from_secs(2);
+const POLL_INTERVAL: Duration = Duration::from_secs(30);
+/// Pause before this host's manager is asked again to reload the files.
+const RELOAD_INTERVAL: Duration = Duration::from_secs(2);
 /// How a text about an expired certificate begins (Docker's).
 const EXPIRED: &str = "Swarm certificates have expired";
 
@@ -66,7 +66,7 @@ pub(crate) enum CertificateError {
     /// No key could be made for a new certificate.
     #[error(transparent)]
     Key(#[from] CsrError),
-    /// No manager answered, or one refused.
+    /// No manager responded, or one refused.
     #[error(transparent)]
     Refused(#[from] ControlError),
 }
@@ -82,7 +82,7 @@ pub(crate) struct Certificates {
     changing: Mutex<()>,
     /// What the node reports to the managers about its certificate.
     facts: watch::Sender<NodeTls>,
-    /// Whether this host's manager may still use older files. It reads them only when it starts and when it is told to.
+    /// Whether this host's manager may still use older files. It reads them only when it starts and when it is asked to.
     manager_behind: AtomicBool,
 }
 
@@ -101,7 +101,7 @@ impl Certificates {
             identity,
             changing: Mutex::new(()),
             facts,
-            // An earlier agent may have ended after it had written the files and before it told the manager.
+            // An earlier agent may have ended after it had written the files and before the manager reloaded them.
             manager_behind: AtomicBool::new(true),
         }))
     }
@@ -151,8 +151,8 @@ impl Certificates {
         self.key.save(credentials, role)?;
         self.identity.replace(credentials)?;
         self.manager_behind.store(true, Ordering::Release);
-        if let Err(error) = self.tell_manager().await {
-            warn!(%error, "this host's manager uses the new certificate a little later");
+        if let Err(error) = self.reload_manager().await {
+            warn!(%error, "cannot make this host's manager reload its certificate; retrying");
         }
         self.facts.send_replace(self.identity.facts());
         Ok(())
@@ -160,30 +160,30 @@ impl Certificates {
 
     /// Has this host's manager read the files again, unless it has done so since they changed. A manager that does not run reads them
     /// when it starts, and the manager of a node that has become a worker is about to end.
-    async fn tell_manager(&self) -> Result<(), ControlError> {
+    async fn reload_manager(&self) -> Result<(), ControlError> {
         if !self.manager_behind.load(Ordering::Acquire) {
             return Ok(());
         }
-        let told = if self.options.manager_socket().exists() {
+        let reloaded = if self.options.manager_socket().exists() {
             self.options.local_manager().reload_certificates().await
         } else {
             Ok(())
         };
-        let behind = told.is_err() && self.identity.this_node().role == Role::Manager;
+        let behind = reloaded.is_err() && self.identity.this_node().role == Role::Manager;
         self.manager_behind.store(behind, Ordering::Release);
-        told
+        reloaded
     }
 
-    /// Tells the manager again if that failed before. Returns how long to wait until the next look.
+    /// Repeats a reload that has failed. Returns the time until the next check.
     async fn catch_up(&self) -> Duration {
         let _alone = self.changing.lock().await;
-        if let Err(error) = self.tell_manager().await {
+        if let Err(error) = self.reload_manager().await {
             debug!(%error, "this host's manager does not use the new certificate yet");
         }
         if self.manager_behind.load(Ordering::Acquire) {
-            TELL_PERIOD
+            RELOAD_INTERVAL
         } else {
-            LOOK_PERIOD
+            POLL_INTERVAL
         }
     }
 }
@@ -202,16 +202,16 @@ pub(crate) fn check(peer: &Peer) -> Result<(), CertificateError> {
 
 /// Renews a certificate whenever that is due.
 #[derive(Debug)]
-pub(crate) struct Renewing {
+pub(crate) struct Renewer {
     /// The certificate.
     pub(crate) certificates: Arc<Certificates>,
     /// Managers to ask, in this order.
     pub(crate) managers: watch::Receiver<Vec<KnownManager>>,
     /// The roots and the issuer that the managers want.
-    pub(crate) wishes: watch::Receiver<Option<Trust>>,
+    pub(crate) desired: watch::Receiver<Option<Trust>>,
 }
 
-impl Renewing {
+impl Renewer {
     /// Runs until `stop` becomes true.
     pub(crate) async fn run(self, mut stop: watch::Receiver<bool>) {
         tokio::select! {
@@ -222,17 +222,17 @@ impl Renewing {
 
     async fn keep_valid(mut self) {
         let mut facts = self.certificates.facts();
-        let mut sealed = self.certificates.key.told();
+        let mut sealed = self.certificates.key.updates();
         let mut renewal = self.fresh();
         loop {
             let idle = self.certificates.catch_up().await;
-            let issuer = self.heed().await;
+            let issuer = self.trust_roots().await;
             if facts.has_changed().unwrap_or(false) {
                 facts.mark_unchanged();
                 renewal = self.fresh(); // the certificate was replaced, so its times are others
             }
             sealed.mark_unchanged();
-            if issuer.is_some_and(|issuer| self.is_of_another(&issuer)) || self.key_lay_in_plain() {
+            if issuer.is_some_and(|issuer| self.is_of_another(&issuer)) || self.key_was_exposed() {
                 renewal.ask(now(), &mut SystemRandom);
             }
             if renewal.due() <= now() {
@@ -245,7 +245,7 @@ impl Renewing {
             let pause = renewal.due().since(now()).min(idle);
             tokio::select! {
                 () = sleep(pause) => {}
-                changed = self.wishes.changed() => if changed.is_err() { return },
+                changed = self.desired.changed() => if changed.is_err() { return },
                 changed = sealed.changed() => if changed.is_err() { return },
                 changed = facts.changed() => match changed {
                     Ok(()) => facts.mark_changed(),
@@ -261,19 +261,19 @@ impl Renewing {
     }
 
     /// Trusts the roots that the managers name. Returns who must have issued our certificate, if they said so.
-    async fn heed(&self) -> Option<CertificateIssuer> {
-        let wish = self.wishes.borrow().clone()?;
-        if let Err(error) = self.certificates.trust(&wish.ca_pem).await {
-            error!(%error, "trusted root not replaced");
+    async fn trust_roots(&self) -> Option<CertificateIssuer> {
+        let wanted = self.desired.borrow().clone()?;
+        if let Err(error) = self.certificates.trust(&wanted.ca_pem).await {
+            error!(%error, "cannot replace the trusted root");
             return None;
         }
-        Some(wish.issuer)
+        Some(wanted.issuer)
     }
 
     /// Whether the private key was on disk unsealed before it was sealed. Whoever read it then still has it, so it must be replaced.
-    fn key_lay_in_plain(&self) -> bool {
+    fn key_was_exposed(&self) -> bool {
         self.certificates.key.was_exposed().unwrap_or_else(|error| {
-            error!(%error, "it is not known whether the node's private key lay in plain");
+            error!(%error, "cannot check whether the node's private key was stored unsealed");
             false
         })
     }
@@ -334,7 +334,7 @@ impl Random for SystemRandom {
     fn fill(&mut self, bytes: &mut [u8]) {
         // This only spreads the renewals of many nodes over time; no secret depends on it.
         if let Err(error) = getrandom::fill(bytes) {
-            warn!(%error, "no randomness for the moment of renewal");
+            warn!(%error, "cannot get random numbers; the renewal has no jitter");
         }
     }
 }
@@ -346,16 +346,16 @@ mod tests {
 
     /// Runs the renewal with these managers until the returned value is dropped.
     fn renew(certificates: &Arc<Certificates>, managers: Vec<KnownManager>) -> impl Sized {
-        let (wish, wishes) = watch::channel(None);
+        let (wanted, desired) = watch::channel(None);
         let (known, managers) = watch::channel(managers);
         let (stop, stopped) = watch::channel(false);
-        let renewing = Renewing {
+        let renewing = Renewer {
             certificates: Arc::clone(certificates),
             managers,
-            wishes,
+            desired,
         };
         tokio::spawn(renewing.run(stopped));
-        (wish, known, stop)
+        (wanted, known, stop)
     }
 
     fn certificates(options: &Options) -> Arc<Certificates> {
@@ -381,13 +381,13 @@ mod tests {
         let _renewing = renew(&certificates, Vec::new());
         // An earlier agent may have written the files without telling the manager.
         testing::until(&manager.reloads, "the third call", |count| *count == 3).await;
-        let until_told = async {
-            while certificates.catch_up().await != LOOK_PERIOD {
+        let until_reloaded = async {
+            while certificates.catch_up().await != POLL_INTERVAL {
                 tokio::task::yield_now().await;
             }
         };
-        let told = tokio::time::timeout(TELL_PERIOD * 5, until_told).await;
-        assert!(told.is_ok(), "the manager stays behind");
+        let reloaded = tokio::time::timeout(RELOAD_INTERVAL * 5, until_reloaded).await;
+        assert!(reloaded.is_ok(), "the manager stays behind");
         assert_eq!(*manager.reloads.borrow(), 3, "once is enough");
         // It is told of every later change as well.
         let other = testing::credentials(Role::Manager, testing::FUTURE);

@@ -1,5 +1,5 @@
-//! Removes what a node leaves on its host: the manager's process, containers, namespaces, pinned programs, interfaces and files. This
-//! needs no running node, and can be repeated.
+//! Removes what a node leaves on its host: the manager's process, containers, the overlay state of
+//! the network, and files. This needs no running node, and can be repeated.
 
 use tracing::error;
 
@@ -22,7 +22,7 @@ pub(crate) async fn remove(parts: &Parts) -> Vec<String> {
         problems.push(format!("the swarm's files: {error}"));
     }
     for problem in &problems {
-        error!(problem, "something of the swarm stays on this host");
+        error!(problem, "cannot remove all of the swarm from this host");
     }
     problems
 }

@@ -1,5 +1,5 @@
 //! The files with the node's private key, certificate and trusted roots. On a manager of a locked swarm the private key is sealed. Only
-//! the manager's process knows the key that opens it, and only after the operator has unlocked the manager; it then tells the agent.
+//! the manager's process knows the key that opens it, and only after the operator has unlocked the manager; it then sends that key to the agent.
 
 use std::{
     fs, io,
@@ -74,7 +74,7 @@ pub(crate) struct NodeKey {
     /// what a manager says that is about to end is ignored. Changes only while `keys` is locked.
     role: watch::Sender<Role>,
     /// Counts the messages in which the manager named keys.
-    told: watch::Sender<u64>,
+    updates: watch::Sender<u64>,
 }
 
 impl NodeKey {
@@ -83,7 +83,7 @@ impl NodeKey {
             dir,
             keys: Mutex::default(),
             role: watch::Sender::new(Role::Manager),
-            told: watch::Sender::default(),
+            updates: watch::Sender::default(),
         })
     }
 
@@ -104,8 +104,8 @@ impl NodeKey {
     }
 
     /// Changes whenever the manager named keys, after which the private key may be sealed differently.
-    pub(crate) fn told(&self) -> watch::Receiver<u64> {
-        self.told.subscribe()
+    pub(crate) fn updates(&self) -> watch::Receiver<u64> {
+        self.updates.subscribe()
     }
 
     /// The content of the files, with the private key opened.
@@ -116,16 +116,16 @@ impl NodeKey {
 
     /// The node's identity. Waits until the private key can be opened.
     pub(crate) async fn unlocked(&self) -> Result<(Arc<Identity>, String), IdentityError> {
-        let mut told = self.told.subscribe();
+        let mut updates = self.updates.subscribe();
         loop {
-            told.mark_unchanged();
+            updates.mark_unchanged();
             match self.identity() {
                 Err(error) if error.is_locked() => {
                     info!("the node's private key is sealed, waiting for the swarm to be unlocked");
                 }
                 identity => return identity,
             }
-            if told.changed().await.is_err() {
+            if updates.changed().await.is_err() {
                 return self.identity(); // cannot happen: `self` holds the sender
             }
         }
@@ -201,7 +201,7 @@ impl NodeKey {
                 // After another promotion the manager is asked for its keys again.
                 _ = role.changed() => {}
                 ended = self.listen(&manager) => if let Err(error) = ended {
-                    debug!(%error, "the manager tells no keys");
+                    debug!(%error, "cannot watch the manager's sealing keys");
                 },
             }
             sleep(RECONNECT_PAUSE).await;
@@ -210,14 +210,14 @@ impl NodeKey {
 
     async fn listen(&self, manager: &LocalClient) -> Result<(), ControlError> {
         let mut all = manager.watch_node_keys().await?;
-        while let Some(told) = all.next().await {
-            let told = told?;
-            let seal_with = told.seal_with;
-            match self.adopt(told) {
+        while let Some(updates) = all.next().await {
+            let updates = updates?;
+            let seal_with = updates.seal_with;
+            match self.adopt(updates) {
                 Ok(true) => manager.node_key_sealed(seal_with).await?,
                 Ok(false) => break,
                 Err(error) => {
-                    error!(%error, "the node's private key is not sealed as it should be");
+                    error!(%error, "cannot reseal the node's private key; retrying");
                     sleep(RETRY_PAUSE).await;
                     break; // on the next connection the manager repeats the message
                 }
@@ -227,15 +227,15 @@ impl NodeKey {
     }
 
     /// Seals the private key with the key that the manager named. Returns `false` on a worker, where nothing is done.
-    fn adopt(&self, told: NodeKeys) -> Result<bool, CredentialsError> {
+    fn adopt(&self, updates: NodeKeys) -> Result<bool, CredentialsError> {
         let mut keys = self.keys();
         if *self.role.borrow() == Role::Worker {
             return Ok(false);
         }
-        *keys = told;
+        *keys = updates;
         let sealed = reseal_key(&self.dir, &keys);
         drop(keys);
-        self.told
+        self.updates
             .send_modify(|count| *count = count.wrapping_add(1));
         if !sealed? {
             warn!(dir = %self.dir.display(), "there is no private key to seal");
@@ -271,8 +271,9 @@ mod tests {
         };
         save(Role::Manager);
         tokio::spawn(Arc::clone(&key).follow(options.local_manager()));
-        let told = |count| testing::until(&key.told, "the keys", move |told| *told >= count);
-        told(1).await;
+        let updates =
+            |count| testing::until(&key.updates, "the keys", move |updates| *updates >= count);
+        updates(1).await;
         assert_eq!(sealed_with(&key), keys().seal_with);
         // After a demotion the manager still runs for a moment and names its keys.
         save(Role::Worker);
@@ -283,7 +284,7 @@ mod tests {
         key.identity().unwrap();
         // The node is promoted again.
         save(Role::Manager);
-        told(2).await;
+        updates(2).await;
         assert_eq!(sealed_with(&key), keys().seal_with);
     }
 

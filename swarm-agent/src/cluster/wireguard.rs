@@ -1,4 +1,5 @@
-//! Keeps the tunnels in which packets of encrypted networks travel to other nodes. `swarm_core::encryption` decides.
+//! The WireGuard tunnels in which packets of encrypted networks travel to other nodes, and the
+//! rotation of their keys. `swarm_core::encryption` decides.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -27,14 +28,14 @@ use crate::{
     state::StateDir,
 };
 
-/// How often it is looked who has answered, while a node has not and otherwise.
-const LOOKS: [Duration; 2] = [Duration::from_millis(200), Duration::from_secs(10)];
+/// How often the handshakes are checked: while one is missing, and otherwise.
+const POLL_INTERVALS: [Duration; 2] = [Duration::from_millis(200), Duration::from_secs(10)];
 /// Beginning of the names of the files with private keys, before the epoch.
 const KEY_FILE: &str = "encryption-key-";
 
 /// Why a tunnel could not be kept.
 #[derive(Debug, thiserror::Error)]
-enum Trouble {
+enum ReconcileError {
     #[error(transparent)]
     Tunnel(#[from] TunnelError),
     #[error(transparent)]
@@ -54,7 +55,7 @@ pub(crate) struct Settings {
     pub(crate) suffix: String,
     /// The tunnels take turns with the two ports from here on.
     pub(crate) port: u16,
-    /// Longest packet of a tunnel.
+    /// MTU of a tunnel.
     pub(crate) mtu: u32,
     /// After what time keys are replaced.
     pub(crate) period: Duration,
@@ -72,7 +73,7 @@ pub(crate) fn forget_keys(run_dir: &std::path::Path) -> std::io::Result<()> {
 }
 
 /// A tunnel with its age.
-struct Made {
+struct Device {
     tunnel: Tunnel,
     at: Instant,
     port: u16,
@@ -84,12 +85,12 @@ pub(crate) struct Encryption {
     settings: Settings,
     netlink: Netlink,
     pub(crate) plane: DataPlane,
-    /// Takes the public keys, which the managers tell the other nodes.
-    pub(crate) told: watch::Sender<Vec<TunnelKey>>,
+    /// Takes the public keys, which the managers distribute.
+    pub(crate) public_keys: watch::Sender<Vec<TunnelKey>>,
     /// Changes when an operator wants new keys.
     pub(crate) renew: watch::Sender<()>,
-    tunnels: BTreeMap<u64, Made>,
-    /// The interface that each node is spoken to through.
+    tunnels: BTreeMap<u64, Device>,
+    /// The device that leads to each peer.
     ways: BTreeMap<NodeId, u32>,
     /// Whether an operator wants new keys.
     is_asked: bool,
@@ -101,7 +102,7 @@ impl Encryption {
             settings,
             netlink,
             plane,
-            told: watch::Sender::default(),
+            public_keys: watch::Sender::default(),
             renew: watch::Sender::default(),
             tunnels: BTreeMap::new(),
             ways: BTreeMap::new(),
@@ -113,12 +114,12 @@ impl Encryption {
     /// otherwise say that this node has no tunnels, and packets would be lost.
     pub(crate) async fn resume(&mut self, state: &StateDir) {
         self.take_over().await;
-        self.tell();
+        self.publish_keys();
         if !self.tunnels.is_empty()
             && let Ok(Some(assignments)) = state.assignments()
-            && let Err(error) = self.keep(Needs::of(&assignments)).await
+            && let Err(error) = self.reconcile(Needs::of(&assignments)).await
         {
-            warn!(%error, "encrypted networks are interrupted");
+            warn!(%error, "cannot resume the WireGuard tunnels; encrypted networks are interrupted");
         }
     }
 
@@ -127,12 +128,12 @@ impl Encryption {
         let (mut needs, mut renewals) = (self.plane.needs(), self.renew.subscribe());
         loop {
             let wanted = needs.borrow_and_update().clone();
-            let rest = match self.keep(wanted).await {
+            let rest = match self.reconcile(wanted).await {
                 Ok(rest) => rest,
-                Err(Trouble::Plane(DataPlaneError::Down)) => return,
+                Err(ReconcileError::Plane(DataPlaneError::Down)) => return,
                 Err(error) => {
-                    warn!(%error, "encrypted networks do not reach all nodes");
-                    LOOKS[1]
+                    warn!(%error, "cannot update the WireGuard tunnels; encrypted networks do not reach all nodes");
+                    POLL_INTERVALS[1]
                 }
             };
             tokio::select! {
@@ -145,23 +146,26 @@ impl Encryption {
 
     /// Continues the tunnels of the agent before this one.
     async fn take_over(&mut self) {
-        let former = self.former();
-        let latest: BTreeMap<u8, u64> = former.iter().map(|epoch| (turn(*epoch), *epoch)).collect();
-        for epoch in former {
+        let earlier_epochs = self.earlier_epochs();
+        let latest: BTreeMap<u8, u64> = earlier_epochs
+            .iter()
+            .map(|epoch| (turn(*epoch), *epoch))
+            .collect();
+        for epoch in earlier_epochs {
             let taken = if latest[&turn(epoch)] == epoch {
-                self.make(epoch).await
+                self.create(epoch).await
             } else {
                 let forgotten = fs::remove_file(self.key_file(epoch));
-                forgotten.map_err(Trouble::from)
+                forgotten.map_err(ReconcileError::from)
             };
             if let Err(error) = taken {
-                warn!(%error, epoch, "a tunnel of the agent before this one is not taken over");
+                warn!(%error, epoch, "cannot adopt a WireGuard tunnel of the earlier agent");
             }
         }
     }
 
     /// Epochs whose keys the agent before this one has left.
-    fn former(&self) -> BTreeSet<u64> {
+    fn earlier_epochs(&self) -> BTreeSet<u64> {
         let files = fs::read_dir(&self.settings.run_dir).into_iter().flatten();
         let names = files.filter_map(|file| file.ok()?.file_name().into_string().ok());
         let epochs = names.filter_map(|name| name.strip_prefix(KEY_FILE)?.parse().ok());
@@ -172,26 +176,26 @@ impl Encryption {
         self.settings.run_dir.join(format!("{KEY_FILE}{epoch}"))
     }
 
-    /// Does what is to be done now, and says when to look again.
-    async fn keep(&mut self, needs: Needs) -> Result<Duration, Trouble> {
-        let mut situation = self.look(needs).await;
+    /// Does what is to be done now, and returns the time until the next check.
+    async fn reconcile(&mut self, needs: Needs) -> Result<Duration, ReconcileError> {
+        let mut situation = self.observe(needs).await;
         while let Some(step) = situation.next() {
             info!(?step, "keys of encrypted networks change");
             match step {
-                Step::Make(epoch) => self.make(epoch).await?,
+                Step::Make(epoch) => self.create(epoch).await?,
                 Step::Remove(epoch) => {
-                    if let Some(made) = self.tunnels.remove(&epoch) {
-                        made.tunnel.remove().await?;
+                    if let Some(device) = self.tunnels.remove(&epoch) {
+                        device.tunnel.remove().await?;
                     }
                 }
             }
-            self.tell();
-            situation = self.look(situation.needs).await;
+            self.publish_keys();
+            situation = self.observe(situation.needs).await;
         }
-        for (epoch, made) in &mut self.tunnels {
+        for (epoch, device) in &mut self.tunnels {
             let remotes = situation.needs.others.iter();
             let remotes: Vec<Remote> = remotes.filter_map(|other| remote(other, *epoch)).collect();
-            made.tunnel.set_remotes(&remotes).await?;
+            device.tunnel.set_remotes(&remotes).await?;
         }
         let ways = situation.ways().into_iter();
         let ways = ways.filter_map(|(node, epoch)| Some((node, self.tunnels.get(&epoch)?.ifindex)));
@@ -200,16 +204,16 @@ impl Encryption {
             self.plane.encrypt(ways.clone()).await?;
             self.ways = ways;
         }
-        Ok(LOOKS[usize::from(situation.is_settled())])
+        Ok(POLL_INTERVALS[usize::from(situation.is_settled())])
     }
 
-    async fn look(&mut self, needs: Needs) -> Situation {
+    async fn observe(&mut self, needs: Needs) -> Situation {
         let mut answered = BTreeSet::new();
         for epoch in self.tunnels.keys().copied().collect::<Vec<u64>>() {
             let answering = match self.tunnels[&epoch].tunnel.answering().await {
                 Ok(answering) => answering,
                 Err(error) => {
-                    warn!(%error, epoch, "a tunnel is broken, and made anew if it is still needed");
+                    warn!(%error, epoch, "cannot read a WireGuard tunnel; it is recreated if it is still needed");
                     self.tunnels.remove(&epoch);
                     continue;
                 }
@@ -221,7 +225,7 @@ impl Encryption {
             answered.extend(others.map(|other| (epoch, other.node.clone())));
         }
         let ages = self.tunnels.iter();
-        let ages = ages.map(|(epoch, made)| (*epoch, made.at.elapsed()));
+        let ages = ages.map(|(epoch, device)| (*epoch, device.at.elapsed()));
         Situation {
             needs,
             own: ages.collect(),
@@ -231,7 +235,7 @@ impl Encryption {
         }
     }
 
-    async fn make(&mut self, epoch: u64) -> Result<(), Trouble> {
+    async fn create(&mut self, epoch: u64) -> Result<(), ReconcileError> {
         let turn = turn(epoch);
         let settings = &self.settings;
         let port = settings.port + u16::from(turn);
@@ -242,27 +246,27 @@ impl Encryption {
         let configured = self.netlink.configure_link(&link, settings.mtu, None);
         configured.await?;
         let now = Instant::now();
-        let made = Made {
+        let device = Device {
             at: now.checked_sub(tunnel.age()).unwrap_or(now),
             tunnel,
             port,
             ifindex: link.index,
         };
-        self.tunnels.insert(epoch, made);
+        self.tunnels.insert(epoch, device);
         self.is_asked = false;
         Ok(())
     }
 
-    /// Has the managers tell the other nodes this one's keys.
-    fn tell(&self) {
-        let key = |(epoch, made): (&u64, &Made)| TunnelKey {
+    /// Has the managers distribute this node's public keys.
+    fn publish_keys(&self) {
+        let key = |(epoch, device): (&u64, &Device)| TunnelKey {
             epoch: *epoch,
-            port: made.port,
-            key: made.tunnel.key(),
+            port: device.port,
+            key: device.tunnel.key(),
         };
         let keys: Vec<TunnelKey> = self.tunnels.iter().map(key).collect();
-        self.told
-            .send_if_modified(|told| std::mem::replace(told, keys.clone()) != keys);
+        self.public_keys
+            .send_if_modified(|public_keys| std::mem::replace(public_keys, keys.clone()) != keys);
     }
 }
 

@@ -57,7 +57,7 @@ impl FromStr for NewAddress {
 #[error("neither a non-zero IP address nor one with a port")]
 pub(crate) struct InvalidAddress;
 
-/// Where the agent keeps things and what it talks to.
+/// Where the agent keeps things and what it connects to.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct Options {
     /// Directory of everything that must survive a restart
@@ -111,7 +111,7 @@ pub(crate) struct Options {
         default_value = "/etc/resolv.conf"
     )]
     pub(crate) resolv_conf: PathBuf,
-    /// The manager's program [default: swarm-manager beside this program]
+    /// The manager's binary [default: swarm-manager beside this one]
     #[arg(long, global = true, env = "SWARM_MANAGER_BINARY")]
     pub(crate) manager_binary: Option<PathBuf>,
     /// Unprivileged user the manager runs as, by name or number [default: swarm-manager, or else an unused uid]
@@ -166,7 +166,7 @@ pub(crate) struct Options {
         default_value = "7"
     )]
     pub(crate) image_keep_days: u32,
-    /// Program that runs first in containers with --init; must need no shared library [default: the agent's own]
+    /// Binary that runs as PID 1 in containers with --init; must need no shared library [default: the agent's own]
     #[arg(long, global = true, env = "SWARM_INIT_PATH", value_name = "PATH")]
     pub(crate) init_path: Option<PathBuf>,
     #[command(flatten)]
@@ -188,7 +188,7 @@ pub(crate) struct Options {
         value_name = "IP[:PORT]"
     )]
     pub(crate) advertise_addr: Option<NewAddress>,
-    /// Only source that reaches published ports on this node (repeatable, or separated by commas) [default: everybody]
+    /// Only source that reaches published ports on this node (repeatable, or separated by commas) [default: any]
     #[arg(
         long,
         global = true,
@@ -198,7 +198,7 @@ pub(crate) struct Options {
         value_parser = traffic::source
     )]
     pub(crate) allow_published_from: Vec<Subnet>,
-    /// Source ports of the tasks' outbound connections, for a firewall that admits replies only to some [default: 61000-65535, then 10000-32767]
+    /// SNAT source ports of the tasks' outbound connections, for a firewall that admits replies only to some [default: 61000-65535, then 10000-32767]
     #[arg(
         long,
         global = true,
@@ -206,7 +206,7 @@ pub(crate) struct Options {
         value_name = "FIRST-LAST"
     )]
     pub(crate) snat_port_range: Option<SnatRange>,
-    /// Forget a connection of a task or to a published port after so many hours without a packet
+    /// Idle timeout, in hours, of the conntrack entries of tasks and published ports
     #[arg(
         long,
         global = true,
@@ -216,7 +216,7 @@ pub(crate) struct Options {
         value_parser = value_parser!(u32).range(1..=8760)
     )]
     pub(crate) idle_connection_hours: u32,
-    /// Where packets to published ports are forwarded to other nodes: in the network card's driver (xdp), in the kernel (tc), or where it is faster (auto)
+    /// Where packets to published ports are forwarded to other nodes: in the NIC's driver (xdp), in the kernel (tc), or where it is faster (auto)
     #[arg(
         long,
         global = true,
@@ -245,7 +245,7 @@ pub(crate) struct Options {
         value_parser = value_parser!(u32).range(1..)
     )]
     pub(crate) datapath_verify_period: u32,
-    /// Serve measurements for Prometheus on this address, as http://IP:PORT/metrics [default: nowhere]
+    /// Serve metrics for Prometheus on this address, as http://IP:PORT/metrics [default: nowhere]
     #[arg(
         long,
         global = true,
@@ -298,7 +298,7 @@ impl Options {
         self.state_dir.join("manager")
     }
 
-    /// How registries are spoken to.
+    /// The settings of the registry client.
     pub(crate) fn registries(&self) -> Registries {
         let usual = Registries::default();
         Registries {
@@ -320,7 +320,7 @@ impl Options {
         LocalClient::new(self.manager_channel())
     }
 
-    /// The only sources that reach published ports on this node; `None`: everybody.
+    /// The only sources that reach published ports on this node; `None`: any.
     pub(crate) fn allowed_sources(&self) -> Option<Vec<Subnet>> {
         let sources = self.allow_published_from.clone();
         Some(sources).filter(|sources| !sources.is_empty())
@@ -331,7 +331,7 @@ impl Options {
         Duration::from_secs(self.datapath_verify_period.into())
     }
 
-    /// How long the data path remembers a connection without packets.
+    /// The idle timeout of conntrack entries.
     pub(crate) fn idle_connections(&self) -> Duration {
         Duration::from_hours(self.idle_connection_hours.into())
     }
@@ -341,7 +341,7 @@ impl Options {
         Duration::from_hours(self.encryption_key_hours.into())
     }
 
-    /// What tells this agent's interfaces from those of another one on this machine: nothing, if it is the only one.
+    /// What distinguishes this agent's interfaces from those of another one on this machine: nothing, if it is the only one.
     pub(crate) fn interface_suffix(&self) -> String {
         if self.run_dir == Path::new("/run/swarm") {
             return String::new();
@@ -360,8 +360,8 @@ impl Options {
         self.state_dir.join("certificates")
     }
 
-    /// The manager's program.
-    pub(crate) fn manager_program(&self) -> PathBuf {
+    /// The manager's binary.
+    pub(crate) fn manager_binary_path(&self) -> PathBuf {
         self.manager_binary.clone().unwrap_or_else(|| {
             std::env::current_exe()
                 .ok()

@@ -18,7 +18,7 @@ use crate::config::Options;
 /// Facts of the host.
 #[derive(Clone, Debug)]
 pub(crate) struct HostFacts {
-    /// What the Engine API shows, except for what containerd tells about itself.
+    /// What the Engine API shows, except for what containerd reports about itself.
     pub(crate) engine: info::HostFacts,
     /// When this agent started.
     pub(crate) started_at: Timestamp,
@@ -81,7 +81,7 @@ impl HostFacts {
         identifier(&[&self.engine.id, name])
     }
 
-    /// What the agent tells the managers about the host.
+    /// What the agent reports to the managers about the host.
     pub(crate) fn description(&self, tls: NodeTls) -> NodeDescription {
         NodeDescription {
             hostname: self.engine.hostname.clone(),

@@ -25,7 +25,7 @@ const LOOPBACK: u32 = 1;
 
 /// Why a host cannot be a node with the addresses that it was given.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum Unsuited {
+pub(crate) enum UnderlayError {
     /// The overlay is carried by IPv4.
     #[error("traffic between tasks needs an IPv4 address, not {0}; name one with --data-path-addr")]
     NotIpv4(IpAddr),
@@ -40,10 +40,8 @@ pub(crate) enum Unsuited {
     )]
     Framing(String),
     /// Too little would be left for tasks.
-    #[error(
-        "interface {name} takes packets of up to {mtu} bytes, and traffic between tasks needs {LEAST_MTU}"
-    )]
-    Narrow {
+    #[error("interface {name} has an MTU of {mtu}, and traffic between tasks needs {LEAST_MTU}")]
+    MtuTooSmall {
         /// The interface.
         name: String,
         /// Its MTU.
@@ -54,7 +52,7 @@ pub(crate) enum Unsuited {
         "the data path's port {0}/udp is in use on this host, as by a Docker swarm or flannel; stop what `ss -uln` shows there, or make the swarm with another --data-path-port"
     )]
     PortInUse(u16),
-    /// The kernel did not answer.
+    /// A netlink request failed.
     #[error(transparent)]
     Network(#[from] NetError),
 }
@@ -62,7 +60,7 @@ pub(crate) enum Unsuited {
 /// Where others reach a node's data path.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Announced {
-    /// The address that the managers tell them.
+    /// The address that the managers advertise.
     pub(crate) address: IpAddr,
     /// Where the node's manager listens, if it is one.
     pub(crate) listen: SocketAddr,
@@ -75,23 +73,23 @@ pub(crate) struct Announced {
 pub(crate) async fn underlay(
     netlink: &Netlink,
     announced: Announced,
-) -> Result<Underlay, Unsuited> {
+) -> Result<Underlay, UnderlayError> {
     let Announced {
         address,
         listen,
         behind_nat,
     } = announced;
     if address.is_ipv6() {
-        return Err(Unsuited::NotIpv4(address));
+        return Err(UnderlayError::NotIpv4(address));
     }
     if !behind_nat || !is_foreign(netlink, address).await? {
-        return suited(netlink.underlay(address).await?);
+        return usable(netlink.underlay(address).await?);
     }
     let given = Some(listen.ip()).filter(|ip| !ip.is_unspecified());
     let own = given
         .or_else(|| source_towards(&SocketAddr::new(address, listen.port()).to_string()))
-        .ok_or(Unsuited::Nowhere(address))?;
-    suited(netlink.underlay(own).await?)
+        .ok_or(UnderlayError::Nowhere(address))?;
+    usable(netlink.underlay(own).await?)
 }
 
 /// The underlay of a host outside a swarm: the interface of its default route, or else any one with
@@ -108,7 +106,7 @@ pub(crate) async fn check(
     netlink: &Netlink,
     address: IpAddr,
     listen: SocketAddr,
-) -> Result<bool, Unsuited> {
+) -> Result<bool, UnderlayError> {
     let behind_nat = is_foreign(netlink, address).await?;
     let announced = Announced {
         address,
@@ -120,21 +118,23 @@ pub(crate) async fn check(
 }
 
 /// Refuses a port for the data path that something else on this host has.
-pub(crate) fn check_port(port: u16) -> Result<(), Unsuited> {
+pub(crate) fn check_port(port: u16) -> Result<(), UnderlayError> {
     match UdpSocket::bind((Ipv4Addr::UNSPECIFIED, port)) {
-        Err(error) if error.kind() == io::ErrorKind::AddrInUse => Err(Unsuited::PortInUse(port)),
+        Err(error) if error.kind() == io::ErrorKind::AddrInUse => {
+            Err(UnderlayError::PortInUse(port))
+        }
         Ok(_) | Err(_) => Ok(()),
     }
 }
 
-fn suited(underlay: Underlay) -> Result<Underlay, Unsuited> {
+fn usable(underlay: Underlay) -> Result<Underlay, UnderlayError> {
     let Underlay { name, mtu, .. } = &underlay;
     if underlay.framing == Framing::Other {
-        return Err(Unsuited::Framing(name.clone()));
+        return Err(UnderlayError::Framing(name.clone()));
     }
     if *mtu < LEAST_MTU {
         let (name, mtu) = (name.clone(), *mtu);
-        return Err(Unsuited::Narrow { name, mtu });
+        return Err(UnderlayError::MtuTooSmall { name, mtu });
     }
     Ok(underlay)
 }
@@ -149,10 +149,10 @@ pub(crate) async fn is_foreign(netlink: &Netlink, address: IpAddr) -> Result<boo
 pub(crate) async fn read(netlink: &Netlink, own: IpAddr) -> Result<HostNetwork, NetError> {
     let links = netlink.links().await?;
     let addresses = netlink.addresses().await?;
-    Ok(sorted(&links, &addresses, own))
+    Ok(classify(&links, &addresses, own))
 }
 
-fn sorted(links: &[Link], addresses: &[InterfaceAddress], own: IpAddr) -> HostNetwork {
+fn classify(links: &[Link], addresses: &[InterfaceAddress], own: IpAddr) -> HostNetwork {
     let outside = || links.iter().filter(|link| !is_of_overlay(&link.name));
     let on = |link: &Link| {
         let index = link.index;
@@ -160,7 +160,7 @@ fn sorted(links: &[Link], addresses: &[InterfaceAddress], own: IpAddr) -> HostNe
         of_link.map(|found| found.address)
     };
     let reachable = |ip: &IpAddr| ip.is_ipv4() && !ip.is_loopback();
-    // Linux answers ARP through a macvlan and its parent alike, so other nodes may send to either.
+    // Linux replies to ARP through a macvlan and its parent alike, so other nodes may send to either.
     let own_links = links.iter().filter(|link| on(link).any(|ip| ip == own));
     let own_wires: Vec<u32> = own_links.map(|link| link.wire).collect();
     let nic = |link: &Link| Nic {
@@ -263,7 +263,7 @@ mod tests {
             address: ip.parse().unwrap(),
             prefix_len: 24,
         });
-        let network = sorted(&links, &addresses, "10.9.0.1".parse().unwrap());
+        let network = classify(&links, &addresses, "10.9.0.1".parse().unwrap());
         let ips: Vec<_> = (network.addresses.iter())
             .map(|(ip, ifindex)| format!("{ip} {ifindex}"))
             .collect();
@@ -283,9 +283,9 @@ mod tests {
         assert_eq!(network.nics[0].address.unwrap().to_string(), "192.168.0.1");
     }
 
-    /// Whoever can send through another interface, such as one to the internet, could otherwise speak in the name of a node.
+    /// Whoever can send through another interface, such as one to the internet, could otherwise spoof a node.
     #[test]
-    fn nodes_speak_only_through_interfaces_of_their_own_network() {
+    fn vxlan_is_trusted_only_on_interfaces_of_the_nodes_network() {
         let links = [link(2, "eth0"), link(3, "eth1"), link(4, "eth2")];
         let apart = |addresses: &[(u32, &str, u8)], own: &str| -> Vec<u32> {
             let addresses = addresses
@@ -296,16 +296,16 @@ mod tests {
                     prefix_len: *prefix_len,
                 });
             let addresses: Vec<_> = addresses.collect();
-            let network = sorted(&links, &addresses, own.parse().unwrap());
+            let network = classify(&links, &addresses, own.parse().unwrap());
             let apart = network.nics.iter().filter(|nic| nic.is_apart);
             apart.map(|nic| nic.ifindex).collect()
         };
         let two = [(2, "203.0.113.5", 24), (3, "10.1.0.5", 16)];
         assert_eq!(apart(&two, "10.1.0.5"), [2]);
-        // A neighbour's ARP request may be answered through either interface.
+        // A neighbour's ARP request may get its reply through either interface.
         let same = [(2, "10.1.0.4", 16), (3, "10.1.0.5", 16)];
         assert!(apart(&same, "10.1.0.5").is_empty());
-        // Several ways lead to an address that is on none of the interfaces' subnets.
+        // Several routes lead to an address that is on none of the interfaces' subnets.
         let routed = [
             (2, "10.1.0.5", 31),
             (3, "10.2.0.5", 31),
@@ -325,14 +325,14 @@ mod tests {
             address: "10.0.0.1".parse().unwrap(),
             prefix_len: 24,
         };
-        assert!(suited(underlay.clone()).is_ok());
+        assert!(usable(underlay.clone()).is_ok());
         let narrow = Underlay {
             mtu: 500,
             ..underlay.clone()
         };
         let framing = Framing::Other;
         for (underlay, reason) in [
-            (narrow, "takes packets of up to 500 bytes"),
+            (narrow, "has an MTU of 500"),
             (
                 Underlay {
                     framing,
@@ -341,7 +341,7 @@ mod tests {
                 "neither Ethernet nor bare IP",
             ),
         ] {
-            let error = suited(underlay).unwrap_err().to_string();
+            let error = usable(underlay).unwrap_err().to_string();
             assert!(error.contains(reason), "{error}");
         }
     }

@@ -1,5 +1,5 @@
-//! Published ports do not lead to their service where a process of the host has them. The managers are told of these ports, so that
-//! operators hear of it.
+//! Port conflicts: a published port does not lead to its service on a node where a process has
+//! bound it. The node reports its bound ports to the managers, which warn the operator.
 
 use std::{collections::BTreeSet, time::Duration};
 
@@ -17,51 +17,51 @@ use swarm_proto::now;
 use tokio::{sync::watch, time::sleep};
 use tracing::{info, warn};
 
-/// Time between two looks at the host's sockets.
-const LOOK_PERIOD: Duration = Duration::from_secs(2);
+/// Time between two dumps of the host's sockets.
+const POLL_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Watches the ports that processes of this host hold, in the form that is reported to the managers. It ends when all receivers are
 /// dropped.
 pub(crate) async fn follow() -> watch::Receiver<Vec<HeldPort>> {
-    let (told, ports) = watch::channel(Vec::new());
+    let (reported, ports) = watch::channel(Vec::new());
     let sockets = match Sockets::open() {
         Ok(sockets) => sockets,
         Err(error) => {
-            warn!(%error, "the managers do not learn which published ports are held by processes of this host");
+            warn!(%error, "cannot open a sock_diag socket; port conflicts on this host are not reported");
             return ports;
         }
     };
     let mut reports = HeldPortReports::default();
     // The first message of the node to a manager contains the ports, so they must be known before this function returns.
-    look(&sockets, &mut reports, &told).await;
+    poll(&sockets, &mut reports, &reported).await;
     tokio::spawn(async move {
-        while !told.is_closed() {
-            sleep(LOOK_PERIOD).await;
-            look(&sockets, &mut reports, &told).await;
+        while !reported.is_closed() {
+            sleep(POLL_INTERVAL).await;
+            poll(&sockets, &mut reports, &reported).await;
         }
     });
     ports
 }
 
-async fn look(
+async fn poll(
     sockets: &Sockets,
     reports: &mut HeldPortReports,
-    told: &watch::Sender<Vec<HeldPort>>,
+    reported: &watch::Sender<Vec<HeldPort>>,
 ) {
-    match held(sockets).await {
-        Ok(held) => {
-            if let Some(ports) = reports.look(&held, now()) {
+    match bound(sockets).await {
+        Ok(bound) => {
+            if let Some(ports) = reports.look(&bound, now()) {
                 info!(ports = ports.len(), "ports of this host's processes");
-                told.send_replace(ports);
+                reported.send_replace(ports);
             }
         }
-        Err(error) => warn!(%error, "the ports of this host's processes are not known"),
+        Err(error) => warn!(%error, "cannot list the host's bound ports"),
     }
 }
 
-async fn held(sockets: &Sockets) -> Result<BTreeSet<HeldPort>, NetError> {
+async fn bound(sockets: &Sockets) -> Result<BTreeSet<HeldPort>, NetError> {
     let outgoing = first_outgoing_port(&sysctl::read("net.ipv4.ip_local_port_range")?);
-    Ok(lasting(&sockets.receiving().await?, outgoing))
+    Ok(of_servers(&sockets.receiving().await?, outgoing))
 }
 
 /// The first port that the kernel gives to sockets whose process asks for none.
@@ -71,9 +71,9 @@ fn first_outgoing_port(range: &str) -> u16 {
 }
 
 /// Selects the ports that belong to a service of the host. A UDP socket with a port that the kernel has chosen belongs to a client,
-/// and closes after its answer.
-fn lasting(receiving: &Receiving, first_outgoing: u16) -> BTreeSet<HeldPort> {
-    let held = |protocol| {
+/// and closes after the reply.
+fn of_servers(receiving: &Receiving, first_outgoing: u16) -> BTreeSet<HeldPort> {
+    let bound = |protocol| {
         move |port: &u16| HeldPort {
             port: *port,
             protocol,
@@ -82,8 +82,8 @@ fn lasting(receiving: &Receiving, first_outgoing: u16) -> BTreeSet<HeldPort> {
     let udp = receiving.udp.range(..first_outgoing);
     // The agent's own socket has only the address on the ingress network, where no port is published.
     let udp = udp.filter(|port| **port != notices::PORT);
-    let tcp = receiving.tcp.iter().map(held(Protocol::Tcp));
-    tcp.chain(udp.map(held(Protocol::Udp))).collect()
+    let tcp = receiving.tcp.iter().map(bound(Protocol::Tcp));
+    tcp.chain(udp.map(bound(Protocol::Udp))).collect()
 }
 
 #[cfg(test)]
@@ -91,19 +91,19 @@ mod tests {
     use super::*;
 
     #[test]
-    fn questions_over_udp_are_no_held_ports() {
+    fn the_ports_of_udp_clients_are_no_conflicts() {
         let receiving = Receiving {
             tcp: [22, 40_000].into(),
             udp: [53, 40_001].into(),
         };
         let first = first_outgoing_port("32768\t60999");
-        let held = lasting(&receiving, first).into_iter();
-        let held: Vec<_> = held.map(|held| (held.port, held.protocol)).collect();
+        let bound = of_servers(&receiving, first).into_iter();
+        let bound: Vec<_> = bound.map(|bound| (bound.port, bound.protocol)).collect();
         let expected = [
             (22, Protocol::Tcp),
             (53, Protocol::Udp),
             (40_000, Protocol::Tcp),
         ];
-        assert_eq!(held, expected);
+        assert_eq!(bound, expected);
     }
 }

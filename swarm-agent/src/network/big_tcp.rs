@@ -1,5 +1,5 @@
-//! Lets tasks send TCP in longer pieces while the kernel, not the network card, cuts them into frames. The programs then handle a third of the
-//! packets, and the receiver sends fewer acknowledgements.
+//! BIG TCP: raises the tasks' GSO size while the kernel, not the NIC, does the segmentation. The
+//! programs then handle a third of the packets, and the receiver sends fewer acknowledgements.
 
 use std::net::IpAddr;
 
@@ -11,12 +11,14 @@ use tracing::{debug, info, warn};
 pub(crate) async fn follow(netlink: Netlink, sandboxes: Sandboxes, own: IpAddr) {
     let mut changes = match Changes::open() {
         Ok(changes) => changes,
-        Err(error) => return warn!(%error, "tasks send pieces of the usual length"),
+        Err(error) => {
+            return warn!(%error, "cannot subscribe to netlink events; tasks keep the default GSO size");
+        }
     };
     loop {
         if let Err(error) = adapt(&netlink, &sandboxes, own).await {
             // The interface or a task is going away, and that is another change.
-            debug!(%error, "the length of tasks' sends is not adapted yet");
+            debug!(%error, "cannot set the tasks' GSO size yet");
         }
         if !changes.next().await {
             return;
@@ -28,7 +30,7 @@ async fn adapt(netlink: &Netlink, sandboxes: &Sandboxes, own: IpAddr) -> Result<
     let underlay = netlink.underlay(own).await?;
     let bytes = longest_send(&underlay.name);
     if sandboxes.limit_sends(bytes).await? {
-        info!(bytes, interface = underlay.name, "longest send of a task");
+        info!(bytes, interface = underlay.name, "GSO size of tasks");
     }
     Ok(())
 }

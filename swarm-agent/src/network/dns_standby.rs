@@ -1,10 +1,11 @@
-//! Tasks resolve names while no agent runs. Each agent starts a small process of the same program, which waits until the agent has ended.
-//! Then it opens the tasks' resolvers and answers with the names that the agent has written down last.
+//! The standby resolver: containers resolve names while no agent runs. Each agent starts a small
+//! process of the same binary, which waits until the agent has ended. It then opens the containers'
+//! resolvers and replies with the names that the agent has saved last.
 //!
 //! ```text
-//!   agent runs      its resolvers answer; names.json follows their names; the stand-in waits for the end of its standard input
-//!   agent has ended the stand-in answers
-//!   next agent      starts a stand-in of its own, opens its resolvers beside the old one's, then dismisses the old one
+//!   agent runs      its resolvers reply and their names are saved; the standby waits for EOF
+//!   agent has ended the standby replies
+//!   next agent      starts its own standby, opens its resolvers, then dismisses the old standby
 //! ```
 
 use std::{
@@ -36,12 +37,12 @@ use crate::config::Options;
 
 /// Time between two writes of the names. Only what changes in the last moments of an agent is lost.
 const WRITE_PERIOD: Duration = Duration::from_secs(1);
-/// How long a stand-in may take to end.
-const END_AT_MOST: Duration = Duration::from_secs(5);
+/// How long a standby may take to end.
+const EXIT_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// What a stand-in needs to answer for a task.
+/// What a standby needs to serve one container.
 #[derive(Debug, Serialize, Deserialize)]
-struct Answers {
+struct ResolverState {
     servers: Servers,
     names: Arc<NameTable>,
 }
@@ -63,7 +64,7 @@ impl Standby {
     /// Starts the process, and keeps its names up to date. Without it, names stop with the agent.
     pub(crate) fn start(options: &Options) -> Self {
         let process = spawn(options)
-            .inspect_err(|error| warn!(%error, "tasks will resolve no names while no agent runs"));
+            .inspect_err(|error| warn!(%error, "cannot start the standby resolver; tasks resolve no names while no agent runs"));
         Self::with_process(&options.run_dir, process.ok())
     }
 
@@ -71,7 +72,7 @@ impl Standby {
     pub(crate) fn with_process(run_dir: &Path, process: Option<Child>) -> Self {
         let served = Arc::default();
         let (changes, changed) = watch::channel(());
-        tokio::spawn(keep(names_file(run_dir), Arc::clone(&served), changed));
+        tokio::spawn(persist(names_file(run_dir), Arc::clone(&served), changed));
         Self {
             served,
             changes,
@@ -80,14 +81,14 @@ impl Standby {
         }
     }
 
-    /// Answers for the task of a namespace from now on.
+    /// Includes the resolver of a namespace from now on.
     pub(crate) fn serve(&self, namespace: &str, names: Arc<SharedNames>, servers: Servers) {
         self.lock_served()
             .insert(namespace.to_owned(), (names, servers));
         self.note_changes();
     }
 
-    /// The task of a namespace has ended.
+    /// The container of a namespace was disconnected.
     pub(crate) fn forget(&self, namespace: &str) {
         self.lock_served().remove(namespace);
         self.note_changes();
@@ -98,10 +99,10 @@ impl Standby {
         self.changes.send_replace(());
     }
 
-    /// Ends the stand-in of an earlier agent, now that this one has opened the resolvers.
+    /// Ends the standby of an earlier agent, now that this one has opened the resolvers.
     pub(crate) async fn dismiss_earlier(&self) {
         if let Err(error) = dismiss(&self.socket).await {
-            warn!(%error, "an earlier stand-in may answer with outdated names");
+            warn!(%error, "cannot end the earlier standby resolver; it may reply with outdated names");
         }
     }
 
@@ -114,7 +115,7 @@ fn names_file(run_dir: &Path) -> PathBuf {
     run_dir.join("names.json")
 }
 
-/// The stand-in that answers ends when somebody connects to it here.
+/// The active standby ends when a process connects to it here. Earlier releases use this name too.
 fn socket(run_dir: &Path) -> PathBuf {
     run_dir.join("stand-in.sock")
 }
@@ -132,12 +133,12 @@ fn spawn(options: &Options) -> io::Result<Child> {
 }
 
 /// Writes the names whenever they have changed.
-async fn keep(file: PathBuf, served: Arc<Mutex<Served>>, mut changed: watch::Receiver<()>) {
+async fn persist(file: PathBuf, served: Arc<Mutex<Served>>, mut changed: watch::Receiver<()>) {
     while changed.changed().await.is_ok() {
         let (file, served) = (file.clone(), Arc::clone(&served));
         let written = tokio::task::spawn_blocking(move || write(&file, &served)).await;
         if let Ok(Err(error)) = written {
-            warn!(%error, "the names of the tasks were not written down");
+            warn!(%error, "cannot save the names for the standby resolver");
         }
         sleep(WRITE_PERIOD).await;
     }
@@ -149,28 +150,28 @@ fn write(file: &Path, served: &Mutex<Served>) -> io::Result<()> {
         .lock()
         .unwrap_or_else(PoisonError::into_inner)
         .clone();
-    let answers = served.into_iter().map(|(namespace, (names, servers))| {
-        let answers = Answers {
+    let states = served.into_iter().map(|(namespace, (names, servers))| {
+        let states = ResolverState {
             servers,
             names: names.current(),
         };
-        (namespace, answers)
+        (namespace, states)
     });
-    let answers: BTreeMap<String, Answers> = answers.collect();
-    swarm_disk::replace(file, &serde_json::to_vec(&answers)?, 0o644, Survives::Crash)
+    let states: BTreeMap<String, ResolverState> = states.collect();
+    swarm_disk::replace(file, &serde_json::to_vec(&states)?, 0o644, Survives::Crash)
 }
 
-/// The process itself: waits for the end of its agent, and then answers until the next agent dismisses it.
+/// The process itself: waits for the end of its agent, and then serves until the next agent dismisses it.
 pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
     // An agent that cannot be read from is gone, too.
     drop(io::stdin().read_to_end(&mut Vec::new()));
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()?;
-    runtime.block_on(answer(options))
+    runtime.block_on(take_over(options))
 }
 
-async fn answer(options: &Options) -> anyhow::Result<()> {
+async fn take_over(options: &Options) -> anyhow::Result<()> {
     // It is there if the agent was killed before it could dismiss it.
     let socket = socket(&options.run_dir);
     dismiss(&socket).await?;
@@ -184,13 +185,13 @@ async fn answer(options: &Options) -> anyhow::Result<()> {
         }
         read => read.map_err(|error| anyhow::anyhow!("cannot read {}: {error}", file.display()))?,
     };
-    let answers: BTreeMap<String, Answers> = serde_json::from_slice(&text)?;
+    let states: BTreeMap<String, ResolverState> = serde_json::from_slice(&text)?;
     let namespaces = NetnsDir::open(options.namespaces_dir())?;
-    let resolvers = open_resolvers(&namespaces, answers).await;
+    let resolvers = open_resolvers(&namespaces, states).await;
     if resolvers.is_empty() {
         return Ok(swarm_disk::remove(&socket)?); // the host may have left the swarm
     }
-    info!(tasks = resolvers.len(), "answering while no agent runs");
+    info!(tasks = resolvers.len(), "serving DNS while no agent runs");
     // The connection stays open until this process has ended, which tells the agent that the resolvers are closed.
     let dismissed = next_agent.accept().await?;
     drop(resolvers);
@@ -201,28 +202,28 @@ async fn answer(options: &Options) -> anyhow::Result<()> {
 
 async fn open_resolvers(
     namespaces: &NetnsDir,
-    answers: BTreeMap<String, Answers>,
+    states: BTreeMap<String, ResolverState>,
 ) -> Vec<Resolver> {
     let mut resolvers = Vec::new();
-    for (name, answers) in answers {
+    for (name, states) in states {
         // A task may have ended in the last moments of the agent.
         let Ok(Some(namespace)) = namespaces.find(&name) else {
             continue;
         };
-        match Resolver::start(namespace, answers.names, answers.servers).await {
+        match Resolver::start(namespace, states.names, states.servers).await {
             Ok(resolver) => resolvers.push(resolver),
-            Err(error) => warn!(name, %error, "a task resolves no names"),
+            Err(error) => warn!(name, %error, "cannot open a task's resolver"),
         }
     }
     resolvers
 }
 
-/// Ends the stand-in that answers, if there is one.
+/// Ends the active standby, if there is one.
 async fn dismiss(socket: &Path) -> io::Result<()> {
-    let Ok(mut stand_in) = UnixStream::connect(socket).await else {
+    let Ok(mut standby) = UnixStream::connect(socket).await else {
         return Ok(());
     };
     let mut nothing = Vec::new();
-    let ended = stand_in.read_to_end(&mut nothing);
-    timeout(END_AT_MOST, ended).await?.map(drop)
+    let ended = standby.read_to_end(&mut nothing);
+    timeout(EXIT_TIMEOUT, ended).await?.map(drop)
 }

@@ -15,24 +15,26 @@ use crate::host::interfaces;
 /// Delay before the next attempt when something has failed and nothing changes meanwhile.
 const RETRY: Duration = Duration::from_secs(1);
 
-/// Tells the data plane about every change until it is taken down.
+/// Passes every change on to the data plane until that is unloaded.
 pub(crate) async fn follow(netlink: Netlink, plane: DataPlane, own: IpAddr, advertised: IpAddr) {
-    let mut follower = Follower::new(plane, advertised);
+    let mut watcher = Watcher::new(plane, advertised);
     loop {
         match Changes::open() {
             Ok(changes) => {
-                if follower.follow(&netlink, own, changes).await.is_err() {
+                if watcher.follow(&netlink, own, changes).await.is_err() {
                     return;
                 }
             }
-            Err(error) => warn!(%error, "changes of the host's network are not followed"),
+            Err(error) => {
+                warn!(%error, "cannot subscribe to netlink events; changes of the host's interfaces are missed")
+            }
         }
         sleep(RETRY).await;
     }
 }
 
-/// Remembers what the data plane was told.
-struct Follower {
+/// Remembers what the data plane has.
+struct Watcher {
     plane: DataPlane,
     known: Option<HostNetwork>,
     /// The address at which other hosts reach this one. Behind a NAT it is none of the host's own.
@@ -40,7 +42,7 @@ struct Follower {
     was_ours: bool,
 }
 
-impl Follower {
+impl Watcher {
     fn new(plane: DataPlane, advertised: IpAddr) -> Self {
         Self {
             plane,
@@ -50,7 +52,7 @@ impl Follower {
         }
     }
 
-    /// Returns when there is no more news, with an error when there is no data plane any more.
+    /// Returns when the netlink subscription ends, with an error when there is no data plane any more.
     async fn follow(
         &mut self,
         netlink: &Netlink,
@@ -59,25 +61,25 @@ impl Follower {
     ) -> Result<(), DataPlaneError> {
         loop {
             allow_questions();
-            let told = match interfaces::read(netlink, own).await {
-                Ok(network) => self.tell(network).await,
+            let updated = match interfaces::read(netlink, own).await {
+                Ok(network) => self.update(network).await,
                 Err(error) => Err(DataPlaneError::Kernel(error.to_string())),
             };
-            let goes_on = match told {
+            let is_open = match updated {
                 Ok(()) => changes.next().await,
                 Err(DataPlaneError::Down) => return Err(DataPlaneError::Down),
                 Err(error) => {
-                    warn!(%error, "the data plane does not follow the host's network yet");
+                    warn!(%error, "cannot update the data plane with the host's interfaces; retrying");
                     timeout(RETRY, changes.next()).await.unwrap_or(true)
                 }
             };
-            if !goes_on {
+            if !is_open {
                 return Ok(());
             }
         }
     }
 
-    async fn tell(&mut self, network: HostNetwork) -> Result<(), DataPlaneError> {
+    async fn update(&mut self, network: HostNetwork) -> Result<(), DataPlaneError> {
         if self.known.as_ref() == Some(&network) {
             return Ok(());
         }
@@ -117,24 +119,24 @@ mod tests {
         }
     }
 
-    fn follower(plane: DataPlane) -> Follower {
-        Follower::new(plane, "10.0.0.1".parse().unwrap())
+    fn watcher(plane: DataPlane) -> Watcher {
+        Watcher::new(plane, "10.0.0.1".parse().unwrap())
     }
 
     #[tokio::test]
     async fn what_the_kernel_refused_is_sent_again() {
         let refusal = DataPlaneError::Kernel("no memory".to_owned());
         let plane = DataPlane::scripted([Err(refusal), Ok(())]);
-        let mut follower = follower(plane);
+        let mut watcher = watcher(plane);
         let here = host(&["10.0.0.1"]);
-        let refused = follower.tell(here.clone()).await;
+        let refused = watcher.update(here.clone()).await;
         assert!(
             matches!(refused, Err(DataPlaneError::Kernel(_))),
             "{refused:?}"
         );
-        follower.tell(here.clone()).await.unwrap();
-        follower.tell(here).await.unwrap(); // unchanged: nothing is sent
-        let down = follower.tell(host(&["10.0.0.2"])).await;
+        watcher.update(here.clone()).await.unwrap();
+        watcher.update(here).await.unwrap(); // unchanged: nothing is sent
+        let down = watcher.update(host(&["10.0.0.2"])).await;
         assert!(matches!(down, Err(DataPlaneError::Down)), "{down:?}");
     }
 
@@ -153,14 +155,14 @@ mod tests {
 
     #[tokio::test]
     async fn an_advertised_address_is_lost_only_if_the_host_had_it() {
-        let mut follower = follower(DataPlane::scripted([]));
+        let mut watcher = watcher(DataPlane::scripted([]));
         for (network, lost) in [
             (host(&["192.168.0.1"]), false),
             (host(&["192.168.0.1", "10.0.0.1"]), false),
             (host(&["192.168.0.1"]), true),
             (host(&[]), false),
         ] {
-            assert_eq!(follower.is_lost(&network), lost, "{network:?}");
+            assert_eq!(watcher.is_lost(&network), lost, "{network:?}");
         }
     }
 }

@@ -1,5 +1,6 @@
-//! The agent's files: which node this host is, and the last assignments and states of its tasks, with which the next agent continues
-//! while no manager answers. Files are replaced atomically; after a crash either the old or the new content is there.
+//! The agent's files: which node this host is, and the last assignments and states of its tasks,
+//! with which the next agent continues while no manager is reachable. Files are replaced
+//! atomically; after a crash either the old or the new content is there.
 
 mod tasks;
 #[cfg(test)]
@@ -121,12 +122,12 @@ impl NodeState {
 
 /// New content of a file. Writing it blocks until the disk has it.
 #[derive(Debug)]
-pub(crate) struct Unwritten {
+pub(crate) struct PendingWrite {
     path: PathBuf,
     content: Vec<u8>,
 }
 
-impl Unwritten {
+impl PendingWrite {
     fn new<T: Serialize>(path: PathBuf, value: &T) -> Result<Self, StateError> {
         match serde_json::to_vec(value) {
             Ok(content) => Ok(Self { path, content }),
@@ -205,7 +206,7 @@ impl StateDir {
         }
     }
 
-    /// Remembers which node this host is.
+    /// Saves which node this host is.
     pub(crate) fn save_node(&self, node: &NodeState) -> Result<(), StateError> {
         let _alone = self.writing.lock().unwrap_or_else(PoisonError::into_inner);
         let format = Format {
@@ -216,7 +217,7 @@ impl StateDir {
         write_json(&self.root.join("node.json"), node)
     }
 
-    /// Remembers where the managers are, if this host still is a node: those it joined through may be gone when the agent
+    /// Saves where the managers are, if this host still is a node: those it joined through may be gone when the agent
     /// starts again.
     pub(crate) fn save_managers(&self, managers: &[KnownManager]) -> Result<(), StateError> {
         let _alone = self.writing.lock().unwrap_or_else(PoisonError::into_inner);
@@ -245,15 +246,15 @@ impl StateDir {
         Ok(all.map(|all| all.into_iter().collect()))
     }
 
-    /// The file that remembers the assignments, except for secrets and configs: those never touch the disk.
+    /// The file that stores the assignments, except for secrets and configs: those never touch the disk.
     pub(crate) fn assignments_file<'a>(
         &self,
         assignments: impl IntoIterator<Item = (&'a AssignmentKey, &'a Assignment)>,
-    ) -> Result<Unwritten, StateError> {
+    ) -> Result<PendingWrite, StateError> {
         let is_file = |item: &Assignment| matches!(item, Assignment::File(_));
         let kept = assignments.into_iter().filter(|(_, item)| !is_file(item));
         let kept: Vec<_> = kept.collect();
-        Unwritten::new(self.root.join("assignments.json"), &kept)
+        PendingWrite::new(self.root.join("assignments.json"), &kept)
     }
 
     /// What was known of this node's tasks; empty if there were none.
@@ -263,9 +264,9 @@ impl StateDir {
         Ok(tasks.unwrap_or_default())
     }
 
-    /// The file that remembers what is known of this node's tasks.
-    pub(crate) fn local_tasks_file(&self, tasks: &LocalTasks) -> Result<Unwritten, StateError> {
-        Unwritten::new(self.root.join("tasks.json"), tasks)
+    /// The file that stores what is known of this node's tasks.
+    pub(crate) fn local_tasks_file(&self, tasks: &LocalTasks) -> Result<PendingWrite, StateError> {
+        PendingWrite::new(self.root.join("tasks.json"), tasks)
     }
 
     /// Forgets the swarm: identity, assignments and the manager's data; as much of it as can be removed.
@@ -337,7 +338,7 @@ fn read_json<T: DeserializeOwned>(path: &Path) -> Result<Option<T>, StateError> 
 }
 
 fn write_json<T: Serialize>(path: &Path, value: &T) -> Result<(), StateError> {
-    Unwritten::new(path.to_owned(), value)?.write()
+    PendingWrite::new(path.to_owned(), value)?.write()
 }
 
 fn remove(path: &Path, how: impl FnOnce(&Path) -> io::Result<()>) -> Result<(), StateError> {

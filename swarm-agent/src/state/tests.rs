@@ -22,7 +22,7 @@ fn write_release(dir: &Path) -> io::Result<()> {
     ];
     let written = files
         .into_iter()
-        .try_for_each(|file| file.and_then(Unwritten::write));
+        .try_for_each(|file| file.and_then(PendingWrite::write));
     written.map_err(io::Error::other)
 }
 

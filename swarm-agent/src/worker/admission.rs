@@ -30,24 +30,24 @@ impl Worker {
         if files.is_err() && !self.has_files {
             return None;
         }
-        let taken = files.and_then(|files| Ok((self.take_on(&task)?, files)));
+        let taken = files.and_then(|files| Ok((self.admit(&task)?, files)));
         let (local, files) = match taken {
             Ok(taken) => taken,
             Err(err) => {
-                self.tell(AgentEvent::TaskStatuses(vec![(
+                self.send_event(AgentEvent::TaskStatuses(vec![(
                     task.id.clone(),
                     rejected(err),
                 )]));
                 return None;
             }
         };
-        let (orders, inbox) = watch::channel(task.desired_state);
+        let (desired_state, inbox) = watch::channel(task.desired_state);
         let table = names::table(&self.assignments, &task, local.has_health_check());
         let names = Arc::new(SharedNames::new(table));
         self.running.insert(
             task.id.clone(),
             Handle {
-                orders,
+                desired_state,
                 names: Arc::clone(&names),
             },
         );
@@ -58,7 +58,7 @@ impl Worker {
             task,
             local,
             names,
-            orders: inbox,
+            desired_state: inbox,
             reports: self.reports.clone(),
             host: Arc::clone(&self.host),
             pull_warning: None,
@@ -66,7 +66,7 @@ impl Worker {
     }
 
     /// What this node knows of the task. A new one gets its container's identifier; one that is on no overlay gets an address.
-    fn take_on(&mut self, task: &Task) -> Result<LocalTask, String> {
+    fn admit(&mut self, task: &Task) -> Result<LocalTask, String> {
         let mut local = match self.local.get(&task.id) {
             Some(known) => known.clone(),
             None => new_local_task(task)?,
@@ -82,11 +82,11 @@ impl Worker {
         }
         let known = self.local.insert(task.id.clone(), local.clone());
         if known.as_ref() != Some(&local) {
-            self.memory.tasks_changed();
+            self.persister.tasks_changed();
         }
         if known.is_none() && !live {
             let status = (task.id.clone(), local.status.clone());
-            self.tell(AgentEvent::TaskStatuses(vec![status]));
+            self.send_event(AgentEvent::TaskStatuses(vec![status]));
         }
         Ok(local)
     }

@@ -39,7 +39,7 @@ impl Worker {
         let containers = match self.host.executor.list().await {
             Ok(containers) => containers,
             Err(problem) => {
-                error!(error = %problem, "containers not listed, tasks keep their last known state");
+                error!(error = %problem, "cannot list the containers; tasks keep their last known state");
                 self.unseen = true;
                 return;
             }
@@ -53,7 +53,7 @@ impl Worker {
                 Status::Exited { .. } | Status::Lost { .. } => ContainerState::Exited { code: 0 },
             };
             found.insert(container.id.to_string(), state);
-            self.recognise(&container);
+            self.adopt_by_label(&container);
         }
         for local in self.local.values_mut() {
             let container = found.get(&local.container_id).copied();
@@ -78,7 +78,7 @@ impl Worker {
     }
 
     /// Takes a container as its task's if nothing else is known of the task, because the file with the tasks' states was lost.
-    fn recognise(&mut self, container: &Container) {
+    fn adopt_by_label(&mut self, container: &Container) {
         let label = container.spec.labels.get(spec::TASK_LABEL);
         let Some(task) = label.and_then(|id| id.parse::<TaskId>().ok()) else {
             return;

@@ -1,6 +1,7 @@
-//! The worker: takes the node's assignments from a session and makes the data path, the names that tasks resolve and one runner per
-//! task follow them. It saves what must survive a restart, and reports the tasks' states. While no manager answers, it continues
-//! with the last assignments.
+//! The worker: takes the node's assignments from a session and makes the network, the names that
+//! tasks resolve and one runner per task follow them. It saves what must survive a restart, and
+//! reports the tasks' states. While no manager is reachable, it continues with the last
+//! assignments.
 
 mod admission;
 mod adoption;
@@ -16,7 +17,7 @@ mod tests;
 
 use std::{collections::BTreeMap, net::Ipv4Addr, path::PathBuf, sync::Arc, time::Duration};
 
-use persist::Memory;
+use persist::Persister;
 use shutdown::Shutdown;
 use swarm_agent_executor::{Container, Executor};
 use swarm_agent_net::{dns::SharedNames, sockets::abort_connections};
@@ -41,15 +42,15 @@ use crate::{
     state::{LocalTask, LocalTasks, StateDir, StateError},
 };
 
-/// Time between two looks for containers that belong to no task.
+/// Time between two sweeps for containers that belong to no task.
 const SWEEP_PERIOD: Duration = Duration::from_mins(1);
 
-/// Most commands, or notices, that are taken at once.
+/// Most commands, or notifications, that are taken at once.
 const MAX_COMMANDS: usize = 64;
 
 /// What runners use of the host.
 #[derive(Debug)]
-pub(crate) struct HostServices {
+pub(crate) struct WorkerContext {
     /// The host, as templates of services name it.
     pub(crate) description: NodeDescription,
     /// Runs containers.
@@ -60,36 +61,36 @@ pub(crate) struct HostServices {
     pub(crate) resolv_conf: PathBuf,
 }
 
-/// What runners and the sweep tell the worker.
+/// What runners and the sweep report to the worker.
 #[derive(Debug)]
 enum Report {
     /// The task's status changed.
     Status(Task, LocalTask),
     /// The task has ended and its runner with it.
     Forgotten(Task),
-    /// These containers are on this node. The answer names those that are to end.
+    /// These containers are on this node. The reply names those that are to end.
     Containers(Vec<Container>, oneshot::Sender<Vec<sweep::Stray>>),
 }
 
 /// A task's runner as the worker sees it.
 #[derive(Debug)]
 struct Handle {
-    orders: watch::Sender<TaskState>,
+    desired_state: watch::Sender<TaskState>,
     names: Arc<SharedNames>,
 }
 
 impl Handle {
-    fn order(&self, state: TaskState) {
+    fn set_desired_state(&self, state: TaskState) {
         let changed = |desired: &mut TaskState| std::mem::replace(desired, state) != state;
-        self.orders.send_if_modified(changed);
+        self.desired_state.send_if_modified(changed);
     }
 }
 
 /// The worker.
 #[derive(Debug)]
 pub(crate) struct Worker {
-    memory: Memory,
-    host: Arc<HostServices>,
+    persister: Persister,
+    host: Arc<WorkerContext>,
     assignments: Assignments,
     /// Whether the assignments are those of some session, now or before a restart. Until then nothing that runs here is touched:
     /// neither its containers nor the kernel's maps.
@@ -112,7 +113,7 @@ pub(crate) struct Worker {
     shortcuts: datapath::Shortcuts,
     /// The sweep that is under way, or was last.
     sweep: Option<AbortOnDropHandle<()>>,
-    /// Answered when the last runner has ended.
+    /// Notified when the last runner has ended.
     clearing: Option<oneshot::Sender<()>>,
     /// Set once the host goes down.
     shutdown: Option<Shutdown>,
@@ -123,11 +124,11 @@ impl Worker {
     /// assignments again, and containers name their tasks.
     pub(crate) async fn start(
         state: StateDir,
-        host: Arc<HostServices>,
+        host: Arc<WorkerContext>,
     ) -> mpsc::UnboundedSender<Command> {
         let (commands, inbox) = mpsc::unbounded_channel();
         let (reports, outcomes) = mpsc::unbounded_channel();
-        let (received, notices) = mpsc::channel(MAX_COMMANDS);
+        let (received, notifications) = mpsc::channel(MAX_COMMANDS);
         let notice = watch::Sender::default();
         let exchange =
             notifications::run(host.network.host_address(), notice.subscribe(), received);
@@ -139,7 +140,7 @@ impl Worker {
                 .unwrap_or_default(),
             has_files: false,
             unseen: false,
-            memory: Memory::new(state),
+            persister: Persister::new(state),
             host,
             running: BTreeMap::new(),
             reports,
@@ -158,7 +159,7 @@ impl Worker {
         if worker.assigned {
             worker.adopt_tasks().await;
         }
-        tokio::spawn(worker.run(inbox, outcomes, notices));
+        tokio::spawn(worker.run(inbox, outcomes, notifications));
         commands
     }
 
@@ -166,33 +167,33 @@ impl Worker {
         mut self,
         mut inbox: mpsc::UnboundedReceiver<Command>,
         mut outcomes: mpsc::UnboundedReceiver<Report>,
-        mut notices: mpsc::Receiver<notifications::Received>,
+        mut notifications: mpsc::Receiver<notifications::Received>,
     ) {
         let mut sweeps = interval(SWEEP_PERIOD);
         sweeps.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let (mut commands, mut heard) = (Vec::new(), Vec::new());
         loop {
-            self.memory.save(&self.assignments, &self.local);
+            self.persister.save(&self.assignments, &self.local);
             tokio::select! {
                 count = inbox.recv_many(&mut commands, MAX_COMMANDS) => match count {
                     0 => return,
                     _ => self.follow_commands(commands.drain(..)).await,
                 },
                 Some(report) = outcomes.recv() => self.report(report).await,
-                _ = notices.recv_many(&mut heard, MAX_COMMANDS) => self.hear(heard.drain(..)).await,
+                _ = notifications.recv_many(&mut heard, MAX_COMMANDS) => self.receive_notifications(heard.drain(..)).await,
                 _ = sweeps.tick() => {
                     self.start_sweep();
                     if self.heard.expire(self.started.elapsed()) {
                         self.follow().await;
                     }
                 }
-                () = Shutdown::next_look(self.shutdown.as_mut()) => self.look_at_shutdown().await,
-                () = self.memory.written() => {}
+                () = Shutdown::next_poll(self.shutdown.as_mut()) => self.poll_shutdown().await,
+                () = self.persister.written() => {}
             }
         }
     }
 
-    /// Does what the worker was told. Generations of assignments that follow each other are programmed together.
+    /// Executes commands. Generations of assignments that follow each other are programmed together.
     async fn follow_commands(&mut self, commands: impl Iterator<Item = Command>) {
         let mut deltas = Vec::new();
         for command in commands {
@@ -215,7 +216,7 @@ impl Worker {
                     .iter()
                     .map(|(id, task)| (id.clone(), task.status.clone()));
                 let all: Vec<_> = all.collect();
-                self.tell(AgentEvent::TaskStatuses(all));
+                self.send_event(AgentEvent::TaskStatuses(all));
             }
             Command::Assignments(delta) => self.assign(vec![delta]).await,
             Command::ShutDown(done) => {
@@ -245,10 +246,12 @@ impl Worker {
         for delta in deltas {
             dispatch::apply(&mut self.assignments, delta);
         }
-        self.memory.assignments_changed();
+        self.persister.assignments_changed();
         if tasks {
             // An agent that finds a container without knowing its task would end it.
-            self.memory.save_all(&self.assignments, &self.local).await;
+            self.persister
+                .save_all(&self.assignments, &self.local)
+                .await;
         }
         let programmed = if std::mem::replace(&mut self.assigned, true) {
             self.follow().await
@@ -256,7 +259,7 @@ impl Worker {
             self.adopt_tasks().await
         };
         if programmed {
-            self.tell(AgentEvent::Programmed(index));
+            self.send_event(AgentEvent::Programmed(index));
         }
         if snapshot {
             self.start_sweep();
@@ -266,7 +269,7 @@ impl Worker {
     async fn report(&mut self, report: Report) {
         match report {
             Report::Status(task, local) => {
-                self.tell(AgentEvent::TaskStatuses(vec![(
+                self.send_event(AgentEvent::TaskStatuses(vec![(
                     task.id.clone(),
                     local.status.clone(),
                 )]));
@@ -291,17 +294,20 @@ impl Worker {
                 return;
             }
         }
-        self.memory.tasks_changed();
+        self.persister.tasks_changed();
         self.finish_clearing().await;
     }
 
     /// Takes the tasks out of service of which other nodes say that they have ended.
-    async fn hear(&mut self, notices: impl Iterator<Item = notifications::Received>) {
-        let (mut is_news, uptime) = (false, self.started.elapsed());
-        for (sender, tasks) in notices {
-            is_news |= self.heard.hear(&self.assignments, sender, &tasks, uptime);
+    async fn receive_notifications(
+        &mut self,
+        notifications: impl Iterator<Item = notifications::Received>,
+    ) {
+        let (mut has_changed, uptime) = (false, self.started.elapsed());
+        for (sender, tasks) in notifications {
+            has_changed |= self.heard.hear(&self.assignments, sender, &tasks, uptime);
         }
-        if is_news {
+        if has_changed {
             self.follow().await;
         }
     }
@@ -311,9 +317,11 @@ impl Worker {
             && let Some(done) = self.clearing.take()
         {
             // Nothing is written after the files have been removed.
-            self.memory.save_all(&self.assignments, &self.local).await;
+            self.persister
+                .save_all(&self.assignments, &self.local)
+                .await;
             if done.send(()).is_err() {
-                warn!("nobody waits for the end of the tasks any more");
+                warn!("the leave no longer waits for the tasks to end");
             }
         }
     }
@@ -327,7 +335,7 @@ impl Worker {
         let programmed = match self.host.network.assign(Arc::clone(&in_service)).await {
             Ok(()) => true,
             Err(problem) => {
-                error!(error = %problem, "data path not programmed");
+                error!(error = %problem, "cannot program the data path");
                 false
             }
         };
@@ -336,7 +344,7 @@ impl Worker {
         }
         let tasks: Vec<Task> = dispatch::tasks(&self.assignments).cloned().collect();
         for task in tasks {
-            self.order(task);
+            self.set_desired_state(task);
         }
         for (id, handle) in &self.running {
             match self.assignments.get(&AssignmentKey::Task(id.clone())) {
@@ -346,7 +354,7 @@ impl Worker {
                     handle.names.replace(table);
                 }
                 Some(_) | None => {
-                    handle.orders.send_replace(TaskState::Remove);
+                    handle.desired_state.send_replace(TaskState::Remove);
                 }
             }
         }
@@ -354,7 +362,7 @@ impl Worker {
         programmed
     }
 
-    /// The assignments without the tasks that are known to have ended, or go down with this host. The other nodes are told of this node's.
+    /// The assignments without the tasks that are known to have ended, or go down with this host. The other nodes are notified of this node's.
     fn in_service(&self) -> Assignments {
         let is_ending = |task: &LocalTask| self.shutdown.is_some() || is_finished(task);
         let has_ended = |task: &TaskId| self.local.get(task).is_some_and(is_ending);
@@ -365,12 +373,12 @@ impl Worker {
         })
     }
 
-    /// Tells the task's runner which state the managers want. A task without a runner gets one.
-    fn order(&mut self, task: Task) {
+    /// Passes the desired state on to the task's runner. A task without a runner gets one.
+    fn set_desired_state(&mut self, task: Task) {
         if let Some(handle) = self.running.get(&task.id) {
             // While the host goes down, nothing starts and no stop is taken back.
             if self.shutdown.is_none() || task.desired_state >= TaskState::Shutdown {
-                handle.order(task.desired_state);
+                handle.set_desired_state(task.desired_state);
             }
             return;
         }
@@ -381,7 +389,7 @@ impl Worker {
         }
     }
 
-    fn tell(&self, event: AgentEvent) {
+    fn send_event(&self, event: AgentEvent) {
         if let Some(session) = &self.session
             && session.send(event).is_err()
         {
@@ -390,7 +398,7 @@ impl Worker {
         }
     }
 
-    /// Looks for containers that belong to no task, unless the last look still goes on.
+    /// Looks for containers that belong to no task, unless the last sweep still runs.
     fn start_sweep(&mut self) {
         let under_way = self
             .sweep
@@ -425,17 +433,17 @@ fn is_finished(task: &LocalTask) -> bool {
     task.status.state.is_terminal() || container.is_some_and(|container| container.unhealthy)
 }
 
-/// Tells the processes of a task that wait for lost backends.
-async fn abort_connections_to(backends: Vec<Ipv4Addr>, task: TaskId, host: Arc<HostServices>) {
+/// Resets a task's connections to lost backends, which socket-level load balancing has chosen.
+async fn abort_connections_to(backends: Vec<Ipv4Addr>, task: TaskId, host: Arc<WorkerContext>) {
     if let Ok(Some(namespace)) = host.network.namespace(&Owner::Task(task.clone()))
         && let Err(error) = abort_connections(&namespace, &backends).await
     {
-        warn!(%task, %error, "connections to a lost backend stay open");
+        warn!(%task, %error, "cannot reset the connections to a lost backend");
     }
 }
 
 /// What a file held; `None` if it cannot be read.
 fn readable<T>(read: Result<T, StateError>, what: &str) -> Option<T> {
-    read.inspect_err(|problem| error!(error = %problem, "{what} cannot be read"))
+    read.inspect_err(|problem| error!(error = %problem, "cannot read {what}"))
         .ok()
 }

@@ -1,5 +1,6 @@
-//! Sends and receives the notices of [`swarm_core::dispatch::Notice`]. A notice is a datagram with identifiers of tasks, separated by spaces.
-//! The data path lets only those of other nodes' agents in.
+//! Sends and receives the notifications by which nodes without a manager report ended tasks to each
+//! other. One is a datagram with identifiers of tasks, separated by spaces. The data path lets only
+//! those of other nodes' agents in.
 
 use std::{
     io,
@@ -21,7 +22,7 @@ use tokio::{
 };
 use tracing::{debug, warn};
 
-/// Managers that work have told all nodes within this time, and no notice is sent.
+/// Managers that work have updated all nodes within this time, and no notification is sent.
 const HEAD_START: Duration = Duration::from_millis(500);
 /// Time between repetitions, for lost datagrams and for agents that have restarted.
 const PERIOD: Duration = Duration::from_secs(1);
@@ -30,7 +31,7 @@ const REBIND_DELAY: Duration = Duration::from_mins(1);
 /// So many fit into a datagram on the narrowest path between nodes.
 const TASKS_PER_DATAGRAM: usize = 16;
 
-/// A notice that has arrived: its sender, and the tasks.
+/// A notification that has arrived: its sender, and the tasks.
 pub(super) type Received = (Ipv4Addr, Vec<TaskId>);
 
 /// Exchanges notifications at the host's address on the ingress network, whichever that is.
@@ -70,7 +71,7 @@ async fn exchange(
         }
     };
     if let Err(error) = served.await {
-        warn!(%error, port = PORT, "without managers, this node and the others do not tell each other of tasks that end");
+        warn!(%error, port = PORT, "cannot serve the notification port; without managers, ended tasks keep getting connections");
     }
 }
 
@@ -88,7 +89,7 @@ async fn send(socket: &UdpSocket, mut own: watch::Receiver<Notice>) {
         for text in tasks.chunks(TASKS_PER_DATAGRAM).map(|some| some.join(" ")) {
             for node in &notice.receivers {
                 if let Err(error) = socket.send_to(text.as_bytes(), (*node, PORT)).await {
-                    debug!(%node, %error, "a notice was not sent");
+                    debug!(%node, %error, "cannot send a notification");
                 }
             }
         }

@@ -1,22 +1,23 @@
-//! Writes what the worker must remember to the disk while the worker goes on: a sync takes milliseconds, on a busy disk seconds. What
-//! changes during a write is written together by the next one, so a hundred starting tasks cost a few syncs.
+//! Persists the worker's state while the worker goes on: a sync takes milliseconds, on a busy disk
+//! seconds. What changes during a write is written together by the next one, so a hundred starting
+//! tasks cost a few syncs.
 
 use swarm_core::dispatch::Assignments;
 use tokio::task::JoinHandle;
 use tracing::error;
 
-use crate::state::{LocalTasks, StateDir, StateError, Unwritten};
+use crate::state::{LocalTasks, PendingWrite, StateDir, StateError};
 
 /// The worker's files, and which of them are behind.
 #[derive(Debug)]
-pub(super) struct Memory {
+pub(super) struct Persister {
     state: StateDir,
     assignments: bool,
     tasks: bool,
     writing: Option<JoinHandle<Result<(), StateError>>>,
 }
 
-impl Memory {
+impl Persister {
     pub(super) const fn new(state: StateDir) -> Self {
         Self {
             state,
@@ -51,7 +52,7 @@ impl Memory {
         self.writing = Some(tokio::task::spawn_blocking(|| {
             let written = files
                 .into_iter()
-                .map(|file| file.and_then(Unwritten::write));
+                .map(|file| file.and_then(PendingWrite::write));
             // One file that cannot be written does not keep the other one from being written.
             written.fold(Ok(()), Result::and)
         }));
@@ -79,7 +80,7 @@ impl Memory {
         };
         error!(
             problem,
-            "assignments and task states not remembered: a restart without managers would lose them"
+            "cannot save assignments and task states: a restart without managers would lose them"
         );
     }
 }

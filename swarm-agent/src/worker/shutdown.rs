@@ -16,25 +16,25 @@ use tracing::{debug, warn};
 
 use super::Worker;
 
-/// Time between two looks at the tasks.
-const LOOK_PERIOD: Duration = Duration::from_millis(50);
+/// Time between two checks of the tasks.
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// A shutdown that has begun.
 #[derive(Debug)]
 pub(super) struct Shutdown {
     began: Instant,
-    looks: Interval,
+    ticks: Interval,
     /// Taken when the last task has ended.
     done: Option<oneshot::Sender<()>>,
 }
 
 impl Shutdown {
     pub(super) fn begin(done: oneshot::Sender<()>) -> Self {
-        let mut looks = interval(LOOK_PERIOD);
-        looks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut ticks = interval(POLL_INTERVAL);
+        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         Self {
             began: Instant::now(),
-            looks,
+            ticks,
             done: Some(done),
         }
     }
@@ -43,10 +43,10 @@ impl Shutdown {
         self.done.is_none()
     }
 
-    /// Resolves when a look is due. Never does unless a shutdown is under way.
-    pub(super) async fn next_look(shutdown: Option<&mut Self>) {
+    /// Resolves when a check is due. Never does unless a shutdown is under way.
+    pub(super) async fn next_poll(shutdown: Option<&mut Self>) {
         match shutdown.filter(|shutdown| !shutdown.is_over()) {
-            Some(shutdown) => drop(shutdown.looks.tick().await),
+            Some(shutdown) => drop(shutdown.ticks.tick().await),
             None => pending().await,
         }
     }
@@ -54,7 +54,7 @@ impl Shutdown {
 
 impl Worker {
     /// Stops the tasks whose time has come, and ends the shutdown when none is left to wait for.
-    pub(super) async fn look_at_shutdown(&mut self) {
+    pub(super) async fn poll_shutdown(&mut self) {
         let Some(elapsed) = self.shutdown.as_ref().map(|it| it.began.elapsed()) else {
             return;
         };
@@ -69,7 +69,7 @@ impl Worker {
             if let Some(Assignment::Task(task)) = self.assignments.get(&key) {
                 let step = shutdown_step(task, elapsed);
                 if step != ShutdownStep::Drain {
-                    handle.order(task.desired_state.max(TaskState::Shutdown));
+                    handle.set_desired_state(task.desired_state.max(TaskState::Shutdown));
                 }
                 left.push((task, step));
             }
@@ -80,7 +80,9 @@ impl Worker {
         for (task, _) in left {
             warn!(task = %task.id, name = task.name(), "the task does not end: the shutdown goes on");
         }
-        self.memory.save_all(&self.assignments, &self.local).await;
+        self.persister
+            .save_all(&self.assignments, &self.local)
+            .await;
         let done = self.shutdown.as_mut().and_then(|it| it.done.take());
         if done.is_some_and(|done| done.send(()).is_err()) {
             debug!("the shutdown is no longer waited for");

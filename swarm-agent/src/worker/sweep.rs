@@ -25,7 +25,7 @@ pub(super) async fn run(executor: Arc<dyn Executor>, worker: mpsc::UnboundedSend
     let found = match executor.list().await {
         Ok(found) => found,
         Err(error) => {
-            debug!(%error, "containers not listed, looking again later");
+            debug!(%error, "cannot list the containers; the next sweep retries");
             return;
         }
     };
@@ -56,11 +56,11 @@ async fn end(executor: &dyn Executor, stray: &Stray) {
     // Its task may have ended it since the list was made.
     match executor.inspect(id).await {
         Ok(found) if remove || matches!(found.status, Status::Running { .. }) => {
-            warn!(container = %id, name = found.name, "ending a container that no task asks for");
+            warn!(container = %id, name = found.name, "ending a stray container");
         }
         Ok(_) | Err(ExecutorError::NoSuchContainer { .. }) => return,
         Err(error) => {
-            return warn!(container = %id, %error, "a container that no task asks for is still there");
+            return warn!(container = %id, %error, "cannot inspect a stray container");
         }
     }
     let stopped = match executor.stop(id, None).await {
@@ -73,7 +73,9 @@ async fn end(executor: &dyn Executor, stray: &Stray) {
     };
     match ended {
         Ok(()) | Err(ExecutorError::NoSuchContainer { .. }) => {}
-        Err(error) => warn!(container = %id, %error, "container not ended, trying again later"),
+        Err(error) => {
+            warn!(container = %id, %error, "cannot end a stray container; the next sweep retries")
+        }
     }
 }
 
@@ -81,7 +83,7 @@ async fn end(executor: &dyn Executor, stray: &Stray) {
 pub(crate) async fn stop_containers(executor: &dyn Executor) -> Vec<String> {
     let containers = match executor.list().await {
         Ok(containers) => containers,
-        Err(error) => return vec![format!("containers not listed: {error}")],
+        Err(error) => return vec![format!("cannot list the containers: {error}")],
     };
     let running = containers.iter().filter(|container| {
         container.spec.labels.contains_key(TASK_LABEL)
@@ -98,7 +100,7 @@ pub(crate) async fn stop_containers(executor: &dyn Executor) -> Vec<String> {
 pub(crate) async fn remove_containers(executor: &dyn Executor) -> Vec<String> {
     let containers = match executor.list().await {
         Ok(containers) => containers,
-        Err(error) => return vec![format!("containers not listed: {error}")],
+        Err(error) => return vec![format!("cannot list the containers: {error}")],
     };
     let mut problems = Vec::new();
     for container in containers {

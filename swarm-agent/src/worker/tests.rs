@@ -56,8 +56,8 @@ impl Bench {
         StateDir::open(self.dir.path()).unwrap()
     }
 
-    fn host(&self) -> Arc<HostServices> {
-        Arc::new(HostServices {
+    fn host(&self) -> Arc<WorkerContext> {
+        Arc::new(WorkerContext {
             description: NodeDescription::default(),
             executor: Arc::new(self.containerd.clone()),
             network: Arc::new(Network::without_kernel(self.dir.path())),
@@ -272,7 +272,7 @@ async fn a_task_is_on_the_disk_before_it_runs() {
     for generation in 1..=20 {
         let id = format!("{generation:025}");
         session.assign(generation, &[task(&id, TaskState::Running)]);
-        let told = async {
+        let reported = async {
             loop {
                 if let Some(AgentEvent::TaskStatuses(all)) = session.inbox.recv().await
                     && all.iter().any(|(task, _)| task.as_str() == id)
@@ -281,7 +281,7 @@ async fn a_task_is_on_the_disk_before_it_runs() {
                 }
             }
         };
-        timeout(AT_MOST, told).await.unwrap();
+        timeout(AT_MOST, reported).await.unwrap();
         let kept = bench.state().assignments().unwrap().unwrap();
         let kept: Vec<&str> = dispatch::tasks(&kept)
             .map(|task| task.id.as_str())
@@ -295,15 +295,15 @@ async fn a_task_is_on_the_disk_before_it_runs() {
 async fn what_changes_during_a_write_is_written_by_the_next_one() {
     let dir = tempfile::tempdir().unwrap();
     let state = StateDir::open(dir.path()).unwrap();
-    let mut memory = Memory::new(state.clone());
+    let mut persister = Persister::new(state.clone());
     let mut tasks = LocalTasks::new();
     for number in 0..100 {
         let id = format!("{number:025}").parse().unwrap();
         tasks.insert(id, LocalTask::new(String::new()));
-        memory.tasks_changed();
-        memory.save(&Assignments::new(), &tasks);
+        persister.tasks_changed();
+        persister.save(&Assignments::new(), &tasks);
     }
-    timeout(AT_MOST, memory.save_all(&Assignments::new(), &tasks))
+    timeout(AT_MOST, persister.save_all(&Assignments::new(), &tasks))
         .await
         .unwrap();
     assert_eq!(state.local_tasks().unwrap(), tasks);
@@ -351,8 +351,12 @@ async fn a_task_runs_once_its_container_is_healthy_and_fails_when_it_is_no_longe
         .report_health(&id, HealthStatus::Unhealthy)
         .unwrap();
     let unhealthy = |status: &TaskStatus| status.container.as_ref().unwrap().unhealthy;
-    let told = session.status(unhealthy).await;
-    assert_eq!(told.state, TaskState::Running, "it is still being stopped");
+    let reported = session.status(unhealthy).await;
+    assert_eq!(
+        reported.state,
+        TaskState::Running,
+        "it is still being stopped"
+    );
     let ended = session.status(|status| status.state.is_terminal()).await;
     assert_eq!(
         (ended.state, ended.err.as_str()),

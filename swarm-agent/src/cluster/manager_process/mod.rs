@@ -1,6 +1,6 @@
 //! The manager's process: the agent starts it as an unprivileged user, starts it again when it dies, and ends it when the node stops
 //! being a manager. The manager outlives the agent on purpose, because every restart of a manager may cost the swarm an election.
-//! An agent that starts beside a running manager adopts it, unless its program was replaced meanwhile.
+//! An agent that starts beside a running manager adopts it, unless its binary was replaced meanwhile.
 
 mod user;
 
@@ -61,11 +61,11 @@ pub(crate) enum SupervisorError {
         /// The user's name.
         name: String,
     },
-    /// The program cannot be run.
-    #[error("cannot start {}: {source}; name the program with --manager-binary", program.display())]
+    /// The binary cannot be run.
+    #[error("cannot start {}: {source}; name the binary with --manager-binary", binary.display())]
     Spawn {
-        /// The program.
-        program: PathBuf,
+        /// The binary.
+        binary: PathBuf,
         /// What the system said.
         source: io::Error,
     },
@@ -77,8 +77,8 @@ pub(crate) enum SupervisorError {
 /// How to start the manager.
 #[derive(Clone, Debug)]
 pub(crate) struct ManagerCommand {
-    /// The program.
-    program: PathBuf,
+    /// The binary.
+    binary: PathBuf,
     /// Its arguments.
     arguments: Vec<String>,
     /// The unprivileged user.
@@ -115,7 +115,7 @@ impl ManagerCommand {
             text(&options.certificates_dir()),
         ];
         Ok(Self {
-            program: options.manager_program(),
+            binary: options.manager_binary_path(),
             arguments,
             user,
             directories: vec![options.manager_state_dir(), options.manager_run_dir()],
@@ -178,14 +178,14 @@ impl ManagerCommand {
     fn spawn(&self) -> Result<Pid, SupervisorError> {
         self.prepare()?;
         let failed = |source| SupervisorError::Spawn {
-            program: self.program.clone(),
+            binary: self.binary.clone(),
             source,
         };
         let log = open_log(&self.log_file).map_err(|source| StateError::Io {
             path: self.log_file.clone(),
             source,
         })?;
-        let mut command = Command::new(&self.program);
+        let mut command = Command::new(&self.binary);
         command
             .args(&self.arguments)
             .args(self.address()?)
@@ -208,13 +208,13 @@ impl ManagerCommand {
         if let Err(error) = write_atomic(&self.pid_file, pid.to_string().as_bytes(), 0o600) {
             warn!(%error, "the manager's pid is not stored: the next agent finds it by its socket");
         }
-        info!(%pid, program = %self.program.display(), "manager started");
+        info!(%pid, binary = %self.binary.display(), "manager started");
         Ok(pid)
     }
 
     /// The manager that an earlier agent of this host started, if it still runs.
     fn running(&self) -> Option<Pid> {
-        // The number may belong to another program by now. Only our manager has this state directory among its arguments.
+        // The number may belong to another process by now. Only our manager has this state directory among its arguments.
         let is_ours = |pid: &i32| {
             let command = fs::read(format!("/proc/{pid}/cmdline")).unwrap_or_default();
             let mut arguments = command.split(|byte| *byte == 0);
@@ -243,13 +243,13 @@ impl ManagerCommand {
         real.is_none_or(|uid: u32| uid == self.user.uid)
     }
 
-    /// Whether the process runs the program as it is on disk now. After an upgrade it does not: the file was replaced.
+    /// Whether the process runs the binary as it is on disk now. After an upgrade it does not: the file was replaced.
     fn is_current(&self, pid: Pid) -> bool {
         let file = |path: &Path| fs::metadata(path).map(|found| (found.dev(), found.ino()));
         let running = file(Path::new(&format!("/proc/{pid}/exe")));
-        match (running, file(&self.program)) {
+        match (running, file(&self.binary)) {
             (Ok(running), Ok(installed)) => running == installed,
-            // Without a program there is nothing to replace the manager with.
+            // Without a binary there is nothing to replace the manager with.
             (Err(_), _) | (_, Err(_)) => true,
         }
     }
@@ -263,7 +263,7 @@ impl ManagerCommand {
             info!(%pid, "manager adopted");
             return Ok(pid);
         }
-        info!(%pid, program = %self.program.display(), "the manager's program was replaced, or its user: restarting it");
+        info!(%pid, binary = %self.binary.display(), "the manager's binary or user has changed: restarting it");
         stop(pid).await;
         self.spawn()
     }
@@ -291,7 +291,7 @@ pub(crate) struct Supervisor {
     stop: watch::Sender<bool>,
     task: JoinHandle<()>,
     /// Why the manager could not be started again. Empty while it runs.
-    pub(crate) trouble: watch::Receiver<String>,
+    pub(crate) error: watch::Receiver<String>,
 }
 
 impl Supervisor {
@@ -299,20 +299,16 @@ impl Supervisor {
     pub(crate) async fn start(command: ManagerCommand) -> Result<Self, SupervisorError> {
         let first = command.adopt_or_spawn().await?;
         let (stop, stopped) = watch::channel(false);
-        let (troubles, trouble) = watch::channel(String::new());
-        let task = tokio::spawn(supervise(command, first, stopped, troubles));
-        Ok(Self {
-            stop,
-            task,
-            trouble,
-        })
+        let (errors, error) = watch::channel(String::new());
+        let task = tokio::spawn(supervise(command, first, stopped, errors));
+        Ok(Self { stop, task, error })
     }
 
     /// Ends the manager and waits until it is gone.
     pub(crate) async fn stop(self) {
         self.stop.send_replace(true);
         if let Err(error) = self.task.await {
-            warn!(%error, "manager supervision ended badly");
+            warn!(%error, "the manager's supervisor has panicked");
         }
     }
 }
@@ -321,7 +317,7 @@ async fn supervise(
     command: ManagerCommand,
     first: Pid,
     mut stopped: watch::Receiver<bool>,
-    trouble: watch::Sender<String>,
+    error: watch::Sender<String>,
 ) {
     let mut running = Some(first);
     let mut pauses = RESTART;
@@ -329,7 +325,7 @@ async fn supervise(
         let began = Instant::now();
         if let Some(pid) = running {
             tokio::select! {
-                () = told_to_stop(&mut stopped) => {
+                () = stop_requested(&mut stopped) => {
                     stop(pid).await;
                     break;
                 }
@@ -339,7 +335,7 @@ async fn supervise(
         if began.elapsed() >= LONG_RUN {
             pauses.reset();
         }
-        if timeout(pauses.pause(), told_to_stop(&mut stopped))
+        if timeout(pauses.pause(), stop_requested(&mut stopped))
             .await
             .is_ok()
         {
@@ -347,15 +343,15 @@ async fn supervise(
         }
         let started = command.spawn();
         let failure = started.as_ref().err();
-        let failure = failure.inspect(|error| warn!(%error, "manager not restarted"));
-        trouble.send_replace(failure.map(ToString::to_string).unwrap_or_default());
+        let failure = failure.inspect(|error| warn!(%error, "cannot restart the manager"));
+        error.send_replace(failure.map(ToString::to_string).unwrap_or_default());
         running = started.ok();
     }
     remove_pid_file(&command.pid_file);
 }
 
-/// Resolves when the manager is to end, or nobody holds the supervisor any more.
-async fn told_to_stop(stopped: &mut watch::Receiver<bool>) {
+/// Resolves when the manager is to end, or the supervisor is dropped.
+async fn stop_requested(stopped: &mut watch::Receiver<bool>) {
     drop(stopped.wait_for(|stop| *stop).await);
 }
 
@@ -405,7 +401,7 @@ async fn stop(pid: Pid) {
 fn remove_pid_file(path: &Path) {
     match fs::remove_file(path) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => {
-            warn!(path = %path.display(), %error, "stale file stays");
+            warn!(path = %path.display(), %error, "cannot remove the manager's pid file");
         }
         Ok(()) | Err(_) => {}
     }
@@ -419,7 +415,7 @@ mod tests {
     use crate::testing;
 
     /// A program that writes down its arguments and stays.
-    fn program(dir: &Path) -> PathBuf {
+    fn binary(dir: &Path) -> PathBuf {
         let path = dir.join("program");
         let text = format!(
             "#!/bin/sh\necho \"$@\" >> {}\nexec sleep 1000\n",
@@ -449,7 +445,7 @@ mod tests {
     async fn a_manager_that_died_is_started_again_with_the_nodes_present_address() {
         let dir = tempfile::tempdir().unwrap();
         let mut options = testing::options(dir.path(), &["--advertise-addr", "10.9.9.9:1"]);
-        options.manager_binary = Some(program(dir.path()));
+        options.manager_binary = Some(binary(dir.path()));
         let state = StateDir::open(&options.state_dir).unwrap();
         let command = ManagerCommand::new(&options, &state).unwrap();
         let pid_file = command.pid_file.clone();

@@ -16,7 +16,7 @@ use tracing::{info, warn};
 
 use crate::{
     cluster::{
-        membership::{Made, Member, failed, failed_text, phase::Phase},
+        membership::{Created, Member, failed, failed_text, phase::Phase},
         node::Node,
     },
     host::interfaces,
@@ -34,7 +34,7 @@ impl Member {
         &self,
         phase: &mut Phase,
         request: &HostInit,
-    ) -> Result<Made, HostError> {
+    ) -> Result<Created, HostError> {
         if matches!(phase, Phase::Error { .. }) {
             *phase = Phase::Active(Box::new(self.start_moved(request).await?));
         }
@@ -46,7 +46,7 @@ impl Member {
         };
         let mut state = self.moved(node.state.clone(), request).await?;
         self.await_manager().await?;
-        let made = Made {
+        let made = Created {
             node: state.node_id.clone(),
             sessions: node.sessions.clone(),
             before: node.sessions.borrow().opened, // the manager ends this session when it rebuilds
@@ -58,7 +58,7 @@ impl Member {
             addr: request.advertise,
         }];
         let saved = self.parts().state.save_node(&state);
-        saved.map_err(|error| failed("remembering the node", &error))?;
+        saved.map_err(|error| failed("saving the node's state", &error))?;
         node.managers.send_replace(state.managers.clone());
         if state.data_path_addr != node.state.data_path_addr {
             tokio::spawn(restart_after(made.clone(), self.parts().moved.clone()));
@@ -137,7 +137,7 @@ impl Member {
         // An agent that was killed during an init or a join may have left a manager with a cluster that no node belongs to.
         self.clear().await;
         interfaces::check_port(request.data_path_port)
-            .map_err(|error| failed("making a swarm", &error))?;
+            .map_err(|error| failed("initializing the swarm", &error))?;
         let csr = self.write_key()?;
         let supervisor = self.start_manager().await?;
         match self.bootstrap(request, csr).await {
@@ -170,7 +170,7 @@ impl Member {
         self.save_credentials(&credentials, Role::Manager)?;
         let netlink = &self.parts().netlink;
         let checked = interfaces::check(netlink, data_path, request.listen).await;
-        let behind_nat = checked.map_err(|error| failed("making a swarm", &error))?;
+        let behind_nat = checked.map_err(|error| failed("initializing the swarm", &error))?;
         let own = KnownManager {
             node_id: made.node_id.clone(),
             addr: request.advertise,
@@ -189,18 +189,18 @@ impl Member {
     /// Makes the node's private key and writes it where the manager reads it.
     pub(crate) fn write_key(&self) -> Result<Csr, HostError> {
         let directory = self.parts().options.certificates_dir();
-        let csr = new_csr().map_err(|error| failed("making a key", &error))?;
+        let csr = new_csr().map_err(|error| failed("generating a key", &error))?;
         let path = directory.join(tls::KEY_FILE);
         make_dir(&directory, 0o750)
             .and_then(|()| write_atomic(&path, csr.key_pem.as_bytes(), 0o640))
-            .map_err(|error| failed("keeping the key", &error))?;
+            .map_err(|error| failed("saving the key", &error))?;
         Ok(csr)
     }
 }
 
 /// Has the agent start again once the client has its reply. The data path gets its address only
 /// when it is loaded.
-async fn restart_after(made: Made, restart: CancellationToken) {
+async fn restart_after(made: Created, restart: CancellationToken) {
     drop(made.ready().await); // the client is told how this went
     sleep(REPLY_GRACE).await;
     info!("the data path has another address; the agent starts again");

@@ -36,9 +36,9 @@ use crate::{
 
 /// Pause between attempts to reach the managers.
 const JOIN_RETRY: Duration = Duration::from_millis(500);
-/// How often all managers are asked for a certificate. If they refuse the connection at once, this takes 10 s, as with Docker. If nothing answers, it
+/// How often all managers are asked for a certificate. If they refuse the connection at once, this takes 10 s, as with Docker. If nothing responds, it
 /// takes longer than the command waits, and the node goes on in the background.
-const MOST_ATTEMPTS: usize = 20;
+const MAX_ATTEMPTS: usize = 20;
 
 /// Docker's text for a join that goes on in the background.
 const JOIN_TIMEOUT: &str = "Timeout was reached before node joined. The attempt to join the swarm will continue in the background. Use the \"docker info\" command to see the current swarm status of your node.";
@@ -55,34 +55,40 @@ struct Issued {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Attempt {
     /// Asks the attempt to end. It looks at this between its steps; a step that has begun is finished or undone first.
-    give_up: CancellationToken,
+    cancel: CancellationToken,
     /// Cancelled when the attempt has ended and the phase no longer refers to it.
     ended: CancellationToken,
-    trouble: Arc<Mutex<String>>,
+    last_error: Arc<Mutex<String>>,
 }
 
 impl Attempt {
     /// The last error, empty if there was none.
-    pub(crate) fn trouble(&self) -> String {
-        let trouble = self.trouble.lock().unwrap_or_else(PoisonError::into_inner);
-        trouble.clone()
+    pub(crate) fn last_error(&self) -> String {
+        let last_error = self
+            .last_error
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
+        last_error.clone()
     }
 
-    fn note(&self, error: &HostError) {
-        let mut trouble = self.trouble.lock().unwrap_or_else(PoisonError::into_inner);
-        *trouble = error.to_string();
+    fn record(&self, error: &HostError) {
+        let mut last_error = self
+            .last_error
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
+        *last_error = error.to_string();
     }
 
     /// Ends the attempt and waits until it has removed what it made. The caller must not hold the phase, which the attempt needs
     /// for that.
     pub(crate) async fn end(self) {
-        self.give_up.cancel();
+        self.cancel.cancel();
         self.ended.cancelled().await;
     }
 
     /// Does work that may be dropped half-way, unless the attempt is to end.
-    async fn unless_given_up<T>(&self, work: impl Future<Output = T>) -> Result<T, HostError> {
-        let done = self.give_up.run_until_cancelled(work).await;
+    async fn unless_cancelled<T>(&self, work: impl Future<Output = T>) -> Result<T, HostError> {
+        let done = self.cancel.run_until_cancelled(work).await;
         done.ok_or(HostError::NotMember)
     }
 }
@@ -118,7 +124,7 @@ impl Member {
         request: HostJoin,
         attempt: &Attempt,
     ) -> Result<watch::Receiver<Sessions>, HostError> {
-        let joined = self.try_until_answered(&request, attempt).await;
+        let joined = self.try_managers(&request, attempt).await;
         let mut phase = self.phase.lock().await;
         match joined {
             Ok(node) => {
@@ -134,20 +140,16 @@ impl Member {
         }
     }
 
-    /// Asks the managers in turn until one accepts or refuses. Gives up after [`MOST_ATTEMPTS`], unless the swarm knows the node already.
-    async fn try_until_answered(
-        &self,
-        request: &HostJoin,
-        attempt: &Attempt,
-    ) -> Result<Node, HostError> {
+    /// Asks the managers in turn until one accepts or refuses. Gives up after [`MAX_ATTEMPTS`], unless the swarm knows the node already.
+    async fn try_managers(&self, request: &HostJoin, attempt: &Attempt) -> Result<Node, HostError> {
         let mut issued = None;
-        let mut attempts = MOST_ATTEMPTS * request.remotes.len();
+        let mut attempts = MAX_ATTEMPTS * request.remotes.len();
         loop {
             for remote in &request.remotes {
                 let joined = self.try_joining(remote, request, &mut issued, attempt);
                 let error = match joined.await {
                     Err(error) if unreachable(&error) => error,
-                    answered => return answered,
+                    result => return result,
                 };
                 if own_address(remote, request) {
                     let reason = format!(
@@ -155,14 +157,14 @@ impl Member {
                     );
                     return Err(failed_text("joining the swarm", &reason));
                 }
-                attempt.note(&error);
+                attempt.record(&error);
                 attempts = attempts.saturating_sub(1);
                 if attempts == 0 && issued.is_none() {
                     return Err(error);
                 }
-                warn!(%remote, %error, "manager not reached, trying again");
+                warn!(%remote, %error, "cannot reach the manager; retrying");
             }
-            attempt.unless_given_up(sleep(JOIN_RETRY)).await?;
+            attempt.unless_cancelled(sleep(JOIN_RETRY)).await?;
         }
     }
 
@@ -178,10 +180,10 @@ impl Member {
         } else {
             self.is_behind_nat(remote, request).await?;
             let asked = self.get_certificate(remote, request);
-            attempt.unless_given_up(asked).await??
+            attempt.unless_cancelled(asked).await??
         };
         let certificate = issued.insert(certificate);
-        attempt.unless_given_up(ready(())).await?;
+        attempt.unless_cancelled(ready(())).await?;
         self.join_at(remote, request, certificate).await
     }
 
@@ -189,7 +191,7 @@ impl Member {
     /// manager lists it as one.
     async fn is_behind_nat(&self, remote: &str, request: &HostJoin) -> Result<bool, HostError> {
         let Some(advertise) = advertised(remote, request) else {
-            return Ok(false); // there is no way to the manager yet
+            return Ok(false); // there is no route to the manager yet
         };
         let address = request.data_path.unwrap_or_else(|| advertise.ip());
         let checked = interfaces::check(&self.parts().netlink, address, request.listen).await;
@@ -198,7 +200,7 @@ impl Member {
 
     /// Gets a certificate for the join token. Each certificate adds a node to the cluster's list, so later attempts use this one.
     async fn get_certificate(&self, remote: &str, request: &HostJoin) -> Result<Issued, HostError> {
-        let csr = new_csr().map_err(|error| failed("making a key", &error))?;
+        let csr = new_csr().map_err(|error| failed("generating a key", &error))?;
         let issued = CaClient::join(remote, &request.token, &csr, request.availability)
             .await
             .map_err(|error| refused_token(error, &request.token))?;
@@ -238,7 +240,7 @@ impl Member {
                 // If the agent is killed now, the next one finishes the join as it finishes a promotion. Without this file it would
                 // take this host for one outside the swarm, and end a manager whose vote the others may need.
                 let saved = self.parts().state.save_node(&state);
-                saved.map_err(|error| failed("remembering the node", &error))?;
+                saved.map_err(|error| failed("saving the node's state", &error))?;
                 let joined = self.join_managers(remote, request.listen, advertise);
                 let supervisor = joined.await?;
                 state.managers = vec![KnownManager {
@@ -270,7 +272,7 @@ fn own_address(remote: &str, request: &HostJoin) -> bool {
     remote_addr.port() == request.listen.port() && source_towards(remote) == Some(remote_addr.ip())
 }
 
-/// The manager that was asked, known by its address alone: the first session tells its node's identifier.
+/// The manager that was asked, known by its address alone: the first session brings its node's identifier.
 pub(crate) async fn remote_manager(remote: &str) -> Result<Vec<KnownManager>, HostError> {
     let unknown = |reason: String| {
         let text = format!("looking up {remote}: {reason}");

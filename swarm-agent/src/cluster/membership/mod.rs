@@ -1,5 +1,6 @@
-//! Makes this host a node of a swarm, and ends that. `making` has `swarm init`, `joining` has `swarm join`, `roles` has changes of
-//! the node's role. One change is under way at a time, and a change that fails leaves nothing behind.
+//! Makes this host a node of a swarm, and ends that: [`init`], [`join`], [`rejoin`], [`restore`],
+//! `swarm leave`, [`role_change`] and [`shutdown`]. One change is under way at a time, and a change
+//! that fails leaves nothing behind.
 
 pub(crate) mod init;
 pub(crate) mod join;
@@ -30,7 +31,7 @@ use tracing::{info, warn};
 
 use crate::{
     cluster::{
-        address_change::{News, successor},
+        address_change::{NetlinkEvents, successor},
         cleanup,
         context::Parts,
         manager_process::{ManagerCommand, Supervisor},
@@ -45,7 +46,7 @@ use crate::{
 
 /// How long a new manager may take to open its socket.
 const MANAGER_START_DEADLINE: Duration = Duration::from_secs(15);
-/// Pause between looks at a manager that is starting.
+/// Time between two polls of a manager that is starting.
 const MANAGER_POLL: Duration = Duration::from_millis(20);
 /// How long `swarm init` and `join` wait until the swarm can use the node (Docker's for a join). The node goes on trying after that.
 pub(crate) const READY_DEADLINE: Duration = Duration::from_secs(20);
@@ -64,7 +65,7 @@ pub(crate) struct Member {
 impl Member {
     /// Continues as what this host was under an earlier agent.
     pub(crate) async fn resume(parts: Parts) -> Arc<Self> {
-        let (roles, wishes) = mpsc::unbounded_channel();
+        let (roles, desired) = mpsc::unbounded_channel();
         let mut has_address = true;
         let phase = match parts.state.node() {
             Ok(None) => Phase::Inactive,
@@ -83,7 +84,7 @@ impl Member {
             shutting_down: CancellationToken::new(),
             roles,
         });
-        tokio::spawn(Arc::clone(&member).follow_roles(wishes));
+        tokio::spawn(Arc::clone(&member).follow_roles(desired));
         if !has_address {
             tokio::spawn(Arc::clone(&member).start_when_reachable());
         }
@@ -92,7 +93,7 @@ impl Member {
 
     /// Starts the node as soon as the host has its address, which a DHCP server may give late.
     async fn start_when_reachable(self: Arc<Self>) {
-        let mut news = News::default();
+        let mut events = NetlinkEvents::default();
         loop {
             let mut phase = self.phase.lock().await;
             if self.shutting_down.is_cancelled() {
@@ -107,7 +108,7 @@ impl Member {
                 Err(error) => *phase = Phase::failed(&error),
             }
             drop(phase);
-            news.wait().await;
+            events.wait().await;
         }
     }
 
@@ -158,10 +159,10 @@ impl Member {
     /// Makes a swarm of this host alone. Returns when the swarm is usable: the node is listed as ready, so a service can be created
     /// and gets its tasks.
     pub(crate) async fn init(&self, request: HostInit) -> Result<NodeId, HostError> {
-        self.make_swarm(&request).await?.ready().await
+        self.create_swarm(&request).await?.ready().await
     }
 
-    async fn make_swarm(&self, request: &HostInit) -> Result<Made, HostError> {
+    async fn create_swarm(&self, request: &HostInit) -> Result<Created, HostError> {
         let mut phase = self.phase.lock().await;
         if request.force_new_cluster && !matches!(*phase, Phase::Inactive) {
             return self.force_new_cluster(&mut phase, request).await;
@@ -172,7 +173,7 @@ impl Member {
         self.check_nothing_to_rebuild(request)?;
         match self.initialize(request).await {
             Ok(node) => {
-                let made = Made::first(&node);
+                let made = Created::first(&node);
                 *phase = Phase::Active(Box::new(node));
                 Ok(made)
             }
@@ -215,7 +216,7 @@ impl Member {
                 if node.role == Role::Manager
                     && let Err(error) = self.local().leave(true).await
                 {
-                    warn!(%error, "other managers were not told");
+                    warn!(%error, "cannot leave the Raft cluster; the other managers still count this one");
                 }
                 node.leave().await;
             }
@@ -236,7 +237,7 @@ impl Member {
         Err(error)
     }
 
-    /// Writes down which node this host is, and starts it.
+    /// Saves which node this host is, and starts it.
     pub(crate) async fn activate(
         &self,
         state: NodeState,
@@ -245,7 +246,7 @@ impl Member {
         self.parts
             .state
             .save_node(&state)
-            .map_err(|error| failed("remembering the node", &error))?;
+            .map_err(|error| failed("saving the node's state", &error))?;
         let id = state.node_id.clone();
         let node = Node::start(&self.parts, state, manager, self.roles.clone())
             .await
@@ -254,7 +255,7 @@ impl Member {
         Ok(node)
     }
 
-    /// Starts the manager's process; it may not answer yet.
+    /// Starts the manager's process; it may not respond yet.
     pub(crate) async fn start_manager(&self) -> Result<Supervisor, HostError> {
         let started = async {
             let command = ManagerCommand::new(&self.parts.options, &self.parts.state)?;
@@ -264,7 +265,7 @@ impl Member {
         started.map_err(|error| failed("starting the manager", &error))
     }
 
-    /// Waits until the manager answers on its socket.
+    /// Waits until the manager responds on its socket.
     pub(crate) async fn await_manager(&self) -> Result<(), HostError> {
         let deadline = Instant::now() + MANAGER_START_DEADLINE;
         loop {
@@ -288,9 +289,9 @@ impl Member {
         role: Role,
     ) -> Result<(), HostError> {
         let made = make_dir(&self.parts.options.certificates_dir(), 0o750);
-        made.map_err(|error| failed("keeping the certificate", &error))?;
+        made.map_err(|error| failed("saving the certificate", &error))?;
         let saved = self.parts.key.save(credentials, role);
-        saved.map_err(|error| failed("keeping the certificate", &error))?;
+        saved.map_err(|error| failed("saving the certificate", &error))?;
         ManagerCommand::new(&self.parts.options, &self.parts.state)
             .and_then(|command| command.prepare())
             .map_err(|error| failed("handing the certificate to the manager", &error))
@@ -302,16 +303,16 @@ impl Member {
     }
 }
 
-/// A swarm that was made, and what tells when this node is ready in it.
+/// A swarm that was made, and what shows when this node is ready in it.
 #[derive(Clone, Debug)]
-pub(crate) struct Made {
+pub(crate) struct Created {
     pub(crate) node: NodeId,
     pub(crate) sessions: watch::Receiver<Sessions>,
     /// Sessions that were opened before the swarm was made; the node is ready when another one opens.
     pub(crate) before: u64,
 }
 
-impl Made {
+impl Created {
     /// A node that has just been started.
     pub(crate) fn first(node: &Node) -> Self {
         Self {

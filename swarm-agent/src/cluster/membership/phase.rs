@@ -1,5 +1,6 @@
-//! Where this host stands with a swarm. One change of it is under way at a time (making, joining and leaving a swarm, and
-//! changes of role take seconds); everybody else sees what the last finished change left, without waiting.
+//! Where this host stands with a swarm. One change of it is under way at a time (init, join, leave
+//! and changes of role take seconds); readers see what the last finished change left, without
+//! waiting.
 
 use std::{
     ops::{Deref, DerefMut},
@@ -32,7 +33,7 @@ pub(crate) enum Phase {
 impl Phase {
     /// The node could not be started.
     pub(crate) fn failed(error: &NodeError) -> Self {
-        error!(%error, "node not started");
+        error!(%error, "cannot start the node");
         Self::Error {
             text: error.to_string(),
             expired: error.is_expired(),
@@ -49,7 +50,7 @@ impl Phase {
                 managers: node.managers.subscribe(),
                 certificates: node.certificates.clone(),
                 sessions: node.sessions.clone(),
-                manager_trouble: node.manager_trouble(),
+                manager_error: node.manager_error(),
             })),
             Self::Error { text, expired } => View::Error {
                 text: text.clone(),
@@ -59,7 +60,7 @@ impl Phase {
     }
 }
 
-/// What can be told of a phase while it is being changed.
+/// What can be read of a phase while it is being changed.
 enum View {
     Inactive,
     Pending(Attempt),
@@ -73,11 +74,11 @@ struct ActiveView {
     managers: watch::Receiver<Vec<KnownManager>>,
     certificates: watch::Receiver<Option<Arc<Certificates>>>,
     sessions: watch::Receiver<Sessions>,
-    manager_trouble: Option<watch::Receiver<String>>,
+    manager_error: Option<watch::Receiver<String>>,
 }
 
 impl View {
-    /// What the Engine API shows. Whether the manager answers is not known here: see `LocalHost::membership`.
+    /// What the Engine API shows. Whether the manager responds is not known here: see `LocalHost::membership`.
     fn membership(&self) -> Membership {
         let without_node = |state, error, certificate_expired| Membership {
             state,
@@ -88,7 +89,7 @@ impl View {
         match self {
             Self::Inactive => Membership::default(),
             Self::Pending(attempt) => {
-                without_node(MembershipState::Pending, attempt.trouble(), false)
+                without_node(MembershipState::Pending, attempt.last_error(), false)
             }
             Self::Error { text, expired } => {
                 without_node(MembershipState::Error, text.clone(), *expired)
@@ -103,7 +104,7 @@ impl View {
                 managers: (node.managers.borrow().iter())
                     .map(|manager| (manager.node_id.clone(), manager.addr))
                     .collect(),
-                error: (node.manager_trouble.as_ref())
+                error: (node.manager_error.as_ref())
                     .map(|trouble| trouble.borrow().clone())
                     .unwrap_or_default(),
                 ..Membership::default()
@@ -112,7 +113,7 @@ impl View {
     }
 }
 
-/// The phase of this host, shared by everybody who changes or shows it.
+/// The phase of this host, shared by all that change or show it.
 pub(crate) struct SharedPhase {
     phase: Mutex<Phase>,
     view: std::sync::Mutex<View>,

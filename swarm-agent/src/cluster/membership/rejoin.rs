@@ -48,7 +48,7 @@ impl Member {
         let earlier = node.managers.borrow().clone();
         known.extend(earlier.into_iter().filter(|manager| manager.addr != addr));
         let saved = self.parts().state.save_managers(&known);
-        saved.map_err(|error| failed("remembering the manager", &error))?;
+        saved.map_err(|error| failed("saving the manager's address", &error))?;
         node.managers.send_replace(known);
         let sessions = node.sessions.clone();
         drop(phase);
@@ -67,7 +67,7 @@ async fn find_manager(
     remotes: &[String],
     identity: &Arc<Identity>,
 ) -> Result<Vec<KnownManager>, HostError> {
-    let csr = new_csr().map_err(|error| failed("making a key", &error))?;
+    let csr = new_csr().map_err(|error| failed("generating a key", &error))?;
     let mut reasons = Vec::new();
     for remote in remotes {
         // Only members get a certificate renewed, and asking changes nothing.

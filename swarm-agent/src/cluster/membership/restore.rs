@@ -15,7 +15,7 @@ use tokio_stream::wrappers::ReceiverStream;
 
 use crate::{
     cluster::{
-        membership::{Made, Member, failed, failed_text, phase::Phase},
+        membership::{Created, Member, failed, failed_text, phase::Phase},
         node::Node,
     },
     host::interfaces,
@@ -50,7 +50,7 @@ impl Member {
                 return Err(error);
             }
         };
-        let made = Made::first(&node);
+        let made = Created::first(&node);
         *phase = Phase::Active(Box::new(node));
         drop(phase);
         made.ready().await

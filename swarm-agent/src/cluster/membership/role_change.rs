@@ -1,4 +1,4 @@
-//! Promotion and demotion of this node. The operator asks any manager for it; the session tells this agent, which starts or ends the
+//! Promotion and demotion of this node. The operator asks any manager for it; the session notifies this agent, which starts or ends the
 //! manager on this host. Each step first checks whether it is done already, so a change that failed, or that an earlier agent did
 //! not finish, is simply tried again.
 
@@ -24,39 +24,39 @@ use crate::cluster::{
 /// Pauses before a change of role is tried again.
 const ROLE_RETRY: Backoff = Backoff::new(Duration::from_millis(200), Duration::from_secs(5));
 
-/// How long the cluster may take to say whether it knows this manager. `swarm leave` has to wait for that answer.
-const ANSWER_DEADLINE: Duration = Duration::from_secs(5);
+/// How long the cluster may take to say whether it knows this manager. `swarm leave` has to wait for that response.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 
 impl Member {
     /// Starts or ends this host's manager when the node's role changes. Tries until it is done or the role changes again.
     pub(crate) async fn follow_roles(
         self: Arc<Self>,
-        mut wishes: mpsc::UnboundedReceiver<WantedRole>,
+        mut desired: mpsc::UnboundedReceiver<WantedRole>,
     ) {
-        let mut next = wishes.recv().await;
+        let mut next = desired.recv().await;
         let mut pauses = ROLE_RETRY;
-        while let Some(wish) = next {
-            next = match self.follow_role(wish).await {
+        while let Some(wanted) = next {
+            next = match self.follow_role(wanted).await {
                 Ok(()) => {
                     pauses.reset();
-                    wishes.recv().await
+                    desired.recv().await
                 }
                 Err(error) => {
-                    warn!(%error, ?wish, "role not changed yet");
-                    let newer = timeout(pauses.pause(), wishes.recv()).await;
-                    newer.unwrap_or(Some(wish))
+                    warn!(%error, ?wanted, "cannot change the node's role; retrying");
+                    let newer = timeout(pauses.pause(), desired.recv()).await;
+                    newer.unwrap_or(Some(wanted))
                 }
             };
         }
     }
 
     /// Brings the node into the wanted role.
-    async fn follow_role(&self, wish: WantedRole) -> Result<(), HostError> {
+    async fn follow_role(&self, wanted: WantedRole) -> Result<(), HostError> {
         let mut phase = self.phase.lock().await;
         let Phase::Active(node) = &mut *phase else {
             return Ok(());
         };
-        match (wish, node.role) {
+        match (wanted, node.role) {
             (WantedRole::Role(Role::Manager), Role::Worker) => self.promote(node).await,
             (WantedRole::Role(Role::Manager), Role::Manager) => self.stay_manager(node).await,
             (WantedRole::Role(Role::Worker), Role::Manager) => {
@@ -157,8 +157,8 @@ impl Member {
             return Ok(false);
         };
         let control = self.control();
-        let asked = timeout(ANSWER_DEADLINE, control.node(node.as_str())).await;
-        let late = |_| ControlError::new(Code::DeadlineExceeded, "no manager answers");
+        let asked = timeout(RESPONSE_TIMEOUT, control.node(node.as_str())).await;
+        let late = |_| ControlError::new(Code::DeadlineExceeded, "no manager responds");
         let recorded = asked.map_err(late)??.manager;
         Ok(recorded.is_some_and(|manager| manager.raft_id == state.raft_id))
     }
@@ -219,21 +219,21 @@ mod tests {
 
     #[tokio::test]
     async fn a_demotion_is_repeated_until_the_managers_state_is_removed() {
-        for wish in [WantedRole::Role(Role::Worker), WantedRole::Removed] {
+        for wanted in [WantedRole::Role(Role::Worker), WantedRole::Removed] {
             let dir = tempfile::tempdir().unwrap();
             let member = manager(dir.path(), Role::Worker).await;
             let state = member.parts().options.manager_state_dir();
             fs::write(&state, "not a directory, so it is not removed").unwrap();
             for _ in 0..2 {
-                let refused = member.follow_role(wish).await;
-                assert!(refused.is_err(), "{wish:?}");
-                assert_eq!(role(&member).await, Role::Manager, "{wish:?}");
+                let refused = member.follow_role(wanted).await;
+                assert!(refused.is_err(), "{wanted:?}");
+                assert_eq!(role(&member).await, Role::Manager, "{wanted:?}");
             }
             fs::remove_file(&state).unwrap();
             fs::create_dir(&state).unwrap();
-            member.follow_role(wish).await.unwrap();
-            assert_eq!(role(&member).await, Role::Worker, "{wish:?}");
-            assert!(!state.exists(), "{wish:?}");
+            member.follow_role(wanted).await.unwrap();
+            assert_eq!(role(&member).await, Role::Worker, "{wanted:?}");
+            assert!(!state.exists(), "{wanted:?}");
         }
     }
 
@@ -243,12 +243,12 @@ mod tests {
         let member = manager(dir.path(), Role::Manager).await;
         let fake = testing::FakeManager::default().serve(&member.parts().options);
         fake.phase.send_replace(ManagerPhase::Locked);
-        let wish = WantedRole::Role(Role::Manager);
-        let said = member.follow_role(wish).await.unwrap_err().to_string();
+        let wanted = WantedRole::Role(Role::Manager);
+        let said = member.follow_role(wanted).await.unwrap_err().to_string();
         assert!(said.contains("locked"), "{said}");
         // It is unlocked, but no member of Raft: it has to join again through another manager.
         fake.phase.send_replace(ManagerPhase::Idle);
-        let said = member.follow_role(wish).await.unwrap_err().to_string();
+        let said = member.follow_role(wanted).await.unwrap_err().to_string();
         assert!(said.contains("no other manager is known"), "{said}");
     }
 }

@@ -22,7 +22,7 @@ use crate::{
 
 /// How long this host's manager may take to commit that its node is down.
 const COMMIT_TIMEOUT: Duration = Duration::from_secs(3);
-/// Pause between two looks at the manager's state.
+/// Time between two polls of the manager's state.
 const POLL: Duration = Duration::from_millis(20);
 
 impl Member {
@@ -60,7 +60,7 @@ impl Member {
         Ok(())
     }
 
-    /// The only manager has to tell the other nodes before it ends, or they would go on sending
+    /// The only manager has to notify the other nodes before it ends, or they would go on sending
     /// to this one, and would not start the replacements of its tasks.
     async fn until_down(&self, id: &NodeId) {
         let is_up = async || {

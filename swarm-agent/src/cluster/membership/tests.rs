@@ -133,7 +133,7 @@ async fn leaving_names_what_cannot_be_removed_and_removes_the_rest() {
     let state = parts.state.clone();
     let member = Member::resume(parts).await;
     let said = member.leave().await.unwrap_err().to_string();
-    assert!(said.contains("containers not listed"), "{said}");
+    assert!(said.contains("cannot list the containers"), "{said}");
     assert_eq!(state.node().unwrap(), None, "a restart would be a member");
     assert_eq!(member.membership(), Membership::default());
     // If the file that names the node stays, the host remains a member until that file can be removed.

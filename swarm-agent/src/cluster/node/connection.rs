@@ -13,7 +13,7 @@ use tracing::error;
 use super::NodeError;
 use crate::{
     cluster::{
-        certificates::{Certificates, Renewing},
+        certificates::{Certificates, Renewer},
         log_publisher::LogPublishing,
         node_key::NodeKey,
     },
@@ -23,7 +23,7 @@ use crate::{
     worker,
 };
 
-/// What talks to the managers of the swarm, once the node's private key is open.
+/// Connects to the managers of the swarm, once the node's private key is open.
 pub(super) struct Connection {
     pub(super) key: Arc<NodeKey>,
     pub(super) options: Options,
@@ -54,12 +54,12 @@ impl Connection {
                 Ok(Certificates::of(&self.options, &self.key, identity)?)
             });
         match certificates {
-            Ok(certificates) => self.talk(certificates, stop).await,
+            Ok(certificates) => self.serve(certificates, stop).await,
             Err(error) => error!(%error, "no session with the managers"),
         }
     }
 
-    async fn talk(self, certificates: Arc<Certificates>, stop: watch::Receiver<bool>) {
+    async fn serve(self, certificates: Arc<Certificates>, stop: watch::Receiver<bool>) {
         self.opened.send_replace(Some(Arc::clone(&certificates)));
         let identity = certificates.identity();
         let publishing = LogPublishing {
@@ -70,11 +70,11 @@ impl Connection {
             options: self.options,
         };
         tokio::spawn(publishing.run(stop.clone()));
-        let (trust, wishes) = watch::channel(None);
-        let renewing = Renewing {
+        let (trust, desired) = watch::channel(None);
+        let renewing = Renewer {
             certificates: Arc::clone(&certificates),
             managers: self.managers.subscribe(),
-            wishes,
+            desired,
         };
         tokio::spawn(renewing.run(stop.clone()));
         let session = Session {

@@ -27,10 +27,10 @@ use crate::{
         node_key::{IdentityError, NodeKey},
         wireguard::{self, Encryption},
     },
-    host::interfaces::{self, Unsuited},
+    host::interfaces::{self, UnderlayError},
     network::{NetworkError, datapath::DataPlane},
     state::{KnownManager, NodeState, StateDir, StateError},
-    worker::{self, HostServices, Worker},
+    worker::{self, Worker, WorkerContext},
 };
 
 /// How long tasks may take to end when the node leaves. Those that take longer are killed.
@@ -53,7 +53,7 @@ pub(crate) enum NodeError {
     Network(#[from] NetworkError),
     /// The address for packets between nodes.
     #[error(transparent)]
-    Underlay(#[from] Unsuited),
+    Underlay(#[from] UnderlayError),
     /// The agent's own files.
     #[error(transparent)]
     State(#[from] StateError),
@@ -104,11 +104,11 @@ impl Node {
         roles: mpsc::UnboundedSender<WantedRole>,
     ) -> Result<Self, NodeError> {
         let role = certified_role(&parts.key)?;
-        let _until_started = give_signs_of_life(parts, &state, role);
+        let _until_started = send_startup_heartbeats(parts, &state, role);
         let supervisor = supervise(parts, role, manager).await?;
         let underlay = interfaces::underlay(&parts.netlink, state.announced()).await?;
         parts.network.join(&state, &underlay).await?;
-        let host = Arc::new(HostServices {
+        let host = Arc::new(WorkerContext {
             description: parts.facts.description(NodeTls::default()),
             executor: Arc::clone(&parts.executor),
             network: Arc::clone(&parts.network),
@@ -119,7 +119,7 @@ impl Node {
         let worker = Worker::start(parts.state.clone(), host).await;
         parts.network.standby().dismiss_earlier().await;
         let mut node = Self::connect(parts, state, role, worker, roles, encryption);
-        node.notice_moves(parts);
+        node.watch_address(parts);
         node.manage(parts, supervisor);
         Ok(node)
     }
@@ -135,13 +135,13 @@ impl Node {
     ) -> Self {
         let managers = watch::Sender::new(state.managers.clone());
         let (stop, stopped) = watch::channel(false);
-        let remember = remember_managers(parts.state.clone(), managers.subscribe());
+        let remember = persist_managers(parts.state.clone(), managers.subscribe());
         tokio::spawn(until(stop.subscribe(), remember));
         let (opened, certificates) = watch::channel(None);
         let (progress, sessions) = watch::channel(Sessions::default());
         let shutting_down = watch::Sender::new(false);
         let plane = encryption.plane.clone();
-        let (tunnel_keys, renew) = (encryption.told.subscribe(), encryption.renew.clone());
+        let (tunnel_keys, renew) = (encryption.public_keys.subscribe(), encryption.renew.clone());
         tokio::spawn(until(stop.subscribe(), encryption.run()));
         let connection = Connection {
             key: Arc::clone(&parts.key),
@@ -176,7 +176,7 @@ impl Node {
     }
 
     /// Has the agent start again when the host has another address, unless an operator has chosen one.
-    fn notice_moves(&self, parts: &Parts) {
+    fn watch_address(&self, parts: &Parts) {
         if parts.options.advertise_addr.is_some() {
             return;
         }
@@ -200,8 +200,8 @@ impl Node {
     }
 
     /// On managers: why the manager could not be started again.
-    pub(crate) fn manager_trouble(&self) -> Option<watch::Receiver<String>> {
-        Some(self.supervisor.as_ref()?.trouble.clone())
+    pub(crate) fn manager_error(&self) -> Option<watch::Receiver<String>> {
+        Some(self.supervisor.as_ref()?.error.clone())
     }
 
     /// Ends the manager and removes its Raft state, because a node that is promoted again joins as a new member. The node counts as a
@@ -217,7 +217,7 @@ impl Node {
     pub(crate) async fn leave(self) {
         self.stop.send_replace(true);
         if let Err(error) = self.session.await {
-            warn!(%error, "session ended badly");
+            warn!(%error, "the session's task has panicked");
         }
         let (done, cleared) = oneshot::channel();
         if self.worker.send(worker::Command::Clear(done)).is_ok()
@@ -241,7 +241,7 @@ impl Node {
         }
         self.stop.send_replace(true);
         if let Err(error) = self.session.await {
-            warn!(%error, "session ended badly");
+            warn!(%error, "the session's task has panicked");
         }
         self.supervisor
     }
@@ -273,8 +273,8 @@ fn encryption(parts: &Parts, state: &NodeState, mtu: u32) -> Encryption {
     )
 }
 
-/// Keeps the managers waiting for this node until the handle is dropped.
-fn give_signs_of_life(parts: &Parts, state: &NodeState, role: Role) -> AbortOnDropHandle<()> {
+/// Keeps the managers from marking this node as down until the handle is dropped.
+fn send_startup_heartbeats(parts: &Parts, state: &NodeState, role: Role) -> AbortOnDropHandle<()> {
     let (key, own_manager) = (Arc::clone(&parts.key), parts.options.local_manager());
     let managers = state.managers.iter().map(|manager| manager.addr).collect();
     AbortOnDropHandle::new(tokio::spawn(async move {
@@ -343,13 +343,13 @@ async fn until(mut stop: watch::Receiver<bool>, work: impl Future<Output = ()>) 
 }
 
 /// Saves the list of managers whenever a session brings another one.
-async fn remember_managers(state: StateDir, mut managers: watch::Receiver<Vec<KnownManager>>) {
+async fn persist_managers(state: StateDir, mut managers: watch::Receiver<Vec<KnownManager>>) {
     while managers.changed().await.is_ok() {
         let known = managers.borrow_and_update().clone();
         let state = state.clone();
         let saved = tokio::task::spawn_blocking(move || state.save_managers(&known)).await;
         if let Ok(Err(error)) = saved {
-            warn!(%error, "where the managers are is not remembered");
+            warn!(%error, "cannot save the list of managers");
         }
     }
 }

@@ -48,7 +48,7 @@ enum Change {
     Assign(Arc<Assignments>),
     Network(HostNetwork),
     /// An interface from which nothing may come.
-    Bar(u32),
+    Block(u32),
     /// The interfaces that encrypt.
     Secure(BTreeMap<NodeId, u32>),
     /// Programs that can log their reasons.
@@ -106,19 +106,22 @@ impl DataPlane {
         self.outputs.warnings.subscribe()
     }
 
-    /// Whether the kernel may merge what other nodes send; `None` until there is a plan.
-    pub(crate) fn merging(&self) -> watch::Receiver<Option<bool>> {
+    /// Whether the kernel may use GRO on VXLAN from other nodes; `None` until there is a plan.
+    pub(crate) fn gro(&self) -> watch::Receiver<Option<bool>> {
         self.outputs.gro.subscribe()
     }
 
-    /// Whom the node has to speak to on encrypted networks.
+    /// The peers that the node needs WireGuard tunnels to.
     pub(crate) fn needs(&self) -> watch::Receiver<Needs> {
         self.outputs.needs.subscribe()
     }
 
     /// Sends packets of encrypted networks through these interfaces, one for each other node.
-    pub(crate) async fn encrypt(&self, ways: BTreeMap<NodeId, u32>) -> Result<(), DataPlaneError> {
-        self.change(Change::Secure(ways)).await
+    pub(crate) async fn encrypt(
+        &self,
+        devices: BTreeMap<NodeId, u32>,
+    ) -> Result<(), DataPlaneError> {
+        self.change(Change::Secure(devices)).await
     }
 
     /// Loads programs that can log their reasons.
@@ -126,9 +129,9 @@ impl DataPlane {
         self.change(Change::Log).await
     }
 
-    /// Has everything dropped that arrives through an interface.
-    pub(crate) async fn bar(&self, ifindex: u32) -> Result<(), DataPlaneError> {
-        self.change(Change::Bar(ifindex)).await
+    /// Drops everything that arrives through an interface.
+    pub(crate) async fn block(&self, ifindex: u32) -> Result<(), DataPlaneError> {
+        self.change(Change::Block(ifindex)).await
     }
 
     /// Attaches an owner's interfaces to the data path, in place of those that it had.
@@ -150,7 +153,7 @@ impl DataPlane {
         self.change(Change::Assign(assignments)).await
     }
 
-    /// Has the node reached through these interfaces and at these addresses of the host.
+    /// Makes the node reachable through these interfaces and at these addresses of the host.
     pub(crate) async fn set_network(&self, network: HostNetwork) -> Result<(), DataPlaneError> {
         self.change(Change::Network(network)).await
     }
@@ -173,36 +176,39 @@ impl DataPlane {
         &self,
         request: impl FnOnce(oneshot::Sender<Result<T, DataPlaneError>>) -> Request,
     ) -> Result<T, DataPlaneError> {
-        let (reply, answer) = oneshot::channel();
+        let (reply, response) = oneshot::channel();
         self.requests
             .send(request(reply))
             .map_err(|_| DataPlaneError::Down)?;
-        answer.await.map_err(|_| DataPlaneError::Down)?
+        response.await.map_err(|_| DataPlaneError::Down)?
     }
 }
 
-fn answer<T>(reply: oneshot::Sender<Result<T, DataPlaneError>>, result: Result<T, DataPlaneError>) {
+fn respond<T>(
+    reply: oneshot::Sender<Result<T, DataPlaneError>>,
+    result: Result<T, DataPlaneError>,
+) {
     if reply.send(result).is_err() {
         // The task was stopped meanwhile, and its runner detaches its interfaces.
-        debug!("nobody waits for a change of the data path any more");
+        debug!("the caller no longer waits for its change of the data path");
     }
 }
 
 #[cfg(test)]
 impl DataPlane {
-    /// A data plane without a kernel. It answers the first changes with these results, in order, and then ends.
-    pub(crate) fn scripted(answers: impl IntoIterator<Item = Result<(), DataPlaneError>>) -> Self {
+    /// A data plane without a kernel. It replies to the first requests with these results, in order, and then ends.
+    pub(crate) fn scripted(results: impl IntoIterator<Item = Result<(), DataPlaneError>>) -> Self {
         let (requests, inbox) = channel();
-        let answers: Vec<_> = answers.into_iter().collect();
+        let results: Vec<_> = results.into_iter().collect();
         std::thread::spawn(move || {
-            for result in answers {
+            for result in results {
                 match inbox.recv() {
                     Ok(
                         Request::Load(_, reply)
                         | Request::Change(_, reply)
                         | Request::Unload(reply),
                     ) => {
-                        answer(reply, result);
+                        respond(reply, result);
                     }
                     Ok(Request::Verify(_)) | Err(_) => return,
                 }

@@ -18,7 +18,7 @@ use swarm_core::{
 };
 use tracing::{error, warn};
 
-use super::{Change, DataPlaneError, Outputs, Reply, Request, answer};
+use super::{Change, DataPlaneError, Outputs, Reply, Request, respond};
 
 /// Serves requests until all handles are dropped. This loop has those without loaded programs.
 pub(super) fn run(inbox: &Receiver<Request>, outputs: &Outputs, verify_period: Duration) {
@@ -26,16 +26,16 @@ pub(super) fn run(inbox: &Receiver<Request>, outputs: &Outputs, verify_period: D
         match request {
             Request::Load(settings, reply) => match Plane::open(*settings, outputs) {
                 Ok(plane) => {
-                    answer(reply, Ok(()));
+                    respond(reply, Ok(()));
                     plane.run(inbox, verify_period);
                 }
-                Err(error) => answer(reply, Err(kernel(&error))),
+                Err(error) => respond(reply, Err(kernel(&error))),
             },
             Request::Unload(reply) | Request::Change(Change::Detach(_), reply) => {
-                answer(reply, Ok(()));
+                respond(reply, Ok(()));
             }
-            Request::Change(_, reply) => answer(reply, Err(DataPlaneError::Down)),
-            Request::Verify(reply) => answer(reply, Err(DataPlaneError::Down)),
+            Request::Change(_, reply) => respond(reply, Err(DataPlaneError::Down)),
+            Request::Verify(reply) => respond(reply, Err(DataPlaneError::Down)),
         }
     }
 }
@@ -96,7 +96,7 @@ impl Plane {
         let mut upkeep = Upkeep::new(verify_period, Duration::ZERO);
         loop {
             while let Some(chore) = upkeep.due(start.elapsed()) {
-                self.attend_to(chore);
+                self.run_chore(chore);
             }
             let first = match inbox.recv_timeout(upkeep.rest(start.elapsed())) {
                 Ok(first) => first,
@@ -109,14 +109,14 @@ impl Plane {
                 match request {
                     Request::Load(settings, reply) => match self.reopen(*settings) {
                         Ok(()) => waiting.push(reply),
-                        Err(error) => answer(reply, Err(kernel(&error))),
+                        Err(error) => respond(reply, Err(kernel(&error))),
                     },
-                    Request::Change(change, reply) => match self.note(change) {
+                    Request::Change(change, reply) => match self.record(change) {
                         Ok(()) => waiting.push(reply),
-                        Err(error) => answer(reply, Err(kernel(&error))),
+                        Err(error) => respond(reply, Err(kernel(&error))),
                     },
-                    Request::Verify(reply) => answer(reply, self.verify()),
-                    Request::Unload(reply) => return answer(reply, self.unload()),
+                    Request::Verify(reply) => respond(reply, self.verify()),
+                    Request::Unload(reply) => return respond(reply, self.unload()),
                 }
             }
             if !waiting.is_empty() {
@@ -125,26 +125,26 @@ impl Plane {
         }
     }
 
-    fn attend_to(&mut self, chore: Chore) {
+    fn run_chore(&mut self, chore: Chore) {
         match chore {
             Chore::SweepFlows => {
                 if let Err(error) = self.datapath.sweep_flows() {
-                    warn!(%error, "connections that ended long ago are still remembered");
+                    warn!(%error, "cannot sweep the conntrack maps; expired entries stay");
                 }
                 if let Err(error) = self.datapath.end_abandoned_watch() {
-                    warn!(%error, "the programs may still report packets to nobody");
+                    warn!(%error, "cannot turn off an abandoned trace; the programs keep writing events");
                 }
                 self.warn();
             }
             Chore::Compare => match self.compare() {
                 Ok(report) => report_repairs(&report),
                 Err(DataPlaneError::NothingAssigned) => {}
-                Err(error) => warn!(%error, "the data path's maps are not compared with the plan"),
+                Err(error) => warn!(%error, "cannot verify the data path's maps"),
             },
         }
     }
 
-    fn note(&mut self, change: Change) -> Result<(), DataPathError> {
+    fn record(&mut self, change: Change) -> Result<(), DataPathError> {
         match change {
             Change::Attach(owner, interfaces) => self.attach(owner, interfaces)?,
             Change::Detach(owner) => self.detach(&owner),
@@ -158,13 +158,13 @@ impl Plane {
                 self.assignments = Some(assignments);
             }
             Change::Log => self.datapath.enable_log()?,
-            Change::Secure(ways) => self.facts.secure = ways,
+            Change::Secure(devices) => self.facts.secure = devices,
             Change::Network(network) => {
                 self.facts.network = network;
                 self.datapath.set_nics(self.facts.network.nics.clone())?;
             }
             // The task program drops what comes through an interface that is not in the maps.
-            Change::Bar(ifindex) => self.datapath.attach_task_interface(ifindex)?,
+            Change::Block(ifindex) => self.datapath.attach_task_interface(ifindex)?,
         }
         Ok(())
     }
@@ -174,23 +174,23 @@ impl Plane {
             Some(desired) => self.datapath.apply(&desired).map(|report| {
                 self.crowded = report.crowded;
                 self.warn();
-                let merges = Some(desired.may_merge());
+                let gro = Some(desired.may_merge());
                 self.outputs
                     .gro
-                    .send_if_modified(|known| std::mem::replace(known, merges) != merges);
+                    .send_if_modified(|known| std::mem::replace(known, gro) != gro);
             }),
             None => Ok(()),
         };
         let applied = applied.map_err(|error| kernel(&error));
         if let Err(problem) = &applied {
-            error!(error = %problem, "data path not programmed");
+            error!(error = %problem, "cannot program the data path");
         }
         for reply in waiting {
-            answer(reply, applied.clone());
+            respond(reply, applied.clone());
         }
     }
 
-    /// Tells operators which maps are almost full, and which drivers have refused the XDP program.
+    /// Warns operators which maps are almost full, and which drivers have refused the XDP program.
     fn warn(&self) {
         let crowded = self.crowded.iter().chain(self.datapath.crowded_flows());
         let refusals = self.datapath.refusals().cloned();
@@ -244,7 +244,7 @@ impl Plane {
     fn detach(&mut self, owner: &Owner) {
         for interface in self.interfaces.remove(owner).unwrap_or_default() {
             if let Err(error) = self.datapath.detach_task_interface(interface.ifindex) {
-                warn!(ifindex = interface.ifindex, %error, "link of a removed interface stays");
+                warn!(ifindex = interface.ifindex, %error, "cannot detach the program from a removed interface");
             }
         }
     }
@@ -255,7 +255,7 @@ impl Plane {
 fn report_repairs(report: &VerifyReport) {
     const NAMED: usize = 10;
     for difference in report.foreign().take(NAMED) {
-        warn!("the data path's maps were changed by somebody else, repaired: {difference}");
+        warn!("the data path's maps were changed by another process, repaired: {difference}");
     }
     let others = report.foreign().count().saturating_sub(NAMED);
     if others > 0 {

@@ -13,12 +13,12 @@ use crate::worker::Report;
 
 /// Pauses before the executor is asked again after it failed.
 pub(super) const RETRY: Backoff = Backoff::new(Duration::from_millis(200), Duration::from_secs(5));
-/// How long a task that has not been started waits for a containerd that does not answer.
-pub(super) const PREPARE_PATIENCE: Duration = Duration::from_secs(30);
+/// How long a task that has not been started waits for a containerd that is unreachable.
+pub(super) const PREPARE_TIMEOUT: Duration = Duration::from_secs(30);
 
 impl Runner {
-    /// Starts the container and waits until it can serve. While containerd does not answer it is not known
-    /// whether the container runs, so this tries again until it answers. `None` if the managers want the task to stop meanwhile.
+    /// Starts the container and waits until it can serve. While containerd is unreachable it is not known
+    /// whether the container runs, so this tries again until it responds. `None` if the managers want the task to stop meanwhile.
     pub(super) async fn start(&mut self) -> Option<Outcome> {
         let mut pauses = RETRY;
         loop {
@@ -32,7 +32,7 @@ impl Runner {
                 // An earlier agent started it, and it has ended since.
                 Err(ExecutorError::Ended { .. }) => return Some(self.end().await),
                 Err(error @ ExecutorError::Unreachable { .. }) => {
-                    self.report_trouble(error.to_string());
+                    self.report_error(error.to_string());
                 }
                 // Docker's words for a container that was made and does not start.
                 Err(error @ ExecutorError::Start { .. }) => {
@@ -44,7 +44,7 @@ impl Runner {
             }
             tokio::select! {
                 () = sleep(pauses.pause()) => {}
-                () = self.told_to_stop() => return None,
+                () = self.stop_requested() => return None,
             }
         }
     }
@@ -143,7 +143,7 @@ impl Runner {
                     return exit;
                 }
                 Err(error) => {
-                    self.report_trouble(format!("the container may still run: {error}"));
+                    self.report_error(format!("the container may still run: {error}"));
                     sleep(pauses.pause()).await;
                 }
             }

@@ -23,9 +23,9 @@ use tokio::{
 use tracing::{debug, warn};
 
 pub(super) use self::lifecycle::has_ended;
-use self::lifecycle::{PREPARE_PATIENCE, RETRY};
+use self::lifecycle::{PREPARE_TIMEOUT, RETRY};
 use super::{
-    HostServices, Report,
+    Report, WorkerContext,
     names::{self, HostNames},
     spec::{container_spec, pull_request},
 };
@@ -60,7 +60,7 @@ pub(super) struct Runner {
     pub(super) task: Task,
     /// What this node knows of it.
     pub(super) local: LocalTask,
-    /// Whether a process of its container may exist. False as long as nobody can have started the container.
+    /// Whether a process of its container may exist. False as long as no agent can have started the container.
     pub(super) may_run: bool,
     /// Its networks.
     pub(super) networks: BTreeMap<NetworkId, Network>,
@@ -68,14 +68,14 @@ pub(super) struct Runner {
     pub(super) files: Vec<ContainerFile>,
     /// Why its container was made from an image that may be outdated.
     pub(super) pull_warning: Option<String>,
-    /// The names that its resolver answers.
+    /// The names that its resolver serves.
     pub(super) names: Arc<SharedNames>,
     /// The state that the managers want the task to reach.
-    pub(super) orders: watch::Receiver<TaskState>,
+    pub(super) desired_state: watch::Receiver<TaskState>,
     /// Takes the reports to the worker.
     pub(super) reports: mpsc::UnboundedSender<Report>,
     /// The host's services.
-    pub(super) host: Arc<HostServices>,
+    pub(super) host: Arc<WorkerContext>,
 }
 
 impl Runner {
@@ -86,7 +86,7 @@ impl Runner {
             && !state.is_terminal()
             && let Err(error) = self.connect().await
         {
-            warn!(task = %self.task.id, %error, "adopted task has no network");
+            warn!(task = %self.task.id, %error, "cannot reconnect an adopted task");
         }
     }
 
@@ -101,7 +101,7 @@ impl Runner {
 
     async fn live(&mut self) {
         loop {
-            let desired = *self.orders.borrow_and_update();
+            let desired = *self.desired_state.borrow_and_update();
             let state = self.local.status.state;
             if state.is_terminal() && desired >= TaskState::Remove {
                 self.forget().await;
@@ -111,7 +111,7 @@ impl Runner {
             // `None`: the managers changed their mind, so the next step is another one.
             let outcome = match action {
                 Action::Rest => {
-                    self.next_order().await;
+                    self.desired_state_changed().await;
                     None
                 }
                 Action::Advance(_) => Some(Outcome::Done),
@@ -136,17 +136,17 @@ impl Runner {
         }
     }
 
-    async fn next_order(&mut self) {
-        if self.orders.changed().await.is_err() {
+    async fn desired_state_changed(&mut self) {
+        if self.desired_state.changed().await.is_err() {
             std::future::pending::<()>().await; // the worker has ended, and `run` with it
         }
     }
 
     /// Resolves when the managers want the task to stop.
-    pub(super) fn told_to_stop(&self) -> impl Future<Output = ()> + use<> {
-        let mut orders = self.orders.clone();
+    pub(super) fn stop_requested(&self) -> impl Future<Output = ()> + use<> {
+        let mut desired_state = self.desired_state.clone();
         async move {
-            let stop = orders.wait_for(|desired| *desired >= TaskState::Shutdown);
+            let stop = desired_state.wait_for(|desired| *desired >= TaskState::Shutdown);
             if stop.await.is_err() {
                 std::future::pending::<()>().await;
             }
@@ -158,7 +158,7 @@ impl Runner {
         &mut self,
         step: impl AsyncFnOnce(&mut Self) -> Outcome,
     ) -> Option<Outcome> {
-        let stop = self.told_to_stop();
+        let stop = self.stop_requested();
         tokio::select! {
             outcome = step(self) => Some(outcome),
             () = stop => None,
@@ -166,16 +166,16 @@ impl Runner {
     }
 
     /// Pulls the image and makes the network and the container. Nothing runs yet, so this waits only for a while for a containerd
-    /// that does not answer: after a rejection the managers may choose another node.
+    /// that is unreachable: after a rejection the managers may choose another node.
     async fn prepare(&mut self) -> Outcome {
-        let deadline = Instant::now() + PREPARE_PATIENCE;
+        let deadline = Instant::now() + PREPARE_TIMEOUT;
         let mut pauses = RETRY;
         loop {
             match self.try_to_prepare().await {
                 Err(StepError::Container(error @ ExecutorError::Unreachable { .. }))
                     if Instant::now() < deadline =>
                 {
-                    self.report_trouble(error.to_string());
+                    self.report_error(error.to_string());
                 }
                 prepared => return done(prepared),
             }
@@ -240,7 +240,7 @@ impl Runner {
             self.container_status().pid = 0;
             self.local.status.host_ports.clear();
             if let Err(error) = self.disconnect().await {
-                warn!(task = %self.task.id, %error, "network of a dead task stays");
+                warn!(task = %self.task.id, %error, "cannot disconnect a task that has ended");
             }
         }
         let status = &mut self.local.status;
@@ -267,7 +267,7 @@ impl Runner {
     }
 
     /// Reports why the task does not get on, without a change of its state.
-    pub(super) fn report_trouble(&mut self, err: String) {
+    pub(super) fn report_error(&mut self, err: String) {
         if self.local.status.err != err {
             warn!(task = %self.task.id, name = self.task.name(), err, "trying again");
             self.local.status.err = err;
@@ -287,7 +287,7 @@ impl Runner {
             }
         };
         if let Err(error) = result.await {
-            warn!(task = %self.task.id, %error, "something of a removed task stays");
+            warn!(task = %self.task.id, %error, "cannot remove all of a task; the next sweep retries");
         }
         self.send(Report::Forgotten(self.task.clone()));
     }

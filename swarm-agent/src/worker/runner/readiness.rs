@@ -1,5 +1,5 @@
-//! Looks at the sockets of a task whose health is not checked, from outside of its namespace: the task gets connections once a process
-//! listens. [`Listening`] decides.
+//! The readiness of a task without a health check: its sockets are polled from outside of its
+//! namespace, and it gets connections once a process listens. [`Listening`] decides.
 
 use std::{io::ErrorKind, time::Duration};
 
@@ -12,9 +12,9 @@ use tracing::warn;
 use super::Runner;
 use crate::worker::Report;
 
-/// Pauses between looks at a task that was just started.
+/// Pauses between polls of a task that was just started.
 const STARTING: Backoff = Backoff::new(Duration::from_millis(10), Duration::from_millis(100));
-/// Pauses between looks at a task that runs although it did not listen in time.
+/// Pauses between polls of a task that runs although it did not listen in time.
 const LATER: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(30));
 
 impl Runner {
@@ -25,28 +25,30 @@ impl Runner {
         };
         let look = tokio::select! {
             outcome = self.end() => return outcome,
-            look = self.look(listening) => look,
+            look = self.poll(listening) => look,
         };
         match look {
             Ok(Look::Serves) => self.container_status().listens = true,
             Ok(Look::TooLate(text)) if !text.is_empty() => return Outcome::Deaf(text),
             Ok(Look::TooLate(_) | Look::NotYet(_)) => {}
-            Err(error) => warn!(task = %self.task.id, %error, "not known whether the task listens"),
+            Err(error) => {
+                warn!(task = %self.task.id, %error, "cannot list the task's sockets; it counts as ready")
+            }
         }
         Outcome::Done
     }
 
-    /// Looks at the task's sockets until the wait is over.
-    async fn look(&self, mut listening: Listening) -> Result<Look, NetError> {
+    /// Polls the task's sockets until the wait is over.
+    async fn poll(&self, mut listening: Listening) -> Result<Look, NetError> {
         let sockets = self.sockets().await?;
         let (start, mut pauses) = (Instant::now(), STARTING);
-        let mut told = String::new();
+        let mut reported = String::new();
         loop {
-            match look(&sockets, &mut listening, start.elapsed()).await? {
+            match poll(&sockets, &mut listening, start.elapsed()).await? {
                 Look::NotYet(text) => {
-                    if told != text {
-                        self.tell_wait(&text);
-                        told = text;
+                    if reported != text {
+                        self.report_wait(&text);
+                        reported = text;
                     }
                 }
                 result @ (Look::Serves | Look::TooLate(_)) => return Ok(result),
@@ -75,7 +77,7 @@ impl Runner {
     async fn listens_later(&self, mut listening: Listening) {
         let mut pauses = LATER;
         if let Ok(sockets) = self.sockets().await {
-            while let Ok(look) = look(&sockets, &mut listening, Duration::ZERO).await {
+            while let Ok(look) = poll(&sockets, &mut listening, Duration::ZERO).await {
                 if look == Look::Serves {
                     return;
                 }
@@ -86,8 +88,8 @@ impl Runner {
         std::future::pending::<()>().await;
     }
 
-    /// Tells the managers what a task waits for that is being started.
-    fn tell_wait(&self, text: &str) {
+    /// Reports what a task waits for that is being started.
+    fn report_wait(&self, text: &str) {
         let mut local = self.local.clone();
         text.clone_into(&mut local.status.err);
         self.send(Report::Status(self.task.clone(), local));
@@ -103,7 +105,7 @@ impl Runner {
     }
 }
 
-async fn look(
+async fn poll(
     sockets: &Sockets,
     listening: &mut Listening,
     waited: Duration,

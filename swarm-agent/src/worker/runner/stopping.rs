@@ -1,5 +1,5 @@
-//! The planned stop of a task. Its signal waits until the task has accepted its connections, and its network stays until the kernel has sent
-//! its last answers. [`Patience`] decides for how long.
+//! The graceful stop of a task. Its signal waits until the task has accepted its connections, and
+//! its network stays until the kernel has sent its last replies. [`Patience`] decides for how long.
 
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ use tracing::{info, warn};
 
 use super::{Runner, lifecycle::exit_code};
 
-/// Pauses between looks at the task's sockets.
+/// Pauses between polls of the task's sockets.
 const PAUSES: Backoff = Backoff::new(Duration::from_millis(10), Duration::from_millis(100));
 
 impl Runner {
@@ -33,18 +33,18 @@ impl Runner {
     }
 
     async fn wait_for(&self, pending: Pending) {
-        let (task, what) = (&self.task.id, words(pending.what));
+        let (task, what) = (&self.task.id, describe(pending.what));
         match self.left_after(pending).await {
             Ok(0) => {}
             Ok(left) => warn!(%task, left, "the stop goes on in spite of {what}"),
-            Err(error) => warn!(%task, %error, "not known whether the task has {what}"),
+            Err(error) => warn!(%task, %error, "cannot check the task for {what}"),
         }
     }
 
     /// What is left when the wait is over.
     async fn left_after(&self, mut pending: Pending) -> Result<usize, NetError> {
         let sockets = self.sockets().await?;
-        let (start, mut pauses, mut is_told) = (Instant::now(), PAUSES, false);
+        let (start, mut pauses, mut is_logged) = (Instant::now(), PAUSES, false);
         loop {
             let left = match pending.what {
                 Unfinished::Connections => sockets.unaccepted().await?,
@@ -53,15 +53,15 @@ impl Runner {
             if !pending.goes_on(left, start.elapsed()) {
                 return Ok(left);
             }
-            if !std::mem::replace(&mut is_told, true) {
-                info!(task = %self.task.id, left, "the stop waits for {}", words(pending.what));
+            if !std::mem::replace(&mut is_logged, true) {
+                info!(task = %self.task.id, left, "the stop waits for {}", describe(pending.what));
             }
             sleep(pauses.pause()).await;
         }
     }
 }
 
-fn words(what: Unfinished) -> &'static str {
+fn describe(what: Unfinished) -> &'static str {
     match what {
         Unfinished::Connections => "connections that were not accepted",
         Unfinished::Bytes => "bytes that were not delivered",
