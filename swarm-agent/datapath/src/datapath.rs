@@ -16,28 +16,28 @@ use swarm_common::lb::Expiry;
 use swarm_common::maps::names;
 use swarm_core::datapath::{DesiredMaps, Nic};
 
-use crate::bpffs;
-use crate::connections::{self, Connection};
-use crate::counters::Counters;
-use crate::drivers::{self, IngressHook};
+use crate::bpf::bpffs;
+use crate::bpf::syscall;
+use crate::conntrack::half_open;
 use crate::error::DataPathError;
-use crate::fill::{self, Fills};
-use crate::first_release::Former;
-use crate::kernel::KernelMaps;
-use crate::links::{self, AttachMode, Hook, Links};
-use crate::loader;
-use crate::orphans;
-use crate::ports::{self, Reserved, SnatRange};
-use crate::probe::probe;
+use crate::host::feature_probe::probe;
+use crate::host::fib_lookup;
+use crate::host::snat_ports::{self, Reserved, SnatRange};
+use crate::host::xdp::{self, IngressHook};
+use crate::inspect::connections::{self, Connection};
+use crate::inspect::map_usage::{self, Fills};
+use crate::inspect::trace;
+use crate::maps::counters::Counters;
+use crate::maps::kernel::KernelMaps;
+use crate::maps::store::MapStore;
+use crate::maps::store::StoreError;
+use crate::maps::tables::Table;
+use crate::programs::links::{self, AttachMode, Hook, Links};
+use crate::programs::loader;
+use crate::reconcile::report::{ApplyReport, Crowded, VerifyReport};
 use crate::reconcile::{self, Reconciler};
-use crate::report::{ApplyReport, Crowded, VerifyReport};
-use crate::routes;
-use crate::steps;
-use crate::store::MapStore;
-use crate::store::StoreError;
-use crate::sys;
-use crate::tables::Table;
-use crate::vip_clients;
+use crate::upgrade::release_0_1::Former;
+use crate::upgrade::vip_clients;
 
 /// Where and how to run.
 #[derive(Debug, Clone)]
@@ -105,7 +105,7 @@ impl DataPath {
             bpffs::create(&config.bpffs.join(layout))?;
         }
         let record = config.reserved_ports.clone();
-        let reserved = ports::take(&mut config.programs, config.snat_ports.as_ref(), record);
+        let reserved = snat_ports::take(&mut config.programs, config.snat_ports.as_ref(), record);
         let links = Links::open(&config.bpffs, tcx)?;
         let knows_clients = bpffs::pin_of(&config.bpffs, names::VIP_CLIENTS).exists();
         let ebpf = loader::load(&config.bpffs, &config.programs)?;
@@ -192,7 +192,7 @@ impl DataPath {
 
     /// Attaching again replaces the program in place, and finds out whether the interface still is the one that had it.
     fn attach_nics(&mut self) -> Result<(), DataPathError> {
-        routes::allow_questions();
+        fib_lookup::allow_questions();
         self.refusals.clear();
         for nic in self.config.nics.clone() {
             if let Err(error) = self.attach_nic(nic) {
@@ -227,7 +227,7 @@ impl DataPath {
     /// Puts the XDP program into a network card's driver if that is wanted and possible. Without it, packets take the longer way.
     fn attach_driver(&mut self, ifindex: u32) -> Result<(), DataPathError> {
         let interface = links::interface_name(ifindex)?;
-        let driver = drivers::driver_of(&interface).unwrap_or_default();
+        let driver = xdp::driver_of(&interface).unwrap_or_default();
         if !self.config.ingress_hook.uses(&driver) {
             return self.links.detach(Hook::Driver(ifindex));
         }
@@ -286,11 +286,11 @@ impl DataPath {
     pub fn sweep_flows(&mut self) -> Result<usize, DataPathError> {
         let idle = self.config.idle_connections.as_secs();
         let expiry = Expiry {
-            now_s: sys::monotonic_s(),
+            now_s: syscall::monotonic_s(),
             connection_s: u32::try_from(idle).unwrap_or(u32::MAX),
         };
         let swept = self.reconciler.sweep_flows(&mut self.maps, expiry)?;
-        if let Err(error) = orphans::tell(&self.reconciler.take_orphans()) {
+        if let Err(error) = half_open::tell(&self.reconciler.take_orphans()) {
             tracing::warn!(%error, "clients that wait for a lost backend are not told");
         }
         Ok(swept)
@@ -308,7 +308,7 @@ impl DataPath {
 
     /// Ends the reports of packets that a killed trace or capture has left on.
     pub fn end_abandoned_watch(&self) -> Result<(), DataPathError> {
-        steps::end_abandoned(&self.config.bpffs)
+        trace::end_abandoned(&self.config.bpffs)
     }
 
     /// What the programs have counted since the maps were made.
@@ -436,7 +436,7 @@ impl Observer {
 
     /// How full the maps are.
     pub fn fills(&self) -> Result<Fills, DataPathError> {
-        Ok(fill::fills(&self.maps)?)
+        Ok(map_usage::fills(&self.maps)?)
     }
 
     /// How many plans have been applied.

@@ -7,7 +7,7 @@ use aya::EbpfError;
 use aya::programs::ProgramError;
 use aya_obj::ParseError;
 
-use crate::store::StoreError;
+use crate::maps::store::StoreError;
 
 /// The data path could not be opened, changed or removed.
 #[derive(Debug, thiserror::Error)]

@@ -6,7 +6,7 @@
     reason = "a failed step of a test must name its line"
 )]
 
-mod full;
+mod full_maps;
 mod host;
 mod maps;
 mod restart;

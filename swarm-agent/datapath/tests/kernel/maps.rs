@@ -2,11 +2,11 @@
 //! verifying against the kernel.
 
 use crate::host::{VNI, flows, on_a_fresh_host, plan};
-use swarm_agent_datapath::kernel::KernelMaps;
-use swarm_agent_datapath::memory::MemoryStore;
+use swarm_agent_datapath::maps::fake::MemoryStore;
+use swarm_agent_datapath::maps::kernel::KernelMaps;
+use swarm_agent_datapath::maps::tables::{Endpoints, Maglev, Peers};
 use swarm_agent_datapath::reconcile::read;
-use swarm_agent_datapath::report::DifferenceKind;
-use swarm_agent_datapath::tables::{Endpoints, Maglev, Peers};
+use swarm_agent_datapath::reconcile::report::DifferenceKind;
 use swarm_agent_datapath::{DataPath, DesiredMaps, MapStore, Reconciler};
 use swarm_common::Addr;
 use swarm_common::allowed::{AllowedKey, AllowedValue};

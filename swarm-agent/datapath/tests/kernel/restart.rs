@@ -8,7 +8,7 @@ use std::time::Duration;
 use crate::host::{Host, VNI, flows, on_a_fresh_host, plan, programs_on};
 use aya::maps::{Array, HashMap, Map, MapData};
 use aya::programs::{SchedClassifier, TcAttachType};
-use swarm_agent_datapath::kernel::KernelMaps;
+use swarm_agent_datapath::maps::kernel::KernelMaps;
 use swarm_agent_datapath::{AttachMode, DataPath, DataPathConfig, IngressHook};
 use swarm_common::Addr;
 use swarm_common::flow::Half;

@@ -13,12 +13,12 @@ use swarm_common::lb::Expiry;
 use swarm_common::maps::{EndpointKey, Meta, names};
 use swarm_core::datapath::{DesiredMaps, diff};
 
-use crate::census::Census;
-use crate::flows::{self, Ending};
-use crate::orphans::{self, Orphan};
-use crate::report::{ApplyReport, Crowded, Difference, DifferenceKind, VerifyReport};
-use crate::store::{MapStore, StoreError};
-use crate::tables::{ForEachTable, Table};
+use crate::conntrack::gc::{self, Ending};
+use crate::conntrack::half_open::{self, Orphan};
+use crate::conntrack::usage::Census;
+use crate::maps::store::{MapStore, StoreError};
+use crate::maps::tables::{ForEachTable, Table};
+use crate::reconcile::report::{ApplyReport, Crowded, Difference, DifferenceKind, VerifyReport};
 
 /// Most clients that are told at once of a lost backend. Further ones notice with their next packet.
 const MOST_ORPHANS: usize = 10_000;
@@ -63,7 +63,7 @@ impl Reconciler {
         // Judged by the plan, because after an upgrade the maps may be new and empty beside old flows.
         for map in names::ESTABLISHED {
             store.for_each_flow(map, &mut |half| {
-                let backend = flows::backend(map, &half);
+                let backend = gc::backend(map, &half);
                 self.gone
                     .extend(backend.filter(|backend| !desired.endpoints.contains_key(backend)));
             })?;
@@ -164,8 +164,8 @@ impl Reconciler {
             census.see(map, &half);
             if self.orphans.len() < MOST_ORPHANS {
                 let orphan = maps.and_then(|maps| {
-                    let lost = orphans::find(&self.gone, &half, maps);
-                    lost.or_else(|| orphans::find_doubtful(expiry?, &half, maps))
+                    let lost = half_open::find(&self.gone, &half, maps);
+                    lost.or_else(|| half_open::find_doubtful(expiry?, &half, maps))
                 });
                 self.orphans.extend(orphan);
             }
@@ -410,6 +410,6 @@ fn crowded(store: &impl MapStore, desired: &DesiredMaps) -> Result<Vec<Crowded>,
     Ok(crowding.found)
 }
 
+pub mod report;
 #[cfg(test)]
-#[path = "reconcile_test.rs"]
 mod tests;

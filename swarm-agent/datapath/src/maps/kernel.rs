@@ -13,10 +13,13 @@ use swarm_common::maps::{
 };
 use swarm_common::verdict::{DropReason, Program, Verdict, counter_index};
 
-use crate::counters::Counters;
-use crate::store::{MapStore, StoreError};
-use crate::tables::Table;
-use crate::{bpffs, sys, turnover};
+use crate::maps::counters::Counters;
+use crate::maps::store::{MapStore, StoreError};
+use crate::maps::tables::Table;
+use crate::{
+    bpf::{bpffs, syscall},
+    maps::lru_counters,
+};
 
 /// All maps of one host.
 #[derive(Debug)]
@@ -78,9 +81,9 @@ impl KernelMaps {
 
     /// How many entries a map of flows has evicted so far, if it evicts. `entries` is the number it has now.
     pub(crate) fn evicted(&self, name: &str, entries: usize) -> Result<Option<u64>, StoreError> {
-        let place = turnover::place(name);
+        let place = lru_counters::place(name);
         place
-            .map(|place| turnover::evicted(&self.per_cpu(names::TURNOVER)?, place, entries))
+            .map(|place| lru_counters::evicted(&self.per_cpu(names::TURNOVER)?, place, entries))
             .transpose()
     }
 
@@ -184,7 +187,8 @@ impl MapStore for KernelMaps {
         visit: &mut dyn FnMut(Half),
     ) -> Result<(), StoreError> {
         let data = self.hash_data(name)?;
-        let read = sys::for_each_entry(data.fd().as_fd(), |key, value| visit(Half { key, value }));
+        let read =
+            syscall::for_each_entry(data.fd().as_fd(), |key, value| visit(Half { key, value }));
         read.map_err(|error| failed(name, "read")(MapError::IoError(error)))
     }
 
@@ -197,11 +201,13 @@ impl MapStore for KernelMaps {
     }
 
     fn remove_flows(&mut self, name: &'static str, keys: &[FlowKey]) -> Result<(), StoreError> {
-        let removed = sys::remove_entries(self.hash_data(name)?.fd().as_fd(), keys);
+        let removed = syscall::remove_entries(self.hash_data(name)?.fd().as_fd(), keys);
         let removed =
             removed.map_err(|error| failed(name, "remove from")(MapError::IoError(error)))?;
-        match turnover::place(name) {
-            Some(place) => turnover::add_removed(self.map_mut(names::TURNOVER)?, place, removed),
+        match lru_counters::place(name) {
+            Some(place) => {
+                lru_counters::add_removed(self.map_mut(names::TURNOVER)?, place, removed)
+            }
             None => Ok(()),
         }
     }

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use swarm_common::flow::{Half, share};
 use swarm_common::maps::{FLOW_FORWARD, Share, ShareKey, names};
 
-use crate::report::Crowded;
-use crate::store::{MapStore, StoreError};
+use crate::maps::store::{MapStore, StoreError};
+use crate::reconcile::report::Crowded;
 
 /// What was counted.
 #[derive(Debug, Default)]

@@ -4,8 +4,8 @@
 use aya::maps::{Map, MapData, MapError, PerCpuArray, PerCpuValues};
 use swarm_common::maps::{Turnover, names};
 
-use crate::kernel::failed;
-use crate::store::StoreError;
+use crate::maps::kernel::failed;
+use crate::maps::store::StoreError;
 
 const MAP: &str = names::TURNOVER;
 

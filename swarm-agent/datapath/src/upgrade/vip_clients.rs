@@ -5,9 +5,9 @@ use std::collections::BTreeSet;
 use aya::maps::{Array, MapData};
 use swarm_common::maps::{EndpointKey, FLOW_FORWARD, VipClient, names, vip_client};
 
-use crate::kernel::{KernelMaps, failed};
-use crate::store::{MapStore as _, StoreError};
-use crate::tables::Endpoints;
+use crate::maps::kernel::{KernelMaps, failed};
+use crate::maps::store::{MapStore as _, StoreError};
+use crate::maps::tables::Endpoints;
 
 /// Marks the clients of existing flows, for a map that is younger than these.
 pub(crate) fn restore(maps: &mut KernelMaps) -> Result<(), StoreError> {

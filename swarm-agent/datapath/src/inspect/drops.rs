@@ -10,8 +10,8 @@ use swarm_common::verdict::{DropReason, Program};
 
 use crate::datapath::DataPath;
 use crate::error::DataPathError;
-use crate::kernel::{KernelMaps, failed};
-use crate::store::{MapStore as _, StoreError};
+use crate::maps::kernel::{KernelMaps, failed};
+use crate::maps::store::{MapStore as _, StoreError};
 
 /// The packets that the programs drop while this exists. Its file descriptor is readable when there are new ones.
 pub struct Drops {

@@ -8,9 +8,9 @@ use std::path::{Path, PathBuf};
 use aya::programs::{SchedClassifier, TcAttachType};
 use nix::sys::utsname::uname;
 
-use crate::bpffs;
-use crate::drivers::{IngressHook, fast_cards};
+use crate::bpf::bpffs;
 use crate::error::DataPathError;
+use crate::host::xdp::{IngressHook, fast_cards};
 
 /// The oldest kernel under which the programs are tested.
 const OLDEST: (u32, u32) = (6, 1);

@@ -10,7 +10,7 @@ use aya_obj::Object;
 use swarm_common::config::{CONFIG_GLOBAL, Config};
 use swarm_common::maps::names;
 
-use crate::bpffs;
+use crate::bpf::bpffs;
 use crate::error::DataPathError;
 
 /// The object made by `cargo xtask ebpf`, found by the build script.

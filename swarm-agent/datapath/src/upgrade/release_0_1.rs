@@ -13,9 +13,9 @@ use swarm_common::maps::{
 use swarm_common::{Addr, hdr::ipv4, lb};
 use swarm_core::datapath::DesiredMaps;
 
-use crate::kernel::{KernelMaps, failed};
+use crate::maps::kernel::{KernelMaps, failed};
+use crate::maps::store::StoreError;
 use crate::reconcile;
-use crate::store::StoreError;
 
 const CONNTRACK: &str = "conntrack";
 /// Kinds of its entries.

@@ -10,9 +10,9 @@ use aya::programs::loaded_programs;
 use aya_log::EbpfLogger;
 use swarm_common::maps::{Step, names};
 
-use crate::bpffs;
+use crate::bpf::bpffs;
 use crate::error::DataPathError;
-use crate::kernel::failed;
+use crate::maps::kernel::failed;
 
 /// The log of this host's programs.
 pub struct Reasons {

@@ -11,9 +11,9 @@ use swarm_common::flow::Half;
 use swarm_common::maps::{FlowKey, Meta, ServiceStatsKey, Share, ShareKey, names};
 use swarm_core::datapath::DesiredMaps;
 
-use crate::counters::Counters;
-use crate::store::{MapStore, StoreError};
-use crate::tables::Table;
+use crate::maps::counters::Counters;
+use crate::maps::store::{MapStore, StoreError};
+use crate::maps::tables::Table;
 
 /// One change, in the order it was made.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

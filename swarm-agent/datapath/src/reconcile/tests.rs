@@ -11,7 +11,7 @@ use swarm_common::maps::{
 };
 
 use super::*;
-use crate::memory::{Change, FailingStore, MemoryStore};
+use crate::maps::fake::{Change, FailingStore, MemoryStore};
 
 const VNI: u32 = 4097;
 

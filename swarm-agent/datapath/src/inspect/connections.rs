@@ -10,10 +10,10 @@ use swarm_common::maps::{
 };
 use swarm_common::{Addr, mac};
 
-use crate::kernel::KernelMaps;
-use crate::store::{MapStore as _, StoreError};
-use crate::sys;
-use crate::tables::LocalAddresses;
+use crate::bpf::syscall;
+use crate::maps::kernel::KernelMaps;
+use crate::maps::store::{MapStore as _, StoreError};
+use crate::maps::tables::LocalAddresses;
 
 /// What the client asked for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -114,7 +114,7 @@ const MAPS: [(Kind, [&str; 2]); 3] = [
 
 /// All connections, in the order of what they ask for.
 pub(crate) fn connections(maps: &KernelMaps) -> Result<Vec<Connection>, StoreError> {
-    let now_s = sys::monotonic_s();
+    let now_s = syscall::monotonic_s();
     let own = maps.entries::<LocalAddresses>()?;
     let mut found = Vec::new();
     for (kind, of_kind) in MAPS {

@@ -10,7 +10,7 @@ use nix::errno::Errno;
 use nix::libc;
 use nix::net::if_::if_nameindex;
 
-use crate::probe::{is_at_least, release};
+use crate::host::feature_probe::{is_at_least, release};
 
 /// What Linux sends in one piece by default, in bytes (`GSO_LEGACY_MAX_SIZE`).
 const USUAL_SEND: u32 = 65_536;

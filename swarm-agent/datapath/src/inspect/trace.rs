@@ -9,10 +9,10 @@ use std::path::Path;
 use aya::maps::{Array, Map, MapData, RingBuf};
 use swarm_common::maps::{Frame, Step, Traced, names};
 
-use crate::bpffs;
+use crate::bpf::bpffs;
 use crate::error::DataPathError;
-use crate::kernel::{KernelMaps, failed};
-use crate::store::StoreError;
+use crate::maps::kernel::{KernelMaps, failed};
+use crate::maps::store::StoreError;
 
 /// What somebody can watch.
 pub trait Record: Copy {

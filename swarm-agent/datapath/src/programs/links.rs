@@ -22,9 +22,9 @@ use nix::libc::{EEXIST, ENODEV, ENOENT, ENOLINK};
 use nix::net::if_::{if_indextoname, if_nameindex};
 use std::os::fd::AsFd;
 
-use crate::bpffs;
+use crate::bpf::bpffs;
+use crate::bpf::syscall;
 use crate::error::DataPathError;
-use crate::sys;
 
 /// How programs get onto interfaces.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -255,7 +255,7 @@ impl Links {
     /// Detaches a link and removes its pin; a missing one is fine.
     fn unpin(&self, name: &str) -> Result<(), DataPathError> {
         let pin = self.directory.join(name);
-        match sys::detach_link(&pin) {
+        match syscall::detach_link(&pin) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
             // Its interface is gone; or the kernel leaves it to the end of the last reference,
             // which goes with the pin.
@@ -290,7 +290,7 @@ pub(crate) fn file_names(directory: &Path) -> Result<Vec<String>, DataPathError>
 /// Replaces the program behind a pinned link. `false` if there is none any more: no pin, or a
 /// pin whose interface or cgroup is gone (the kernel says ENOLINK), which is removed.
 fn replace_pinned(pin: &Path, program: std::os::fd::BorrowedFd<'_>) -> Result<bool, DataPathError> {
-    match sys::replace_program(pin, program) {
+    match syscall::replace_program(pin, program) {
         Ok(()) => Ok(true),
         Err(error) if error.raw_os_error() == Some(ENOENT) => Ok(false),
         Err(error) if error.raw_os_error() == Some(ENOLINK) => {

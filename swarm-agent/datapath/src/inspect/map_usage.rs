@@ -4,9 +4,9 @@ use std::fmt;
 
 use swarm_common::maps::names;
 
-use crate::kernel::KernelMaps;
-use crate::store::{MapStore, StoreError};
-use crate::tables::{ForEachTable, Table};
+use crate::maps::kernel::KernelMaps;
+use crate::maps::store::{MapStore, StoreError};
+use crate::maps::tables::{ForEachTable, Table};
 
 /// How full one map is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

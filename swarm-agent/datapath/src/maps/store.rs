@@ -10,8 +10,8 @@ use swarm_common::flow::Half;
 use swarm_common::maps::names;
 use swarm_common::maps::{FlowKey, Meta, ServiceStatsKey, Share, ShareKey};
 
-use crate::counters::Counters;
-use crate::tables::Table;
+use crate::maps::counters::Counters;
+use crate::maps::tables::Table;
 
 /// A map could not be read or written.
 #[derive(Debug, thiserror::Error)]

@@ -1,0 +1,4 @@
+//! TODO
+
+pub(crate) mod bpffs;
+pub(crate) mod syscall;

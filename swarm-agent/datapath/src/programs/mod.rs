@@ -1,0 +1,4 @@
+//! TODO
+
+pub(crate) mod links;
+pub(crate) mod loader;

@@ -1,0 +1,4 @@
+//! TODO
+
+pub(crate) mod release_0_1;
+pub(crate) mod vip_clients;
