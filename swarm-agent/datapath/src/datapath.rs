@@ -1,42 +1,38 @@
 //! The data path of one host as the agent sees it.
 //!
-//! An agent that finds the maps of its predecessor attaches its programs immediately. They read the same maps, so no packet is lost.
-//! After a change of the map layout the agent has to fill new maps first. The old programs and maps stay in use until the first plan is
-//! complete in the new maps. Both use the same maps of flows, which have a layout of their own.
+//! An agent that finds the maps of its predecessor attaches its programs immediately. They read the
+//! same maps, so no packet is lost. After a change of the map layout the agent has to fill new maps
+//! first. The old programs and maps stay in use until the first plan is complete in the new maps.
+//! Both use the same conntrack maps, which have a layout of their own.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs::{self, File};
+use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use aya::Ebpf;
 use swarm_common::config::{Config, ROUTE_WITH_SOURCE, SkbLayout};
-use swarm_common::layout::{FLOW_PIN_DIRECTORY, PIN_DIRECTORY};
 use swarm_common::lb::Expiry;
 use swarm_common::maps::names;
 use swarm_core::datapath::{DesiredMaps, Nic};
 
-use crate::bpf::bpffs;
-use crate::bpf::syscall;
+use crate::bpf::{bpffs, syscall};
 use crate::conntrack::half_open;
-use crate::error::DataPathError;
+use crate::error::{DataPathError, StoreError};
 use crate::host::feature_probe::probe;
-use crate::host::fib_lookup;
 use crate::host::snat_ports::{self, Reserved, SnatRange};
 use crate::host::xdp::{self, IngressHook};
-use crate::inspect::connections::{self, Connection};
-use crate::inspect::map_usage::{self, Fills};
-use crate::inspect::trace;
+use crate::host::{ethtool, fib_lookup};
+use crate::inspect::{observer::Observer, trace};
 use crate::maps::counters::Counters;
 use crate::maps::kernel::KernelMaps;
-use crate::maps::store::MapStore;
-use crate::maps::store::StoreError;
-use crate::maps::tables::Table;
+use crate::maps::pressure::Crowded;
+use crate::maps::store::{MapStore, read_all};
 use crate::programs::links::{self, AttachMode, Hook, Links};
 use crate::programs::loader;
-use crate::reconcile::report::{ApplyReport, Crowded, VerifyReport};
-use crate::reconcile::{self, Reconciler};
-use crate::upgrade::release_0_1::Former;
+use crate::reconcile::Reconciler;
+use crate::reconcile::report::{ApplyReport, VerifyReport};
+use crate::upgrade::release_0_1::Migration;
 use crate::upgrade::vip_clients;
 
 /// Where and how to run.
@@ -53,9 +49,10 @@ pub struct DataPathConfig {
     pub ingress_hook: IngressHook,
     /// The host's interfaces outside the overlay; see [`DataPath::set_nics`].
     pub nics: Vec<Nic>,
-    /// How long a connection may be silent before the flow maps forget it.
+    /// How long a connection may be idle before its conntrack entries expire.
     pub idle_connections: Duration,
-    /// The source ports of connections to the outside; `None`: beside the host's own.
+    /// The source ports of connections to the outside; `None`: a range outside the host's ephemeral
+    /// ports.
     pub snat_ports: Option<SnatRange>,
     /// The file that lists the ports which the agent has reserved. It must not survive a reboot.
     pub reserved_ports: PathBuf,
@@ -71,17 +68,11 @@ pub struct DataPath {
     reconciler: Reconciler,
     /// Whether the links carry this agent's programs.
     active: bool,
-    /// Whether the map of those who use virtual addresses is as old as their flows.
-    knows_clients: bool,
+    /// Whether the map `vip_clients` is as old as the conntrack entries that it stands for.
+    has_vip_clients: bool,
     reserved: Reserved,
-    /// For each interface whose driver has refused the XDP program, a sentence for the operator.
+    /// For each interface whose driver has refused the XDP program, a warning for the operator.
     refusals: BTreeMap<u32, String>,
-}
-
-/// The maps of a running data path, for a process that did not load it.
-#[derive(Debug)]
-pub struct Observer {
-    pub(crate) maps: KernelMaps,
 }
 
 impl DataPath {
@@ -101,13 +92,13 @@ impl DataPath {
             AttachMode::Clsact => false,
         };
         bpffs::ensure(&config.bpffs)?;
-        for layout in LAYOUTS {
+        for layout in bpffs::LAYOUTS {
             bpffs::create(&config.bpffs.join(layout))?;
         }
         let record = config.reserved_ports.clone();
         let reserved = snat_ports::take(&mut config.programs, config.snat_ports.as_ref(), record);
         let links = Links::open(&config.bpffs, tcx)?;
-        let knows_clients = bpffs::pin_of(&config.bpffs, names::VIP_CLIENTS).exists();
+        let has_vip_clients = bpffs::pin_of(&config.bpffs, names::VIP_CLIENTS).exists();
         let ebpf = loader::load(&config.bpffs, &config.programs)?;
         let maps = KernelMaps::open(&config.bpffs)?;
         let filled = maps.meta()?.generation > 0;
@@ -118,7 +109,7 @@ impl DataPath {
             maps,
             reconciler: Reconciler::default(),
             active: false,
-            knows_clients,
+            has_vip_clients,
             reserved,
             refusals: BTreeMap::new(),
         };
@@ -129,7 +120,8 @@ impl DataPath {
         Ok(datapath)
     }
 
-    /// Replaces the programs in place by ones that can log their reasons. These take several times as long to load, so an agent starts without them.
+    /// Replaces the programs in place by ones that can explain their decisions in a log. These take
+    /// several times as long to load, so an agent starts without them.
     pub fn enable_log(&mut self) -> Result<(), DataPathError> {
         if self.config.programs.logs != 0 {
             return Ok(());
@@ -148,16 +140,11 @@ impl DataPath {
 
     /// The maps of the data path that an agent of this version runs, without its programs.
     pub fn attach_existing(bpffs: &Path) -> Result<Observer, DataPathError> {
-        let path = bpffs.join(PIN_DIRECTORY);
-        if !path.exists() {
-            return Err(DataPathError::NotPinned { path });
-        }
-        Ok(Observer {
-            maps: KernelMaps::open(bpffs)?,
-        })
+        Observer::open(bpffs)
     }
 
-    /// Attaches the task program to the host side of a task's veth pair, unless it is attached already.
+    /// Attaches the task program to the host side of a task's veth pair, unless it is attached
+    /// already.
     pub fn attach_task_interface(&mut self, ifindex: u32) -> Result<(), DataPathError> {
         let hook = Hook::Task(ifindex);
         if !self.active && self.links.is_pinned(hook) {
@@ -171,8 +158,9 @@ impl DataPath {
         self.links.detach(Hook::Task(ifindex))
     }
 
-    /// Has the programs look at what arrives through these interfaces of the host, and through no others. An interface that cannot be used is
-    /// logged and does not keep the others from working.
+    /// Attaches the ingress programs to these interfaces of the host, and detaches them from all
+    /// others. An interface that cannot be used is logged and does not keep the others from
+    /// working.
     pub fn set_nics(&mut self, nics: Vec<Nic>) -> Result<(), DataPathError> {
         let former = std::mem::replace(&mut self.config.nics, nics);
         for nic in former {
@@ -190,13 +178,14 @@ impl DataPath {
         self.config.nics.iter().any(|nic| nic.ifindex == ifindex)
     }
 
-    /// Attaching again replaces the program in place, and finds out whether the interface still is the one that had it.
+    /// Attaching again replaces the program in place, and finds out whether the interface still is
+    /// the one that had it.
     fn attach_nics(&mut self) -> Result<(), DataPathError> {
         fib_lookup::allow_questions();
         self.refusals.clear();
         for nic in self.config.nics.clone() {
             if let Err(error) = self.attach_nic(nic) {
-                tracing::warn!(%error, ifindex = nic.ifindex, "nobody reaches this node's tasks through an interface");
+                tracing::warn!(%error, ifindex = nic.ifindex, "cannot attach the ingress program; tasks are unreachable through this interface");
             }
         }
         // A former agent may have used others.
@@ -224,10 +213,11 @@ impl DataPath {
             .attach(loader::classifier(&mut self.ebpf, name)?, name, tunnel)
     }
 
-    /// Puts the XDP program into a network card's driver if that is wanted and possible. Without it, packets take the longer way.
+    /// Attaches the XDP program in the NIC's driver if that is configured and possible. Without it,
+    /// tc forwards the packets.
     fn attach_driver(&mut self, ifindex: u32) -> Result<(), DataPathError> {
         let interface = links::interface_name(ifindex)?;
-        let driver = xdp::driver_of(&interface).unwrap_or_default();
+        let driver = ethtool::driver_of(&interface).unwrap_or_default();
         if !self.config.ingress_hook.uses(&driver) {
             return self.links.detach(Hook::Driver(ifindex));
         }
@@ -238,10 +228,7 @@ impl DataPath {
         });
         match attached {
             Ok(()) if is_new => {
-                tracing::info!(
-                    interface,
-                    "its driver forwards packets for published ports (XDP)"
-                );
+                tracing::info!(interface, "published ports are forwarded by XDP");
             }
             Ok(()) => {}
             Err(error) => {
@@ -272,7 +259,7 @@ impl DataPath {
         Ok(report)
     }
 
-    /// Compares the maps with the plan, and mends them if asked to.
+    /// Compares the maps with the plan, and repairs them if `repair` is set.
     pub fn verify(
         &mut self,
         desired: &DesiredMaps,
@@ -281,8 +268,8 @@ impl DataPath {
         Ok(self.reconciler.verify(&mut self.maps, desired, repair)?)
     }
 
-    /// Removes flows that have been idle for too long or whose endpoint was removed. Must be called periodically. Returns the number of removed
-    /// entries.
+    /// Removes flows that have been idle for too long or whose endpoint was removed. Must be called
+    /// periodically. Returns the number of removed entries.
     pub fn sweep_flows(&mut self) -> Result<usize, DataPathError> {
         let idle = self.config.idle_connections.as_secs();
         let expiry = Expiry {
@@ -290,23 +277,24 @@ impl DataPath {
             connection_s: u32::try_from(idle).unwrap_or(u32::MAX),
         };
         let swept = self.reconciler.sweep_flows(&mut self.maps, expiry)?;
-        if let Err(error) = half_open::tell(&self.reconciler.take_orphans()) {
-            tracing::warn!(%error, "clients that wait for a lost backend are not told");
+        if let Err(error) = half_open::send(&self.reconciler.take_keepalives()) {
+            tracing::warn!(%error, "cannot send keepalives; clients of a lost backend may wait until they time out");
         }
         Ok(swept)
     }
 
-    /// The maps of established flows that were almost full when [`Self::sweep_flows`] was called last.
+    /// The maps of established flows that were almost full when [`Self::sweep_flows`] was called
+    /// last.
     pub fn crowded_flows(&self) -> &[Crowded] {
         self.reconciler.crowded()
     }
 
-    /// The interfaces that should have the XDP program and do not, a sentence each.
+    /// The interfaces that should have the XDP program and do not, a warning each.
     pub fn refusals(&self) -> impl Iterator<Item = &String> {
         self.refusals.values()
     }
 
-    /// Ends the reports of packets that a killed trace or capture has left on.
+    /// Switches off the tracing that a killed trace or capture has left on.
     pub fn end_abandoned_watch(&self) -> Result<(), DataPathError> {
         trace::end_abandoned(&self.config.bpffs)
     }
@@ -318,7 +306,7 @@ impl DataPath {
 
     /// Everything the maps hold.
     pub fn contents(&self) -> Result<DesiredMaps, DataPathError> {
-        Ok(reconcile::read(&self.maps)?)
+        Ok(read_all(&self.maps)?)
     }
 
     /// Removes the links of interfaces that are gone; returns how many there were.
@@ -332,11 +320,11 @@ impl DataPath {
         for nic in &self.config.nics {
             self.detach_nic(nic.ifindex)?;
         }
-        for key in reconcile::read(&self.maps)?.interfaces.keys() {
+        for key in read_all(&self.maps)?.interfaces.keys() {
             self.links.detach(Hook::Task(key.ifindex))?;
         }
         self.links.remove_all()?;
-        remove_maps(&self.config.bpffs)
+        bpffs::remove_maps(&self.config.bpffs)
     }
 
     /// Removes what agents of this host left pinned in `bpffs`, whether or not it could be opened.
@@ -348,31 +336,31 @@ impl DataPath {
         let links = Links::open(bpffs, probe(bpffs).tcx)?;
         links.detach_filters()?;
         links.remove_all()?;
-        remove_maps(bpffs)
+        bpffs::remove_maps(bpffs)
     }
 
     /// Replaces the program of every link with this agent's and removes the maps of other layouts.
     fn activate(&mut self) -> Result<(), DataPathError> {
-        let mut former = layouts(&self.config.bpffs)?;
-        former.retain(|name| !LAYOUTS.contains(&name.as_str()));
+        let mut former = bpffs::layouts(&self.config.bpffs)?;
+        former.retain(|name| !bpffs::LAYOUTS.contains(&name.as_str()));
         let warn = |error: StoreError| {
             tracing::warn!(%error, "connections that were opened before the upgrade may be reset");
         };
-        let first = former.iter().find_map(|layout| {
-            let taken = Former::take_over(&self.config.bpffs.join(layout), &mut self.maps);
+        let migration = former.iter().find_map(|layout| {
+            let taken = Migration::start(&self.config.bpffs.join(layout), &mut self.maps);
             taken.map_err(warn).ok().flatten()
         });
-        if !self.knows_clients || !former.is_empty() {
+        if !self.has_vip_clients || !former.is_empty() {
             vip_clients::restore(&mut self.maps)?;
-            self.knows_clients = true;
+            self.has_vip_clients = true;
         }
         self.replace_programs()?;
         self.active = true;
-        if let Some(mut first) = first {
-            first.copy_new(&mut self.maps).unwrap_or_else(warn);
+        if let Some(mut migration) = migration {
+            migration.copy_new(&mut self.maps).unwrap_or_else(warn);
         }
         for layout in former {
-            remove_pins(&self.config.bpffs.join(layout))?;
+            bpffs::remove_pins(&self.config.bpffs.join(layout))?;
         }
         Ok(())
     }
@@ -402,83 +390,4 @@ impl DataPath {
         self.links
             .attach(loader::classifier(&mut self.ebpf, name)?, name, hook)
     }
-}
-
-impl Observer {
-    /// Compares the maps with a plan, and mends them if asked to.
-    pub fn verify(
-        &mut self,
-        desired: &DesiredMaps,
-        repair: bool,
-    ) -> Result<VerifyReport, DataPathError> {
-        Ok(Reconciler::default().verify(&mut self.maps, desired, repair)?)
-    }
-
-    /// What the programs have counted.
-    pub fn counters(&self) -> Result<Counters, DataPathError> {
-        Ok(self.maps.counters()?)
-    }
-
-    /// Everything the maps hold.
-    pub fn contents(&self) -> Result<DesiredMaps, DataPathError> {
-        Ok(reconcile::read(&self.maps)?)
-    }
-
-    /// One of the tables that the agent writes.
-    pub fn entries<T: Table>(&self) -> Result<BTreeMap<T::Key, T::Value>, DataPathError> {
-        Ok(self.maps.entries::<T>()?)
-    }
-
-    /// The connections that pass this node with a translation.
-    pub fn connections(&self) -> Result<Vec<Connection>, DataPathError> {
-        Ok(connections::connections(&self.maps)?)
-    }
-
-    /// How full the maps are.
-    pub fn fills(&self) -> Result<Fills, DataPathError> {
-        Ok(map_usage::fills(&self.maps)?)
-    }
-
-    /// How many plans have been applied.
-    pub fn generation(&self) -> Result<u64, DataPathError> {
-        Ok(self.maps.meta()?.generation)
-    }
-}
-
-/// Removes the maps of all layouts, and the host's directory unless it is a mount point.
-fn remove_maps(bpffs: &Path) -> Result<(), DataPathError> {
-    for layout in layouts(bpffs)? {
-        remove_pins(&bpffs.join(layout))?;
-    }
-    match fs::remove_dir(bpffs) {
-        // The directory is the mount point itself: not ours to unmount.
-        Err(error) if error.raw_os_error() == Some(nix::libc::EBUSY) => Ok(()),
-        Err(error) => Err(bpffs::failed("remove", bpffs, error)),
-        Ok(()) => Ok(()),
-    }
-}
-
-/// Where this version pins its maps.
-const LAYOUTS: [&str; 2] = [PIN_DIRECTORY, FLOW_PIN_DIRECTORY];
-
-/// Directories of map layouts of any version: `v`, or `f` for flows, and sixteen hexadecimal digits.
-fn layouts(bpffs: &Path) -> Result<Vec<String>, DataPathError> {
-    let is_layout = |name: &String| {
-        name.len() == PIN_DIRECTORY.len()
-            && name
-                .strip_prefix(['v', 'f'])
-                .is_some_and(|hex| hex.bytes().all(|b| b.is_ascii_hexdigit()))
-    };
-    Ok(links::file_names(bpffs)?
-        .into_iter()
-        .filter(is_layout)
-        .collect())
-}
-
-fn remove_pins(directory: &Path) -> Result<(), DataPathError> {
-    for name in links::file_names(directory)? {
-        let pin = directory.join(name);
-        fs::remove_file(&pin).map_err(|source| bpffs::failed("unpin", &pin, source))?;
-    }
-    links::remove_directory(directory)
 }

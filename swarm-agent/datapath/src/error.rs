@@ -4,10 +4,10 @@ use std::io;
 use std::path::PathBuf;
 
 use aya::EbpfError;
+use aya::maps::MapError;
 use aya::programs::ProgramError;
 use aya_obj::ParseError;
-
-use crate::maps::store::StoreError;
+use nix::libc;
 
 /// The data path could not be opened, changed or removed.
 #[derive(Debug, thiserror::Error)]
@@ -18,7 +18,7 @@ pub enum DataPathError {
         running: String,
         needed: &'static str,
     },
-    /// The programs have to know where the kernel keeps the place of a checksum.
+    /// The programs need the offset of the checksum fields in the kernel's `sk_buff`.
     #[error("the kernel's type information (CONFIG_DEBUG_INFO_BTF) is needed: {0}")]
     NoKernelTypes(io::Error),
     /// The process may not load programs.
@@ -66,7 +66,7 @@ pub enum DataPathError {
     /// The cgroup to attach to cannot be opened.
     #[error("open the cgroup {}: {source}", path.display())]
     Cgroup { path: PathBuf, source: io::Error },
-    /// The programs report to one watcher at a time.
+    /// The programs serve one trace or capture at a time.
     #[error("another `datapath trace` or `datapath capture` runs on this node; end it first")]
     Watched,
     /// The messages of the programs cannot be read.
@@ -75,4 +75,40 @@ pub enum DataPathError {
     /// A map could not be read or written.
     #[error(transparent)]
     Store(#[from] StoreError),
+}
+
+/// A map could not be read or written.
+#[derive(Debug, thiserror::Error)]
+#[error("{action} map {map}: {source}")]
+pub struct StoreError {
+    pub map: &'static str,
+    pub action: &'static str,
+    pub source: MapError,
+}
+
+impl StoreError {
+    /// Whether the map has no room for another entry.
+    pub fn is_full(&self) -> bool {
+        let error = if let MapError::SyscallError(error) = &self.source {
+            &error.io_error
+        } else if let MapError::IoError(error) = &self.source {
+            error
+        } else {
+            return false;
+        };
+        // Hash maps return the first one, longest-prefix maps the second.
+        matches!(error.raw_os_error(), Some(libc::E2BIG | libc::ENOSPC))
+    }
+}
+
+/// For `map_err`: names the map and the operation that failed.
+pub(crate) fn failed(
+    map: &'static str,
+    action: &'static str,
+) -> impl FnOnce(MapError) -> StoreError {
+    move |source| StoreError {
+        map,
+        action,
+        source,
+    }
 }

@@ -1,37 +1,55 @@
-//! The agent's part of the eBPF data plane. It loads the programs, pins programs and maps, attaches the programs to interfaces and the
-//! cgroup, and writes the contents that the planner in `swarm-core` has computed into the maps.
+//! The agent's part of the eBPF data plane. It loads the programs, pins programs and maps, attaches
+//! the programs to interfaces and the cgroup, and writes the contents that the planner in
+//! `swarm-core` has computed into the maps.
 //!
 //! ```text
 //! planner -> DesiredMaps -> reconcile -> MapStore -> kernel maps (pinned)
-//!                                          ^             ^
-//!                              memory, failing (tests)   programs (attached by pinned links)
+//!                                                      ^
+//!                                                    programs (attached by pinned links)
 //! ```
 //!
-//! Pinned programs and maps stay in the kernel when this process ends. Traffic continues without an agent, and the next agent takes over
-//! without losing a packet.
+//! Pinned programs and maps stay in the kernel when this process ends. Traffic continues without an
+//! agent, and the next agent takes over without losing a packet.
+//!
+//! A module imports only from the layers below it:
+//!
+//! | layer | subject |
+//! |---|---|
+//! | `datapath` | [`DataPath`]: open, apply a plan, sweep, destroy |
+//! | `inspect` | connections, map dumps, drops and traces, for the `datapath` commands |
+//! | `reconcile` | applies a plan to the maps and verifies them |
+//! | `conntrack`, `upgrade` | expiry and quotas of conntrack entries; their migration |
+//! | `maps`, `programs`, `host` | map access; loading and attaching; features, NICs, SNAT ports |
+//! | `bpf` | the BPF file system and bpf(2) |
+//! | `error` | the errors |
 
 mod bpf;
 mod conntrack;
 mod datapath;
 mod error;
-pub mod host;
+mod host;
 pub mod inspect;
 pub mod maps;
 mod programs;
 pub mod reconcile;
 mod upgrade;
 
-pub use datapath::{DataPath, DataPathConfig, Observer};
-pub use error::DataPathError;
+pub use datapath::{DataPath, DataPathConfig};
+pub use error::{DataPathError, StoreError};
 pub use host::feature_probe::{Probe, probe};
 pub use host::fib_lookup::allow_questions;
+pub use host::offloads::{has_large_receive_offload, longest_send};
 pub use host::snat_ports::SnatRange;
-pub use host::xdp::{IngressHook, cards, has_large_receive_offload, longest_send};
+pub use host::xdp::{IngressHook, cards};
 pub use inspect::drops::{DroppedPacket, Drops};
 pub use inspect::dump::Tables;
+pub use inspect::observer::Observer;
+pub use inspect::{connections, explain as reasons, map_usage as fill, trace as steps};
 pub use maps::counters::Counters;
-pub use maps::store::{MapStore, StoreError};
+pub use maps::pressure::Crowded;
+pub use maps::store::MapStore;
+pub use maps::tables;
 pub use programs::links::AttachMode;
 pub use reconcile::Reconciler;
-pub use reconcile::report::{ApplyReport, Crowded, Difference, VerifyReport};
+pub use reconcile::report::{ApplyReport, Difference, VerifyReport};
 pub use swarm_core::datapath::DesiredMaps;

@@ -1,4 +1,5 @@
-//! The directory for pinned maps and links. It must be on a BPF file system. If it is not, one is mounted there.
+//! The directory for pinned maps and links. It must be on a BPF file system. If it is not, one is
+//! mounted there.
 
 use std::fs;
 use std::io;
@@ -39,10 +40,10 @@ pub(crate) fn ensure(directory: &Path) -> Result<(), DataPathError> {
     create(directory)
 }
 
-/// Path of a pinned map. Maps of flows have a directory of their own, so that connections survive an upgrade that changes the layout of
-/// other maps.
+/// Path of a pinned map. The conntrack maps have a directory of their own, so that connections
+/// survive an upgrade that changes the layout of other maps.
 pub(crate) fn pin_of(directory: &Path, map: &str) -> PathBuf {
-    let layout = if holds_flows(map) {
+    let layout = if is_conntrack(map) {
         FLOW_PIN_DIRECTORY
     } else {
         PIN_DIRECTORY
@@ -50,9 +51,9 @@ pub(crate) fn pin_of(directory: &Path, map: &str) -> PathBuf {
     directory.join(layout).join(map)
 }
 
-/// Whether a map outlives an upgrade that changes the layout of other maps: those that hold flows, the count of their entries, and whose answers
-/// are looked up among them.
-pub(crate) fn holds_flows(map: &str) -> bool {
+/// Whether a map outlives an upgrade that changes the layout of other maps: the conntrack maps,
+/// their LRU counters, and the marks of the tasks whose replies are looked up in them.
+pub(crate) fn is_conntrack(map: &str) -> bool {
     names::FLOWS.contains(&map) || [names::TURNOVER, names::VIP_CLIENTS].contains(&map)
 }
 
@@ -73,11 +74,69 @@ pub(crate) fn failed(action: &'static str, path: &Path, source: io::Error) -> Da
     }
 }
 
-/// Looks at the closest ancestor that exists, which is where new directories would be made.
+/// Checks the closest ancestor that exists, which is where new directories would be made.
 fn nearest_is_bpffs(directory: &Path) -> Result<bool, DataPathError> {
     let existing = directory
         .ancestors()
         .find(|path| path.exists())
         .unwrap_or_else(|| Path::new("/"));
     is_bpffs(existing).map_err(|source| failed("inspect", existing, source))
+}
+
+/// Removes the maps of all layouts, and the host's directory unless it is a mount point.
+pub(crate) fn remove_maps(bpffs: &Path) -> Result<(), DataPathError> {
+    for layout in layouts(bpffs)? {
+        remove_pins(&bpffs.join(layout))?;
+    }
+    match fs::remove_dir(bpffs) {
+        // The directory is the mount point itself: not ours to unmount.
+        Err(error) if error.raw_os_error() == Some(nix::libc::EBUSY) => Ok(()),
+        Err(error) => Err(failed("remove", bpffs, error)),
+        Ok(()) => Ok(()),
+    }
+}
+
+/// Where this version pins its maps.
+pub(crate) const LAYOUTS: [&str; 2] = [PIN_DIRECTORY, FLOW_PIN_DIRECTORY];
+
+/// Directories of map layouts of any version: `v`, or `f` for conntrack, and sixteen hexadecimal
+/// digits.
+pub(crate) fn layouts(bpffs: &Path) -> Result<Vec<String>, DataPathError> {
+    let is_layout = |name: &String| {
+        name.len() == PIN_DIRECTORY.len()
+            && name
+                .strip_prefix(['v', 'f'])
+                .is_some_and(|hex| hex.bytes().all(|b| b.is_ascii_hexdigit()))
+    };
+    Ok(file_names(bpffs)?.into_iter().filter(is_layout).collect())
+}
+
+/// Unpins everything in a directory and removes it.
+pub(crate) fn remove_pins(directory: &Path) -> Result<(), DataPathError> {
+    for name in file_names(directory)? {
+        let pin = directory.join(name);
+        fs::remove_file(&pin).map_err(|source| failed("unpin", &pin, source))?;
+    }
+    remove_directory(directory)
+}
+
+/// Removes an empty directory; a missing one is fine.
+pub(crate) fn remove_directory(directory: &Path) -> Result<(), DataPathError> {
+    match fs::remove_dir(directory) {
+        Err(error) if error.kind() != io::ErrorKind::NotFound => {
+            Err(failed("remove", directory, error))
+        }
+        Ok(()) | Err(_) => Ok(()),
+    }
+}
+
+/// The names in a directory, sorted.
+pub(crate) fn file_names(directory: &Path) -> Result<Vec<String>, DataPathError> {
+    let failed = |source| failed("list", directory, source);
+    let mut names = Vec::new();
+    for entry in fs::read_dir(directory).map_err(failed)? {
+        names.extend(entry.map_err(failed)?.file_name().into_string().ok());
+    }
+    names.sort();
+    Ok(names)
 }

@@ -1,4 +1,5 @@
-//! TODO
+//! The kernel's BPF interfaces that aya does not cover: the BPF file system with its pins, and some
+//! commands of bpf(2).
 
 pub(crate) mod bpffs;
 pub(crate) mod syscall;

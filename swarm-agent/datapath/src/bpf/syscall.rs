@@ -1,5 +1,6 @@
-//! What aya does not offer: for links, opening a pinned one, replacing the program behind it in place, and detaching it
-//! at once; for maps, reading or removing thousands of entries with one call. And the programs' clock.
+//! What aya does not offer: for links, opening a pinned one, replacing the program behind it in
+//! place, and detaching it at once; for maps, reading or removing thousands of entries with one
+//! call. And the programs' clock.
 
 use std::ffi::CString;
 use std::io;
@@ -53,15 +54,15 @@ struct Entries {
     flags: u64,
 }
 
-/// Shows every entry of a hash map, thousands with each call. Kernel 5.6.
+/// Visits every entry of a hash map, thousands with each call. Kernel 5.6.
 pub(crate) fn for_each_entry<K: Pod + Default, V: Pod + Default>(
     map: BorrowedFd<'_>,
     mut visit: impl FnMut(K, V),
 ) -> io::Result<()> {
     /// More than any bucket of the map holds, which the kernel does not split.
-    const AT_ONCE: u32 = 4096;
-    let mut keys = vec![K::default(); AT_ONCE as usize];
-    let mut values = vec![V::default(); AT_ONCE as usize];
+    const BATCH_SIZE: u32 = 4096;
+    let mut keys = vec![K::default(); BATCH_SIZE as usize];
+    let mut values = vec![V::default(); BATCH_SIZE as usize];
     let mut position: Option<u32> = None;
     loop {
         let mut next = 0_u32;
@@ -70,7 +71,7 @@ pub(crate) fn for_each_entry<K: Pod + Default, V: Pod + Default>(
             out_batch: ptr::from_mut(&mut next) as u64,
             keys: keys.as_mut_ptr() as u64,
             values: values.as_mut_ptr() as u64,
-            count: AT_ONCE,
+            count: BATCH_SIZE,
             map_fd: as_u32(map),
             elem_flags: 0,
             flags: 0,
@@ -89,7 +90,8 @@ pub(crate) fn for_each_entry<K: Pod + Default, V: Pod + Default>(
     }
 }
 
-/// Removes entries of a hash map with one call, and one more for each that is not there. Returns how many were there. Kernel 5.6.
+/// Removes entries of a hash map with one call, and one more for each that is not there. Returns
+/// how many were there. Kernel 5.6.
 pub(crate) fn remove_entries<K: Pod>(map: BorrowedFd<'_>, keys: &[K]) -> io::Result<usize> {
     let mut rest = keys;
     let mut removed = 0;
@@ -119,8 +121,8 @@ pub(crate) fn remove_entries<K: Pod>(map: BorrowedFd<'_>, keys: &[K]) -> io::Res
 /// A call that works on many entries and says in `count` how many it has done.
 fn batch(command: libc::c_long, attributes: &mut Entries) -> io::Result<()> {
     #[expect(unsafe_code, reason = "aya works on entries one by one")]
-    // SAFETY: the callers' buffers have room for `count` keys and values of the map's sizes, `Pod` accepts every content, and all of
-    // it outlives the call.
+    // SAFETY: the callers' buffers have room for `count` keys and values of the map's sizes, `Pod`
+    // accepts every content, and all of it outlives the call.
     let result = unsafe {
         libc::syscall(
             libc::SYS_bpf,
@@ -185,8 +187,8 @@ fn open_pinned(path: &Path) -> io::Result<OwnedFd> {
     let descriptor = bpf(BPF_OBJ_GET, &attributes)?;
     let descriptor = i32::try_from(descriptor).map_err(io::Error::other)?;
     #[expect(unsafe_code, reason = "bpf(2) returns a bare descriptor")]
-    // SAFETY: the kernel has just returned this descriptor to us, so it is open and nobody else
-    // owns it.
+    // SAFETY: the kernel has just returned this descriptor to us, so it is open and has no other
+    // owner.
     let owned = unsafe { OwnedFd::from_raw_fd(descriptor) };
     Ok(owned)
 }

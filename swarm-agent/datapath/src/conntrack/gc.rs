@@ -1,4 +1,5 @@
-//! Selects the flows to remove: flows of endpoints that were removed, and flows that have been idle for too long.
+//! Garbage collection of conntrack entries: selects the flows of removed endpoints, and those that
+//! have been idle for too long.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,45 +11,45 @@ use swarm_common::{Addr, lb::Expiry, mac};
 
 /// Collects the flows to remove while all flows of one map are read.
 #[derive(Debug)]
-pub(crate) struct Ending<'a> {
+pub(crate) struct Collector<'a> {
     /// Endpoints that were removed.
     gone: &'a BTreeSet<EndpointKey>,
     /// Given if idle flows of this map are removed.
     expiry: Option<Expiry>,
     ended: Vec<FlowKey>,
     /// Keys of idle entries, each with the key of the flow's opposite direction.
-    silent: BTreeMap<FlowKey, FlowKey>,
+    idle: BTreeMap<FlowKey, FlowKey>,
 }
 
-impl<'a> Ending<'a> {
+impl<'a> Collector<'a> {
     pub(crate) fn new(gone: &'a BTreeSet<EndpointKey>, expiry: Option<Expiry>) -> Self {
         Self {
             gone,
             expiry,
             ended: Vec::new(),
-            silent: BTreeMap::new(),
+            idle: BTreeMap::new(),
         }
     }
 
     /// Takes one entry into account.
-    pub(crate) fn see(&mut self, half: &Half) {
-        let is_silent = |expiry: Expiry| expiry.ends(&half.value, half.key.proto);
+    pub(crate) fn visit_entry(&mut self, half: &Half) {
+        let is_idle = |expiry: Expiry| expiry.ends(&half.value, half.key.proto);
         if touches(self.gone, half) {
             self.ended.push(half.key);
-        } else if self.expiry.is_some_and(is_silent) {
-            self.silent.insert(half.key, half.reversed().key);
+        } else if self.expiry.is_some_and(is_idle) {
+            self.idle.insert(half.key, half.reversed().key);
         }
     }
 
-    /// The keys to remove. A flow with traffic in one direction is not idle. `exists` tells whether the map has an entry that is not idle for
-    /// the opposite direction.
+    /// The keys to remove. A flow with traffic in one direction is not idle. `exists` returns
+    /// whether the map has an entry that is not idle for the opposite direction.
     pub(crate) fn keys<E>(
         self,
         exists: impl Fn(&FlowKey) -> Result<bool, E>,
     ) -> Result<Vec<FlowKey>, E> {
         let mut keys = self.ended;
-        for (key, other) in &self.silent {
-            if self.silent.contains_key(other) || !exists(other)? {
+        for (key, other) in &self.idle {
+            if self.idle.contains_key(other) || !exists(other)? {
                 keys.push(*key);
             }
         }
@@ -56,7 +57,8 @@ impl<'a> Ending<'a> {
     }
 }
 
-/// The task to which an entry of a map of established flows leads its client. `None` for the way back, the outside and the node's own processes.
+/// The task to which an entry of a map of established flows leads its client. `None` for the reply
+/// direction, the outside and the node's own processes.
 pub(crate) fn backend(map: &str, Half { key, value }: &Half) -> Option<EndpointKey> {
     let named = mac::address(value.mac).map(Addr::v4);
     let (vni, addr) = match value.vni {
@@ -68,7 +70,8 @@ pub(crate) fn backend(map: &str, Half { key, value }: &Half) -> Option<EndpointK
     (key.direction == FLOW_FORWARD).then_some(EndpointKey { vni, addr })
 }
 
-/// Whether one of the removed endpoints is the client or the backend of a flow. The result is the same for both directions.
+/// Whether one of the removed endpoints is the client or the backend of a flow. The result is the
+/// same for both directions.
 fn touches(gone: &BTreeSet<EndpointKey>, Half { key, value }: &Half) -> bool {
     let is_gone = |vni: u32, addr: Addr| gone.contains(&EndpointKey { vni, addr });
     let elsewhere = mac::address(value.mac).map(Addr::v4);
@@ -116,12 +119,12 @@ mod tests {
             now_s,
             connection_s: 86_400,
         });
-        let mut ending = Ending::new(gone, expiry);
+        let mut collector = Collector::new(gone, expiry);
         for half in flows {
-            ending.see(half);
+            collector.visit_entry(half);
         }
         let exists = |key: &FlowKey| Ok::<_, Infallible>(flows.iter().any(|half| half.key == *key));
-        let Ok(keys) = ending.keys(exists);
+        let Ok(keys) = collector.keys(exists);
         keys
     }
 
@@ -173,7 +176,7 @@ mod tests {
     }
 
     #[test]
-    fn a_flow_is_silent_when_neither_side_speaks() {
+    fn a_flow_is_idle_when_neither_side_sends() {
         let there = |last: u8, seen_s: u32| {
             let mut half = flow(4097, CLIENT, VIP, (4097, CLIENT, [10, 0, 1, last]));
             half.key.proto = 17;
@@ -185,15 +188,15 @@ mod tests {
             back.value.seen_s = seen_s;
             back
         };
-        let mut both_silent = there(4, 1000);
-        both_silent.key.sport_be = 1;
-        let mut only_answers = there(5, 1000);
-        only_answers.key.sport_be = 2;
+        let mut both_idle = there(4, 1000);
+        both_idle.key.sport_be = 1;
+        let mut only_replies = there(5, 1000);
+        only_replies.key.sport_be = 2;
         let flows = [
-            both_silent,
-            back(both_silent, 1001),
-            only_answers,
-            back(only_answers, 2000),
+            both_idle,
+            back(both_idle, 1001),
+            only_replies,
+            back(only_replies, 2000),
         ];
         let none = BTreeSet::new();
         let mut expected = [flows[0].key, flows[1].key];

@@ -1,12 +1,14 @@
-//! Tells clients that their backend is gone, when nothing else does.
+//! Ends half-open connections, whose backend is gone without having closed them.
 //!
-//! A backend that ends closes its connections. One whose host lost its power or network does not, and a client that waits for an
-//! answer sends nothing that could be refused. So each gets a segment from the address it is connected to, with numbers outside of its
-//! window. Its stack answers with the right ones (RFC 9293, section 3.10.7.4). Nobody knows the connection by then, and
-//! whoever the answer reaches resets it.
+//! A backend that exits closes its connections. One whose host has lost power or its network does
+//! not, and a client that waits for a response sends nothing that could be rejected. So each client
+//! gets a keepalive: a segment from the address it is connected to, with a sequence number outside
+//! its window. Its stack replies with the right numbers (RFC 9293, section 3.10.7.4). By then the
+//! connection has no conntrack entry, so the receiver of that reply resets it.
 //!
-//! The same segment asks an end of a connection that seems to be closing whether it still is one, before the programs forget it: strangers can forge
-//! what closes a connection. If it lives, the answer passes the programs.
+//! The same segment checks a connection that seems to be closing before its entry expires, because
+//! an off-path sender can spoof a FIN or RST. If the connection is alive, the reply passes the
+//! programs and refreshes the entry.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -27,24 +29,25 @@ use swarm_common::maps::{
 use swarm_common::{Addr, csum, mac};
 use swarm_core::datapath::DesiredMaps;
 
-/// An end of a connection that is asked for a segment: a client whose backend is gone, or an end of a closing connection.
+/// A keepalive to send: to a client whose backend is gone, or to one end of a closing connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Orphan {
+pub(crate) struct Keepalive {
     client: SocketAddrV4,
-    /// What it is connected to: a virtual address, or this node's published port.
+    /// What it is connected to: a VIP, or a published port of this node.
     server: SocketAddrV4,
-    /// The interface behind which a task is; `None` for a client outside.
+    /// The host's end of the task's veth; `None` for an external client.
     ifindex: Option<u32>,
 }
 
-/// The client of an established flow, if it was connected to one of the endpoints that are gone, and is on this node or speaks to it.
-pub(crate) fn find(
+/// The keepalive for the client of an established flow whose backend was removed, if the client is
+/// on this node or connected to it.
+pub(crate) fn for_lost_backend(
     gone: &BTreeSet<EndpointKey>,
     half: &Half,
     maps: &DesiredMaps,
-) -> Option<Orphan> {
+) -> Option<Keepalive> {
     let Half { key, value } = half;
-    // A client that has closed its own side still waits for the answer.
+    // A client that has closed its own side still waits for the response.
     if key.proto != ipv4::TCP || key.direction != FLOW_FORWARD || value.state & FLOW_FIN_REPLY != 0
     {
         return None;
@@ -60,7 +63,7 @@ pub(crate) fn find(
         |addr: Addr, port_be: u16| Some(SocketAddrV4::new(addr.to_ipv4()?, u16::from_be(port_be)));
     let ifindex = if key.vni == INGRESS_FORWARD_VNI {
         let is_own = maps.local_addresses.keys().any(|own| own.addr == key.dst);
-        is_own.then_some(None)? // another node hears the client, and tells it
+        is_own.then_some(None)? // the ingress node sends the keepalive
     } else {
         let client = EndpointKey {
             vni: key.vni,
@@ -68,15 +71,15 @@ pub(crate) fn find(
         };
         Some(maps.endpoints.get(&client)?.ifindex)
     };
-    Some(Orphan {
+    Some(Keepalive {
         client: end(key.src, key.sport_be)?,
         server: end(key.dst, key.dport_be)?,
         ifindex,
     })
 }
 
-/// An end on this node of a connection that will soon be forgotten.
-pub(crate) fn find_doubtful(expiry: Expiry, half: &Half, maps: &DesiredMaps) -> Option<Orphan> {
+/// The keepalive for this node's end of a closing connection whose entry is about to expire.
+pub(crate) fn for_closing(expiry: Expiry, half: &Half, maps: &DesiredMaps) -> Option<Keepalive> {
     let Half { key, value } = half;
     if key.direction != FLOW_FORWARD || !expiry.doubts(value, key.proto) {
         return None;
@@ -88,23 +91,24 @@ pub(crate) fn find_doubtful(expiry: Expiry, half: &Half, maps: &DesiredMaps) -> 
         endpoint.filter(|endpoint| endpoint.node.is_none())
     };
     if let Some(client) = of_this_node(key.vni, key.src) {
-        return Some(Orphan {
+        return Some(Keepalive {
             client: end(key.src, key.sport_be)?,
             server: end(key.dst, key.dport_be)?,
             ifindex: Some(client.ifindex),
         });
     }
     let task = of_this_node(value.vni, value.dst)?;
-    Some(Orphan {
+    Some(Keepalive {
         client: end(value.dst, value.dport_be)?,
         server: end(value.src, value.sport_be)?,
         ifindex: Some(task.ifindex),
     })
 }
 
-/// Sends each its segment. Returns the last error, as when an interface has gone meanwhile.
-pub(crate) fn tell(orphans: &[Orphan]) -> io::Result<()> {
-    if orphans.is_empty() {
+/// Sends all keepalives. Returns the last error, such as that of an interface that has gone
+/// meanwhile.
+pub(crate) fn send(keepalives: &[Keepalive]) -> io::Result<()> {
+    if keepalives.is_empty() {
         return Ok(());
     }
     let open = |family, protocol: Option<SockProtocol>| {
@@ -112,25 +116,25 @@ pub(crate) fn tell(orphans: &[Orphan]) -> io::Result<()> {
     };
     let outside = open(AddressFamily::Inet, Some(SockProtocol::Raw))?;
     let inside = open(AddressFamily::Packet, None)?;
-    let tell_one = |orphan: &Orphan| {
-        let packet = orphan.packet();
-        match orphan.ifindex {
+    let send_one = |keepalive: &Keepalive| {
+        let packet = keepalive.packet();
+        match keepalive.ifindex {
             None => {
-                let to = SockaddrIn::from(orphan.client);
+                let to = SockaddrIn::from(keepalive.client);
                 sendto(outside.as_raw_fd(), &packet, &to, MsgFlags::empty())?;
                 Ok(())
             }
-            Some(ifindex) => send_frame(&inside, ifindex, &orphan.frame(&packet)),
+            Some(ifindex) => send_frame(&inside, ifindex, &keepalive.frame(&packet)),
         }
     };
     let mut last = Ok(());
-    for orphan in orphans {
-        last = tell_one(orphan).and(last);
+    for keepalive in keepalives {
+        last = send_one(keepalive).and(last);
     }
     last
 }
 
-impl Orphan {
+impl Keepalive {
     /// The IP packet. Its sequence number is zero, which is almost never inside of a window.
     fn packet(&self) -> Vec<u8> {
         const LEN: usize = ipv4::LEN + tcp::LEN;
@@ -173,7 +177,7 @@ fn send_frame(socket: &OwnedFd, ifindex: u32, frame: &[u8]) -> io::Result<()> {
     )]
     // SAFETY: `address` is of the kind that its first field names, and as long as said.
     let to = unsafe { LinkAddr::from_raw((&raw const address).cast(), Some(length)) };
-    let to = to.ok_or_else(|| io::Error::other("the address of an interface was refused"))?;
+    let to = to.ok_or_else(|| io::Error::other("invalid link-layer socket address"))?;
     sendto(socket.as_raw_fd(), frame, &to, MsgFlags::empty())?;
     Ok(())
 }
@@ -215,7 +219,7 @@ mod tests {
     }
 
     #[test]
-    fn clients_that_lost_their_backend_are_told_by_the_node_that_hears_them() {
+    fn clients_of_a_lost_backend_get_a_keepalive_from_their_ingress_node() {
         let endpoint = |vni, addr| EndpointKey {
             vni,
             addr: Addr::v4(addr),
@@ -246,7 +250,7 @@ mod tests {
         forwarded.value.mac = mac::of(BACKEND);
         for (name, half, expected) in [
             ("a task", to_vip, Some(Some(7))),
-            ("its answers", to_vip.reversed(), None),
+            ("its replies", to_vip.reversed(), None),
             ("already closing", closing, None),
             ("udp", datagrams, None),
             (
@@ -271,14 +275,14 @@ mod tests {
                 None,
             ),
         ] {
-            let found = find(&gone, &half, &maps);
-            let ifindex = found.map(|orphan| orphan.ifindex);
+            let found = for_lost_backend(&gone, &half, &maps);
+            let ifindex = found.map(|keepalive| keepalive.ifindex);
             assert_eq!(ifindex, expected, "{name}");
         }
     }
 
     #[test]
-    fn the_end_on_this_node_is_asked_whether_a_closing_connection_goes_on() {
+    fn the_local_end_of_a_closing_connection_gets_a_keepalive() {
         let expiry = Expiry {
             now_s: 1000,
             connection_s: 86_400,
@@ -300,29 +304,34 @@ mod tests {
         let mut closing = flow(VNI, CLIENT, VIP, (VNI, BACKEND));
         closing.value.seen_s = 1000 - 250;
         closing.value.src = Addr::v4(CLIENT);
-        let mut asked = |state, maps| {
+        let mut probed = |state, maps| {
             closing.value.state = state;
-            let found = find_doubtful(expiry, &closing, &maps);
-            found.map(|orphan| (orphan.client.ip().octets(), orphan.server.ip().octets()))
+            let found = for_closing(expiry, &closing, &maps);
+            found.map(|keepalive| {
+                (
+                    keepalive.client.ip().octets(),
+                    keepalive.server.ip().octets(),
+                )
+            })
         };
         let half = FLOW_ANSWERED | FLOW_FIN_REPLY;
-        assert_eq!(asked(half, here(CLIENT)), Some((CLIENT, VIP)));
-        assert_eq!(asked(half, here(BACKEND)), Some((BACKEND, CLIENT)));
-        assert_eq!(asked(half, DesiredMaps::default()), None);
-        assert_eq!(asked(FLOW_ANSWERED, here(CLIENT)), None);
+        assert_eq!(probed(half, here(CLIENT)), Some((CLIENT, VIP)));
+        assert_eq!(probed(half, here(BACKEND)), Some((BACKEND, CLIENT)));
+        assert_eq!(probed(half, DesiredMaps::default()), None);
+        assert_eq!(probed(FLOW_ANSWERED, here(CLIENT)), None);
     }
 
     #[test]
     fn the_segment_is_correct_but_for_its_numbers() {
-        let orphan = Orphan {
+        let keepalive = Keepalive {
             client: SocketAddrV4::new(CLIENT.into(), 4000),
             server: SocketAddrV4::new(VIP.into(), 80),
             ifindex: None,
         };
-        let packet = orphan.packet();
+        let packet = keepalive.packet();
         assert_eq!(csum::checksum(&packet[..20]), 0);
         let pseudo = [&VIP[..], &CLIENT, &[0, 6, 0, 20], &packet[20..]].concat();
         assert_eq!(csum::checksum(&pseudo), 0);
-        assert_eq!(orphan.frame(&packet).len(), 54);
+        assert_eq!(keepalive.frame(&packet).len(), 54);
     }
 }

@@ -1,4 +1,5 @@
-//! TODO
+//! The agent's part of connection tracking. The programs create and update the entries; a periodic
+//! sweep expires them, counts them for the per-client quotas, and ends half-open connections.
 
 pub(crate) mod gc;
 pub(crate) mod half_open;

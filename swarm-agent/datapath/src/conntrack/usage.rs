@@ -1,23 +1,25 @@
-//! Counts the established flows: how many each client has, and how full their maps are.
+//! Conntrack usage: how many established flows each client has, for its quota, and how full their
+//! maps are.
 
 use std::collections::BTreeMap;
 
 use swarm_common::flow::{Half, share};
 use swarm_common::maps::{FLOW_FORWARD, Share, ShareKey, names};
 
-use crate::maps::store::{MapStore, StoreError};
-use crate::reconcile::report::Crowded;
+use crate::error::StoreError;
+use crate::maps::pressure::Crowded;
+use crate::maps::store::MapStore;
 
-/// What was counted.
+/// The counts of one sweep.
 #[derive(Debug, Default)]
-pub(crate) struct Census {
-    pub(crate) shares: BTreeMap<ShareKey, Share>,
+pub(crate) struct Usage {
+    pub(crate) per_client: BTreeMap<ShareKey, Share>,
     entries: BTreeMap<&'static str, usize>,
 }
 
-impl Census {
+impl Usage {
     /// Takes one entry into account. Those of other maps do not count.
-    pub(crate) fn see(&mut self, map: &'static str, half: &Half) {
+    pub(crate) fn visit_entry(&mut self, map: &'static str, half: &Half) {
         let Some(kind) = (0..)
             .zip(names::ESTABLISHED)
             .find_map(|(kind, name)| (name == map).then_some(kind))
@@ -27,7 +29,7 @@ impl Census {
         *self.entries.entry(map).or_default() += 1;
         if half.key.direction == FLOW_FORWARD {
             let client = share(kind, &half.key, half.value.state);
-            self.shares.entry(client).or_default().flows += 1;
+            self.per_client.entry(client).or_default().flows += 1;
         }
     }
 
@@ -36,7 +38,7 @@ impl Census {
         let mut crowded = Vec::new();
         for (map, wanted) in &self.entries {
             let (wanted, capacity) = (*wanted, store.flow_capacity(map)?);
-            if Crowded::begins_at(capacity) <= wanted {
+            if Crowded::threshold(capacity) <= wanted {
                 crowded.push(Crowded {
                     map,
                     wanted,

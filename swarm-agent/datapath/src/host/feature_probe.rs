@@ -1,21 +1,21 @@
-//! What this host's kernel gives and what is used instead, as one table for people and as a
-//! check before the data path is opened.
+//! Probes the features of this host's kernel. The result is printed as a table with the fallbacks,
+//! and checked before the data path is opened.
 
 use std::fmt;
 use std::fs;
 use std::path::{Path, PathBuf};
 
 use aya::programs::{SchedClassifier, TcAttachType};
-use nix::sys::utsname::uname;
 
 use crate::bpf::bpffs;
 use crate::error::DataPathError;
-use crate::host::xdp::{IngressHook, fast_cards};
+use crate::host::kernel_version::{is_at_least, release};
+use crate::host::xdp::{IngressHook, xdp_nic_labels};
 
 /// The oldest kernel under which the programs are tested.
 const OLDEST: (u32, u32) = (6, 1);
 const OLDEST_TEXT: &str = "6.1";
-/// The first kernel whose routing table tells programs the source address of a route.
+/// The first kernel whose FIB lookup gives programs the source address of a route.
 const ROUTE_SOURCE: (u32, u32) = (6, 7);
 
 /// Capabilities by number (linux/capability.h).
@@ -34,19 +34,19 @@ pub struct Probe {
     pub missing_capabilities: Vec<&'static str>,
     /// Programs can be attached by links that outlive the agent (kernel 6.6).
     pub tcx: bool,
-    /// The routing table tells programs the source address of a route (kernel 6.7).
+    /// The FIB lookup gives programs the source address of a route (kernel 6.7).
     pub route_source: bool,
-    /// The kernel's own types, which say where it keeps the place of a packet's checksum.
+    /// The kernel has BTF, which gives the offsets of the checksum fields in `sk_buff`.
     pub btf: bool,
     /// The directory for pins is, or will be made, on a BPF file system.
     pub bpffs: bool,
     /// Mount point of cgroup v2.
     pub cgroup2: Option<PathBuf>,
-    /// The host's network cards whose drivers forward packets for published ports.
-    pub fast_cards: Vec<String>,
+    /// The host's NICs whose drivers forward packets for published ports.
+    pub xdp_nic_labels: Vec<String>,
 }
 
-/// Looks at the running kernel. `bpffs` is the directory for pins.
+/// Probes the running kernel. `bpffs` is the directory for pins.
 pub fn probe(bpffs: &Path) -> Probe {
     let kernel = release();
     let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
@@ -59,7 +59,7 @@ pub fn probe(bpffs: &Path) -> Probe {
         btf: Path::new("/sys/kernel/btf/vmlinux").exists(),
         bpffs: bpffs::is_bpffs(bpffs).unwrap_or(false),
         cgroup2: cgroup2(&mounts),
-        fast_cards: fast_cards(IngressHook::Auto),
+        xdp_nic_labels: xdp_nic_labels(IngressHook::Auto),
     }
 }
 
@@ -67,7 +67,7 @@ impl Probe {
     /// With `--ingress-hook xdp`, more NICs than the known ones get the program.
     pub fn with_hook(mut self, hook: IngressHook) -> Self {
         if hook == IngressHook::Xdp {
-            self.fast_cards = fast_cards(hook);
+            self.xdp_nic_labels = xdp_nic_labels(hook);
         }
         self
     }
@@ -105,12 +105,12 @@ impl Probe {
         let attach = either(self.tcx, "tcx links", "clsact filters (tcx needs 6.6)");
         let source = either(
             self.route_source,
-            "as the routes say",
+            "from the FIB lookup",
             "the interface's first address (routes need 6.7)",
         );
         let types = either(
             self.btf,
-            "says where checksums go",
+            "gives the layout of sk_buff",
             "needed: CONFIG_DEBUG_INFO_BTF",
         );
         let pins = either(self.bpffs, "pins are kept here", "mounted by the agent");
@@ -120,11 +120,11 @@ impl Probe {
             "localhost:PORT reaches services",
             "localhost:PORT does not reach services",
         );
-        let (cards, forwards) = if self.fast_cards.is_empty() {
+        let (nics, forwards) = if self.xdp_nic_labels.is_empty() {
             ("no".to_owned(), "published ports are forwarded by tc")
         } else {
             (
-                self.fast_cards.join(", "),
+                self.xdp_nic_labels.join(", "),
                 "forwards published ports with --ingress-hook auto or xdp",
             )
         };
@@ -136,7 +136,7 @@ impl Probe {
             ("btf", yes(self.btf), types),
             ("bpffs", yes(self.bpffs), pins),
             ("cgroup v2", cgroup.unwrap_or_else(|| "no".to_owned()), host),
-            ("xdp", cards, forwards),
+            ("xdp", nics, forwards),
         ]
     }
 }
@@ -148,22 +148,6 @@ impl fmt::Display for Probe {
             writeln!(f, "{feature:<14} {here:<28} {used}")?;
         }
         Ok(())
-    }
-}
-
-/// The release of the running kernel; empty if it is unknown.
-pub(crate) fn release() -> String {
-    let release = uname().map(|names| names.release().to_string_lossy().into_owned());
-    release.unwrap_or_default()
-}
-
-pub(crate) fn is_at_least(release: &str, wanted: (u32, u32)) -> bool {
-    let mut numbers = release
-        .split(|c: char| !c.is_ascii_digit())
-        .map(str::parse::<u32>);
-    match (numbers.next(), numbers.next()) {
-        (Some(Ok(major)), Some(Ok(minor))) => (major, minor) >= wanted,
-        _ => false,
     }
 }
 
@@ -238,7 +222,7 @@ mod tests {
             btf: false,
             bpffs: false,
             cgroup2: None,
-            fast_cards: Vec::new(),
+            xdp_nic_labels: Vec::new(),
         };
         let error = old.require().unwrap_err().to_string();
         assert_eq!(

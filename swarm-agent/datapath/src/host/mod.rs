@@ -1,6 +1,10 @@
-//! TODO
+//! What the data path needs from the host: kernel features, NIC drivers and offloads, route
+//! lookups, and source ports for SNAT.
 
-pub mod feature_probe;
+pub(crate) mod ethtool;
+pub(crate) mod feature_probe;
 pub(crate) mod fib_lookup;
+mod kernel_version;
+pub(crate) mod offloads;
 pub(crate) mod snat_ports;
 pub(crate) mod xdp;

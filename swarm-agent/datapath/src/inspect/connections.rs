@@ -1,4 +1,4 @@
-//! The connections that the programs translate, as people think of them.
+//! The conntrack entries as a list of connections, for `datapath flows` and `datapath top`.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -11,14 +11,15 @@ use swarm_common::maps::{
 use swarm_common::{Addr, mac};
 
 use crate::bpf::syscall;
+use crate::error::StoreError;
 use crate::maps::kernel::KernelMaps;
-use crate::maps::store::{MapStore as _, StoreError};
+use crate::maps::store::MapStore as _;
 use crate::maps::tables::LocalAddresses;
 
-/// What the client asked for.
+/// The kind of address that the client connects to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Kind {
-    /// A virtual address.
+    /// A VIP.
     Virtual,
     /// A published port.
     Published,
@@ -34,10 +35,10 @@ pub struct End {
     pub port: u16,
 }
 
-/// How far a connection is.
+/// The state of a connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum State {
-    /// Nobody has answered yet.
+    /// No reply has been seen yet.
     Opening,
     Open,
     /// One side has closed it, or both.
@@ -51,9 +52,9 @@ pub struct Connection {
     /// IP protocol.
     pub proto: u8,
     pub client: End,
-    /// What the client speaks to.
+    /// The destination before translation.
     pub asked: End,
-    /// Who answers; for an address outside, the address and port of this node that stand for the client.
+    /// The backend; for an outbound connection, the source address and port after SNAT.
     pub served: End,
     pub state: State,
     /// Whether another node has forwarded it to here.
@@ -72,7 +73,8 @@ impl Connection {
         let (asked_vni, served) = match kind {
             Kind::Virtual => (key.vni, end(value.vni, value.dst, value.dport_be)),
             Kind::Published if value.vni == INGRESS_RETURN_VNI => {
-                // On its way to another node the packet stays as it is, and the hardware address says to whom it goes.
+                // A packet for another node is not translated, and the MAC address names its
+                // backend.
                 let backend = mac::address(value.mac).map_or(Addr::NONE, Addr::v4);
                 (0, end(INGRESS_VNI, backend, value.dport_be))
             }
@@ -112,7 +114,7 @@ const MAPS: [(Kind, [&str; 2]); 3] = [
     (Kind::Outside, [names::NAT_FLOWS, names::NAT_OPENING]),
 ];
 
-/// All connections, in the order of what they ask for.
+/// All connections, ordered by kind and destination.
 pub(crate) fn connections(maps: &KernelMaps) -> Result<Vec<Connection>, StoreError> {
     let now_s = syscall::monotonic_s();
     let own = maps.entries::<LocalAddresses>()?;

@@ -1,4 +1,4 @@
-//! Reports dropped packets while somebody watches.
+//! Streams dropped packets, for `datapath drops`.
 
 use std::fmt;
 use std::os::fd::{AsFd, BorrowedFd};
@@ -8,21 +8,22 @@ use aya::maps::{MapData, RingBuf};
 use swarm_common::maps::{Event, META_EVENTS, Meta, names};
 use swarm_common::verdict::{DropReason, Program};
 
-use crate::datapath::DataPath;
-use crate::error::DataPathError;
-use crate::maps::kernel::{KernelMaps, failed};
-use crate::maps::store::{MapStore as _, StoreError};
+use crate::error::{DataPathError, StoreError, failed};
+use crate::inspect::observer::Observer;
+use crate::maps::kernel::KernelMaps;
+use crate::maps::store::MapStore as _;
 
-/// The packets that the programs drop while this exists. Its file descriptor is readable when there are new ones.
+/// The packets that the programs drop while this exists. Its file descriptor is readable when there
+/// are new ones.
 pub struct Drops {
     maps: KernelMaps,
     events: RingBuf<MapData>,
 }
 
 impl Drops {
-    /// Has the programs of this host report what they drop.
+    /// Makes the programs of this host report what they drop.
     pub fn watch(bpffs: &Path) -> Result<Self, DataPathError> {
-        let mut maps = DataPath::attach_existing(bpffs)?.maps;
+        let mut maps = Observer::open(bpffs)?.maps;
         let events = KernelMaps::open_one(bpffs, names::EVENTS)?;
         let events = RingBuf::try_from(events).map_err(failed(names::EVENTS, "open"))?;
         report(&mut maps, true)?;
@@ -46,7 +47,8 @@ impl Iterator for Drops {
     )]
     fn next(&mut self) -> Option<DroppedPacket> {
         let record = self.events.next()?;
-        // SAFETY: the record is as long as said, and an event is plain data, which may be read from any address.
+        // SAFETY: the record is as long as said, and an event is plain data, which may be read from
+        // any address.
         let event = (record.len() >= size_of::<Event>())
             .then(|| unsafe { record.as_ptr().cast::<Event>().read_unaligned() });
         event.map(DroppedPacket)
@@ -62,12 +64,13 @@ impl AsFd for Drops {
 impl Drop for Drops {
     fn drop(&mut self) {
         if let Err(error) = report(&mut self.maps, false) {
-            tracing::warn!(%error, "the programs still report every dropped packet");
+            tracing::warn!(%error, "cannot switch off drop events; the programs keep reporting every drop");
         }
     }
 }
 
-/// Should the agent raise the generation at the same moment, then one of the two changes is lost. The programs' caches end by themselves soon.
+/// Should the agent raise the generation at the same moment, then one of the two changes is lost.
+/// The programs' caches expire soon anyway.
 fn report(maps: &mut KernelMaps, wanted: bool) -> Result<(), StoreError> {
     let meta = maps.meta()?;
     let flags = if wanted {

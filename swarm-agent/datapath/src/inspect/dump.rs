@@ -1,4 +1,4 @@
-//! The contents of the maps as tables for people, in the order of their keys.
+//! The contents of the maps as text, in the order of their keys, for `datapath show`.
 
 use std::fmt;
 
@@ -82,15 +82,15 @@ impl Tables<'_> {
         }
         writeln!(f, "maglev ({})", self.0.maglev.len())?;
         for (service, table) in &self.0.maglev {
-            let mut shares = std::collections::BTreeMap::<u32, usize>::new();
+            let mut counts = std::collections::BTreeMap::<u32, usize>::new();
             for backend in table {
-                *shares.entry(*backend).or_default() += 1;
+                *counts.entry(*backend).or_default() += 1;
             }
-            let shares: Vec<_> = shares
+            let counts: Vec<_> = counts
                 .iter()
                 .map(|(backend, slots)| format!("{backend}: {slots}"))
                 .collect();
-            writeln!(f, "  {service:>10} {}", shares.join(", "))?;
+            writeln!(f, "  {service:>10} {}", counts.join(", "))?;
         }
         Ok(())
     }
@@ -170,7 +170,7 @@ impl Tables<'_> {
         writeln!(f, "interfaces outside the overlay ({})", self.0.nics.len())?;
         for (key, value) in &self.0.nics {
             let apart = if value.flags & NIC_APART != 0 {
-                ", no node speaks here unless the routes lead there"
+                ", VXLAN is accepted only from nodes that are routed through it"
             } else {
                 ""
             };

@@ -11,8 +11,7 @@ use aya_log::EbpfLogger;
 use swarm_common::maps::{Step, names};
 
 use crate::bpf::bpffs;
-use crate::error::DataPathError;
-use crate::maps::kernel::failed;
+use crate::error::{DataPathError, failed};
 
 /// The log of this host's programs.
 pub struct Reasons {
@@ -33,7 +32,7 @@ impl Reasons {
         let writer = writer.ok_or(aya_log::Error::ProgramNotFound)?;
         let (sender, messages) = channel();
         let mut logger = EbpfLogger::init_from_id_with_logger(writer.id(), Collector(sender))?;
-        logger.flush(); // an earlier watcher may have left the ring full
+        logger.flush(); // an earlier trace may have left the ring full
         Ok(Self {
             logger,
             messages,
@@ -41,7 +40,7 @@ impl Reasons {
         })
     }
 
-    /// The messages of a step. It has to be asked for every step, or they pile up.
+    /// The messages of a step. Must be called for every step, or messages pile up.
     pub fn of(&mut self, step: &Step) -> Vec<String> {
         self.logger.flush();
         for message in self.messages.try_iter() {

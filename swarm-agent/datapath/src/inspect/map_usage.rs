@@ -1,11 +1,12 @@
-//! How full the maps are.
+//! The usage of the maps: entries, capacity and evictions.
 
 use std::fmt;
 
 use swarm_common::maps::names;
 
+use crate::error::StoreError;
 use crate::maps::kernel::KernelMaps;
-use crate::maps::store::{MapStore, StoreError};
+use crate::maps::store::MapStore;
 use crate::maps::tables::{ForEachTable, Table};
 
 /// How full one map is.
@@ -15,17 +16,17 @@ pub struct Fill {
     /// A flow has two: one for each direction.
     pub entries: usize,
     pub capacity: usize,
-    /// Entries that gave way to newer ones so far. `None` for a map that never evicts.
+    /// Entries that the LRU has evicted so far. `None` for a map that never evicts.
     pub evicted: Option<u64>,
 }
 
-/// How full the maps are, as a table for people.
+/// How full the maps are, as a table.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Fills(pub Vec<Fill>);
 
 impl fmt::Display for Fills {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let head = ["MAP", "ENTRIES", "ROOM FOR", "EVICTED"];
+        let head = ["MAP", "ENTRIES", "CAPACITY", "EVICTED"];
         writeln!(
             f,
             "{:<22} {:>14} {:>18} {:>14}",
@@ -77,7 +78,7 @@ pub(crate) fn fills(maps: &KernelMaps) -> Result<Fills, StoreError> {
         fills.push(Fill {
             map,
             entries,
-            capacity: maps.room(map)?,
+            capacity: maps.max_entries(map)?,
             evicted: maps.evicted(map, entries)?,
         });
     }

@@ -1,4 +1,5 @@
-//! Reports what the programs do with chosen packets, or copies these, while somebody watches.
+//! Streams what the programs do with selected packets, or copies of these, for `datapath trace` and
+//! `datapath capture`.
 
 use std::fmt;
 use std::fs::File;
@@ -10,11 +11,10 @@ use aya::maps::{Array, Map, MapData, RingBuf};
 use swarm_common::maps::{Frame, Step, Traced, names};
 
 use crate::bpf::bpffs;
-use crate::error::DataPathError;
-use crate::maps::kernel::{KernelMaps, failed};
-use crate::maps::store::StoreError;
+use crate::error::{DataPathError, StoreError, failed};
+use crate::maps::kernel::KernelMaps;
 
-/// What somebody can watch.
+/// A record in a ring buffer: a step of a trace, or a captured frame.
 pub trait Record: Copy {
     /// The ring buffer that the programs write it to.
     const MAP: &'static str;
@@ -28,17 +28,18 @@ impl Record for Frame {
     const MAP: &'static str = names::FRAMES;
 }
 
-/// What the programs of this host do with packets, or the packets, while this exists. Its file descriptor is readable when there is something new.
+/// What the programs of this host do with packets, or the packets, while this exists. Its file
+/// descriptor is readable when there is something new.
 pub struct Watch<R> {
     traced: Map,
     records: RingBuf<MapData>,
     kind: PhantomData<R>,
-    /// Two watchers would take each other's records.
+    /// Two readers would take each other's records.
     _lock: File,
 }
 
 impl<R: Record> Watch<R> {
-    /// Has the programs report the chosen packets.
+    /// Makes the programs report the selected packets.
     pub fn open(bpffs: &Path, wanted: Traced) -> Result<Self, DataPathError> {
         let lock = lock(bpffs)?.ok_or(DataPathError::Watched)?;
         let records = KernelMaps::open_one(bpffs, R::MAP)?;
@@ -51,7 +52,7 @@ impl<R: Record> Watch<R> {
             kind,
             _lock: lock,
         };
-        // An earlier watcher may have been killed.
+        // An earlier reader may have been killed.
         report(&mut watch.traced, Traced::default())?;
         watch.by_ref().for_each(drop);
         report(&mut watch.traced, wanted)?;
@@ -59,18 +60,19 @@ impl<R: Record> Watch<R> {
     }
 }
 
-/// The right to watch; `None` while another process has it.
+/// The lock on tracing; `None` while another process holds it.
 fn lock(bpffs: &Path) -> Result<Option<File>, DataPathError> {
     let lock = File::open(bpffs).map_err(|source| bpffs::failed("open", bpffs, source))?;
     Ok(lock.try_lock().is_ok().then_some(lock))
 }
 
-/// Ends the reports if their watcher is gone. They cost every packet time, and keep the XDP program from forwarding.
+/// Switches tracing off if its reader is gone. It costs time for every packet, and keeps the XDP
+/// program from forwarding.
 pub(crate) fn end_abandoned(bpffs: &Path) -> Result<(), DataPathError> {
     let mut traced = KernelMaps::open_one(bpffs, names::TRACED)?;
     let map: Result<Array<_, Traced>, _> = (&traced).try_into();
     let now = map.and_then(|map| map.get(&0, 0));
-    // The lock is taken only then, or a watcher that begins at this moment would be refused.
+    // The lock is taken only then, or a reader that begins at this moment would be refused.
     if now.map_err(failed(names::TRACED, "read"))?.wanted != 0
         && let Some(_lock) = lock(bpffs)?
     {
@@ -102,7 +104,8 @@ impl<R: Record> Iterator for Watch<R> {
     )]
     fn next(&mut self) -> Option<R> {
         let record = self.records.next()?;
-        // SAFETY: the record is as long as said, and a record is plain data, which may be read from any address.
+        // SAFETY: the record is as long as said, and a record is plain data, which may be read from
+        // any address.
         (record.len() >= size_of::<R>())
             .then(|| unsafe { record.as_ptr().cast::<R>().read_unaligned() })
     }
@@ -117,7 +120,7 @@ impl<R> AsFd for Watch<R> {
 impl<R> Drop for Watch<R> {
     fn drop(&mut self) {
         if let Err(error) = report(&mut self.traced, Traced::default()) {
-            tracing::warn!(%error, "the programs still report packets");
+            tracing::warn!(%error, "cannot switch off tracing; the programs keep reporting packets");
         }
     }
 }

@@ -1,4 +1,4 @@
-//! What the programs counted, as values and as a table for people.
+//! What the programs counted, as values and as a table.
 
 use std::collections::BTreeMap;
 use std::fmt;

@@ -13,13 +13,12 @@ use swarm_common::maps::{
 };
 use swarm_common::verdict::{DropReason, Program, Verdict, counter_index};
 
+use crate::bpf::{bpffs, syscall};
+use crate::error::{StoreError, failed};
 use crate::maps::counters::Counters;
-use crate::maps::store::{MapStore, StoreError};
+use crate::maps::lru_counters;
+use crate::maps::store::MapStore;
 use crate::maps::tables::Table;
-use crate::{
-    bpf::{bpffs, syscall},
-    maps::lru_counters,
-};
 
 /// All maps of one host.
 #[derive(Debug)]
@@ -72,18 +71,21 @@ impl KernelMaps {
         Ok(data)
     }
 
-    /// How many entries a hash map has room for.
-    pub(crate) fn room(&self, name: &'static str) -> Result<usize, StoreError> {
+    /// The capacity of a hash map.
+    pub(crate) fn max_entries(&self, name: &'static str) -> Result<usize, StoreError> {
         let info = self.hash_data(name)?.info();
         let info = info.map_err(failed(name, "inspect"))?;
         Ok(info.max_entries() as usize)
     }
 
-    /// How many entries a map of flows has evicted so far, if it evicts. `entries` is the number it has now.
+    /// How many entries a conntrack map has evicted so far, if it evicts. `entries` is the number
+    /// it has now.
     pub(crate) fn evicted(&self, name: &str, entries: usize) -> Result<Option<u64>, StoreError> {
-        let place = lru_counters::place(name);
-        place
-            .map(|place| lru_counters::evicted(&self.per_cpu(names::TURNOVER)?, place, entries))
+        let position = lru_counters::position(name);
+        position
+            .map(|position| {
+                lru_counters::evicted(&self.per_cpu(names::TURNOVER)?, position, entries)
+            })
             .transpose()
     }
 
@@ -178,7 +180,7 @@ impl MapStore for KernelMaps {
     }
 
     fn capacity<T: Table>(&self) -> Result<usize, StoreError> {
-        self.room(T::NAME)
+        self.max_entries(T::NAME)
     }
 
     fn for_each_flow(
@@ -204,23 +206,26 @@ impl MapStore for KernelMaps {
         let removed = syscall::remove_entries(self.hash_data(name)?.fd().as_fd(), keys);
         let removed =
             removed.map_err(|error| failed(name, "remove from")(MapError::IoError(error)))?;
-        match lru_counters::place(name) {
-            Some(place) => {
-                lru_counters::add_removed(self.map_mut(names::TURNOVER)?, place, removed)
+        match lru_counters::position(name) {
+            Some(position) => {
+                lru_counters::add_removed(self.map_mut(names::TURNOVER)?, position, removed)
             }
             None => Ok(()),
         }
     }
 
     fn flow_capacity(&self, name: &'static str) -> Result<usize, StoreError> {
-        self.room(name)
+        self.max_entries(name)
     }
 
-    fn set_shares(&mut self, shares: &BTreeMap<ShareKey, Share>) -> Result<(), StoreError> {
+    fn set_quota_usage(
+        &mut self,
+        per_client: &BTreeMap<ShareKey, Share>,
+    ) -> Result<(), StoreError> {
         let name = names::SHARES;
         let mut map = self.hash_mut::<ShareKey, Share>(name)?;
         let known: Vec<ShareKey> = map.keys().filter_map(Result::ok).collect();
-        for key in known.iter().filter(|key| !shares.contains_key(key)) {
+        for key in known.iter().filter(|key| !per_client.contains_key(key)) {
             if key.kind == ShareKey::OPENING && halve(&mut map, key)? {
                 continue;
             }
@@ -229,7 +234,7 @@ impl MapStore for KernelMaps {
                 Err(error) => return Err(failed(name, "remove from")(error)),
             }
         }
-        for (key, share) in shares {
+        for (key, share) in per_client {
             map.insert(key, share, 0).map_err(failed(name, "write"))?;
         }
         Ok(())
@@ -251,7 +256,8 @@ impl MapStore for KernelMaps {
     }
 }
 
-/// A longest-prefix map as a hash map: reading, writing and removing whole entries is the same system call for both.
+/// A longest-prefix map as a hash map: reading, writing and removing whole entries is the same
+/// system call for both.
 fn as_hash(map: Map) -> Map {
     if let Map::LpmTrie(data) = map {
         Map::HashMap(data)
@@ -272,17 +278,6 @@ fn absent_is_fine(removed: Result<(), MapError>) -> Result<(), MapError> {
     }
 }
 
-pub(crate) fn failed(
-    map: &'static str,
-    action: &'static str,
-) -> impl FnOnce(MapError) -> StoreError {
-    move |source| StoreError {
-        map,
-        action,
-        source,
-    }
-}
-
 fn missing(map: &'static str) -> StoreError {
     StoreError {
         map,
@@ -291,8 +286,8 @@ fn missing(map: &'static str) -> StoreError {
     }
 }
 
-/// Forgets half of the connections that a client had not completed: servers remember them for up to a minute, which is longer than the time between
-/// two calls. Returns `false` if none are left.
+/// Halves the count of a client's incomplete handshakes: servers keep them for up to a minute,
+/// which is longer than the time between two calls. Returns `false` if none are left.
 fn halve(
     map: &mut HashMap<&mut MapData, ShareKey, Share>,
     key: &ShareKey,

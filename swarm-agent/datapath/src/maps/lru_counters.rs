@@ -1,27 +1,26 @@
-//! How many flows the LRU maps have evicted. The kernel does not count that, so it is computed: entries that were added and neither removed
-//! nor are still there.
+//! How many flows the LRU maps have evicted. The kernel does not count that, so it is computed:
+//! entries that were added and neither removed nor are still there.
 
 use aya::maps::{Map, MapData, MapError, PerCpuArray, PerCpuValues};
 use swarm_common::maps::{Turnover, names};
 
-use crate::maps::kernel::failed;
-use crate::maps::store::StoreError;
+use crate::error::{StoreError, failed};
 
 const MAP: &str = names::TURNOVER;
 
-/// The place of a map among those that evict.
-pub(crate) fn place(map: &str) -> Option<usize> {
+/// The position of a map among the LRU maps.
+pub(crate) fn position(map: &str) -> Option<usize> {
     names::OPENING.iter().position(|name| *name == map)
 }
 
-/// Index of the agent's own counts for the map at `place`.
-fn of_agent(place: usize) -> u32 {
-    index(names::OPENING.len() + place)
+/// Index of the agent's own counts for the map at `position`.
+fn of_agent(position: usize) -> u32 {
+    index(names::OPENING.len() + position)
 }
 
 #[expect(clippy::cast_possible_truncation, reason = "there are six")]
-fn index(place: usize) -> u32 {
-    place as u32
+fn index(position: usize) -> u32 {
+    position as u32
 }
 
 /// The sum over all CPUs.
@@ -34,29 +33,37 @@ fn total(map: &PerCpuArray<&MapData, Turnover>, index: u32) -> Result<Turnover, 
     Ok(per_cpu.iter().fold(Turnover::default(), add))
 }
 
-/// How many entries the map at `place` has evicted, when `entries` are left. Flows that come and go meanwhile may change the result a little.
+/// How many entries the map at `position` has evicted, when `entries` are left. Flows that come and
+/// go meanwhile may change the result a little.
 pub(crate) fn evicted(
     map: &PerCpuArray<&MapData, Turnover>,
-    place: usize,
+    position: usize,
     entries: usize,
 ) -> Result<u64, StoreError> {
-    let (programs, agent) = (total(map, index(place))?, total(map, of_agent(place))?);
+    let (programs, agent) = (
+        total(map, index(position))?,
+        total(map, of_agent(position))?,
+    );
     let left = programs.removed + agent.removed + entries as u64;
     // Entries may be older than this count: an agent of a release without it made the map.
     Ok(programs.added.saturating_sub(left))
 }
 
-/// Counts entries that the agent has removed from the map at `place`.
-pub(crate) fn add_removed(map: &mut Map, place: usize, removed: usize) -> Result<(), StoreError> {
+/// Counts entries that the agent has removed from the map at `position`.
+pub(crate) fn add_removed(
+    map: &mut Map,
+    position: usize,
+    removed: usize,
+) -> Result<(), StoreError> {
     let mut map: PerCpuArray<&mut MapData, Turnover> =
         PerCpuArray::try_from(map).map_err(failed(MAP, "open"))?;
-    let read = map.get(&of_agent(place), 0);
+    let read = map.get(&of_agent(position), 0);
     let mut per_cpu = read.map_err(failed(MAP, "read"))?.to_vec();
     if let Some(first) = per_cpu.first_mut() {
         first.removed += removed as u64;
     }
     let written = PerCpuValues::try_from(per_cpu)
         .map_err(MapError::IoError)
-        .and_then(|per_cpu| map.set(of_agent(place), per_cpu, 0));
+        .and_then(|per_cpu| map.set(of_agent(position), per_cpu, 0));
     written.map_err(failed(MAP, "write"))
 }

@@ -1,8 +1,19 @@
-//! TODO
+//! Typed access to the eBPF maps: the trait [`store::MapStore`], its implementation for the pinned
+//! maps, and the tables that the agent writes.
 
-pub mod counters;
-pub mod fake;
+pub(crate) mod counters;
+#[cfg(test)]
+pub(crate) mod failing;
+#[cfg(test)]
+pub(crate) mod fake;
 pub mod kernel;
-pub(crate) mod lru_counters;
+mod lru_counters;
+pub(crate) mod pressure;
 pub mod store;
 pub mod tables;
+
+#[cfg(test)]
+use {
+    self::{counters::Counters, store::MapStore, tables::Table},
+    crate::error::StoreError,
+};

@@ -1,41 +1,16 @@
-//! The maps as a trait, so that reconciling is the same code over the kernel, over memory (tests
-//! and simulations) and over a store that fails.
+//! The maps as a trait, so that the same code reconciles the kernel's maps and the fakes in tests.
 
 use std::collections::BTreeMap;
 
-use aya::maps::MapError;
-use nix::libc;
 use swarm_common::flow::Half;
 #[cfg(doc)]
 use swarm_common::maps::names;
 use swarm_common::maps::{FlowKey, Meta, ServiceStatsKey, Share, ShareKey};
+use swarm_core::datapath::DesiredMaps;
 
+use crate::error::StoreError;
 use crate::maps::counters::Counters;
-use crate::maps::tables::Table;
-
-/// A map could not be read or written.
-#[derive(Debug, thiserror::Error)]
-#[error("{action} map {map}: {source}")]
-pub struct StoreError {
-    pub map: &'static str,
-    pub action: &'static str,
-    pub source: MapError,
-}
-
-impl StoreError {
-    /// Whether the map has no room for another entry.
-    pub fn is_full(&self) -> bool {
-        let error = if let MapError::SyscallError(error) = &self.source {
-            &error.io_error
-        } else if let MapError::IoError(error) = &self.source {
-            error
-        } else {
-            return false;
-        };
-        // Hash maps return the first one, longest-prefix maps the second.
-        matches!(error.raw_os_error(), Some(libc::E2BIG | libc::ENOSPC))
-    }
-}
+use crate::maps::tables::{ForEachTable, Table};
 
 /// Everything the agent does to map contents.
 pub trait MapStore {
@@ -52,10 +27,11 @@ pub trait MapStore {
 
     fn set_meta(&mut self, meta: Meta) -> Result<(), StoreError>;
 
-    /// How many entries a table has room for.
+    /// The capacity of a table.
     fn capacity<T: Table>(&self) -> Result<usize, StoreError>;
 
-    /// Shows every flow in one of [`names::FLOWS`]. Flows come and go meanwhile; one may be missed.
+    /// Visits every flow in one of [`names::FLOWS`]. Flows come and go meanwhile; one may be
+    /// missed.
     fn for_each_flow(
         &self,
         map: &'static str,
@@ -68,15 +44,37 @@ pub trait MapStore {
     /// Removes flows from one of these maps; a missing one is fine.
     fn remove_flows(&mut self, map: &'static str, keys: &[FlowKey]) -> Result<(), StoreError>;
 
-    /// How many entries one of these maps has room for.
+    /// The capacity of one of these maps.
     fn flow_capacity(&self, map: &'static str) -> Result<usize, StoreError>;
 
-    /// Replaces the counts of established flows.
-    fn set_shares(&mut self, shares: &BTreeMap<ShareKey, Share>) -> Result<(), StoreError>;
+    /// Replaces the counts of established flows that the per-client quotas are checked against.
+    fn set_quota_usage(&mut self, per_client: &BTreeMap<ShareKey, Share>)
+    -> Result<(), StoreError>;
 
     /// What the programs have counted, summed over the CPUs.
     fn counters(&self) -> Result<Counters, StoreError>;
 
     /// Removes what was counted for a backend; a missing one is fine.
     fn remove_service_stats(&mut self, key: ServiceStatsKey) -> Result<(), StoreError>;
+}
+
+/// The contents of every table.
+pub fn read_all(store: &impl MapStore) -> Result<DesiredMaps, StoreError> {
+    struct Reader<'a, S> {
+        store: &'a S,
+        maps: DesiredMaps,
+    }
+    impl<S: MapStore> ForEachTable for Reader<'_, S> {
+        type Error = StoreError;
+        fn visit<T: Table>(&mut self) -> Result<(), StoreError> {
+            *T::of_mut(&mut self.maps) = self.store.entries::<T>()?;
+            Ok(())
+        }
+    }
+    let mut reader = Reader {
+        store,
+        maps: DesiredMaps::default(),
+    };
+    reader.referred_first()?;
+    Ok(reader.maps)
 }

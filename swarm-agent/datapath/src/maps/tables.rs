@@ -1,5 +1,6 @@
-//! The maps that the agent writes, with the conversion between the planner's types and the kernel's. Only the types of Maglev tables differ:
-//! a list for the planner, an array for the kernel.
+//! The maps that the agent writes, with the conversion between the planner's types and the
+//! kernel's. Only the types of Maglev tables differ: a list for the planner, an array for the
+//! kernel.
 
 use std::collections::BTreeMap;
 use std::fmt::Debug;
@@ -79,17 +80,17 @@ plain_tables! {
     Interfaces: interfaces = INTERFACES, InterfaceKey => InterfaceValue;
     /// Further addresses a veth may send from.
     Sources: sources = SOURCES, SourceKey => SourceValue;
-    /// Virtual addresses.
+    /// VIPs.
     Services: services = SERVICES, ServiceKey => ServiceValue;
-    /// Virtual addresses that are translated when a socket connects.
+    /// VIPs with socket-level load balancing.
     Shortcuts: shortcuts = SHORTCUTS, ShortcutKey => ShortcutValue;
     /// What the numbers in a Maglev table mean.
     Backends: backends = BACKENDS, BackendKey => BackendValue;
     /// Published ports.
     Published: published = PUBLISHED, PublishedKey => PublishedValue;
-    /// The other nodes with tasks of each published service.
+    /// The other backend nodes of each published service.
     Sites: sites = SITES, SiteKey => SiteValue;
-    /// Who reaches the published ports that not everybody reaches.
+    /// The allow-lists of published ports.
     Allowed: allowed = ALLOWED, AllowedKey => AllowedValue;
     /// Nodes whose VXLAN is accepted.
     Peers: peers = PEERS, PeerKey => PeerValue;

@@ -1,8 +1,9 @@
 //! Attaches programs, replaces them without a gap, and detaches them.
 //!
 //! A link is pinned below `<bpffs>/links/`, outside the directory of the map layout, so that an
-//! agent with another layout finds it and replaces the program behind it. Pins are named after
-//! the hook: `underlay_ingress_<ifindex>`, `tunnel_ingress_<ifindex>`, `task_<ifindex>`, `xdp_ingress_<ifindex>`, and the program for cgroup hooks.
+//! agent with another layout finds it and replaces the program behind it. Pins are named after the
+//! hook: `underlay_ingress_<ifindex>`, `tunnel_ingress_<ifindex>`, `task_<ifindex>`,
+//! `xdp_ingress_<ifindex>`, and the program for cgroup hooks.
 //!
 //! Kernels before 6.6 have no tcx links; there the program is a clsact filter with a fixed
 //! priority and handle, which lives as long as its interface.
@@ -63,7 +64,8 @@ const DRIVER: &str = "xdp_ingress_";
 /// Priority of our clsact filter. Only other filters with the same priority could run before it.
 const CLSACT_PRIORITY: u16 = 1;
 const CLSACT_HANDLE: TcHandle = TcHandle::new(0, 1);
-/// Of [`Hook::Tunnel`]. Of filters with the same priority the kernel runs the latest first (`cls_bpf_change`).
+/// Of [`Hook::Tunnel`]. Of filters with the same priority the kernel runs the latest first
+/// (`cls_bpf_change`).
 const CLSACT_TUNNEL: TcHandle = TcHandle::new(0, 2);
 
 impl Hook {
@@ -117,13 +119,13 @@ impl Links {
 
     /// The interface hooks that have a pinned link, in the order of their names.
     pub(crate) fn hooks(&self) -> Result<Vec<Hook>, DataPathError> {
-        let names = file_names(&self.directory)?;
+        let names = bpffs::file_names(&self.directory)?;
         Ok(names.iter().filter_map(|name| Hook::parse(name)).collect())
     }
 
     /// Whether anything is pinned.
     pub(crate) fn is_empty(&self) -> Result<bool, DataPathError> {
-        Ok(file_names(&self.directory)?.is_empty())
+        Ok(bpffs::file_names(&self.directory)?.is_empty())
     }
 
     pub(crate) fn is_pinned(&self, hook: Hook) -> bool {
@@ -159,7 +161,8 @@ impl Links {
         pin_link(link, &pin)
     }
 
-    /// Puts the program into an interface's driver, replacing our older one in place. Fails if the driver cannot run it, or has one of somebody else.
+    /// Puts the program into an interface's driver, replacing our older one in place. Fails if the
+    /// driver cannot run it, or runs a foreign one.
     pub(crate) fn attach_driver(
         &self,
         program: &mut Xdp,
@@ -230,7 +233,8 @@ impl Links {
         Ok(removed)
     }
 
-    /// Takes our filters off all interfaces of this host where they are no links and so left no pin.
+    /// Takes our filters off all interfaces of this host on kernels without tcx, where they have no
+    /// pin.
     pub(crate) fn detach_filters(&self) -> Result<(), DataPathError> {
         if self.tcx {
             return Ok(());
@@ -246,10 +250,10 @@ impl Links {
 
     /// Removes every link.
     pub(crate) fn remove_all(&self) -> Result<(), DataPathError> {
-        for name in file_names(&self.directory)? {
+        for name in bpffs::file_names(&self.directory)? {
             self.unpin(&name)?;
         }
-        remove_directory(&self.directory)
+        bpffs::remove_directory(&self.directory)
     }
 
     /// Detaches a link and removes its pin; a missing one is fine.
@@ -259,32 +263,11 @@ impl Links {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
             // Its interface is gone; or the kernel leaves it to the end of the last reference,
             // which goes with the pin.
-            Err(error) => tracing::debug!(pin = %pin.display(), %error, "link cannot be detached"),
+            Err(error) => tracing::debug!(pin = %pin.display(), %error, "cannot detach the link"),
             Ok(()) => {}
         }
         fs::remove_file(&pin).map_err(|source| link_failed("unpin", &pin, source))
     }
-}
-
-/// Removes an empty directory; a missing one is fine.
-pub(crate) fn remove_directory(directory: &Path) -> Result<(), DataPathError> {
-    match fs::remove_dir(directory) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => {
-            Err(bpffs::failed("remove", directory, error))
-        }
-        Ok(()) | Err(_) => Ok(()),
-    }
-}
-
-/// The names in a directory, sorted.
-pub(crate) fn file_names(directory: &Path) -> Result<Vec<String>, DataPathError> {
-    let failed = |source| bpffs::failed("list", directory, source);
-    let mut names = Vec::new();
-    for entry in fs::read_dir(directory).map_err(failed)? {
-        names.extend(entry.map_err(failed)?.file_name().into_string().ok());
-    }
-    names.sort();
-    Ok(names)
 }
 
 /// Replaces the program behind a pinned link. `false` if there is none any more: no pin, or a
@@ -342,7 +325,7 @@ fn attach_clsact(
     Ok(())
 }
 
-/// A failure means that the filter is not there: nobody else takes this priority and handle.
+/// A failure means that the filter is not there: nothing else uses this priority and handle.
 fn detach_clsact(hook: Hook) {
     let Ok(ifname) = interface_name(hook.ifindex()) else {
         return;
@@ -359,8 +342,8 @@ fn clsact_link(ifname: &str, handle: TcHandle) -> io::Result<SchedClassifierLink
     SchedClassifierLink::attached(ifname, TcAttachType::Ingress, CLSACT_PRIORITY, handle, None)
 }
 
-/// The qdisc being there already is what we want. aya gives the kernel's answer as text only in
-/// the source chain, so look through it.
+/// The qdisc being there already is what we want. aya gives the kernel's error as text only in the
+/// source chain, so look through it.
 fn is_existing(error: &tc::TcError) -> bool {
     let mut source: Option<&dyn std::error::Error> = Some(error);
     while let Some(current) = source {
@@ -375,8 +358,8 @@ fn is_existing(error: &tc::TcError) -> bool {
 
 /// The name of an interface of the calling thread's namespace.
 ///
-/// nix 0.31 compares if_indextoname(3)'s answer with -1 instead of NULL and gives an empty name
-/// for an index that does not exist; no interface has one.
+/// nix 0.31 compares if_indextoname(3)'s result with -1 instead of NULL and gives an empty name for
+/// an index that does not exist; no interface has one.
 pub(crate) fn interface_name(ifindex: u32) -> Result<String, DataPathError> {
     let name = if_indextoname(ifindex).ok().filter(|name| !name.is_empty());
     let name = name.ok_or_else(|| DataPathError::NoInterface {

@@ -1,4 +1,5 @@
-//! Loads the embedded eBPF object into the kernel, with the node's configuration and with pinned maps. `links` attaches the programs.
+//! Loads the embedded eBPF object into the kernel, with the node's configuration and with pinned
+//! maps. `links` attaches the programs.
 
 use std::fs;
 use std::path::Path;
@@ -18,12 +19,12 @@ static OBJECT: &[u8] = aya::include_bytes_aligned!(env!("SWARM_EBPF_OBJECT_PATH"
 
 pub(crate) const TASK_INGRESS: &str = "tc_task_ingress";
 pub(crate) const UNDERLAY_INGRESS: &str = "tc_underlay_ingress";
-/// Comes before that one on interfaces without Ethernet.
+/// Runs before [`UNDERLAY_INGRESS`] on interfaces without Ethernet.
 pub(crate) const TUNNEL_INGRESS: &str = "tc_tunnel_ingress";
-/// In the drivers of network cards.
+/// In the drivers of NICs.
 pub(crate) const XDP_INGRESS: &str = "xdp_underlay_ingress";
-/// The programs for the cgroup in the order in which they are attached. The programs that translate answers must be there before those that
-/// translate requests.
+/// The programs for the cgroup in the order in which they are attached. The programs that translate
+/// replies must be attached before those that translate requests.
 pub(crate) const CGROUP: [&str; 7] = [
     "getpeername4",
     "getpeername6",
@@ -102,23 +103,24 @@ const ENTRIES_PER_FLOW: u32 = 2;
 /// How many clients it takes to fill a map of established flows.
 const CLIENTS: u32 = 8;
 
-/// Capacity of each map of established flows: one entry for every 64 KiB of the host's memory. A full map then takes 0.3 % of the memory.
+/// Capacity of each map of established flows: one entry for every 64 KiB of the host's memory. A
+/// full map then takes 0.3 % of the memory.
 fn flow_capacity(meminfo: &str) -> u32 {
     const KIB_PER_ENTRY: u32 = 64;
-    const LEAST: u32 = 65_536;
-    const MOST: u32 = 1_048_576;
+    const MIN: u32 = 65_536;
+    const MAX: u32 = 1_048_576;
     let total = meminfo.split_whitespace().nth(1); // "MemTotal:  24681284 kB"
     let kib: Option<u32> = total.and_then(|total| total.parse().ok());
-    kib.map_or(LEAST, |kib| (kib / KIB_PER_ENTRY).clamp(LEAST, MOST))
+    kib.map_or(MIN, |kib| (kib / KIB_PER_ENTRY).clamp(MIN, MAX))
 }
 
-/// Removes pinned maps that do not match the object. aya 0.14 re-uses a pinned map without comparing type and sizes, and would read beyond the
-/// end of its values. The name of the directory already depends on the structs; this function detects another kind of map or another
-/// capacity.
+/// Removes pinned maps that do not match the object. aya 0.14 re-uses a pinned map without
+/// comparing type and sizes, and would read beyond the end of its values. The name of the directory
+/// already depends on the structs; this function detects another kind of map or another capacity.
 fn discard_foreign_maps(bpffs: &Path) -> Result<(), DataPathError> {
     let (flows, others): (Vec<_>, Vec<_>) = names::ALL
         .into_iter()
-        .partition(|name| bpffs::holds_flows(name));
+        .partition(|name| bpffs::is_conntrack(name));
     let object = Object::parse(OBJECT)?;
     discard_if_foreign(&object, bpffs, &flows)?;
     discard_if_foreign(&object, bpffs, &others)
@@ -137,17 +139,15 @@ fn discard_if_foreign(
             .get(name)
             .ok_or(DataPathError::MissingPart { kind: "map", name })?;
         let pin = bpffs::pin_of(bpffs, name);
-        // Established flows have as many entries as the host's memory allowed when the map was made.
+        // Established flows have as many entries as the host's memory allowed when the map was
+        // made.
         let is_sized_here = names::ESTABLISHED.contains(&name);
         if pin.exists() && !matches_pin(wanted, &pin, is_sized_here) {
             foreign = Some(name);
         }
     }
     let Some(name) = foreign else { return Ok(()) };
-    tracing::warn!(
-        map = name,
-        "pinned maps are of another build and are replaced"
-    );
+    tracing::warn!(map = name, "replacing pinned maps of another build");
     for name in maps {
         let pin = bpffs::pin_of(bpffs, name);
         if pin.exists() {
@@ -182,7 +182,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_room_for_flows_follows_the_hosts_memory() {
+    fn the_conntrack_capacity_follows_the_hosts_memory() {
         for (meminfo, expected) in [
             ("MemTotal:        1000000 kB\nMemFree: 5 kB", 65_536),
             ("MemTotal:       24681284 kB\n", 385_645),

@@ -1,4 +1,4 @@
-//! TODO
+//! Loads the eBPF programs and attaches them to interfaces and to the cgroup.
 
 pub(crate) mod links;
 pub(crate) mod loader;

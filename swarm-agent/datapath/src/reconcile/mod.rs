@@ -1,10 +1,14 @@
 //! Changes the contents of the maps to those of a plan.
 //!
-//! The order of the changes ensures that the programs never find a reference to a missing entry. Additions start with the maps that
-//! others refer to; removals follow in the opposite order.
+//! The order of the changes ensures that the programs never find a reference to a missing entry.
+//! Additions start with the maps that others refer to; removals follow in the opposite order.
 //!
-//! A full map refuses new entries. Entries that did not fit are written again after the removals. If there is still no room for some entries,
-//! they remain missing, and the rest of the plan is complete.
+//! A full map refuses new entries. Entries that did not fit are written again after the removals.
+//! If there is still no room for some entries, they remain missing, and the rest of the plan is
+//! complete.
+
+mod compare;
+pub mod report;
 
 use std::collections::BTreeSet;
 
@@ -13,28 +17,34 @@ use swarm_common::lb::Expiry;
 use swarm_common::maps::{EndpointKey, Meta, names};
 use swarm_core::datapath::{DesiredMaps, diff};
 
-use crate::conntrack::gc::{self, Ending};
-use crate::conntrack::half_open::{self, Orphan};
-use crate::conntrack::usage::Census;
-use crate::maps::store::{MapStore, StoreError};
+use crate::conntrack::gc::{self, Collector};
+use crate::conntrack::half_open::{self, Keepalive};
+use crate::conntrack::usage::Usage;
+use crate::error::StoreError;
+use crate::maps::pressure::{self, Crowded};
+use crate::maps::store::{MapStore, read_all};
 use crate::maps::tables::{ForEachTable, Table};
-use crate::reconcile::report::{ApplyReport, Crowded, Difference, DifferenceKind, VerifyReport};
+use crate::reconcile::compare::compare;
+use crate::reconcile::report::{ApplyReport, DifferenceKind, VerifyReport};
 
-/// Most clients that are told at once of a lost backend. Further ones notice with their next packet.
-const MOST_ORPHANS: usize = 10_000;
+/// The limit of keepalives in one sweep. Further clients of a lost backend notice with their next
+/// packet.
+const MAX_KEEPALIVES: usize = 10_000;
 
-/// Applies plans to a store. It remembers the contents of the store, so that a small change needs only a few system calls.
+/// Applies plans to a store. It remembers the contents of the store, so that a small change needs
+/// only a few system calls.
 #[derive(Debug, Default)]
 pub struct Reconciler {
     /// The contents of the store; `None` before the first plan and after a failure.
     known: Option<DesiredMaps>,
-    /// Endpoints that were removed since the last call of [`Self::sweep_flows`]. Their flows still exist, but the programs look up the
-    /// endpoint for each packet and select another backend if it does not exist.
+    /// Endpoints that were removed since the last call of [`Self::sweep_flows`]. Their flows still
+    /// exist, but the programs look up the endpoint for each packet and select another backend if
+    /// it does not exist.
     gone: BTreeSet<EndpointKey>,
-    /// Clients of flows that were removed, to be told that their backend is gone.
-    orphans: Vec<Orphan>,
-    /// The clients that were told after the last sweep.
-    told: Vec<Orphan>,
+    /// Keepalives that have not been sent yet.
+    keepalives: Vec<Keepalive>,
+    /// The keepalives of the last sweep, which are sent a second time.
+    sent: Vec<Keepalive>,
     /// See [`Self::crowded`].
     crowded: Vec<Crowded>,
 }
@@ -49,18 +59,20 @@ impl Reconciler {
         // `take` leaves `None` if this plan fails. The next plan then reads the maps first.
         let current = match self.known.take() {
             Some(known) => known,
-            None => self.recall(store, desired)?,
+            None => self.adopt(store, desired)?,
         };
         self.transform(store, current, desired)
     }
 
-    /// Reads the store, and finds the backends that an earlier agent has removed without their flows: it ended before its next sweep.
-    fn recall(
+    /// Reads the store, and finds the backends that an earlier agent has removed without their
+    /// flows: it ended before its next sweep.
+    fn adopt(
         &mut self,
         store: &mut impl MapStore,
         desired: &DesiredMaps,
     ) -> Result<DesiredMaps, StoreError> {
-        // Judged by the plan, because after an upgrade the maps may be new and empty beside old flows.
+        // Judged by the plan, because after an upgrade the maps may be new and empty beside old
+        // flows.
         for map in names::ESTABLISHED {
             store.for_each_flow(map, &mut |half| {
                 let backend = gc::backend(map, &half);
@@ -68,7 +80,7 @@ impl Reconciler {
                     .extend(backend.filter(|backend| !desired.endpoints.contains_key(backend)));
             })?;
         }
-        read(store)
+        read_all(store)
     }
 
     /// Compares the real contents of the store with `desired`, and repairs them if `repair` is set.
@@ -78,9 +90,9 @@ impl Reconciler {
         desired: &DesiredMaps,
         repair: bool,
     ) -> Result<VerifyReport, StoreError> {
-        let actual = read(store)?;
+        let actual = read_all(store)?;
         let mut report = compare(&actual, desired);
-        let crowded = crowded(store, desired)?;
+        let crowded = pressure::of_plan(store, desired)?;
         for difference in &mut report.differences {
             let is_full = |map: &Crowded| map.map == difference.map && map.wanted > map.capacity;
             if difference.kind == DifferenceKind::Missing && crowded.iter().any(is_full) {
@@ -94,26 +106,27 @@ impl Reconciler {
         Ok(report)
     }
 
-    /// Removes established flows that have been idle for too long, and all flows of removed endpoints. It reads all flows, so it should be
-    /// called periodically and not after each change. Returns the number of removed entries.
+    /// Removes established flows that have been idle for too long, and all flows of removed
+    /// endpoints. It reads all flows, so it should be called periodically and not after each
+    /// change. Returns the number of removed entries.
     pub fn sweep_flows(
         &mut self,
         store: &mut impl MapStore,
         expiry: Expiry,
     ) -> Result<usize, StoreError> {
         let mut removed = 0;
-        let mut census = Census::default();
+        let mut usage = Usage::default();
         for map in names::FLOWS {
             // The other maps evict by themselves.
             let is_established = names::ESTABLISHED.contains(&map);
             if is_established || !self.gone.is_empty() {
                 let expiry = is_established.then_some(expiry);
-                removed += self.end_flows(store, map, expiry, &mut census)?;
+                removed += self.end_flows(store, map, expiry, &mut usage)?;
             }
         }
         self.gone.clear();
-        self.crowded = census.crowded(store)?;
-        store.set_shares(&census.shares)?;
+        self.crowded = usage.crowded(store)?;
+        store.set_quota_usage(&usage.per_client)?;
         self.sweep_statistics(store)?;
         Ok(removed)
     }
@@ -136,41 +149,44 @@ impl Reconciler {
         Ok(())
     }
 
-    /// The maps of established flows that were almost full at the last call of [`Self::sweep_flows`].
+    /// The maps of established flows that were almost full at the last call of
+    /// [`Self::sweep_flows`].
     pub(crate) fn crowded(&self) -> &[Crowded] {
         &self.crowded
     }
 
-    /// Clients whose backends are gone, since the last call. Those of the last call are named once more, because a packet may be lost.
-    pub(crate) fn take_orphans(&mut self) -> Vec<Orphan> {
-        let mut all = std::mem::replace(&mut self.told, std::mem::take(&mut self.orphans));
-        all.extend(&self.told);
+    /// The keepalives that are due since the last call. Those of the last call are returned once
+    /// more, because a packet may be lost.
+    pub(crate) fn take_keepalives(&mut self) -> Vec<Keepalive> {
+        let mut all = std::mem::replace(&mut self.sent, std::mem::take(&mut self.keepalives));
+        all.extend(&self.sent);
         all
     }
 
-    /// Removes the flows of endpoints that are gone from one map, and the silent ones if `expiry` is given.
+    /// Removes the flows of endpoints that are gone from one map, and the idle ones if `expiry` is
+    /// given.
     fn end_flows(
         &mut self,
         store: &mut impl MapStore,
         map: &'static str,
         expiry: Option<Expiry>,
-        census: &mut Census,
+        usage: &mut Usage,
     ) -> Result<usize, StoreError> {
-        let mut ending = Ending::new(&self.gone, expiry);
+        let mut collector = Collector::new(&self.gone, expiry);
         let known = self.known.as_ref();
         let maps = known.filter(|_| names::ESTABLISHED.contains(&map));
         store.for_each_flow(map, &mut |half| {
-            ending.see(&half);
-            census.see(map, &half);
-            if self.orphans.len() < MOST_ORPHANS {
-                let orphan = maps.and_then(|maps| {
-                    let lost = half_open::find(&self.gone, &half, maps);
-                    lost.or_else(|| half_open::find_doubtful(expiry?, &half, maps))
+            collector.visit_entry(&half);
+            usage.visit_entry(map, &half);
+            if self.keepalives.len() < MAX_KEEPALIVES {
+                let keepalive = maps.and_then(|maps| {
+                    let lost = half_open::for_lost_backend(&self.gone, &half, maps);
+                    lost.or_else(|| half_open::for_closing(expiry?, &half, maps))
                 });
-                self.orphans.extend(orphan);
+                self.keepalives.extend(keepalive);
             }
         })?;
-        let keys = ending.keys(|key| store.has_flow(map, key))?;
+        let keys = collector.keys(|key| store.has_flow(map, key))?;
         store.remove_flows(map, &keys)?;
         Ok(keys.len())
     }
@@ -182,7 +198,7 @@ impl Reconciler {
         current: DesiredMaps,
         desired: &DesiredMaps,
     ) -> Result<ApplyReport, StoreError> {
-        self.forget_former_owners(store, desired)?;
+        self.flush_reused_addresses(store, desired)?;
         let endpoints = current.endpoints.keys();
         let absent = endpoints.filter(|key| !desired.endpoints.contains_key(key));
         self.gone.extend(absent.copied());
@@ -192,7 +208,7 @@ impl Reconciler {
             reached: current,
             report: ApplyReport::default(),
         };
-        change.carry_out()?;
+        change.apply()?;
         let Change {
             store,
             reached,
@@ -204,8 +220,9 @@ impl Reconciler {
         Ok(report)
     }
 
-    /// Removes the flows of removed endpoints if a new endpoint has one of their addresses. The new endpoint must not receive packets of old flows.
-    fn forget_former_owners(
+    /// Removes the flows of removed endpoints if a new endpoint has one of their addresses. The new
+    /// endpoint must not receive packets of old flows.
+    fn flush_reused_addresses(
         &mut self,
         store: &mut impl MapStore,
         desired: &DesiredMaps,
@@ -213,102 +230,11 @@ impl Reconciler {
         let mut gone = self.gone.iter();
         if gone.any(|key| desired.endpoints.contains_key(key)) {
             for map in names::FLOWS {
-                self.end_flows(store, map, None, &mut Census::default())?;
+                self.end_flows(store, map, None, &mut Usage::default())?;
             }
             self.gone.clear();
         }
         Ok(())
-    }
-}
-
-/// Everything the store holds.
-pub fn read(store: &impl MapStore) -> Result<DesiredMaps, StoreError> {
-    struct Reader<'a, S> {
-        store: &'a S,
-        maps: DesiredMaps,
-    }
-    impl<S: MapStore> ForEachTable for Reader<'_, S> {
-        type Error = StoreError;
-        fn visit<T: Table>(&mut self) -> Result<(), StoreError> {
-            *T::of_mut(&mut self.maps) = self.store.entries::<T>()?;
-            Ok(())
-        }
-    }
-    let mut reader = Reader {
-        store,
-        maps: DesiredMaps::default(),
-    };
-    reader.referred_first()?;
-    Ok(reader.maps)
-}
-
-/// Lists every entry of `actual` that is not as in `desired`.
-pub fn compare(actual: &DesiredMaps, desired: &DesiredMaps) -> VerifyReport {
-    let mut comparer = Comparer {
-        actual,
-        desired,
-        report: VerifyReport::default(),
-    };
-    let Ok(()) = comparer.referred_first();
-    comparer.report
-}
-
-struct Comparer<'a> {
-    actual: &'a DesiredMaps,
-    desired: &'a DesiredMaps,
-    report: VerifyReport,
-}
-
-impl ForEachTable for Comparer<'_> {
-    type Error = std::convert::Infallible;
-
-    fn visit<T: Table>(&mut self) -> Result<(), Self::Error> {
-        let (actual, desired) = (T::of(self.actual), T::of(self.desired));
-        let delta = diff(desired, actual);
-        self.report.compared += actual.len().max(desired.len());
-        for (key, wanted) in &delta.puts {
-            let found = actual.get(key);
-            let kind = if found.is_some() {
-                DifferenceKind::Changed
-            } else {
-                DifferenceKind::Missing
-            };
-            self.report
-                .differences
-                .push(difference::<T>(kind, key, found, Some(wanted)));
-        }
-        for key in &delta.removals {
-            let found = actual.get(key);
-            let kind = DifferenceKind::Unexpected;
-            self.report
-                .differences
-                .push(difference::<T>(kind, key, found, None));
-        }
-        Ok(())
-    }
-}
-
-fn difference<T: Table>(
-    kind: DifferenceKind,
-    key: &T::Key,
-    found: Option<&T::Value>,
-    wanted: Option<&T::Value>,
-) -> Difference {
-    Difference {
-        map: T::NAME,
-        kind,
-        key: format!("{key:?}"),
-        found: found.map(|value| shortened(format!("{value:?}"))),
-        wanted: wanted.map(|value| shortened(format!("{value:?}"))),
-    }
-}
-
-/// A Maglev table has a thousand numbers; the first few identify it.
-fn shortened(text: String) -> String {
-    const LONGEST: usize = 200;
-    match text.char_indices().nth(LONGEST) {
-        Some((end, _)) => text.get(..end).unwrap_or(&text).to_owned() + "...",
-        None => text,
     }
 }
 
@@ -334,14 +260,14 @@ struct Change<'a, S> {
 }
 
 impl<S: MapStore> Change<'_, S> {
-    fn carry_out(&mut self) -> Result<(), StoreError> {
+    fn apply(&mut self) -> Result<(), StoreError> {
         Additions(self).referred_first()?;
         Removals(self).referring_first()?;
         if self.reached != *self.desired {
             // Some entries did not fit before the removals.
             Additions(self).referred_first()?;
         }
-        self.report.crowded = crowded(self.store, self.desired)?;
+        self.report.crowded = pressure::of_plan(self.store, self.desired)?;
         Ok(())
     }
 }
@@ -358,7 +284,8 @@ impl<S: MapStore> ForEachTable for Additions<'_, '_, S> {
                     T::of_mut(&mut self.0.reached).insert(key, value);
                     self.0.report.written += 1;
                 }
-                // The map is full. Changes of existing entries still succeed, so the loop continues.
+                // The map is full. Changes of existing entries still succeed, so the loop
+                // continues.
                 Err(error) if error.is_full() => {}
                 Err(error) => return Err(error),
             }
@@ -379,37 +306,5 @@ impl<S: MapStore> ForEachTable for Removals<'_, '_, S> {
     }
 }
 
-/// The maps that a plan fills, or almost.
-fn crowded(store: &impl MapStore, desired: &DesiredMaps) -> Result<Vec<Crowded>, StoreError> {
-    struct Crowding<'a, S> {
-        store: &'a S,
-        desired: &'a DesiredMaps,
-        found: Vec<Crowded>,
-    }
-    impl<S: MapStore> ForEachTable for Crowding<'_, S> {
-        type Error = StoreError;
-        fn visit<T: Table>(&mut self) -> Result<(), StoreError> {
-            let wanted = T::of(self.desired).len();
-            let capacity = self.store.capacity::<T>()?;
-            if Crowded::begins_at(capacity) <= wanted {
-                self.found.push(Crowded {
-                    map: T::NAME,
-                    wanted,
-                    capacity,
-                });
-            }
-            Ok(())
-        }
-    }
-    let mut crowding = Crowding {
-        store,
-        desired,
-        found: Vec::new(),
-    };
-    crowding.referred_first()?;
-    Ok(crowding.found)
-}
-
-pub mod report;
 #[cfg(test)]
 mod tests;

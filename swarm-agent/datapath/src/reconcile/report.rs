@@ -1,6 +1,8 @@
-//! What applying and verifying a plan did, as values and as text for people.
+//! What applying and verifying a plan did, as values and as text.
 
 use std::fmt;
+
+use crate::maps::pressure::Crowded;
 
 /// The outcome of applying a plan.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -13,36 +15,6 @@ pub struct ApplyReport {
     pub removed: usize,
     /// Maps that are full or almost full.
     pub crowded: Vec<Crowded>,
-}
-
-/// A map that is almost full, or too small for the plan.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Crowded {
-    pub map: &'static str,
-    /// Entries that the plan has.
-    pub wanted: usize,
-    pub capacity: usize,
-}
-
-impl Crowded {
-    /// The number of entries from which on a map is reported: nine tenths of its capacity.
-    pub(crate) const fn begins_at(capacity: usize) -> usize {
-        capacity - capacity / 10
-    }
-}
-
-impl fmt::Display for Crowded {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self {
-            map,
-            wanted,
-            capacity,
-        } = self;
-        write!(
-            f,
-            "the data path's map {map} has room for {capacity} entries and needs {wanted}"
-        )
-    }
 }
 
 /// How one entry differs from the plan.
@@ -72,7 +44,7 @@ pub struct VerifyReport {
     /// Entries compared.
     pub compared: usize,
     pub differences: Vec<Difference>,
-    /// What a repair did; `None` if none was asked for or needed.
+    /// What a repair did; `None` if none was requested or needed.
     pub repair: Option<ApplyReport>,
 }
 
@@ -90,7 +62,7 @@ impl DifferenceKind {
             Self::Missing => "missing",
             Self::Changed => "changed",
             Self::Unexpected => "unexpected",
-            Self::NoRoom => "no room in",
+            Self::NoRoom => "does not fit in",
         }
     }
 }

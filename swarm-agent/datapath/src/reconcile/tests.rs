@@ -1,5 +1,5 @@
-//! Reconciling over memory and over a store that fails; the contract is run over the kernel's
-//! maps as well, in `tests/`.
+//! Reconciles the fake maps, also failing ones. `tests/kernel` runs a contract over the kernel's
+//! maps as well.
 
 use swarm_common::Addr;
 use swarm_common::flow::Half;
@@ -11,7 +11,8 @@ use swarm_common::maps::{
 };
 
 use super::*;
-use crate::maps::fake::{Change, FailingStore, MemoryStore};
+use crate::maps::failing::FailingStore;
+use crate::maps::fake::{Change, MemoryStore};
 
 const VNI: u32 = 4097;
 
@@ -174,7 +175,7 @@ fn flow(backend: u8) -> Half {
 }
 
 #[test]
-fn the_next_agent_tells_the_clients_of_a_backend_that_the_last_one_removed() {
+fn the_next_agent_sends_keepalives_for_a_backend_that_the_last_one_removed() {
     let mut store = MemoryStore::default();
     let mut killed = Reconciler::default();
     killed.apply(&mut store, &plan(&[3, 4, 5, 9])).unwrap();
@@ -187,9 +188,9 @@ fn the_next_agent_tells_the_clients_of_a_backend_that_the_last_one_removed() {
 
     let mut next = Reconciler::default();
     next.apply(&mut store, &plan(&[3, 9])).unwrap();
-    for told in [2, 2, 0] {
+    for sent in [2, 2, 0] {
         next.sweep_flows(&mut store, NO_EXPIRY).unwrap();
-        assert_eq!(next.take_orphans().len(), told);
+        assert_eq!(next.take_keepalives().len(), sent);
     }
     assert_eq!(store.flows[names::VIP_FLOWS], [flow(3)]);
 }
@@ -277,7 +278,7 @@ fn after_any_failure_the_next_plan_still_comes_out_right() {
 }
 
 #[test]
-fn verify_lists_what_differs_and_mends_it() {
+fn verify_lists_what_differs_and_repairs_it() {
     let desired = plan(&[3, 4]);
     let mut store = MemoryStore::default();
     let mut reconciler = Reconciler::default();
@@ -304,10 +305,10 @@ fn verify_lists_what_differs_and_mends_it() {
             (names::MAGLEV, DifferenceKind::Changed),
         ]
     );
-    assert_ne!(store.maps, desired, "looking changes nothing");
-    let mended = reconciler.verify(&mut store, &desired, true).unwrap();
+    assert_ne!(store.maps, desired, "verifying changes nothing");
+    let repaired = reconciler.verify(&mut store, &desired, true).unwrap();
     assert_eq!(
-        mended
+        repaired
             .repair
             .as_ref()
             .map(|repair| (repair.written, repair.removed)),
@@ -315,9 +316,9 @@ fn verify_lists_what_differs_and_mends_it() {
     );
     assert_eq!(store.maps, desired);
     assert!(
-        mended
+        repaired
             .to_string()
             .ends_with("10 entries compared, 3 differ, 2 written, 1 removed"),
-        "{mended}"
+        "{repaired}"
     );
 }

@@ -1,5 +1,5 @@
-//! Takes over the connections of release 0.1.0. It kept all flows in one map, `conntrack`, whose keys are today's and whose values name only the
-//! end of a packet that changes.
+//! Takes over the connections of release 0.1.0. It kept all flows in one map, `conntrack`, whose
+//! keys are the current ones and whose values name only the end of a packet that changes.
 
 use std::collections::HashSet;
 use std::path::Path;
@@ -13,9 +13,9 @@ use swarm_common::maps::{
 use swarm_common::{Addr, hdr::ipv4, lb};
 use swarm_core::datapath::DesiredMaps;
 
-use crate::maps::kernel::{KernelMaps, failed};
-use crate::maps::store::StoreError;
-use crate::reconcile;
+use crate::error::{StoreError, failed};
+use crate::maps::kernel::KernelMaps;
+use crate::maps::store::read_all;
 
 const CONNTRACK: &str = "conntrack";
 /// Kinds of its entries.
@@ -54,24 +54,22 @@ impl From<[u32; 12]> for Entry {
 }
 
 /// The flows of that release while its programs are replaced.
-pub(crate) struct Former {
+pub(crate) struct Migration {
     flows: HashMap<MapData, FlowKey, [u32; 12]>,
     plan: DesiredMaps,
-    /// Today's programs may have ended these since.
+    /// The current programs may have ended these since.
     copied: HashSet<FlowKey>,
 }
 
-impl Former {
-    /// Copies the open flows if `former` is a directory with that release's maps. Its programs must be replaced right afterwards.
-    pub(crate) fn take_over(
-        former: &Path,
-        maps: &mut KernelMaps,
-    ) -> Result<Option<Self>, StoreError> {
+impl Migration {
+    /// Copies the open flows if `former` is a directory with that release's maps. Its programs must
+    /// be replaced right afterwards.
+    pub(crate) fn start(former: &Path, maps: &mut KernelMaps) -> Result<Option<Self>, StoreError> {
         if !former.join(CONNTRACK).exists() {
             return Ok(None);
         }
         let mut this = Self {
-            plan: reconcile::read(maps)?,
+            plan: read_all(maps)?,
             flows: open(former, CONNTRACK).map_err(failed(CONNTRACK, "open"))?,
             copied: HashSet::new(),
         };
@@ -80,7 +78,8 @@ impl Former {
         Ok(Some(this))
     }
 
-    /// Copies the flows that have not been copied yet. Until they are replaced, the former programs open flows for packets that other nodes forward.
+    /// Copies the flows that have not been copied yet. Until they are replaced, the former programs
+    /// open flows for packets that other nodes forward.
     pub(crate) fn copy_new(&mut self, maps: &mut KernelMaps) -> Result<(), StoreError> {
         for found in &self.flows {
             let (key, value) = match found {
@@ -107,14 +106,16 @@ fn open<K: aya::Pod, V: aya::Pod>(
     Map::from_map_data(MapData::from_pin(former.join(name))?)?.try_into()
 }
 
-/// A connection that began after the copy would be reset. Without backends the former programs drop its first packet, which the client repeats.
+/// A connection that began after the copy would be reset. Without backends the former programs drop
+/// its first packet, which the client repeats.
 fn stop_balancing(former: &Path) -> Result<(), MapError> {
     let mut backends = open::<BackendKey, BackendValue>(former, names::BACKENDS)?;
     let keys: Vec<BackendKey> = backends.keys().collect::<Result<_, _>>()?;
     keys.iter().try_for_each(|key| backends.remove(key))
 }
 
-/// One direction of the flow and its map. `None` if the flow has ended, or is taken from its entry for the other direction.
+/// One direction of the flow and its map. `None` if the flow has ended, or is taken from its entry
+/// for the other direction.
 fn convert(key: FlowKey, old: &Entry, plan: &DesiredMaps) -> Option<(&'static str, Half)> {
     let FlowKey {
         vni,
@@ -134,7 +135,7 @@ fn convert(key: FlowKey, old: &Entry, plan: &DesiredMaps) -> Option<(&'static st
     };
     (value.state, value.seen_s) = (old.state | FLOW_ANSWERED, old.seen_s);
     let name = translate(key.direction, old, plan, &mut value)?;
-    // A ping begins anew with its next packet.
+    // A ping gets a new entry with its next packet.
     (!lb::is_closed(old.state) && key.proto != ipv4::ICMP).then_some((name, Half { key, value }))
 }
 

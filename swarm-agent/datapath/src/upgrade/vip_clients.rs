@@ -1,12 +1,13 @@
-//! Which tasks use virtual addresses: the programs translate answers only for those.
+//! Rebuilds the map of the tasks that use VIPs. The programs translate replies only for those.
 
 use std::collections::BTreeSet;
 
 use aya::maps::{Array, MapData};
 use swarm_common::maps::{EndpointKey, FLOW_FORWARD, VipClient, names, vip_client};
 
-use crate::maps::kernel::{KernelMaps, failed};
-use crate::maps::store::{MapStore as _, StoreError};
+use crate::error::{StoreError, failed};
+use crate::maps::kernel::KernelMaps;
+use crate::maps::store::MapStore as _;
 use crate::maps::tables::Endpoints;
 
 /// Marks the clients of existing flows, for a map that is younger than these.

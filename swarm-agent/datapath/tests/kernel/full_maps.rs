@@ -23,9 +23,9 @@ fn a_task_is_removed_as_quickly_from_a_node_with_many_flows() {
         let mut datapath = DataPath::open(host.config.clone()).unwrap();
         datapath.apply(&plan(&[(3, 30), (4, 40)])).unwrap();
         let map = fill(host, names::VIP_FLOWS);
-        let before = on_the_processor();
+        let before = cpu_time();
         let report = datapath.apply(&plan(&[(3, 30)])).unwrap();
-        let took = on_the_processor().saturating_sub(before);
+        let took = cpu_time().saturating_sub(before);
         assert_eq!(report.removed, 2);
         assert!(took < CHEAP, "{took:?}");
         assert_eq!(datapath.sweep_flows().unwrap(), 2 * usize::from(FLOWS));
@@ -34,7 +34,8 @@ fn a_task_is_removed_as_quickly_from_a_node_with_many_flows() {
     });
 }
 
-/// The kernel evicts silently. This test writes the entries in the programs' place, and counts them as the programs do.
+/// The kernel evicts silently. This test writes the entries in the programs' place, and counts them
+/// as the programs do.
 #[test]
 fn evicted_flows_are_counted() {
     on_a_fresh_host("evicted", |host| {
@@ -108,7 +109,7 @@ fn fill(host: &Host, name: &str) -> HashMap<MapData, FlowKey, FlowValue> {
     map
 }
 
-/// From the first task to a virtual address whose backend is the second one.
+/// From the first task to a VIP whose backend is the second one.
 fn flow(sport: u16) -> Half {
     let addr = |last| Addr::v4([10, 0, 1, last]);
     let key = FlowKey {
@@ -130,8 +131,9 @@ fn flow(sport: u16) -> Half {
     Half { key, value }
 }
 
-/// How long this thread has run, without what others have done meanwhile (the first word of `schedstat`, in nanoseconds).
-fn on_the_processor() -> Duration {
+/// How long this thread has run, without what others have done meanwhile (the first word of
+/// `schedstat`, in nanoseconds).
+fn cpu_time() -> Duration {
     let text = std::fs::read_to_string("/proc/thread-self/schedstat").unwrap();
     Duration::from_nanos(text.split_whitespace().next().unwrap().parse().unwrap())
 }

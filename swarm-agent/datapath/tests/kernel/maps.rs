@@ -1,13 +1,16 @@
-//! One contract for every store: memory and the kernel's maps give the same answers; and
-//! verifying against the kernel.
+//! One contract for every store: the fake and the kernel's maps behave alike; and verifying against
+//! the kernel.
 
+#[path = "../../src/maps/fake.rs"]
+mod fake;
+
+use self::fake::MemoryStore;
 use crate::host::{VNI, flows, on_a_fresh_host, plan};
-use swarm_agent_datapath::maps::fake::MemoryStore;
 use swarm_agent_datapath::maps::kernel::KernelMaps;
-use swarm_agent_datapath::maps::tables::{Endpoints, Maglev, Peers};
-use swarm_agent_datapath::reconcile::read;
+use swarm_agent_datapath::maps::store::read_all;
+use swarm_agent_datapath::maps::tables::{Endpoints, Maglev, Peers, Table};
 use swarm_agent_datapath::reconcile::report::DifferenceKind;
-use swarm_agent_datapath::{DataPath, DesiredMaps, MapStore, Reconciler};
+use swarm_agent_datapath::{Counters, DataPath, DesiredMaps, MapStore, Reconciler, StoreError};
 use swarm_common::Addr;
 use swarm_common::allowed::{AllowedKey, AllowedValue};
 use swarm_common::layout::{LAYOUT_HASH, SCHEMA_VERSION};
@@ -85,7 +88,7 @@ fn peer_with(flags: u32) -> PeerValue {
 
 /// What every store must do, starting empty.
 fn contract(store: &mut impl MapStore) {
-    assert_eq!(read(store).unwrap(), DesiredMaps::default());
+    assert_eq!(read_all(store).unwrap(), DesiredMaps::default());
     let plan = full_plan();
     let mut reconciler = Reconciler::default();
     let report = reconciler.apply(store, &plan).unwrap();
@@ -93,7 +96,7 @@ fn contract(store: &mut impl MapStore) {
         (report.generation, report.written, report.removed),
         (1, 14, 0)
     );
-    assert_eq!(read(store).unwrap(), plan);
+    assert_eq!(read_all(store).unwrap(), plan);
     let meta = store.meta().unwrap();
     assert_eq!(
         (meta.layout_hash, meta.schema_version),
@@ -124,7 +127,7 @@ fn contract(store: &mut impl MapStore) {
         (report.generation, report.written, report.removed),
         (2, 0, 14)
     );
-    assert_eq!(read(store).unwrap(), DesiredMaps::default());
+    assert_eq!(read_all(store).unwrap(), DesiredMaps::default());
 }
 
 #[test]
@@ -142,7 +145,7 @@ fn the_kernel_keeps_the_contract() {
 }
 
 #[test]
-fn damage_in_the_kernel_is_found_and_mended() {
+fn damage_in_the_kernel_is_found_and_repaired() {
     on_a_fresh_host("verify", |host| {
         let desired = full_plan();
         let mut datapath = DataPath::open(host.config.clone()).unwrap();
@@ -161,10 +164,11 @@ fn damage_in_the_kernel_is_found_and_mended() {
         let endpoint = *desired.endpoints.keys().next().unwrap();
         maps.remove::<Endpoints>(&endpoint).unwrap();
         maps.put::<Maglev>(&9, &vec![6; MAGLEV_SIZE]).unwrap();
-        let stranger = PeerKey {
+        let unknown_peer = PeerKey {
             node: Addr::v4([203, 0, 113, 9]),
         };
-        maps.put::<Peers>(&stranger, &PeerValue::default()).unwrap();
+        maps.put::<Peers>(&unknown_peer, &PeerValue::default())
+            .unwrap();
 
         let found = other.verify(&desired, false).unwrap();
         let kinds: Vec<_> = found.differences.iter().map(|d| (d.map, d.kind)).collect();
@@ -174,10 +178,12 @@ fn damage_in_the_kernel_is_found_and_mended() {
             (names::MAGLEV, DifferenceKind::Changed),
         ];
         assert_eq!(kinds, expected);
-        let mended = datapath.verify(&desired, true).unwrap();
-        assert_eq!(mended.differences, found.differences);
+        let repaired = datapath.verify(&desired, true).unwrap();
+        assert_eq!(repaired.differences, found.differences);
         assert_eq!(
-            mended.repair.map(|repair| (repair.written, repair.removed)),
+            repaired
+                .repair
+                .map(|repair| (repair.written, repair.removed)),
             Some((2, 1))
         );
         assert_eq!(datapath.contents().unwrap(), desired);

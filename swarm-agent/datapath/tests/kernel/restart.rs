@@ -125,9 +125,9 @@ fn maps_of_another_build_are_filled_before_the_old_programs_go() {
         old.apply(&desired).unwrap();
         drop(old);
         let before = (programs_on("under0"), programs_on(&ifname));
-        let silent_s = [10, 200];
+        let idle_s = [10, 200];
         for map in names::ESTABLISHED {
-            insert_datagram_flows(host, map, &silent_s);
+            insert_datagram_flows(host, map, &idle_s);
         }
 
         // Another build's `peers` has other sizes; and a layout of a former version lies about.
@@ -160,12 +160,12 @@ fn maps_of_another_build_are_filled_before_the_old_programs_go() {
         assert!(after.0 != before.0 && after.1 != before.1);
         assert!(!former.exists());
 
-        // Answers to the task are still translated back to virtual addresses.
+        // Replies to the task are still translated back to VIPs.
         let clients = Map::from_map_data(MapData::from_pin(clients).unwrap()).unwrap();
         let clients: Array<_, VipClient> = Array::try_from(clients).unwrap();
         assert_eq!(clients.get(&vip_client(ifindex), 0).unwrap().used, 1);
 
-        // Connections go on; what was silent for minutes is forgotten in time.
+        // Connections go on; those that were idle for minutes expire.
         let left = |map| flows(&KernelMaps::open(&host.config.bpffs).unwrap(), map).len();
         for map in names::ESTABLISHED {
             assert_eq!(left(map), 4, "{map}");
@@ -178,27 +178,28 @@ fn maps_of_another_build_are_filled_before_the_old_programs_go() {
     });
 }
 
-/// Puts flows into a map of the kernel, both directions each, in which nothing was sent for so many seconds.
-fn insert_datagram_flows(host: &Host, map: &'static str, silent_s: &[u32]) {
+/// Puts flows into a map of the kernel, both directions each, in which nothing was sent for so many
+/// seconds.
+fn insert_datagram_flows(host: &Host, map: &'static str, idle_s: &[u32]) {
     let pin = host.config.bpffs.join(FLOW_PIN_DIRECTORY).join(map);
     let data = Map::from_map_data(MapData::from_pin(pin).unwrap()).unwrap();
     let mut map: HashMap<_, FlowKey, FlowValue> = HashMap::try_from(data).unwrap();
     let uptime = std::fs::read_to_string("/proc/uptime").unwrap();
     let now_s: u32 = uptime.split('.').next().unwrap().parse().unwrap();
-    for silent_s in silent_s {
+    for idle_s in idle_s {
         let there = Half {
             key: FlowKey {
                 vni: VNI,
                 src: Addr::v4([10, 0, 1, 4]),
-                sport_be: u16::try_from(*silent_s).unwrap(),
+                sport_be: u16::try_from(*idle_s).unwrap(),
                 proto: 17,
                 ..FlowKey::default()
             },
             value: FlowValue {
                 vni: VNI,
                 dst: Addr::v4([10, 0, 1, 4]),
-                sport_be: u16::try_from(*silent_s).unwrap(),
-                seen_s: now_s - silent_s,
+                sport_be: u16::try_from(*idle_s).unwrap(),
+                seen_s: now_s - idle_s,
                 ..FlowValue::default()
             },
         };
@@ -208,13 +209,13 @@ fn insert_datagram_flows(host: &Host, map: &'static str, silent_s: &[u32]) {
     }
 }
 
-/// One task asks another one after the other; a question without an answer within two seconds
+/// One task sends requests to another, one at a time. A request without a reply within two seconds
 /// is a lost packet.
 #[test]
 fn no_packet_is_lost_while_the_agent_restarts() {
     on_a_fresh_host("lossless", |host| {
-        let asked = ask_through_restarts(host, &host.config, 5);
-        assert!(asked > 100, "{asked}");
+        let sent = send_through_restarts(host, &host.config, 5);
+        assert!(sent > 100, "{sent}");
     });
 }
 
@@ -225,8 +226,8 @@ fn filters_do_where_the_kernel_has_no_tcx() {
             attach: AttachMode::Clsact,
             ..host.config.clone()
         };
-        let asked = ask_through_restarts(host, &config, 0);
-        assert!(asked > 0);
+        let sent = send_through_restarts(host, &config, 0);
+        assert!(sent > 0);
         let (_, tcx) = SchedClassifier::query_tcx("under0", TcAttachType::Ingress).unwrap();
         assert!(tcx.is_empty());
     });
@@ -262,7 +263,7 @@ fn the_driver_of_an_interface_runs_the_xdp_program_until_it_is_switched_off() {
     });
 }
 
-fn ask_through_restarts(host: &Host, config: &DataPathConfig, restarts: usize) -> u32 {
+fn send_through_restarts(host: &Host, config: &DataPathConfig, restarts: usize) -> u32 {
     let tasks = [3, 4].map(|last| (last, host.task(last).interfaces[0].host_ifindex));
     let mut datapath = DataPath::open(config.clone()).unwrap();
     for (_, ifindex) in tasks {
@@ -287,7 +288,8 @@ fn ask_through_restarts(host: &Host, config: &DataPathConfig, restarts: usize) -
     });
     let done = Arc::new(AtomicBool::new(false));
     let (stop, end) = (Arc::clone(&done), socket.local_addr().unwrap());
-    let asking = std::thread::spawn(move || client.run_in(move || ask_until(&stop, end)).unwrap());
+    let sending =
+        std::thread::spawn(move || client.run_in(move || send_until(&stop, end)).unwrap());
 
     for _ in 0..restarts {
         drop(datapath);
@@ -295,36 +297,36 @@ fn ask_through_restarts(host: &Host, config: &DataPathConfig, restarts: usize) -
         datapath.apply(&plan(&tasks)).unwrap();
     }
     done.store(true, Ordering::Relaxed);
-    let asked = asking.join().unwrap();
+    let sent = sending.join().unwrap();
     echoing.join().unwrap();
     let counters = datapath.counters().unwrap();
     assert!(
-        counters.packets(Verdict::DeliverLocal) >= u64::from(asked),
+        counters.packets(Verdict::DeliverLocal) >= u64::from(sent),
         "{counters}"
     );
     datapath.destroy().unwrap();
-    asked
+    sent
 }
 
-/// Asks until told to stop, then ends the server with an empty datagram.
-fn ask_until(stop: &AtomicBool, server: std::net::SocketAddr) -> u32 {
+/// Sends requests until `stop` is set, then ends the server with an empty datagram.
+fn send_until(stop: &AtomicBool, server: std::net::SocketAddr) -> u32 {
     let socket = UdpSocket::bind("10.0.1.3:0").unwrap();
     socket.connect(server).unwrap();
     socket
         .set_read_timeout(Some(Duration::from_secs(2)))
         .unwrap();
-    let mut asked = 0_u32;
+    let mut sent = 0_u32;
     loop {
-        socket.send(&asked.to_be_bytes()).unwrap();
-        let mut answer = [0; 8];
+        socket.send(&sent.to_be_bytes()).unwrap();
+        let mut reply = [0; 8];
         let length = socket
-            .recv(&mut answer)
-            .unwrap_or_else(|error| panic!("{asked}: {error}"));
-        assert_eq!(answer[..length], asked.to_be_bytes());
-        asked += 1;
+            .recv(&mut reply)
+            .unwrap_or_else(|error| panic!("{sent}: {error}"));
+        assert_eq!(reply[..length], sent.to_be_bytes());
+        sent += 1;
         if stop.load(Ordering::Relaxed) {
             socket.send(&[]).unwrap();
-            return asked;
+            return sent;
         }
     }
 }

@@ -1,8 +1,9 @@
 //! The source ports for connections of tasks to the outside, which have the node's address (SNAT).
 //!
-//! Two connections from the node to the same server must not have the same source port. Linux selects
-//! ports for the node's own connections from `ip_local_port_range`, so the tasks' connections use
-//! other ports, or reserved ones. The eBPF programs skip ports for which the node has a socket.
+//! Two connections from the node to the same server must not have the same source port. Linux
+//! selects ports for the node's own connections from `ip_local_port_range`, so the tasks'
+//! connections use other ports, or reserved ones. The eBPF programs skip ports for which the node
+//! has a socket.
 
 mod reserved;
 
@@ -25,20 +26,20 @@ const USUAL_EPHEMERAL: RangeInclusive<u16> = 32_768..=60_999;
 /// So many ports suffice for the tasks of a node, or for its own processes.
 const ENOUGH: usize = 8_192;
 /// Fewest ports that an operator can give to tasks.
-const FEWEST: usize = 1_024;
+const MIN_PORTS: usize = 1_024;
 
 /// The SNAT ports that an operator has chosen.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SnatRange(RangeInclusive<u16>);
 
-/// Why a text is no [`SnatRange`].
+/// Why a text is not a valid [`SnatRange`].
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub enum InvalidSnatRange {
     #[error("expected FIRST-LAST with ports up to 65535 in ascending order, such as 49152-65535")]
     Syntax,
     #[error("the first port must be {FIRST_UNPRIVILEGED_PORT} or higher")]
     Privileged,
-    #[error("the range must have at least {FEWEST} ports")]
+    #[error("the range must have at least {MIN_PORTS} ports")]
     TooSmall,
 }
 
@@ -52,7 +53,7 @@ impl FromStr for SnatRange {
             .ok_or(InvalidSnatRange::Syntax)?;
         if *range.start() < FIRST_UNPRIVILEGED_PORT {
             Err(InvalidSnatRange::Privileged)
-        } else if range.len() < FEWEST {
+        } else if range.len() < MIN_PORTS {
             Err(InvalidSnatRange::TooSmall)
         } else {
             Ok(Self(range))
@@ -111,8 +112,8 @@ fn left_to_host(own: &RangeInclusive<u16>) -> usize {
     ENOUGH.min(own.len() / 2)
 }
 
-/// A range outside of the node's own, if possible from 32768 up. If there is none of sufficient size,
-/// the last quarter of the node's own range.
+/// A range outside of the node's own, if possible from 32768 up. If there is none of sufficient
+/// size, the last quarter of the node's own range.
 fn beside(own: &RangeInclusive<u16>) -> RangeInclusive<u16> {
     let (first, last) = (*own.start(), *own.end());
     let above = last.saturating_add(1)..=u16::MAX;
@@ -128,8 +129,8 @@ fn beside(own: &RangeInclusive<u16>) -> RangeInclusive<u16> {
         .unwrap_or(last - (last - first) / 4..=last)
 }
 
-/// The operator's range. If that leaves the host too few ports, as 32768-65535 does, it is cut in the
-/// middle of the host's range, and tasks get the larger part.
+/// The operator's range. If that leaves the host too few ports, as 32768-65535 does, it is cut in
+/// the middle of the host's range, and tasks get the larger part.
 fn shared(chosen: &RangeInclusive<u16>, own: &RangeInclusive<u16>) -> RangeInclusive<u16> {
     if own.clone().filter(|port| !chosen.contains(port)).count() >= left_to_host(own) {
         return chosen.clone();

@@ -1,5 +1,5 @@
 //! Keeps the SNAT ports and the published ports in `ip_local_reserved_ports`. Linux then gives them
-//! only to processes that ask for one by its number.
+//! only to processes that bind one explicitly.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -78,7 +78,8 @@ fn with_published(
     reserved
 }
 
-/// The list of reserved ports. The kernel gives it to a single read only, and `fs::read_to_string` begins with 32 bytes.
+/// The list of reserved ports. The kernel gives it to a single read only, and `fs::read_to_string`
+/// begins with 32 bytes.
 fn reserved() -> io::Result<String> {
     let mut text = vec![0; LIST_LEN];
     let length = fs::File::open(RESERVED)?.read(&mut text)?;
@@ -95,7 +96,8 @@ fn read_list(text: &str) -> BTreeSet<u16> {
     text.trim().split(',').filter_map(range).flatten().collect()
 }
 
-/// The reverse of [`read_list`]. An empty list is a line without anything, as the kernel ignores an empty text.
+/// The reverse of [`read_list`]. An empty list is a line without anything, as the kernel ignores an
+/// empty text.
 fn write_list(ports: &BTreeSet<u16>) -> String {
     let mut ranges: Vec<(u16, u16)> = Vec::new();
     for port in ports {

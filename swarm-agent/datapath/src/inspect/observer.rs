@@ -1,0 +1,74 @@
+//! Access to a running data path from a process that did not load it.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+
+use swarm_common::layout::PIN_DIRECTORY;
+use swarm_core::datapath::DesiredMaps;
+
+use crate::error::DataPathError;
+use crate::inspect::connections::{self, Connection};
+use crate::inspect::map_usage::{self, Fills};
+use crate::maps::counters::Counters;
+use crate::maps::kernel::KernelMaps;
+use crate::maps::store::{MapStore as _, read_all};
+use crate::maps::tables::Table;
+use crate::reconcile::Reconciler;
+use crate::reconcile::report::VerifyReport;
+
+/// The maps of a running data path, for a process that did not load it.
+#[derive(Debug)]
+pub struct Observer {
+    pub(super) maps: KernelMaps,
+}
+
+impl Observer {
+    pub(crate) fn open(bpffs: &Path) -> Result<Self, DataPathError> {
+        let path = bpffs.join(PIN_DIRECTORY);
+        if !path.exists() {
+            return Err(DataPathError::NotPinned { path });
+        }
+        Ok(Self {
+            maps: KernelMaps::open(bpffs)?,
+        })
+    }
+
+    /// Compares the maps with a plan, and repairs them if `repair` is set.
+    pub fn verify(
+        &mut self,
+        desired: &DesiredMaps,
+        repair: bool,
+    ) -> Result<VerifyReport, DataPathError> {
+        Ok(Reconciler::default().verify(&mut self.maps, desired, repair)?)
+    }
+
+    /// What the programs have counted.
+    pub fn counters(&self) -> Result<Counters, DataPathError> {
+        Ok(self.maps.counters()?)
+    }
+
+    /// Everything the maps hold.
+    pub fn contents(&self) -> Result<DesiredMaps, DataPathError> {
+        Ok(read_all(&self.maps)?)
+    }
+
+    /// One of the tables that the agent writes.
+    pub fn entries<T: Table>(&self) -> Result<BTreeMap<T::Key, T::Value>, DataPathError> {
+        Ok(self.maps.entries::<T>()?)
+    }
+
+    /// The connections that pass this node with a translation.
+    pub fn connections(&self) -> Result<Vec<Connection>, DataPathError> {
+        Ok(connections::connections(&self.maps)?)
+    }
+
+    /// How full the maps are.
+    pub fn fills(&self) -> Result<Fills, DataPathError> {
+        Ok(map_usage::fills(&self.maps)?)
+    }
+
+    /// How many plans have been applied.
+    pub fn generation(&self) -> Result<u64, DataPathError> {
+        Ok(self.maps.meta()?.generation)
+    }
+}
