@@ -5,10 +5,10 @@
 
 use std::net::{IpAddr, Ipv4Addr, UdpSocket};
 
-use crate::addr::InterfaceAddress;
 use crate::error::NetError;
-use crate::link::{Link, Mac, VethPair};
 use crate::netlink::Netlink;
+use crate::netlink::addr::InterfaceAddress;
+use crate::netlink::link::{Link, Mac, VethPair};
 use crate::sysctl;
 
 /// The end with the node's address.

@@ -7,24 +7,20 @@
 //! "The host" means the network namespace of the calling thread. An agent that was started inside a namespace
 //! therefore works like one on its own host.
 
-pub mod addr;
-mod changes;
 pub mod dns;
 mod error;
-pub mod files;
 pub mod host_pair;
-pub mod link;
 pub mod netlink;
 pub mod netns;
-pub mod route;
 pub mod sandbox;
-pub mod sockets;
 pub mod sysctl;
-pub mod tunnel;
+pub mod vxlan;
 
-pub use changes::Changes;
 pub use error::NetError;
-pub use link::Mac;
 pub use netlink::Netlink;
+pub use netlink::link::Mac;
+pub use netlink::monitor::Changes;
+pub use netlink::{addr, link, route, sock_diag as sockets};
 pub use netns::{Netns, NetnsDir};
 pub use sandbox::{AppliedSandbox, Attachment, Sandboxes, TaskSandbox};
+pub use {dns::etc_files as files, vxlan as tunnel};

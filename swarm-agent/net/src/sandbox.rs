@@ -10,13 +10,13 @@ use std::sync::Arc;
 
 use tokio::sync::RwLock;
 
-use crate::addr::InterfaceAddress;
 use crate::error::NetError;
 use crate::host_pair;
-use crate::link::{Link, Mac, VethEnds, VethPair};
 use crate::netlink::Netlink;
+use crate::netlink::addr::InterfaceAddress;
+use crate::netlink::link::{Link, Mac, VethEnds, VethPair};
 use crate::netns::{Netns, NetnsDir};
-use crate::{sysctl, tunnel};
+use crate::{sysctl, vxlan};
 
 /// The requested properties of a task's namespace.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -268,7 +268,7 @@ pub fn is_of_overlay(ifname: &str) -> bool {
         let digits = ifname.strip_prefix("sw").filter(|rest| rest.len() == 11);
         digits.is_some_and(|rest| rest.bytes().all(|byte| byte.is_ascii_hexdigit()))
     };
-    [host_pair::HOST_NAME, host_pair::DATAPATH_NAME, tunnel::NAME].contains(&ifname) || is_tasks()
+    [host_pair::HOST_NAME, host_pair::DATAPATH_NAME, vxlan::NAME].contains(&ifname) || is_tasks()
 }
 
 async fn set_address(task: &Netlink, link: &Link, attachment: &Attachment) -> Result<(), NetError> {

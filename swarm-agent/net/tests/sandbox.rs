@@ -10,8 +10,8 @@ mod support;
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr};
 
-use swarm_agent_net::addr::InterfaceAddress;
 use swarm_agent_net::host_pair::{self, HostPair};
+use swarm_agent_net::netlink::addr::InterfaceAddress;
 use swarm_agent_net::sandbox::{AppliedInterface, host_ifname};
 use swarm_agent_net::{
     Attachment, Changes, Mac, Netlink, Netns, Sandboxes, TaskSandbox, netns, sysctl,

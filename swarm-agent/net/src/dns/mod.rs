@@ -11,13 +11,14 @@
 //! Queries for the addresses of the swarm's names never leave the host. All other requests are
 //! forwarded as raw bytes, so that unknown record types work, too.
 
-mod answer;
+pub mod etc_files;
 mod names;
+mod reply;
 mod server;
 mod upstream;
 
-pub use answer::{Decision, Transport, decide, refuse};
 pub use names::{NameTable, Names, NetworkNames, SharedNames};
+pub use reply::{Decision, Transport, decide, refuse};
 pub use server::Resolver;
 pub use upstream::Servers;
 

@@ -16,8 +16,8 @@ use tokio::task::{JoinHandle, JoinSet};
 use tokio::time::timeout;
 
 use super::RESOLVER_ADDRESS;
-use super::answer::{Decision, Transport, decide, refuse};
 use super::names::Names;
+use super::reply::{Decision, Transport, decide, refuse};
 use super::upstream::{Servers, Upstreams, read_frame, write_frame};
 use crate::error::NetError;
 use crate::netns::Netns;

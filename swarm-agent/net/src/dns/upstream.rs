@@ -16,9 +16,9 @@ use tokio::net::{TcpSocket, TcpStream, UdpSocket};
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
-use super::answer::Transport;
+use super::reply::Transport;
 use super::{DNS_PORT, RESOLVER_ADDRESS};
-use crate::files::ResolvConf;
+use crate::dns::etc_files::ResolvConf;
 use crate::netns::Netns;
 
 const MAX_SERVERS: usize = 3;

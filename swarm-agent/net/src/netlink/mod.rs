@@ -3,6 +3,12 @@
 //! A netlink socket always stays in the namespace of the thread that opened it. A connection to a task's
 //! namespace is therefore opened on a thread inside that namespace, and then driven by the agent's runtime.
 
+pub mod addr;
+pub mod link;
+pub(crate) mod monitor;
+pub mod route;
+pub mod sock_diag;
+
 use std::sync::Arc;
 
 use futures::{TryStream, TryStreamExt as _};

@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use netlink_packet_route::address::{AddressAttribute, AddressMessage};
 
 use crate::error::NetError;
-use crate::link::{Framing, Mac};
+use crate::netlink::link::{Framing, Mac};
 use crate::netlink::{Netlink, failed};
 
 /// An address on an interface.

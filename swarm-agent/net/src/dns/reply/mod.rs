@@ -169,5 +169,4 @@ fn question_bytes(request: &[u8]) -> Option<&[u8]> {
 }
 
 #[cfg(test)]
-#[path = "answer_test.rs"]
 mod tests;
