@@ -4,17 +4,17 @@
 mod balancing;
 mod diff;
 mod maglev;
+mod maintenance;
 mod names;
 mod numbers;
 mod plan;
 mod published;
-mod shortcuts;
-mod upkeep;
+mod socket_lb;
 
 pub use diff::{MapDelta, diff};
 pub use maglev::maglev;
+pub use maintenance::{Chore, Upkeep};
 pub use names::{NetworkNames, TaskNames, names};
 pub use numbers::numbers;
 pub use plan::{DesiredMaps, HostNetwork, LocalFacts, LocalInterface, Nic, Owner, plan};
-pub use shortcuts::Shortcuts;
-pub use upkeep::{Chore, Upkeep};
+pub use socket_lb::Shortcuts;

@@ -22,7 +22,7 @@ use swarm_common::{
     },
 };
 
-use super::{balancing::balancing, shortcuts::shortcuts};
+use super::{balancing::balancing, socket_lb::shortcuts};
 use crate::{
     dispatch::{Assignment, AssignmentKey, Assignments, EndpointInfo, Peer, ServiceInfo},
     id::{NetworkId, NodeId, TaskId},
