@@ -36,10 +36,10 @@ const PROGRAMS: [&str; 8] = [
     "load",
     "task_ingress",
     "underlay_ingress",
-    "host",
-    "own_sockets",
-    "outdated",
-    "sealed",
+    "cgroup_programs",
+    "host_sockets",
+    "stale_flows",
+    "spoofing",
     "tunnels",
 ];
 /// Seconds after which a virtual machine is ended. Each of the 70 tests loads the programs that it uses, and all of them take 40 s there.
