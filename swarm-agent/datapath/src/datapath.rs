@@ -21,7 +21,7 @@ use crate::conntrack::half_open;
 use crate::error::{DataPathError, StoreError};
 use crate::host::feature_probe::probe;
 use crate::host::snat_ports::{self, Reserved, SnatRange};
-use crate::host::xdp::{self, IngressHook};
+use crate::host::xdp::IngressHook;
 use crate::host::{ethtool, fib_lookup};
 use crate::inspect::{observer::Observer, trace};
 use crate::maps::counters::Counters;

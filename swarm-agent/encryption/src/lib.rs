@@ -1,5 +1,6 @@
-//! WireGuard interfaces that talk to other nodes. The kernel has them where it can; elsewhere they are TUN interfaces behind which this process
-//! encrypts (`gotatun`). Both are configured in the same way.
+//! WireGuard interfaces to other nodes. They are the kernel's where it has WireGuard; elsewhere
+//! they are TUN interfaces behind which this process encrypts (`gotatun`). Both are configured in
+//! the same way.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -17,16 +18,19 @@ use wireguard_control::{
     Backend, Device as State, DeviceUpdate, InterfaceName, Key, KeyPair, PeerConfigBuilder,
 };
 
-/// How often each side says that it is there. The first time begins the handshake, so a node answers before anybody has something to send.
+/// The persistent keepalive, in seconds. The first one starts the handshake, so a session exists
+/// before there is anything to send.
 const KEEPALIVE_S: u16 = 25;
-/// WireGuard agrees on new session keys every two minutes. After this time without, the other side is gone.
-const ANSWERED_WITHIN: Duration = Duration::from_mins(3);
+/// WireGuard agrees on new session keys every two minutes. A peer without a handshake for this long
+/// is gone.
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_mins(3);
 /// Threads that encrypt, if the kernel does not.
 const THREADS: usize = 2;
-/// Room for packets that arrive or leave at once, as far as `net.core.rmem_max` and `wmem_max` allow it. TCP sends dozens together.
+/// Size of the socket buffers, as far as `net.core.rmem_max` and `wmem_max` allow it. TCP sends
+/// bursts of dozens of packets.
 const BUFFER_BYTES: usize = 4 << 20;
-/// How long the end of an interface is waited for.
-const END_WITHIN: Duration = Duration::from_secs(1);
+/// How long to wait for an interface of this process to shut down.
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Why an interface does not work.
 #[derive(Debug, thiserror::Error)]
@@ -37,23 +41,24 @@ pub struct TunnelError {
     source: io::Error,
 }
 
-/// Another node, as one of its keys.
+/// A WireGuard peer: another node with one of its keys.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Remote {
     /// Its public key, base64.
     pub key: String,
-    /// Where it waits for encrypted packets.
+    /// Where it listens for encrypted packets.
     pub endpoint: SocketAddr,
 }
 
-/// An interface with its key. Dropping it leaves it in the kernel, and ends it where this process encrypts.
+/// An interface with its key. Dropping it leaves it in the kernel, and ends it where this process
+/// encrypts.
 pub struct Tunnel {
     name: InterfaceName,
     backend: Backend,
     keys: PathBuf,
     public: Key,
     remotes: BTreeMap<String, Remote>,
-    here: Option<Userspace>,
+    userspace: Option<Userspace>,
 }
 
 impl std::fmt::Debug for Tunnel {
@@ -62,7 +67,8 @@ impl std::fmt::Debug for Tunnel {
     }
 }
 
-/// An interface of this process, with threads of its own: encryption must not delay what the rest of the process does.
+/// An interface of this process, with threads of its own: encryption must not delay what the rest
+/// of the process does.
 struct Userspace {
     device: Option<Device<(UdpSocketFactory, TunDevice, TunDevice)>>,
     runtime: Option<Runtime>,
@@ -77,32 +83,35 @@ impl Drop for Userspace {
 }
 
 impl Tunnel {
-    /// Makes the interface `name`, which waits on a UDP port. `keys` is the file of its private key: if it exists, the key is used again, and
-    /// the others notice nothing of a restart.
+    /// Creates the interface `name`, which listens on a UDP port. `keys` is the file of its private
+    /// key: if it exists, the key is used again, and the peers do not notice a restart.
     pub async fn open(name: &str, port: u16, keys: PathBuf) -> Result<Self, TunnelError> {
         let text = name.to_owned();
         let opened = spawn_blocking(move || Self::open_blocking(&text, port, keys));
         opened
             .await
-            .map_err(|error| failed("make", name)(error.into()))?
+            .map_err(|error| failed("create", name)(error.into()))?
     }
 
     fn open_blocking(text: &str, port: u16, keys: PathBuf) -> Result<Self, TunnelError> {
-        let name: InterfaceName = text.parse().map_err(|_| failed("name", text)(invalid()))?;
-        let pair = KeyPair::from_private(key(&keys).map_err(failed("keep the key of", text))?);
+        let name: InterfaceName = text
+            .parse()
+            .map_err(|_| failed("parse the interface name", text)(invalid()))?;
+        let pair =
+            KeyPair::from_private(key(&keys).map_err(failed("load or store the key of", text))?);
         let public = pair.public.clone();
         let update = DeviceUpdate::new().set_keypair(pair).set_listen_port(port);
-        let (backend, here) = match update.clone().apply(&name, Backend::Kernel) {
+        let (backend, userspace) = match update.clone().apply(&name, Backend::Kernel) {
             Ok(()) => (Backend::Kernel, None),
             Err(error) => {
-                tracing::info!(%error, "the kernel has no WireGuard, this process encrypts");
-                let here = Userspace::start(text).map_err(failed("make", text))?;
+                tracing::info!(%error, "cannot create a WireGuard interface in the kernel; the agent encrypts in user space");
+                let userspace = Userspace::start(text).map_err(failed("create", text))?;
                 let set = update.apply(&name, Backend::Userspace);
                 set.map_err(failed("configure", text))?;
-                (Backend::Userspace, Some(here))
+                (Backend::Userspace, Some(userspace))
             }
         };
-        // An interface of the kernel is the one of the agent before this one, with its remotes.
+        // A kernel interface may be the previous agent's, with its peers.
         let state = State::get(&name, backend).map_err(failed("inspect", text))?;
         let remotes = state.peers.iter().filter_map(|peer| {
             let key = peer.config.public_key.to_base64();
@@ -115,7 +124,7 @@ impl Tunnel {
             keys,
             public,
             remotes: remotes.collect(),
-            here,
+            userspace,
         })
     }
 
@@ -124,7 +133,8 @@ impl Tunnel {
         self.name.to_string()
     }
 
-    /// How long ago the key was made, which may have been by an earlier process. Zero if that is not known.
+    /// How long ago the key was made, which may have been by an earlier process. Zero if that is
+    /// not known.
     pub fn age(&self) -> Duration {
         let made = fs::metadata(&self.keys).and_then(|file| file.modified());
         let age = made.ok().and_then(|at| at.elapsed().ok());
@@ -136,7 +146,7 @@ impl Tunnel {
         self.public.to_base64()
     }
 
-    /// Has the interface talk to these nodes and to no others. Those that it knows already are not disturbed.
+    /// Replaces the peers. The sessions of unchanged peers are not disturbed.
     pub async fn set_remotes(&mut self, remotes: &[Remote]) -> Result<(), TunnelError> {
         let wanted: BTreeMap<String, Remote> = remotes
             .iter()
@@ -149,7 +159,7 @@ impl Tunnel {
             .filter_map(|key| Key::from_base64(key).ok())
             .map(|key| PeerConfigBuilder::new(&key).remove())
             .collect();
-        let new: Vec<PeerConfigBuilder> = new.filter_map(peer).collect();
+        let new: Vec<PeerConfigBuilder> = new.filter_map(peer_config).collect();
         // The address of one that is gone may belong to a new one.
         for changes in [gone, new].iter().filter(|changes| !changes.is_empty()) {
             self.apply(DeviceUpdate::new().add_peers(changes)).await?;
@@ -165,17 +175,17 @@ impl Tunnel {
         applied.map_err(failed("configure", &self.name()))
     }
 
-    /// The keys of those who have answered lately.
+    /// The public keys of the peers with a recent handshake.
     pub async fn answering(&self) -> Result<BTreeSet<String>, TunnelError> {
         let (name, backend) = (self.name, self.backend);
         let state = spawn_blocking(move || State::get(&name, backend)).await;
         let state = state.map_err(io::Error::from).and_then(|result| result);
         let state = state.map_err(failed("inspect", &self.name()))?;
         let now = SystemTime::now();
-        let answered =
-            |at: SystemTime| now.duration_since(at).unwrap_or_default() < ANSWERED_WITHIN;
+        let is_recent =
+            |at: SystemTime| now.duration_since(at).unwrap_or_default() < HANDSHAKE_TIMEOUT;
         let peers = state.peers.into_iter();
-        let answering = peers.filter(|peer| peer.stats.last_handshake_time.is_some_and(answered));
+        let answering = peers.filter(|peer| peer.stats.last_handshake_time.is_some_and(is_recent));
         Ok(answering
             .map(|peer| peer.config.public_key.to_base64())
             .collect())
@@ -187,8 +197,8 @@ impl Tunnel {
         let removed = spawn_blocking(move || {
             fs::remove_file(&self.keys)?;
             let state = State::get(&self.name, self.backend);
-            if let Some(here) = self.here {
-                here.end();
+            if let Some(userspace) = self.userspace {
+                userspace.end();
             }
             state?.delete()
         });
@@ -225,14 +235,14 @@ impl Userspace {
     fn end(mut self) {
         if let (Some(device), Some(runtime)) = (self.device.take(), self.runtime.take()) {
             runtime.block_on(device.stop());
-            runtime.shutdown_timeout(END_WITHIN);
+            runtime.shutdown_timeout(SHUTDOWN_TIMEOUT);
         }
     }
 }
 
-fn peer(remote: &Remote) -> Option<PeerConfigBuilder> {
+fn peer_config(remote: &Remote) -> Option<PeerConfigBuilder> {
     let Ok(key) = Key::from_base64(&remote.key) else {
-        tracing::warn!(endpoint = %remote.endpoint, "a node has told a key that is none");
+        tracing::warn!(endpoint = %remote.endpoint, "ignoring peer: invalid WireGuard public key");
         return None;
     };
     let bits = match remote.endpoint.ip() {
@@ -252,7 +262,7 @@ fn key(path: &Path) -> io::Result<Key> {
     match fs::read(path) {
         Ok(text) => match Key::from_base64(String::from_utf8_lossy(&text).trim()) {
             Ok(key) => return Ok(key),
-            Err(error) => swarm_disk::set_aside(path, &error, "a new key is made"),
+            Err(error) => swarm_disk::set_aside(path, &error, "a new key is generated"),
         },
         Err(error) if error.kind() == io::ErrorKind::NotFound => {}
         Err(error) => return Err(error),

@@ -1,5 +1,5 @@
-//! Two hosts that talk through an interface each: one of the kernel where it has WireGuard, and elsewhere one of this process. `cargo xtask kernels`
-//! runs this under kernels that have it. Needs root.
+//! Two hosts with a WireGuard interface each: the kernel's where it has WireGuard, and elsewhere
+//! one of this process. `cargo xtask kernels` runs this under kernels that have it. Needs root.
 
 #![expect(
     clippy::unwrap_used,
@@ -20,10 +20,10 @@ use swarm_testkit::{
 };
 use tokio::runtime::{Builder, Runtime};
 
-const AT_MOST: Duration = Duration::from_mins(1);
+const DEADLINE: Duration = Duration::from_mins(1);
 const PORT: u16 = 4790;
 
-/// A namespace with one end of a wire, and threads inside.
+/// A namespace with one end of a veth pair, and threads inside.
 struct Host {
     name: String,
     netns: Netns,
@@ -53,8 +53,8 @@ impl Host {
         self.netns.run(|| Ok(self.runtime.block_on(work))).unwrap()
     }
 
-    fn open(&self, interface: &str, folder: &Path) -> Tunnel {
-        let keys = folder.join(&self.name);
+    fn open(&self, interface: &str, directory: &Path) -> Tunnel {
+        let keys = directory.join(&self.name);
         let tunnel = self.run(Tunnel::open(interface, PORT, keys)).unwrap();
         self.ip(&format!("link set {interface} up"));
         tunnel
@@ -78,18 +78,22 @@ fn remote(host: &Host, tunnel: &Tunnel) -> Remote {
     }
 }
 
-fn until_answered(host: &Host, tunnel: &Tunnel, by: &str) {
-    wait::until("an answer", AT_MOST, || {
+fn until_handshake(host: &Host, tunnel: &Tunnel, by: &str) {
+    wait::until("a handshake", DEADLINE, || {
         let answering = host.run(tunnel.answering())?;
-        ensure!(answering.contains(by), "{tunnel:?} hears {answering:?}");
+        ensure!(
+            answering.contains(by),
+            "{tunnel:?} has sessions with {answering:?}"
+        );
         Ok(())
     })
     .unwrap();
 }
 
-/// The end of an agent closes its files at once. Here the threads of a dropped tunnel do that, a little later.
+/// The end of an agent closes its files at once. Here the threads of a dropped tunnel do that, a
+/// little later.
 fn until_released(host: &Host, interface: &str) {
-    wait::until("the interface and its port to be free", AT_MOST, || {
+    wait::until("the interface and its port to be free", DEADLINE, || {
         let links = ip(&host.name, "-brief link")?;
         ensure!(!links.contains(interface), "{links}");
         // A socket for both families needs the port in both.
@@ -100,7 +104,7 @@ fn until_released(host: &Host, interface: &str) {
 }
 
 #[test]
-fn two_nodes_answer_each_other_also_after_a_restart_of_one() {
+fn two_nodes_complete_a_handshake_also_after_a_restart_of_one() {
     let (one, two) = (Host::new("a", "192.0.2.1"), Host::new("b", "192.0.2.2"));
     let other = two.netns.path().display();
     one.ip(&format!(
@@ -110,33 +114,33 @@ fn two_nodes_answer_each_other_also_after_a_restart_of_one() {
         host.ip(&format!("addr add {}/24 dev eth0", host.endpoint.ip()));
         host.ip("link set eth0 up");
     }
-    let folder = std::env::temp_dir().join(&one.name);
-    std::fs::create_dir(&folder).unwrap();
-    let mut first = one.open("swcrypta", &folder);
-    let mut second = two.open("swcryptb", &folder);
+    let directory = std::env::temp_dir().join(&one.name);
+    std::fs::create_dir(&directory).unwrap();
+    let mut first = one.open("swcrypta", &directory);
+    let mut second = two.open("swcryptb", &directory);
     let is_in_kernel = Path::new("/sys/module/wireguard").exists();
     assert_eq!(format!("{first:?}").ends_with("Kernel)"), is_in_kernel);
     one.run(first.set_remotes(&[remote(&two, &second)]))
         .unwrap();
     two.run(second.set_remotes(&[remote(&one, &first)]))
         .unwrap();
-    until_answered(&one, &first, &second.key());
-    until_answered(&two, &second, &first.key());
+    until_handshake(&one, &first, &second.key());
+    until_handshake(&two, &second, &first.key());
 
     let key = second.key();
     two.run(async { drop(second) });
     if !is_in_kernel {
         until_released(&two, "swcryptb");
     }
-    let mut second = two.open("swcryptb", &folder);
+    let mut second = two.open("swcryptb", &directory);
     assert_eq!(second.key(), key);
     two.run(second.set_remotes(&[remote(&one, &first)]))
         .unwrap();
-    until_answered(&two, &second, &first.key());
+    until_handshake(&two, &second, &first.key());
 
     one.run(first.remove()).unwrap();
     let left = ip(&one.name, "-brief link").unwrap();
     assert!(!left.contains("swcrypta"), "{left}");
     two.run(second.remove()).unwrap();
-    std::fs::remove_dir(&folder).unwrap();
+    std::fs::remove_dir(&directory).unwrap();
 }

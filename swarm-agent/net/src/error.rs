@@ -1,4 +1,4 @@
-//! The errors of this crate. They contain the failed operation, its object and the kernel's answer.
+//! The errors of this crate. They contain the failed operation, its object and the kernel's error.
 
 use std::io;
 use std::path::PathBuf;
@@ -19,7 +19,7 @@ pub enum NetError {
         action: &'static str,
         source: io::Error,
     },
-    /// The kernel refused a netlink request, or its answer could not be read.
+    /// The kernel refused a netlink request, or its response could not be read.
     #[error("netlink: {action} {object}: {source}")]
     Netlink {
         action: &'static str,
@@ -44,7 +44,7 @@ pub enum NetError {
 }
 
 impl NetError {
-    /// The kernel's error number in the answer to a netlink request, as a positive number.
+    /// The kernel's error number in the response to a netlink request, as a positive number.
     pub fn errno(&self) -> Option<i32> {
         match self {
             Self::Netlink {

@@ -1,7 +1,7 @@
 //! The veth pair `swhost0`-`swhost1` inside the host's own namespace.
 //!
-//! `swhost0` has the node's address on the ingress network, so that the host itself is a member of that
-//! network. The data path receives its packets on `swhost1`.
+//! `swhost0` has the node's address on the ingress network, so that the host itself is a member of
+//! that network. The data path receives its packets on `swhost1`.
 
 use std::net::{IpAddr, Ipv4Addr, UdpSocket};
 
@@ -49,7 +49,7 @@ pub async fn ensure(netlink: &Netlink, wanted: HostPair) -> Result<HostPairIndex
         remove(netlink).await?;
         ends = netlink.ensure_veth(pair, netlink).await?;
     }
-    settle_sysctls().await?;
+    write_sysctls().await?;
     netlink.configure_link(&ends.host, wanted.mtu, None).await?;
     netlink
         .configure_link(&ends.peer, wanted.mtu, Some(mac))
@@ -67,7 +67,8 @@ pub async fn ensure(netlink: &Netlink, wanted: HostPair) -> Result<HostPairIndex
     })
 }
 
-/// Whether the pair is still as [`ensure`] has left it. Unlike that function, this one causes no news of the kernel.
+/// Whether the pair is still as [`ensure`] has left it. Unlike that function, this one causes no
+/// netlink notification.
 pub async fn is_intact(
     netlink: &Netlink,
     wanted: HostPair,
@@ -89,8 +90,8 @@ pub async fn is_intact(
 
 /// Adds the routes through the pair that are missing.
 ///
-/// The host sees its tasks come from the `gateway`. A UDP server on 0.0.0.0 answers from the source of the route there, which therefore has to be
-/// the address that tasks ask: the `node`'s.
+/// The host sees its tasks come from the `gateway`. A UDP server on 0.0.0.0 replies from the source
+/// of the route there, which therefore has to be the address that tasks send to: the `node`'s.
 pub async fn ensure_routes(
     netlink: &Netlink,
     wanted: HostPair,
@@ -103,7 +104,8 @@ pub async fn ensure_routes(
     netlink
         .ensure_link_route(subnet, ifindex, wanted.address)
         .await?;
-    // Otherwise the route exists, or the host's own network has the same subnet and keeps its router.
+    // Otherwise the route exists, or the host's own network has the same subnet and keeps its
+    // router.
     if let IpAddr::V4(node) = node
         && source_for(gateway).is_ok_and(|source| source == wanted.address)
     {
@@ -127,7 +129,7 @@ pub async fn remove(netlink: &Netlink) -> Result<(), NetError> {
     netlink.delete_link(DATAPATH_NAME).await
 }
 
-async fn settle_sysctls() -> Result<(), NetError> {
+async fn write_sysctls() -> Result<(), NetError> {
     let host = crate::netns::Netns::current()?;
     host.run_in_async(|| {
         sysctl::disable_ipv6(HOST_NAME)?;
@@ -137,13 +139,13 @@ async fn settle_sysctls() -> Result<(), NetError> {
                 format!("net.ipv4.conf.{HOST_NAME}.rp_filter"),
                 "0".to_owned(),
             ),
-            // A process may ask for a published port from 127.0.0.1.
+            // A process may connect to a published port from 127.0.0.1.
             (
                 format!("net.ipv4.conf.{HOST_NAME}.route_localnet"),
                 "1".to_owned(),
             ),
-            // ARP requests on the data path's end are answered by the eBPF program. The host's network stack
-            // must not answer them.
+            // ARP requests on the data path's end are answered by the eBPF program. The host's
+            // network stack must not answer them.
             (
                 format!("net.ipv4.conf.{DATAPATH_NAME}.arp_ignore"),
                 "8".to_owned(),

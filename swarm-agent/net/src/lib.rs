@@ -1,11 +1,11 @@
-//! The agent's changes to Linux networking outside eBPF: namespaces, virtual Ethernet pairs, addresses,
-//! routes, sysctls, and the DNS resolver of every task.
+//! The agent's changes to Linux networking outside eBPF: namespaces, virtual Ethernet pairs,
+//! addresses, routes, sysctls, and the DNS resolver of every task.
 //!
-//! This crate makes no decisions, such as which task gets which address. It never forks, never calls a shell
-//! tool, and never enters a namespace on a tokio worker thread.
+//! This crate makes no decisions, such as which task gets which address. It never forks, never
+//! calls a shell tool, and never enters a namespace on a tokio worker thread.
 //!
-//! "The host" means the network namespace of the calling thread. An agent that was started inside a namespace
-//! therefore works like one on its own host.
+//! "The host" means the network namespace of the calling thread. An agent that was started inside a
+//! namespace therefore works like one on its own host.
 
 pub mod dns;
 mod error;

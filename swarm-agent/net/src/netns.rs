@@ -1,8 +1,8 @@
 //! Persistent network namespaces. Each one is mounted on a file in a directory.
 //!
-//! Code that must run inside a namespace runs on a new operating-system thread, which enters the namespace
-//! and ends after the work. If a tokio worker thread entered it, all later tasks of that worker would run
-//! there, too.
+//! Code that must run inside a namespace runs on a new operating-system thread, which enters the
+//! namespace and ends after the work. If a tokio worker thread entered it, all later tasks of that
+//! worker would run there, too.
 
 use std::fs::{self, File};
 use std::io;
@@ -60,7 +60,8 @@ impl NetnsDir {
         })
     }
 
-    /// Gives the namespace of the calling thread the name `name`, unless something has it. Returns its path.
+    /// Gives the namespace of the calling thread the name `name`, unless something has it. Returns
+    /// its path.
     pub fn share_current(&self, name: &str) -> Result<PathBuf, NetError> {
         let path = self.path_of(name);
         if self.find(name)?.is_none() {
@@ -89,8 +90,8 @@ impl NetnsDir {
         }))
     }
 
-    /// Removes the namespace `name`. Does nothing if it does not exist. The kernel keeps it as long as
-    /// processes are in it.
+    /// Removes the namespace `name`. Does nothing if it does not exist. The kernel keeps it as long
+    /// as processes are in it.
     pub fn delete(&self, name: &str) -> Result<(), NetError> {
         check_name(name)?;
         let path = self.path_of(name);
@@ -169,18 +170,19 @@ impl Netns {
         F: FnOnce() -> T + Send + 'static,
     {
         let file = self.duplicate()?;
-        let (answer, answered) = oneshot::channel();
+        let (sender, receiver) = oneshot::channel();
         let body = move || {
             // If the channel is closed, the caller no longer waits for the result.
-            drop(answer.send(enter(&file).map(|()| work())));
+            drop(sender.send(enter(&file).map(|()| work())));
         };
         spawn_thread(&self.name, body)?;
-        answered.await.map_err(|_| NetError::NamespaceThread {
+        receiver.await.map_err(|_| NetError::NamespaceThread {
             name: self.name.clone(),
         })?
     }
 
-    /// The kernel's identifier of the namespace. eBPF programs read the same number as netns cookie.
+    /// The kernel's identifier of the namespace. eBPF programs read the same number as netns
+    /// cookie.
     pub fn cookie(&self) -> Result<u64, NetError> {
         self.run_in(current_cookie)?
     }
@@ -277,17 +279,17 @@ where
     T: Send + 'static,
     F: FnOnce() -> T + Send + 'static,
 {
-    let (answer, answered) = std::sync::mpsc::sync_channel(1);
+    let (sender, receiver) = std::sync::mpsc::sync_channel(1);
     let thread = spawn_thread(name, move || {
         // The receiver waits below, so it exists until this thread has ended.
-        drop(answer.send(work()));
+        drop(sender.send(work()));
     })?;
     let outcome = thread.join();
     let died = || NetError::NamespaceThread {
         name: name.to_owned(),
     };
     outcome.map_err(|_| died())?;
-    answered.try_recv().map_err(|_| died())
+    receiver.try_recv().map_err(|_| died())
 }
 
 fn is_namespace(path: &Path) -> Result<bool, NetError> {

@@ -1,7 +1,7 @@
 //! The network of a task: a namespace, one veth pair per attachment, addresses and routes.
 //!
-//! The state is only in the kernel. A namespace is found by the task's name, and an interface on the host by
-//! a hash of that name. A restarted agent therefore continues with the existing ones.
+//! The state is only in the kernel. A namespace is found by the task's name, and an interface on
+//! the host by a hash of that name. A restarted agent therefore continues with the existing ones.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr};
@@ -41,7 +41,8 @@ pub struct Attachment {
     pub default_gateway: Option<Ipv4Addr>,
 }
 
-/// The result of [`Sandboxes::apply`]. It is needed to program the data path and to start the container.
+/// The result of [`Sandboxes::apply`]. It is needed to program the data path and to start the
+/// container.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct AppliedSandbox {
     /// Path of the namespace. The container's runtime joins it.
@@ -58,7 +59,8 @@ pub struct AppliedInterface {
     pub ifname: String,
     /// Index of the interface inside the task.
     pub task_ifindex: u32,
-    /// Name and index of the other end in the host's namespace. The eBPF program for tasks is attached to it.
+    /// Name and index of the other end in the host's namespace. The eBPF program for tasks is
+    /// attached to it.
     pub host_ifname: String,
     pub host_ifindex: u32,
 }
@@ -81,30 +83,33 @@ pub struct ObservedInterface {
 #[derive(Debug, Clone)]
 pub struct Sandboxes {
     directory: NetnsDir,
-    /// Other names of the host's own namespace, one for each task that uses it. They are apart from the namespaces of tasks, whose
-    /// interfaces are removed with the task.
+    /// Other names of the host's own namespace, one for each task that uses it. They are apart from
+    /// the namespaces of tasks, whose interfaces are removed with the task.
     shared: NetnsDir,
     host: Netlink,
-    /// See [`Sandboxes::limit_sends`]. Locked while interfaces get it, so that none keeps an earlier value.
-    longest_send: Arc<RwLock<Option<u32>>>,
+    /// See [`Sandboxes::limit_sends`]. Locked while interfaces get it, so that none keeps an
+    /// earlier value.
+    gso_max_size: Arc<RwLock<Option<u32>>>,
 }
 
 impl Sandboxes {
-    /// Opens `directory`, which is `<run-dir>/netns`. The host is the namespace of the calling thread.
+    /// Opens `directory`, which is `<run-dir>/netns`. The host is the namespace of the calling
+    /// thread.
     pub fn open(directory: impl Into<PathBuf>) -> Result<Self, NetError> {
         let directory = NetnsDir::open(directory)?;
         Ok(Self {
             shared: NetnsDir::open(directory.path_of(".host"))?,
             directory,
             host: Netlink::open()?,
-            longest_send: Arc::default(),
+            gso_max_size: Arc::default(),
         })
     }
 
-    /// Sets how many bytes of TCP present and future tasks send in one piece; open connections keep their value. Returns whether that is a change.
+    /// Sets the GSO size limit of present and future tasks, in bytes (BIG TCP); open connections
+    /// keep theirs. Returns whether that is a change.
     pub async fn limit_sends(&self, bytes: u32) -> Result<bool, NetError> {
-        let mut longest = self.longest_send.write().await;
-        if *longest == Some(bytes) {
+        let mut limit = self.gso_max_size.write().await;
+        if *limit == Some(bytes) {
             return Ok(false);
         }
         for name in self.directory.list()? {
@@ -113,10 +118,10 @@ impl Sandboxes {
             };
             let task = Netlink::open_in(&namespace).await?;
             for link in task.links().await?.iter().filter(|link| link.is_veth) {
-                task.limit_sends(link, bytes).await?;
+                task.set_gso_max_size(link, bytes).await?;
             }
         }
-        *longest = Some(bytes);
+        *limit = Some(bytes);
         Ok(true)
     }
 
@@ -137,8 +142,8 @@ impl Sandboxes {
         Ok(names)
     }
 
-    /// Creates or changes the namespace so that it matches `wanted`. Parts that already match are not
-    /// changed.
+    /// Creates or changes the namespace so that it matches `wanted`. Parts that already match are
+    /// not changed.
     pub async fn apply(&self, wanted: &TaskSandbox) -> Result<AppliedSandbox, NetError> {
         let namespace = self.directory.ensure(&wanted.name)?;
         sysctl::write_in(&namespace, sysctl::task_defaults()).await?;
@@ -160,12 +165,13 @@ impl Sandboxes {
         })
     }
 
-    /// Removes the namespace and its interfaces. Does nothing if it does not exist. The host's namespace stays.
+    /// Removes the namespace and its interfaces. Does nothing if it does not exist. The host's
+    /// namespace stays.
     pub async fn remove(&self, name: &str) -> Result<(), NetError> {
         self.shared.delete(name)?;
         if let Some(namespace) = self.directory.find(name)? {
-            // The interfaces are removed explicitly, because a remaining process would keep the namespace and
-            // its interfaces.
+            // The interfaces are removed explicitly, because a remaining process would keep the
+            // namespace and its interfaces.
             let task = Netlink::open_in(&namespace).await?;
             for link in task.links().await?.iter().filter(|link| link.is_veth) {
                 task.delete_link_index(link.index).await?;
@@ -214,21 +220,20 @@ impl Sandboxes {
             peer_namespace: Some(namespace),
         };
         let ends = self.host.ensure_veth(pair, task).await?;
-        silence_ipv6(&ends, namespace).await?;
+        disable_ipv6(&ends, namespace).await?;
         self.host
             .configure_link(&ends.host, attachment.mtu, None)
             .await?;
         task.configure_link(&ends.peer, attachment.mtu, Some(attachment.mac))
             .await?;
-        if let Some(bytes) = *self.longest_send.read().await {
-            task.limit_sends(&ends.peer, bytes).await?;
+        if let Some(bytes) = *self.gso_max_size.read().await {
+            task.set_gso_max_size(&ends.peer, bytes).await?;
         }
         set_address(task, &ends.peer, attachment).await?;
         if let Some(gateway) = attachment.default_gateway {
             task.ensure_default_route(gateway, ends.peer.index).await?;
         }
-        let filter =
-            sysctl::source_filter(&attachment.ifname, attachment.default_gateway.is_some());
+        let filter = sysctl::rp_filter(&attachment.ifname, attachment.default_gateway.is_some());
         sysctl::write_in(namespace, vec![filter]).await?;
         Ok(AppliedInterface {
             ifname: attachment.ifname.clone(),
@@ -252,8 +257,9 @@ impl Sandboxes {
     }
 }
 
-/// Name of the interface on the host: `sw` and eleven hexadecimal digits of a hash of the task and the
-/// interface. The kernel permits fifteen bytes. The hash is FNV-1a, so that it is the same in every build.
+/// Name of the interface on the host: `sw` and eleven hexadecimal digits of a hash of the task and
+/// the interface. The kernel permits fifteen bytes. The hash is FNV-1a, so that it is the same in
+/// every build.
 pub fn host_ifname(sandbox: &str, ifname: &str) -> String {
     let bytes = sandbox.bytes().chain([b'/']).chain(ifname.bytes());
     let hash = bytes.fold(0xcbf2_9ce4_8422_2325_u64, |hash, byte| {
@@ -280,7 +286,7 @@ async fn set_address(task: &Netlink, link: &Link, attachment: &Attachment) -> Re
     task.ensure_only_address(wanted).await
 }
 
-async fn silence_ipv6(ends: &VethEnds, namespace: &Netns) -> Result<(), NetError> {
+async fn disable_ipv6(ends: &VethEnds, namespace: &Netns) -> Result<(), NetError> {
     let host_name = ends.host.name.clone();
     Netns::current()?
         .run_in_async(move || sysctl::disable_ipv6(&host_name))

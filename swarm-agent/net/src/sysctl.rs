@@ -1,9 +1,9 @@
 //! Settings below `/proc/sys/net` of a namespace.
 //!
-//! The kernel chooses the namespace of `/proc/sys/net` by the thread that opens the file (`net_ctl_root` in
-//! net/sysctl_net.c looks at `current`). Settings are therefore written on a thread inside the namespace.
-//! Keys have the form of sysctl(8). Keys outside `net.` are refused, because they would change the whole
-//! machine.
+//! The kernel chooses the namespace of `/proc/sys/net` by the thread that opens the file
+//! (`net_ctl_root` in net/sysctl_net.c looks at `current`). Settings are therefore written on a
+//! thread inside the namespace. Keys have the form of sysctl(8). Keys outside `net.` are refused,
+//! because they would change the whole machine.
 
 use std::fs;
 use std::io;
@@ -45,10 +45,11 @@ fn write(key: &str, value: &str) -> Result<(), NetError> {
     })
 }
 
-/// The settings of every task. Docker sets the first two: ping and low ports without privileges. The
-/// reverse-path filter is turned off, because replies from a virtual IP can arrive on another interface than
-/// the one that the route uses ([`source_filter`] turns it on where strangers come in). With probing, a connection finds a length that passes if nobody reports which one does
-/// (RFC 4821); the kernel begins with it only when nothing else gets through.
+/// The settings of every task. Docker sets the first two: ping and low ports without privileges.
+/// The reverse-path filter is turned off, because replies from a virtual IP can arrive on another
+/// interface than the one that the route uses ([`rp_filter`] turns it on where external clients
+/// come in). With MTU probing, a connection finds the path MTU even if no ICMP error reports it
+/// (RFC 4821); the kernel starts probing only when it detects a black hole.
 pub fn task_defaults() -> Vec<(String, String)> {
     [
         ("net.ipv4.ping_group_range", "0 2147483647"),
@@ -61,16 +62,17 @@ pub fn task_defaults() -> Vec<(String, String)> {
     .into()
 }
 
-/// The reverse-path filter of one interface. It is on for the interface with the default route, by which clients outside reach the task: one that
-/// gives an address on another network of the task would otherwise speak in the name of a neighbour there.
-pub fn source_filter(ifname: &str, has_default_route: bool) -> (String, String) {
+/// The reverse-path filter of one interface. It is on for the interface with the default route, by
+/// which external clients reach the task. Such a client could otherwise spoof the address of a
+/// neighbour on another network of the task.
+pub fn rp_filter(ifname: &str, has_default_route: bool) -> (String, String) {
     let value = if has_default_route { "1" } else { "0" };
     let key = format!("net.ipv4.conf.{}.rp_filter", escape(ifname));
     (key, value.to_owned())
 }
 
-/// Turns IPv6 off on one interface, because the overlay networks carry only IPv4. This avoids router
-/// solicitations and neighbour probes. Does nothing if the kernel has no IPv6.
+/// Turns IPv6 off on one interface, because the overlay networks carry only IPv4. This avoids
+/// router solicitations and neighbour probes. Does nothing if the kernel has no IPv6.
 pub fn disable_ipv6(ifname: &str) -> Result<(), NetError> {
     match write(
         &format!("net.ipv6.conf.{}.disable_ipv6", escape(ifname)),

@@ -1,9 +1,10 @@
-//! The node's own VXLAN interface.
+//! The node's VXLAN device, `swtunnel`.
 //!
-//! While it is active, the kernel knows that the overlay's UDP port belongs to a tunnel. It then merges the segments of a TCP connection inside
-//! the tunnel before the data path's programs see them, which saves two thirds of the work on a wire with short frames. The interface also
-//! wraps the few packets that the programs cannot wrap. The programs take every packet from other nodes before it. What reaches it in another
-//! way, such as fragments from strangers, must be dropped there.
+//! While it is up, the kernel knows that the overlay's UDP port belongs to a tunnel. GRO then
+//! coalesces the segments of an inner TCP connection before the programs see them, which saves two
+//! thirds of the work on a link with a small MTU. The device also encapsulates the few packets that
+//! the programs cannot. The programs take every packet from other nodes before it. What reaches it
+//! in another way, such as fragments from unknown peers, must be dropped there.
 
 use rtnetlink::{LinkMessageBuilder, LinkUnspec, LinkVxlan};
 
@@ -14,7 +15,7 @@ use crate::sysctl;
 
 /// The interface's name.
 pub const NAME: &str = "swtunnel";
-/// Beginning of the names of the interfaces that encrypt.
+/// Prefix of the names of the WireGuard interfaces.
 pub const SECURE_NAME: &str = "swcrypt";
 
 /// Creates the interface, inactive, unless it exists. Returns its index.
@@ -46,7 +47,7 @@ pub async fn set_active(netlink: &Netlink, active: bool) -> Result<(), NetError>
     changed.await.map_err(failed("configure link", NAME))
 }
 
-/// Removes this interface and those that encrypt, as far as they exist.
+/// Removes this interface and the WireGuard interfaces, as far as they exist.
 pub async fn remove(netlink: &Netlink) -> Result<(), NetError> {
     for link in netlink.links().await? {
         if link.name == NAME || link.name.starts_with(SECURE_NAME) {

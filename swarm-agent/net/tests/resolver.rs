@@ -37,16 +37,16 @@ fn names(address: [u8; 4]) -> NameTable {
     }
 }
 
-fn question(name: &str) -> Vec<u8> {
+fn request(name: &str) -> Vec<u8> {
     let mut message = Message::new(4711, MessageType::Query, OpCode::Query);
     message.add_query(Query::query(Name::from_ascii(name).unwrap(), RecordType::A));
     message.to_vec().unwrap()
 }
 
-fn ask_udp(name: &str) -> Message {
+fn query_udp(name: &str) -> Message {
     let socket = UdpSocket::bind("127.0.0.1:0").unwrap();
     socket.set_read_timeout(Some(DEADLINE)).unwrap();
-    socket.send_to(&question(name), RESOLVER).unwrap();
+    socket.send_to(&request(name), RESOLVER).unwrap();
     let mut buffer = [0; 4096];
     let (length, from) = socket
         .recv_from(&mut buffer)
@@ -56,14 +56,14 @@ fn ask_udp(name: &str) -> Message {
     Message::from_vec(&buffer[..length]).unwrap()
 }
 
-fn ask_tcp(name: &str) -> Message {
+fn query_tcp(name: &str) -> Message {
     let mut stream = TcpStream::connect(RESOLVER).unwrap();
     stream.set_read_timeout(Some(DEADLINE)).unwrap();
-    let question = question(name);
+    let request = request(name);
     stream
-        .write_all(&u16::try_from(question.len()).unwrap().to_be_bytes())
+        .write_all(&u16::try_from(request.len()).unwrap().to_be_bytes())
         .unwrap();
-    stream.write_all(&question).unwrap();
+    stream.write_all(&request).unwrap();
     let mut length = [0; 2];
     stream
         .read_exact(&mut length)
@@ -91,7 +91,7 @@ fn socket(address: &str) -> UdpSocket {
     socket
 }
 
-/// A DNS server that answers every question with one address.
+/// A DNS server that answers every query with one address.
 fn upstream(socket: UdpSocket, address: Ipv4Addr) -> SocketAddr {
     let socket = tokio::net::UdpSocket::from_std(socket).unwrap();
     let own = socket.local_addr().unwrap();
@@ -136,21 +136,21 @@ fn tasks_resolve_names_of_the_swarm_and_all_others() {
             .unwrap();
 
         assert_eq!(
-            addresses(&inside(&task, || ask_udp("web.")).await),
+            addresses(&inside(&task, || query_udp("web.")).await),
             ["10.0.1.2"]
         );
         assert_eq!(
-            addresses(&inside(&task, || ask_tcp("web.")).await),
+            addresses(&inside(&task, || query_tcp("web.")).await),
             ["10.0.1.2"]
         );
         assert_eq!(
-            addresses(&inside(&task, || ask_udp("example.com.")).await),
+            addresses(&inside(&task, || query_udp("example.com.")).await),
             ["192.0.2.9"]
         );
 
-        let cut = inside(&task, || ask_udp("many.")).await;
+        let cut = inside(&task, || query_udp("many.")).await;
         assert!(cut.metadata.truncation);
-        let whole = inside(&task, || ask_tcp("many.")).await;
+        let whole = inside(&task, || query_tcp("many.")).await;
         assert_eq!(
             (whole.metadata.truncation, whole.answers.len()),
             (false, 256)
@@ -158,7 +158,7 @@ fn tasks_resolve_names_of_the_swarm_and_all_others() {
 
         shared.replace(names([10, 0, 1, 77]));
         assert_eq!(
-            addresses(&inside(&task, || ask_udp("web.")).await),
+            addresses(&inside(&task, || query_udp("web.")).await),
             ["10.0.1.77"]
         );
 
@@ -170,7 +170,7 @@ fn tasks_resolve_names_of_the_swarm_and_all_others() {
             .await
             .unwrap();
         assert_eq!(
-            addresses(&inside(&task, || ask_udp("example.com.")).await),
+            addresses(&inside(&task, || query_udp("example.com.")).await),
             ["192.0.2.7"]
         );
 
@@ -179,9 +179,9 @@ fn tasks_resolve_names_of_the_swarm_and_all_others() {
         let alone = Resolver::start(namespace(), shared, Servers::OfTask(Vec::new()))
             .await
             .unwrap();
-        let refused = inside(&task, || ask_udp("example.com.")).await;
+        let refused = inside(&task, || query_udp("example.com.")).await;
         assert_eq!(refused.metadata.response_code, ResponseCode::ServFail);
-        let refused = inside(&task, || ask_tcp("example.com.")).await;
+        let refused = inside(&task, || query_tcp("example.com.")).await;
         assert_eq!(refused.metadata.response_code, ResponseCode::ServFail);
         alone.stop().await;
     });

@@ -1,12 +1,13 @@
 //! The DNS resolver of every task, at 127.0.0.11.
 //!
 //! ```text
-//! task's socket -> server (sockets bound inside the task) -> answer (pure)
+//! task's socket -> server (sockets bound inside the task) -> reply (pure)
 //!                                   |                           |
 //!                                   +-- unknown name: upstream  +-- names (per task)
 //! ```
 //!
-//! The task's programs ask port 53 of that address. The data path leads the questions to another one, where the server listens.
+//! A task's processes query port 53 of that address. The cgroup programs redirect the queries to
+//! the port on which the server listens.
 //!
 //! Queries for the addresses of the swarm's names never leave the host. All other requests are
 //! forwarded as raw bytes, so that unknown record types work, too.
@@ -29,5 +30,5 @@ pub const RESOLVER_ADDRESS: std::net::Ipv4Addr = {
 };
 /// Port of DNS servers.
 pub const DNS_PORT: u16 = swarm_common::resolver::ASKED_PORT;
-/// Seconds a task may cache an answer, as in Docker.
+/// Seconds a task may cache a reply, as in Docker.
 pub const TTL_SECONDS: u32 = 600;

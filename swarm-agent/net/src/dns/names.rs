@@ -1,7 +1,8 @@
 //! The names that a task can resolve: a list of networks in lookup order, each with its names.
 //!
-//! This module contains only data. The code that fills it decides whether a name means a virtual IP or the
-//! addresses of tasks. A name is found as it is, or with the name of its network appended (`web.backend`).
+//! This module contains only data. The code that fills it decides whether a name means a virtual IP
+//! or the addresses of tasks. A name is found as it is, or with the name of its network appended
+//! (`web.backend`).
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -11,7 +12,8 @@ use serde::{Deserialize, Serialize};
 
 /// Looks up names for the resolver. Names are in lower case and have no trailing dot.
 pub trait Names: Send + Sync + 'static {
-    /// The addresses of a name. The list may be empty. `None` if the name does not belong to the swarm.
+    /// The addresses of a name. The list may be empty. `None` if the name does not belong to the
+    /// swarm.
     fn addresses(&self, name: &str) -> Option<Vec<IpAddr>>;
     /// The name that an address belongs to. `None` if the address does not belong to the swarm.
     fn name_of(&self, address: IpAddr) -> Option<String>;
@@ -22,7 +24,8 @@ pub trait Names: Send + Sync + 'static {
 pub struct NetworkNames {
     /// Name of the network. Both `NAME` and `NAME.network` are found.
     pub network: String,
-    /// Addresses by name in lower case: services, `tasks.NAME`, aliases, container names and identifiers.
+    /// Addresses by name in lower case: services, `tasks.NAME`, aliases, container names and
+    /// identifiers.
     pub names: BTreeMap<String, Vec<IpAddr>>,
     /// Names by address, for reverse lookups.
     pub reverse: BTreeMap<IpAddr, String>,

@@ -1,5 +1,5 @@
-//! The sockets of a task's resolver. They are opened inside the task's namespace and used by the agent's
-//! runtime. A socket always stays in the namespace in which it was opened.
+//! The sockets of a task's resolver. They are opened inside the task's namespace and used by the
+//! agent's runtime. A socket always stays in the namespace in which it was opened.
 
 use std::io;
 use std::net::{SocketAddr, SocketAddrV4};
@@ -30,7 +30,7 @@ const MAX_CONNECTIONS: usize = 64;
 const MAX_FORWARDS: usize = 128;
 /// A connection without a request for this long is closed (RFC 7766 section 6.2.3).
 const IDLE: Duration = Duration::from_secs(10);
-/// Maximal size of a request in bytes. Ordinary questions are far smaller.
+/// Maximal size of a request in bytes. Ordinary queries are far smaller.
 const MAX_REQUEST_BYTES: usize = 4096;
 
 /// A running resolver. Dropping it closes its sockets.
@@ -97,14 +97,15 @@ impl Service {
     }
 
     async fn forward(&self, request: &[u8], transport: Transport) -> Decision {
-        match self.upstreams.ask(request, transport).await {
+        match self.upstreams.query(request, transport).await {
             Some(reply) => Decision::Reply(reply),
             None => refuse(request, ResponseCode::ServFail),
         }
     }
 }
 
-/// The port can be shared with another resolver, so that the next one is there before this one goes.
+/// The port can be shared with another resolver, so that the next one is there before this one
+/// goes.
 fn bind() -> io::Result<(UdpSocket, TcpListener)> {
     let address = SocketAddrV4::new(RESOLVER_ADDRESS, swarm_common::resolver::PORT);
     let flags = SockFlag::SOCK_NONBLOCK | SockFlag::SOCK_CLOEXEC;
@@ -123,30 +124,33 @@ async fn serve_udp(socket: Arc<UdpSocket>, service: Arc<Service>) {
     let mut buffer = vec![0; MAX_REQUEST_BYTES];
     let forwards = Arc::new(Semaphore::new(MAX_FORWARDS));
     // Aborts the requests in progress when this loop is dropped.
-    let mut under_way = JoinSet::new();
+    let mut in_flight = JoinSet::new();
     loop {
         let (length, client) = match socket.recv_from(&mut buffer).await {
             Ok(received) => received,
             Err(error) => {
-                // The error may be an ICMP error for an earlier answer. The socket can still be used.
+                // The error may be an ICMP error for an earlier reply. The socket can still be
+                // used.
                 tracing::debug!(%error, "the resolver cannot receive a request");
                 tokio::task::yield_now().await;
                 continue;
             }
         };
-        while under_way.try_join_next().is_some() {}
+        while in_flight.try_join_next().is_some() {}
         let request = buffer.get(..length).unwrap_or_default();
         match service.decide(request, Transport::Udp) {
             Decision::Drop => {}
             Decision::Reply(reply) => send(&socket, &reply, client).await,
             Decision::Forward => match Arc::clone(&forwards).try_acquire_owned() {
-                Err(_) => answer(&socket, refuse(request, ResponseCode::Refused), client).await,
+                Err(_) => {
+                    send_decision(&socket, refuse(request, ResponseCode::Refused), client).await;
+                }
                 Ok(permit) => {
                     let (socket, service) = (Arc::clone(&socket), Arc::clone(&service));
                     let request = request.to_vec();
-                    under_way.spawn(async move {
+                    in_flight.spawn(async move {
                         let decision = service.forward(&request, Transport::Udp).await;
-                        answer(&socket, decision, client).await;
+                        send_decision(&socket, decision, client).await;
                         drop(permit);
                     });
                 }
@@ -155,7 +159,7 @@ async fn serve_udp(socket: Arc<UdpSocket>, service: Arc<Service>) {
     }
 }
 
-async fn answer(socket: &UdpSocket, decision: Decision, client: SocketAddr) {
+async fn send_decision(socket: &UdpSocket, decision: Decision, client: SocketAddr) {
     match decision {
         Decision::Reply(reply) => send(socket, &reply, client).await,
         Decision::Forward | Decision::Drop => {}
@@ -164,16 +168,16 @@ async fn answer(socket: &UdpSocket, decision: Decision, client: SocketAddr) {
 
 async fn send(socket: &UdpSocket, reply: &[u8], client: SocketAddr) {
     if let Err(error) = socket.send_to(reply, client).await {
-        tracing::debug!(%client, %error, "the resolver cannot send an answer");
+        tracing::debug!(%client, %error, "the resolver cannot send a reply");
     }
 }
 
 async fn serve_tcp(listener: TcpListener, service: Arc<Service>) {
-    let places = Arc::new(Semaphore::new(MAX_CONNECTIONS));
+    let permits = Arc::new(Semaphore::new(MAX_CONNECTIONS));
     let mut connections = JoinSet::new();
     loop {
         // A connection beyond the limit waits in the listener's queue.
-        let Ok(place) = Arc::clone(&places).acquire_owned().await else {
+        let Ok(permit) = Arc::clone(&permits).acquire_owned().await else {
             return;
         };
         match listener.accept().await {
@@ -181,7 +185,7 @@ async fn serve_tcp(listener: TcpListener, service: Arc<Service>) {
                 let service = Arc::clone(&service);
                 connections.spawn(async move {
                     serve_connection(stream, &service).await;
-                    drop(place);
+                    drop(permit);
                 });
             }
             Err(error) => {
@@ -193,8 +197,8 @@ async fn serve_tcp(listener: TcpListener, service: Arc<Service>) {
     }
 }
 
-/// Answers the requests of a connection in order, until it is closed, idle for too long, or sends invalid
-/// data.
+/// Answers the requests of a connection in order, until it is closed, idle for too long, or sends
+/// invalid data.
 async fn serve_connection(mut stream: TcpStream, service: &Service) {
     while let Ok(Ok(request)) = timeout(IDLE, read_frame(&mut stream)).await {
         let decision = match service.decide(&request, Transport::Tcp) {

@@ -1,8 +1,9 @@
-//! Forwards requests as raw bytes: to the host's own DNS servers from the host's namespace, and to those that a task was given from the task's. So a task
-//! reaches no server that it could not reach itself, unless it may reach the outside.
+//! Forwards requests as raw bytes: to the host's own DNS servers from the host's namespace, and to
+//! those that a task was given from the task's. So a task reaches no server that it could not reach
+//! itself, unless it may reach the outside.
 //!
-//! Follows Docker's rules: at most three servers are asked, with four seconds for each. The next one is asked
-//! if a server does not answer, fails or refuses.
+//! Follows Docker's rules: at most three servers are queried, with four seconds for each. The next
+//! one is tried if a server does not reply, fails or refuses.
 
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, SocketAddrV6};
@@ -23,20 +24,21 @@ use crate::netns::Netns;
 
 const MAX_SERVERS: usize = 3;
 const SERVER_TIMEOUT: Duration = Duration::from_secs(4);
-/// Maximal number of concurrent requests of all tasks. Further ones are refused, so that a flood cannot use up the host's ports, of which Linux has
-/// 28,000. Each task has a limit of its own (`server`), which keeps a few of them from using up this one.
+/// Maximal number of concurrent requests of all tasks. Further ones are refused, so that a flood
+/// cannot use up the host's ports, of which Linux has 28,000. Each task has a limit of its own
+/// (`server`), which keeps a few of them from using up this one.
 const MAX_PENDING: usize = 8192;
-/// The response codes after which Docker asks the next server.
+/// The response codes after which Docker tries the next server.
 const SERVFAIL: u8 = 2;
 const REFUSED: u8 = 5;
 
 /// Where requests for unknown names go.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Servers {
-    /// Those that the host's resolv.conf names at the time of a request. They are asked from the
+    /// Those that the host's resolv.conf names at the time of a request. They are queried from the
     /// host's namespace.
     OfHost(PathBuf),
-    /// Those of `--dns`, or none. They are asked from the task's namespace.
+    /// Those of `--dns`, or none. They are queried from the task's namespace.
     OfTask(Vec<SocketAddr>),
 }
 
@@ -44,7 +46,7 @@ pub enum Servers {
 #[derive(Debug)]
 pub(super) struct Upstreams {
     servers: Servers,
-    /// Where they are asked from; `None`: from this process' namespace.
+    /// Where they are queried from; `None`: from this process' namespace.
     from: Option<Netns>,
 }
 
@@ -90,28 +92,28 @@ impl Upstreams {
         Self { servers, from }
     }
 
-    /// Asks the servers one after the other. `None` if none of them answers.
-    pub(super) async fn ask(&self, request: &[u8], transport: Transport) -> Option<Vec<u8>> {
+    /// Queries the servers in turn. `None` if none of them replies.
+    pub(super) async fn query(&self, request: &[u8], transport: Transport) -> Option<Vec<u8>> {
         let _permit = PENDING.try_acquire().ok()?;
-        let mut unwilling = None;
+        let mut refusal = None;
         for server in &self.servers.addresses() {
             let exchange = async {
                 match transport {
-                    Transport::Udp => self.ask_udp(*server, request).await,
-                    Transport::Tcp => self.ask_tcp(*server, request).await,
+                    Transport::Udp => self.query_udp(*server, request).await,
+                    Transport::Tcp => self.query_tcp(*server, request).await,
                 }
             };
             match timeout(SERVER_TIMEOUT, exchange).await {
-                Ok(Ok(reply)) if !is_unwilling(&reply) => return Some(reply),
-                Ok(Ok(reply)) => unwilling = Some(reply),
-                Ok(Err(error)) => tracing::debug!(%server, %error, "a DNS server failed"),
-                Err(_) => tracing::debug!(%server, "a DNS server did not answer in time"),
+                Ok(Ok(reply)) if !is_refusal(&reply) => return Some(reply),
+                Ok(Ok(reply)) => refusal = Some(reply),
+                Ok(Err(error)) => tracing::debug!(%server, %error, "an upstream DNS server failed"),
+                Err(_) => tracing::debug!(%server, "an upstream DNS server timed out"),
             }
         }
-        unwilling
+        refusal
     }
 
-    /// Opens a socket where the servers are asked from.
+    /// Opens a socket where the servers are queried from.
     async fn open<T: Send + 'static>(
         &self,
         open: impl FnOnce() -> io::Result<T> + Send + 'static,
@@ -127,9 +129,10 @@ impl Upstreams {
         opened.await.map_err(io::Error::other)?
     }
 
-    /// Sends a request over UDP. The connected socket has a new port and accepts datagrams only from this server,
-    /// and the identifier must match, too. An attacker who cannot see the request would have to guess both.
-    async fn ask_udp(&self, server: SocketAddr, request: &[u8]) -> io::Result<Vec<u8>> {
+    /// Sends a request over UDP. The connected socket has a new port and accepts datagrams only
+    /// from this server, and the identifier must match, too. An attacker who cannot see the request
+    /// would have to guess both.
+    async fn query_udp(&self, server: SocketAddr, request: &[u8]) -> io::Result<Vec<u8>> {
         let any: IpAddr = match server {
             SocketAddr::V4(_) => Ipv4Addr::UNSPECIFIED.into(),
             SocketAddr::V6(_) => Ipv6Addr::UNSPECIFIED.into(),
@@ -158,7 +161,7 @@ impl Upstreams {
         }
     }
 
-    async fn ask_tcp(&self, server: SocketAddr, request: &[u8]) -> io::Result<Vec<u8>> {
+    async fn query_tcp(&self, server: SocketAddr, request: &[u8]) -> io::Result<Vec<u8>> {
         let new = move || match server {
             SocketAddr::V4(_) => TcpSocket::new_v4(),
             SocketAddr::V6(_) => TcpSocket::new_v6(),
@@ -169,7 +172,7 @@ impl Upstreams {
     }
 }
 
-fn is_unwilling(reply: &[u8]) -> bool {
+fn is_refusal(reply: &[u8]) -> bool {
     reply
         .get(3)
         .is_some_and(|flags| matches!(flags & 0x0f, SERVFAIL | REFUSED))
@@ -197,9 +200,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_next_server_is_asked_only_after_a_failure_or_refusal() {
-        for (flags, unwilling) in [(0x80, false), (0x82, true), (0x83, false), (0x85, true)] {
-            assert_eq!(is_unwilling(&[0, 0, 0x81, flags]), unwilling, "{flags:#x}");
+    fn the_next_server_is_tried_only_after_a_failure_or_refusal() {
+        for (flags, refusal) in [(0x80, false), (0x82, true), (0x83, false), (0x85, true)] {
+            assert_eq!(is_refusal(&[0, 0, 0x81, flags]), refusal, "{flags:#x}");
         }
     }
 
@@ -238,9 +241,10 @@ mod tests {
         }
     }
 
-    /// Some tasks of a node ask for names whose servers never answer. Each of them may have 128 such questions.
+    /// Some tasks of a node look up names whose servers never reply. Each task may have 128 such
+    /// queries.
     #[tokio::test]
-    async fn a_thousand_questions_without_an_answer_keep_nobody_from_asking() {
+    async fn a_thousand_queries_without_a_reply_block_no_other_query() {
         const SILENT: &[u8] = &[0; 12];
         let server = UdpSocket::bind("127.0.0.1:0").await.unwrap();
         let upstreams = std::sync::Arc::new(Upstreams {
@@ -249,7 +253,7 @@ mod tests {
         });
         let silent = (0..1500).map(|_| {
             let upstreams = upstreams.clone();
-            tokio::spawn(async move { upstreams.ask(SILENT, Transport::Udp).await })
+            tokio::spawn(async move { upstreams.query(SILENT, Transport::Udp).await })
         });
         let silent: Vec<_> = silent.collect();
         let serve = async {
@@ -261,10 +265,10 @@ mod tests {
                 }
             }
         };
-        let question = [1; 12];
+        let request = [1; 12];
         tokio::select! {
             () = serve => {}
-            answer = upstreams.ask(&question, Transport::Udp) => assert_eq!(answer.unwrap(), question),
+            reply = upstreams.query(&request, Transport::Udp) => assert_eq!(reply.unwrap(), request),
         }
         silent.iter().for_each(tokio::task::JoinHandle::abort);
     }

@@ -71,8 +71,8 @@ impl Netlink {
 
     /// Makes `wanted` the only IPv4 address of its interface.
     ///
-    /// The other addresses are removed first: with the default `promote_secondaries = 0` the kernel removes a
-    /// second address of the same subnet together with the first one.
+    /// The other addresses are removed first: with the default `promote_secondaries = 0` the kernel
+    /// removes a second address of the same subnet together with the first one.
     pub async fn ensure_only_address(&self, wanted: InterfaceAddress) -> Result<(), NetError> {
         for other in self.addresses().await? {
             if other.ifindex == wanted.ifindex && other.address.is_ipv4() && other != wanted {

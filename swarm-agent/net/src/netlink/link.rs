@@ -1,5 +1,5 @@
-//! Interfaces: listing and looking them up, creating veth pairs, configuring and removing interfaces. Every
-//! change is idempotent.
+//! Interfaces: listing and looking them up, creating veth pairs, configuring and removing
+//! interfaces. Every change is idempotent.
 
 use std::fmt;
 use std::net::Ipv4Addr;
@@ -16,13 +16,13 @@ use crate::error::NetError;
 use crate::netlink::{Netlink, failed};
 use crate::netns::Netns;
 
-/// A hardware address.
+/// A MAC address.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Mac(pub [u8; 6]);
 
 impl Mac {
-    /// The hardware address that belongs to an IPv4 address on an overlay network, in Docker's form: 02:42
-    /// and the four bytes of the address.
+    /// The MAC address that belongs to an IPv4 address on an overlay network, in Docker's form:
+    /// 02:42 and the four bytes of the address.
     pub fn of(address: Ipv4Addr) -> Self {
         let [a, b, c, d] = address.octets();
         Self([0x02, 0x42, a, b, c, d])
@@ -55,19 +55,22 @@ pub enum Framing {
 pub struct Link {
     pub index: u32,
     pub name: String,
-    /// `None` for interfaces without a six-byte hardware address.
+    /// `None` for interfaces without a six-byte MAC address.
     pub mac: Option<Mac>,
     pub mtu: u32,
     pub up: bool,
     pub framing: Framing,
-    /// Whether another interface gets what arrives here, because this one belongs to a bridge, a bond or the like.
+    /// Whether another interface gets what arrives here, because this one belongs to a bridge, a
+    /// bond or the like.
     pub is_port: bool,
-    /// Whether the other side is a container or virtual machine of this host, as behind a bridge, a veth or a tap.
+    /// Whether the other side is a container or virtual machine of this host, as behind a bridge, a
+    /// veth or a tap.
     pub is_virtual: bool,
     pub is_veth: bool,
     /// Index of the other end of a veth pair, in the other end's namespace.
     pub peer_index: Option<u32>,
-    /// Index of the interface whose wire this one uses: the parent of a macvlan or ipvlan in the same namespace, or else its own.
+    /// Index of the interface that carries this one's frames: the parent of a macvlan or ipvlan in
+    /// the same namespace, or else its own.
     pub wire: u32,
 }
 
@@ -78,7 +81,8 @@ pub struct VethPair<'a> {
     pub peer_name: &'a str,
     pub peer_mac: Mac,
     pub mtu: u32,
-    /// The namespace in which the task's end is created. `None` means the namespace of the connection.
+    /// The namespace in which the task's end is created. `None` means the namespace of the
+    /// connection.
     pub peer_namespace: Option<&'a Netns>,
 }
 
@@ -143,12 +147,12 @@ impl Netlink {
             .map_err(failed("configure link", &link.name))
     }
 
-    /// Sets how many bytes of TCP over IPv4 the kernel passes to an interface in one piece. Linux before 6.3 ignores it.
-    pub(crate) async fn limit_sends(&self, link: &Link, bytes: u32) -> Result<(), NetError> {
+    /// Sets the size limit of GSO packets over IPv4, in bytes. Linux before 6.3 ignores it.
+    pub(crate) async fn set_gso_max_size(&self, link: &Link, bytes: u32) -> Result<(), NetError> {
         let limit = LinkAttribute::GsoIpv4MaxSize(bytes);
         let change = LinkUnspec::new_with_index(link.index).append_extra_attribute(limit);
         let changed = self.handle().link().change(change.build()).execute().await;
-        changed.map_err(failed("limit the sends of link", &link.name))
+        changed.map_err(failed("set the GSO size limit of link", &link.name))
     }
 
     /// Activates the interface `name`.
@@ -162,8 +166,8 @@ impl Netlink {
             .map_err(failed("set up link", name))
     }
 
-    /// Removes the interface called `name`. Does nothing if it does not exist. Removing one end of a veth
-    /// pair removes the other one, too.
+    /// Removes the interface called `name`. Does nothing if it does not exist. Removing one end of
+    /// a veth pair removes the other one, too.
     pub async fn delete_link(&self, name: &str) -> Result<(), NetError> {
         let Some(link) = self.link_by_name(name).await? else {
             return Ok(());
@@ -182,8 +186,8 @@ impl Netlink {
 
     /// Makes sure that the pair exists. `peer` is a connection to the peer's namespace.
     ///
-    /// An existing pair with these names is kept, and only its MTU and MAC are corrected. Any other interface
-    /// that uses one of the names is replaced.
+    /// An existing pair with these names is kept, and only its MTU and MAC are corrected. Any other
+    /// interface that uses one of the names is replaced.
     pub async fn ensure_veth(&self, pair: VethPair<'_>, peer: &Self) -> Result<VethEnds, NetError> {
         if let Some(ends) = self.find_veth(pair, peer).await? {
             return Ok(ends);
@@ -278,7 +282,8 @@ impl Link {
         }
     }
 
-    /// A member of a VRF keeps what it receives. `is_port` is known already: the kernel names the controller first (`rtnl_fill_ifinfo`).
+    /// A member of a VRF keeps what it receives. `is_port` is known already: the kernel names the
+    /// controller first (`rtnl_fill_ifinfo`).
     fn read_kind(&mut self, infos: &[LinkInfo]) {
         let is = |kind: InfoKind| infos.contains(&LinkInfo::Kind(kind));
         self.is_veth = is(InfoKind::Veth);
@@ -293,17 +298,17 @@ impl Link {
 /// The parent of a macvlan or ipvlan, if it is in the same namespace.
 fn parent(message: &LinkMessage) -> Option<u32> {
     let kinds = [InfoKind::MacVlan, InfoKind::IpVlan].map(LinkInfo::Kind);
-    let (mut lower, mut shares_wire) = (None, false);
+    let (mut lower, mut is_stacked) = (None, false);
     for attribute in &message.attributes {
         if let LinkAttribute::Link(index) = attribute {
             lower = Some(*index);
         } else if let LinkAttribute::LinkInfo(infos) = attribute {
-            shares_wire = infos.iter().any(|info| kinds.contains(info));
+            is_stacked = infos.iter().any(|info| kinds.contains(info));
         } else if let LinkAttribute::LinkNetNsId(_) = attribute {
             return None;
         }
     }
-    lower.filter(|_| shares_wire)
+    lower.filter(|_| is_stacked)
 }
 
 impl Framing {

@@ -1,7 +1,9 @@
-//! A netlink connection to one network namespace.
+//! A netlink connection to one network namespace. The submodules have its requests for links,
+//! addresses and routes, the monitor of their changes, and the list of sockets.
 //!
-//! A netlink socket always stays in the namespace of the thread that opened it. A connection to a task's
-//! namespace is therefore opened on a thread inside that namespace, and then driven by the agent's runtime.
+//! A netlink socket always stays in the namespace of the thread that opened it. A connection to a
+//! task's namespace is therefore opened on a thread inside that namespace, and then driven by the
+//! agent's runtime.
 
 pub mod addr;
 pub mod link;
@@ -22,7 +24,8 @@ use crate::netns::Netns;
 #[derive(Debug, Clone)]
 pub struct Netlink {
     handle: Handle,
-    /// The kernel can list only one table at a time per socket, and refuses a second list with EBUSY.
+    /// The kernel can list only one table at a time per socket, and refuses a second list with
+    /// EBUSY.
     listing: Arc<Mutex<()>>,
 }
 
@@ -57,8 +60,8 @@ impl Netlink {
         &self.handle
     }
 
-    /// Collects all items of a list. `request` is called in this function because creating the request sends
-    /// it.
+    /// Collects all items of a list. `request` is called in this function because creating the
+    /// request sends it.
     pub(crate) async fn list<T, S>(
         &self,
         request: impl FnOnce(&Handle) -> S,
@@ -96,9 +99,9 @@ mod tests {
             netlink.links().await?;
             netlink.default_route().await
         };
-        let answers = futures::future::join_all((0..50).map(|_| once())).await;
-        for answer in answers {
-            answer.unwrap();
+        let responses = futures::future::join_all((0..50).map(|_| once())).await;
+        for response in responses {
+            response.unwrap();
         }
     }
 }

@@ -1,4 +1,5 @@
-//! News of the kernel about interfaces and addresses of a namespace, and whether they forward packets.
+//! Netlink notifications about the interfaces and addresses of a namespace, and about their
+//! forwarding setting.
 
 use std::time::Duration;
 use std::{fmt, io};
@@ -12,13 +13,16 @@ use rtnetlink::{Handle, MulticastGroup};
 
 use crate::error::NetError;
 
-/// Changes within this time of the first one are reported together with it: a veth pair alone makes half a dozen.
-const TOGETHER: Duration = Duration::from_millis(10);
+/// Changes within this time of the first one are reported together with it: a veth pair alone makes
+/// half a dozen.
+const DEBOUNCE: Duration = Duration::from_millis(10);
 
-/// Reports changes of the interfaces, their forwarding and IPv4 addresses of one namespace, from the moment on at which it was opened.
+/// Reports changes of the interfaces, their forwarding and IPv4 addresses of one namespace, from
+/// the moment on at which it was opened.
 pub struct Changes {
     messages: UnboundedReceiver<(NetlinkMessage<RouteNetlinkMessage>, SocketAddr)>,
-    /// News about forwarding, which `netlink-packet-route` cannot read. That there are some is enough.
+    /// Notifications about forwarding, which `netlink-packet-route` cannot parse. That one has
+    /// arrived is enough.
     forwarding: TokioSocket,
     /// Without it the connection ends.
     _handle: Handle,
@@ -35,27 +39,29 @@ impl Changes {
     pub fn open() -> Result<Self, NetError> {
         let groups = [MulticastGroup::Link, MulticastGroup::Ipv4Ifaddr];
         let (connection, handle, messages) =
-            rtnetlink::new_multicast_connection(&groups).map_err(unheard)?;
+            rtnetlink::new_multicast_connection(&groups).map_err(subscribe_failed)?;
         drop(tokio::spawn(connection));
         Ok(Self {
             messages,
-            forwarding: forwarding().map_err(unheard)?,
+            forwarding: forwarding().map_err(subscribe_failed)?,
             _handle: handle,
         })
     }
 
-    /// Waits until something has changed. `false`: the connection has ended, and there will be no more news.
+    /// Waits until something has changed. `false`: the connection has ended, and there will be no
+    /// more notifications.
     ///
-    /// What was lost because nobody read in time counts as a change, too (`NLMSG_OVERRUN`).
+    /// Notifications that were lost in a full socket buffer count as a change, too
+    /// (`NLMSG_OVERRUN`).
     pub async fn next(&mut self) -> bool {
         let goes_on = tokio::select! {
             message = self.messages.next() => message.is_some(),
-            news = self.forwarding.recv_from_full() => news.is_ok(),
+            message = self.forwarding.recv_from_full() => message.is_ok(),
         };
         if !goes_on {
             return false;
         }
-        tokio::time::sleep(TOGETHER).await;
+        tokio::time::sleep(DEBOUNCE).await;
         while let Ok(message) = self.messages.try_recv() {
             drop(message);
         }
@@ -63,9 +69,9 @@ impl Changes {
     }
 }
 
-fn unheard(source: io::Error) -> NetError {
+fn subscribe_failed(source: io::Error) -> NetError {
     NetError::System {
-        action: "listen for changes of the network",
+        action: "subscribe to netlink notifications",
         source,
     }
 }

@@ -1,4 +1,5 @@
-//! Routes that the agent sets: default routes inside tasks, and the host's routes to the ingress network.
+//! Routes that the agent sets: default routes inside tasks, and the host's routes to the ingress
+//! network.
 
 use std::net::Ipv4Addr;
 
@@ -22,7 +23,8 @@ pub struct DefaultRoute {
 impl Netlink {
     /// Sets the default route to `gateway` over an interface, and replaces an existing one.
     ///
-    /// The route is `onlink`, because no interface has the gateway's address: the data path answers for it.
+    /// The route is `onlink`, because no interface has the gateway's address: the data path answers
+    /// for it.
     pub async fn ensure_default_route(
         &self,
         gateway: Ipv4Addr,
@@ -42,7 +44,8 @@ impl Netlink {
             .map_err(failed("set default route via", gateway))
     }
 
-    /// Adds a route to neighbours on an interface, unless the host has any route for exactly these addresses.
+    /// Adds a route to neighbours on an interface, unless the host has any route for exactly these
+    /// addresses.
     pub(crate) async fn ensure_link_route(
         &self,
         (to, prefix_len): (Ipv4Addr, u8),

@@ -1,4 +1,5 @@
-//! The ports on which processes of a namespace receive from other hosts, and their connections, by the kernel's own list (sock_diag(7)).
+//! The listening ports and the connections of a namespace, from the kernel's list of sockets
+//! (sock_diag(7)).
 
 use std::{
     collections::BTreeSet,
@@ -32,7 +33,7 @@ pub struct Sockets {
 pub struct Receiving {
     /// Ports on which a process listens.
     pub tcp: BTreeSet<u16>,
-    /// Ports whose socket takes datagrams from everybody.
+    /// Ports whose socket takes datagrams from any source.
     pub udp: BTreeSet<u16>,
 }
 
@@ -41,7 +42,7 @@ impl Sockets {
     pub fn open() -> Result<Self, NetError> {
         let (connection, handle, _) =
             new_connection(NETLINK_SOCK_DIAG).map_err(|source| NetError::System {
-                action: "open a socket to list sockets",
+                action: "open a sock_diag socket",
                 source,
             })?;
         // The task ends once the handle is dropped.
@@ -65,14 +66,15 @@ impl Sockets {
         for family in [AF_INET, AF_INET6] {
             let listening = self.list(family, IPPROTO_TCP, StateFlags::LISTEN);
             found.tcp.extend(reachable_ports(&listening.await?));
-            // A datagram socket that is not connected to anybody counts as closed.
+            // A datagram socket that is not connected counts as closed.
             let unconnected = self.list(family, IPPROTO_UDP, StateFlags::CLOSE);
             found.udp.extend(reachable_ports(&unconnected.await?));
         }
         Ok(found)
     }
 
-    /// How many TCP connections of other hosts no process has accepted yet: handshakes under way, and the queues of listeners.
+    /// How many TCP connections of other hosts no process has accepted yet: handshakes under way,
+    /// and the queues of listeners.
     pub async fn unaccepted(&self) -> Result<usize, NetError> {
         let mut count = 0;
         for family in [AF_INET, AF_INET6] {
@@ -89,7 +91,8 @@ impl Sockets {
         Ok(count)
     }
 
-    /// How many bytes that processes have written to closed TCP connections other hosts have not acknowledged yet.
+    /// How many bytes that processes have written to closed TCP connections other hosts have not
+    /// acknowledged yet.
     pub async fn undelivered(&self) -> Result<usize, NetError> {
         let closed = StateFlags::FIN_WAIT1 | StateFlags::CLOSING | StateFlags::LAST_ACK;
         let mut sockets = self.list(AF_INET, IPPROTO_TCP, closed.clone()).await?;
@@ -119,16 +122,16 @@ impl Sockets {
         }));
         request.header.flags = NLM_F_REQUEST | NLM_F_DUMP;
         let kernel = SocketAddr::new(0, 0);
-        let answers = self.handle.request(request, kernel);
+        let responses = self.handle.request(request, kernel);
         let closed = |error: NetlinkProtoError| failed(io::Error::other(error));
-        let mut answers = answers.map_err(closed)?;
+        let mut responses = responses.map_err(closed)?;
         let mut sockets = Vec::new();
-        while let Some(answer) = answers.next().await {
-            if let NetlinkPayload::Error(error) = &answer.payload {
+        while let Some(response) = responses.next().await {
+            if let NetlinkPayload::Error(error) = &response.payload {
                 return Err(failed(error.to_io()));
             }
             if let NetlinkPayload::InnerMessage(SockDiagMessage::InetResponse(socket)) =
-                answer.payload
+                response.payload
             {
                 sockets.push(*socket);
             }
@@ -137,8 +140,9 @@ impl Sockets {
     }
 }
 
-/// Aborts the TCP connections of a namespace that wait for one of these peers. Their processes get `ECONNABORTED`. They can still read
-/// what has arrived, and its end if the peer has closed the connection.
+/// Aborts the TCP connections of a namespace that wait for one of these peers. Their processes get
+/// `ECONNABORTED`. They can still read what has arrived, and its end if the peer has closed the
+/// connection.
 pub async fn abort_connections(namespace: &Netns, peers: &[Ipv4Addr]) -> Result<(), NetError> {
     let waiting = StateFlags::SYN_SENT
         | StateFlags::ESTABLISHED
@@ -161,7 +165,8 @@ pub async fn abort_connections(namespace: &Netns, peers: &[Ipv4Addr]) -> Result<
     })
 }
 
-/// The library has no message for this. It differs from a question for the socket only by its type.
+/// The library has no message for this. It differs from a request to list the socket only by its
+/// type.
 fn abort(socket: InetResponse) -> io::Result<()> {
     let mut request = NetlinkMessage::from(SockDiagMessage::InetRequest(InetRequest {
         family: socket.header.family,
@@ -181,12 +186,12 @@ fn abort(socket: InetResponse) -> io::Result<()> {
         SockProtocol::NetlinkSockDiag,
     )?);
     kernel.write_all(&bytes)?;
-    let mut answer = [0; 1024];
-    let length = kernel.read(&mut answer)?;
-    let answer = NetlinkMessage::<SockDiagMessage>::deserialize(&answer[..length])
+    let mut response = [0; 1024];
+    let length = kernel.read(&mut response)?;
+    let response = NetlinkMessage::<SockDiagMessage>::deserialize(&response[..length])
         .map_err(io::Error::other)?;
     // A socket that is not found was closed meanwhile.
-    if let NetlinkPayload::Error(error) = answer.payload
+    if let NetlinkPayload::Error(error) = response.payload
         && error.code.is_some()
         && error.to_io().kind() != io::ErrorKind::NotFound
     {
@@ -208,7 +213,7 @@ fn is_reachable(socket: &InetResponse) -> bool {
     if address.is_ipv4() {
         return !address.is_loopback();
     }
-    // A socket for all IPv6 addresses takes IPv4 as well, unless its process has asked for IPv6 alone.
+    // A socket for all IPv6 addresses takes IPv4 as well, unless its process has set `IPV6_V6ONLY`.
     address.is_unspecified() && !socket.nlas.contains(&Nla::SkV6Only(true))
 }
 

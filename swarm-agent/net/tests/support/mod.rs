@@ -5,8 +5,8 @@ use std::path::Path;
 
 use swarm_agent_net::netns::{Netns, NetnsDir};
 
-/// Runs `body` on a thread inside a new namespace, like an agent on a separate host. The run directory and
-/// the mounts in it are removed afterwards.
+/// Runs `body` on a thread inside a new namespace, like an agent on a separate host. The run
+/// directory and the mounts in it are removed afterwards.
 pub(crate) fn on_a_fresh_host<F, B>(name: &str, body: B)
 where
     F: Future<Output = ()>,

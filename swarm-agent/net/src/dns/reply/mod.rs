@@ -1,8 +1,9 @@
-//! Decides what to do with a DNS message: answer it, forward it, or drop it. A pure function of the message
-//! and the names.
+//! Decides what to do with a DNS message: answer it, forward it, or drop it. A pure function of the
+//! message and the names.
 //!
-//! A name of the swarm has no IPv6 address. The answer to an AAAA query is nevertheless "no data" and never
-//! "no such name", because musl's resolver takes NXDOMAIN for one address family as the answer for both.
+//! A name of the swarm has no IPv6 address. The reply to an AAAA query is nevertheless "no data"
+//! and never "no such name", because musl's resolver takes NXDOMAIN for one address family as the
+//! answer for both.
 
 use std::net::IpAddr;
 
@@ -14,7 +15,7 @@ use hickory_proto::serialize::binary::{BinEncodable, BinEncoder};
 use super::TTL_SECONDS;
 use super::names::Names;
 
-/// How a request arrived. This limits the size of the answer.
+/// How a request arrived. This limits the size of the reply.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Transport {
     Udp,
@@ -32,7 +33,7 @@ pub enum Decision {
     Drop,
 }
 
-/// Maximal size of a UDP answer. It fits every path without fragmentation (DNS flag day 2020).
+/// Maximal size of a UDP reply. It fits every path without fragmentation (DNS flag day 2020).
 const MAX_UDP_BYTES: u16 = 1232;
 /// RFC 1035 section 2.3.4.
 const MAX_NAME_BYTES: usize = 255;
@@ -40,7 +41,7 @@ const MAX_NAME_BYTES: usize = 255;
 /// Decides about one request. The addresses of a name are shuffled by `seed`: most clients use the
 /// first one, and a rotation would keep step with their other queries.
 pub fn decide(request: &[u8], names: &dyn Names, seed: u64, transport: Transport) -> Decision {
-    if is_crowded(request) {
+    if has_too_many_records(request) {
         return refuse(request, ResponseCode::FormErr);
     }
     let Ok(message) = Message::from_vec(request) else {
@@ -65,19 +66,20 @@ pub fn decide(request: &[u8], names: &dyn Names, seed: u64, transport: Transport
     }
 }
 
-/// Whether a request has more entries than any question needs. A message can have ten thousand, and would take the time of other tasks.
-fn is_crowded(request: &[u8]) -> bool {
+/// Whether a request has more records than any query needs. A message can have ten thousand, and
+/// would take the time of other tasks.
+fn has_too_many_records(request: &[u8]) -> bool {
     let count = |at: usize| {
         let bytes = request.get(at..).and_then(<[u8]>::first_chunk);
         bytes.map_or(0, |bytes| u16::from_be_bytes(*bytes))
     };
-    // Questions, answers, authorities (a transfer of changes has one), and others (EDNS, a signature).
+    // Questions, answers, authorities (IXFR has one), and others (EDNS, a signature).
     let [questions, answers, authorities, others] = [4, 6, 8, 10].map(count);
     questions != 1 || answers > 0 || authorities > 1 || others > 2
 }
 
-/// An answer that contains only an error code. It is made from the first twelve bytes of the request, so that
-/// it also works for requests that cannot be parsed. RFC 1035 section 4.1.1.
+/// A reply that contains only an error code. It is made from the first twelve bytes of the request,
+/// so that it also works for requests that cannot be parsed. RFC 1035 section 4.1.1.
 pub fn refuse(request: &[u8], code: ResponseCode) -> Decision {
     let Some(&[id_high, id_low, flags, ..]) = request.get(..12) else {
         return Decision::Drop;
@@ -151,7 +153,8 @@ fn reply(request: &Message, answers: Vec<Record>, transport: Transport) -> Optio
     Some(Decision::Reply(bytes))
 }
 
-/// The bytes of the only question, if there is exactly one and its name is valid and not compressed.
+/// The bytes of the only question, if there is exactly one and its name is valid and not
+/// compressed.
 fn question_bytes(request: &[u8]) -> Option<&[u8]> {
     if request.get(4..6)? != [0, 1] {
         return None;

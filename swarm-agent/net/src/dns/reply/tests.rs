@@ -36,13 +36,13 @@ fn request(name: &str, kind: RecordType) -> Message {
     message
 }
 
-fn ask(message: &Message, seed: u64, transport: Transport) -> Decision {
+fn send(message: &Message, seed: u64, transport: Transport) -> Decision {
     decide(&message.to_vec().unwrap(), &names(), seed, transport)
 }
 
 /// The records of the answer as text, or the name of another decision.
 fn outcome(name: &str, kind: RecordType, seed: u64) -> String {
-    match ask(&request(name, kind), seed, Transport::Udp) {
+    match send(&request(name, kind), seed, Transport::Udp) {
         Decision::Forward => "forward".to_owned(),
         Decision::Drop => "drop".to_owned(),
         Decision::Reply(bytes) => {
@@ -63,7 +63,7 @@ fn outcome(name: &str, kind: RecordType, seed: u64) -> String {
 }
 
 #[test]
-fn every_kind_of_question_gets_its_answer() {
+fn every_kind_of_query_gets_its_reply() {
     use RecordType as T;
     for (name, kind, expected) in [
         ("web.", T::A, "NoError 10.0.1.2"),
@@ -124,7 +124,7 @@ fn a_refusal_does_not_repeat_a_name_that_is_too_long() {
 }
 
 #[test]
-fn a_long_answer_is_truncated_on_udp_and_complete_on_tcp() {
+fn a_long_reply_is_truncated_on_udp_and_complete_on_tcp() {
     let mut message = request("many.", RecordType::A);
     let mut sizes = Vec::new();
     for payload in [0, 900, 4096] {
@@ -133,7 +133,7 @@ fn a_long_answer_is_truncated_on_udp_and_complete_on_tcp() {
             edns.set_max_payload(payload);
             message.set_edns(edns);
         }
-        let Decision::Reply(bytes) = ask(&message, 0, Transport::Udp) else {
+        let Decision::Reply(bytes) = send(&message, 0, Transport::Udp) else {
             panic!("no reply")
         };
         let reply = Message::from_vec(&bytes).unwrap();
@@ -144,7 +144,7 @@ fn a_long_answer_is_truncated_on_udp_and_complete_on_tcp() {
     for (size, limit) in sizes.iter().zip([512, 900, 1232]) {
         assert!(*size <= limit && *size + 30 > limit, "{size} of {limit}");
     }
-    let Decision::Reply(bytes) = ask(&message, 0, Transport::Tcp) else {
+    let Decision::Reply(bytes) = send(&message, 0, Transport::Tcp) else {
         panic!("no reply")
     };
     let reply = Message::from_vec(&bytes).unwrap();
@@ -154,7 +154,7 @@ fn a_long_answer_is_truncated_on_udp_and_complete_on_tcp() {
 }
 
 #[test]
-fn messages_that_are_not_questions_are_refused_or_dropped() {
+fn messages_that_are_not_queries_are_refused_or_dropped() {
     let good = request("web.", RecordType::A).to_vec().unwrap();
     let code = |bytes: &[u8]| match decide(bytes, &names(), 0, Transport::Udp) {
         Decision::Reply(reply) => Message::from_vec(&reply).unwrap().metadata.response_code,
