@@ -1,4 +1,4 @@
-//! The part of a node's plan that spreads connections: VIPs, published ports and their tables of
+//! The part of a node's plan for load balancing: VIPs, published ports and their tables of
 //! backends.
 
 use alloc::{collections::BTreeMap, vec::Vec};
@@ -54,18 +54,18 @@ type Backends = BTreeMap<Backend, u32>;
 /// Number and backend count of everything with a table.
 pub(super) type Tables<'a> = BTreeMap<Balanced<'a>, (u32, u32)>;
 
-/// Virtual addresses, published ports, their tables and backends.
+/// VIPs, published ports, their tables and backends.
 pub(super) fn balancing(view: &View<'_>, maps: &mut DesiredMaps) {
     retire(view, maps);
     let groups = groups(view);
     let tables = tables(&groups, maps);
     for service in &view.services {
-        virtual_addresses(view, service, &service.virtual_ips, &tables, maps);
+        vips(view, service, &service.virtual_ips, &tables, maps);
     }
     // A new service may have got the address already.
     for service in &view.services {
         for former in &service.former {
-            virtual_addresses(view, service, &former.virtual_ips, &tables, maps);
+            vips(view, service, &former.virtual_ips, &tables, maps);
         }
     }
     published(view, &tables, maps);
@@ -130,7 +130,8 @@ fn groups<'a>(view: &View<'a>) -> BTreeMap<Balanced<'a>, Backends> {
     groups
 }
 
-/// The service's tasks on a network that get new connections: only those of this node, if it has some and the service prefers them.
+/// The service's tasks on a network that get new connections: only those of this node, if it has
+/// some and the service prefers them.
 fn on_network(view: &View<'_>, service: &ServiceInfo, network: &NetworkId) -> Backends {
     let Some(vni) = view.vnis.get(network) else {
         return Backends::new();
@@ -151,8 +152,8 @@ fn on_network(view: &View<'_>, service: &ServiceInfo, network: &NetworkId) -> Ba
         .collect()
 }
 
-/// Where the host-mode ports of a task of this node lead: to its address on the ingress network, if it has one. Nobody outside reaches a
-/// task through an internal network.
+/// Where the host-mode ports of a task of this node lead: to its address on the ingress network, if
+/// it has one. No external client reaches a task through an internal network.
 fn host_backend(view: &View<'_>, task: &TaskId) -> Option<Backend> {
     let of = |interface: &&LocalInterface| match &interface.owner {
         Owner::Task(owner) => owner == task,
@@ -227,7 +228,7 @@ fn backend_name((vni, address): Backend) -> u64 {
     (u64::from(vni) << 32) | u64::from(address.to_bits())
 }
 
-fn virtual_addresses(
+fn vips(
     view: &View<'_>,
     service: &ServiceInfo,
     virtual_ips: &[Attachment],

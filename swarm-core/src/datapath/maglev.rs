@@ -1,10 +1,12 @@
-//! Maglev's consistent hashing (Eisenbud et al., NSDI 2016, section 3.4): a table of slots in which every backend has nearly the same
-//! share. When a backend is added or removed, few slots change, so few flows move to another backend.
+//! Maglev's consistent hashing (Eisenbud et al., NSDI 2016, section 3.4): a table of slots in which
+//! every backend has nearly the same share. When a backend is added or removed, few slots change,
+//! so few flows move to another backend.
 
 use alloc::{vec, vec::Vec};
 
-/// The table of `size` slots (a prime) for these backends: for each slot the backend's position in `backends`. Empty if there is no
-/// backend. Each has a stable number and a weight, in proportion to which it gets slots. The same set in the same order gives the same table anywhere.
+/// The table of `size` slots (a prime) for these backends: for each slot the backend's position in
+/// `backends`. Empty if there is no backend. Each has a stable number and a weight, in proportion
+/// to which it gets slots. The same set in the same order gives the same table anywhere.
 pub fn maglev(backends: &[(u64, u32)], size: usize) -> Vec<usize> {
     if backends.is_empty() || size < 2 {
         return Vec::new();
@@ -12,7 +14,7 @@ pub fn maglev(backends: &[(u64, u32)], size: usize) -> Vec<usize> {
     // Equal weights are no weights: the table does not change.
     let unit = backends
         .iter()
-        .fold(0, |unit, (_, weight)| divisor(unit, *weight));
+        .fold(0, |unit, (_, weight)| gcd(unit, *weight));
     let turns = |weight: u32| weight.max(1) / unit.max(1);
     let mut permutations: Vec<(Permutation, u32)> = backends
         .iter()
@@ -34,8 +36,8 @@ pub fn maglev(backends: &[(u64, u32)], size: usize) -> Vec<usize> {
     }
 }
 
-/// The greatest number that divides both (Euclid).
-const fn divisor(one: u32, other: u32) -> u32 {
+/// The greatest common divisor (Euclid).
+const fn gcd(one: u32, other: u32) -> u32 {
     let (mut one, mut other) = (one, other);
     while other != 0 {
         (one, other) = (other, one % other);
@@ -43,7 +45,8 @@ const fn divisor(one: u32, other: u32) -> u32 {
     one
 }
 
-/// The order in which a backend takes slots. The sequence offset, offset + skip, ... modulo a prime visits every slot once.
+/// The order in which a backend takes slots. The sequence offset, offset + skip, ... modulo a prime
+/// visits every slot once.
 struct Permutation {
     next: usize,
     skip: usize,
@@ -131,8 +134,9 @@ mod tests {
         }
     }
 
-    /// Two backends whose permutations have the same step follow each other, and then up to half of the slots change. One in a thousand
-    /// pairs is like that, so the average over many sets counts. The paper measures a few percent.
+    /// Two backends whose permutations have the same step follow each other, and then up to half of
+    /// the slots change. One in a thousand pairs is like that, so the average over many sets
+    /// counts. The paper measures a few percent.
     #[test]
     fn few_flows_of_other_backends_move_when_one_goes() {
         const SETS: u64 = 200;

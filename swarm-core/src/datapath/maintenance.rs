@@ -1,20 +1,20 @@
-//! What the agent does with the kernel's maps at regular times, without being asked.
+//! The schedule of the agent's periodic work on the kernel's maps.
 
 use core::time::Duration;
 
-/// How often flows are looked for that have been silent for too long.
+/// The interval of the garbage collection of conntrack entries.
 const SWEEP_PERIOD: Duration = Duration::from_secs(30);
 
 /// Work that is due.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Chore {
-    /// Remove flows that have been silent for too long.
+    /// Remove conntrack entries that have been idle for too long.
     SweepFlows,
-    /// Compare the maps with the plan and repair them: somebody may have changed them by hand.
+    /// Compare the maps with the plan and repair them: an operator may have changed them by hand.
     Compare,
 }
 
-/// When each chore is due next. Moments are given as the time since the agent has started.
+/// When each job is due next. Moments are given as the time since the agent has started.
 #[derive(Clone, Copy, Debug)]
 pub struct Upkeep {
     compare_period: Duration,
@@ -37,7 +37,8 @@ impl Upkeep {
         self.sweep_at.min(self.compare_at).saturating_sub(now)
     }
 
-    /// A chore that is due. It counts as done, and is due again after its period, however late it was.
+    /// A job that is due. It counts as done, and is due again after its period, however late it
+    /// was.
     pub fn due(&mut self, now: Duration) -> Option<Chore> {
         if self.sweep_at <= now {
             self.sweep_at = now + SWEEP_PERIOD;
@@ -56,7 +57,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_chore_comes_back_after_its_period() {
+    fn every_job_comes_back_after_its_period() {
         const MINUTE: Duration = Duration::from_mins(1);
         let mut upkeep = Upkeep::new(MINUTE, Duration::ZERO);
         let mut now = Duration::ZERO;
@@ -76,7 +77,7 @@ mod tests {
             (120, Chore::Compare),
         ];
         assert_eq!(done, expected);
-        // A machine that has slept for an hour does each chore once.
+        // A machine that has slept for an hour does each job once.
         now += MINUTE * 60;
         assert_eq!(upkeep.due(now), Some(Chore::SweepFlows));
         assert_eq!(upkeep.due(now), Some(Chore::Compare));

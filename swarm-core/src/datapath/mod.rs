@@ -1,5 +1,5 @@
-//! Computes the desired content of a node's kernel maps, and the names that its tasks can resolve, from the node's assignments and its
-//! interfaces.
+//! Computes the desired content of a node's kernel maps, and the names that its tasks can resolve,
+//! from the node's assignments and its interfaces.
 
 mod balancing;
 mod diff;

@@ -1,12 +1,14 @@
-//! Numbers that stand for long names in map keys. A number is a hash of the name; if two hashes are equal, one name gets the next free
-//! number. The same set of names gives the same numbers on every node and after every restart, so they need not be stored.
+//! Numbers that stand for long names in map keys. A number is a hash of the name; if two hashes are
+//! equal, one name gets the next free number. The same set of names gives the same numbers on every
+//! node and after every restart, so they need not be stored.
 
 use alloc::{
     collections::{BTreeMap, BTreeSet},
     vec::Vec,
 };
 
-/// A number above zero for each name. A name keeps its number while others come and go, unless two hashes are equal.
+/// A number above zero for each name. A name keeps its number while others come and go, unless two
+/// hashes are equal.
 pub fn numbers<N: Ord + Clone>(names: impl IntoIterator<Item = (N, u64)>) -> BTreeMap<N, u32> {
     let mut sorted: Vec<(N, u64)> = names.into_iter().collect();
     sorted.sort();

@@ -100,10 +100,10 @@ impl Planner<'_, '_> {
         });
         if is_restricted {
             for task in tasks.clone() {
-                guard(INGRESS_VNI, task.address, self.maps);
+                restrict(INGRESS_VNI, task.address, self.maps);
             }
         }
-        sites(
+        backend_nodes(
             view,
             number,
             tasks.map(|task| &task.node).collect(),
@@ -144,13 +144,13 @@ impl Planner<'_, '_> {
             if matches!(&interface.owner, Owner::Task(owner) if *owner == task.id)
                 && let Some(vni) = view.vni(interface.network.as_ref())
             {
-                guard(vni, interface.address, self.maps);
+                restrict(vni, interface.address, self.maps);
             }
         }
     }
 
-    /// Publishes ports that lead to the same backends; former ones only where they are free. Returns
-    /// whether one of them is restricted.
+    /// Publishes ports that lead to the same backends; former ones only where they are free.
+    /// Returns whether one of them is restricted.
     fn publish<'p>(
         &mut self,
         ports: impl Iterator<Item = &'p PortConfig>,
@@ -158,8 +158,8 @@ impl Planner<'_, '_> {
         shared: PublishedValue,
         is_former: bool,
     ) -> bool {
-        // Labels are checked before they are stored. Should they say nothing after all, then nobody
-        // reaches the ports.
+        // Labels are checked before they are stored. Should they be invalid after all, the ports
+        // are closed to all sources.
         let common = self.list(rules.map_or(Some(&[]), Rules::common_sources));
         let mut is_restricted = false;
         for (key, port) in ports.filter_map(|port| Some((key(port)?, port))) {
@@ -177,8 +177,8 @@ impl Planner<'_, '_> {
         is_restricted
     }
 
-    /// The provisional number of the list of sources that both the service and this node allow; 0 if
-    /// they allow all.
+    /// The provisional number of the list of sources that both the service and this node allow; 0
+    /// if they allow all.
     fn list(&mut self, of_service: Option<&[Subnet]>) -> u32 {
         let sources = match (of_service, self.view.facts.allowed_sources.as_deref()) {
             (None, None) => return 0,
@@ -254,8 +254,14 @@ fn mark_interfaces(view: &View<'_>, tables: &Tables<'_>, maps: &mut DesiredMaps)
     }
 }
 
-/// Lists the other nodes that may have a connection of a service. The list is empty while one of them would not answer the question for it.
-fn sites(view: &View<'_>, service: u32, mut nodes: BTreeSet<&NodeId>, maps: &mut DesiredMaps) {
+/// Lists the other backend nodes of a service, which are probed for its connections. The list is
+/// empty while one of them is too old to reply to a probe.
+fn backend_nodes(
+    view: &View<'_>,
+    service: u32,
+    mut nodes: BTreeSet<&NodeId>,
+    maps: &mut DesiredMaps,
+) {
     nodes.remove(&view.facts.node);
     let peers = nodes.iter().filter_map(|node| view.peers.get(node));
     if peers
@@ -270,9 +276,10 @@ fn sites(view: &View<'_>, service: u32, mut nodes: BTreeSet<&NodeId>, maps: &mut
     }
 }
 
-/// Keeps tasks away from another one that has a restricted port, on the networks that tasks share without having been put there: the ingress
-/// network, and the one of a node's tasks without a network.
-fn guard(vni: u32, address: Ipv4Addr, maps: &mut DesiredMaps) {
+/// Keeps tasks away from another one that has a restricted port, on the networks that tasks share
+/// without having been put there: the ingress network, and the one of a node's tasks without a
+/// network.
+fn restrict(vni: u32, address: Ipv4Addr, maps: &mut DesiredMaps) {
     let addr = Addr::from(address);
     if [INGRESS_VNI, LOCAL_VNI].contains(&vni)
         && let Some(endpoint) = maps.endpoints.get_mut(&EndpointKey { vni, addr })

@@ -1,5 +1,6 @@
-//! Services whose virtual addresses are translated when a task's socket connects (`swarm.traffic.translate=connect`). Such a connection has no flow, so
-//! nothing but the agent can tell its client that the backend is lost.
+//! Socket-level load balancing: services whose VIPs are translated when a task's socket connects
+//! (`swarm.traffic.translate=connect`). Such a connection has no conntrack entry, so only the agent
+//! can abort it when the backend is lost.
 
 use alloc::{
     collections::{BTreeMap, BTreeSet},
@@ -19,16 +20,17 @@ use crate::{
     traffic::Rules,
 };
 
-fn has_shortcut(service: &ServiceInfo) -> bool {
+fn uses_socket_lb(service: &ServiceInfo) -> bool {
     Rules::read(&service.labels).is_ok_and(|rules| rules.at_connect)
 }
 
-/// Plans an entry for each task of this node and each such address on its networks. On the ingress network every packet has to be checked.
+/// Plans an entry for each task of this node and each such address on its networks. On the ingress
+/// network every packet has to be checked.
 pub(super) fn shortcuts(view: &View<'_>, maps: &mut DesiredMaps) {
     let services = view
         .services
         .iter()
-        .filter(|service| !service.removed && has_shortcut(service));
+        .filter(|service| !service.removed && uses_socket_lb(service));
     let addresses = services.flat_map(|service| &service.virtual_ips);
     for vip in addresses.filter(|vip| Some(&vip.network) != view.ingress) {
         let addr = Addr::from(vip.address);
@@ -55,12 +57,14 @@ pub(super) fn shortcuts(view: &View<'_>, maps: &mut DesiredMaps) {
     }
 }
 
-/// The backends to which sockets of this node's tasks may have been connected, also before their service lost its label.
+/// The backends to which sockets of this node's tasks may have been connected, also before their
+/// service lost its label.
 #[derive(Debug, Default)]
 pub struct Shortcuts(BTreeSet<(NetworkId, Ipv4Addr)>);
 
 impl Shortcuts {
-    /// Takes the next assignments. Returns for each task of this node the backends that it has lost since the last ones.
+    /// Takes the next assignments. Returns for each task of this node the backends that it has lost
+    /// since the last ones.
     pub fn follow(&mut self, assignments: &Assignments) -> BTreeMap<TaskId, Vec<Ipv4Addr>> {
         let is_gone = |(network, address): &(NetworkId, Ipv4Addr)| {
             !assignments.contains_key(&AssignmentKey::Endpoint(network.clone(), *address))
@@ -75,7 +79,7 @@ impl Shortcuts {
         }
         let is_chosen = |id: &ServiceId| {
             let found = assignments.get(&AssignmentKey::Service(id.clone()));
-            matches!(found, Some(Assignment::Service(service)) if has_shortcut(service))
+            matches!(found, Some(Assignment::Service(service)) if uses_socket_lb(service))
         };
         for item in assignments.values() {
             if let Assignment::Endpoint(endpoint) = item
