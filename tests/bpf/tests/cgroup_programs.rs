@@ -134,7 +134,8 @@ fn a_nodes_own_processes_reach_a_task_that_is_on_another_network() {
     }
 }
 
-/// The other node trusts what comes from this one, so a process without any rights could send into every network.
+/// The other node trusts what comes from this one, so a process without any rights could send into
+/// every network.
 #[test]
 fn a_nodes_own_processes_cannot_send_to_the_data_path_of_another_node() {
     let mut cluster = Cluster::new("d").unwrap();
@@ -150,7 +151,7 @@ fn a_nodes_own_processes_cannot_send_to_the_data_path_of_another_node() {
 
 /// A task's own DNS server can have port 53.
 #[test]
-fn questions_of_a_task_reach_the_resolver_on_its_other_port() {
+fn dns_queries_of_a_task_reach_the_resolver_on_its_other_port() {
     let mut cluster = Cluster::new("r").unwrap();
     serve(&cluster.one, 53, "own").unwrap();
     let listens = SocketAddr::from((Ipv4Addr::from(resolver::ADDRESS), resolver::PORT));

@@ -1,4 +1,5 @@
-//! A client cannot fill the maps of established flows, which evict nothing, and its flows do not keep others out of the maps that do.
+//! Per-client quotas: a client cannot fill the maps of established flows, which evict nothing, and
+//! its flows do not keep others out of the maps that do.
 
 use swarm_common::config::{Config, DEFAULT_MASQUERADE_PORT_MIN as FIRST_PORT};
 use swarm_common::maps::{FlowKey, FlowValue, capacity, names};
@@ -8,11 +9,11 @@ use swarm_tests_bpf::packet::{ACK, Body, Ip, SYN, ip};
 use swarm_tests_bpf::world::{self, CLIENT, NODE_A, ONE, TARGET, TWO, VIP, VNI};
 
 /// Established flows that a client may have here.
-const MOST: u32 = 3;
+const QUOTA: u32 = 3;
 /// Another client than [`ONE`].
 const OTHER: [u8; 4] = [10, 0, 1, 77];
 
-/// Each pair of question and answer would occupy one of the node's ports towards that server.
+/// Each pair of request and reply would occupy one of the node's ports towards that server.
 #[test]
 fn a_client_leaves_the_others_ports_towards_every_server() {
     const PORTS: u16 = 200;
@@ -22,38 +23,38 @@ fn a_client_leaves_the_others_ports_towards_every_server() {
     };
     let mut bench = Bench::configured(Program::TaskIngress, config);
     for port in 1..=2 * PORTS {
-        let question = ip(ONE, CLIENT, Body::Udp(port, 53)).sent();
-        let seen = bench.run(&question).packet;
+        let request = ip(ONE, CLIENT, Body::Udp(port, 53)).sent();
+        let seen = bench.run(&request).packet;
         let sport = u16::from_be_bytes([seen[34], seen[35]]);
         let answer = ip(CLIENT, NODE_A, Body::Udp(53, sport)).sent();
         let underlay = Program::UnderlayIngress.text();
         bench.fixture.run(underlay, &answer).unwrap();
-        bench.run(&question); // after an answer it is established
+        bench.run(&request); // after a reply it is established
     }
     bench.send_as(VNI, OTHER);
     for port in 1..=PORTS / 10 {
-        let question = ip(OTHER, CLIENT, Body::Udp(port, 53)).sent();
-        assert_eq!(bench.run(&question).drops, [], "{port}");
+        let request = ip(OTHER, CLIENT, Body::Udp(port, 53)).sent();
+        assert_eq!(bench.run(&request).drops, [], "{port}");
     }
 }
 
 #[test]
-fn the_flows_of_a_client_beyond_its_share_stay_where_they_can_be_evicted() {
+fn the_flows_of_a_client_beyond_its_quota_stay_where_they_can_be_evicted() {
     let config = Config {
-        flows_per_client: MOST,
+        flows_per_client: QUOTA,
         ..world::config(NODE_A, 0)
     };
     let mut bench = Bench::configured(Program::TaskIngress, config);
     world::table(&mut bench.fixture, 7, &[1]).unwrap();
     let exchange = |bench: &mut Bench, client, port| {
-        let question = ip(client, VIP, Body::Udp(port, TARGET)).sent();
+        let request = ip(client, VIP, Body::Udp(port, TARGET)).sent();
         bench.send_as(VNI, client);
-        let seen = bench.run(&question).packet;
+        let seen = bench.run(&request).packet;
         let sport = u16::from_be_bytes([seen[34], seen[35]]);
         bench.send_as(VNI, TWO);
         bench.run(&ip(TWO, client, Body::Udp(TARGET, sport)).sent());
         bench.send_as(VNI, client);
-        bench.run(&question); // after an answer it is established
+        bench.run(&request); // after a reply it is established
     };
     let established = |bench: &mut Bench| {
         let flows = bench.fixture.map::<FlowKey, FlowValue>(names::VIP_FLOWS);
@@ -63,12 +64,13 @@ fn the_flows_of_a_client_beyond_its_share_stay_where_they_can_be_evicted() {
         exchange(&mut bench, ONE, port);
     }
     assert_eq!(established(&mut bench), 3);
-    // Another client has a share of its own.
+    // Another client has a quota of its own.
     exchange(&mut bench, OTHER, 1);
     assert_eq!(established(&mut bench), 4);
 }
 
-/// The kernel prefers to evict entries that nothing has read lately. While a flood reads almost all entries again and again, that is the newest one.
+/// The kernel prefers to evict entries that nothing has read lately. While a flood reads almost all
+/// entries again and again, that is the newest one.
 #[test]
 fn new_connections_are_answered_while_a_flood_uses_almost_all_entries() {
     const CONNECTIONS: u16 = 4_000;
@@ -94,7 +96,8 @@ fn new_connections_are_answered_while_a_flood_uses_almost_all_entries() {
     assert_eq!((1..=CONNECTIONS).filter(is_lost).count(), 0);
 }
 
-/// The packet as it leaves the program. Does not read the counters, which takes a hundred times as long.
+/// The packet as it leaves the program. Does not read the counters, which takes a hundred times as
+/// long.
 fn pass_from(bench: &mut Bench, packet: Ip) -> Vec<u8> {
     bench.send_as(VNI, packet.src);
     let program = Program::TaskIngress.text();

@@ -1,5 +1,6 @@
-//! Maps change while packets pass. The kernel gives the memory of an entry that was removed to the next one at once, also while a program
-//! still looks at it. A program must neither act on another key's value, nor miss an entry that is being replaced or moved.
+//! Maps change while packets pass. The kernel gives the memory of an entry that was removed to the
+//! next one at once, also while a program still looks at it. A program must neither act on another
+//! key's value, nor miss an entry that is being replaced or moved.
 #![expect(
     clippy::unwrap_used,
     reason = "helpers of tests: a failure ends the test"
@@ -51,7 +52,8 @@ fn no_packet_acts_on_the_value_of_another_key() {
     assert_eq!(to_another_node, 0, "of {delivered} packets to a local task");
 }
 
-/// Lets a task of this node and one of another node be there in turn, so that they share their memory.
+/// Lets a task of this node and one of another node be there in turn, so that they share their
+/// memory.
 fn take_turns(mut endpoints: HashMap<MapData, EndpointKey, EndpointValue>) {
     let near = endpoint(VNI, TWO);
     let far = endpoint(VNI, [10, 0, 1, 99]);
@@ -75,7 +77,8 @@ fn counted(bench: &Bench, wanted: Verdict) -> u64 {
     of_kind.map(|(_, packets)| packets).sum()
 }
 
-/// Sends a packet again and again while another thread makes a change, at most once for each packet. Returns how many were sent.
+/// Sends a packet again and again while another thread makes a change, at most once for each
+/// packet. Returns how many were sent.
 fn send_while(bench: &mut Bench, packet: &[u8], mut change: impl FnMut() + Send) -> u64 {
     const CHANGES: u32 = 50_000;
     let sent = AtomicU64::new(0);
@@ -85,7 +88,7 @@ fn send_while(bench: &mut Bench, packet: &[u8], mut change: impl FnMut() + Send)
             while sent.load(Ordering::Relaxed) == before {
                 std::thread::yield_now();
             }
-            // At another moment of the packet's way each time.
+            // At another moment of the packet's path each time.
             (0..number % 97).for_each(|_| std::hint::spin_loop());
             change();
         }
@@ -94,7 +97,8 @@ fn send_while(bench: &mut Bench, packet: &[u8], mut change: impl FnMut() + Send)
         let writer = scope.spawn(change_often);
         while !writer.is_finished() {
             sent.fetch_add(1, Ordering::Relaxed);
-            // A packet that could not be sent is missing from the counters. A panic would leave the writer waiting.
+            // A packet that could not be sent is missing from the counters. A panic would leave the
+            // writer waiting.
             drop(bench.fixture.pass(bench.program.text(), packet));
         }
     });
@@ -112,7 +116,8 @@ fn send_while_replacing<K: Pod + Send, V: Pod + Send>(
     send_while(bench, packet, move || map.insert(key, value, 0).unwrap())
 }
 
-/// The entry changes with every number of replicas. The node's own network stack would answer with a reset.
+/// The entry changes with every number of replicas. The node's own network stack would answer with
+/// a reset.
 #[test]
 fn a_port_stays_published_while_its_entry_is_replaced() {
     let mut bench = Bench::new(Program::UnderlayIngress);
@@ -128,7 +133,8 @@ fn a_port_stays_published_while_its_entry_is_replaced() {
     assert_eq!(counted(&bench, Verdict::PublishedLocal), sent);
 }
 
-/// The agent replaces the table and removes the backend right after. A program may read the old table before both, and the backend after.
+/// The agent replaces the table and removes the backend right after. A program may read the old
+/// table before both, and the backend after.
 #[test]
 fn a_new_flow_finds_a_backend_while_one_gives_way_to_another() {
     let mut bench = Bench::new(Program::TaskIngress);
@@ -156,7 +162,8 @@ fn a_new_flow_finds_a_backend_while_one_gives_way_to_another() {
     assert_eq!(counted(&bench, Verdict::VipLocal), sent);
 }
 
-/// Begins connections from these ports with a task of this node, up to its answer. From then on the table names a task of another node.
+/// Begins connections from these ports with a task of this node, up to its SYN+ACK. From then on
+/// the table names a task of another node.
 fn accepted(ports: std::ops::Range<u16>) -> Bench {
     let mut bench = Bench::new(Program::TaskIngress);
     let program = Program::TaskIngress.text();

@@ -1,4 +1,4 @@
-//! Connections that are translated on their way live as long as their two ends want, whatever else passes.
+//! Conntrack: translated connections live as long as their two ends want, whatever else passes.
 #![expect(
     clippy::unwrap_used,
     reason = "helpers of tests: a failure ends the test"
@@ -80,7 +80,7 @@ fn a_client_uses_one_port_towards_two_nodes_at_once() {
 }
 
 #[test]
-fn a_port_used_through_a_virtual_address_reaches_the_backend_directly_afterwards() {
+fn a_port_used_through_a_vip_reaches_the_backend_directly_afterwards() {
     let cluster = with_one_backend("d");
     use_ports_virtually_then_directly(&cluster, 20_000..45_000, |mut server| {
         assert_eq!(server.read(&mut [0]).unwrap(), 0, "the client closes");
@@ -115,9 +115,10 @@ fn use_ports_virtually_then_directly(
     }
 }
 
-/// Linux gives one port to connections with different addresses, although both may lead to one backend.
+/// Linux gives one port to connections with different addresses, although both may lead to one
+/// backend.
 #[test]
-fn one_port_leads_to_a_backend_directly_and_through_a_virtual_address_at_once() {
+fn one_port_leads_to_a_backend_directly_and_through_a_vip_at_once() {
     let cluster = with_one_backend("b");
     let backend = listen(&cluster.far, TARGET).unwrap();
     let open = |sport, to| Connection::open(&cluster.one, sport, to, &backend).unwrap();
@@ -134,7 +135,8 @@ fn one_port_leads_to_a_backend_directly_and_through_a_virtual_address_at_once() 
     }
 }
 
-/// Each masquerade port is used several times within the minute for which the server remembers its last connection.
+/// Each SNAT port is used several times within the minute for which the server remembers its last
+/// connection.
 #[test]
 fn a_task_opens_thousands_of_connections_to_one_address() {
     const CLIENTS: u32 = 8;
@@ -158,7 +160,8 @@ fn a_task_opens_thousands_of_connections_to_one_address() {
     assert!(slow < CONNECTIONS / 100, "{slow} slow, {dropped:?}");
 }
 
-/// Opens connections one after the other, each of which the server closes. Returns how many had to repeat a lost packet.
+/// Opens connections one after the other, each of which the server closes. Returns how many had to
+/// repeat a lost packet.
 fn open_many(connections: u32) -> Result<u32> {
     let mut slow = 0;
     for number in 0..connections {

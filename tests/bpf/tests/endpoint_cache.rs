@@ -1,5 +1,5 @@
-//! The per-CPU caches of the programs, `paths_out` and `paths_in`: a cached lookup gives what the maps give, and is not used after the
-//! maps have changed.
+//! The per-CPU caches of the programs, `paths_out` and `paths_in`: a cached lookup gives what the
+//! maps give, and is not used after the maps have changed.
 #![expect(
     clippy::unwrap_used,
     reason = "helpers of tests: a failure ends the test"
@@ -146,7 +146,7 @@ fn a_lookup_for_a_packet_from_a_peer_is_cached() {
     arrive(&mut bench, "second");
     let stranger = from_far().wrapped(VNI, CLIENT, NODE_A, TWO);
     bench.drops(
-        "a stranger to the same task",
+        "an unknown peer to the same task",
         &stranger,
         DropReason::UnknownPeer,
     );
@@ -256,7 +256,7 @@ fn a_tick_of_the_slow_clock_invalidates_the_caches() {
     assert_eq!(cached_in(&receiver).endpoint.mac, mac::of(TWO));
 }
 
-/// Repeats a step until the slow clock has not ticked during it; the step tells.
+/// Repeats a step until the slow clock has not ticked during it; the step returns whether it has.
 fn while_the_clock_stands(mut step: impl FnMut() -> bool) {
     let end = Instant::now() + DEADLINE;
     while !step() {

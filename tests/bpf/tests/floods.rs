@@ -1,4 +1,5 @@
-//! What floods of single segments at a published port achieve, and what they must leave to real clients.
+//! What floods of single segments at a published port achieve, and what they must leave to real
+//! clients.
 #![expect(
     clippy::unwrap_used,
     reason = "helpers of tests: a failure ends the test"
@@ -19,7 +20,7 @@ use swarm_tests_bpf::golden::Bench;
 use swarm_tests_bpf::packet::{ACK, Body, Ip, SYN, ip};
 use swarm_tests_bpf::world::{CLIENT, NODE_A, NODE_B, PUBLISHED, TARGET, TWO_INGRESS};
 
-/// The inner destination's hardware address in a frame between nodes.
+/// The inner destination's MAC address in a frame between nodes.
 const INNER_MAC: Range<usize> = 50..56;
 /// `TCX_REDIRECT` (linux/bpf.h).
 const SENT_ON: i32 = 7;
@@ -38,20 +39,21 @@ fn seconds_since(start: Instant) -> usize {
     usize::try_from(start.elapsed().as_secs()).unwrap() + 2
 }
 
-/// A client's packet as a step of the search that node b sends.
-fn step(packet: &Ip, step: Search) -> Vec<u8> {
+/// A client's packet as a probe that node b sends.
+fn probe(packet: &Ip, probe: Search) -> Vec<u8> {
     let mut frame = packet.tunnelled(INGRESS_FORWARD_VNI, TWO_INGRESS);
-    frame[INNER_MAC].copy_from_slice(&step.mac());
+    frame[INNER_MAC].copy_from_slice(&probe.mac());
     frame
 }
 
-/// During a flood the other node has not remembered the SYN, so it asks with the client's next segment.
+/// During a flood the other node has not remembered the SYN, so it probes with the client's next
+/// segment.
 #[test]
 fn a_node_knows_a_connection_that_its_task_has_only_just_accepted() {
     let mut bench = bench();
     bench.send_as(INGRESS_VNI, TWO_INGRESS);
     let syn = ip(CLIENT, [192, 0, 2, 99], Body::Tcp(6000, PUBLISHED, SYN));
-    let question = step(
+    let question = probe(
         &syn.with(Body::Tcp(6000, PUBLISHED, ACK)),
         Search::Question(0),
     );
@@ -85,7 +87,7 @@ fn a_flood_of_segments_that_accept_a_connection_takes_few_entries() {
 }
 
 /// Node a, which knows that node b has tasks of the published service.
-fn with_site() -> Bench {
+fn with_backend_node() -> Bench {
     let mut bench = bench();
     let site = SiteKey {
         service: 9,
@@ -98,8 +100,8 @@ fn with_site() -> Bench {
 
 /// The hash may name another task by now, which would reset the connection.
 #[test]
-fn a_connection_that_got_no_entry_is_searched_for_at_the_nodes_own_address_too() {
-    let mut bench = with_site();
+fn a_connection_that_got_no_entry_is_probed_for_at_the_nodes_own_address_too() {
+    let mut bench = with_backend_node();
     for port in 6000..6010 {
         let segment = ip(CLIENT, NODE_A, Body::Tcp(port, PUBLISHED, ACK));
         let searched = (Program::UnderlayIngress, Verdict::PublishedSearch);
@@ -109,12 +111,12 @@ fn a_connection_that_got_no_entry_is_searched_for_at_the_nodes_own_address_too()
 
 #[test]
 fn long_segments_of_unknown_connections_visit_fewer_nodes() {
-    let mut bench = with_site();
+    let mut bench = with_backend_node();
     let long = Ip {
         payload: 1_300,
         ..ip(CLIENT, NODE_A, Body::Tcp(6000, PUBLISHED, ACK))
     };
-    let unknown = step(&long, Search::Unknown(0));
+    let unknown = probe(&long, Search::Unknown(0));
     let start = Instant::now();
     let passed = (0..10_000).map(|_| bench.fixture.pass(UNDERLAY, &unknown).unwrap().0);
     let asked = passed.filter(|action| *action == SENT_ON).count();

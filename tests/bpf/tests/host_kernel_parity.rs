@@ -1,4 +1,5 @@
-//! The kernel and the host run the same programs: the same packets in the same order give the same results, bytes, counters and flows.
+//! The kernel and the host run the same programs: the same packets in the same order give the same
+//! results, bytes, counters and flows.
 #![expect(
     clippy::unwrap_used,
     reason = "helpers of tests: a failure ends the test"
@@ -14,10 +15,11 @@ use swarm_tests_bpf::world;
 use swarm_tests_engine::cluster::{self, Event};
 use swarm_tests_engine::talks::Talks;
 
-/// The hardware address of every interface on the host.
+/// The MAC address of every interface on the host.
 const RECEIVER: &str = "02:00:00:00:00:01";
 const PACKETS: usize = 30_000;
-/// Few enough to be over in a fraction of a second: some flows give their port away after two, and the kernel has its own clock.
+/// Few enough to be over in a fraction of a second: some flows give their port away after two, and
+/// the kernel has its own clock.
 const STEPS: u32 = 2_000;
 
 #[test]
@@ -91,7 +93,7 @@ fn compare(seed: u64) -> usize {
         assert_eq!(
             [counted_there, counted_here],
             [held; 2],
-            "seed {seed}: turnover of {map}"
+            "seed {seed}: LRU counters of {map}"
         );
     }
     packets

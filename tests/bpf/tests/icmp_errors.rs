@@ -1,4 +1,4 @@
-//! ICMP errors about translated packets reach who has sent them.
+//! ICMP errors about translated packets reach the sender of those packets.
 
 use std::io::ErrorKind;
 use std::net::UdpSocket;
@@ -7,7 +7,7 @@ use swarm_testkit::connection::{DEADLINE, at};
 use swarm_tests_bpf::cluster::Cluster;
 use swarm_tests_bpf::world::{CLIENT, NODE_A, NODE_B, PUBLISHED, VIP, VIP_SELF};
 
-/// Nobody has it.
+/// A port without a socket.
 const CLOSED: u16 = 9;
 
 #[test]

@@ -1,4 +1,5 @@
-//! What a task must not reach, tried with real sockets: networks it is not on, and the nodes themselves.
+//! What a task must not reach, tried with real sockets: networks it is not on, and the nodes
+//! themselves.
 #![expect(
     clippy::unwrap_used,
     reason = "helpers of tests: a failure ends the test"
@@ -44,7 +45,7 @@ fn receive(socket: &UdpSocket) -> (Vec<u8>, SocketAddr) {
 }
 
 #[test]
-fn a_task_cannot_put_packets_into_a_network_by_wrapping_them_itself() {
+fn a_task_cannot_put_packets_into_a_network_by_encapsulating_them_itself() {
     let cluster = Cluster::new("w").unwrap();
     let target = datagrams(&cluster.far, PORT);
     let attacker = datagrams(&cluster.one, 0);
@@ -56,7 +57,7 @@ fn a_task_cannot_put_packets_into_a_network_by_wrapping_them_itself() {
         let forged = ip(src, dst, Body::Udp(1234, PORT)).in_vxlan(vni);
         attacker.send_to(&forged, at(NODE_B, DATA_PATH)).unwrap();
     }
-    // Takes the same way after them, but as itself.
+    // Takes the same path after them, but without encapsulation.
     attacker.send_to(b"honest", at(FAR, PORT)).unwrap();
     let (content, from) = receive(&target);
     assert_eq!((&content[..], from.ip()), (&b"honest"[..], at(ONE, 0).ip()));
@@ -107,7 +108,7 @@ fn a_nodes_own_connections_to_tasks_are_answered() {
             client.connect(at(addr, PORT)).unwrap();
             client.send(b"question").unwrap();
             let (_, from) = receive(&server);
-            // Longer than the tunnel: the answer comes in fragments.
+            // Longer than the tunnel: the reply comes in fragments.
             server.send_to(&[7; 4000], from).unwrap();
             let mut buffer = [0; 5000];
             assert_eq!(client.recv(&mut buffer).unwrap(), 4000);

@@ -1,4 +1,5 @@
-//! Packets whose headers are spread over several buffers: the programs pull them together and treat them like any other packet.
+//! Non-linear socket buffers, whose headers are spread over several fragments: the programs pull
+//! them into the linear part and treat them like any other packet.
 #![expect(
     clippy::unwrap_used,
     reason = "helpers of tests: a failure ends the test"
@@ -21,10 +22,10 @@ use swarm_tests_bpf::world::{CLIENT, FAR, NODE_A, NODE_B, ONE, PUBLISHED, TARGET
 const DEADLINE: Duration = Duration::from_secs(5);
 /// Source port of every datagram.
 const SPORT: u16 = 40_000;
-/// The Ethernet header alone is in the first piece.
+/// The Ethernet header alone is in the linear part.
 const ETHERNET: u16 = 14;
 
-/// A datagram longer than a page, which fits the jumbo underlay when wrapped.
+/// A datagram longer than a page, which fits the jumbo underlay when encapsulated.
 fn datagram(from: [u8; 4], to: [u8; 4], port: u16) -> Ip {
     Ip {
         payload: 5000,
@@ -32,8 +33,8 @@ fn datagram(from: [u8; 4], to: [u8; 4], port: u16) -> Ip {
     }
 }
 
-/// The socket that receives answers to datagrams from `SPORT`.
-fn answers(netns: &Netns) -> UdpSocket {
+/// The socket that receives replies to datagrams from `SPORT`.
+fn replies(netns: &Netns) -> UdpSocket {
     netns
         .run(|| {
             let any: SocketAddr = (Ipv4Addr::UNSPECIFIED, SPORT).into();
@@ -67,7 +68,7 @@ fn jumbo(label: &str) -> Cluster {
 #[test]
 fn a_fragmented_buffer_from_a_task_arrives() {
     let cluster = jumbo("q");
-    let socket = answers(&cluster.one);
+    let socket = replies(&cluster.one);
     for (name, to, expected) in [
         ("local", TWO, &["two 10.0.1.3 from 10.0.1.4"][..]),
         ("remote", FAR, &["far 10.0.1.3 from 10.0.1.5"]),
@@ -90,23 +91,24 @@ fn a_fragmented_buffer_from_a_task_arrives() {
 #[test]
 fn a_fragmented_buffer_from_a_peer_is_decapsulated() {
     let cluster = jumbo("r");
-    let socket = answers(&cluster.far);
+    let socket = replies(&cluster.far);
     let wrapped = datagram(FAR, TWO, TARGET).wrapped(VNI, NODE_B, NODE_A, TWO);
     let frame = to_node(NODE_A, &wrapped);
-    // In the first piece: Ethernet only, the outer headers without the VXLAN header, everything but the inner transport header.
-    for first_piece in [ETHERNET, 42, 84] {
-        send_in_pieces(&cluster.b, "under0", &frame, first_piece).unwrap();
+    // In the linear part: Ethernet only, the outer headers without the VXLAN header, everything but
+    // the inner transport header.
+    for linear_len in [ETHERNET, 42, 84] {
+        send_in_pieces(&cluster.b, "under0", &frame, linear_len).unwrap();
         let answer = line(&socket)
-            .with_context(|| first_piece.to_string())
+            .with_context(|| linear_len.to_string())
             .unwrap();
-        assert_eq!(answer, "two 10.0.1.5 from 10.0.1.4", "{first_piece}");
+        assert_eq!(answer, "two 10.0.1.5 from 10.0.1.4", "{linear_len}");
     }
 }
 
 #[test]
 fn a_fragmented_buffer_from_a_client_reaches_a_local_or_remote_backend() {
     let cluster = jumbo("s");
-    let socket = answers(&cluster.client);
+    let socket = replies(&cluster.client);
     for addr in [NODE_A, NODE_B] {
         let packet = datagram(CLIENT, addr, PUBLISHED);
         let frame = to_node(addr, &packet.sent());

@@ -1,4 +1,5 @@
-//! Who reaches a published port, which backend a client gets, and what it is told when there is none.
+//! Published ports: allow-lists, affinity, DSR, and the rejection of clients when there is no
+//! backend.
 #![expect(
     clippy::unwrap_used,
     reason = "helpers of tests: a failure ends the test"
@@ -94,7 +95,8 @@ fn a_service_without_backends_answers_reset_or_port_unreachable() {
     tasks.drops("ping", &ping, DropReason::NoBackend);
 }
 
-/// Such a process is connected to the task itself, and would otherwise learn from silence that the task has ended.
+/// Such a process is connected to the task itself, and would otherwise learn from silence that the
+/// task has ended.
 #[test]
 fn a_process_of_the_node_is_refused_by_a_task_that_has_ended() {
     let mut bench = Bench::new(Program::TaskIngress);
@@ -183,7 +185,7 @@ fn a_changed_list_counts_for_connections_that_exist() {
     let to = at(NODE_A, PUBLISHED);
     let mut connection = Connection::open(&cluster.client, 0, to, &server).unwrap();
     connection.check(1).unwrap();
-    // The node the client speaks to forwards; the list is only on the backend's node.
+    // The ingress node forwards; the list is only on the backend's node.
     cluster.node_b.allow(PORT, &[(ONE, 32)]).unwrap();
     connection.client.write_all(&[2]).unwrap();
     let short = std::time::Duration::from_millis(300);
@@ -322,9 +324,9 @@ fn connections_to_a_removed_backend_are_reset_and_datagrams_move() {
     assert_eq!(heard.kind(), ErrorKind::ConnectionReset, "{heard}");
 }
 
-/// The client speaks to node a, and the task on node b answers it.
+/// The client connects to node a, and the task on node b replies directly.
 #[test]
-fn a_tasks_node_answers_clients_directly_if_the_service_says_so() {
+fn with_dsr_the_backend_node_replies_to_clients_directly() {
     let mut cluster = Cluster::new("w").unwrap();
     for node in [&mut cluster.node_a, &mut cluster.node_b] {
         publish(node, 9, &[4]).unwrap();
@@ -351,7 +353,7 @@ fn a_tasks_node_answers_clients_directly_if_the_service_says_so() {
     assert_eq!(answers(&cluster.node_a), (0, 0));
     let (direct, returned) = answers(&cluster.node_b);
     assert!(direct > 0 && returned == 0);
-    // Node b asks node a, and the task on node b answers.
+    // Node b connects to node a, and the task on node b replies.
     let mut connection = Connection::open(&cluster.b, 0, to, &server).unwrap();
     connection.check(2).unwrap();
 }

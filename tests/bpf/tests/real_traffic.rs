@@ -19,7 +19,7 @@ fn at(addr: [u8; 4], port: u16) -> SocketAddr {
     (Ipv4Addr::from(addr), port).into()
 }
 
-fn ask_udp(netns: &Netns, to: SocketAddr) -> Result<String> {
+fn request_udp(netns: &Netns, to: SocketAddr) -> Result<String> {
     netns.run(move || {
         let socket = UdpSocket::bind(at([0; 4], 0))?;
         socket.set_read_timeout(Some(DEADLINE))?;
@@ -176,7 +176,7 @@ fn paths(cluster: &Cluster) -> Result<String> {
         let mut seen = std::collections::BTreeSet::new();
         for _ in 0..16 {
             seen.insert(ask(from, at(addr, port)).with_context(|| format!("{name} tcp"))?);
-            seen.insert(ask_udp(from, at(addr, port)).with_context(|| format!("{name} udp"))?);
+            seen.insert(request_udp(from, at(addr, port)).with_context(|| format!("{name} udp"))?);
         }
         let expected: std::collections::BTreeSet<_> =
             expected.iter().map(|line| (*line).to_owned()).collect();

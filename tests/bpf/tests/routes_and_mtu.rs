@@ -1,4 +1,4 @@
-//! The node's own routing table decides how packets leave it. How long they may be on the way, routers say.
+//! The node's routing table decides how packets leave it, and routers report the path MTU.
 #![expect(
     clippy::unwrap_used,
     reason = "helpers of tests: a failure ends the test"
@@ -24,7 +24,7 @@ const SECOND: [u8; 4] = [198, 51, 100, 1];
 const OFFICE: [u8; 4] = [198, 51, 100, 9];
 /// Behind the default route.
 const INTERNET: [u8; 4] = [203, 0, 113, 9];
-/// The port whose packets an operator sends another way.
+/// The port whose packets an operator routes differently.
 const SPECIAL: u16 = 81;
 /// Between the nodes.
 const ROUTER: [u8; 4] = [192, 0, 2, 254];
@@ -95,7 +95,8 @@ fn tasks_leave_by_the_interface_that_the_nodes_routes_name() {
     }
 }
 
-/// A sender that keeps its socket for days would else lose everything where the new router refuses foreign sources.
+/// A sender that keeps its socket for days would else lose everything where the new router refuses
+/// foreign sources.
 #[test]
 fn a_tasks_datagrams_get_the_address_of_the_new_route_when_the_route_changes() {
     let mut cluster = Cluster::new("n").unwrap();
@@ -129,7 +130,8 @@ fn a_tasks_datagrams_get_the_address_of_the_new_route_when_the_route_changes() {
     }
 }
 
-/// Networks of containers are often in use elsewhere as well: 172.17.0.0/16 is that of every Docker host's containers.
+/// Networks of containers are often in use elsewhere as well: 172.17.0.0/16 is that of every Docker
+/// host's containers.
 #[test]
 fn a_client_with_an_address_of_a_tasks_network_reaches_published_ports() {
     const LIKE_A_NEIGHBOUR: [u8; 4] = [10, 0, 1, 200];
@@ -155,7 +157,8 @@ fn a_client_with_an_address_of_a_tasks_network_reaches_published_ports() {
         for node in [&cluster.a, &cluster.b] {
             ip(node, &format!("route add {addr}/32 dev under0"));
         }
-        // The task sees a gateway. It would look for the client itself beside it. One has only this network, the others have it beside that of the mesh.
+        // The task sees a gateway. It would look for the client itself beside it. One has only this
+        // network, the others have it beside that of the mesh.
         for (backend, expected) in [
             (5, "one 10.0.1.1"),
             (3, "two 10.0.0.1"),
@@ -254,8 +257,9 @@ fn connections_adapt_to_a_narrow_path_between_nodes() {
     }
 }
 
-/// A node's kernel learns a shorter length as a client of another node's published port, where its packets must fit into the tunnel. Anybody can also
-/// tell it one, with a forged ICMP error about an echo reply.
+/// A node's kernel learns a smaller path MTU as a client of another node's published port, where
+/// its packets must fit into the tunnel. An off-path sender can also give it one, with a spoofed
+/// ICMP error about an echo reply.
 #[test]
 fn the_tunnel_does_not_shrink_when_the_kernel_believes_in_a_narrow_path() {
     let mut cluster = Cluster::new("z").unwrap();
@@ -312,7 +316,8 @@ fn long_datagrams_arrive_over_a_narrow_path() {
     for (name, from, to) in clients {
         let client = bind(from, 0);
         client.connect(SocketAddr::from(to)).unwrap();
-        // The first ones in each direction tell the nodes and the tasks how long packets may be, and are lost.
+        // The first ones in each direction teach the nodes and the tasks the path MTU, and are
+        // lost.
         let answered = (0..8).any(|_| {
             // The kernel reports a new limit as the error of a send.
             client.send(&[1; LONG]).is_ok() && matches!(client.recv(&mut [0; LONG + 1]), Ok(LONG))

@@ -1,4 +1,4 @@
-//! Connections of tasks to the outside, behind the node's address: what `tc_task_ingress` makes of their packets.
+//! SNAT of outbound connections: what `tc_task_ingress` makes of their packets.
 #![expect(
     clippy::unwrap_used,
     reason = "helpers of tests: a failure ends the test"
@@ -108,7 +108,7 @@ fn what_a_task_sends_to_its_own_node_comes_in_through_the_nodes_own_interface() 
     let expected = back.to(ONE).with(tcp(22, 5000, SYN | ACK)).delivered();
     bench.sends("back", &back.sent(), Verdict::MasqueradeIn, &expected);
     let stray = ip(NODE_A, INGRESS_GATEWAY, tcp(22, FIRST_PORT + 1, ACK)).sent();
-    bench.drops("nobody has asked", &stray, DropReason::NoFlow);
+    bench.drops("unsolicited", &stray, DropReason::NoFlow);
 }
 
 #[test]
@@ -139,7 +139,7 @@ fn a_masquerade_port_in_use_is_not_given_away() {
     occupy(&mut bench, FIRST_PORT + 1);
     let second = ip(ONE, CLIENT, tcp(5001, 53, SYN));
     assert_eq!(sport(&mut bench, &second), FIRST_PORT + 2);
-    // A process of the node may have asked for a port of the range.
+    // A process of the node may have bound a port of the range.
     let _process = std::net::TcpListener::bind(("0.0.0.0", FIRST_PORT + 3)).unwrap();
     let third = ip(ONE, CLIENT, tcp(5002, 53, SYN));
     assert_eq!(sport(&mut bench, &third), FIRST_PORT + 4);
@@ -162,7 +162,7 @@ fn a_masquerade_port_in_use_is_not_given_away() {
     assert_eq!(bench.run(&elsewhere).action, 7, "another destination");
 }
 
-/// Somebody who guesses the port of a question can forge its answer.
+/// An off-path sender who guesses the port of a query can spoof its reply.
 #[test]
 fn the_ports_of_datagrams_cannot_be_foreseen() {
     let config = Config {
@@ -185,8 +185,8 @@ fn the_ports_of_datagrams_cannot_be_foreseen() {
     );
 }
 
-/// The other end may hold the port's former connection in TIME_WAIT. It then answers the first SYN with an ACK, which the task resets,
-/// and accepts a second SYN from the same port only.
+/// The other end may hold the port's former connection in TIME_WAIT. It then answers the first SYN
+/// with an ACK, which the task resets, and accepts a second SYN from the same port only.
 #[test]
 fn a_masqueraded_connection_that_is_tried_again_keeps_its_port() {
     let mut bench = bench();
@@ -196,10 +196,11 @@ fn a_masqueraded_connection_that_is_tried_again_keeps_its_port() {
     }
 }
 
-/// Or a task that opens connections faster than they end would keep all others of its node from that server.
-/// The task ignores a reset that does not acknowledge its SYN, and answers a wrong SYN+ACK with a reset of its own.
+/// Or a task that opens connections faster than they end would keep all others of its node from
+/// that server. The task ignores a reset that does not acknowledge its SYN, and answers a wrong
+/// SYN+ACK with a reset of its own.
 #[test]
-fn a_strangers_segment_does_not_end_a_connection_that_is_being_opened() {
+fn an_off_path_segment_does_not_end_a_connection_that_is_being_opened() {
     let (inside, outside) = ("tc_task_ingress", "tc_underlay_ingress");
     let mut bench = bench();
     for (sport_of_task, from_task, flags) in
@@ -269,7 +270,8 @@ fn connections_that_are_not_established_keep_no_port_from_a_new_one() {
     }
 }
 
-/// The server may remember a port for a minute, and then it answers the port's next connection only when its client tries again.
+/// The server may remember a port for a minute, and then it answers the port's next connection only
+/// when its client tries again.
 #[test]
 fn a_task_that_floods_a_server_leaves_the_other_tasks_ports_that_the_server_has_not_seen() {
     const OTHER: [u8; 4] = [10, 0, 1, 77];
@@ -516,7 +518,7 @@ fn sport(bench: &mut Bench, packet: &Ip) -> u16 {
     u16::from_be_bytes([sent[34], sent[35]])
 }
 
-/// Lets another task occupy a masquerade port towards the client's port 53.
+/// Lets another task occupy a SNAT port towards the client's port 53.
 fn occupy(bench: &mut Bench, port: u16) {
     let answer = ip(CLIENT, NODE_A, tcp(53, port, ACK));
     let key = answer.tuple().reply_key(MASQUERADE_VNI);

@@ -1,4 +1,5 @@
-//! What intruders try: a task with every right over its own interfaces, a client with a forged address, a container on a bridge of the node.
+//! Spoofing and evasion: by a task with every right over its own interfaces, by a client with a
+//! forged address, and by a container on a bridge of the node.
 #![expect(
     clippy::unwrap_used,
     reason = "helpers of tests: a failure ends the test"
@@ -32,7 +33,7 @@ const PORT: u16 = 7000;
 fn nothing_leaves_an_internal_network() {
     let mut bench = Bench::new(Program::TaskIngress);
     bench.send_as_one_with(VNI, ONE, INTERNAL);
-    // Somebody outside has reached this task through a port before its network became internal.
+    // An external client has reached this task through a port before its network became internal.
     let answer = ip(ONE, CLIENT, Body::Udp(TARGET, 6000));
     let key = FlowKey {
         vni: VNI,
@@ -77,7 +78,7 @@ fn nothing_leaves_an_internal_network() {
         );
     }
     let outcome = bench.run(&ip(ONE, VIP, Body::Tcp(4000, 80, SYN)).sent());
-    assert_eq!(outcome.action, 7, "a virtual address: {outcome:?}");
+    assert_eq!(outcome.action, 7, "a VIP: {outcome:?}");
     let outcome = bench.run(&ip(ONE, GATEWAY, Body::Icmp(8, 1)).sent());
     assert_eq!(outcome.verdicts, [(Program::TaskIngress, Verdict::Echo)]);
 }
@@ -117,7 +118,7 @@ fn a_task_cannot_choose_the_vlan_in_which_its_packets_leave_the_node() {
     assert!(verdicts.contains(&(left, 1)), "{verdicts:?}");
 }
 
-/// Some switches tag every frame, for the priority alone: VLAN 0 is none (IEEE 802.1Q).
+/// Some switches tag every frame, for the priority alone: VLAN 0 means no VLAN (IEEE 802.1Q).
 #[test]
 fn frames_that_carry_only_a_priority_are_the_nodes() {
     let cluster = Cluster::new("p").unwrap();
@@ -182,9 +183,10 @@ fn no_datagram_comes_from_another_nodes_published_port() {
     }
 }
 
-/// A host that forwards takes such packets from its neighbours, and would have them pass a port's list of clients.
+/// A host that forwards takes such packets from its neighbours, and would have them pass a port's
+/// list of clients.
 #[test]
-fn only_the_node_itself_speaks_to_the_gateway_of_the_ingress_network() {
+fn only_the_node_itself_sends_to_the_gateway_of_the_ingress_network() {
     let mut bench = Bench::new(Program::TaskIngress);
     world::add_local(&mut bench.fixture, world::host(HOST_A, 1)).unwrap();
     world::table(&mut bench.fixture, 9, &[5]).unwrap();
@@ -231,7 +233,7 @@ fn a_container_cannot_make_the_path_to_another_node_narrow() {
     let forged = {
         let wrapped = vxlan(NODE_A, NODE_B, (50_000, 4789), VNI, &[0; 64]);
         let mut message = unreachable(CLIENT, NODE_A, &wrapped[14..]);
-        // "Fragmentation needed", for a path of 600 bytes. Nobody looks at the checksum.
+        // "Fragmentation needed", for a path of 600 bytes. The checksum is not verified.
         message[21] = 4;
         message[26..28].copy_from_slice(&600_u16.to_be_bytes());
         ethernet([0; 6], [0; 6], 0x0800, &message)
@@ -255,9 +257,10 @@ fn a_container_cannot_make_the_path_to_another_node_narrow() {
     }
 }
 
-/// A card that finishes a checksum writes it wherever the sender has said, after the programs have seen the packet.
+/// A NIC with checksum offload writes the checksum at the offset that the sender has given, after
+/// the programs have seen the packet.
 #[test]
-fn a_task_cannot_have_the_network_card_write_into_the_headers() {
+fn a_task_cannot_have_the_nic_write_into_the_headers() {
     const IP: u16 = 14;
     const UDP: u16 = IP + 20;
     let cluster = Cluster::new("k").unwrap();
@@ -308,7 +311,7 @@ fn a_task_cannot_have_the_network_card_write_into_the_headers() {
     assert_eq!(far.recv(&mut [0; 64]).unwrap(), 6);
 }
 
-/// The node is on that network, and has a way there for what it sends itself.
+/// The node is on that network, and has a route there for what it sends itself.
 #[test]
 fn a_task_does_not_reach_the_ingress_network_in_the_nodes_name() {
     let cluster = Cluster::new("q").unwrap();
@@ -333,7 +336,7 @@ fn a_client_outside_has_no_address_of_the_ingress_network() {
 
 /// A port of a single node may lead into a network whose addresses are in use outside as well.
 #[test]
-fn a_client_does_not_speak_for_a_neighbour_of_the_task() {
+fn a_client_cannot_spoof_a_neighbour_of_the_task() {
     let mut bench = Bench::new(Program::UnderlayIngress);
     bench.fixture.has_tasks_in([10, 0, 1, 0], 24).unwrap();
     world::publish(&mut bench.fixture, 9, &[1]).unwrap();
@@ -362,11 +365,11 @@ fn a_task_reports_no_errors_about_packets_to_others() {
     };
     bench.send_as(INGRESS_VNI, OTHER);
     bench.drops("another task", &error(OTHER), DropReason::NoFlow);
-    // In pieces, behind the first one of an allowed packet.
+    // In fragments, behind the first one of an allowed packet.
     let mut pieces = error(OTHER);
     pieces[20] |= 0x20;
     bench.drops("first fragment", &pieces, DropReason::NoFlow);
-    // To a neighbour, about its packet to somebody else.
+    // To a neighbour, about its packet to a third party.
     let question = ip(TWO_INGRESS, CLIENT, Body::Udp(6000, TARGET)).bytes();
     let message = unreachable(OTHER, TWO_INGRESS, &question);
     let message = ethernet([2; 6], [2; 6], 0x0800, &message);
@@ -415,7 +418,7 @@ fn other_tasks_do_not_get_past_the_list_of_a_ports_clients() {
     let expected = [(Program::TaskIngress, Verdict::DeliverLocal)];
     assert_eq!(outcome.verdicts, expected);
 
-    // A flow through a virtual address, which exists already.
+    // A flow through a VIP, which exists already.
     let mut bench = Bench::new(Program::TaskIngress);
     world::table(&mut bench.fixture, 7, &[1]).unwrap();
     let virtually = ip(ONE, VIP, Body::Udp(4000, TARGET)).sent();

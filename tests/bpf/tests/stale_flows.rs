@@ -1,4 +1,5 @@
-//! Flows that lead nowhere any more, because something has changed since they began. Datagrams go on at once, connections are reset.
+//! Stale conntrack entries, whose backend, port or address has changed. Datagrams get a new entry
+//! at once, connections are reset.
 
 use swarm_common::Addr;
 use swarm_common::hdr::tcp::FIN;
@@ -13,8 +14,8 @@ use swarm_tests_bpf::world::{
     self, CLIENT, HOST_A, INGRESS_GATEWAY, NODE_A, ONE, PUBLISHED, TARGET, TWO_INGRESS,
 };
 
-/// A task that asks its own node.
-fn asks(body: Body) -> Ip {
+/// A task that sends to its own node.
+fn to_own_node(body: Body) -> Ip {
     ip(ONE, NODE_A, body)
 }
 
@@ -46,10 +47,10 @@ fn a_port_that_is_published_later_is_reached_from_ports_that_were_used_before() 
     ] {
         unpublish(&mut bench, proto);
         let to_itself = (Verdict::OwnNode, INGRESS_GATEWAY, NODE_A);
-        assert_eq!(run(&mut bench, asks(body)), to_itself, "{proto}");
+        assert_eq!(run(&mut bench, to_own_node(body)), to_itself, "{proto}");
         world::publish(&mut bench.fixture, 9, &[3]).unwrap();
         let to_backend = (Verdict::OwnNode, HOST_A, TWO_INGRESS);
-        assert_eq!(run(&mut bench, asks(body)), to_backend, "{proto}");
+        assert_eq!(run(&mut bench, to_own_node(body)), to_backend, "{proto}");
     }
 }
 
@@ -61,7 +62,7 @@ fn a_task_gets_another_backend_of_its_own_nodes_port_when_the_first_is_gone() {
     let (datagram, opening) = (Body::Udp(5000, PUBLISHED), Body::Tcp(5000, PUBLISHED, SYN));
     for body in [datagram, opening] {
         let to_first = (Verdict::OwnNode, HOST_A, TWO_INGRESS);
-        assert_eq!(run(&mut bench, asks(body)), to_first);
+        assert_eq!(run(&mut bench, to_own_node(body)), to_first);
     }
     let other = world::Attachment {
         vni: 4096,
@@ -78,8 +79,8 @@ fn a_task_gets_another_backend_of_its_own_nodes_port_when_the_first_is_gone() {
         .map::<EndpointKey, EndpointValue>(names::ENDPOINTS);
     endpoints.as_mut().unwrap().remove(&gone).unwrap();
     let to_other = (Verdict::OwnNode, HOST_A, OTHER);
-    assert_eq!(run(&mut bench, asks(datagram)), to_other);
-    let middle = asks(Body::Tcp(5000, PUBLISHED, ACK));
+    assert_eq!(run(&mut bench, to_own_node(datagram)), to_other);
+    let middle = to_own_node(Body::Tcp(5000, PUBLISHED, ACK));
     assert_eq!(run(&mut bench, middle).0, Verdict::Refused);
 }
 
@@ -87,13 +88,16 @@ fn a_task_gets_another_backend_of_its_own_nodes_port_when_the_first_is_gone() {
 #[test]
 fn a_new_connection_from_a_port_used_before_gets_a_backend_of_now() {
     let mut bench = Bench::new(Program::TaskIngress);
-    let opens = asks(Body::Tcp(5000, PUBLISHED, SYN));
+    let opens = to_own_node(Body::Tcp(5000, PUBLISHED, SYN));
     world::publish(&mut bench.fixture, 9, &[3]).unwrap();
     let to_first = (Verdict::OwnNode, HOST_A, TWO_INGRESS);
     assert_eq!(run(&mut bench, opens), to_first);
     world::publish(&mut bench.fixture, 9, &[4]).unwrap();
     assert_eq!(run(&mut bench, opens), to_first, "the same connection");
-    run(&mut bench, asks(Body::Tcp(5000, PUBLISHED, FIN | ACK)));
+    run(
+        &mut bench,
+        to_own_node(Body::Tcp(5000, PUBLISHED, FIN | ACK)),
+    );
     let outcome = bench.run(&opens.sent());
     assert!(
         outcome.packet.len() > opens.sent().len(),
@@ -101,9 +105,10 @@ fn a_new_connection_from_a_port_used_before_gets_a_backend_of_now() {
     );
 }
 
-/// A container of another engine gets the node's address and keeps its port, which may have the number of a published one.
+/// A container of another engine gets the node's address and keeps its port, which may have the
+/// number of a published one.
 #[test]
-fn answers_to_machines_behind_the_node_do_not_go_to_a_published_port() {
+fn replies_to_machines_behind_the_node_do_not_go_to_a_published_port() {
     let mut bench = Bench::new(Program::UnderlayIngress);
     world::publish(&mut bench.fixture, 9, &[3]).unwrap();
     let packet = |flags| ip(CLIENT, NODE_A, Body::Tcp(443, PUBLISHED, flags));
@@ -113,7 +118,7 @@ fn answers_to_machines_behind_the_node_do_not_go_to_a_published_port() {
         (FIN | ACK, Verdict::Pass),
         (ACK, Verdict::Pass),
         (SYN | ACK, Verdict::Pass),
-        // A client, whose address and port somebody may have used for the packet before.
+        // A client, whose address and port another sender may have used for the packet before.
         (SYN, Verdict::PublishedLocal),
         (ACK, Verdict::PublishedLocal),
     ] {

@@ -32,7 +32,8 @@ fn tcp(sport: u16, dport: u16, flags: u8) -> Body {
     Body::Tcp(sport, dport, flags)
 }
 
-/// A source port for which the hash chooses this backend, for flows from `ONE` to the virtual address. The backend sees the same port.
+/// A source port for which the hash chooses this backend, for flows from `ONE` to the VIP. The
+/// backend sees the same port.
 fn sport_for(backend: u64, body: impl Fn(u16) -> Body) -> u16 {
     sport_in(61_000..65_000, backend, body)
 }
@@ -59,7 +60,7 @@ fn arp_is_answered_for_existing_endpoints() {
         ("local endpoint", TWO),
         ("remote endpoint", FAR),
         ("virtual address", VIP),
-        ("virtual address without backends", VIP_EMPTY),
+        ("VIP without backends", VIP_EMPTY),
     ] {
         let answer = arp(2, (mac::of(target), target), (mac::of(ONE), ONE));
         let expected = ethernet(mac::of(ONE), mac::of(target), 0x0806, &answer);
@@ -113,14 +114,18 @@ fn an_address_on_one_network_is_no_source_on_another() {
         bench.drops(name, &packet.sent(), DropReason::SourceSpoofed);
     }
     let outside = ip(TWO_INGRESS, CLIENT, Body::Udp(1, 2)).sent();
-    assert_eq!(bench.run(&outside).action, 7, "the way out is common");
+    assert_eq!(
+        bench.run(&outside).action,
+        7,
+        "outbound traffic may use either address"
+    );
 }
 
 /// A node takes VXLAN from another node's address for that node's own.
 #[test]
 fn no_task_reaches_the_port_on_which_nodes_accept_vxlan() {
     let mut bench = bench();
-    for (name, node) in [("a node", NODE_B), ("anybody", CLIENT)] {
+    for (name, node) in [("a node", NODE_B), ("any host", CLIENT)] {
         let packet = ip(ONE, node, Body::Udp(5000, 4789));
         bench.drops(name, &packet.sent(), DropReason::DataPathPort);
         let first_fragment = Ip {
@@ -237,7 +242,7 @@ fn endpoints_are_reached_directly() {
 }
 
 #[test]
-fn a_virtual_address_leads_to_the_backend_of_the_hash() {
+fn a_vip_leads_to_the_backend_of_the_hash() {
     let mut bench = bench();
     let kinds: [(&str, Kind); 3] = [
         ("tcp", |sport| Body::Tcp(sport, 80, SYN)),
@@ -375,7 +380,7 @@ fn a_flow_whose_backend_was_removed_gets_another() {
 }
 
 #[test]
-fn a_local_backends_answer_comes_from_the_virtual_address() {
+fn a_local_backends_reply_comes_from_the_vip() {
     let mut bench = bench();
     // Linux gives such a port, and could give it again for a connection with the backend itself.
     let sport = sport_in(40_000..50_000, 0, |sport| Body::Tcp(sport, 80, SYN));
@@ -402,7 +407,7 @@ fn a_local_backends_answer_comes_from_the_virtual_address() {
 }
 
 #[test]
-fn a_task_reaches_itself_through_its_virtual_address() {
+fn a_task_reaches_itself_through_its_vip() {
     let mut bench = bench();
     let there = ip(ONE, VIP_SELF, tcp(4000, 80, SYN));
     let seen = there.from(GATEWAY).to(ONE);
@@ -427,9 +432,9 @@ fn the_gateway_answers_ping() {
     bench.sends("echo", &ask.sent(), Verdict::Echo, &answer.sent());
 }
 
-/// Two virtual addresses with the same backend: what the client sends would look alike.
+/// Two VIPs with the same backend: what the client sends would look alike.
 #[test]
-fn flows_of_one_port_through_two_virtual_addresses_stay_apart() {
+fn flows_of_one_port_through_two_vips_stay_apart() {
     let mut bench = bench();
     swarm_tests_bpf::world::table(&mut bench.fixture, 7, &[1]).unwrap();
     swarm_tests_bpf::world::table(&mut bench.fixture, 10, &[1]).unwrap();
@@ -461,7 +466,7 @@ fn flows_of_one_port_through_two_virtual_addresses_stay_apart() {
 }
 
 #[test]
-fn a_published_ports_answer_goes_back_the_way_the_client_came() {
+fn a_published_ports_reply_returns_through_the_ingress_node() {
     let mut bench = bench();
     bench.send_as(INGRESS_VNI, TWO_INGRESS);
     let answer = ip(TWO_INGRESS, CLIENT, tcp(TARGET, 6000, SYN | ACK));

@@ -1,4 +1,5 @@
-//! Expected results of `tc_underlay_ingress`, the program for packets that arrive from the underlay, on node a.
+//! Expected results of `tc_underlay_ingress`, the program for packets that arrive from the
+//! underlay, on node a.
 
 use swarm_common::Addr;
 use swarm_common::maps::{
@@ -60,7 +61,7 @@ fn packets_for_others_are_left_to_the_kernel() {
 }
 
 #[test]
-fn vxlan_is_unwrapped_for_endpoints_of_this_node() {
+fn vxlan_is_decapsulated_for_endpoints_of_this_node() {
     let mut bench = bench();
     for (name, body) in [
         ("tcp", tcp(1, 2, ACK)),
@@ -75,7 +76,7 @@ fn vxlan_is_unwrapped_for_endpoints_of_this_node() {
 }
 
 #[test]
-fn the_node_itself_takes_only_answers() {
+fn the_node_itself_takes_only_replies() {
     let mut bench = bench();
     let answers: [(&str, Ip); 3] = [
         ("tcp", ip(FAR_INGRESS, HOST_A, tcp(80, 4000, ACK))),
@@ -138,7 +139,7 @@ fn vxlan_from_unknown_peers_or_for_other_networks_is_dropped() {
 }
 
 #[test]
-fn a_peer_speaks_only_for_the_endpoints_behind_it() {
+fn a_peer_sends_only_for_the_endpoints_behind_it() {
     let mut bench = bench();
     let udp = Body::Udp(1, 2);
     for (name, packet, vni) in [
@@ -161,7 +162,8 @@ fn a_peer_speaks_only_for_the_endpoints_behind_it() {
     }
 }
 
-/// The numbers that nodes use among themselves carry clients' packets and answers of published ports, nothing else.
+/// The numbers that nodes use among themselves carry clients' packets and answers of published
+/// ports, nothing else.
 #[test]
 fn a_reserved_network_carries_only_what_belongs_there() {
     let mut bench = bench();
@@ -207,7 +209,7 @@ fn a_reserved_network_carries_only_what_belongs_there() {
 }
 
 #[test]
-fn a_remote_backends_answer_comes_from_the_virtual_address() {
+fn a_remote_backends_reply_comes_from_the_vip() {
     let mut bench = bench();
     let rows = [
         ("tcp", tcp(80, 4000, SYN | ACK)),
@@ -219,7 +221,7 @@ fn a_remote_backends_answer_comes_from_the_virtual_address() {
         let key = back.tuple().reply_key(VNI);
         bench.know(names::VIP_FLOWS, key, VNI, &back.from(VIP), Addr::NONE);
         let arrives = back.tunnelled(VNI, ONE);
-        // An endpoint that never sent to a virtual address is not looked up.
+        // An endpoint that never sent to a VIP is not looked up.
         bench.sends(name, &arrives, Verdict::DeliverLocal, &back.delivered());
     }
     bench.fixture.uses_virtual_addresses(1).unwrap();
@@ -365,7 +367,7 @@ fn a_forwarded_packet_is_translated_on_the_backends_node() {
 }
 
 #[test]
-fn a_returned_answer_goes_out_to_the_client() {
+fn a_returned_reply_goes_out_to_the_client() {
     let mut bench = bench();
     let answer = ip(NODE_A, CLIENT, tcp(PUBLISHED, 6000, ACK));
     let arrives = answer.tunnelled(INGRESS_RETURN_VNI, CLIENT);
@@ -385,9 +387,10 @@ fn a_returned_answer_goes_out_to_the_client() {
     bench.sends(name, &forged, Verdict::PublishedReply, &expected);
 }
 
-/// The address has moved to the other node, which has chosen a task of this one for a forged packet.
+/// The address has moved to the other node, which has chosen a task of this one for a forged
+/// packet.
 #[test]
-fn answers_still_return_through_a_node_whose_flow_was_replaced() {
+fn replies_still_return_through_a_node_whose_flow_was_replaced() {
     let mut bench = bench();
     let asked = ip(CLIENT, NODE_B, tcp(6000, PUBLISHED, ACK));
     let key = asked.tuple().forward_key(INGRESS_FORWARD_VNI);
@@ -405,7 +408,7 @@ fn answers_still_return_through_a_node_whose_flow_was_replaced() {
 }
 
 #[test]
-fn masqueraded_answers_reach_their_task() {
+fn masqueraded_replies_reach_their_task() {
     let mut bench = bench();
     for (name, body, translated) in [
         ("tcp", tcp(443, MASQUERADED, ACK), tcp(443, 5000, ACK)),

@@ -1,4 +1,5 @@
-//! Packets that only pass a node take the short way through the network card's driver, and everything else goes on to the other programs.
+//! Packets that only pass a node take the XDP fast path, and everything else goes on to the tc
+//! programs.
 #![expect(
     clippy::unwrap_used,
     reason = "helpers of tests: a failure ends the test"
@@ -21,7 +22,8 @@ use swarm_tests_bpf::world::{CLIENT, NODE_A, PUBLISHED, TARGET, publish};
 
 const MANY: usize = 4 << 20;
 
-/// All backends are on node b. Frames are those of a real wire: the driver gets them with complete checksums.
+/// All backends are on node b. Frames are those of a real wire: the driver gets them with complete
+/// checksums.
 fn cluster(label: &str) -> Cluster {
     let mut cluster = Cluster::new(label).unwrap();
     for node in [&mut cluster.node_a, &mut cluster.node_b] {
@@ -79,7 +81,7 @@ fn most_packets_of_a_forwarded_connection_never_reach_the_kernel() {
 }
 
 #[test]
-fn datagrams_and_their_answers_take_the_short_way() {
+fn datagrams_and_their_replies_take_the_fast_path() {
     const QUESTIONS: usize = 1000;
     let cluster = cluster("y");
     let server = cluster.far.run(|| Ok(UdpSocket::bind(at([0; 4], TARGET))?));
@@ -107,7 +109,7 @@ fn datagrams_and_their_answers_take_the_short_way() {
 }
 
 #[test]
-fn a_changed_list_of_clients_counts_on_the_short_way_too() {
+fn a_changed_allow_list_counts_on_the_fast_path_too() {
     let mut cluster = cluster("z");
     let listener = listen(&cluster.far, TARGET).unwrap();
     let opened = Connection::open(&cluster.client, 0, at(NODE_A, PUBLISHED), &listener);
@@ -128,7 +130,7 @@ fn a_changed_list_of_clients_counts_on_the_short_way_too() {
     server.read(&mut [0]).unwrap_err();
 }
 
-/// Sends more SYNs than a node remembers in a second, each from another port of an address that nobody has.
+/// Sends more SYNs than a node remembers in a second, each from another port of an unused address.
 fn flood(cluster: &Cluster, stranger: u8) {
     let syn = |port| {
         ip(
@@ -153,7 +155,7 @@ fn a_flood_of_new_flows_is_balanced_in_the_driver() {
         )
     };
     let mut strangers = 1..=u8::MAX;
-    wait::until_true("a SYN to take the short way", 6 * DEADLINE, || {
+    wait::until_true("a SYN to take the fast path", 6 * DEADLINE, || {
         flood(&cluster, strangers.next().unwrap());
         early() > 0
     })
@@ -165,7 +167,7 @@ fn a_flood_of_new_flows_is_balanced_in_the_driver() {
 }
 
 #[test]
-fn answers_go_straight_to_the_client_after_the_short_way_too() {
+fn dsr_works_after_the_fast_path_too() {
     let mut cluster = cluster("d");
     let port = PublishedKey {
         port_be: PUBLISHED.to_be(),
@@ -189,7 +191,7 @@ fn answers_go_straight_to_the_client_after_the_short_way_too() {
 }
 
 #[test]
-fn fragments_of_a_known_flow_take_the_long_way() {
+fn fragments_of_a_known_flow_are_left_to_tc() {
     let cluster = cluster("g");
     let server = cluster.far.run(|| Ok(UdpSocket::bind(at([0; 4], TARGET))?));
     let client = cluster.client.run(|| Ok(UdpSocket::bind(at(CLIENT, 0))?));
