@@ -26,7 +26,7 @@ use crate::host::{ethtool, fib_lookup};
 use crate::inspect::{observer::Observer, trace};
 use crate::maps::counters::Counters;
 use crate::maps::kernel::KernelMaps;
-use crate::maps::pressure::Crowded;
+use crate::maps::pressure::MapPressure;
 use crate::maps::store::{MapStore, read_all};
 use crate::programs::links::{self, AttachMode, Hook, Links};
 use crate::programs::loader;
@@ -72,7 +72,7 @@ pub struct DataPath {
     has_vip_clients: bool,
     reserved: Reserved,
     /// For each interface whose driver has refused the XDP program, a warning for the operator.
-    refusals: BTreeMap<u32, String>,
+    xdp_warnings: BTreeMap<u32, String>,
 }
 
 impl DataPath {
@@ -111,7 +111,7 @@ impl DataPath {
             active: false,
             has_vip_clients,
             reserved,
-            refusals: BTreeMap::new(),
+            xdp_warnings: BTreeMap::new(),
         };
         datapath.links.sweep()?;
         if filled || datapath.links.is_empty()? {
@@ -181,8 +181,8 @@ impl DataPath {
     /// Attaching again replaces the program in place, and finds out whether the interface still is
     /// the one that had it.
     fn attach_nics(&mut self) -> Result<(), DataPathError> {
-        fib_lookup::allow_questions();
-        self.refusals.clear();
+        fib_lookup::enable_fib_lookup();
+        self.xdp_warnings.clear();
         for nic in self.config.nics.clone() {
             if let Err(error) = self.attach_nic(nic) {
                 tracing::warn!(%error, ifindex = nic.ifindex, "cannot attach the ingress program; tasks are unreachable through this interface");
@@ -235,7 +235,7 @@ impl DataPath {
                 let text = format!(
                     "published ports of {interface} are forwarded by tc, because its driver refuses the XDP program: {error}"
                 );
-                self.refusals.insert(ifindex, text);
+                self.xdp_warnings.insert(ifindex, text);
             }
         }
         Ok(())
@@ -285,13 +285,13 @@ impl DataPath {
 
     /// The maps of established flows that were almost full when [`Self::sweep_flows`] was called
     /// last.
-    pub fn crowded_flows(&self) -> &[Crowded] {
-        self.reconciler.crowded()
+    pub fn conntrack_pressure(&self) -> &[MapPressure] {
+        self.reconciler.pressure()
     }
 
     /// The interfaces that should have the XDP program and do not, a warning each.
-    pub fn refusals(&self) -> impl Iterator<Item = &String> {
-        self.refusals.values()
+    pub fn xdp_warnings(&self) -> impl Iterator<Item = &String> {
+        self.xdp_warnings.values()
     }
 
     /// Switches off the tracing that a killed trace or capture has left on.

@@ -43,7 +43,7 @@ pub struct TunnelError {
 
 /// A WireGuard peer: another node with one of its keys.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Remote {
+pub struct WireGuardPeer {
     /// Its public key, base64.
     pub key: String,
     /// Where it listens for encrypted packets.
@@ -57,7 +57,7 @@ pub struct Tunnel {
     backend: Backend,
     keys: PathBuf,
     public: Key,
-    remotes: BTreeMap<String, Remote>,
+    peers: BTreeMap<String, WireGuardPeer>,
     userspace: Option<Userspace>,
 }
 
@@ -113,17 +113,17 @@ impl Tunnel {
         };
         // A kernel interface may be the previous agent's, with its peers.
         let state = State::get(&name, backend).map_err(failed("inspect", text))?;
-        let remotes = state.peers.iter().filter_map(|peer| {
+        let peers = state.peers.iter().filter_map(|peer| {
             let key = peer.config.public_key.to_base64();
             let endpoint = peer.config.endpoint?;
-            Some((key.clone(), Remote { key, endpoint }))
+            Some((key.clone(), WireGuardPeer { key, endpoint }))
         });
         Ok(Self {
             name,
             backend,
             keys,
             public,
-            remotes: remotes.collect(),
+            peers: peers.collect(),
             userspace,
         })
     }
@@ -147,14 +147,14 @@ impl Tunnel {
     }
 
     /// Replaces the peers. The sessions of unchanged peers are not disturbed.
-    pub async fn set_remotes(&mut self, remotes: &[Remote]) -> Result<(), TunnelError> {
-        let wanted: BTreeMap<String, Remote> = remotes
+    pub async fn set_peers(&mut self, peers: &[WireGuardPeer]) -> Result<(), TunnelError> {
+        let wanted: BTreeMap<String, WireGuardPeer> = peers
             .iter()
-            .map(|remote| (remote.key.clone(), remote.clone()))
+            .map(|peer| (peer.key.clone(), peer.clone()))
             .collect();
-        let gone = self.remotes.keys().filter(|key| !wanted.contains_key(*key));
+        let gone = self.peers.keys().filter(|key| !wanted.contains_key(*key));
         let new = wanted.values();
-        let new = new.filter(|remote| self.remotes.get(&remote.key) != Some(remote));
+        let new = new.filter(|peer| self.peers.get(&peer.key) != Some(peer));
         let gone: Vec<PeerConfigBuilder> = gone
             .filter_map(|key| Key::from_base64(key).ok())
             .map(|key| PeerConfigBuilder::new(&key).remove())
@@ -164,7 +164,7 @@ impl Tunnel {
         for changes in [gone, new].iter().filter(|changes| !changes.is_empty()) {
             self.apply(DeviceUpdate::new().add_peers(changes)).await?;
         }
-        self.remotes = wanted;
+        self.peers = wanted;
         Ok(())
     }
 
@@ -176,7 +176,7 @@ impl Tunnel {
     }
 
     /// The public keys of the peers with a recent handshake.
-    pub async fn answering(&self) -> Result<BTreeSet<String>, TunnelError> {
+    pub async fn live_peers(&self) -> Result<BTreeSet<String>, TunnelError> {
         let (name, backend) = (self.name, self.backend);
         let state = spawn_blocking(move || State::get(&name, backend)).await;
         let state = state.map_err(io::Error::from).and_then(|result| result);
@@ -185,8 +185,8 @@ impl Tunnel {
         let is_recent =
             |at: SystemTime| now.duration_since(at).unwrap_or_default() < HANDSHAKE_TIMEOUT;
         let peers = state.peers.into_iter();
-        let answering = peers.filter(|peer| peer.stats.last_handshake_time.is_some_and(is_recent));
-        Ok(answering
+        let live = peers.filter(|peer| peer.stats.last_handshake_time.is_some_and(is_recent));
+        Ok(live
             .map(|peer| peer.config.public_key.to_base64())
             .collect())
     }
@@ -240,20 +240,20 @@ impl Userspace {
     }
 }
 
-fn peer_config(remote: &Remote) -> Option<PeerConfigBuilder> {
-    let Ok(key) = Key::from_base64(&remote.key) else {
-        tracing::warn!(endpoint = %remote.endpoint, "ignoring peer: invalid WireGuard public key");
+fn peer_config(peer: &WireGuardPeer) -> Option<PeerConfigBuilder> {
+    let Ok(key) = Key::from_base64(&peer.key) else {
+        tracing::warn!(endpoint = %peer.endpoint, "ignoring peer: invalid WireGuard public key");
         return None;
     };
-    let bits = match remote.endpoint.ip() {
+    let bits = match peer.endpoint.ip() {
         IpAddr::V4(_) => 32,
         IpAddr::V6(_) => 128,
     };
     let peer = PeerConfigBuilder::new(&key)
-        .set_endpoint(remote.endpoint)
+        .set_endpoint(peer.endpoint)
         .set_persistent_keepalive_interval(KEEPALIVE_S)
         .replace_allowed_ips()
-        .add_allowed_ip(remote.endpoint.ip(), bits);
+        .add_allowed_ip(peer.endpoint.ip(), bits);
     Some(peer)
 }
 

@@ -13,7 +13,7 @@ use std::{
 };
 
 use anyhow::ensure;
-use swarm_agent_encryption::{Remote, Tunnel};
+use swarm_agent_encryption::{Tunnel, WireGuardPeer};
 use swarm_testkit::{
     netns::{Netns, ip},
     wait,
@@ -71,8 +71,8 @@ impl Drop for Host {
     }
 }
 
-fn remote(host: &Host, tunnel: &Tunnel) -> Remote {
-    Remote {
+fn peer(host: &Host, tunnel: &Tunnel) -> WireGuardPeer {
+    WireGuardPeer {
         key: tunnel.key(),
         endpoint: host.endpoint,
     }
@@ -80,10 +80,10 @@ fn remote(host: &Host, tunnel: &Tunnel) -> Remote {
 
 fn until_handshake(host: &Host, tunnel: &Tunnel, by: &str) {
     wait::until("a handshake", DEADLINE, || {
-        let answering = host.run(tunnel.answering())?;
+        let live_peers = host.run(tunnel.live_peers())?;
         ensure!(
-            answering.contains(by),
-            "{tunnel:?} has sessions with {answering:?}"
+            live_peers.contains(by),
+            "{tunnel:?} has sessions with {live_peers:?}"
         );
         Ok(())
     })
@@ -120,10 +120,8 @@ fn two_nodes_complete_a_handshake_also_after_a_restart_of_one() {
     let mut second = two.open("swcryptb", &directory);
     let is_in_kernel = Path::new("/sys/module/wireguard").exists();
     assert_eq!(format!("{first:?}").ends_with("Kernel)"), is_in_kernel);
-    one.run(first.set_remotes(&[remote(&two, &second)]))
-        .unwrap();
-    two.run(second.set_remotes(&[remote(&one, &first)]))
-        .unwrap();
+    one.run(first.set_peers(&[peer(&two, &second)])).unwrap();
+    two.run(second.set_peers(&[peer(&one, &first)])).unwrap();
     until_handshake(&one, &first, &second.key());
     until_handshake(&two, &second, &first.key());
 
@@ -134,8 +132,7 @@ fn two_nodes_complete_a_handshake_also_after_a_restart_of_one() {
     }
     let mut second = two.open("swcryptb", &directory);
     assert_eq!(second.key(), key);
-    two.run(second.set_remotes(&[remote(&one, &first)]))
-        .unwrap();
+    two.run(second.set_peers(&[peer(&one, &first)])).unwrap();
     until_handshake(&two, &second, &first.key());
 
     one.run(first.remove()).unwrap();

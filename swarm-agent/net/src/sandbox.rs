@@ -87,7 +87,7 @@ pub struct Sandboxes {
     /// the namespaces of tasks, whose interfaces are removed with the task.
     shared: NetnsDir,
     host: Netlink,
-    /// See [`Sandboxes::limit_sends`]. Locked while interfaces get it, so that none keeps an
+    /// See [`Sandboxes::set_gso_max_size`]. Locked while interfaces get it, so that none keeps an
     /// earlier value.
     gso_max_size: Arc<RwLock<Option<u32>>>,
 }
@@ -107,7 +107,7 @@ impl Sandboxes {
 
     /// Sets the GSO size limit of present and future tasks, in bytes (BIG TCP); open connections
     /// keep theirs. Returns whether that is a change.
-    pub async fn limit_sends(&self, bytes: u32) -> Result<bool, NetError> {
+    pub async fn set_gso_max_size(&self, bytes: u32) -> Result<bool, NetError> {
         let mut limit = self.gso_max_size.write().await;
         if *limit == Some(bytes) {
             return Ok(false);
@@ -269,7 +269,7 @@ pub fn host_ifname(sandbox: &str, ifname: &str) -> String {
 }
 
 /// Whether an interface of the host belongs to the overlay: a task's, or the host's own.
-pub fn is_of_overlay(ifname: &str) -> bool {
+pub fn is_overlay_interface(ifname: &str) -> bool {
     let is_tasks = || {
         let digits = ifname.strip_prefix("sw").filter(|rest| rest.len() == 11);
         digits.is_some_and(|rest| rest.bytes().all(|byte| byte.is_ascii_hexdigit()))
@@ -309,10 +309,10 @@ mod tests {
         assert_ne!(first, second);
         assert_eq!(first, host_ifname("7k2jx0c9", "eth0"));
         for ours in [&first, "swhost0", "swhost1"] {
-            assert!(is_of_overlay(ours), "{ours}");
+            assert!(is_overlay_interface(ours), "{ours}");
         }
         for other in ["eth0", "swp1", "sw0123456789g", "docker0", "switch"] {
-            assert!(!is_of_overlay(other), "{other}");
+            assert!(!is_overlay_interface(other), "{other}");
         }
     }
 }

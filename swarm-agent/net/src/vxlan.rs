@@ -16,7 +16,7 @@ use crate::sysctl;
 /// The interface's name.
 pub const NAME: &str = "swtunnel";
 /// Prefix of the names of the WireGuard interfaces.
-pub const SECURE_NAME: &str = "swcrypt";
+pub const WIREGUARD_PREFIX: &str = "swcrypt";
 
 /// Creates the interface, inactive, unless it exists. Returns its index.
 pub async fn ensure(netlink: &Netlink, port: u16) -> Result<u32, NetError> {
@@ -50,7 +50,7 @@ pub async fn set_active(netlink: &Netlink, active: bool) -> Result<(), NetError>
 /// Removes this interface and the WireGuard interfaces, as far as they exist.
 pub async fn remove(netlink: &Netlink) -> Result<(), NetError> {
     for link in netlink.links().await? {
-        if link.name == NAME || link.name.starts_with(SECURE_NAME) {
+        if link.name == NAME || link.name.starts_with(WIREGUARD_PREFIX) {
             netlink.delete_link_index(link.index).await?;
         }
     }

@@ -14,7 +14,7 @@ use swarm_agent_net::host_pair::{self, HostPair};
 use swarm_agent_net::netlink::addr::InterfaceAddress;
 use swarm_agent_net::sandbox::{AppliedInterface, host_ifname};
 use swarm_agent_net::{
-    Attachment, Changes, Mac, Netlink, Netns, Sandboxes, TaskSandbox, netns, sysctl,
+    Attachment, Mac, Netlink, NetlinkMonitor, Netns, Sandboxes, TaskSandbox, netns, sysctl,
 };
 
 fn attachment(ifname: &str, address: [u8; 4], gateway: Option<[u8; 4]>) -> Attachment {
@@ -234,7 +234,7 @@ fn the_host_pair_has_one_address_which_can_change() {
 fn an_address_or_interface_that_comes_or_goes_is_reported() {
     support::on_a_fresh_host("swnet-e", |_| async move {
         let netlink = Netlink::open().unwrap();
-        let mut changes = Changes::open().unwrap();
+        let mut changes = NetlinkMonitor::open().unwrap();
         netlink.set_up("lo").await.unwrap();
         assert!(changes.next().await);
         let address = InterfaceAddress {

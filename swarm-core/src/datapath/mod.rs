@@ -13,8 +13,8 @@ mod socket_lb;
 
 pub use diff::{MapDelta, diff};
 pub use maglev::maglev;
-pub use maintenance::{Chore, Upkeep};
+pub use maintenance::{MaintenanceJob, MaintenanceSchedule};
 pub use names::{NetworkNames, TaskNames, names};
 pub use numbers::numbers;
 pub use plan::{DesiredMaps, HostNetwork, LocalFacts, LocalInterface, Nic, Owner, plan};
-pub use socket_lb::Shortcuts;
+pub use socket_lb::SocketLbBackends;

@@ -60,9 +60,9 @@ pub(super) fn shortcuts(view: &View<'_>, maps: &mut DesiredMaps) {
 /// The backends to which sockets of this node's tasks may have been connected, also before their
 /// service lost its label.
 #[derive(Debug, Default)]
-pub struct Shortcuts(BTreeSet<(NetworkId, Ipv4Addr)>);
+pub struct SocketLbBackends(BTreeSet<(NetworkId, Ipv4Addr)>);
 
-impl Shortcuts {
+impl SocketLbBackends {
     /// Takes the next assignments. Returns for each task of this node the backends that it has lost
     /// since the last ones.
     pub fn follow(&mut self, assignments: &Assignments) -> BTreeMap<TaskId, Vec<Ipv4Addr>> {

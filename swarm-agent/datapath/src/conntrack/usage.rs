@@ -7,7 +7,7 @@ use swarm_common::flow::{Half, share};
 use swarm_common::maps::{FLOW_FORWARD, Share, ShareKey, names};
 
 use crate::error::StoreError;
-use crate::maps::pressure::Crowded;
+use crate::maps::pressure::MapPressure;
 use crate::maps::store::MapStore;
 
 /// The counts of one sweep.
@@ -34,18 +34,18 @@ impl Usage {
     }
 
     /// The maps that are almost full.
-    pub(crate) fn crowded(&self, store: &impl MapStore) -> Result<Vec<Crowded>, StoreError> {
-        let mut crowded = Vec::new();
+    pub(crate) fn pressure(&self, store: &impl MapStore) -> Result<Vec<MapPressure>, StoreError> {
+        let mut pressure = Vec::new();
         for (map, wanted) in &self.entries {
             let (wanted, capacity) = (*wanted, store.flow_capacity(map)?);
-            if Crowded::threshold(capacity) <= wanted {
-                crowded.push(Crowded {
+            if MapPressure::threshold(capacity) <= wanted {
+                pressure.push(MapPressure {
                     map,
                     wanted,
                     capacity,
                 });
             }
         }
-        Ok(crowded)
+        Ok(pressure)
     }
 }

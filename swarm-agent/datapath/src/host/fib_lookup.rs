@@ -10,7 +10,7 @@ const FORWARDING: &str = "/proc/sys/net/ipv4/conf/lo/forwarding";
 
 /// Turns forwarding on for the loopback interface of this network namespace. Turning it off for all
 /// interfaces includes this one, so this must be called again when the kernel reports a change.
-pub fn allow_questions() {
+pub fn enable_fib_lookup() {
     let is_on = fs::read_to_string(FORWARDING).is_ok_and(|text| text.trim() == "1");
     if is_on {
         return;

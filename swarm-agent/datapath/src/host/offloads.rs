@@ -14,7 +14,7 @@ const SEGMENTS_BIG_TCP: (u32, u32) = (6, 7);
 
 /// The GSO size limit of tasks, in bytes, when packets between nodes leave through this interface.
 /// A NIC with TSO takes only the default size, and segments faster than the kernel.
-pub fn longest_send(interface: &str) -> u32 {
+pub fn gso_max_size(interface: &str) -> u32 {
     /// `ETHTOOL_GTSO` (linux/ethtool.h). Its `struct ethtool_value` has the command and the result.
     const SEGMENTS_TCP: u32 = 0x1e;
     let lacks_tso =

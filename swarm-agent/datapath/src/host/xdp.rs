@@ -72,7 +72,7 @@ impl IngressHook {
 }
 
 /// The names of the interfaces whose drivers get the program, each with its driver's name.
-pub fn cards(hook: IngressHook) -> Vec<(String, String)> {
+pub fn xdp_nics(hook: IngressHook) -> Vec<(String, String)> {
     let interfaces = if_nameindex().into_iter();
     let names = interfaces.flat_map(|all| {
         let names = all
@@ -80,16 +80,15 @@ pub fn cards(hook: IngressHook) -> Vec<(String, String)> {
             .map(|one| one.name().to_string_lossy().into_owned());
         names.collect::<Vec<_>>()
     });
-    let cards = names.filter_map(|name| driver_of(&name).ok().map(|driver| (name, driver)));
-    cards.filter(|(_, driver)| hook.uses(driver)).collect()
+    let nics = names.filter_map(|name| driver_of(&name).ok().map(|driver| (name, driver)));
+    nics.filter(|(_, driver)| hook.uses(driver)).collect()
 }
 
 /// The NICs whose drivers get the program, as text. The veths of tasks and VXLAN devices are left
 /// out.
 pub(crate) fn xdp_nic_labels(hook: IngressHook) -> Vec<String> {
-    let cards = cards(hook).into_iter();
-    cards
-        .filter(|(name, driver)| !(driver == "veth" && name.starts_with("sw")) && driver != "vxlan")
+    let nics = xdp_nics(hook).into_iter();
+    nics.filter(|(name, driver)| !(driver == "veth" && name.starts_with("sw")) && driver != "vxlan")
         .map(|(name, driver)| format!("{name} ({driver})"))
         .collect()
 }

@@ -20,16 +20,16 @@ use crate::maps::tables::LocalAddresses;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Kind {
     /// A VIP.
-    Virtual,
+    Vip,
     /// A published port.
     Published,
     /// An address outside of the overlay.
-    Outside,
+    Outbound,
 }
 
 /// An address and a port. The network is 0 outside of the overlay.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub struct End {
+pub struct Address {
     pub vni: u32,
     pub addr: Addr,
     pub port: u16,
@@ -51,11 +51,11 @@ pub struct Connection {
     pub kind: Kind,
     /// IP protocol.
     pub proto: u8,
-    pub client: End,
+    pub client: Address,
     /// The destination before translation.
-    pub asked: End,
+    pub original: Address,
     /// The backend; for an outbound connection, the source address and port after SNAT.
-    pub served: End,
+    pub translated: Address,
     pub state: State,
     /// Whether another node has forwarded it to here.
     pub is_forwarded: bool,
@@ -65,30 +65,30 @@ pub struct Connection {
 
 impl Connection {
     fn of(kind: Kind, Half { key, value }: &Half, own: &OwnAddresses, now_s: u32) -> Self {
-        let end = |vni, addr, port_be| End {
+        let address = |vni, addr, port_be| Address {
             vni,
             addr,
             port: u16::from_be(port_be),
         };
-        let (asked_vni, served) = match kind {
-            Kind::Virtual => (key.vni, end(value.vni, value.dst, value.dport_be)),
+        let (original_vni, translated) = match kind {
+            Kind::Vip => (key.vni, address(value.vni, value.dst, value.dport_be)),
             Kind::Published if value.vni == INGRESS_RETURN_VNI => {
                 // A packet for another node is not translated, and the MAC address names its
                 // backend.
                 let backend = mac::address(value.mac).map_or(Addr::NONE, Addr::v4);
-                (0, end(INGRESS_VNI, backend, value.dport_be))
+                (0, address(INGRESS_VNI, backend, value.dport_be))
             }
-            Kind::Published => (0, end(value.vni, value.dst, value.dport_be)),
-            Kind::Outside => (0, end(0, value.src, value.sport_be)),
+            Kind::Published => (0, address(value.vni, value.dst, value.dport_be)),
+            Kind::Outbound => (0, address(0, value.src, value.sport_be)),
         };
         let client_vni = if kind == Kind::Published { 0 } else { key.vni };
         let closed = FLOW_FIN_FORWARD | FLOW_FIN_REPLY | FLOW_RST;
         Self {
             kind,
             proto: key.proto,
-            client: end(client_vni, key.src, key.sport_be),
-            asked: end(asked_vni, key.dst, key.dport_be),
-            served,
+            client: address(client_vni, key.src, key.sport_be),
+            original: address(original_vni, key.dst, key.dport_be),
+            translated,
             state: if value.state & closed != 0 {
                 State::Closing
             } else if value.state & FLOW_ANSWERED != 0 {
@@ -109,9 +109,9 @@ type OwnAddresses = BTreeMap<LocalAddressKey, LocalAddressValue>;
 
 /// The maps of each kind: established connections, and all others.
 const MAPS: [(Kind, [&str; 2]); 3] = [
-    (Kind::Virtual, [names::VIP_FLOWS, names::VIP_OPENING]),
+    (Kind::Vip, [names::VIP_FLOWS, names::VIP_OPENING]),
     (Kind::Published, [names::PORT_FLOWS, names::PORT_OPENING]),
-    (Kind::Outside, [names::NAT_FLOWS, names::NAT_OPENING]),
+    (Kind::Outbound, [names::NAT_FLOWS, names::NAT_OPENING]),
 ];
 
 /// All connections, ordered by kind and destination.
@@ -128,7 +128,7 @@ pub(crate) fn connections(maps: &KernelMaps) -> Result<Vec<Connection>, StoreErr
             })?;
         }
     }
-    found.sort_unstable_by_key(|one| (one.kind, one.asked, one.served, one.client));
+    found.sort_unstable_by_key(|one| (one.kind, one.original, one.translated, one.client));
     Ok(found)
 }
 
@@ -159,7 +159,7 @@ mod tests {
     #[test]
     fn a_published_port_is_served_here_or_on_another_node() {
         let backend = [10, 255, 0, 9];
-        let served = End {
+        let translated = Address {
             vni: INGRESS_VNI,
             addr: Addr::v4(backend),
             port: 80,
@@ -172,7 +172,7 @@ mod tests {
             seen_s: 97,
             ..FlowValue::default()
         });
-        assert_eq!((here.served, here.state), (served, State::Open));
+        assert_eq!((here.translated, here.state), (translated, State::Open));
         assert_eq!(here.idle, Duration::from_secs(3));
         let elsewhere = to_port(FlowValue {
             vni: INGRESS_RETURN_VNI,
@@ -183,8 +183,8 @@ mod tests {
             ..FlowValue::default()
         });
         let port = 8080;
-        assert_eq!(elsewhere.served, End { port, ..served });
+        assert_eq!(elsewhere.translated, Address { port, ..translated });
         assert_eq!(elsewhere.state, State::Closing);
-        assert_eq!((elsewhere.client.vni, elsewhere.asked.vni), (0, 0));
+        assert_eq!((elsewhere.client.vni, elsewhere.original.vni), (0, 0));
     }
 }

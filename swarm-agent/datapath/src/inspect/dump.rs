@@ -8,9 +8,9 @@ use swarm_core::datapath::DesiredMaps;
 
 /// Prints every map of a plan or of the kernel.
 #[derive(Debug, Clone, Copy)]
-pub struct Tables<'a>(pub &'a DesiredMaps);
+pub struct Dump<'a>(pub &'a DesiredMaps);
 
-impl fmt::Display for Tables<'_> {
+impl fmt::Display for Dump<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.endpoints(f)?;
         self.interfaces(f)?;
@@ -20,7 +20,7 @@ impl fmt::Display for Tables<'_> {
     }
 }
 
-impl Tables<'_> {
+impl Dump<'_> {
     fn endpoints(self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(f, "endpoints ({})", self.0.endpoints.len())?;
         for (key, value) in &self.0.endpoints {
@@ -238,7 +238,7 @@ mod tests {
         let subnet = AllowedKey::subnet(3, [10, 0, 0, 0], 8);
         maps.allowed.insert(subnet, AllowedValue::default());
         maps.maglev.insert(5, vec![7, 7, 9]);
-        let text = Tables(&maps).to_string();
+        let text = Dump(&maps).to_string();
         for line in [
             "    4097 10.0.1.3         on 192.0.2.7\n",
             "    8080/tcp  port 80 of service 5 backends 2 allow-list 3\n",

@@ -14,14 +14,14 @@ use crate::bpf::bpffs;
 use crate::error::{DataPathError, failed};
 
 /// The log of this host's programs.
-pub struct Reasons {
+pub struct Explanations {
     logger: EbpfLogger<Collector>,
     messages: Receiver<String>,
     /// Messages whose step has not been read yet, by its time.
     early: BTreeMap<u64, Vec<String>>,
 }
 
-impl Reasons {
+impl Explanations {
     /// Finds the log through any program that writes to it.
     pub fn open(bpffs: &Path) -> Result<Self, DataPathError> {
         let map = MapInfo::from_pin(bpffs::pin_of(bpffs, names::LOGS));
@@ -58,7 +58,7 @@ impl Reasons {
     }
 }
 
-impl fmt::Debug for Reasons {
+impl fmt::Debug for Explanations {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Reasons").finish_non_exhaustive()
     }

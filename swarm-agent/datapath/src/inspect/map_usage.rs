@@ -11,7 +11,7 @@ use crate::maps::tables::{ForEachTable, Table};
 
 /// How full one map is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Fill {
+pub struct MapUsage {
     pub map: &'static str,
     /// A flow has two: one for each direction.
     pub entries: usize,
@@ -22,9 +22,9 @@ pub struct Fill {
 
 /// How full the maps are, as a table.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Fills(pub Vec<Fill>);
+pub struct UsageTable(pub Vec<MapUsage>);
 
-impl fmt::Display for Fills {
+impl fmt::Display for UsageTable {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let head = ["MAP", "ENTRIES", "CAPACITY", "EVICTED"];
         writeln!(
@@ -32,7 +32,7 @@ impl fmt::Display for Fills {
             "{:<22} {:>14} {:>18} {:>14}",
             head[0], head[1], head[2], head[3]
         )?;
-        for Fill {
+        for MapUsage {
             map,
             entries,
             capacity,
@@ -49,14 +49,14 @@ impl fmt::Display for Fills {
 /// Counts the entries of the agent's tables.
 struct Count<'a> {
     maps: &'a KernelMaps,
-    fills: Vec<Fill>,
+    usage: Vec<MapUsage>,
 }
 
 impl ForEachTable for Count<'_> {
     type Error = StoreError;
 
     fn visit<T: Table>(&mut self) -> Result<(), StoreError> {
-        self.fills.push(Fill {
+        self.usage.push(MapUsage {
             map: T::NAME,
             entries: self.maps.entries::<T>()?.len(),
             capacity: self.maps.capacity::<T>()?,
@@ -67,20 +67,20 @@ impl ForEachTable for Count<'_> {
 }
 
 /// Counts the entries of all maps that can get full.
-pub(crate) fn fills(maps: &KernelMaps) -> Result<Fills, StoreError> {
-    let fills = Vec::new();
-    let mut count = Count { maps, fills };
+pub(crate) fn read(maps: &KernelMaps) -> Result<UsageTable, StoreError> {
+    let usage = Vec::new();
+    let mut count = Count { maps, usage };
     count.referred_first()?;
-    let mut fills = count.fills;
+    let mut usage = count.usage;
     for map in names::FLOWS {
         let mut entries = 0;
         maps.for_each_flow(map, &mut |_half| entries += 1)?;
-        fills.push(Fill {
+        usage.push(MapUsage {
             map,
             entries,
             capacity: maps.max_entries(map)?,
             evicted: maps.evicted(map, entries)?,
         });
     }
-    Ok(Fills(fills))
+    Ok(UsageTable(usage))
 }

@@ -8,7 +8,7 @@ use swarm_core::datapath::DesiredMaps;
 
 use crate::error::DataPathError;
 use crate::inspect::connections::{self, Connection};
-use crate::inspect::map_usage::{self, Fills};
+use crate::inspect::map_usage::{self, UsageTable};
 use crate::maps::counters::Counters;
 use crate::maps::kernel::KernelMaps;
 use crate::maps::store::{MapStore as _, read_all};
@@ -63,8 +63,8 @@ impl Observer {
     }
 
     /// How full the maps are.
-    pub fn fills(&self) -> Result<Fills, DataPathError> {
-        Ok(map_usage::fills(&self.maps)?)
+    pub fn map_usage(&self) -> Result<UsageTable, DataPathError> {
+        Ok(map_usage::read(&self.maps)?)
     }
 
     /// How many plans have been applied.

@@ -10,21 +10,21 @@ use crate::maps::tables::{ForEachTable, Table};
 
 /// A map that is almost full, or too small for the plan.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Crowded {
+pub struct MapPressure {
     pub map: &'static str,
     /// Entries that the plan has.
     pub wanted: usize,
     pub capacity: usize,
 }
 
-impl Crowded {
+impl MapPressure {
     /// The number of entries from which on a map is reported: nine tenths of its capacity.
     pub(crate) const fn threshold(capacity: usize) -> usize {
         capacity - capacity / 10
     }
 }
 
-impl fmt::Display for Crowded {
+impl fmt::Display for MapPressure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self {
             map,
@@ -42,19 +42,19 @@ impl fmt::Display for Crowded {
 pub(crate) fn of_plan(
     store: &impl MapStore,
     desired: &DesiredMaps,
-) -> Result<Vec<Crowded>, StoreError> {
+) -> Result<Vec<MapPressure>, StoreError> {
     struct Check<'a, S> {
         store: &'a S,
         desired: &'a DesiredMaps,
-        found: Vec<Crowded>,
+        found: Vec<MapPressure>,
     }
     impl<S: MapStore> ForEachTable for Check<'_, S> {
         type Error = StoreError;
         fn visit<T: Table>(&mut self) -> Result<(), StoreError> {
             let wanted = T::of(self.desired).len();
             let capacity = self.store.capacity::<T>()?;
-            if Crowded::threshold(capacity) <= wanted {
-                self.found.push(Crowded {
+            if MapPressure::threshold(capacity) <= wanted {
+                self.found.push(MapPressure {
                     map: T::NAME,
                     wanted,
                     capacity,

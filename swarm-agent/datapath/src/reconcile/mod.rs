@@ -21,7 +21,7 @@ use crate::conntrack::gc::{self, Collector};
 use crate::conntrack::half_open::{self, Keepalive};
 use crate::conntrack::usage::Usage;
 use crate::error::StoreError;
-use crate::maps::pressure::{self, Crowded};
+use crate::maps::pressure::{self, MapPressure};
 use crate::maps::store::{MapStore, read_all};
 use crate::maps::tables::{ForEachTable, Table};
 use crate::reconcile::compare::compare;
@@ -45,8 +45,8 @@ pub struct Reconciler {
     keepalives: Vec<Keepalive>,
     /// The keepalives of the last sweep, which are sent a second time.
     sent: Vec<Keepalive>,
-    /// See [`Self::crowded`].
-    crowded: Vec<Crowded>,
+    /// See [`Self::pressure`].
+    pressure: Vec<MapPressure>,
 }
 
 impl Reconciler {
@@ -92,10 +92,11 @@ impl Reconciler {
     ) -> Result<VerifyReport, StoreError> {
         let actual = read_all(store)?;
         let mut report = compare(&actual, desired);
-        let crowded = pressure::of_plan(store, desired)?;
+        let pressure = pressure::of_plan(store, desired)?;
         for difference in &mut report.differences {
-            let is_full = |map: &Crowded| map.map == difference.map && map.wanted > map.capacity;
-            if difference.kind == DifferenceKind::Missing && crowded.iter().any(is_full) {
+            let is_full =
+                |map: &MapPressure| map.map == difference.map && map.wanted > map.capacity;
+            if difference.kind == DifferenceKind::Missing && pressure.iter().any(is_full) {
                 difference.kind = DifferenceKind::NoRoom;
             }
         }
@@ -125,7 +126,7 @@ impl Reconciler {
             }
         }
         self.gone.clear();
-        self.crowded = usage.crowded(store)?;
+        self.pressure = usage.pressure(store)?;
         store.set_quota_usage(&usage.per_client)?;
         self.sweep_statistics(store)?;
         Ok(removed)
@@ -151,8 +152,8 @@ impl Reconciler {
 
     /// The maps of established flows that were almost full at the last call of
     /// [`Self::sweep_flows`].
-    pub(crate) fn crowded(&self) -> &[Crowded] {
-        &self.crowded
+    pub(crate) fn pressure(&self) -> &[MapPressure] {
+        &self.pressure
     }
 
     /// The keepalives that are due since the last call. Those of the last call are returned once
@@ -267,7 +268,7 @@ impl<S: MapStore> Change<'_, S> {
             // Some entries did not fit before the removals.
             Additions(self).referred_first()?;
         }
-        self.report.crowded = pressure::of_plan(self.store, self.desired)?;
+        self.report.pressure = pressure::of_plan(self.store, self.desired)?;
         Ok(())
     }
 }

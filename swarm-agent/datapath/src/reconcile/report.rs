@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use crate::maps::pressure::Crowded;
+use crate::maps::pressure::MapPressure;
 
 /// The outcome of applying a plan.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -14,7 +14,7 @@ pub struct ApplyReport {
     /// Entries removed.
     pub removed: usize,
     /// Maps that are full or almost full.
-    pub crowded: Vec<Crowded>,
+    pub pressure: Vec<MapPressure>,
 }
 
 /// How one entry differs from the plan.

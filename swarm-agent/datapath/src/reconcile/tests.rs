@@ -239,9 +239,13 @@ fn a_full_map_takes_what_fits_after_the_removals_and_the_others_are_complete() {
 
     let wanted = plan(&[4, 5, 6]);
     let report = reconciler.apply(&mut store, &wanted).unwrap();
-    let crowded: Vec<_> = report.crowded.iter().map(|crowded| crowded.map).collect();
+    let pressure: Vec<_> = report
+        .pressure
+        .iter()
+        .map(|pressure| pressure.map)
+        .collect();
     assert_eq!(
-        crowded,
+        pressure,
         [names::INTERFACES, names::ENDPOINTS, names::BACKENDS]
     );
     assert_eq!(store.maps.endpoints.len(), 2);
@@ -251,7 +255,7 @@ fn a_full_map_takes_what_fits_after_the_removals_and_the_others_are_complete() {
 
     store.capacity = None;
     let report = reconciler.apply(&mut store, &wanted).unwrap();
-    assert_eq!((report.written, report.crowded.len()), (3, 0));
+    assert_eq!((report.written, report.pressure.len()), (3, 0));
     assert_eq!(store.maps, wanted);
 }
 

@@ -49,19 +49,19 @@ fn evicted_flows_are_counted() {
         per_cpu[0].added = added;
         turnover.set(0, per_cpu.try_into().unwrap(), 0).unwrap();
 
-        let fills = || {
+        let map_usage = || {
             let observer = DataPath::attach_existing(&host.config.bpffs).unwrap();
-            let fills = observer.fills().unwrap().0;
-            names::OPENING.map(|name| *fills.iter().find(|fill| fill.map == name).unwrap())
+            let map_usage = observer.map_usage().unwrap().0;
+            names::OPENING.map(|name| *map_usage.iter().find(|usage| usage.map == name).unwrap())
         };
-        let [full, ..] = fills();
+        let [full, ..] = map_usage();
         assert!(full.entries <= capacity::OPENING, "{full:?}");
         assert_eq!(full.evicted, Some(added - full.entries as u64));
 
         // What the agent removes was not evicted.
         datapath.apply(&plan(&[(3, 30)])).unwrap();
         assert_eq!(datapath.sweep_flows().unwrap(), full.entries);
-        let [empty, others @ ..] = fills();
+        let [empty, others @ ..] = map_usage();
         assert_eq!((empty.entries, empty.evicted), (0, full.evicted));
         for other in others {
             assert_eq!((other.entries, other.evicted), (0, Some(0)));
@@ -84,8 +84,12 @@ fn a_full_map_does_not_hold_up_the_next_plan() {
             });
             wanted.local_addresses = addresses.collect();
             let report = datapath.apply(&wanted).unwrap();
-            let crowded: Vec<_> = report.crowded.iter().map(|crowded| crowded.map).collect();
-            assert_eq!(crowded, [names::LOCAL_ADDRESSES]);
+            let pressure: Vec<_> = report
+                .pressure
+                .iter()
+                .map(|pressure| pressure.map)
+                .collect();
+            assert_eq!(pressure, [names::LOCAL_ADDRESSES]);
             let found = datapath.verify(&wanted, false).unwrap();
             assert!(found.differences.is_empty(), "{found}");
         }

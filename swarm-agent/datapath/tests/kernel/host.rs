@@ -8,7 +8,7 @@ use std::time::Duration;
 use aya::programs::{SchedClassifier, TcAttachType};
 use nix::mount::{MntFlags, umount2};
 use swarm_agent_datapath::{AttachMode, DataPathConfig, DesiredMaps, IngressHook, MapStore};
-use swarm_agent_net::link::VethPair;
+use swarm_agent_net::netlink::link::VethPair;
 use swarm_agent_net::sandbox::AppliedSandbox;
 use swarm_agent_net::{Attachment, Mac, Netlink, NetnsDir, Sandboxes, TaskSandbox, netns};
 use swarm_common::Addr;

@@ -18,7 +18,7 @@ pub struct InterfaceAddress {
 
 impl InterfaceAddress {
     /// Whether both addresses are in the same IPv4 subnet.
-    pub fn is_beside(&self, other: IpAddr) -> bool {
+    pub fn shares_subnet_with(&self, other: IpAddr) -> bool {
         let (IpAddr::V4(own), IpAddr::V4(other)) = (self.address, other) else {
             return false;
         };

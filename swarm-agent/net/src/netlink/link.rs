@@ -71,7 +71,7 @@ pub struct Link {
     pub peer_index: Option<u32>,
     /// Index of the interface that carries this one's frames: the parent of a macvlan or ipvlan in
     /// the same namespace, or else its own.
-    pub wire: u32,
+    pub lower_index: u32,
 }
 
 /// A veth pair to create: the end on the host and the end in the task.
@@ -256,7 +256,7 @@ impl Link {
             is_virtual: false,
             is_veth: false,
             peer_index: None,
-            wire: parent(message).unwrap_or(message.header.index),
+            lower_index: parent(message).unwrap_or(message.header.index),
         };
         for attribute in &message.attributes {
             link.read_attribute(attribute);

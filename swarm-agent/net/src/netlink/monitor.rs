@@ -19,7 +19,7 @@ const DEBOUNCE: Duration = Duration::from_millis(10);
 
 /// Reports changes of the interfaces, their forwarding and IPv4 addresses of one namespace, from
 /// the moment on at which it was opened.
-pub struct Changes {
+pub struct NetlinkMonitor {
     messages: UnboundedReceiver<(NetlinkMessage<RouteNetlinkMessage>, SocketAddr)>,
     /// Notifications about forwarding, which `netlink-packet-route` cannot parse. That one has
     /// arrived is enough.
@@ -28,13 +28,13 @@ pub struct Changes {
     _handle: Handle,
 }
 
-impl fmt::Debug for Changes {
+impl fmt::Debug for NetlinkMonitor {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Changes").finish_non_exhaustive()
     }
 }
 
-impl Changes {
+impl NetlinkMonitor {
     /// Listens in the namespace of the calling thread. Must be called in a tokio runtime.
     pub fn open() -> Result<Self, NetError> {
         let groups = [MulticastGroup::Link, MulticastGroup::Ipv4Ifaddr];

@@ -30,7 +30,7 @@ pub struct Sockets {
 
 /// Ports, by transport protocol.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Receiving {
+pub struct ListeningPorts {
     /// Ports on which a process listens.
     pub tcp: BTreeSet<u16>,
     /// Ports whose socket takes datagrams from any source.
@@ -61,8 +61,8 @@ impl Sockets {
     }
 
     /// The ports on which other hosts reach a process over IPv4.
-    pub async fn receiving(&self) -> Result<Receiving, NetError> {
-        let mut found = Receiving::default();
+    pub async fn listening_ports(&self) -> Result<ListeningPorts, NetError> {
+        let mut found = ListeningPorts::default();
         for family in [AF_INET, AF_INET6] {
             let listening = self.list(family, IPPROTO_TCP, StateFlags::LISTEN);
             found.tcp.extend(reachable_ports(&listening.await?));
@@ -236,7 +236,7 @@ mod tests {
         let connected = UdpSocket::bind("0.0.0.0:0").unwrap();
         connected.connect(("127.0.0.1", any_port)).unwrap();
 
-        let found = sockets.receiving().await.unwrap();
+        let found = sockets.listening_ports().await.unwrap();
         assert!(found.tcp.contains(&any_port) && found.tcp.contains(&both_port));
         assert!(
             !found.tcp.contains(&loopback_port),
@@ -247,7 +247,7 @@ mod tests {
         assert!(!found.udp.contains(&connected.local_addr().unwrap().port()));
 
         drop(any);
-        let later = sockets.receiving().await.unwrap();
+        let later = sockets.listening_ports().await.unwrap();
         assert!(!later.tcp.contains(&any_port), "the listener is gone");
     }
 }
