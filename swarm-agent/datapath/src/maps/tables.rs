@@ -83,13 +83,13 @@ plain_tables! {
     /// VIPs.
     Services: services = SERVICES, ServiceKey => ServiceValue;
     /// VIPs with socket-level load balancing.
-    Shortcuts: shortcuts = SHORTCUTS, ShortcutKey => ShortcutValue;
+    SocketLb: shortcuts = SHORTCUTS, ShortcutKey => ShortcutValue;
     /// What the numbers in a Maglev table mean.
     Backends: backends = BACKENDS, BackendKey => BackendValue;
     /// Published ports.
     Published: published = PUBLISHED, PublishedKey => PublishedValue;
     /// The other backend nodes of each published service.
-    Sites: sites = SITES, SiteKey => SiteValue;
+    BackendNodes: sites = SITES, SiteKey => SiteValue;
     /// The allow-lists of published ports.
     Allowed: allowed = ALLOWED, AllowedKey => AllowedValue;
     /// Nodes whose VXLAN is accepted.
@@ -158,8 +158,8 @@ pub(crate) trait ForEachTable {
         self.visit::<Backends>()?;
         self.visit::<Maglev>()?;
         self.visit::<Services>()?;
-        self.visit::<Shortcuts>()?;
-        self.visit::<Sites>()?;
+        self.visit::<SocketLb>()?;
+        self.visit::<BackendNodes>()?;
         self.visit::<Allowed>()?;
         self.visit::<Published>()?;
         self.visit::<LocalAddresses>()
@@ -170,8 +170,8 @@ pub(crate) trait ForEachTable {
         self.visit::<LocalAddresses>()?;
         self.visit::<Published>()?;
         self.visit::<Allowed>()?;
-        self.visit::<Sites>()?;
-        self.visit::<Shortcuts>()?;
+        self.visit::<BackendNodes>()?;
+        self.visit::<SocketLb>()?;
         self.visit::<Services>()?;
         self.visit::<Maglev>()?;
         self.visit::<Backends>()?;
