@@ -1,56 +1,53 @@
-//! The agent's part of the eBPF data plane. It loads the programs, pins programs and maps, attaches the programs to interfaces and the
-//! cgroup, and writes the contents that the planner in `swarm-core` has computed into the maps.
+//! The agent's part of the eBPF data plane. It loads the programs, pins programs and maps, attaches
+//! the programs to interfaces and the cgroup, and writes the contents that the planner in
+//! `swarm-core` has computed into the maps.
 //!
 //! ```text
 //! planner -> DesiredMaps -> reconcile -> MapStore -> kernel maps (pinned)
-//!                                          ^             ^
-//!                              memory, failing (tests)   programs (attached by pinned links)
+//!                                                      ^
+//!                                                    programs (attached by pinned links)
 //! ```
 //!
-//! Pinned programs and maps stay in the kernel when this process ends. Traffic continues without an agent, and the next agent takes over
-//! without losing a packet.
+//! Pinned programs and maps stay in the kernel when this process ends. Traffic continues without an
+//! agent, and the next agent takes over without losing a packet.
+//!
+//! A module imports only from the layers below it:
+//!
+//! | layer | subject |
+//! |---|---|
+//! | `datapath` | [`DataPath`]: open, apply a plan, sweep, destroy |
+//! | `inspect` | connections, map dumps, drops and traces, for the `datapath` commands |
+//! | `reconcile` | applies a plan to the maps and verifies them |
+//! | `conntrack`, `upgrade` | expiry and quotas of conntrack entries; their migration |
+//! | `maps`, `programs`, `host` | map access; loading and attaching; features, NICs, SNAT ports |
+//! | `bpf` | the BPF file system and bpf(2) |
+//! | `error` | the errors |
 
-mod bpffs;
-mod census;
-pub mod connections;
-pub mod counters;
+mod bpf;
+mod conntrack;
 mod datapath;
-mod drivers;
 mod error;
-pub mod fill;
-mod first_release;
-mod flows;
-pub mod kernel;
-mod links;
-mod loader;
-pub mod memory;
-mod orphans;
-mod ports;
-pub mod probe;
-pub mod reasons;
+mod host;
+pub mod inspect;
+pub mod maps;
+mod programs;
 pub mod reconcile;
-pub mod report;
-mod routes;
-pub mod steps;
-pub mod store;
-mod sys;
-pub mod tables;
-mod text;
-mod turnover;
-mod vip_clients;
-mod watch;
+mod upgrade;
 
-pub use counters::Counters;
-pub use datapath::{DataPath, DataPathConfig, Observer};
-pub use drivers::{IngressHook, cards, has_large_receive_offload, longest_send};
-pub use error::DataPathError;
-pub use links::AttachMode;
-pub use ports::SnatRange;
-pub use probe::{Probe, probe};
+pub use datapath::{DataPath, DataPathConfig};
+pub use error::{DataPathError, StoreError};
+pub use host::feature_probe::{Probe, probe};
+pub use host::fib_lookup::enable_fib_lookup;
+pub use host::offloads::{gso_max_size, has_large_receive_offload};
+pub use host::snat_ports::SnatRange;
+pub use host::xdp::{IngressHook, xdp_nics};
+pub use inspect::drops::{DroppedPacket, Drops};
+pub use inspect::dump::Dump;
+pub use inspect::observer::Observer;
+pub use maps::counters::Counters;
+pub use maps::pressure::MapPressure;
+pub use maps::store::MapStore;
+pub use programs::links::AttachMode;
 pub use reconcile::Reconciler;
-pub use report::{ApplyReport, Crowded, Difference, VerifyReport};
-pub use routes::allow_questions;
-pub use store::{MapStore, StoreError};
+pub use reconcile::report::{ApplyReport, Difference, VerifyReport};
 pub use swarm_core::datapath::DesiredMaps;
-pub use text::Tables;
-pub use watch::{DroppedPacket, Drops};

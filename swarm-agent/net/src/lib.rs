@@ -1,30 +1,24 @@
-//! The agent's changes to Linux networking outside eBPF: namespaces, virtual Ethernet pairs, addresses,
-//! routes, sysctls, and the DNS resolver of every task.
+//! The agent's changes to Linux networking outside eBPF: namespaces, virtual Ethernet pairs,
+//! addresses, routes, sysctls, and the DNS resolver of every task.
 //!
-//! This crate makes no decisions, such as which task gets which address. It never forks, never calls a shell
-//! tool, and never enters a namespace on a tokio worker thread.
+//! This crate makes no decisions, such as which task gets which address. It never forks, never
+//! calls a shell tool, and never enters a namespace on a tokio worker thread.
 //!
-//! "The host" means the network namespace of the calling thread. An agent that was started inside a namespace
-//! therefore works like one on its own host.
+//! "The host" means the network namespace of the calling thread. An agent that was started inside a
+//! namespace therefore works like one on its own host.
 
-pub mod addr;
-mod changes;
 pub mod dns;
 mod error;
-pub mod files;
 pub mod host_pair;
-pub mod link;
 pub mod netlink;
 pub mod netns;
-pub mod route;
 pub mod sandbox;
-pub mod sockets;
 pub mod sysctl;
-pub mod tunnel;
+pub mod vxlan;
 
-pub use changes::Changes;
 pub use error::NetError;
-pub use link::Mac;
 pub use netlink::Netlink;
+pub use netlink::link::Mac;
+pub use netlink::monitor::NetlinkMonitor;
 pub use netns::{Netns, NetnsDir};
 pub use sandbox::{AppliedSandbox, Attachment, Sandboxes, TaskSandbox};

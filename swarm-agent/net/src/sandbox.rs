@@ -1,7 +1,7 @@
 //! The network of a task: a namespace, one veth pair per attachment, addresses and routes.
 //!
-//! The state is only in the kernel. A namespace is found by the task's name, and an interface on the host by
-//! a hash of that name. A restarted agent therefore continues with the existing ones.
+//! The state is only in the kernel. A namespace is found by the task's name, and an interface on
+//! the host by a hash of that name. A restarted agent therefore continues with the existing ones.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr};
@@ -10,13 +10,13 @@ use std::sync::Arc;
 
 use tokio::sync::RwLock;
 
-use crate::addr::InterfaceAddress;
 use crate::error::NetError;
 use crate::host_pair;
-use crate::link::{Link, Mac, VethEnds, VethPair};
 use crate::netlink::Netlink;
+use crate::netlink::addr::InterfaceAddress;
+use crate::netlink::link::{Link, Mac, VethEnds, VethPair};
 use crate::netns::{Netns, NetnsDir};
-use crate::{sysctl, tunnel};
+use crate::{sysctl, vxlan};
 
 /// The requested properties of a task's namespace.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -41,7 +41,8 @@ pub struct Attachment {
     pub default_gateway: Option<Ipv4Addr>,
 }
 
-/// The result of [`Sandboxes::apply`]. It is needed to program the data path and to start the container.
+/// The result of [`Sandboxes::apply`]. It is needed to program the data path and to start the
+/// container.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct AppliedSandbox {
     /// Path of the namespace. The container's runtime joins it.
@@ -58,7 +59,8 @@ pub struct AppliedInterface {
     pub ifname: String,
     /// Index of the interface inside the task.
     pub task_ifindex: u32,
-    /// Name and index of the other end in the host's namespace. The eBPF program for tasks is attached to it.
+    /// Name and index of the other end in the host's namespace. The eBPF program for tasks is
+    /// attached to it.
     pub host_ifname: String,
     pub host_ifindex: u32,
 }
@@ -81,30 +83,33 @@ pub struct ObservedInterface {
 #[derive(Debug, Clone)]
 pub struct Sandboxes {
     directory: NetnsDir,
-    /// Other names of the host's own namespace, one for each task that uses it. They are apart from the namespaces of tasks, whose
-    /// interfaces are removed with the task.
+    /// Other names of the host's own namespace, one for each task that uses it. They are apart from
+    /// the namespaces of tasks, whose interfaces are removed with the task.
     shared: NetnsDir,
     host: Netlink,
-    /// See [`Sandboxes::limit_sends`]. Locked while interfaces get it, so that none keeps an earlier value.
-    longest_send: Arc<RwLock<Option<u32>>>,
+    /// See [`Sandboxes::set_gso_max_size`]. Locked while interfaces get it, so that none keeps an
+    /// earlier value.
+    gso_max_size: Arc<RwLock<Option<u32>>>,
 }
 
 impl Sandboxes {
-    /// Opens `directory`, which is `<run-dir>/netns`. The host is the namespace of the calling thread.
+    /// Opens `directory`, which is `<run-dir>/netns`. The host is the namespace of the calling
+    /// thread.
     pub fn open(directory: impl Into<PathBuf>) -> Result<Self, NetError> {
         let directory = NetnsDir::open(directory)?;
         Ok(Self {
             shared: NetnsDir::open(directory.path_of(".host"))?,
             directory,
             host: Netlink::open()?,
-            longest_send: Arc::default(),
+            gso_max_size: Arc::default(),
         })
     }
 
-    /// Sets how many bytes of TCP present and future tasks send in one piece; open connections keep their value. Returns whether that is a change.
-    pub async fn limit_sends(&self, bytes: u32) -> Result<bool, NetError> {
-        let mut longest = self.longest_send.write().await;
-        if *longest == Some(bytes) {
+    /// Sets the GSO size limit of present and future tasks, in bytes (BIG TCP); open connections
+    /// keep theirs. Returns whether that is a change.
+    pub async fn set_gso_max_size(&self, bytes: u32) -> Result<bool, NetError> {
+        let mut limit = self.gso_max_size.write().await;
+        if *limit == Some(bytes) {
             return Ok(false);
         }
         for name in self.directory.list()? {
@@ -113,10 +118,10 @@ impl Sandboxes {
             };
             let task = Netlink::open_in(&namespace).await?;
             for link in task.links().await?.iter().filter(|link| link.is_veth) {
-                task.limit_sends(link, bytes).await?;
+                task.set_gso_max_size(link, bytes).await?;
             }
         }
-        *longest = Some(bytes);
+        *limit = Some(bytes);
         Ok(true)
     }
 
@@ -137,8 +142,8 @@ impl Sandboxes {
         Ok(names)
     }
 
-    /// Creates or changes the namespace so that it matches `wanted`. Parts that already match are not
-    /// changed.
+    /// Creates or changes the namespace so that it matches `wanted`. Parts that already match are
+    /// not changed.
     pub async fn apply(&self, wanted: &TaskSandbox) -> Result<AppliedSandbox, NetError> {
         let namespace = self.directory.ensure(&wanted.name)?;
         sysctl::write_in(&namespace, sysctl::task_defaults()).await?;
@@ -160,12 +165,13 @@ impl Sandboxes {
         })
     }
 
-    /// Removes the namespace and its interfaces. Does nothing if it does not exist. The host's namespace stays.
+    /// Removes the namespace and its interfaces. Does nothing if it does not exist. The host's
+    /// namespace stays.
     pub async fn remove(&self, name: &str) -> Result<(), NetError> {
         self.shared.delete(name)?;
         if let Some(namespace) = self.directory.find(name)? {
-            // The interfaces are removed explicitly, because a remaining process would keep the namespace and
-            // its interfaces.
+            // The interfaces are removed explicitly, because a remaining process would keep the
+            // namespace and its interfaces.
             let task = Netlink::open_in(&namespace).await?;
             for link in task.links().await?.iter().filter(|link| link.is_veth) {
                 task.delete_link_index(link.index).await?;
@@ -214,21 +220,20 @@ impl Sandboxes {
             peer_namespace: Some(namespace),
         };
         let ends = self.host.ensure_veth(pair, task).await?;
-        silence_ipv6(&ends, namespace).await?;
+        disable_ipv6(&ends, namespace).await?;
         self.host
             .configure_link(&ends.host, attachment.mtu, None)
             .await?;
         task.configure_link(&ends.peer, attachment.mtu, Some(attachment.mac))
             .await?;
-        if let Some(bytes) = *self.longest_send.read().await {
-            task.limit_sends(&ends.peer, bytes).await?;
+        if let Some(bytes) = *self.gso_max_size.read().await {
+            task.set_gso_max_size(&ends.peer, bytes).await?;
         }
         set_address(task, &ends.peer, attachment).await?;
         if let Some(gateway) = attachment.default_gateway {
             task.ensure_default_route(gateway, ends.peer.index).await?;
         }
-        let filter =
-            sysctl::source_filter(&attachment.ifname, attachment.default_gateway.is_some());
+        let filter = sysctl::rp_filter(&attachment.ifname, attachment.default_gateway.is_some());
         sysctl::write_in(namespace, vec![filter]).await?;
         Ok(AppliedInterface {
             ifname: attachment.ifname.clone(),
@@ -252,8 +257,9 @@ impl Sandboxes {
     }
 }
 
-/// Name of the interface on the host: `sw` and eleven hexadecimal digits of a hash of the task and the
-/// interface. The kernel permits fifteen bytes. The hash is FNV-1a, so that it is the same in every build.
+/// Name of the interface on the host: `sw` and eleven hexadecimal digits of a hash of the task and
+/// the interface. The kernel permits fifteen bytes. The hash is FNV-1a, so that it is the same in
+/// every build.
 pub fn host_ifname(sandbox: &str, ifname: &str) -> String {
     let bytes = sandbox.bytes().chain([b'/']).chain(ifname.bytes());
     let hash = bytes.fold(0xcbf2_9ce4_8422_2325_u64, |hash, byte| {
@@ -263,12 +269,12 @@ pub fn host_ifname(sandbox: &str, ifname: &str) -> String {
 }
 
 /// Whether an interface of the host belongs to the overlay: a task's, or the host's own.
-pub fn is_of_overlay(ifname: &str) -> bool {
+pub fn is_overlay_interface(ifname: &str) -> bool {
     let is_tasks = || {
         let digits = ifname.strip_prefix("sw").filter(|rest| rest.len() == 11);
         digits.is_some_and(|rest| rest.bytes().all(|byte| byte.is_ascii_hexdigit()))
     };
-    [host_pair::HOST_NAME, host_pair::DATAPATH_NAME, tunnel::NAME].contains(&ifname) || is_tasks()
+    [host_pair::HOST_NAME, host_pair::DATAPATH_NAME, vxlan::NAME].contains(&ifname) || is_tasks()
 }
 
 async fn set_address(task: &Netlink, link: &Link, attachment: &Attachment) -> Result<(), NetError> {
@@ -280,7 +286,7 @@ async fn set_address(task: &Netlink, link: &Link, attachment: &Attachment) -> Re
     task.ensure_only_address(wanted).await
 }
 
-async fn silence_ipv6(ends: &VethEnds, namespace: &Netns) -> Result<(), NetError> {
+async fn disable_ipv6(ends: &VethEnds, namespace: &Netns) -> Result<(), NetError> {
     let host_name = ends.host.name.clone();
     Netns::current()?
         .run_in_async(move || sysctl::disable_ipv6(&host_name))
@@ -303,10 +309,10 @@ mod tests {
         assert_ne!(first, second);
         assert_eq!(first, host_ifname("7k2jx0c9", "eth0"));
         for ours in [&first, "swhost0", "swhost1"] {
-            assert!(is_of_overlay(ours), "{ours}");
+            assert!(is_overlay_interface(ours), "{ours}");
         }
         for other in ["eth0", "swp1", "sw0123456789g", "docker0", "switch"] {
-            assert!(!is_of_overlay(other), "{other}");
+            assert!(!is_overlay_interface(other), "{other}");
         }
     }
 }

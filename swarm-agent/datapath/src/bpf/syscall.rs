@@ -1,0 +1,219 @@
+//! What aya does not offer: for links, opening a pinned one, replacing the program behind it in
+//! place, and detaching it at once; for maps, reading or removing thousands of entries with one
+//! call. And the programs' clock.
+
+use std::ffi::CString;
+use std::io;
+use std::os::fd::{AsFd, AsRawFd, BorrowedFd, FromRawFd, OwnedFd};
+use std::os::unix::ffi::OsStrExt;
+use std::path::Path;
+use std::ptr;
+
+use aya::Pod;
+use nix::libc;
+
+const BPF_OBJ_GET: libc::c_long = 7;
+const BPF_MAP_LOOKUP_BATCH: libc::c_long = 24;
+const BPF_MAP_DELETE_BATCH: libc::c_long = 27;
+const BPF_LINK_UPDATE: libc::c_long = 29;
+const BPF_LINK_DETACH: libc::c_long = 34;
+
+/// The head of `union bpf_attr` for `BPF_OBJ_GET` (linux/bpf.h).
+#[repr(C)]
+struct ObjGet {
+    pathname: u64,
+    bpf_fd: u32,
+    file_flags: u32,
+}
+
+/// The head of `union bpf_attr` for `BPF_LINK_UPDATE` (linux/bpf.h).
+#[repr(C)]
+struct LinkUpdate {
+    link_fd: u32,
+    new_prog_fd: u32,
+    flags: u32,
+    old_prog_fd: u32,
+}
+
+/// `union bpf_attr` for `BPF_LINK_DETACH` (linux/bpf.h).
+#[repr(C)]
+struct LinkDetach {
+    link_fd: u32,
+}
+
+/// `union bpf_attr` for `BPF_MAP_LOOKUP_BATCH` and `BPF_MAP_DELETE_BATCH` (linux/bpf.h).
+#[repr(C)]
+struct Entries {
+    in_batch: u64,
+    out_batch: u64,
+    keys: u64,
+    values: u64,
+    count: u32,
+    map_fd: u32,
+    elem_flags: u64,
+    flags: u64,
+}
+
+/// Visits every entry of a hash map, thousands with each call. Kernel 5.6.
+pub(crate) fn for_each_entry<K: Pod + Default, V: Pod + Default>(
+    map: BorrowedFd<'_>,
+    mut visit: impl FnMut(K, V),
+) -> io::Result<()> {
+    /// More than any bucket of the map holds, which the kernel does not split.
+    const BATCH_SIZE: u32 = 4096;
+    let mut keys = vec![K::default(); BATCH_SIZE as usize];
+    let mut values = vec![V::default(); BATCH_SIZE as usize];
+    let mut position: Option<u32> = None;
+    loop {
+        let mut next = 0_u32;
+        let mut attributes = Entries {
+            in_batch: position.as_ref().map_or(0, |at| ptr::from_ref(at) as u64),
+            out_batch: ptr::from_mut(&mut next) as u64,
+            keys: keys.as_mut_ptr() as u64,
+            values: values.as_mut_ptr() as u64,
+            count: BATCH_SIZE,
+            map_fd: as_u32(map),
+            elem_flags: 0,
+            flags: 0,
+        };
+        let is_end = match batch(BPF_MAP_LOOKUP_BATCH, &mut attributes) {
+            Ok(()) => false,
+            Err(error) if error.kind() == io::ErrorKind::NotFound => true,
+            Err(error) => return Err(error),
+        };
+        let found = keys.iter().zip(&values).take(attributes.count as usize);
+        found.for_each(|(key, value)| visit(*key, *value));
+        if is_end {
+            return Ok(());
+        }
+        position = Some(next);
+    }
+}
+
+/// Removes entries of a hash map with one call, and one more for each that is not there. Returns
+/// how many were there. Kernel 5.6.
+pub(crate) fn remove_entries<K: Pod>(map: BorrowedFd<'_>, keys: &[K]) -> io::Result<usize> {
+    let mut rest = keys;
+    let mut removed = 0;
+    while !rest.is_empty() {
+        let mut attributes = Entries {
+            in_batch: 0,
+            out_batch: 0,
+            keys: rest.as_ptr() as u64,
+            values: 0,
+            count: u32::try_from(rest.len()).unwrap_or(u32::MAX),
+            map_fd: as_u32(map),
+            elem_flags: 0,
+            flags: 0,
+        };
+        let is_absent = match batch(BPF_MAP_DELETE_BATCH, &mut attributes) {
+            Ok(()) => false,
+            Err(error) if error.kind() == io::ErrorKind::NotFound => true,
+            Err(error) => return Err(error),
+        };
+        removed += attributes.count as usize;
+        let done = attributes.count as usize + usize::from(is_absent);
+        rest = rest.get(done..).unwrap_or_default();
+    }
+    Ok(removed)
+}
+
+/// A call that works on many entries and says in `count` how many it has done.
+fn batch(command: libc::c_long, attributes: &mut Entries) -> io::Result<()> {
+    #[expect(unsafe_code, reason = "aya works on entries one by one")]
+    // SAFETY: the callers' buffers have room for `count` keys and values of the map's sizes, `Pod`
+    // accepts every content, and all of it outlives the call.
+    let result = unsafe {
+        libc::syscall(
+            libc::SYS_bpf,
+            command,
+            ptr::from_mut(attributes),
+            size_of::<Entries>(),
+        )
+    };
+    if result < 0 {
+        Err(io::Error::last_os_error())
+    } else {
+        Ok(())
+    }
+}
+
+/// Seconds of the clock that programs read (`CLOCK_MONOTONIC`).
+pub(crate) fn monotonic_s() -> u32 {
+    let mut now = libc::timespec {
+        tv_sec: 0,
+        tv_nsec: 0,
+    };
+    #[expect(unsafe_code, reason = "std's clock has no beginning to count from")]
+    // SAFETY: `now` is writable. The call cannot fail for this clock.
+    unsafe {
+        libc::clock_gettime(libc::CLOCK_MONOTONIC, &raw mut now);
+    }
+    u32::try_from(now.tv_sec).unwrap_or_default()
+}
+
+/// Replaces the program behind the link pinned at `path`. The switch is atomic: every packet
+/// meets either the old or the new program. Kernel 5.7 for cgroup links, 6.6 for tcx links.
+pub(crate) fn replace_program(path: &Path, program: BorrowedFd<'_>) -> io::Result<()> {
+    let link = open_pinned(path)?;
+    let attributes = LinkUpdate {
+        link_fd: as_u32(link.as_fd()),
+        new_prog_fd: as_u32(program),
+        flags: 0,
+        old_prog_fd: 0,
+    };
+    bpf(BPF_LINK_UPDATE, &attributes).map(drop)
+}
+
+/// Takes the program behind the link pinned at `path` off its hook before this returns. Without
+/// it the kernel does so in a work queue, some time after the last reference is gone. Kernel 5.9
+/// for cgroup links, 6.6 for tcx links.
+pub(crate) fn detach_link(path: &Path) -> io::Result<()> {
+    let link = open_pinned(path)?;
+    let attributes = LinkDetach {
+        link_fd: as_u32(link.as_fd()),
+    };
+    bpf(BPF_LINK_DETACH, &attributes).map(drop)
+}
+
+/// Opens the object pinned at `path`.
+fn open_pinned(path: &Path) -> io::Result<OwnedFd> {
+    let path = CString::new(path.as_os_str().as_bytes())?;
+    let attributes = ObjGet {
+        pathname: path.as_ptr() as u64,
+        bpf_fd: 0,
+        file_flags: 0,
+    };
+    let descriptor = bpf(BPF_OBJ_GET, &attributes)?;
+    let descriptor = i32::try_from(descriptor).map_err(io::Error::other)?;
+    #[expect(unsafe_code, reason = "bpf(2) returns a bare descriptor")]
+    // SAFETY: the kernel has just returned this descriptor to us, so it is open and has no other
+    // owner.
+    let owned = unsafe { OwnedFd::from_raw_fd(descriptor) };
+    Ok(owned)
+}
+
+fn bpf<T>(command: libc::c_long, attributes: &T) -> io::Result<libc::c_long> {
+    #[expect(unsafe_code, reason = "neither nix nor aya offers these commands")]
+    // SAFETY: `attributes` is one of the structs above: repr(C) without padding, as large as
+    // the size passed along, alive during the call; the kernel only reads it. A path inside is a
+    // NUL-terminated string that outlives the call.
+    let result = unsafe {
+        libc::syscall(
+            libc::SYS_bpf,
+            command,
+            ptr::from_ref(attributes),
+            size_of::<T>(),
+        )
+    };
+    if result < 0 {
+        Err(io::Error::last_os_error())
+    } else {
+        Ok(result)
+    }
+}
+
+/// Descriptors of an open file are never negative.
+fn as_u32(descriptor: BorrowedFd<'_>) -> u32 {
+    descriptor.as_raw_fd().unsigned_abs()
+}

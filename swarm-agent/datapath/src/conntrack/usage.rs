@@ -1,0 +1,51 @@
+//! Conntrack usage: how many established flows each client has, for its quota, and how full their
+//! maps are.
+
+use std::collections::BTreeMap;
+
+use swarm_common::flow::{Half, share};
+use swarm_common::maps::{FLOW_FORWARD, Share, ShareKey, names};
+
+use crate::error::StoreError;
+use crate::maps::pressure::MapPressure;
+use crate::maps::store::MapStore;
+
+/// The counts of one sweep.
+#[derive(Debug, Default)]
+pub(crate) struct Usage {
+    pub(crate) per_client: BTreeMap<ShareKey, Share>,
+    entries: BTreeMap<&'static str, usize>,
+}
+
+impl Usage {
+    /// Takes one entry into account. Those of other maps do not count.
+    pub(crate) fn visit_entry(&mut self, map: &'static str, half: &Half) {
+        let Some(kind) = (0..)
+            .zip(names::ESTABLISHED)
+            .find_map(|(kind, name)| (name == map).then_some(kind))
+        else {
+            return;
+        };
+        *self.entries.entry(map).or_default() += 1;
+        if half.key.direction == FLOW_FORWARD {
+            let client = share(kind, &half.key, half.value.state);
+            self.per_client.entry(client).or_default().flows += 1;
+        }
+    }
+
+    /// The maps that are almost full.
+    pub(crate) fn pressure(&self, store: &impl MapStore) -> Result<Vec<MapPressure>, StoreError> {
+        let mut pressure = Vec::new();
+        for (map, wanted) in &self.entries {
+            let (wanted, capacity) = (*wanted, store.flow_capacity(map)?);
+            if MapPressure::threshold(capacity) <= wanted {
+                pressure.push(MapPressure {
+                    map,
+                    wanted,
+                    capacity,
+                });
+            }
+        }
+        Ok(pressure)
+    }
+}

@@ -1,0 +1,190 @@
+//! The conntrack entries as a list of connections, for `datapath flows` and `datapath top`.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use swarm_common::flow::Half;
+use swarm_common::maps::{
+    FLOW_ANSWERED, FLOW_FIN_FORWARD, FLOW_FIN_REPLY, FLOW_FORWARD, FLOW_RST, INGRESS_RETURN_VNI,
+    INGRESS_VNI, LocalAddressKey, LocalAddressValue, names,
+};
+use swarm_common::{Addr, mac};
+
+use crate::bpf::syscall;
+use crate::error::StoreError;
+use crate::maps::kernel::KernelMaps;
+use crate::maps::store::MapStore as _;
+use crate::maps::tables::LocalAddresses;
+
+/// The kind of address that the client connects to.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Kind {
+    /// A VIP.
+    Vip,
+    /// A published port.
+    Published,
+    /// An address outside of the overlay.
+    Outbound,
+}
+
+/// An address and a port. The network is 0 outside of the overlay.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Address {
+    pub vni: u32,
+    pub addr: Addr,
+    pub port: u16,
+}
+
+/// The state of a connection.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum State {
+    /// No reply has been seen yet.
+    Opening,
+    Open,
+    /// One side has closed it, or both.
+    Closing,
+}
+
+/// A connection, or an exchange of datagrams, that passes this node.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Connection {
+    pub kind: Kind,
+    /// IP protocol.
+    pub proto: u8,
+    pub client: Address,
+    /// The destination before translation.
+    pub original: Address,
+    /// The backend; for an outbound connection, the source address and port after SNAT.
+    pub translated: Address,
+    pub state: State,
+    /// Whether another node has forwarded it to here.
+    pub is_forwarded: bool,
+    /// Since the client's last packet.
+    pub idle: Duration,
+}
+
+impl Connection {
+    fn of(kind: Kind, Half { key, value }: &Half, own: &OwnAddresses, now_s: u32) -> Self {
+        let address = |vni, addr, port_be| Address {
+            vni,
+            addr,
+            port: u16::from_be(port_be),
+        };
+        let (original_vni, translated) = match kind {
+            Kind::Vip => (key.vni, address(value.vni, value.dst, value.dport_be)),
+            Kind::Published if value.vni == INGRESS_RETURN_VNI => {
+                // A packet for another node is not translated, and the MAC address names its
+                // backend.
+                let backend = mac::address(value.mac).map_or(Addr::NONE, Addr::v4);
+                (0, address(INGRESS_VNI, backend, value.dport_be))
+            }
+            Kind::Published => (0, address(value.vni, value.dst, value.dport_be)),
+            Kind::Outbound => (0, address(0, value.src, value.sport_be)),
+        };
+        let client_vni = if kind == Kind::Published { 0 } else { key.vni };
+        let closed = FLOW_FIN_FORWARD | FLOW_FIN_REPLY | FLOW_RST;
+        Self {
+            kind,
+            proto: key.proto,
+            client: address(client_vni, key.src, key.sport_be),
+            original: address(original_vni, key.dst, key.dport_be),
+            translated,
+            state: if value.state & closed != 0 {
+                State::Closing
+            } else if value.state & FLOW_ANSWERED != 0 {
+                State::Open
+            } else {
+                State::Opening
+            },
+            is_forwarded: kind == Kind::Published
+                && value.vni != INGRESS_RETURN_VNI
+                && !own.contains_key(&LocalAddressKey { addr: key.dst }),
+            idle: Duration::from_secs(now_s.saturating_sub(value.seen_s).into()),
+        }
+    }
+}
+
+/// The node's own addresses.
+type OwnAddresses = BTreeMap<LocalAddressKey, LocalAddressValue>;
+
+/// The maps of each kind: established connections, and all others.
+const MAPS: [(Kind, [&str; 2]); 3] = [
+    (Kind::Vip, [names::VIP_FLOWS, names::VIP_OPENING]),
+    (Kind::Published, [names::PORT_FLOWS, names::PORT_OPENING]),
+    (Kind::Outbound, [names::NAT_FLOWS, names::NAT_OPENING]),
+];
+
+/// All connections, ordered by kind and destination.
+pub(crate) fn connections(maps: &KernelMaps) -> Result<Vec<Connection>, StoreError> {
+    let now_s = syscall::monotonic_s();
+    let own = maps.entries::<LocalAddresses>()?;
+    let mut found = Vec::new();
+    for (kind, of_kind) in MAPS {
+        for map in of_kind {
+            maps.for_each_flow(map, &mut |half| {
+                if half.key.direction == FLOW_FORWARD {
+                    found.push(Connection::of(kind, &half, &own, now_s));
+                }
+            })?;
+        }
+    }
+    found.sort_unstable_by_key(|one| (one.kind, one.original, one.translated, one.client));
+    Ok(found)
+}
+
+#[cfg(test)]
+mod tests {
+    use swarm_common::maps::{FlowKey, FlowValue, INGRESS_FORWARD_VNI};
+
+    use super::*;
+
+    const CLIENT: Addr = Addr::v4([192, 0, 2, 7]);
+    const NODE: Addr = Addr::v4([10, 77, 1, 11]);
+
+    fn to_port(value: FlowValue) -> Connection {
+        let key = FlowKey {
+            vni: INGRESS_FORWARD_VNI,
+            src: CLIENT,
+            dst: NODE,
+            sport_be: 33_000_u16.to_be(),
+            dport_be: 8080_u16.to_be(),
+            proto: 6,
+            ..FlowKey::default()
+        };
+        let own = LocalAddressKey { addr: NODE };
+        let own = OwnAddresses::from([(own, LocalAddressValue::default())]);
+        Connection::of(Kind::Published, &Half { key, value }, &own, 100)
+    }
+
+    #[test]
+    fn a_published_port_is_served_here_or_on_another_node() {
+        let backend = [10, 255, 0, 9];
+        let translated = Address {
+            vni: INGRESS_VNI,
+            addr: Addr::v4(backend),
+            port: 80,
+        };
+        let here = to_port(FlowValue {
+            vni: INGRESS_VNI,
+            dst: Addr::v4(backend),
+            dport_be: 80_u16.to_be(),
+            state: FLOW_ANSWERED,
+            seen_s: 97,
+            ..FlowValue::default()
+        });
+        assert_eq!((here.translated, here.state), (translated, State::Open));
+        assert_eq!(here.idle, Duration::from_secs(3));
+        let elsewhere = to_port(FlowValue {
+            vni: INGRESS_RETURN_VNI,
+            dst: NODE,
+            dport_be: 8080_u16.to_be(),
+            mac: mac::of(backend),
+            state: FLOW_ANSWERED | FLOW_FIN_REPLY,
+            ..FlowValue::default()
+        });
+        let port = 8080;
+        assert_eq!(elsewhere.translated, Address { port, ..translated });
+        assert_eq!(elsewhere.state, State::Closing);
+        assert_eq!((elsewhere.client.vni, elsewhere.original.vni), (0, 0));
+    }
+}

@@ -1,0 +1,301 @@
+//! Access to the pinned maps in the kernel, for the agent and for commands that run beside it.
+
+use std::collections::BTreeMap;
+use std::os::fd::AsFd as _;
+use std::path::Path;
+
+use aya::Pod;
+use aya::maps::{Array, HashMap, Map, MapData, MapError, PerCpuArray, PerCpuHashMap};
+use swarm_common::flow::Half;
+use swarm_common::maps::{
+    Counter, DropCount, FlowKey, FlowValue, Meta, ServiceStats, ServiceStatsKey, Share, ShareKey,
+    names,
+};
+use swarm_common::verdict::{DropReason, Program, Verdict, counter_index};
+
+use crate::bpf::{bpffs, syscall};
+use crate::error::{StoreError, failed};
+use crate::maps::counters::Counters;
+use crate::maps::lru_counters;
+use crate::maps::store::MapStore;
+use crate::maps::tables::Table;
+
+/// All maps of one host.
+#[derive(Debug)]
+pub struct KernelMaps {
+    maps: BTreeMap<&'static str, Map>,
+}
+
+impl KernelMaps {
+    /// Opens every map of a host, pinned below `bpffs`.
+    pub fn open(bpffs: &Path) -> Result<Self, StoreError> {
+        let open = |name| Ok((name, as_hash(Self::open_one(bpffs, name)?)));
+        let maps = names::ALL.into_iter().map(open).collect::<Result<_, _>>()?;
+        Ok(Self { maps })
+    }
+
+    /// Opens a single map.
+    pub(crate) fn open_one(bpffs: &Path, name: &'static str) -> Result<Map, StoreError> {
+        let data = MapData::from_pin(bpffs::pin_of(bpffs, name));
+        data.and_then(Map::from_map_data)
+            .map_err(failed(name, "open"))
+    }
+
+    fn map(&self, name: &'static str) -> Result<&Map, StoreError> {
+        self.maps.get(name).ok_or_else(|| missing(name))
+    }
+
+    pub(crate) fn map_mut(&mut self, name: &'static str) -> Result<&mut Map, StoreError> {
+        self.maps.get_mut(name).ok_or_else(|| missing(name))
+    }
+
+    fn hash<K: Pod, V: Pod>(
+        &self,
+        name: &'static str,
+    ) -> Result<HashMap<&MapData, K, V>, StoreError> {
+        HashMap::try_from(self.map(name)?).map_err(failed(name, "open"))
+    }
+
+    pub(crate) fn hash_mut<K: Pod, V: Pod>(
+        &mut self,
+        name: &'static str,
+    ) -> Result<HashMap<&mut MapData, K, V>, StoreError> {
+        HashMap::try_from(self.map_mut(name)?).map_err(failed(name, "open"))
+    }
+
+    /// A hash map for calls that aya does not offer.
+    fn hash_data(&self, name: &'static str) -> Result<&MapData, StoreError> {
+        let (Map::HashMap(data) | Map::LruHashMap(data)) = self.map(name)? else {
+            return Err(missing(name));
+        };
+        Ok(data)
+    }
+
+    /// The capacity of a hash map.
+    pub(crate) fn max_entries(&self, name: &'static str) -> Result<usize, StoreError> {
+        let info = self.hash_data(name)?.info();
+        let info = info.map_err(failed(name, "inspect"))?;
+        Ok(info.max_entries() as usize)
+    }
+
+    /// How many entries a conntrack map has evicted so far, if it evicts. `entries` is the number
+    /// it has now.
+    pub(crate) fn evicted(&self, name: &str, entries: usize) -> Result<Option<u64>, StoreError> {
+        let position = lru_counters::position(name);
+        position
+            .map(|position| {
+                lru_counters::evicted(&self.per_cpu(names::TURNOVER)?, position, entries)
+            })
+            .transpose()
+    }
+
+    fn per_cpu<V: Pod>(&self, name: &'static str) -> Result<PerCpuArray<&MapData, V>, StoreError> {
+        PerCpuArray::try_from(self.map(name)?).map_err(failed(name, "open"))
+    }
+
+    fn verdicts(&self) -> Result<BTreeMap<(Program, Verdict), Counter>, StoreError> {
+        let map = self.per_cpu::<Counter>(names::COUNTERS)?;
+        let mut verdicts = BTreeMap::new();
+        for program in Program::ALL {
+            for verdict in Verdict::ALL {
+                let index = counter_index(*program, *verdict);
+                let per_cpu = map
+                    .get(&index, 0)
+                    .map_err(failed(names::COUNTERS, "read"))?;
+                let packets = per_cpu.iter().map(|counter| counter.packets).sum();
+                let bytes = per_cpu.iter().map(|counter| counter.bytes).sum();
+                if packets > 0 {
+                    verdicts.insert((*program, *verdict), Counter { packets, bytes });
+                }
+            }
+        }
+        Ok(verdicts)
+    }
+
+    fn drops(&self) -> Result<BTreeMap<DropReason, DropCount>, StoreError> {
+        let map = self.per_cpu::<DropCount>(names::DROPS)?;
+        let mut drops = BTreeMap::new();
+        for reason in DropReason::ALL {
+            let per_cpu = map
+                .get(&reason.index(), 0)
+                .map_err(failed(names::DROPS, "read"))?;
+            let packets = per_cpu.iter().map(|count| count.packets).sum();
+            let last = per_cpu.iter().map(|count| count.last).max();
+            if packets > 0
+                && let Some(last) = last
+            {
+                drops.insert(*reason, DropCount { packets, last });
+            }
+        }
+        Ok(drops)
+    }
+
+    fn services(&self) -> Result<BTreeMap<ServiceStatsKey, ServiceStats>, StoreError> {
+        let name = names::SERVICE_STATS;
+        let map: PerCpuHashMap<_, ServiceStatsKey, ServiceStats> =
+            PerCpuHashMap::try_from(self.map(name)?).map_err(failed(name, "open"))?;
+        let mut services = BTreeMap::new();
+        for entry in &map {
+            let (key, per_cpu) = entry.map_err(failed(name, "read"))?;
+            services.insert(
+                key,
+                per_cpu.iter().fold(ServiceStats::ZERO, ServiceStats::plus),
+            );
+        }
+        Ok(services)
+    }
+}
+
+impl MapStore for KernelMaps {
+    fn entries<T: Table>(&self) -> Result<BTreeMap<T::Key, T::Value>, StoreError> {
+        let map = self.hash::<T::KernelKey, T::KernelValue>(T::NAME)?;
+        let decode = |(key, value)| (T::key(key), T::value(value));
+        map.iter()
+            .map(|entry| entry.map(decode))
+            .collect::<Result<_, _>>()
+            .map_err(failed(T::NAME, "read"))
+    }
+
+    fn put<T: Table>(&mut self, key: &T::Key, value: &T::Value) -> Result<(), StoreError> {
+        let mut map = self.hash_mut::<T::KernelKey, T::KernelValue>(T::NAME)?;
+        map.insert(T::kernel_key(key), T::kernel_value(value), 0)
+            .map_err(failed(T::NAME, "write"))
+    }
+
+    fn remove<T: Table>(&mut self, key: &T::Key) -> Result<(), StoreError> {
+        let mut map = self.hash_mut::<T::KernelKey, T::KernelValue>(T::NAME)?;
+        absent_is_fine(map.remove(&T::kernel_key(key))).map_err(failed(T::NAME, "remove from"))
+    }
+
+    fn meta(&self) -> Result<Meta, StoreError> {
+        let map: Array<_, Meta> =
+            Array::try_from(self.map(names::META)?).map_err(failed(names::META, "open"))?;
+        map.get(&0, 0).map_err(failed(names::META, "read"))
+    }
+
+    fn set_meta(&mut self, meta: Meta) -> Result<(), StoreError> {
+        let mut map: Array<_, Meta> =
+            Array::try_from(self.map_mut(names::META)?).map_err(failed(names::META, "open"))?;
+        map.set(0, meta, 0).map_err(failed(names::META, "write"))
+    }
+
+    fn capacity<T: Table>(&self) -> Result<usize, StoreError> {
+        self.max_entries(T::NAME)
+    }
+
+    fn for_each_flow(
+        &self,
+        name: &'static str,
+        visit: &mut dyn FnMut(Half),
+    ) -> Result<(), StoreError> {
+        let data = self.hash_data(name)?;
+        let read =
+            syscall::for_each_entry(data.fd().as_fd(), |key, value| visit(Half { key, value }));
+        read.map_err(|error| failed(name, "read")(MapError::IoError(error)))
+    }
+
+    fn has_flow(&self, name: &'static str, key: &FlowKey) -> Result<bool, StoreError> {
+        match self.hash::<FlowKey, FlowValue>(name)?.get(key, 0) {
+            Ok(_) => Ok(true),
+            Err(MapError::KeyNotFound) => Ok(false),
+            Err(error) => Err(failed(name, "read")(error)),
+        }
+    }
+
+    fn remove_flows(&mut self, name: &'static str, keys: &[FlowKey]) -> Result<(), StoreError> {
+        let removed = syscall::remove_entries(self.hash_data(name)?.fd().as_fd(), keys);
+        let removed =
+            removed.map_err(|error| failed(name, "remove from")(MapError::IoError(error)))?;
+        match lru_counters::position(name) {
+            Some(position) => {
+                lru_counters::add_removed(self.map_mut(names::TURNOVER)?, position, removed)
+            }
+            None => Ok(()),
+        }
+    }
+
+    fn flow_capacity(&self, name: &'static str) -> Result<usize, StoreError> {
+        self.max_entries(name)
+    }
+
+    fn set_quota_usage(
+        &mut self,
+        per_client: &BTreeMap<ShareKey, Share>,
+    ) -> Result<(), StoreError> {
+        let name = names::SHARES;
+        let mut map = self.hash_mut::<ShareKey, Share>(name)?;
+        let known: Vec<ShareKey> = map.keys().filter_map(Result::ok).collect();
+        for key in known.iter().filter(|key| !per_client.contains_key(key)) {
+            if key.kind == ShareKey::OPENING && halve(&mut map, key)? {
+                continue;
+            }
+            match map.remove(key) {
+                Ok(()) | Err(MapError::KeyNotFound) => {}
+                Err(error) => return Err(failed(name, "remove from")(error)),
+            }
+        }
+        for (key, share) in per_client {
+            map.insert(key, share, 0).map_err(failed(name, "write"))?;
+        }
+        Ok(())
+    }
+
+    fn counters(&self) -> Result<Counters, StoreError> {
+        Ok(Counters {
+            verdicts: self.verdicts()?,
+            drops: self.drops()?,
+            services: self.services()?,
+        })
+    }
+
+    fn remove_service_stats(&mut self, key: ServiceStatsKey) -> Result<(), StoreError> {
+        let name = names::SERVICE_STATS;
+        let mut map: PerCpuHashMap<_, ServiceStatsKey, ServiceStats> =
+            PerCpuHashMap::try_from(self.map_mut(name)?).map_err(failed(name, "open"))?;
+        absent_is_fine(map.remove(&key)).map_err(failed(name, "remove from"))
+    }
+}
+
+/// A longest-prefix map as a hash map: reading, writing and removing whole entries is the same
+/// system call for both.
+fn as_hash(map: Map) -> Map {
+    if let Map::LpmTrie(data) = map {
+        Map::HashMap(data)
+    } else {
+        map
+    }
+}
+
+fn absent_is_fine(removed: Result<(), MapError>) -> Result<(), MapError> {
+    match removed {
+        Err(MapError::SyscallError(error))
+            if error.io_error.kind() == std::io::ErrorKind::NotFound =>
+        {
+            Ok(())
+        }
+        Err(MapError::KeyNotFound) => Ok(()),
+        other => other,
+    }
+}
+
+fn missing(map: &'static str) -> StoreError {
+    StoreError {
+        map,
+        action: "find",
+        source: MapError::ElementNotFound,
+    }
+}
+
+/// Halves the count of a client's incomplete handshakes: servers keep them for up to a minute,
+/// which is longer than the time between two calls. Returns `false` if none are left.
+fn halve(
+    map: &mut HashMap<&mut MapData, ShareKey, Share>,
+    key: &ShareKey,
+) -> Result<bool, StoreError> {
+    let flows = map.get(key, 0).map_or(0, |share| share.flows / 2);
+    if flows > 0 {
+        map.insert(key, Share { flows }, 0)
+            .map_err(failed(names::SHARES, "write"))?;
+    }
+    Ok(flows > 0)
+}

@@ -1,0 +1,195 @@
+//! Loads the embedded eBPF object into the kernel, with the node's configuration and with pinned
+//! maps. `links` attaches the programs.
+
+use std::fs;
+use std::path::Path;
+
+use aya::maps::MapInfo;
+use aya::programs::{CgroupSockAddr, Program, ProgramError, SchedClassifier, Xdp};
+use aya::{Ebpf, EbpfLoader};
+use aya_obj::Object;
+use swarm_common::config::{CONFIG_GLOBAL, Config};
+use swarm_common::maps::names;
+
+use crate::bpf::bpffs;
+use crate::error::DataPathError;
+
+/// The object made by `cargo xtask ebpf`, found by the build script.
+static OBJECT: &[u8] = aya::include_bytes_aligned!(env!("SWARM_EBPF_OBJECT_PATH"));
+
+pub(crate) const TASK_INGRESS: &str = "tc_task_ingress";
+pub(crate) const UNDERLAY_INGRESS: &str = "tc_underlay_ingress";
+/// Runs before [`UNDERLAY_INGRESS`] on interfaces without Ethernet.
+pub(crate) const TUNNEL_INGRESS: &str = "tc_tunnel_ingress";
+/// In the drivers of NICs.
+pub(crate) const XDP_INGRESS: &str = "xdp_underlay_ingress";
+/// The programs for the cgroup in the order in which they are attached. The programs that translate
+/// replies must be attached before those that translate requests.
+pub(crate) const CGROUP: [&str; 7] = [
+    "getpeername4",
+    "getpeername6",
+    "recvmsg4",
+    "recvmsg6",
+    "sendmsg4",
+    "connect4",
+    "connect6",
+];
+
+/// Loads the programs and pins the maps below `bpffs`, re-using maps that are pinned there.
+pub(crate) fn load(bpffs: &Path, config: &Config) -> Result<Ebpf, DataPathError> {
+    discard_foreign_maps(bpffs)?;
+    let mut loader = EbpfLoader::new();
+    let flows = flow_capacity(&fs::read_to_string("/proc/meminfo").unwrap_or_default());
+    let config = Config {
+        flows_per_client: flows / (ENTRIES_PER_FLOW * CLIENTS),
+        ..*config
+    };
+    loader.override_global(CONFIG_GLOBAL, &config, true);
+    for name in names::ESTABLISHED {
+        loader.map_max_entries(name, flows);
+    }
+    let pins = names::ALL.map(|name| (name, bpffs::pin_of(bpffs, name)));
+    for (name, pin) in &pins {
+        loader.map_pin_path(name, pin.as_path());
+    }
+    let mut ebpf = loader.load(OBJECT)?;
+    for name in [TASK_INGRESS, UNDERLAY_INGRESS, TUNNEL_INGRESS] {
+        classifier(&mut ebpf, name)?
+            .load()
+            .map_err(load_failed(name))?;
+    }
+    for name in CGROUP {
+        cgroup_program(&mut ebpf, name)?
+            .load()
+            .map_err(load_failed(name))?;
+    }
+    Ok(ebpf)
+}
+
+pub(crate) fn classifier<'a>(
+    ebpf: &'a mut Ebpf,
+    name: &'static str,
+) -> Result<&'a mut SchedClassifier, DataPathError> {
+    program(ebpf, name)?.try_into().map_err(load_failed(name))
+}
+
+/// Loads the program for drivers, which kernels before 5.18 do not take.
+pub(crate) fn xdp_program(ebpf: &mut Ebpf) -> Result<&mut Xdp, DataPathError> {
+    let xdp: &mut Xdp = program(ebpf, XDP_INGRESS)?
+        .try_into()
+        .map_err(load_failed(XDP_INGRESS))?;
+    match xdp.load() {
+        Ok(()) | Err(ProgramError::AlreadyLoaded) => Ok(xdp),
+        Err(error) => Err(load_failed(XDP_INGRESS)(error)),
+    }
+}
+
+pub(crate) fn cgroup_program<'a>(
+    ebpf: &'a mut Ebpf,
+    name: &'static str,
+) -> Result<&'a mut CgroupSockAddr, DataPathError> {
+    program(ebpf, name)?.try_into().map_err(load_failed(name))
+}
+
+fn program<'a>(ebpf: &'a mut Ebpf, name: &'static str) -> Result<&'a mut Program, DataPathError> {
+    ebpf.program_mut(name).ok_or(DataPathError::MissingPart {
+        kind: "program",
+        name,
+    })
+}
+
+/// One for each direction.
+const ENTRIES_PER_FLOW: u32 = 2;
+/// How many clients it takes to fill a map of established flows.
+const CLIENTS: u32 = 8;
+
+/// Capacity of each map of established flows: one entry for every 64 KiB of the host's memory. A
+/// full map then takes 0.3 % of the memory.
+fn flow_capacity(meminfo: &str) -> u32 {
+    const KIB_PER_ENTRY: u32 = 64;
+    const MIN: u32 = 65_536;
+    const MAX: u32 = 1_048_576;
+    let total = meminfo.split_whitespace().nth(1); // "MemTotal:  24681284 kB"
+    let kib: Option<u32> = total.and_then(|total| total.parse().ok());
+    kib.map_or(MIN, |kib| (kib / KIB_PER_ENTRY).clamp(MIN, MAX))
+}
+
+/// Removes pinned maps that do not match the object. aya 0.14 re-uses a pinned map without
+/// comparing type and sizes, and would read beyond the end of its values. The name of the directory
+/// already depends on the structs; this function detects another kind of map or another capacity.
+fn discard_foreign_maps(bpffs: &Path) -> Result<(), DataPathError> {
+    let (flows, others): (Vec<_>, Vec<_>) = names::ALL
+        .into_iter()
+        .partition(|name| bpffs::is_conntrack(name));
+    let object = Object::parse(OBJECT)?;
+    discard_if_foreign(&object, bpffs, &flows)?;
+    discard_if_foreign(&object, bpffs, &others)
+}
+
+/// Unpins all of these maps when one of them does not fit.
+fn discard_if_foreign(
+    object: &Object,
+    bpffs: &Path,
+    maps: &[&'static str],
+) -> Result<(), DataPathError> {
+    let mut foreign = None;
+    for name in maps.iter().copied() {
+        let wanted = object
+            .maps
+            .get(name)
+            .ok_or(DataPathError::MissingPart { kind: "map", name })?;
+        let pin = bpffs::pin_of(bpffs, name);
+        // Established flows have as many entries as the host's memory allowed when the map was
+        // made.
+        let is_sized_here = names::ESTABLISHED.contains(&name);
+        if pin.exists() && !matches_pin(wanted, &pin, is_sized_here) {
+            foreign = Some(name);
+        }
+    }
+    let Some(name) = foreign else { return Ok(()) };
+    tracing::warn!(map = name, "replacing pinned maps of another build");
+    for name in maps {
+        let pin = bpffs::pin_of(bpffs, name);
+        if pin.exists() {
+            fs::remove_file(&pin).map_err(|source| bpffs::failed("unpin", &pin, source))?;
+        }
+    }
+    Ok(())
+}
+
+fn matches_pin(wanted: &aya_obj::Map, pin: &Path, any_capacity: bool) -> bool {
+    MapInfo::from_pin(pin).is_ok_and(|info| {
+        let same_type = info
+            .map_type()
+            .is_ok_and(|kind| kind as u32 == wanted.map_type());
+        same_type
+            && info.key_size() == wanted.key_size()
+            && info.value_size() == wanted.value_size()
+            && (any_capacity || info.max_entries() == wanted.max_entries())
+    })
+}
+
+fn load_failed(program: &'static str) -> impl FnOnce(ProgramError) -> DataPathError {
+    move |source| DataPathError::Program {
+        action: "load",
+        program,
+        source,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_conntrack_capacity_follows_the_hosts_memory() {
+        for (meminfo, expected) in [
+            ("MemTotal:        1000000 kB\nMemFree: 5 kB", 65_536),
+            ("MemTotal:       24681284 kB\n", 385_645),
+            ("MemTotal:     2113929216 kB\n", 1_048_576),
+            ("", 65_536),
+        ] {
+            assert_eq!(flow_capacity(meminfo), expected, "{meminfo}");
+        }
+    }
+}

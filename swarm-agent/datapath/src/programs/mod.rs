@@ -1,0 +1,4 @@
+//! Loads the eBPF programs and attaches them to interfaces and to the cgroup.
+
+pub(crate) mod links;
+pub(crate) mod loader;

@@ -1,0 +1,311 @@
+//! Changes the contents of the maps to those of a plan.
+//!
+//! The order of the changes ensures that the programs never find a reference to a missing entry.
+//! Additions start with the maps that others refer to; removals follow in the opposite order.
+//!
+//! A full map refuses new entries. Entries that did not fit are written again after the removals.
+//! If there is still no room for some entries, they remain missing, and the rest of the plan is
+//! complete.
+
+mod compare;
+pub mod report;
+
+use std::collections::BTreeSet;
+
+use swarm_common::layout::{LAYOUT_HASH, SCHEMA_VERSION};
+use swarm_common::lb::Expiry;
+use swarm_common::maps::{EndpointKey, Meta, names};
+use swarm_core::datapath::{DesiredMaps, diff};
+
+use crate::conntrack::gc::{self, Collector};
+use crate::conntrack::half_open::{self, Keepalive};
+use crate::conntrack::usage::Usage;
+use crate::error::StoreError;
+use crate::maps::pressure::{self, MapPressure};
+use crate::maps::store::{MapStore, read_all};
+use crate::maps::tables::{ForEachTable, Table};
+use crate::reconcile::compare::compare;
+use crate::reconcile::report::{ApplyReport, DifferenceKind, VerifyReport};
+
+/// The limit of keepalives in one sweep. Further clients of a lost backend notice with their next
+/// packet.
+const MAX_KEEPALIVES: usize = 10_000;
+
+/// Applies plans to a store. It remembers the contents of the store, so that a small change needs
+/// only a few system calls.
+#[derive(Debug, Default)]
+pub struct Reconciler {
+    /// The contents of the store; `None` before the first plan and after a failure.
+    known: Option<DesiredMaps>,
+    /// Endpoints that were removed since the last call of [`Self::sweep_flows`]. Their flows still
+    /// exist, but the programs look up the endpoint for each packet and select another backend if
+    /// it does not exist.
+    gone: BTreeSet<EndpointKey>,
+    /// Keepalives that have not been sent yet.
+    keepalives: Vec<Keepalive>,
+    /// The keepalives of the last sweep, which are sent a second time.
+    sent: Vec<Keepalive>,
+    /// See [`Self::pressure`].
+    pressure: Vec<MapPressure>,
+}
+
+impl Reconciler {
+    /// Changes the contents of the store to `desired`.
+    pub fn apply(
+        &mut self,
+        store: &mut impl MapStore,
+        desired: &DesiredMaps,
+    ) -> Result<ApplyReport, StoreError> {
+        // `take` leaves `None` if this plan fails. The next plan then reads the maps first.
+        let current = match self.known.take() {
+            Some(known) => known,
+            None => self.adopt(store, desired)?,
+        };
+        self.transform(store, current, desired)
+    }
+
+    /// Reads the store, and finds the backends that an earlier agent has removed without their
+    /// flows: it ended before its next sweep.
+    fn adopt(
+        &mut self,
+        store: &mut impl MapStore,
+        desired: &DesiredMaps,
+    ) -> Result<DesiredMaps, StoreError> {
+        // Judged by the plan, because after an upgrade the maps may be new and empty beside old
+        // flows.
+        for map in names::ESTABLISHED {
+            store.for_each_flow(map, &mut |half| {
+                let backend = gc::backend(map, &half);
+                self.gone
+                    .extend(backend.filter(|backend| !desired.endpoints.contains_key(backend)));
+            })?;
+        }
+        read_all(store)
+    }
+
+    /// Compares the real contents of the store with `desired`, and repairs them if `repair` is set.
+    pub fn verify(
+        &mut self,
+        store: &mut impl MapStore,
+        desired: &DesiredMaps,
+        repair: bool,
+    ) -> Result<VerifyReport, StoreError> {
+        let actual = read_all(store)?;
+        let mut report = compare(&actual, desired);
+        let pressure = pressure::of_plan(store, desired)?;
+        for difference in &mut report.differences {
+            let is_full =
+                |map: &MapPressure| map.map == difference.map && map.wanted > map.capacity;
+            if difference.kind == DifferenceKind::Missing && pressure.iter().any(is_full) {
+                difference.kind = DifferenceKind::NoRoom;
+            }
+        }
+        if repair && !report.differences.is_empty() {
+            self.known = None;
+            report.repair = Some(self.transform(store, actual, desired)?);
+        }
+        Ok(report)
+    }
+
+    /// Removes established flows that have been idle for too long, and all flows of removed
+    /// endpoints. It reads all flows, so it should be called periodically and not after each
+    /// change. Returns the number of removed entries.
+    pub fn sweep_flows(
+        &mut self,
+        store: &mut impl MapStore,
+        expiry: Expiry,
+    ) -> Result<usize, StoreError> {
+        let mut removed = 0;
+        let mut usage = Usage::default();
+        for map in names::FLOWS {
+            // The other maps evict by themselves.
+            let is_established = names::ESTABLISHED.contains(&map);
+            if is_established || !self.gone.is_empty() {
+                let expiry = is_established.then_some(expiry);
+                removed += self.end_flows(store, map, expiry, &mut usage)?;
+            }
+        }
+        self.gone.clear();
+        self.pressure = usage.pressure(store)?;
+        store.set_quota_usage(&usage.per_client)?;
+        self.sweep_statistics(store)?;
+        Ok(removed)
+    }
+
+    /// Removes what was counted for services and backends that are gone.
+    fn sweep_statistics(&self, store: &mut impl MapStore) -> Result<(), StoreError> {
+        let Some(maps) = &self.known else {
+            return Ok(());
+        };
+        let addresses = maps.endpoints.keys().map(|key| key.addr.to_be32());
+        let addresses: BTreeSet<u32> = addresses.chain([0]).collect();
+        let services = maps.services.values().map(|value| value.service);
+        let ports = maps.published.values().map(|value| value.service);
+        let services: BTreeSet<u32> = services.chain(ports).collect();
+        for key in store.counters()?.services.into_keys() {
+            if !services.contains(&key.service) || !addresses.contains(&key.backend_be) {
+                store.remove_service_stats(key)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// The maps of established flows that were almost full at the last call of
+    /// [`Self::sweep_flows`].
+    pub(crate) fn pressure(&self) -> &[MapPressure] {
+        &self.pressure
+    }
+
+    /// The keepalives that are due since the last call. Those of the last call are returned once
+    /// more, because a packet may be lost.
+    pub(crate) fn take_keepalives(&mut self) -> Vec<Keepalive> {
+        let mut all = std::mem::replace(&mut self.sent, std::mem::take(&mut self.keepalives));
+        all.extend(&self.sent);
+        all
+    }
+
+    /// Removes the flows of endpoints that are gone from one map, and the idle ones if `expiry` is
+    /// given.
+    fn end_flows(
+        &mut self,
+        store: &mut impl MapStore,
+        map: &'static str,
+        expiry: Option<Expiry>,
+        usage: &mut Usage,
+    ) -> Result<usize, StoreError> {
+        let mut collector = Collector::new(&self.gone, expiry);
+        let known = self.known.as_ref();
+        let maps = known.filter(|_| names::ESTABLISHED.contains(&map));
+        store.for_each_flow(map, &mut |half| {
+            collector.visit_entry(&half);
+            usage.visit_entry(map, &half);
+            if self.keepalives.len() < MAX_KEEPALIVES {
+                let keepalive = maps.and_then(|maps| {
+                    let lost = half_open::for_lost_backend(&self.gone, &half, maps);
+                    lost.or_else(|| half_open::for_closing(expiry?, &half, maps))
+                });
+                self.keepalives.extend(keepalive);
+            }
+        })?;
+        let keys = collector.keys(|key| store.has_flow(map, key))?;
+        store.remove_flows(map, &keys)?;
+        Ok(keys.len())
+    }
+
+    /// Changes the contents of the store from `current` to `desired`.
+    fn transform(
+        &mut self,
+        store: &mut impl MapStore,
+        current: DesiredMaps,
+        desired: &DesiredMaps,
+    ) -> Result<ApplyReport, StoreError> {
+        self.flush_reused_addresses(store, desired)?;
+        let endpoints = current.endpoints.keys();
+        let absent = endpoints.filter(|key| !desired.endpoints.contains_key(key));
+        self.gone.extend(absent.copied());
+        let mut change = Change {
+            store,
+            desired,
+            reached: current,
+            report: ApplyReport::default(),
+        };
+        change.apply()?;
+        let Change {
+            store,
+            reached,
+            mut report,
+            ..
+        } = change;
+        report.generation = raise_generation(store)?;
+        self.known = Some(reached);
+        Ok(report)
+    }
+
+    /// Removes the flows of removed endpoints if a new endpoint has one of their addresses. The new
+    /// endpoint must not receive packets of old flows.
+    fn flush_reused_addresses(
+        &mut self,
+        store: &mut impl MapStore,
+        desired: &DesiredMaps,
+    ) -> Result<(), StoreError> {
+        let mut gone = self.gone.iter();
+        if gone.any(|key| desired.endpoints.contains_key(key)) {
+            for map in names::FLOWS {
+                self.end_flows(store, map, None, &mut Usage::default())?;
+            }
+            self.gone.clear();
+        }
+        Ok(())
+    }
+}
+
+/// Raises the generation of the maps, which invalidates the programs' caches.
+fn raise_generation(store: &mut impl MapStore) -> Result<u64, StoreError> {
+    let meta = store.meta()?;
+    let generation = meta.generation + 1;
+    store.set_meta(Meta {
+        layout_hash: LAYOUT_HASH,
+        generation,
+        schema_version: SCHEMA_VERSION,
+        flags: meta.flags,
+    })?;
+    Ok(generation)
+}
+
+struct Change<'a, S> {
+    store: &'a mut S,
+    desired: &'a DesiredMaps,
+    /// The contents of the store after the changes so far.
+    reached: DesiredMaps,
+    report: ApplyReport,
+}
+
+impl<S: MapStore> Change<'_, S> {
+    fn apply(&mut self) -> Result<(), StoreError> {
+        Additions(self).referred_first()?;
+        Removals(self).referring_first()?;
+        if self.reached != *self.desired {
+            // Some entries did not fit before the removals.
+            Additions(self).referred_first()?;
+        }
+        self.report.pressure = pressure::of_plan(self.store, self.desired)?;
+        Ok(())
+    }
+}
+
+struct Additions<'a, 'b, S>(&'a mut Change<'b, S>);
+struct Removals<'a, 'b, S>(&'a mut Change<'b, S>);
+
+impl<S: MapStore> ForEachTable for Additions<'_, '_, S> {
+    type Error = StoreError;
+    fn visit<T: Table>(&mut self) -> Result<(), StoreError> {
+        for (key, value) in diff(T::of(self.0.desired), T::of(&self.0.reached)).puts {
+            match self.0.store.put::<T>(&key, &value) {
+                Ok(()) => {
+                    T::of_mut(&mut self.0.reached).insert(key, value);
+                    self.0.report.written += 1;
+                }
+                // The map is full. Changes of existing entries still succeed, so the loop
+                // continues.
+                Err(error) if error.is_full() => {}
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(())
+    }
+}
+
+impl<S: MapStore> ForEachTable for Removals<'_, '_, S> {
+    type Error = StoreError;
+    fn visit<T: Table>(&mut self) -> Result<(), StoreError> {
+        for key in diff(T::of(self.0.desired), T::of(&self.0.reached)).removals {
+            self.0.store.remove::<T>(&key)?;
+            T::of_mut(&mut self.0.reached).remove(&key);
+            self.0.report.removed += 1;
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,143 @@
+//! A node that has seen very many connections, and one whose maps are full.
+
+use std::time::Duration;
+
+use crate::host::{Host, VNI, on_a_fresh_host, plan};
+use aya::maps::{HashMap, Map, MapData, PerCpuArray};
+use swarm_agent_datapath::DataPath;
+use swarm_common::Addr;
+use swarm_common::flow::Half;
+use swarm_common::layout::FLOW_PIN_DIRECTORY;
+use swarm_common::maps::{
+    FlowKey, FlowValue, LocalAddressKey, LocalAddressValue, Turnover, capacity, names,
+};
+
+/// Flows of a client, each with two entries.
+const FLOWS: u16 = 60_000;
+/// With a system call for each entry it was a second; reading them all takes a tenth.
+const CHEAP: Duration = Duration::from_millis(30);
+
+#[test]
+fn a_task_is_removed_as_quickly_from_a_node_with_many_flows() {
+    on_a_fresh_host("many", |host| {
+        let mut datapath = DataPath::open(host.config.clone()).unwrap();
+        datapath.apply(&plan(&[(3, 30), (4, 40)])).unwrap();
+        let map = fill(host, names::VIP_FLOWS);
+        let before = cpu_time();
+        let report = datapath.apply(&plan(&[(3, 30)])).unwrap();
+        let took = cpu_time().saturating_sub(before);
+        assert_eq!(report.removed, 2);
+        assert!(took < CHEAP, "{took:?}");
+        assert_eq!(datapath.sweep_flows().unwrap(), 2 * usize::from(FLOWS));
+        assert!(map.keys().next().is_none());
+        datapath.destroy().unwrap();
+    });
+}
+
+/// The kernel evicts silently. This test writes the entries in the programs' place, and counts them
+/// as the programs do.
+#[test]
+fn evicted_flows_are_counted() {
+    on_a_fresh_host("evicted", |host| {
+        let mut datapath = DataPath::open(host.config.clone()).unwrap();
+        datapath.apply(&plan(&[(3, 30), (4, 40)])).unwrap();
+        fill(host, names::VIP_OPENING);
+        let added = 2 * u64::from(FLOWS);
+        let mut turnover: PerCpuArray<_, Turnover> =
+            PerCpuArray::try_from(pinned(host, names::TURNOVER)).unwrap();
+        let mut per_cpu = turnover.get(&0, 0).unwrap().to_vec();
+        per_cpu[0].added = added;
+        turnover.set(0, per_cpu.try_into().unwrap(), 0).unwrap();
+
+        let map_usage = || {
+            let observer = DataPath::attach_existing(&host.config.bpffs).unwrap();
+            let map_usage = observer.map_usage().unwrap().0;
+            names::OPENING.map(|name| *map_usage.iter().find(|usage| usage.map == name).unwrap())
+        };
+        let [full, ..] = map_usage();
+        assert!(full.entries <= capacity::OPENING, "{full:?}");
+        assert_eq!(full.evicted, Some(added - full.entries as u64));
+
+        // What the agent removes was not evicted.
+        datapath.apply(&plan(&[(3, 30)])).unwrap();
+        assert_eq!(datapath.sweep_flows().unwrap(), full.entries);
+        let [empty, others @ ..] = map_usage();
+        assert_eq!((empty.entries, empty.evicted), (0, full.evicted));
+        for other in others {
+            assert_eq!((other.entries, other.evicted), (0, Some(0)));
+        }
+        datapath.destroy().unwrap();
+    });
+}
+
+/// New entries fit only after the old ones are gone.
+#[test]
+fn a_full_map_does_not_hold_up_the_next_plan() {
+    on_a_fresh_host("full", |host| {
+        let mut datapath = DataPath::open(host.config.clone()).unwrap();
+        for second in [1, 2] {
+            let mut wanted = plan(&[(2 + second, 30)]);
+            let addresses = (0_u16..).take(capacity::LOCAL_ADDRESSES).map(|number| {
+                let [third, fourth] = number.to_be_bytes();
+                let addr = Addr::v4([10, second, third, fourth]);
+                (LocalAddressKey { addr }, LocalAddressValue { ifindex: 2 })
+            });
+            wanted.local_addresses = addresses.collect();
+            let report = datapath.apply(&wanted).unwrap();
+            let pressure: Vec<_> = report
+                .pressure
+                .iter()
+                .map(|pressure| pressure.map)
+                .collect();
+            assert_eq!(pressure, [names::LOCAL_ADDRESSES]);
+            let found = datapath.verify(&wanted, false).unwrap();
+            assert!(found.differences.is_empty(), "{found}");
+        }
+        datapath.destroy().unwrap();
+    });
+}
+
+fn pinned(host: &Host, name: &str) -> Map {
+    let pin = host.config.bpffs.join(FLOW_PIN_DIRECTORY).join(name);
+    Map::from_map_data(MapData::from_pin(pin).unwrap()).unwrap()
+}
+
+/// Writes both directions of [`FLOWS`] flows into a map.
+fn fill(host: &Host, name: &str) -> HashMap<MapData, FlowKey, FlowValue> {
+    let mut map: HashMap<_, FlowKey, FlowValue> = HashMap::try_from(pinned(host, name)).unwrap();
+    for sport in 0..FLOWS {
+        for half in [flow(sport), flow(sport).reversed()] {
+            map.insert(half.key, half.value, 0).unwrap();
+        }
+    }
+    map
+}
+
+/// From the first task to a VIP whose backend is the second one.
+fn flow(sport: u16) -> Half {
+    let addr = |last| Addr::v4([10, 0, 1, last]);
+    let key = FlowKey {
+        vni: VNI,
+        src: addr(3),
+        dst: addr(2),
+        sport_be: sport.to_be(),
+        proto: 6,
+        ..FlowKey::default()
+    };
+    let value = FlowValue {
+        vni: VNI,
+        src: addr(3),
+        dst: addr(4),
+        sport_be: sport.to_be(),
+        seen_s: u32::MAX,
+        ..FlowValue::default()
+    };
+    Half { key, value }
+}
+
+/// How long this thread has run, without what others have done meanwhile (the first word of
+/// `schedstat`, in nanoseconds).
+fn cpu_time() -> Duration {
+    let text = std::fs::read_to_string("/proc/thread-self/schedstat").unwrap();
+    Duration::from_nanos(text.split_whitespace().next().unwrap().parse().unwrap())
+}

@@ -1,0 +1,104 @@
+//! Routes that the agent sets: default routes inside tasks, and the host's routes to the ingress
+//! network.
+
+use std::net::Ipv4Addr;
+
+use netlink_packet_route::route::{
+    RouteAddress, RouteAttribute, RouteHeader, RouteMessage, RouteScope,
+};
+use rtnetlink::RouteMessageBuilder;
+
+use crate::error::NetError;
+use crate::netlink::{Netlink, failed};
+
+/// An IPv4 default route.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct DefaultRoute {
+    pub ifindex: u32,
+    pub gateway: Option<Ipv4Addr>,
+    /// The route with the smallest metric is used.
+    pub metric: u32,
+}
+
+impl Netlink {
+    /// Sets the default route to `gateway` over an interface, and replaces an existing one.
+    ///
+    /// The route is `onlink`, because no interface has the gateway's address: the data path answers
+    /// for it.
+    pub async fn ensure_default_route(
+        &self,
+        gateway: Ipv4Addr,
+        ifindex: u32,
+    ) -> Result<(), NetError> {
+        let route = RouteMessageBuilder::<Ipv4Addr>::new()
+            .gateway(gateway)
+            .output_interface(ifindex)
+            .onlink()
+            .build();
+        self.handle()
+            .route()
+            .add(route)
+            .replace()
+            .execute()
+            .await
+            .map_err(failed("set default route via", gateway))
+    }
+
+    /// Adds a route to neighbours on an interface, unless the host has any route for exactly these
+    /// addresses.
+    pub(crate) async fn ensure_link_route(
+        &self,
+        (to, prefix_len): (Ipv4Addr, u8),
+        ifindex: u32,
+        source: Ipv4Addr,
+    ) -> Result<(), NetError> {
+        let route = RouteMessageBuilder::<Ipv4Addr>::new()
+            .destination_prefix(to, prefix_len)
+            .output_interface(ifindex)
+            .pref_source(source)
+            .scope(RouteScope::Link)
+            .build();
+        let added = self.handle().route().add(route).execute().await;
+        match added.map_err(failed("add route to", to)) {
+            Err(error) if !error.is_existing() => Err(error),
+            Ok(()) | Err(_) => Ok(()),
+        }
+    }
+
+    /// The IPv4 default route with the smallest metric.
+    pub async fn default_route(&self) -> Result<Option<DefaultRoute>, NetError> {
+        let everything = RouteMessageBuilder::<Ipv4Addr>::new().build();
+        let routes = self.list(|handle| handle.route().get(everything).execute());
+        let routes = routes.await.map_err(failed("list", "routes"))?;
+        Ok(routes
+            .iter()
+            .filter_map(DefaultRoute::read)
+            .min_by_key(|route| route.metric))
+    }
+}
+
+impl DefaultRoute {
+    fn read(message: &RouteMessage) -> Option<Self> {
+        let header = &message.header;
+        if header.destination_prefix_length != 0 || header.table != RouteHeader::RT_TABLE_MAIN {
+            return None;
+        }
+        let mut ifindex = None;
+        let mut gateway = None;
+        let mut metric = 0;
+        for attribute in &message.attributes {
+            if let RouteAttribute::Oif(index) = attribute {
+                ifindex = Some(*index);
+            } else if let RouteAttribute::Gateway(RouteAddress::Inet(address)) = attribute {
+                gateway = Some(*address);
+            } else if let RouteAttribute::Priority(priority) = attribute {
+                metric = *priority;
+            }
+        }
+        Some(Self {
+            ifindex: ifindex?,
+            gateway,
+            metric,
+        })
+    }
+}

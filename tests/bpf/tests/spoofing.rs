@@ -1,0 +1,447 @@
+//! Spoofing and evasion: by a task with every right over its own interfaces, by a client with a
+//! forged address, and by a container on a bridge of the node.
+#![expect(
+    clippy::unwrap_used,
+    reason = "helpers of tests: a failure ends the test"
+)]
+
+use std::net::UdpSocket;
+
+use swarm_common::Addr;
+use swarm_common::maps::{
+    ENDPOINT_GUARDED, EndpointValue, FlowKey, INGRESS_VNI, INTERNAL, NIC_APART, NicKey, NicValue,
+    OF_ONE_NODE, PublishedKey, PublishedValue, names,
+};
+use swarm_common::verdict::{DropReason, Program, Verdict};
+use swarm_testkit::connection::{DEADLINE, at};
+use swarm_testkit::netns::offload;
+use swarm_tests_bpf::cluster::Cluster;
+use swarm_tests_bpf::golden::Bench;
+use swarm_tests_bpf::netns::Netns;
+use swarm_tests_bpf::packet::{ACK, Body, Ip, SYN, ethernet, ip, unreachable, vxlan};
+use swarm_tests_bpf::raw::{send_frame, send_with_checksum_at};
+use swarm_tests_bpf::server::serve;
+use swarm_tests_bpf::world::{
+    self, CLIENT, FAR, FAR_INGRESS, GATEWAY, HOST_A, HOST_B, INGRESS_GATEWAY, NODE_A, NODE_B, ONE,
+    PUBLISHED, TARGET, TWO, TWO_INGRESS, VIP, VNI,
+};
+
+/// The port of a listener outside.
+const PORT: u16 = 7000;
+
+#[test]
+fn nothing_leaves_an_internal_network() {
+    let mut bench = Bench::new(Program::TaskIngress);
+    bench.send_as_one_with(VNI, ONE, INTERNAL);
+    // An external client has reached this task through a port before its network became internal.
+    let answer = ip(ONE, CLIENT, Body::Udp(TARGET, 6000));
+    let key = FlowKey {
+        vni: VNI,
+        ..answer.tuple().reply_key(VNI)
+    };
+    let seen = answer.from(NODE_A).with(Body::Udp(PUBLISHED, 6000));
+    bench.know(names::PORT_FLOWS, key, 0xff_fffe, &seen, Addr::NONE);
+    for (name, packet) in [
+        ("tcp", ip(ONE, CLIENT, Body::Tcp(4000, 443, SYN))),
+        ("udp", ip(ONE, CLIENT, Body::Udp(4000, 53))),
+        ("echo", ip(ONE, CLIENT, Body::Icmp(8, 7))),
+        ("another protocol", ip(ONE, CLIENT, Body::Other(47))),
+        ("its own node", ip(ONE, NODE_A, Body::Tcp(4000, 22, SYN))),
+        (
+            "a published port of its own node",
+            ip(ONE, NODE_A, Body::Tcp(4000, PUBLISHED, SYN)),
+        ),
+        (
+            "another network",
+            ip(ONE, FAR_INGRESS, Body::Udp(4000, TARGET)),
+        ),
+        (
+            "a later fragment",
+            Ip {
+                fragment: 9,
+                ..ip(ONE, CLIENT, Body::Udp(1, 2))
+            },
+        ),
+        ("an answer to a client outside", answer),
+    ] {
+        bench.drops(name, &packet.sent(), DropReason::Internal);
+    }
+    for (name, to, verdict) in [
+        ("a neighbour", TWO, Verdict::DeliverLocal),
+        ("a neighbour elsewhere", FAR, Verdict::Encapsulate),
+    ] {
+        let outcome = bench.run(&ip(ONE, to, Body::Udp(1, 2)).sent());
+        assert_eq!(
+            outcome.verdicts,
+            [(Program::TaskIngress, verdict)],
+            "{name}"
+        );
+    }
+    let outcome = bench.run(&ip(ONE, VIP, Body::Tcp(4000, 80, SYN)).sent());
+    assert_eq!(outcome.action, 7, "a VIP: {outcome:?}");
+    let outcome = bench.run(&ip(ONE, GATEWAY, Body::Icmp(8, 1)).sent());
+    assert_eq!(outcome.verdicts, [(Program::TaskIngress, Verdict::Echo)]);
+}
+
+/// Gives a frame a VLAN tag.
+fn tagged(frame: &[u8], vlan: u16) -> Vec<u8> {
+    let (addresses, rest) = frame.split_at(12);
+    let tag = [0x8100, vlan].map(u16::to_be_bytes).concat();
+    [addresses, &tag, rest].concat()
+}
+
+fn socket(netns: &Netns, port: u16) -> UdpSocket {
+    let socket = netns.run(|| {
+        let socket = UdpSocket::bind(at([0; 4], port))?;
+        socket.set_read_timeout(Some(DEADLINE))?;
+        Ok(socket)
+    });
+    socket.unwrap()
+}
+
+/// What a task sends into VLAN 7 would leave the node in VLAN 7 of the underlay.
+#[test]
+fn a_task_cannot_choose_the_vlan_in_which_its_packets_leave_the_node() {
+    let cluster = Cluster::new("v").unwrap();
+    let server = socket(&cluster.client, PORT);
+    let datagram = |payload| Ip {
+        payload,
+        ..ip(ONE, CLIENT, Body::Udp(4000, PORT))
+    };
+    let frame = tagged(&datagram(7).sent(), 7);
+    send_frame(&cluster.one, "eth0", &frame).unwrap();
+    send_frame(&cluster.one, "eth0", &datagram(8).sent()).unwrap();
+    let mut heard = [0; 16];
+    assert_eq!(server.recv(&mut heard).unwrap(), 8);
+    let verdicts = cluster.node_a.verdicts().unwrap();
+    let left = (Program::TaskIngress, Verdict::MasqueradeOut);
+    assert!(verdicts.contains(&(left, 1)), "{verdicts:?}");
+}
+
+/// Some switches tag every frame, for the priority alone: VLAN 0 means no VLAN (IEEE 802.1Q).
+#[test]
+fn frames_that_carry_only_a_priority_are_the_nodes() {
+    let cluster = Cluster::new("p").unwrap();
+    serve(&cluster.two, TARGET, "two").unwrap();
+    serve(&cluster.far, TARGET, "far").unwrap();
+    let client = socket(&cluster.client, 4000);
+    let question = ip(CLIENT, NODE_A, Body::Udp(4000, PUBLISHED)).sent();
+    let frame = tagged(&question, 5 << 13);
+    send_frame(&cluster.client, "under0", &frame).unwrap();
+    let mut heard = [0; 64];
+    let length = client.recv(&mut heard).unwrap();
+    let answer = String::from_utf8_lossy(&heard[..length]);
+    assert!(answer.ends_with(" 192.0.2.3\n"), "{answer}");
+}
+
+/// The kernel gives such a frame to the interface of VLAN 7.
+#[test]
+fn frames_of_a_vlan_behind_a_priority_are_not_the_nodes() {
+    let cluster = Cluster::new("y").unwrap();
+    let question = ip(CLIENT, NODE_A, Body::Udp(4000, PUBLISHED)).sent();
+    let frame = tagged(&tagged(&question, 7), 5 << 13);
+    send_frame(&cluster.client, "under0", &frame).unwrap();
+    // Comes later, and is served.
+    serve(&cluster.two, TARGET, "two").unwrap();
+    serve(&cluster.far, TARGET, "far").unwrap();
+    let client = socket(&cluster.client, 4000);
+    client.send_to(b"honest", at(NODE_A, PUBLISHED)).unwrap();
+    client.recv(&mut [0; 64]).unwrap();
+    let verdicts = cluster.node_a.verdicts().unwrap();
+    let questions = verdicts.iter().filter(|((program, verdict), _)| {
+        let served = [Verdict::PublishedLocal, Verdict::PublishedForward];
+        *program == Program::UnderlayIngress && served.contains(verdict)
+    });
+    assert_eq!(questions.map(|(_, packets)| packets).sum::<u64>(), 1);
+}
+
+/// Two services that answer every datagram would talk to each other for ever.
+#[test]
+fn no_datagram_comes_from_another_nodes_published_port() {
+    const MASQUERADED: u16 = 10_060;
+    let mut bench = Bench::new(Program::UnderlayIngress);
+    for (number, flags, reason) in [
+        (PUBLISHED, 0, DropReason::SourceSpoofed),
+        (PUBLISHED, OF_ONE_NODE, DropReason::SourceSpoofed),
+        // The other node may have given the number to a task's connection to the outside.
+        (MASQUERADED, OF_ONE_NODE, DropReason::NoBackend),
+    ] {
+        let key = PublishedKey {
+            port_be: number.to_be(),
+            proto: 17,
+            pad: 0,
+        };
+        let port = PublishedValue {
+            service: 99,
+            flags,
+            backend_count: 1,
+            ..PublishedValue::default()
+        };
+        bench.fixture.put(names::PUBLISHED, key, port).unwrap();
+        let datagram = ip(NODE_B, NODE_A, Body::Udp(number, number)).sent();
+        bench.drops("a loop", &datagram, reason);
+    }
+}
+
+/// A host that forwards takes such packets from its neighbours, and would have them pass a port's
+/// list of clients.
+#[test]
+fn only_the_node_itself_sends_to_the_gateway_of_the_ingress_network() {
+    let mut bench = Bench::new(Program::TaskIngress);
+    world::add_local(&mut bench.fixture, world::host(HOST_A, 1)).unwrap();
+    world::table(&mut bench.fixture, 9, &[5]).unwrap();
+    let key = PublishedKey {
+        port_be: PUBLISHED.to_be(),
+        proto: 6,
+        pad: 0,
+    };
+    let value = PublishedValue {
+        service: 9,
+        target_port_be: TARGET.to_be(),
+        backend_count: 1,
+        ..PublishedValue::default()
+    };
+    bench.fixture.put(names::PUBLISHED, key, value).unwrap();
+    world::add_local(
+        &mut bench.fixture,
+        world::Attachment {
+            vni: VNI,
+            addr: ONE,
+            ifindex: 50,
+            flags: 0,
+        },
+    )
+    .unwrap();
+    let packet = |from| ip(from, INGRESS_GATEWAY, Body::Tcp(4000, PUBLISHED, SYN)).sent();
+    for own in [HOST_A, NODE_A] {
+        let outcome = bench.run(&packet(own));
+        let expected = [(Program::TaskIngress, Verdict::OwnNode)];
+        assert_eq!(outcome.verdicts, expected, "{own:?}");
+    }
+    bench.drops("a neighbour", &packet(CLIENT), DropReason::SourceSpoofed);
+}
+
+/// A container on a bridge of the node can give any address as its own.
+#[test]
+fn a_container_cannot_make_the_path_to_another_node_narrow() {
+    let mut bench = Bench::new(Program::UnderlayIngress);
+    world::table(&mut bench.fixture, 9, &[4]).unwrap();
+    let long = Ip {
+        payload: 1000,
+        ..ip(CLIENT, NODE_A, Body::Tcp(4000, PUBLISHED, SYN))
+    };
+    let forged = {
+        let wrapped = vxlan(NODE_A, NODE_B, (50_000, 4789), VNI, &[0; 64]);
+        let mut message = unreachable(CLIENT, NODE_A, &wrapped[14..]);
+        // "Fragmentation needed", for a path of 600 bytes. The checksum is not verified.
+        message[21] = 4;
+        message[26..28].copy_from_slice(&600_u16.to_be_bytes());
+        ethernet([0; 6], [0; 6], 0x0800, &message)
+    };
+    let inside = NicValue {
+        mtu: 1500,
+        flags: NIC_APART,
+        ..NicValue::default()
+    };
+    let nic = NicKey { ifindex: 1 };
+    for (flags, expected) in [
+        (inside.flags, Verdict::PublishedForward),
+        (0, Verdict::FragNeeded),
+    ] {
+        let value = NicValue { flags, ..inside };
+        bench.fixture.put(names::NICS, nic, value).unwrap();
+        bench.passes("an error about the overlay", &forged);
+        let outcome = bench.run(&long.sent());
+        let expected = [(Program::UnderlayIngress, expected)];
+        assert_eq!(outcome.verdicts, expected, "flags {flags}");
+    }
+}
+
+/// A NIC with checksum offload writes the checksum at the offset that the sender has given, after
+/// the programs have seen the packet.
+#[test]
+fn a_task_cannot_have_the_nic_write_into_the_headers() {
+    const IP: u16 = 14;
+    const UDP: u16 = IP + 20;
+    let cluster = Cluster::new("k").unwrap();
+    offload(&cluster.a, "under0", "tx off").unwrap();
+    let far = socket(&cluster.far, PORT);
+    let frame = |to| ip(ONE, to, Body::Udp(4000, PORT)).sent();
+    let dropped = || {
+        let drops = cluster.node_a.drops().unwrap();
+        let found = drops
+            .iter()
+            .find(|(reason, _)| *reason == DropReason::Checksum);
+        found.map_or(0, |(_, packets)| *packets)
+    };
+    // The protocol, both addresses, the ports and the length.
+    let places = [IP + 8, IP + 12, IP + 18, UDP, UDP + 2, UDP + 4];
+    for (place, to) in places
+        .into_iter()
+        .flat_map(|place| [(place, FAR), (place, NODE_B)])
+    {
+        let before = dropped();
+        match send_with_checksum_at(&cluster.one, "eth0", &frame(to), (place, 0)) {
+            Ok(()) => assert_eq!(dropped(), before + 1, "checksum at byte {place}"),
+            // Linux 7.3 refuses places in the IP header itself.
+            Err(error) => assert!(
+                place < UDP && format!("{error:#}").contains("Invalid argument"),
+                "{error:#}"
+            ),
+        }
+    }
+    // The packet that an error quotes, and the ports of a first fragment that has none.
+    let quoted = ip(FAR, ONE, Body::Udp(PORT, 4000)).bytes();
+    let error = ethernet([2; 6], [2; 6], 0x0800, &unreachable(ONE, FAR, &quoted));
+    let mut first = Ip {
+        fragment: 0x2000,
+        ..ip(ONE, NODE_B, Body::Udp(0, 0))
+    }
+    .sent();
+    first.resize(64, 0);
+    let before = dropped();
+    for (frame, place) in [(error, UDP + 8 + 20), (first, UDP + 2)] {
+        send_with_checksum_at(&cluster.one, "eth0", &frame, (place, 0)).unwrap();
+    }
+    assert_eq!(dropped(), before + 2);
+    // In the content, as for a tunnel inside the task.
+    let mut tunnelled = frame(FAR);
+    tunnelled[usize::from(UDP) + 6..][..2].fill(0); // UDP without a checksum
+    send_with_checksum_at(&cluster.one, "eth0", &tunnelled, (UDP + 8, 2)).unwrap();
+    assert_eq!(far.recv(&mut [0; 64]).unwrap(), 6);
+}
+
+/// The node is on that network, and has a route there for what it sends itself.
+#[test]
+fn a_task_does_not_reach_the_ingress_network_in_the_nodes_name() {
+    let cluster = Cluster::new("q").unwrap();
+    let attacker = socket(&cluster.one, 0);
+    for to in [TWO_INGRESS, FAR_INGRESS, HOST_B] {
+        attacker.send_to(b"unasked", at(to, PORT)).unwrap();
+    }
+    let drops = cluster.node_a.drops().unwrap();
+    assert!(drops.contains(&(DropReason::NoRoute, 3)), "{drops:?}");
+}
+
+/// A service that answers every datagram would talk to itself for ever.
+#[test]
+fn a_client_outside_has_no_address_of_the_ingress_network() {
+    let mut bench = Bench::new(Program::UnderlayIngress);
+    for from in [TWO_INGRESS, INGRESS_GATEWAY, [10, 0, 0, 77]] {
+        let packet = ip(from, NODE_A, Body::Udp(4000, PUBLISHED));
+        let name = format!("{from:?}");
+        bench.drops(&name, &packet.sent(), DropReason::SourceSpoofed);
+    }
+}
+
+/// A port of a single node may lead into a network whose addresses are in use outside as well.
+#[test]
+fn a_client_cannot_spoof_a_neighbour_of_the_task() {
+    let mut bench = Bench::new(Program::UnderlayIngress);
+    bench.fixture.has_tasks_in([10, 0, 1, 0], 24).unwrap();
+    world::publish(&mut bench.fixture, 9, &[1]).unwrap();
+    for (port, from) in [(4000, ONE), (4001, VIP), (4002, [10, 0, 1, 99])] {
+        let packet = ip(from, NODE_A, Body::Tcp(port, PUBLISHED, SYN)).sent();
+        let expected = ip(GATEWAY, TWO, Body::Tcp(port, TARGET, SYN))
+            .routed()
+            .delivered();
+        let name = format!("{from:?}");
+        bench.sends(&name, &packet, Verdict::PublishedLocal, &expected);
+    }
+}
+
+#[test]
+fn a_task_reports_no_errors_about_packets_to_others() {
+    const OTHER: [u8; 4] = [10, 0, 0, 9];
+    let mut bench = Bench::new(Program::TaskIngress);
+    let answer = ip(TWO_INGRESS, CLIENT, Body::Udp(TARGET, 6000));
+    let key = answer.tuple().reply_key(INGRESS_VNI);
+    let seen = answer.from(NODE_A).with(Body::Udp(PUBLISHED, 6000));
+    bench.know(names::PORT_FLOWS, key, 0xff_fffe, &seen, Addr::NONE);
+    let question = ip(CLIENT, TWO_INGRESS, Body::Udp(6000, TARGET)).bytes();
+    let error = |from| {
+        let message = unreachable(from, CLIENT, &question);
+        ethernet([2; 6], [2; 6], 0x0800, &message)
+    };
+    bench.send_as(INGRESS_VNI, OTHER);
+    bench.drops("another task", &error(OTHER), DropReason::NoFlow);
+    // In fragments, behind the first one of an allowed packet.
+    let mut pieces = error(OTHER);
+    pieces[20] |= 0x20;
+    bench.drops("first fragment", &pieces, DropReason::NoFlow);
+    // To a neighbour, about its packet to a third party.
+    let question = ip(TWO_INGRESS, CLIENT, Body::Udp(6000, TARGET)).bytes();
+    let message = unreachable(OTHER, TWO_INGRESS, &question);
+    let message = ethernet([2; 6], [2; 6], 0x0800, &message);
+    bench.drops("a neighbour's", &message, DropReason::NoFlow);
+    bench.send_as(INGRESS_VNI, TWO_INGRESS);
+    let outcome = bench.run(&error(TWO_INGRESS));
+    let expected = [(Program::TaskIngress, Verdict::PublishedReply)];
+    assert_eq!(outcome.verdicts, expected);
+}
+
+/// All published services share the ingress network.
+#[test]
+fn other_tasks_do_not_get_past_the_list_of_a_ports_clients() {
+    const OTHER: [u8; 4] = [10, 0, 0, 9];
+    let guard = |bench: &mut Bench, (vni, addr)| {
+        let key = world::endpoint(vni, addr);
+        let mut endpoints = bench
+            .fixture
+            .map::<_, EndpointValue>(names::ENDPOINTS)
+            .unwrap();
+        let value = endpoints.get(&key, 0).unwrap();
+        let flags = ENDPOINT_GUARDED;
+        endpoints
+            .insert(key, EndpointValue { flags, ..value }, 0)
+            .unwrap();
+    };
+    let datagram = |from| ip(from, TWO_INGRESS, Body::Udp(4000, TARGET));
+    let segment = |from, flags| ip(from, TWO_INGRESS, Body::Tcp(TARGET, 4000, flags));
+
+    let mut bench = Bench::new(Program::TaskIngress);
+    bench.send_as(INGRESS_VNI, OTHER);
+    let outcome = bench.run(&datagram(OTHER).sent());
+    assert_eq!(
+        outcome.verdicts,
+        [(Program::TaskIngress, Verdict::DeliverLocal)]
+    );
+    guard(&mut bench, (INGRESS_VNI, TWO_INGRESS));
+    bench.drops("here", &datagram(OTHER).sent(), DropReason::NotAllowed);
+    bench.drops(
+        "a connection",
+        &segment(OTHER, SYN).sent(),
+        DropReason::NotAllowed,
+    );
+    // The guarded task may connect to others.
+    let outcome = bench.run(&segment(OTHER, SYN | ACK).sent());
+    let expected = [(Program::TaskIngress, Verdict::DeliverLocal)];
+    assert_eq!(outcome.verdicts, expected);
+
+    // A flow through a VIP, which exists already.
+    let mut bench = Bench::new(Program::TaskIngress);
+    world::table(&mut bench.fixture, 7, &[1]).unwrap();
+    let virtually = ip(ONE, VIP, Body::Udp(4000, TARGET)).sent();
+    let outcome = bench.run(&virtually);
+    assert_eq!(
+        outcome.verdicts,
+        [(Program::TaskIngress, Verdict::VipLocal)]
+    );
+    guard(&mut bench, (VNI, TWO));
+    bench.drops("a known flow", &virtually, DropReason::NotAllowed);
+
+    let mut bench = Bench::new(Program::UnderlayIngress);
+    guard(&mut bench, (INGRESS_VNI, TWO_INGRESS));
+    let arriving = |from| datagram(from).tunnelled(INGRESS_VNI, TWO_INGRESS);
+    bench.drops("elsewhere", &arriving(FAR_INGRESS), DropReason::NotAllowed);
+    for (flags, expected) in [(SYN, Verdict::Drop), (SYN | ACK, Verdict::DeliverLocal)] {
+        let arriving = segment(FAR_INGRESS, flags).tunnelled(INGRESS_VNI, TWO_INGRESS);
+        let outcome = bench.run(&arriving);
+        assert_eq!(outcome.verdicts, [(Program::UnderlayIngress, expected)]);
+    }
+    let outcome = bench.run(&arriving(HOST_B));
+    assert_eq!(
+        outcome.verdicts,
+        [(Program::UnderlayIngress, Verdict::DeliverLocal)]
+    );
+}
