@@ -7,7 +7,7 @@ use anyhow::{Context as _, bail};
 use clap::Args;
 
 use crate::{
-    packages::{self, Package},
+    crates::{self, Package},
     phase::phase,
     process, workspace,
 };
@@ -27,7 +27,7 @@ pub(crate) struct Options {
 }
 
 pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
-    let all = packages::all()?;
+    let all = crates::all()?;
     let chosen = if options.crates.is_empty() {
         changed(&all)?
     } else {
@@ -48,7 +48,7 @@ pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
     }
     phase("lints", || lint(&chosen, &["--all-targets"]))?;
     phase("unit tests", || unit_tests(&chosen))?;
-    let mut users = packages::users_of(&names(&chosen))?;
+    let mut users = crates::users_of(&names(&chosen))?;
     // Nothing is built from the crates in `tests/`; `cargo xtask test` builds them.
     users.retain(|user| !chosen.contains(user) && !user.name.starts_with("swarm-tests-"));
     let users = buildable(users, &unbuildable);
@@ -71,7 +71,7 @@ fn changed(all: &[Package]) -> anyhow::Result<Vec<Package>> {
     let new = git(&["ls-files", "--others", "--exclude-standard"])?;
     let files = edited.lines().chain(new.lines()).map(Path::new);
     let mut changed: Vec<_> = files
-        .filter_map(|file| packages::owner(all, file))
+        .filter_map(|file| crates::owner(all, file))
         .cloned()
         .collect();
     changed.sort();
@@ -106,7 +106,7 @@ fn names(packages: &[Package]) -> Vec<&str> {
 /// The crates that the Rust toolchain alone cannot build here.
 fn unbuildable() -> anyhow::Result<Vec<Package>> {
     if process::find("protoc").is_none() {
-        packages::users_of(&["containerd-client"])
+        crates::users_of(&["containerd-client"])
     } else {
         Ok(Vec::new())
     }

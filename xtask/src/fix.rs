@@ -1,7 +1,7 @@
 //! `cargo xtask fix`: the only command that rewrites sources. Runs clippy's fixes, the formatter,
 //! the generator of the reference, and each optional tool that is installed.
 
-use crate::{process, reference};
+use crate::{docs::reference, process};
 
 pub(crate) fn run() -> anyhow::Result<()> {
     let clippy = [

@@ -5,29 +5,17 @@
     reason = "talking to the person who ran it is what xtask does"
 )]
 
-mod arm64;
-mod bench;
 mod build;
 mod check;
-mod compat;
-mod compiler;
-mod demo;
+mod crates;
 mod dist;
+mod docs;
 mod ebpf;
-mod features;
 mod fix;
-mod fuzz;
-mod help;
-mod packages;
 mod phase;
-mod previous;
 mod process;
-mod promises;
-mod reference;
-mod release_files;
+mod run;
 mod setup;
-mod sim;
-mod soak;
 mod test;
 mod verify;
 mod workspace;
@@ -57,19 +45,19 @@ enum Command {
     /// Build the eBPF object, the agent and the manager
     Build(build::Options),
     /// Show a three-host swarm on this machine, command by command
-    Demo(demo::Options),
+    Demo(run::demo::Options),
     /// Run the tests: every kind, or the ones named
     Test(test::Options),
     /// Simulate clusters with faults by seed
-    Sim(sim::Options),
+    Sim(run::sim::Options),
     /// Fuzz the parsers
-    Fuzz(fuzz::Options),
+    Fuzz(run::fuzz::Options),
     /// Measure ours beside its peers in the same run
-    Bench(bench::Options),
+    Bench(run::bench::Options),
     /// Run somebody else's tests of the Engine API beside one fresh host
-    Compat(compat::Options),
+    Compat(run::compat::Options),
     /// Run a swarm under mixed traffic, floods, changes and killed agents for a while
-    Soak(soak::Options),
+    Soak(run::soak::Options),
     /// Check everything without writing anything
     Verify,
     /// Format and mend what tools can mend
@@ -85,27 +73,27 @@ enum Command {
 }
 
 fn main() -> anyhow::Result<ExitCode> {
-    if let Some(words) = compiler::asked() {
-        return compiler::run(&words);
+    if let Some(words) = build::rustc_wrapper::asked() {
+        return build::rustc_wrapper::run(&words);
     }
     match Options::parse().command {
         Command::Check(options) => check::run(&options),
         Command::Setup => setup::run(),
         Command::Ebpf => ebpf::run(),
         Command::Build(options) => build::run(&options),
-        Command::Demo(options) => demo::run(&options),
+        Command::Demo(options) => run::demo::run(&options),
         Command::Test(options) => test::run(&options),
-        Command::Sim(options) => sim::run(&options),
-        Command::Fuzz(options) => fuzz::run(&options),
-        Command::Bench(options) => bench::run(&options),
-        Command::Compat(options) => compat::run(&options),
-        Command::Soak(options) => soak::run(&options),
+        Command::Sim(options) => run::sim::run(&options),
+        Command::Fuzz(options) => run::fuzz::run(&options),
+        Command::Bench(options) => run::bench::run(&options),
+        Command::Compat(options) => run::compat::run(&options),
+        Command::Soak(options) => run::soak::run(&options),
         Command::Verify => verify::run(),
         Command::Fix => fix::run(),
-        Command::Reference => reference::run(),
-        Command::Arm64 => arm64::run(),
+        Command::Reference => docs::reference::run(),
+        Command::Arm64 => verify::arm64::run(),
         Command::Dist(options) => dist::run(&options),
-        Command::ReleaseFiles => release_files::run(),
+        Command::ReleaseFiles => dist::release_files::run(),
     }?;
     Ok(ExitCode::SUCCESS)
 }

@@ -5,8 +5,6 @@
 
 use std::io;
 
-use crate::template::TemplateError;
-
 /// The outcome of a command.
 pub(crate) type Outcome = Result<(), CliError>;
 

@@ -9,7 +9,7 @@ use crate::{
         self, Variables,
         read::{dotenv, interpolate},
     },
-    template::{Mode, Template},
+    format::template::{Mode, Template},
     values::{
         attachment, check, cpus, csv, duration, env_file, file, go, image, input, mount, publish,
         shell, since, ulimit,

@@ -9,7 +9,6 @@ mod app;
 mod client;
 mod command;
 mod commands;
-mod complete;
 mod compose;
 mod credentials;
 mod error;
@@ -18,7 +17,6 @@ mod format;
 #[cfg(any(test, fuzzing))]
 pub mod fuzz;
 mod progress;
-mod template;
 mod values;
 
 use std::io::Write as _;
@@ -108,9 +106,9 @@ async fn dispatch(app: &mut App, args: &[String], env_host: Option<String>) -> O
         app.client = Client::new(&host)?;
     }
     if let Some((first, words)) = globals.args.split_first()
-        && first == complete::COMPLETE
+        && first == commands::completion::COMPLETE
     {
-        return complete::print(app, words).await;
+        return commands::completion::print(app, words).await;
     }
     let width = app.terminal.screen.unwrap_or(command::HELP_WIDTH);
     match command::resolve(commands::COMMANDS, &help_words(&globals.args), width)? {

@@ -5,21 +5,10 @@
     reason = "the table is what a measurement is for"
 )]
 
-mod addresses;
-mod control;
-mod dockerd;
-mod encrypted;
-mod failover;
-mod ipvs;
-mod managers;
-mod no_loss;
-mod overlay;
-mod peers;
-mod programs;
-mod raft;
-mod scale;
+mod control_plane;
+mod datapath;
+mod services;
 mod table;
-mod xdp;
 
 use std::{path::PathBuf, process::ExitCode};
 
@@ -121,42 +110,70 @@ fn measure(options: &Options) -> anyhow::Result<(String, String, bool)> {
     let rounds = options.rounds;
     let dockerd = options.dockerd.as_ref().context("--dockerd is missing");
     Ok(match options.name {
-        Name::Overlay => report("overlay", &overlay::measure(agent, manager, rounds)?),
+        Name::Overlay => report(
+            "overlay",
+            &datapath::overlay::measure(agent, manager, rounds)?,
+        ),
         Name::Datapath => report("datapath", &whole_data_path(options)?),
-        Name::Addresses => report("addresses", &addresses::measure(agent, manager, rounds)?),
-        Name::Programs => report("programs", &programs::measure(rounds)?),
-        Name::Xdp => report("xdp", &xdp::measure(options.other.as_deref(), rounds)?),
-        Name::Ipvs => report("ipvs", &ipvs::measure(rounds)?),
-        Name::Encrypted => report("encrypted", &encrypted::measure(agent, manager, rounds)?),
-        Name::Raft => report("raft", &raft::measure(&manager, rounds)?),
+        Name::Addresses => report(
+            "addresses",
+            &datapath::load_balancing::measure(agent, manager, rounds)?,
+        ),
+        Name::Programs => report("programs", &datapath::programs::measure(rounds)?),
+        Name::Xdp => report(
+            "xdp",
+            &datapath::xdp::measure(options.other.as_deref(), rounds)?,
+        ),
+        Name::Ipvs => report("ipvs", &datapath::ipvs::measure(rounds)?),
+        Name::Encrypted => report(
+            "encrypted",
+            &datapath::encrypted::measure(agent, manager, rounds)?,
+        ),
+        Name::Raft => report("raft", &control_plane::raft::measure(&manager, rounds)?),
         Name::Control => report(
             "control",
-            &control::measure(agent, manager, dockerd?, rounds)?,
+            &services::convergence::measure(agent, manager, dockerd?, rounds)?,
         ),
         Name::Failover => {
-            let all = failover::measure(&manager, options.trials)?;
-            let met = all.iter().all(failover::Series::is_met);
-            (failover::text(&all), failover::json(&all), met)
+            let all = control_plane::failover::measure(&manager, options.trials)?;
+            let met = all.iter().all(control_plane::failover::Series::is_met);
+            (
+                control_plane::failover::text(&all),
+                control_plane::failover::json(&all),
+                met,
+            )
         }
         Name::NoLoss => {
-            let rows = no_loss::measure(agent, manager, dockerd?)?;
-            let met = rows.iter().all(no_loss::Row::is_met);
-            (no_loss::text(&rows), no_loss::json(&rows), met)
+            let rows = services::no_loss::measure(agent, manager, dockerd?)?;
+            let met = rows.iter().all(services::no_loss::Row::is_met);
+            (
+                services::no_loss::text(&rows),
+                services::no_loss::json(&rows),
+                met,
+            )
         }
         Name::Scale => {
-            let all = scale::measure(&manager, &options.nodes)?;
-            let met = all.iter().all(scale::Figure::is_met);
-            (scale::text(&all), scale::json(&all), met)
+            let all = control_plane::scale::measure(&manager, &options.nodes)?;
+            let met = all.iter().all(control_plane::scale::Figure::is_met);
+            (
+                control_plane::scale::text(&all),
+                control_plane::scale::json(&all),
+                met,
+            )
         }
     })
 }
 
 fn whole_data_path(options: &Options) -> anyhow::Result<Vec<table::Row>> {
     let (agent, manager, rounds) = (&options.agent, &options.manager, options.rounds);
-    let mut rows = overlay::measure(agent.clone(), manager.clone(), rounds)?;
-    rows.extend(addresses::measure(agent.clone(), manager.clone(), rounds)?);
-    rows.extend(programs::measure(rounds)?);
-    rows.extend(xdp::measure(options.other.as_deref(), rounds)?);
+    let mut rows = datapath::overlay::measure(agent.clone(), manager.clone(), rounds)?;
+    rows.extend(datapath::load_balancing::measure(
+        agent.clone(),
+        manager.clone(),
+        rounds,
+    )?);
+    rows.extend(datapath::programs::measure(rounds)?);
+    rows.extend(datapath::xdp::measure(options.other.as_deref(), rounds)?);
     Ok(rows)
 }
 

@@ -6,46 +6,14 @@
     reason = "a test fails by panicking"
 )]
 
-mod addresses;
-mod agent_image;
-mod attacks;
-mod autolock;
-mod backup;
-mod certificates;
-mod commands;
-mod crowds;
-mod dockerd;
-mod encryption;
-mod flags;
+mod cli;
+mod cluster;
+mod dns;
 mod host;
-mod interfaces;
-mod liveness;
-mod managers;
-mod mesh;
-mod metrics;
-mod names;
-mod neighbours;
-mod networks;
-mod no_loss;
-mod operating;
-mod outbound;
-mod overlay;
-mod places;
-mod ports;
-mod processes;
-mod rebuild;
-mod roles;
-mod secrets;
-mod services;
-mod shortcuts;
+mod network;
+mod service;
 mod stacks;
-mod stopping;
-mod survival;
-mod ugly;
-mod upgrade;
-mod walkthrough;
 mod watching;
-mod wires;
 
 use swarm_testkit::lab::Host;
 

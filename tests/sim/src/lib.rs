@@ -10,28 +10,17 @@
 //!
 //! The same seed gives the same run, event by event. [`run`] is one run: set-up, faults, mending, rest.
 
-mod clients;
 mod cluster;
-mod crowded;
-mod ground;
-mod history;
+mod env;
 mod invariants;
-mod keeper;
-mod manager;
-mod nemesis;
 mod network;
-mod outcasts;
-mod overlap;
-mod raft;
-mod requests;
-mod scenario;
-mod session;
-mod suspended;
-mod worker;
+pub(crate) mod raft_types;
+mod scenarios;
+mod storage;
 
-pub use crowded::a_small_service_beside_a_huge_one;
-pub use ground::Sabotage;
+pub use env::Sabotage;
+pub use scenarios::large_service::a_small_service_beside_a_huge_one;
 
-pub use overlap::a_demotion_during_a_join;
-pub use scenario::{Options, Outcome, run};
-pub use suspended::suspended_managers;
+pub use scenarios::chaos::{Options, Outcome, run};
+pub use scenarios::concurrent_membership::a_demotion_during_a_join;
+pub use scenarios::suspended_managers::suspended_managers;

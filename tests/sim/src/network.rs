@@ -6,7 +6,7 @@ use std::{
     time::Duration,
 };
 
-use crate::ground::{Ground, lock, sleep};
+use crate::env::{Ground, lock, sleep};
 
 /// How long a connection resends a lost message before it breaks.
 const BREAKS_AFTER: Duration = Duration::from_secs(3);

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use super::VERSION;
-use crate::help::{Entry, Help};
+use crate::docs::help::{Entry, Help};
 
 /// What the help does not say about a page.
 #[derive(Debug)]

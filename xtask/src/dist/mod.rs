@@ -4,6 +4,7 @@
 mod formats;
 mod image;
 mod man;
+pub(crate) mod release_files;
 mod tree;
 
 use std::{

@@ -4,8 +4,8 @@
 mod bpf_linker;
 mod bpftool;
 pub(crate) mod debian;
-pub(crate) mod foreign;
 mod rust_src;
+pub(crate) mod third_party;
 
 use std::{fs, process::Command, thread};
 
@@ -26,7 +26,7 @@ pub(crate) fn run() -> anyhow::Result<()> {
         let others = system_packages()
             .and_then(|()| rust_src::ensure())
             .and_then(|()| bpftool::ensure())
-            .and_then(|()| foreign::ensure());
+            .and_then(|()| third_party::ensure());
         let libraries = libraries.map_or(Ok(()), process::joined);
         others.and_then(|()| process::joined(linker)).and(libraries)
     })

@@ -6,7 +6,7 @@ use std::{env, fs, path::PathBuf};
 use anyhow::Context as _;
 
 use super::{
-    programs::{self, Program, Way},
+    binaries::{self, Program, Way},
     report::Count,
 };
 use crate::{build::Binaries, phase::phase, process, setup::debian::PrivateSource, workspace};
@@ -24,10 +24,10 @@ pub(super) fn run(programs: &[Program], way: &Way, binaries: &Binaries) -> anyho
         let path = env::join_paths([directory].into_iter().chain(env::split_paths(&usual)))?;
         let wanted = |program: &&Program| PROGRAMS.contains(&program.name());
         for program in programs.iter().filter(wanted) {
-            let mut test = programs::command(program, way, binaries);
+            let mut test = binaries::command(program, way, binaries);
             test.env("PATH", &path);
             let title = format!("{} with the containerd of {suite}", program.name());
-            total.add(programs::counted(&mut test, &title, way)?);
+            total.add(binaries::counted(&mut test, &title, way)?);
         }
     }
     Ok(total)

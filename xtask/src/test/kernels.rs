@@ -9,7 +9,7 @@ use std::{
 
 use anyhow::Context as _;
 
-use super::{programs::Program, report::Count};
+use super::{binaries::Program, report::Count};
 use crate::{
     phase::phase,
     process,

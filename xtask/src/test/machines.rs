@@ -11,10 +11,10 @@ use anyhow::Context as _;
 
 use super::report::Count;
 use crate::{
-    build::{self, Compiler},
-    compiler, dist,
+    build::{self, Compiler, previous_release, rustc_wrapper},
+    dist,
     phase::phase,
-    previous, process,
+    process,
     setup::debian,
     workspace,
 };
@@ -32,9 +32,9 @@ pub(super) fn run() -> anyhow::Result<Count> {
         debian::ensure(package, program)?;
     }
     let image = phase("base image", base_image)?;
-    let (_, previous) = previous::programs()?;
+    let (_, previous) = previous_release::programs()?;
     let deb = dist::deb(&build::build(Compiler::Optimising, &[])?)?;
-    process::run(compiler::cargo()?.args(["build", "--package=swarm-tests-machines"]))?;
+    process::run(rustc_wrapper::cargo()?.args(["build", "--package=swarm-tests-machines"]))?;
 
     let mut test = process::command(workspace::target().join("debug/swarm-machines"))
         .env("SWARM_MACHINES_IMAGE", image)

@@ -1,11 +1,11 @@
 //! `cargo xtask test`: every kind of test with the rights it needs, then the time of each kind, the slowest tests and a closing count.
 //! A kind that cannot run is a failure, not a skip.
 
+mod binaries;
 mod containerd;
 pub(crate) mod kernels;
 mod lint;
 mod machines;
-mod programs;
 mod report;
 
 use std::thread;
@@ -13,15 +13,15 @@ use std::thread;
 use clap::{Args, ValueEnum};
 
 use self::{
-    programs::{Program, Way},
+    binaries::{Program, Way},
     report::{Count, Report},
 };
 use crate::{
-    arm64,
-    build::{self, Binaries, Compiler},
-    compiler, dist, ebpf,
+    build::{self, Binaries, Compiler, previous_release, rustc_wrapper},
+    dist, ebpf,
     phase::phase,
-    previous, process, setup,
+    process, setup,
+    verify::arm64,
 };
 
 #[derive(Debug, Args)]
@@ -168,7 +168,7 @@ impl Built {
             } else if kind == Kind::Containerd {
                 containerd::run(programs, &kind.way(aside), &self.binaries)?
             } else {
-                programs::run(programs, &kind.way(aside), &self.binaries)?
+                binaries::run(programs, &kind.way(aside), &self.binaries)?
             });
         }
         Ok(total)
@@ -179,12 +179,12 @@ impl Built {
 fn build_for(kinds: &[Kind], all: bool) -> anyhow::Result<Built> {
     if kinds.contains(&Kind::Netns) || kinds.contains(&Kind::Machines) {
         // First: both builds leave their programs in the same place.
-        previous::build()?;
+        previous_release::build()?;
     }
     phase("eBPF object", ebpf::build)?;
     if all {
         // At once, which keeps every processor busy; what follows only lists.
-        let mut everything = compiler::cargo()?;
+        let mut everything = rustc_wrapper::cargo()?;
         everything.args(["test", "--no-run", "--quiet", "--tests", "--workspace"]);
         phase("programs and tests", || process::run(&mut everything))?;
     }
@@ -198,7 +198,7 @@ fn build_for(kinds: &[Kind], all: bool) -> anyhow::Result<Built> {
     }
     let with_programs = kinds.iter().filter(|kind| !kind.selection().is_empty());
     let programs = with_programs.map(|kind| {
-        let programs = programs::build(kind.selection(), all)?;
+        let programs = binaries::build(kind.selection(), all)?;
         Ok((*kind, programs))
     });
     Ok(Built {

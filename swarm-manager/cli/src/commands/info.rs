@@ -13,7 +13,7 @@ use crate::client::decode;
 use crate::error::{CliError, Outcome};
 use crate::format::append;
 use crate::format::human;
-use crate::template::{Mode, Template};
+use crate::format::template::{Mode, Template};
 
 pub(super) const INFO: Command = leaf(
     "info",

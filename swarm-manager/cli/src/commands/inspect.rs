@@ -6,7 +6,7 @@ use crate::app::App;
 use crate::client::decode;
 use crate::error::{CliError, Outcome, join};
 use crate::format::json;
-use crate::template::Template;
+use crate::format::template::Template;
 
 /// Prints the objects that were found, in the form that `--format` asks for, then fails with the errors
 /// of the others. `T` is the objects' type, which gives templates the fields that were left out.

@@ -1,10 +1,8 @@
 //! The commands: the tree of their names, and one file per command. A command reads its flags, asks the
 //! server, and prints the answer.
 
+pub(crate) mod completion;
 mod container;
-mod files;
-#[cfg(test)]
-mod flags_test;
 mod image;
 mod info;
 mod inspect;
@@ -15,11 +13,14 @@ mod node;
 mod prompt;
 mod prune;
 mod resolve;
+mod secret_config;
 mod service;
 mod stack;
 mod swarm;
 mod system;
 mod tasks;
+#[cfg(test)]
+mod tests;
 mod traffic;
 mod version;
 mod volume;
@@ -168,14 +169,14 @@ pub(crate) const COMMANDS: &[Command] = &[
         "config",
         "Manage Swarm configs",
         Section::Swarm,
-        files::CONFIG,
+        secret_config::CONFIG,
     ),
     group("node", "Manage Swarm nodes", Section::Swarm, node::COMMANDS),
     group(
         "secret",
         "Manage Swarm secrets",
         Section::Swarm,
-        files::SECRET,
+        secret_config::SECRET,
     ),
     group(
         "service",
@@ -198,7 +199,7 @@ pub(crate) const COMMANDS: &[Command] = &[
         "bash|zsh|fish",
         Arguments::Exactly(1),
         (no_flags, |app, matches| {
-            Box::pin(ready(crate::complete::script(app, matches)))
+            Box::pin(ready(crate::commands::completion::script(app, matches)))
         }),
     ),
     container::LOGS,

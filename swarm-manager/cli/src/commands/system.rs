@@ -18,7 +18,7 @@ use crate::flags::{Flag, Kind, Matches, flag};
 use crate::format::escape;
 use crate::format::human;
 use crate::format::table::{Columns, Row, render};
-use crate::template::{Mode, Template};
+use crate::format::template::{Mode, Template};
 use crate::values::since;
 
 pub(super) const EVENTS: Command = leaf(

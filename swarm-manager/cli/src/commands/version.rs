@@ -10,8 +10,8 @@ use crate::client::decode;
 use crate::error::{CliError, Outcome};
 use crate::format::append;
 use crate::format::table::align;
+use crate::format::template::{Mode, Template};
 use crate::format::time::ansic;
-use crate::template::{Mode, Template};
 
 pub(super) const VERSION: Command = leaf(
     "version",

@@ -11,8 +11,8 @@ use crate::app::App;
 use crate::error::{CliError, Outcome, join};
 use crate::flags::{Flag, Kind, Matches, flag};
 use crate::format::table::{Columns, Row, render};
+use crate::format::template::LABELS;
 use crate::format::{human, natural};
-use crate::template::LABELS;
 use crate::values::pairs;
 
 pub(super) const COMMANDS: &[Command] = &[

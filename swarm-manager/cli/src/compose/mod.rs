@@ -4,7 +4,8 @@
 //! makes the objects of the swarm from that, and `rehearsal.rs` checks them with the managers' own
 //! functions. Values keep their line throughout, so every error names file, line and field.
 
-mod blame;
+mod dry_run;
+mod error_location;
 mod ignored;
 mod limits;
 mod model;
@@ -13,7 +14,6 @@ mod node;
 mod plan;
 mod ports;
 pub(crate) mod read;
-mod rehearsal;
 mod schema;
 mod stack;
 #[cfg(test)]
@@ -26,10 +26,10 @@ use std::rc::Rc;
 use indexmap::IndexSet;
 use serde_json::{Map, Value};
 
+pub(crate) use dry_run::{file_references, reworded};
 use node::{Data, Members, Node};
 pub(crate) use plan::{Plan, Planned};
 pub(crate) use read::Loader;
-pub(crate) use rehearsal::{file_references, reworded};
 pub(crate) use stack::{IMAGE, NAMESPACE, Stack, is_predefined};
 
 /// The variables that files can refer to.

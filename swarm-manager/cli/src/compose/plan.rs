@@ -8,10 +8,10 @@ use swarm_api::service_spec::ServiceSpec;
 use swarm_core::model::FileKind;
 use swarm_core::store::Transaction;
 
-use super::blame::located;
+use super::dry_run::Rehearsal;
+use super::error_location::located;
 use super::limits;
 use super::node::{Node, Problem};
-use super::rehearsal::Rehearsal;
 use super::stack::Stack;
 use crate::values::input::MIB;
 

@@ -8,7 +8,7 @@ use tabwriter::TabWriter;
 
 use super::escape;
 use crate::error::CliError;
-use crate::template::{Mode, Template};
+use crate::format::template::{Mode, Template};
 
 /// What a list command can print: its columns' headers by field name, and its default table.
 #[derive(Debug, Clone, Copy)]
@@ -21,7 +21,7 @@ pub(crate) struct Columns {
     pub raw: &'static str,
 }
 
-/// The fields of one object, and its labels under the name [`LABELS`](crate::template::LABELS).
+/// The fields of one object, and its labels under the name [`LABELS`](crate::format::template::LABELS).
 pub(crate) type Row = Map<String, Value>;
 
 /// A row with these fields.

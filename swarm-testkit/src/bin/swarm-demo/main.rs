@@ -3,9 +3,9 @@
 
 #![expect(clippy::print_stdout, reason = "a demonstration is for reading")]
 
-mod beside;
+mod compat;
 mod screen;
-mod story;
+mod script;
 
 use std::{ffi::OsString, path::PathBuf, process::ExitCode};
 
@@ -48,7 +48,7 @@ fn main() -> anyhow::Result<ExitCode> {
     let agent = options.agent.context("--agent is missing")?;
     let manager = options.manager.context("--manager is missing")?;
     if !options.beside.is_empty() {
-        return beside::run(agent, manager, &options.beside);
+        return compat::run(agent, manager, &options.beside);
     }
-    story::tell(agent, manager, options.keep).map(|()| ExitCode::SUCCESS)
+    script::tell(agent, manager, options.keep).map(|()| ExitCode::SUCCESS)
 }

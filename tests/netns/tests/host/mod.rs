@@ -1,9 +1,13 @@
-//! The agent as a part of its host: reboots, damaged files, sockets, users, and `swarm-agent check`.
+//! The agent as a part of its host: crashes, reboots, damaged files, sockets, users, metrics, its
+//! image, and `swarm-agent check`.
 
+pub(crate) mod agent_image;
 mod api_socket;
 mod check;
+pub(crate) mod crash_recovery;
 mod damaged_files;
 mod manager_user;
+pub(crate) mod metrics;
 mod reboot;
 
 use swarm_testkit::lab::{Lab, Plan};

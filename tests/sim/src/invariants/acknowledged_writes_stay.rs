@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use swarm_core::store::{Store, Transaction};
 
-use crate::history::History;
+use crate::invariants::history::History;
 
 /// What clients were promised.
 #[derive(Debug, Default)]

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use swarm_core::{model::TaskState, store::Store};
 
 use super::addresses_are_unique::holders;
-use crate::raft::snapshot::SnapshotData;
+use crate::storage::snapshot::SnapshotData;
 
 /// Checks a state at rest.
 pub(crate) fn check(store: &Store) -> Result<(), String> {

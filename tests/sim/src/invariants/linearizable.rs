@@ -1,7 +1,7 @@
 //! Reads and writes are linearizable. The log is the order; so an operation that began after another one had ended must not
 //! see, or be written at, an earlier place (`docs/internals/consensus.md`, rule 7).
 
-use crate::history::History;
+use crate::invariants::history::History;
 
 /// What clients know for certain.
 #[derive(Debug, Default)]

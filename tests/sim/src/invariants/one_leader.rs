@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::{history::History, raft::types::RaftId};
+use crate::{invariants::history::History, raft_types::RaftId};
 
 /// Who led when.
 #[derive(Debug, Default)]

@@ -4,8 +4,8 @@
 use swarm_core::store::Store;
 
 use crate::{
-    history::{Applied, History},
-    raft::types::{Command, LogId, RaftId},
+    invariants::history::{Applied, History},
+    raft_types::{Command, LogId, RaftId},
 };
 
 /// At every entry: it is the one that everybody else applied at this index.

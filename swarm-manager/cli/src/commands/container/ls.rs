@@ -14,9 +14,9 @@ use crate::error::{CliError, Outcome};
 use crate::flags::{Flag, Kind, Matches, flag};
 use crate::format::human;
 use crate::format::table::{self, Columns, Row, render};
+use crate::format::template::LABELS;
 use crate::format::text::{ellipsis, short_id};
 use crate::format::time;
-use crate::template::LABELS;
 
 const COLUMNS: Columns = Columns {
     headers: &[

@@ -9,9 +9,9 @@ use crate::error::Outcome;
 use crate::flags::{Flag, Kind, Matches, flag};
 use crate::format::natural;
 use crate::format::table::{self, Columns, Row, render};
+use crate::format::template::LABELS;
 use crate::format::text::short_id;
 use crate::format::time;
-use crate::template::LABELS;
 
 const COLUMNS: Columns = Columns {
     headers: &[

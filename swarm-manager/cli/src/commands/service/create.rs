@@ -6,11 +6,11 @@ use swarm_api::service::ServiceCreated;
 use swarm_api::service_spec::ServiceSpec;
 use swarm_api::task_spec::{Limits, Placement, ResourceRequirements, Resources, TaskSpec};
 
-use super::places::container;
 use super::row::Given;
+use super::spec_fields::container;
 use super::{edits, network_id, preview, registry, table, wait};
 use crate::app::App;
-use crate::commands::files;
+use crate::commands::secret_config;
 use crate::error::{CliError, Outcome};
 use crate::flags::Matches;
 use crate::format::escape;
@@ -23,7 +23,7 @@ pub(super) async fn run(app: &mut App, matches: &Matches) -> Outcome {
         network.target = network_id(app, &network.target).await?;
     }
     networks.sort_by(|a, b| a.target.cmp(&b.target));
-    files::identify(app, container(&mut spec)).await?;
+    secret_config::identify(app, container(&mut spec)).await?;
     let auth = matches
         .on("with-registry-auth")
         .then(|| registry::credentials(&matches.args[0]))

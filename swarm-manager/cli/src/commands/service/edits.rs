@@ -17,8 +17,8 @@ use swarm_api::service_spec::{Global, Replicated, ReplicatedJob, ServiceMode, Se
 use swarm_api::task_spec::Preference;
 use swarm_core::model::{FileKind, GenericResource};
 
-use super::places::{container, reservations};
 use super::row::{Edit, Given, read_all};
+use super::spec_fields::{container, reservations};
 use crate::error::{CliError, Outcome};
 use crate::flags::Matches;
 use crate::values::{attachment, capabilities_of, env_file, file, key, ulimit};

@@ -6,8 +6,8 @@ use swarm_api::container_spec::Healthcheck;
 use swarm_api::service_spec::ServiceSpec;
 use swarm_api::task_spec::LogDriver;
 
-use super::places::container;
 use super::row::Given;
+use super::spec_fields::container;
 use crate::error::{CliError, Outcome};
 use crate::values::pairs;
 

@@ -6,13 +6,13 @@ mod health;
 mod inspect;
 mod logs;
 mod ls;
-mod places;
 mod pretty;
 mod preview;
 mod ps;
 pub(super) mod registry;
 mod row;
 mod scale;
+mod spec_fields;
 mod table;
 #[cfg(test)]
 mod tests;

@@ -9,7 +9,7 @@ use swarm_api::service_spec::ServiceSpec;
 use swarm_api::task_spec::Platform;
 use swarm_core::image::ImageReference;
 
-use super::places::{container, placement};
+use super::spec_fields::{container, placement};
 use crate::app::App;
 use crate::credentials::{Store, key};
 use crate::error::CliError;

@@ -5,11 +5,11 @@
 use swarm_api::service_spec::ServiceSpec;
 use swarm_core::model::FileKind;
 
-use super::places::{
+use super::row::{Given, Row, both, field, list, map, option};
+use super::spec_fields::{
     container, dns, endpoint, limits, placement, reservations, resources, restart, rollbacks,
     updates,
 };
-use super::row::{Given, Row, both, field, list, map, option};
 use super::{DETACH, QUIET, edits, health};
 use crate::error::Outcome;
 use crate::flags::{Flag, Kind, flag};

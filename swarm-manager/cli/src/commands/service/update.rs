@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use super::places::container;
 use super::row::Given;
+use super::spec_fields::container;
 use super::{DETACH, Extras, QUIET, fetch, network_id, registry, send, table, wait};
 use crate::app::App;
-use crate::commands::files;
+use crate::commands::secret_config;
 use crate::error::{CliError, Outcome};
 use crate::flags::{Flag, Matches};
 use crate::values::attachment;
@@ -20,7 +20,7 @@ pub(super) async fn run(app: &mut App, matches: &Matches) -> Outcome {
         ..Given::new(matches)
     };
     table::apply(&mut service.spec, &given)?;
-    files::identify(app, container(&mut service.spec)).await?;
+    secret_config::identify(app, container(&mut service.spec)).await?;
     let container = service.spec.task_template.container_spec.as_ref();
     let image = container.map_or("", |container| container.image.as_str());
     let auth = matches

@@ -5,9 +5,7 @@ pub(crate) mod dotenv;
 pub(crate) mod interpolate;
 mod merge;
 mod paths;
-mod scalars;
 mod shape;
-pub(super) mod short;
 mod yaml;
 
 use std::collections::BTreeMap;
@@ -15,7 +13,6 @@ use std::io::Read;
 use std::path::{Path, PathBuf, absolute};
 use std::rc::Rc;
 
-pub(super) use scalars::Scalar;
 use shape::Shaper;
 
 use super::limits::{self, Size};

@@ -1,0 +1,225 @@
+//! What it costs to reach a task by a virtual address and by a published port. Every round measures all ways in turn; the table shows medians.
+//!
+//! A virtual address is compared with the task's own one, a published port with the kernel's NAT: on the task's host, and over VXLAN on another one.
+
+use std::{
+    net::{Ipv4Addr, SocketAddr},
+    path::PathBuf,
+    time::Duration,
+};
+
+use anyhow::Context as _;
+use swarm_testkit::{
+    lab::{Lab, Plan, Underlay},
+    netns::Netns,
+    traffic::{Place, Rounds, Way, connect_often, exchange_tcp_through},
+    wait,
+};
+use swarm_tests_netns::{CONVERGED_AT_MOST, Swarm, Task};
+
+use crate::{
+    datapath::peers::{self, Door},
+    table::{Peer, Row, Wanted, median},
+};
+
+/// Exchanges per turn, a tenth of a second.
+const EXCHANGES: usize = 5_000;
+/// Connections per turn. All turns of a minute together have to leave the client some ports.
+const CONNECTIONS: usize = 400;
+/// How often each way is measured in a round.
+const TURNS: u32 = 4;
+/// The port that the measured tasks listen on.
+const PORT: u16 = 7000;
+
+/// A way to a task, and all its measurements.
+#[derive(Debug)]
+pub(crate) struct Measured {
+    name: &'static str,
+    door: Door,
+    exchange_us: Vec<f64>,
+    /// Connections of one client, one after the other.
+    per_second: Vec<f64>,
+}
+
+/// Which way is compared with which, and the ratio to reach.
+const COMPARED: [(&str, &str, Option<f64>); 5] = [
+    ("virtual address", "task's address", Some(1.02)),
+    ("vip at connect", "task's address", Some(1.02)),
+    ("port, task here", "nftables, here", Some(1.0)),
+    ("port, elsewhere", "nftables, VXLAN", Some(1.0)),
+    ("port, direct return", "nftables, VXLAN", Some(1.0)),
+];
+
+pub(crate) fn measure(agent: PathBuf, manager: PathBuf, rounds: u32) -> anyhow::Result<Vec<Row>> {
+    let plan = Plan {
+        hosts: 2,
+        underlay: Underlay::Switch,
+        agent,
+        manager,
+    };
+    let swarm = Swarm::on(Lab::start(&plan)?)?;
+    let mut all = ours(&swarm)?;
+    let [here, elsewhere] = peers::translated(&swarm.lab)?;
+    all.push(Measured::new("nftables, here", here));
+    all.push(Measured::new("nftables, VXLAN", elsewhere));
+    for one in &all {
+        let what = format!("the way `{}` to answer", one.name);
+        wait::until(&what, CONVERGED_AT_MOST, || one.exchange(100))?;
+    }
+    repeat(&mut all, rounds)?;
+    rows(&all, &COMPARED)
+}
+
+pub(crate) fn repeat(all: &mut [Measured], rounds: u32) -> anyhow::Result<()> {
+    for round in 1..=rounds {
+        println!("round {round} of {rounds}");
+        for _ in 0..TURNS {
+            all.iter_mut().try_for_each(Measured::measure)?;
+        }
+    }
+    Ok(())
+}
+
+impl Measured {
+    pub(crate) fn new(name: &'static str, door: Door) -> Self {
+        Self {
+            name,
+            door,
+            exchange_us: Vec::new(),
+            per_second: Vec::new(),
+        }
+    }
+
+    pub(crate) fn exchange(&self, count: usize) -> anyhow::Result<Rounds> {
+        let Door { from, way, to } = &self.door;
+        exchange_tcp_through(from, *way, to, count).context(self.name)
+    }
+
+    fn measure(&mut self) -> anyhow::Result<()> {
+        let exchanged = self.exchange(EXCHANGES)?;
+        self.exchange_us.push(middle(&exchanged));
+        let Door { from, way, to } = &self.door;
+        let connected = connect_often(from, *way, to, CONNECTIONS).context(self.name)?;
+        self.per_second.push(1e6 / middle(&connected));
+        Ok(())
+    }
+}
+
+pub(crate) fn middle(rounds: &Rounds) -> f64 {
+    let time: Duration = rounds.percentile(50);
+    time.as_secs_f64() * 1e6
+}
+
+pub(crate) fn rows(
+    all: &[Measured],
+    compared: &[(&'static str, &'static str, Option<f64>)],
+) -> anyhow::Result<Vec<Row>> {
+    let find = |name| {
+        let mut all = all.iter();
+        all.find(|one| one.name == name)
+            .with_context(|| format!("no way is called `{name}`"))
+    };
+    let mut rows = Vec::new();
+    for &(ours, peer, ratio) in compared {
+        let (one, other) = (find(ours)?, find(peer)?);
+        let row = |unit, pick: fn(&Measured) -> &Vec<f64>, target| Row {
+            name: ours,
+            unit,
+            ours: median(pick(one).clone()),
+            peers: vec![Peer {
+                name: peer,
+                value: median(pick(other).clone()),
+                target,
+            }],
+        };
+        let at_most = ratio.map(|ratio| (Wanted::AtMost, ratio));
+        let at_least = ratio.map(|ratio| (Wanted::AtLeast, 1.0 / ratio));
+        rows.push(row("us/req", |one| &one.exchange_us, at_most));
+        rows.push(row("con/s", |one| &one.per_second, at_least));
+    }
+    Ok(rows)
+}
+
+/// All ways to tasks on host 2.
+fn ours(swarm: &Swarm) -> anyhow::Result<Vec<Measured>> {
+    let manager = swarm.manager();
+    manager.swarm(&["network", "create", "--driver", "overlay", "app"])?;
+    let mut all = from_task(swarm)?;
+    // Each port has a task of its own: connections of one client through two nodes to one task get in each other's way.
+    for (name, host, port, flags) in [
+        ("port, task here", 2, 9001, &[][..]),
+        ("port, elsewhere", 1, 9002, &[]),
+        (
+            "port, direct return",
+            1,
+            9003,
+            &["--label=swarm.traffic.return=direct"],
+        ),
+    ] {
+        let publish = format!("--publish={port}:{PORT}");
+        let task = on_host(
+            swarm,
+            &format!("port{port}"),
+            2,
+            &[flags, &[&publish]].concat(),
+        )?;
+        all.push(Measured::new(
+            name,
+            door(swarm.lab.client(), (swarm.lab.host(host).ip(), port), &task),
+        ));
+    }
+    Ok(all)
+}
+
+/// The ways of a task on host 1.
+fn from_task(swarm: &Swarm) -> anyhow::Result<Vec<Measured>> {
+    let asker = on_host(swarm, "asker", 1, &[])?;
+    let server = on_host(swarm, "server", 2, &[])?;
+    let short = on_host(
+        swarm,
+        "short",
+        2,
+        &["--label=swarm.traffic.translate=connect"],
+    )?;
+    let vip = |name| {
+        wait::until("the service's name", CONVERGED_AT_MOST, || {
+            asker.resolve(name)?.first().copied().context("no address")
+        })
+    };
+    let way = |name, address, task| Measured::new(name, door(asker.netns(), (address, PORT), task));
+    Ok(vec![
+        way("task's address", server.on_app()?.address, &server),
+        way("virtual address", vip("server")?, &server),
+        way("vip at connect", vip("short")?, &short),
+    ])
+}
+
+fn door(from: Netns, asked: (Ipv4Addr, u16), to: &Task) -> Door {
+    Door {
+        from,
+        way: Way {
+            port: PORT,
+            asked: SocketAddr::from(asked),
+        },
+        to: everywhere(to.netns()),
+    }
+}
+
+/// A published port leads to the task's address on the ingress network, and a name to any of the networks that both tasks have.
+fn everywhere(netns: Netns) -> Place {
+    Place {
+        netns,
+        address: Ipv4Addr::UNSPECIFIED,
+    }
+}
+
+fn on_host(swarm: &Swarm, name: &str, host: usize, flags: &[&str]) -> anyhow::Result<Task> {
+    let before = swarm.tasks()?;
+    let place = format!("node.hostname=={}", swarm.lab.host(host).name());
+    let networks = ["--network", "app"];
+    let mut all = [&networks[..], &["--detach", "--constraint", &place]].concat();
+    all.extend(flags);
+    let after = swarm.create(name, 1, &all)?;
+    let mut new = after.into_iter().filter(|task| !before.contains(task));
+    new.next().with_context(|| format!("no task of {name}"))
+}

@@ -1,0 +1,9 @@
+//! Benchmarks of packets: throughput, latency and cost per packet, beside the kernel's own paths.
+
+pub(crate) mod encrypted;
+pub(crate) mod ipvs;
+pub(crate) mod load_balancing;
+pub(crate) mod overlay;
+pub(crate) mod peers;
+pub(crate) mod programs;
+pub(crate) mod xdp;

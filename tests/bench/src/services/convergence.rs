@@ -1,0 +1,318 @@
+//! How long services take to start, to change and to stop, beside dockerd in swarm mode with the same image. Both are asked through the
+//! Engine API, and every round measures them in turn.
+
+use std::{
+    panic,
+    path::{Path, PathBuf},
+    thread,
+    time::{Duration, Instant},
+};
+
+use anyhow::{Context as _, bail, ensure};
+use serde_json::{Value, json};
+use swarm_testkit::{
+    http,
+    lab::{Host, Lab, Plan, Underlay},
+    processes::{of_program, program_kib},
+    wait,
+};
+
+use crate::{
+    services::dockerd::Dockerd,
+    table::{Peer, Row, Wanted, median},
+};
+
+const AT_MOST: Duration = Duration::from_mins(5);
+/// How long an engine has had nothing to do when its memory is measured.
+const REST: Duration = Duration::from_secs(15);
+const SERVICE: &str = "web";
+/// How many replicas the rows that create a service are about, with the place of the row.
+const CREATED: [(usize, usize); 3] = [(1, 1), (2, 10), (3, 50)];
+const ROWS: [(&str, &str, Option<f64>); 6] = [
+    ("memory at rest", "MiB", Some(0.5)),
+    ("1 replica runs", "s", Some(0.2)),
+    ("10 replicas run", "s", Some(0.2)),
+    ("50 replicas run", "s", Some(0.2)),
+    ("scaled from 50 to 0", "s", None),
+    ("rolling update of 20", "s", None),
+];
+
+pub(crate) fn measure(
+    agent: PathBuf,
+    manager: PathBuf,
+    dockerd: &Path,
+    rounds: u32,
+) -> anyhow::Result<Vec<Row>> {
+    let mut lab = Lab::start(&Plan {
+        hosts: 2,
+        underlay: Underlay::Switch,
+        agent,
+        manager,
+    })?;
+    lab.host_mut(1).spawn_agent()?;
+    let daemon = Dockerd::start(lab.host(2), dockerd, lab.registry())?;
+    let image = pinned(lab.host(1), &lab.web_image())?;
+    let folder = lab.folder();
+    let ours = ["swarm-agent", "swarm-manager", "containerd"].map(|name| (name, folder));
+    let theirs = ["dockerd", "containerd"].map(|name| (name, daemon.folder.as_path()));
+    let engines = [
+        Engine::start(lab.host(1), &image, &ours, Some(&daemon.folder))?,
+        Engine::start(lab.host(2), &image, &theirs, None)?,
+    ];
+    let floor = Floor::new(&lab, &image)?;
+    let mut floors: [Vec<f64>; ROWS.len()] = Default::default();
+    let mut samples: [[Vec<f64>; ROWS.len()]; 2] = Default::default();
+    for round in 1..=rounds {
+        println!("round {round} of {rounds}");
+        for (engine, samples) in engines.iter().zip(&mut samples) {
+            for (sample, values) in engine.round()?.into_iter().zip(samples) {
+                values.push(sample);
+            }
+        }
+        for (row, containers) in CREATED {
+            floors[row].push(floor.start(containers)?);
+        }
+    }
+    let [ours, theirs] = samples;
+    let samples = ours.into_iter().zip(theirs).zip(floors);
+    Ok(ROWS.into_iter().zip(samples).map(row).collect())
+}
+
+type Samples = ((Vec<f64>, Vec<f64>), Vec<f64>);
+
+fn row(
+    ((name, unit, target), ((ours, theirs), floor)): (
+        (&'static str, &'static str, Option<f64>),
+        Samples,
+    ),
+) -> Row {
+    let mut peers = vec![Peer {
+        name: "dockerd",
+        value: median(theirs),
+        target: target.map(|ratio| (Wanted::AtMost, ratio)),
+    }];
+    if !floor.is_empty() {
+        peers.push(Peer {
+            name: "containerd alone",
+            value: median(floor),
+            target: None,
+        });
+    }
+    Row {
+        name,
+        unit,
+        ours: median(ours),
+        peers,
+    }
+}
+
+/// The same containers without any orchestrator or network: nothing that uses containerd and runc can be faster.
+struct Floor<'a> {
+    lab: &'a Lab,
+    image: String,
+}
+
+impl<'a> Floor<'a> {
+    const NAMESPACE: [&'static str; 2] = ["--namespace", "floor"];
+
+    /// Takes over an image that the first host has pulled.
+    fn new(lab: &'a Lab, image: &str) -> anyhow::Result<Self> {
+        let archive = lab.folder().join("floor.tar").display().to_string();
+        let host = lab.host(1).containerd_namespace();
+        let listed = lab.ctr(&["--namespace", host, "images", "list", "--quiet"])?;
+        let (_, digest) = image.split_once('@').context("an image with a digest")?;
+        let mut names = listed.lines().filter(|name| name.ends_with(digest));
+        let image = names.next().context("the image was pulled")?.to_owned();
+        lab.ctr(&["--namespace", host, "images", "export", &archive, &image])?;
+        let floor = Self { lab, image };
+        floor.ctr(&["images", "import", &archive])?;
+        Ok(floor)
+    }
+
+    fn ctr(&self, words: &[&str]) -> anyhow::Result<String> {
+        self.lab.ctr(&[&Self::NAMESPACE, words].concat())
+    }
+
+    /// Returns how many seconds it took until all containers were started, as many at a time as there are processors.
+    fn start(&self, containers: usize) -> anyhow::Result<f64> {
+        let names: Vec<String> = (0..containers)
+            .map(|number| format!("floor-{number}"))
+            .collect();
+        let workers = thread::available_parallelism()?.get();
+        let start = Instant::now();
+        thread::scope(|scope| {
+            let part = |first: usize| names.iter().skip(first).step_by(workers);
+            let run = |name: &String| {
+                let words = [
+                    "run",
+                    "--detach",
+                    "--null-io",
+                    "--seccomp",
+                    &self.image,
+                    name,
+                ];
+                self.ctr(&words).map(drop)
+            };
+            let running: Vec<_> = (0..workers)
+                .map(|first| scope.spawn(move || part(first).try_for_each(run)))
+                .collect();
+            let mut ended = running.into_iter().map(thread::ScopedJoinHandle::join);
+            ended.try_for_each(|end| end.unwrap_or_else(|panic| panic::resume_unwind(panic)))
+        })?;
+        let seconds = start.elapsed().as_secs_f64();
+        for name in &names {
+            self.ctr(&["tasks", "delete", "--force", name])?;
+            self.ctr(&["containers", "delete", name])?;
+        }
+        Ok(seconds)
+    }
+}
+
+/// The image with its digest, so that no node asks the registry when a task starts.
+fn pinned(host: &Host, image: &str) -> anyhow::Result<String> {
+    let path = format!("/distribution/{image}/json");
+    let answer = http::request_unix("GET", &host.socket(), &path, "")?;
+    let found: Value = serde_json::from_slice(&answer.body)?;
+    let digest = found["Descriptor"]["digest"].as_str();
+    Ok(format!(
+        "{image}@{}",
+        digest.with_context(|| answer.text())?
+    ))
+}
+
+/// One of the two swarms of one node.
+struct Engine {
+    socket: PathBuf,
+    image: String,
+    /// The processes of each of its programs.
+    processes: Vec<Vec<i32>>,
+}
+
+impl Engine {
+    /// Makes a swarm, and pulls the image by running it once. `programs` are those whose memory counts, each with the folder of its files.
+    fn start(
+        host: &Host,
+        image: &str,
+        programs: &[(&str, &Path)],
+        without: Option<&Path>,
+    ) -> anyhow::Result<Self> {
+        host.docker(&["swarm", "init", "--advertise-addr", &host.ip().to_string()])?;
+        let mut processes = Vec::new();
+        for (name, folder) in programs {
+            let found = of_program(name, folder)?;
+            let found = found.iter().filter(|row| {
+                let names = |path: &Path| {
+                    row.arguments
+                        .iter()
+                        .any(|word| word.contains(&path.display().to_string()))
+                };
+                !without.is_some_and(names)
+            });
+            let found: Vec<i32> = found.map(|row| row.pid).collect();
+            ensure!(!found.is_empty(), "{name} does not run");
+            processes.push(found);
+        }
+        let engine = Self {
+            socket: host.socket(),
+            image: image.to_owned(),
+            processes,
+        };
+        engine.create(1)?;
+        engine.remove()?;
+        Ok(engine)
+    }
+
+    /// One value for each of [`ROWS`].
+    fn round(&self) -> anyhow::Result<[f64; ROWS.len()]> {
+        let memory = self.memory_mib()?;
+        let one = self.create(1)?;
+        self.remove()?;
+        let ten = self.create(10)?;
+        self.remove()?;
+        let fifty = self.create(50)?;
+        let start = Instant::now();
+        self.update(|spec| spec["Mode"]["Replicated"]["Replicas"] = json!(0))?;
+        self.until("no replica", |tasks| !tasks.iter().any(runs))?;
+        let stop = start.elapsed().as_secs_f64();
+        self.remove()?;
+        self.create(20)?;
+        let start = Instant::now();
+        self.update(|spec| spec["TaskTemplate"]["ForceUpdate"] = json!(1))?;
+        let is_new = |task: &&Value| runs(task) && task["Spec"]["ForceUpdate"] == json!(1);
+        self.until("20 new tasks", |tasks| {
+            tasks.iter().filter(is_new).count() == 20
+        })?;
+        let rolled = start.elapsed().as_secs_f64();
+        self.remove()?;
+        Ok([memory, one, ten, fifty, stop, rolled])
+    }
+
+    #[expect(clippy::cast_precision_loss, reason = "far below 2^52 KiB")]
+    #[expect(clippy::disallowed_methods, reason = "the rest is what is measured")]
+    fn memory_mib(&self) -> anyhow::Result<f64> {
+        thread::sleep(REST);
+        let sizes = self.processes.iter().map(|pids| program_kib(pids));
+        let kib: u64 = sizes.sum::<anyhow::Result<u64>>()?;
+        Ok(kib as f64 / 1024.0)
+    }
+
+    /// Creates the service. Returns how many seconds it took until all of its tasks ran.
+    fn create(&self, replicas: usize) -> anyhow::Result<f64> {
+        let start = Instant::now();
+        let spec = json!({
+            "Name": SERVICE,
+            "TaskTemplate": {"ContainerSpec": {"Image": self.image}},
+            "Mode": {"Replicated": {"Replicas": replicas}},
+        });
+        self.call("POST", "/services/create", Some(&spec))?;
+        self.until("the tasks to run", |tasks| {
+            tasks.iter().filter(|task| runs(task)).count() == replicas
+        })?;
+        Ok(start.elapsed().as_secs_f64())
+    }
+
+    fn update(&self, change: impl FnOnce(&mut Value)) -> anyhow::Result<()> {
+        let mut service = self.call("GET", &format!("/services/{SERVICE}"), None)?;
+        change(&mut service["Spec"]);
+        let version = &service["Version"]["Index"];
+        let path = format!("/services/{SERVICE}/update?version={version}");
+        self.call("POST", &path, Some(&service["Spec"])).map(drop)
+    }
+
+    /// Removes the service, and returns when nothing of it is left that could disturb the next measurement.
+    fn remove(&self) -> anyhow::Result<()> {
+        self.call("DELETE", &format!("/services/{SERVICE}"), None)?;
+        self.until("the tasks to be gone", <[Value]>::is_empty)?;
+        wait::until("the containers to be gone", AT_MOST, || {
+            let left = self.call("GET", "/containers/json?all=1", None)?;
+            ensure!(left == json!([]), "{left}");
+            Ok(())
+        })
+    }
+
+    /// Waits until the tasks of the swarm are as wanted.
+    fn until(&self, what: &str, wanted: impl Fn(&[Value]) -> bool) -> anyhow::Result<()> {
+        wait::until(what, AT_MOST, || {
+            let tasks = self.call("GET", "/tasks", None)?;
+            let tasks = tasks.as_array().context("a list of tasks")?;
+            ensure!(wanted(tasks), "{} tasks", tasks.len());
+            Ok(())
+        })
+    }
+
+    fn call(&self, method: &str, path: &str, body: Option<&Value>) -> anyhow::Result<Value> {
+        let body = body.map_or_else(String::new, Value::to_string);
+        let answer = http::request_unix(method, &self.socket, path, &body)?;
+        if answer.status >= 300 {
+            bail!("{method} {path}: {}: {}", answer.status, answer.text());
+        }
+        if answer.body.is_empty() {
+            return Ok(Value::Null);
+        }
+        Ok(serde_json::from_slice(&answer.body)?)
+    }
+}
+
+fn runs(task: &Value) -> bool {
+    task["Status"]["State"] == json!("running")
+}

@@ -1,0 +1,5 @@
+//! Benchmarks of services on whole hosts, beside dockerd: convergence times and lost requests.
+
+pub(crate) mod convergence;
+pub(crate) mod dockerd;
+pub(crate) mod no_loss;

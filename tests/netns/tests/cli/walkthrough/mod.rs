@@ -1,0 +1,148 @@
+//! The first hours with a swarm, as people have been walked through them for years: `story.txt` has every command and its answer. Nodes
+//! are hosts of a lab; the images are made on the spot.
+
+mod expected_output;
+mod terminal;
+
+use std::{collections::BTreeSet, panic, process::Command, thread};
+
+use anyhow::{Context as _, bail};
+use swarm_testkit::{
+    lab::{Host, Lab, Plan},
+    netns::{ip, run},
+    wait,
+};
+use swarm_tests_netns::CONVERGED_AT_MOST;
+
+use self::expected_output::{Names, fill_in, matches};
+
+const STORY: &str = include_str!("story.txt");
+
+/// The address that tasks of the story ping. Here the client outside the swarm has it.
+const PINGED: &str = "8.8.8.8";
+
+/// One command of the story.
+#[derive(Debug)]
+struct Step<'a> {
+    place: &'a str,
+    command: &'a str,
+    answer: &'a str,
+}
+
+/// The steps of a chapter. Each begins with `HOST $ COMMAND`.
+fn steps(chapter: &str) -> impl Iterator<Item = Step<'_>> {
+    let paragraphs = chapter.match_indices(" $ ").map(|(at, _)| {
+        let start = chapter[..at].rfind('\n').map_or(0, |end| end + 1);
+        (start, at)
+    });
+    let starts: Vec<_> = paragraphs.collect();
+    let ends: Vec<_> = starts.iter().skip(1).map(|(start, _)| *start).collect();
+    let ends = ends.into_iter().chain([chapter.len()]);
+    starts.into_iter().zip(ends).map(|((start, at), end)| {
+        let text = &chapter[at + 3..end];
+        let (command, answer) = text.split_once('\n').unwrap_or((text, ""));
+        Step {
+            place: &chapter[start..at],
+            command,
+            answer,
+        }
+    })
+}
+
+/// Whether a command only asks. It is then asked with Docker's own client, too, and until the answer is the wanted one: a table changes
+/// as long as something happens.
+fn asks(words: &[&str]) -> bool {
+    let questions = ["info", "ls", "ps", "logs", "--help", "join-token"];
+    words.iter().take(3).any(|word| questions.contains(word))
+}
+
+/// The host of a step. A name that stands for nothing yet is a host that no name stands for.
+fn host<'a>(lab: &'a Lab, place: &str, names: &mut Names) -> anyhow::Result<&'a Host> {
+    let filled = fill_in(place, names);
+    let named: BTreeSet<&String> = names.values().collect();
+    let mut hosts = lab.hosts().iter();
+    let found = if filled.starts_with('<') {
+        hosts.find(|host| !named.contains(&host.name().to_owned()))
+    } else {
+        hosts.find(|host| host.name() == filled)
+    };
+    found.with_context(|| format!("no host {filled}"))
+}
+
+fn perform(lab: &Lab, step: &Step<'_>, names: &mut Names) -> anyhow::Result<()> {
+    let command = fill_in(step.command, names);
+    if let Some(curl) = command.strip_prefix("curl ") {
+        let text = run(lab.client().command("curl").args(curl.split(' ')))?;
+        return compare(step, &text, names);
+    }
+    let host = host(lab, step.place, names)?;
+    let words: Vec<&str> = command.split(' ').skip(1).collect();
+    let screen = |mut client: Command| terminal::watch(client.args(&words));
+    if !asks(&words) {
+        return compare(step, &screen(host.swarm_command())?, names);
+    }
+    wait::until("the answer", CONVERGED_AT_MOST, || {
+        compare(step, &screen(host.swarm_command())?, names)?;
+        compare(step, &screen(host.docker_command())?, names)
+    })
+}
+
+fn compare(step: &Step<'_>, text: &str, names: &mut Names) -> anyhow::Result<()> {
+    // Our program has a name of its own.
+    let mut text = text.replace("swarm-manager", "docker");
+    let mut answer = step.answer.to_owned();
+    // An election can happen at any time.
+    if answer.contains(" Reachable ") && text.matches(" Leader ").count() == 1 {
+        [text, answer] = [text, answer].map(|table| table.replace(" Leader ", " Reachable "));
+    }
+    // Lists are sorted by name, and Docker invents names of services at random.
+    let (head, rows) = answer.split_once('\n').unwrap_or_default();
+    let mut rows: Vec<&str> = rows.lines().collect();
+    rows.reverse();
+    let reversed = format!("{head}\n{}", rows.join("\n"));
+    let is_list = step.command.contains("service ls");
+    if matches(&answer, &text, names) || is_list && matches(&reversed, &text, names) {
+        return Ok(());
+    }
+    bail!("wanted:\n{}\nprinted:\n{text}", fill_in(step.answer, names))
+}
+
+/// Follows some chapters of the story, which begin with `# `.
+fn follow(lab: &Lab, chapters: &str) {
+    let addresses = lab.hosts().iter();
+    let addresses = addresses.map(|host| (format!("ip-of-{}", host.name()), host.ip().to_string()));
+    let addresses: Names = addresses.collect();
+    for chapter in chapters.split("\n# ") {
+        let mut names = addresses.clone();
+        for step in steps(chapter) {
+            perform(lab, &step, &mut names)
+                .with_context(|| format!("{} $ {}", step.place, step.command))
+                .unwrap();
+        }
+    }
+}
+
+#[test]
+fn every_command_of_the_walkthrough_answers_as_docker_swarm_does() {
+    let mut lab = Lab::start(&Plan::from_environment(4).unwrap()).unwrap();
+    swarm_testkit::walkthrough::push(&lab).unwrap();
+    let route = format!("route add {PINGED} via {}", lab.client_ip());
+    run(lab
+        .client()
+        .command("ip")
+        .args(["addr", "add", PINGED, "dev", "lo"]))
+    .unwrap();
+    for host in lab.hosts_mut() {
+        ip(host.containerd_namespace(), &route).unwrap();
+        host.spawn_agent().unwrap();
+    }
+    // The first chapter has a host of its own, because most commands only wait.
+    let (alone, together) = STORY.split_once("\n# Three hosts").unwrap();
+    thread::scope(|scope| {
+        let first = scope.spawn(|| follow(&lab, alone));
+        follow(&lab, together);
+        first
+            .join()
+            .unwrap_or_else(|panicked| panic::resume_unwind(panicked));
+    });
+}

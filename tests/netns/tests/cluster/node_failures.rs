@@ -1,0 +1,237 @@
+//! Hosts that are cut off: they are down and their tasks replaced within seconds, and no other node is taken for dead.
+
+use std::{
+    collections::BTreeSet,
+    fs,
+    sync::mpsc,
+    thread,
+    time::{Duration, Instant},
+};
+
+use nix::{
+    sys::signal::{Signal, kill},
+    unistd::Pid,
+};
+use swarm_testkit::{lab::Host, wait};
+use swarm_tests_netns::{CONVERGED_AT_MOST, Swarm, Task};
+
+use crate::cluster::leader_failures::{MANAGERS, leader, other_than};
+
+const HOSTS: usize = 5;
+/// A lost host's tasks run elsewhere after 3 s. This leaves room for a busy machine, and is far less than the 15 s that a restarting
+/// agent has.
+const REPLACED_AT_MOST: Duration = Duration::from_secs(10);
+/// A silent host is down after this time.
+const SILENT_AT_MOST: Duration = Duration::from_millis(2_500);
+/// Between two looks at the nodes.
+const PAUSE: Duration = Duration::from_millis(20);
+
+/// The sessions of both workers go through followers, because they cannot reach the leader for a while. One of these followers is cut off.
+#[test]
+fn nobody_is_blamed_for_a_lost_follower_or_a_broken_way_to_the_leader() {
+    let swarm = Swarm::up_with(HOSTS, 3).unwrap();
+    let flags = ["--constraint", "node.role==worker"];
+    let tasks = swarm.create("web", 4, &flags).unwrap();
+    let leads = leader(&swarm, None);
+    let blamed = blamed_while(&swarm, leads, || {
+        swarm.lab.part(&[4, 5], &[leads]).unwrap();
+        for worker in [4, 5] {
+            relay_other_than(&swarm, worker, leads);
+        }
+        swarm.lab.mend().unwrap();
+    });
+    assert_eq!(blamed, BTreeSet::new());
+    let lost = relay_other_than(&swarm, 4, leads);
+    let blamed = blamed_while(&swarm, leads, || {
+        cut_off(&swarm, lost);
+        relay_other_than(&swarm, 4, lost);
+        relay_other_than(&swarm, 5, lost);
+        until_down(&swarm, leads, lost);
+    });
+    assert_eq!(blamed, [down(&swarm, lost)].into());
+    assert_eq!(swarm.tasks().unwrap(), tasks);
+    swarm.lab.mend().unwrap();
+}
+
+#[test]
+fn the_tasks_of_the_lost_leaders_host_run_elsewhere_within_seconds() {
+    let swarm = Swarm::up_with(HOSTS, 3).unwrap();
+    let before = swarm.create("web", HOSTS, &[]).unwrap();
+    let lost = leader(&swarm, None);
+    let asked = other_than(lost);
+    let elsewhere = |tasks: &[Task]| tasks.iter().filter(|task| task.host != lost).count();
+    assert_eq!(elsewhere(&before), HOSTS - 1);
+    let cut = Instant::now();
+    let blamed = blamed_while(&swarm, asked, || {
+        cut_off(&swarm, lost);
+        wait::until("the replacement", CONVERGED_AT_MOST, || {
+            let tasks = swarm.tasks()?;
+            anyhow::ensure!(elsewhere(&tasks) == HOSTS, "running are {tasks:?}");
+            Ok(())
+        })
+        .unwrap();
+        report(cut.elapsed());
+    });
+    assert!(cut.elapsed() < REPLACED_AT_MOST, "{:?}", cut.elapsed());
+    assert_eq!(blamed, [down(&swarm, lost)].into());
+    // The host returns with its old task, which must not run beside the new one.
+    swarm.lab.mend().unwrap();
+    let after = swarm.until_tasks(HOSTS).unwrap();
+    assert_eq!(elsewhere(&after), HOSTS);
+}
+
+/// As after `killall` or during an upgrade: the tasks go on, and their host refuses connections instead of being silent.
+#[test]
+fn a_leader_and_its_agent_can_be_killed_and_return_without_the_loss_of_a_task() {
+    let mut swarm = Swarm::up_with(3, 3).unwrap();
+    let tasks = swarm.create("web", 3, &[]).unwrap();
+    let killed = leader(&swarm, None);
+    let asked = other_than(killed);
+    let manager = Pid::from_raw(swarm.lab.host(killed).manager_pid().unwrap());
+    swarm.lab.host_mut(killed).kill_agent().unwrap();
+    kill(manager, Signal::SIGKILL).unwrap();
+    let since = Instant::now();
+    let mut blamed = BTreeSet::new();
+    while since.elapsed() < 2 * SILENT_AT_MOST {
+        // There is no answer during an election.
+        blamed.extend(troubled(swarm.lab.host(asked)).unwrap_or_default());
+    }
+    assert!(!blamed.contains(&down(&swarm, killed)), "{blamed:?}");
+    swarm.lab.host_mut(killed).spawn_agent().unwrap();
+    wait::until("all nodes to be ready", CONVERGED_AT_MOST, || {
+        let troubled = troubled(swarm.lab.host(asked))?;
+        anyhow::ensure!(troubled.is_empty(), "{troubled:?}");
+        Ok(())
+    })
+    .unwrap();
+    assert_eq!(swarm.tasks().unwrap(), tasks);
+}
+
+/// The agent of host 2 waits for a file for longer than a killed agent has for its return, which host 3 shows.
+#[test]
+fn an_agent_that_starts_slowly_keeps_its_tasks() {
+    let mut swarm = Swarm::up(3).unwrap();
+    let place = format!("--constraint=node.hostname=={}", swarm.lab.host(2).name());
+    let tasks = swarm.create("web", 1, &[&place]).unwrap();
+    let [manager, slow, killed] = swarm.lab.hosts_mut() else {
+        panic!("three hosts");
+    };
+    slow.kill_agent().unwrap();
+    killed.kill_agent().unwrap();
+    let file = slow.state_dir().join("tasks.json");
+    let content = fs::read(&file).unwrap();
+    fs::remove_file(&file).unwrap();
+    slow.exec("mkfifo", &[&file]).unwrap();
+    let (slow_down, killed_down) = (
+        format!("{} Down", slow.name()),
+        format!("{} Down", killed.name()),
+    );
+    let blamed = thread::scope(|scope| {
+        let starting = scope.spawn(|| slow.spawn_agent());
+        let blamed = wait::until("the other node to be down", CONVERGED_AT_MOST, || {
+            let troubled = troubled(manager)?;
+            anyhow::ensure!(troubled.contains(&killed_down), "{troubled:?}");
+            Ok(troubled)
+        });
+        fs::write(&file, content).unwrap();
+        starting.join().unwrap().unwrap();
+        blamed.unwrap()
+    });
+    assert!(!blamed.contains(&slow_down), "{blamed:?}");
+    let is_back = || troubled(swarm.manager()).is_ok_and(|troubled| troubled.len() == 1);
+    wait::until_true("the node to be ready", CONVERGED_AT_MOST, is_back).unwrap();
+    assert_eq!(swarm.tasks().unwrap(), tasks);
+}
+
+#[test]
+fn after_a_power_cut_of_all_hosts_the_service_answers_again() {
+    let mut swarm = Swarm::up_with(HOSTS, 3).unwrap();
+    let before = swarm.create_web(HOSTS).unwrap();
+    swarm.lab.cut_power().unwrap();
+    assert_eq!(swarm.tasks().unwrap(), []);
+    thread::scope(|scope| {
+        for host in swarm.lab.hosts_mut() {
+            scope.spawn(|| host.spawn_agent().unwrap());
+        }
+    });
+    let after = swarm.until_tasks(HOSTS).unwrap();
+    assert!(after.iter().all(|task| !before.contains(task)));
+    swarm.until_served().unwrap();
+    wait::until("all nodes to be ready", CONVERGED_AT_MOST, || {
+        let troubled = troubled(swarm.manager())?;
+        anyhow::ensure!(troubled.is_empty(), "{troubled:?}");
+        Ok(())
+    })
+    .unwrap();
+}
+
+#[expect(clippy::print_stderr, reason = "the figure for the documentation")]
+fn report(replaced: Duration) {
+    eprintln!("the task of the lost leader's host runs elsewhere after {replaced:?}");
+}
+
+/// How `troubled` shows a host that is down.
+fn down(swarm: &Swarm, number: usize) -> String {
+    format!("{} Down", swarm.lab.host(number).name())
+}
+
+fn until_down(swarm: &Swarm, asked: usize, lost: usize) {
+    wait::until("the lost host to be down", CONVERGED_AT_MOST, || {
+        let troubled = troubled(swarm.lab.host(asked))?;
+        anyhow::ensure!(troubled.contains(&down(swarm, lost)), "{troubled:?}");
+        Ok(())
+    })
+    .unwrap();
+}
+
+/// Disconnects a host from all others.
+fn cut_off(swarm: &Swarm, number: usize) {
+    let others: Vec<usize> = (1..=HOSTS).filter(|other| *other != number).collect();
+    swarm.lab.part(&[number], &others).unwrap();
+}
+
+/// Waits until the agent has opened a session with another manager than `not`, and returns that one.
+fn relay_other_than(swarm: &Swarm, number: usize, not: usize) -> usize {
+    let found = || {
+        let log = fs::read_to_string(swarm.lab.host(number).log())?;
+        let last = log.lines().rfind(|line| line.contains("session opened"));
+        let of = |manager: &usize| {
+            let address = format!("{}:2377", swarm.lab.host(*manager).ip());
+            last.is_some_and(|line| line.contains(&address))
+        };
+        let relay = MANAGERS.into_iter().find(of);
+        anyhow::ensure!(relay.is_some_and(|relay| relay != not), "{last:?}");
+        Ok(relay.unwrap_or_default())
+    };
+    wait::until("another manager", CONVERGED_AT_MOST, found).unwrap()
+}
+
+/// Asks a manager for the nodes again and again while something happens, and returns those that were ever not ready.
+fn blamed_while(swarm: &Swarm, asked: usize, happens: impl FnOnce()) -> BTreeSet<String> {
+    let host = swarm.lab.host(asked);
+    let (stop, stopped) = mpsc::channel::<()>();
+    thread::scope(|scope| {
+        let asking = scope.spawn(move || {
+            let mut blamed = BTreeSet::new();
+            loop {
+                // The last look comes after all that happens.
+                let is_last = stopped.recv_timeout(PAUSE) != Err(mpsc::RecvTimeoutError::Timeout);
+                // There is no answer during an election.
+                blamed.extend(troubled(host).unwrap_or_default());
+                if is_last {
+                    return blamed;
+                }
+            }
+        });
+        happens();
+        drop(stop);
+        asking.join().unwrap()
+    })
+}
+
+/// The nodes that are not ready, each with its state.
+fn troubled(asked: &Host) -> anyhow::Result<BTreeSet<String>> {
+    let text = asked.swarm(&["node", "ls", "--format", "{{.Hostname}} {{.Status}}"])?;
+    let lines = text.lines().filter(|line| !line.ends_with(" Ready"));
+    Ok(lines.map(str::to_owned).collect())
+}

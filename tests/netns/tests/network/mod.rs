@@ -1,0 +1,15 @@
+//! The data path with real traffic: overlay, published ports, egress, and the hosts' own networks.
+
+pub(crate) mod egress;
+pub(crate) mod encryption;
+pub(crate) mod host_clients;
+pub(crate) mod host_coexistence;
+pub(crate) mod host_interfaces;
+pub(crate) mod isolation;
+pub(crate) mod many_connections;
+pub(crate) mod offloads;
+pub(crate) mod overlay;
+pub(crate) mod published_ports;
+pub(crate) mod routing_mesh;
+pub(crate) mod socket_lb;
+pub(crate) mod underlay;

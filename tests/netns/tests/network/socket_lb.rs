@@ -1,0 +1,203 @@
+//! Virtual addresses that are translated when a socket connects.
+
+use std::{
+    io::{ErrorKind, Read as _, Write as _},
+    net::{IpAddr, SocketAddr, TcpStream, UdpSocket},
+};
+
+use anyhow::Context as _;
+use swarm_testkit::{
+    connection::listen,
+    traffic::{UdpEcho, ask_udp},
+    wait,
+};
+use swarm_tests_netns::{CONVERGED_AT_MOST, Swarm, Task, page};
+
+use crate::network::underlay::ip;
+
+const LABEL: &str = "--label=swarm.traffic.translate=connect";
+const PORT: u16 = 7000;
+
+#[test]
+fn a_socket_gets_its_backend_without_a_flow_and_learns_when_it_is_lost() {
+    let mut swarm = Swarm::up(2).unwrap();
+    swarm
+        .manager()
+        .swarm(&["network", "create", "--driver=overlay", "app"])
+        .unwrap();
+    swarm
+        .create(
+            "web",
+            1,
+            &["--network=app", "--constraint=node.hostname==host2", LABEL],
+        )
+        .unwrap();
+    let tasks = swarm
+        .create(
+            "asker",
+            1,
+            &["--network=app", "--constraint=node.hostname==host1"],
+        )
+        .unwrap();
+    let (asker, vip) = (tasks[0].netns(), tasks[0].resolve("web").unwrap()[0]);
+    let _listener = listen(&tasks[1].netns(), PORT).unwrap();
+    let connect = |to| asker.run(|| Ok(TcpStream::connect(to)?));
+    let asked = [IpAddr::V4(vip), vip.to_ipv6_mapped().into()].map(|ip| SocketAddr::new(ip, PORT));
+    let waiting = asked.map(|to| connect(to).unwrap());
+    asker.run(|| page((vip, 80).into())).unwrap();
+    let flows = swarm.manager().datapath(&["flows"]).unwrap();
+    assert!(!flows.contains("tcp"), "{flows}");
+    let _echo = UdpEcho::start(&tasks[1].on_app().unwrap(), PORT).unwrap();
+    ask_udp(&asker, asked[0]).unwrap();
+
+    swarm.lab.host_mut(1).kill_agent().unwrap();
+    swarm.lab.host_mut(1).spawn_agent().unwrap();
+    assert_eq!(
+        waiting.each_ref().map(|stream| stream.peer_addr().unwrap()),
+        asked
+    );
+    ip(swarm.lab.host(2).netns(), "link set eth0 down");
+    for mut stream in waiting {
+        stream.set_read_timeout(Some(CONVERGED_AT_MOST)).unwrap();
+        assert_eq!(
+            stream.read(&mut [0]).unwrap_err().kind(),
+            ErrorKind::ConnectionAborted
+        );
+    }
+    let refused = connect(asked[0]).unwrap_err();
+    assert!(format!("{refused:#}").contains("refused"), "{refused:#}");
+}
+
+#[test]
+fn after_a_backend_has_ended_its_last_words_are_read_and_writing_fails() {
+    let swarm = Swarm::up(1).unwrap();
+    swarm
+        .manager()
+        .swarm(&["network", "create", "--driver=overlay", "app"])
+        .unwrap();
+    let server = swarm
+        .create("web", 1, &["--network=app", LABEL])
+        .unwrap()
+        .remove(0);
+    let tasks = swarm.create("asker", 1, &["--network=app"]).unwrap();
+    let asker = tasks.iter().find(|task| **task != server).unwrap();
+    let (listener, vip) = (
+        listen(&server.netns(), PORT).unwrap(),
+        asker.resolve("web").unwrap()[0],
+    );
+    let mut stream = asker
+        .netns()
+        .run(|| Ok(TcpStream::connect((vip, PORT))?))
+        .unwrap();
+    listener.accept().unwrap().0.write_all(b"bye").unwrap();
+    swarm
+        .manager()
+        .swarm(&["service", "scale", "--detach", "web=0"])
+        .unwrap();
+    wait::until_true("the socket to be aborted", CONVERGED_AT_MOST, || {
+        stream.peer_addr().is_err()
+    })
+    .unwrap();
+    assert_eq!(std::io::read_to_string(&stream).unwrap(), "bye");
+    assert!(stream.write(b"lost").is_err());
+}
+
+#[test]
+fn sockets_are_spread_over_all_backends_and_other_tasks_get_no_shortcut() {
+    let swarm = Swarm::up(1).unwrap();
+    swarm
+        .manager()
+        .swarm(&["network", "create", "--driver=overlay", "app"])
+        .unwrap();
+    let tasks = swarm.create("web", 3, &["--network=app", LABEL]).unwrap();
+    swarm.create("stranger", 1, &[]).unwrap();
+    let maps = swarm.manager().datapath(&["show"]).unwrap();
+    assert!(maps.contains("shortcuts (3)"), "{maps}");
+    let server = SocketAddr::from((tasks[0].resolve("web").unwrap()[0], 80));
+    let mut reached = std::collections::BTreeSet::new();
+    let all = || {
+        reached.insert(tasks[0].netns().run(|| page(server)).unwrap().hostname);
+        reached.len() == 3
+    };
+    wait::until_true("every backend to answer", CONVERGED_AT_MOST, all).unwrap();
+    let refused = swarm.create("alone", 1, &[LABEL]).unwrap_err();
+    assert!(
+        format!("{refused:#}").contains("needs a network"),
+        "{refused:#}"
+    );
+}
+
+/// Sends a datagram, has its receiver answer, and returns which of the servers that was.
+fn ask(client: &UdpSocket, to: SocketAddr, servers: &[UdpSocket]) -> usize {
+    client.send_to(b"x", to).unwrap();
+    let answer = |server: &UdpSocket| {
+        let asked = server.recv_from(&mut [0]);
+        asked.is_ok_and(|(_, from)| server.send_to(b"x", from).is_ok())
+    };
+    let answered = || servers.iter().position(answer).context("no datagram");
+    let server = wait::until("a server", CONVERGED_AT_MOST, answered).unwrap();
+    client.set_read_timeout(Some(CONVERGED_AT_MOST)).unwrap();
+    assert_eq!(client.recv_from(&mut [0]).unwrap().1, to);
+    server
+}
+
+fn bind(task: &Task, port: u16) -> UdpSocket {
+    let socket = task
+        .netns()
+        .run(|| Ok(UdpSocket::bind(("0.0.0.0", port))?))
+        .unwrap();
+    socket.set_nonblocking(port != 0).unwrap();
+    socket
+}
+
+#[test]
+fn datagrams_need_no_flow_and_keep_their_backend_until_it_goes() {
+    let swarm = Swarm::up(1).unwrap();
+    let manager = swarm.manager();
+    manager
+        .swarm(&["network", "create", "--driver=overlay", "app"])
+        .unwrap();
+    let asker = swarm
+        .create("asker", 1, &["--network=app"])
+        .unwrap()
+        .remove(0);
+    let mut known = vec![asker.on_app().unwrap().address];
+    let mut servers = Vec::new();
+    let mut serve = |servers: &mut Vec<UdpSocket>| {
+        for task in swarm.tasks().unwrap() {
+            let address = task.on_app().unwrap().address;
+            if !known.contains(&address) {
+                known.push(address);
+                servers.push(bind(&task, PORT));
+            }
+        }
+    };
+    swarm.create("web", 1, &["--network=app", LABEL]).unwrap();
+    serve(&mut servers);
+    let vip = SocketAddr::from((asker.resolve("web").unwrap()[0], PORT));
+    let clients = [(); 20].map(|()| bind(&asker, 0));
+    let ask_all = |servers: &[_]| clients.each_ref().map(|client| ask(client, vip, servers));
+    assert_eq!(ask_all(&servers), [0; 20]);
+    manager.swarm(&["service", "scale", "web=3"]).unwrap();
+    serve(&mut servers);
+    assert_eq!(ask_all(&servers), [0; 20]);
+    manager
+        .swarm(&[
+            "service",
+            "update",
+            "--force",
+            "--update-parallelism=0",
+            "web",
+        ])
+        .unwrap();
+    serve(&mut servers);
+    let now = ask_all(&servers);
+    assert!(
+        now.iter().all(|server| *server >= 3) && now != [now[0]; 20],
+        "{now:?}"
+    );
+    assert!(!manager.datapath(&["flows"]).unwrap().contains("udp"));
+    // `ask` checks from where each answer seems to come.
+    ask(&clients[0], (known[now[0] + 1], PORT).into(), &servers);
+    ask(&clients[0], vip, &servers);
+}

@@ -1,0 +1,8 @@
+//! Services and their tasks: updates, jobs, stops, failures, secrets and node resources.
+
+pub(crate) mod graceful_stop;
+pub(crate) mod no_loss;
+pub(crate) mod node_resources;
+pub(crate) mod secrets;
+pub(crate) mod task_failures;
+pub(crate) mod updates_and_jobs;

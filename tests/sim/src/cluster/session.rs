@@ -1,0 +1,342 @@
+//! Sessions between agents and the leader, as in `swarm-manager`'s `api/dispatcher.rs`: the leader sends a snapshot of the assignments,
+//! then differences; the agent sends reports. One exchange stands for all messages of the real streams in that time. As with the
+//! real agent, a session goes through whichever manager answers first, and an agent without answers opens another one.
+
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
+
+use swarm_core::{
+    dispatch::{self, Assignment, Cursor, Delta, Progress},
+    id::{NodeId, TaskId},
+    leader::{Left, SessionId},
+    model::{NodeDescription, Platform, Resources, TaskStatus},
+};
+use swarm_manager_replica::drive::{Event, Registration};
+
+use crate::{
+    cluster::{Cluster, Host, Wish, manager::Process},
+    env::{Sabotage, lock, sleep, spawn, within},
+    invariants::{assignments_are_monotonic, secrets_do_not_leak},
+    network::HostId,
+};
+
+/// An agent's look at its tasks and its session.
+const TICK: Duration = Duration::from_millis(100);
+/// How long an agent waits for an answer before it turns to another manager.
+const PATIENCE: Duration = Duration::from_secs(1);
+/// How long a manager may take to open a session.
+const WELCOME: Duration = Duration::from_millis(1500);
+/// How long a manager may take to accept a connection before the next one is tried.
+const HEAD_START: Duration = Duration::from_millis(100);
+/// Before an agent tries all managers again, milliseconds.
+const RECONNECT_MS: (u64, u64) = (50, 400);
+
+/// A session as the leader keeps it.
+#[derive(Debug)]
+pub(crate) struct Session {
+    id: SessionId,
+    cursor: Cursor<Assignment>,
+    progress: Progress,
+    /// The store index that the assignments reflect.
+    index: Option<u64>,
+}
+
+/// A message from an agent.
+struct Report {
+    statuses: Vec<(TaskId, TaskStatus)>,
+    programmed: Option<u64>,
+}
+
+/// A message to an agent.
+struct Told {
+    /// The store index that this reflects.
+    index: u64,
+    delta: Option<Delta>,
+    wish: Wish,
+}
+
+impl Process {
+    async fn open_session(&self, host: &Host, relay: Option<NodeId>, id: &SessionId) -> Option<()> {
+        self.leads()?;
+        self.linearize().await.ok()?;
+        let registered = self.drive.register(|reply| Registration {
+            node: host.node_id.clone(),
+            session: id.clone(),
+            description: describe(host),
+            addr: Some(host.addr()),
+            data_path_addr: Some(host.addr()),
+            relay,
+            reply,
+        });
+        registered.await.ok()?;
+        let session = Session {
+            id: id.clone(),
+            cursor: Cursor::default(),
+            progress: Progress::default(),
+            index: None,
+        };
+        lock(&self.sessions).insert(host.node_id.clone(), session);
+        Some(())
+    }
+
+    /// One exchange; `None` ends the session.
+    async fn exchange(&self, host: &Host, id: &SessionId, report: Report) -> Option<Told> {
+        (*self.drive.leading().borrow()).then_some(())?;
+        let node = &host.node_id;
+        // As in `api/dispatcher.rs`, the answer does not wait for the leader's loop.
+        let (drive, sessions) = (self.drive.clone(), Arc::clone(&self.sessions));
+        let (beating, its_session) = (node.clone(), id.clone());
+        spawn(async move {
+            let is_current = drive.heartbeat(beating.clone(), its_session.clone()).await;
+            let mut sessions = lock(&sessions);
+            let is_known = |session: &Session| session.id == its_session;
+            if !is_current && sessions.get(&beating).is_some_and(is_known) {
+                sessions.remove(&beating); // the next exchange ends the session
+            }
+        });
+        if !report.statuses.is_empty() {
+            let (node, reports) = (node.clone(), report.statuses);
+            let event = Event::Statuses { node, reports };
+            self.drive.send(event).await.ok()?;
+        }
+        let (told, reached) = self.update(host, id, report.programmed)?;
+        let is_hasty = self.cluster.ground.sabotage == Some(Sabotage::AcknowledgedEarly);
+        if let Some(index) = is_hasty.then_some(u64::MAX).or(reached) {
+            let node = node.clone();
+            let event = Event::Programmed { node, index };
+            self.drive.send(event).await.ok()?;
+        }
+        Some(told)
+    }
+
+    /// The changes that the agent does not have yet, and the index that its kernel has reached if the leader waits for it.
+    fn update(
+        &self,
+        host: &Host,
+        id: &SessionId,
+        acknowledged: Option<u64>,
+    ) -> Option<(Told, Option<u64>)> {
+        let node_id = &host.node_id;
+        let store = self.store().read();
+        let mut sessions = lock(&self.sessions);
+        let session = sessions
+            .get_mut(node_id)
+            .filter(|session| session.id == *id)?;
+        let node = store.node(node_id)?;
+        let wish = Wish {
+            role: node.spec.role,
+            member: node.manager.as_ref().map(|manager| manager.raft_id),
+        };
+        let index = store.index();
+        if let Some(index) = acknowledged {
+            session.progress.acknowledged(index);
+        }
+        let awaited = *self.drive.awaited().borrow();
+        if session.index == Some(index) {
+            return Some((
+                Told {
+                    index,
+                    delta: None,
+                    wish,
+                },
+                session.progress.news(awaited),
+            ));
+        }
+        session.index = Some(index);
+        let delta = lock(&self.feed).next(&store, node_id, &mut session.cursor);
+        if let Some(delta) = &delta {
+            let told = delta.upserts.iter();
+            let told = told
+                .map(|item| (dispatch::key_of(item), item.clone()))
+                .collect();
+            let verdict = secrets_do_not_leak::check(&store, node_id, &told);
+            lock(&self.cluster.history.inner).judge(verdict);
+            session.progress.sent(index);
+        } else {
+            session.progress.unchanged(index);
+        }
+        let reached = session.progress.news(awaited);
+        Some((Told { index, delta, wish }, reached))
+    }
+}
+
+fn describe(host: &Host) -> NodeDescription {
+    NodeDescription {
+        hostname: format!("host{}", host.id),
+        platform: Platform {
+            architecture: "x86_64".to_owned(),
+            os: "linux".to_owned(),
+        },
+        resources: Resources {
+            nano_cpus: 4_000_000_000,
+            memory_bytes: 8 << 30,
+        },
+        feature_level: swarm_core::level::CURRENT,
+        ..NodeDescription::default()
+    }
+}
+
+/// The agent's side of a host: looks after its tasks.
+pub(crate) async fn work(cluster: Arc<Cluster>, host: HostId) {
+    let host = cluster.host(host);
+    loop {
+        sleep(TICK).await;
+        if host.has_agent() {
+            lock(&host.worker).tick(&cluster.ground, host.now(), cluster.is_chaos());
+        }
+    }
+}
+
+/// The agent's side of a host: keeps a session with whoever leads.
+pub(crate) async fn talk(cluster: Arc<Cluster>, host: HostId) {
+    let mut remembered: BTreeSet<HostId> = BTreeSet::new();
+    let mut last = None;
+    loop {
+        remembered.extend(cluster.managers());
+        if cluster.host(host).has_agent()
+            && let Some(way) = connect(&cluster, host, &remembered, &mut last).await
+        {
+            serve(way).await;
+        }
+        sleep(cluster.ground.millis(RECONNECT_MS.0, RECONNECT_MS.1)).await;
+    }
+}
+
+/// The way of a session's messages: from the host to a manager, and from there to the leader.
+struct Way {
+    cluster: Arc<Cluster>,
+    host: HostId,
+    relay: HostId,
+    leader: HostId,
+}
+
+impl Way {
+    async fn there(&self) -> Option<()> {
+        let network = &self.cluster.network;
+        network.stream(self.host, self.relay).await.ok()?;
+        self.is_passed_on().await?;
+        network.stream(self.relay, self.leader).await.ok()?;
+        self.cluster.host(self.leader).thawed().await;
+        Some(())
+    }
+
+    async fn back(&self) -> Option<()> {
+        let network = &self.cluster.network;
+        network.stream(self.leader, self.relay).await.ok()?;
+        self.is_passed_on().await?;
+        network.stream(self.relay, self.host).await.ok()
+    }
+
+    async fn is_passed_on(&self) -> Option<()> {
+        self.cluster.host(self.relay).thawed().await;
+        self.cluster.process(self.relay).map(drop)
+    }
+}
+
+/// Finds the first manager that accepts a connection, the one of the last attempt at the end, and asks it for the leader.
+async fn connect(
+    cluster: &Arc<Cluster>,
+    host: HostId,
+    managers: &BTreeSet<HostId>,
+    last: &mut Option<HostId>,
+) -> Option<Way> {
+    let mut managers: Vec<HostId> = managers.iter().copied().collect();
+    let first = cluster.ground.index(managers.len());
+    managers.rotate_left(first);
+    managers.sort_by_key(|manager| Some(*manager) == *last);
+    for relay in managers {
+        let mut way = Way {
+            cluster: Arc::clone(cluster),
+            host,
+            relay,
+            leader: relay,
+        };
+        let accepted = async {
+            way.there().await?;
+            way.back().await
+        };
+        if within(HEAD_START, accepted).await.flatten().is_none() {
+            continue;
+        }
+        *last = Some(relay);
+        let process = cluster.process(relay)?;
+        way.leader = within(WELCOME, process.leader_host()).await??;
+        return Some(way);
+    }
+    None
+}
+
+/// A session from its beginning to its end.
+async fn serve(way: Way) -> Option<()> {
+    let (cluster, host) = (Arc::clone(&way.cluster), way.host);
+    let (this, ground) = (cluster.host(host), &cluster.ground);
+    let manager = cluster.process(way.leader)?;
+    let id = SessionId(format!("{:016x}", ground.below(u64::MAX)));
+    // An agent that waits for a lost manager shows only if the leader does not know why the node is silent.
+    let is_named = way.relay != way.leader && ground.sabotage != Some(Sabotage::SilenceUnnoticed);
+    let relay = is_named.then(|| cluster.host(way.relay).node_id.clone());
+    let opened = async {
+        way.there().await?;
+        manager.open_session(this, relay, &id).await?;
+        way.back().await
+    };
+    if within(WELCOME, opened).await.flatten().is_some() {
+        ground.trace(format_args!(
+            "session of host {host} with host {} through {}",
+            way.leader, way.relay
+        ));
+        lock(&this.worker).connected();
+        while exchange(&way, &manager, &id).await.is_some() {
+            sleep(TICK).await;
+        }
+        ground.trace(format_args!("session of host {host} ends"));
+    }
+    spawn(hang_up(way, manager, id));
+    None
+}
+
+/// One exchange between the agent and the leader; `None` ends the session.
+async fn exchange(way: &Way, manager: &Process, id: &SessionId) -> Option<()> {
+    let (cluster, this) = (&way.cluster, way.cluster.host(way.host));
+    let (statuses, programmed) = lock(&this.worker).report();
+    let report = Report {
+        statuses,
+        programmed,
+    };
+    let told = async {
+        way.there().await?;
+        manager.is_alive().then_some(())?;
+        let told = manager.exchange(this, id, report).await?;
+        way.back().await?;
+        Some(told)
+    };
+    let patience = match cluster.ground.sabotage {
+        Some(Sabotage::SilenceUnnoticed) => 10 * PATIENCE,
+        Some(_) | None => PATIENCE,
+    };
+    let told = within(patience, told).await.flatten();
+    let told = told.filter(|_| this.has_agent())?;
+    *lock(&this.wish) = Some(told.wish);
+    let verdict =
+        assignments_are_monotonic::check(&mut lock(&this.told), &this.node_id, told.index);
+    lock(&cluster.history.inner).judge(verdict);
+    if let Some(delta) = told.delta {
+        lock(&this.worker).take(delta.clone());
+        let programmed = &mut lock(&cluster.history.inner).programmed;
+        dispatch::apply(programmed.entry(this.node_id.clone()).or_default(), delta);
+    }
+    Some(())
+}
+
+/// Tells the leader that the session has ended, as the kernel does that closes the connection. The leader learns nothing if a host on the way
+/// is off or cannot be reached.
+async fn hang_up(way: Way, manager: Arc<Process>, id: SessionId) {
+    let this = way.cluster.host(way.host);
+    if this.is_powered() && way.there().await.is_some() {
+        let closed = Event::Closed {
+            node: this.node_id.clone(),
+            session: id,
+            why: Left::Closed,
+        };
+        drop(manager.drive.send(closed).await);
+    }
+}

@@ -1,0 +1,38 @@
+//! One manager after the other stops answering for a while, and nothing else happens: no node is down because of it.
+
+use std::{sync::Arc, time::Duration};
+
+use openraft::AsyncRuntime as _;
+use openraft_rt_sim::SimRuntime;
+
+use crate::{
+    cluster::Cluster,
+    env::{Ground, Sabotage, sleep, spawn},
+    invariants::reachable_nodes_stay_up,
+    scenarios::chaos::set_up,
+};
+
+const HOSTS: usize = 6;
+/// A node is taken for dead after less than half of this.
+const SUSPENDED: Duration = Duration::from_secs(8);
+
+/// Suspends the managers, the leader first. Their connections stay open, and the agents that use them have to turn to another manager.
+pub fn suspended_managers(seed: u64, sabotage: Option<Sabotage>) -> Result<(), String> {
+    let ground = Ground::new(seed, sabotage, false);
+    let cluster = Cluster::new(ground, HOSTS);
+    let outcome = SimRuntime::with_seed(seed).block_on(script(&cluster));
+    let violation = cluster.history.violation();
+    cluster.take_apart();
+    outcome?;
+    violation.map_or(Ok(()), Err)
+}
+
+async fn script(cluster: &Arc<Cluster>) -> Result<(), String> {
+    set_up(cluster).await?;
+    spawn(reachable_nodes_stay_up::watch(Arc::clone(cluster)));
+    for manager in cluster.managers() {
+        cluster.host(manager).freeze(SUSPENDED);
+        sleep(2 * SUSPENDED).await;
+    }
+    Ok(())
+}

@@ -1,0 +1,4 @@
+//! Documentation that is generated from the binaries' `--help`.
+
+pub(crate) mod help;
+pub(crate) mod reference;

@@ -1,0 +1,8 @@
+//! The subcommands that build a tool of `tests/` or `swarm-testkit` and then run it.
+
+pub(crate) mod bench;
+pub(crate) mod compat;
+pub(crate) mod demo;
+pub(crate) mod fuzz;
+pub(crate) mod sim;
+pub(crate) mod soak;
