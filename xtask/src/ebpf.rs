@@ -8,7 +8,7 @@ use anyhow::Context as _;
 
 use crate::{process, setup, workspace};
 
-pub(crate) const TARGET: &str = "bpfel-unknown-none";
+const TARGET: &str = workspace::EBPF_TARGET;
 
 pub(crate) fn run() -> anyhow::Result<()> {
     setup::run()?;

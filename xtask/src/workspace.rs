@@ -5,6 +5,9 @@ use std::{
     path::{Path, PathBuf},
 };
 
+/// The target triple of the eBPF object.
+pub(crate) const EBPF_TARGET: &str = "bpfel-unknown-none";
+
 /// The root of the checkout.
 pub(crate) fn root() -> &'static Path {
     Path::new(env!("CARGO_MANIFEST_DIR"))
@@ -26,7 +29,7 @@ pub(crate) fn ebpf_folder() -> PathBuf {
 /// The linked eBPF object.
 pub(crate) fn ebpf_object() -> PathBuf {
     ebpf_folder()
-        .join(crate::ebpf::TARGET)
+        .join(EBPF_TARGET)
         .join("release")
         .join("swarm-ebpf")
 }

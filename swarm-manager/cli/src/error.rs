@@ -5,6 +5,8 @@
 
 use std::io;
 
+use swarm_core::template::TemplateError;
+
 /// The outcome of a command.
 pub(crate) type Outcome = Result<(), CliError>;
 

@@ -1,6 +1,7 @@
 //! A simulated cluster: its hosts, the network between them, and its history.
 
 pub(crate) mod manager;
+pub(crate) mod reachability;
 pub(crate) mod requests;
 pub(crate) mod session;
 pub(crate) mod state_machine;

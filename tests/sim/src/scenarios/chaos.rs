@@ -16,12 +16,9 @@ use swarm_core::{
 };
 
 use crate::{
-    cluster::{Cluster, Host, manager::Process, session, supervisor},
+    cluster::{Cluster, Host, manager::Process, reachability, session, supervisor},
     env::{Dice, Ground, Sabotage, elapsed, lock, sleep, spawn, start, within},
-    invariants::{
-        acknowledged_writes_stay, allocated_is_live, reachable_nodes_stay_up, same_state,
-        services_run,
-    },
+    invariants::{acknowledged_writes_stay, allocated_is_live, same_state, services_run},
     scenarios::{clients, nemesis, removed_nodes},
 };
 
@@ -116,7 +113,7 @@ async fn whole_life(cluster: &Arc<Cluster>) -> Result<(), String> {
     cluster.chaos.store(true, Ordering::Relaxed);
     let asking = |_| start(clients::run(Arc::clone(cluster), Arc::clone(&names)));
     let clients: Vec<_> = (0..CLIENTS).map(asking).collect();
-    spawn(reachable_nodes_stay_up::watch(Arc::clone(cluster)));
+    spawn(reachability::watch(Arc::clone(cluster)));
     let faults = start(nemesis::run(Arc::clone(cluster)));
     for node in outcasts {
         spawn(removed_nodes::live(Arc::clone(cluster), node));

@@ -6,9 +6,8 @@ use openraft::AsyncRuntime as _;
 use openraft_rt_sim::SimRuntime;
 
 use crate::{
-    cluster::Cluster,
+    cluster::{Cluster, reachability},
     env::{Ground, Sabotage, sleep, spawn},
-    invariants::reachable_nodes_stay_up,
     scenarios::chaos::set_up,
 };
 
@@ -29,7 +28,7 @@ pub fn suspended_managers(seed: u64, sabotage: Option<Sabotage>) -> Result<(), S
 
 async fn script(cluster: &Arc<Cluster>) -> Result<(), String> {
     set_up(cluster).await?;
-    spawn(reachable_nodes_stay_up::watch(Arc::clone(cluster)));
+    spawn(reachability::watch(Arc::clone(cluster)));
     for manager in cluster.managers() {
         cluster.host(manager).freeze(SUSPENDED);
         sleep(2 * SUSPENDED).await;

@@ -1,12 +1,12 @@
 //! Every field that a stack file can have, with its shape and what a swarm does with it.
 
-pub(crate) mod scalars;
+mod scalars;
 pub(super) mod short;
 
 use Shape::{Any, Fields, Ignored, List, Meaningless, Named, Refused, Required, Short};
+pub(super) use scalars::Scalar;
 
 use super::node::{Node, Problem};
-use super::{read::Scalar, schema::short};
 
 /// Gives a value its long form, or returns any other as it is. Adds warnings to the list.
 pub(super) type Expand = fn(&Node, &mut Vec<String>) -> Result<Node, Problem>;

@@ -1,7 +1,6 @@
 //! What is refused, always with file, line and field.
 
-use super::super::read::Scalar;
-use super::super::schema::{FILE, Shape};
+use super::super::schema::{FILE, Scalar, Shape};
 use super::*;
 
 /// Every place in the schema: the text before and after its value, its name, and its shape.
