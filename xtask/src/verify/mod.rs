@@ -3,20 +3,15 @@
 //! installed; a tool that is missing is named, never silently left out.
 
 pub(crate) mod arm64;
-pub(crate) mod markdown;
-pub(crate) mod shared_builds;
+mod import_cycles;
+mod markdown;
+mod shared_builds;
 
 use std::process::Command;
 
 use anyhow::bail;
 
-use crate::{
-    build::rustc_wrapper,
-    docs::reference,
-    ebpf, process, setup,
-    verify::{arm64, markdown, shared_builds},
-    workspace,
-};
+use crate::{build::rustc_wrapper, docs::reference, ebpf, process, setup, workspace};
 
 /// What a check came to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -90,6 +85,7 @@ fn required_checks() -> anyhow::Result<Vec<(&'static str, Outcome)>> {
             Outcome::of(rustc_wrapper::is_content()?),
         ),
         ("shared builds", Outcome::of(shared_builds::shared()?)),
+        ("import cycles", Outcome::of(import_cycles::check()?)),
         ("Markdown pages", Outcome::of(markdown::kept()?)),
         (
             "shell scripts",
