@@ -20,6 +20,12 @@ use nix::{
 };
 use swarm_testkit::supervise;
 
+use crate::{
+    control_plane::{failover, raft, scale},
+    datapath::{baseline, encrypted, ipvs, load_balancing, overlay, programs, xdp},
+    services::{convergence, no_loss},
+};
+
 #[derive(Debug, Parser)]
 #[command(name = "swarm-bench", about = "Ours beside its peers in one run")]
 struct Options {
@@ -30,6 +36,12 @@ struct Options {
     /// The manager's binary
     #[arg(long)]
     manager: PathBuf,
+    /// The agent to compare with, instead of the usual peers (overlay)
+    #[arg(long, requires = "baseline_manager")]
+    baseline_agent: Option<PathBuf>,
+    /// The manager that belongs to it
+    #[arg(long, requires = "baseline_agent")]
+    baseline_manager: Option<PathBuf>,
     /// The folder of dockerd's programs (control, no-loss)
     #[arg(long)]
     dockerd: Option<PathBuf>,
@@ -108,72 +120,61 @@ fn main() -> anyhow::Result<ExitCode> {
 fn measure(options: &Options) -> anyhow::Result<(String, String, bool)> {
     let (agent, manager) = (options.agent.clone(), options.manager.clone());
     let rounds = options.rounds;
+    if let Some(baseline) = options
+        .baseline_agent
+        .clone()
+        .zip(options.baseline_manager.clone())
+    {
+        let is_overlay = matches!(options.name, Name::Overlay);
+        anyhow::ensure!(is_overlay, "only overlay takes --baseline-agent");
+        let rows = baseline::measure(&[(agent, manager), baseline], rounds)?;
+        return Ok(report("overlay-against", &rows));
+    }
     let dockerd = options.dockerd.as_ref().context("--dockerd is missing");
     Ok(match options.name {
-        Name::Overlay => report(
-            "overlay",
-            &datapath::overlay::measure(agent, manager, rounds)?,
-        ),
+        Name::Overlay => report("overlay", &overlay::measure(agent, manager, rounds)?),
         Name::Datapath => report("datapath", &whole_data_path(options)?),
         Name::Addresses => report(
             "addresses",
-            &datapath::load_balancing::measure(agent, manager, rounds)?,
+            &load_balancing::measure(agent, manager, rounds)?,
         ),
-        Name::Programs => report("programs", &datapath::programs::measure(rounds)?),
-        Name::Xdp => report(
-            "xdp",
-            &datapath::xdp::measure(options.other.as_deref(), rounds)?,
-        ),
-        Name::Ipvs => report("ipvs", &datapath::ipvs::measure(rounds)?),
-        Name::Encrypted => report(
-            "encrypted",
-            &datapath::encrypted::measure(agent, manager, rounds)?,
-        ),
-        Name::Raft => report("raft", &control_plane::raft::measure(&manager, rounds)?),
+        Name::Programs => report("programs", &programs::measure(rounds)?),
+        Name::Xdp => report("xdp", &xdp::measure(options.other.as_deref(), rounds)?),
+        Name::Ipvs => report("ipvs", &ipvs::measure(rounds)?),
+        Name::Encrypted => report("encrypted", &encrypted::measure(agent, manager, rounds)?),
+        Name::Raft => report("raft", &raft::measure(&manager, rounds)?),
         Name::Control => report(
             "control",
-            &services::convergence::measure(agent, manager, dockerd?, rounds)?,
+            &convergence::measure(agent, manager, dockerd?, rounds)?,
         ),
         Name::Failover => {
-            let all = control_plane::failover::measure(&manager, options.trials)?;
-            let met = all.iter().all(control_plane::failover::Series::is_met);
-            (
-                control_plane::failover::text(&all),
-                control_plane::failover::json(&all),
-                met,
-            )
+            let all = failover::measure(&manager, options.trials)?;
+            let met = all.iter().all(failover::Series::is_met);
+            (failover::text(&all), failover::json(&all), met)
         }
         Name::NoLoss => {
-            let rows = services::no_loss::measure(agent, manager, dockerd?)?;
-            let met = rows.iter().all(services::no_loss::Row::is_met);
-            (
-                services::no_loss::text(&rows),
-                services::no_loss::json(&rows),
-                met,
-            )
+            let rows = no_loss::measure(agent, manager, dockerd?)?;
+            let met = rows.iter().all(no_loss::Row::is_met);
+            (no_loss::text(&rows), no_loss::json(&rows), met)
         }
         Name::Scale => {
-            let all = control_plane::scale::measure(&manager, &options.nodes)?;
-            let met = all.iter().all(control_plane::scale::Figure::is_met);
-            (
-                control_plane::scale::text(&all),
-                control_plane::scale::json(&all),
-                met,
-            )
+            let all = scale::measure(&manager, &options.nodes)?;
+            let met = all.iter().all(scale::Figure::is_met);
+            (scale::text(&all), scale::json(&all), met)
         }
     })
 }
 
 fn whole_data_path(options: &Options) -> anyhow::Result<Vec<table::Row>> {
     let (agent, manager, rounds) = (&options.agent, &options.manager, options.rounds);
-    let mut rows = datapath::overlay::measure(agent.clone(), manager.clone(), rounds)?;
-    rows.extend(datapath::load_balancing::measure(
+    let mut rows = overlay::measure(agent.clone(), manager.clone(), rounds)?;
+    rows.extend(load_balancing::measure(
         agent.clone(),
         manager.clone(),
         rounds,
     )?);
-    rows.extend(datapath::programs::measure(rounds)?);
-    rows.extend(datapath::xdp::measure(options.other.as_deref(), rounds)?);
+    rows.extend(programs::measure(rounds)?);
+    rows.extend(xdp::measure(options.other.as_deref(), rounds)?);
     Ok(rows)
 }
 

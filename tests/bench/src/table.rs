@@ -75,7 +75,7 @@ pub(crate) fn text(rows: &[Row]) -> String {
             };
             writeln!(
                 text,
-                "{:<24} {:>6} {:>9.2}   {:<20} {:>9.2} {:>7.2}x   {:<9} {verdict}",
+                "{:<24} {:>6} {:>9.2}   {:<20} {:>9.2} {:>7.3}x   {:<9} {verdict}",
                 row.name,
                 row.unit,
                 row.ours,

@@ -1,5 +1,6 @@
 //! `cargo xtask build`: the eBPF object, then the two binaries a user copies to a host.
 
+pub(crate) mod commit;
 pub(crate) mod previous_release;
 pub(crate) mod rustc_wrapper;
 
@@ -7,12 +8,7 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 
-use crate::{
-    build::{previous_release, rustc_wrapper},
-    ebpf,
-    phase::phase,
-    process, setup, workspace,
-};
+use crate::{ebpf, phase::phase, process, setup, workspace};
 
 #[derive(Debug, Args)]
 pub(crate) struct Options {

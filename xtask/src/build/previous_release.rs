@@ -8,9 +8,14 @@ use std::{
     thread,
 };
 
-use anyhow::{Context as _, bail};
+use anyhow::Context as _;
 
-use crate::{build::Binaries, ebpf, phase::phase, process, workspace};
+use crate::{
+    build::{Binaries, commit},
+    ebpf,
+    phase::phase,
+    process, workspace,
+};
 
 /// The folder of the last release in `releases`, and where its programs are once they are built.
 pub(crate) fn programs() -> anyhow::Result<(PathBuf, Binaries)> {
@@ -73,42 +78,17 @@ fn last_release() -> anyhow::Result<PathBuf> {
     versions.max().context("there are no files of any release")
 }
 
-/// Unpacks the source that a release was built from: a git tree, which stays the same when commits are rebased.
+/// Unpacks the source that a release was built from: a git tree, which stays the same when commits
+/// are rebased.
 fn check_out(release: &Path, source: &Path) -> anyhow::Result<()> {
     let tree = fs::read_to_string(release.join("source"))?;
-    let tree = tree.trim();
-    let known = process::command("git")
-        .args(["cat-file", "-e", tree])
-        .status()?;
-    if !known.success() {
-        bail!(
-            "the source of {} (git tree {tree}) is not in this clone: git fetch --unshallow",
-            release.display()
-        );
-    }
-    fs::create_dir_all(source)?;
-    let archive = source.with_extension("tar");
-    let packed = process::command("git")
-        .args(["archive", "--output"])
-        .args([archive.as_os_str(), tree.as_ref()])
-        .status()?;
-    if !packed.success() {
-        bail!("git tree {tree} cannot be unpacked");
-    }
-    process::run(
-        process::command("tar")
-            .arg("-xf")
-            .arg(&archive)
-            .arg("-C")
-            .arg(source),
-    )?;
-    fs::remove_file(archive)?;
-    // Dependencies are compiled once for both releases if both ask for the same features.
+    let tree = commit::tree_of(tree.trim()).with_context(|| {
+        let release = release.display();
+        format!("the source of {release} is not in this clone: git fetch --unshallow")
+    })?;
+    commit::unpack(&tree, source)?;
+    // Dependencies are compiled once for both releases if both enable the same features.
     let features = "workspace-hack/Cargo.toml";
     fs::copy(workspace::root().join(features), source.join(features))?;
-    // Below this workspace, cargo reads its settings too. Taken twice, they would be others, and all of `core` compiled anew.
-    if source.starts_with(workspace::root()) {
-        fs::remove_dir_all(source.join(".cargo"))?;
-    }
     Ok(())
 }

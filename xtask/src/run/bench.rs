@@ -31,12 +31,16 @@ pub(crate) struct Options {
     /// Another XDP program, pinned, that balances packets to 192.0.2.1:8080 (xdp)
     #[arg(long, value_name = "PATH")]
     other: Option<PathBuf>,
+    /// Compare with this git revision, or with the two binaries in this directory (overlay)
+    #[arg(long, value_name = "COMMIT|DIRECTORY")]
+    against: Option<String>,
     /// Measure programs built without optimisation, to try the measurement itself
     #[arg(long)]
     debug: bool,
 }
 
 pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
+    refuse_against(&options.name, options.against.as_deref())?;
     setup::require_root()?;
     setup::run()?;
     // Packets pass only the eBPF object, which is always optimised. In the other measurements the programs do the measured work.
@@ -122,13 +126,65 @@ fn command(
     if let Some(path) = &options.other {
         bench.arg("--other").arg(std::path::absolute(path)?);
     }
+    if let Some(against) = &options.against {
+        let baseline = baseline(against)?;
+        bench.arg("--baseline-agent").arg(baseline.agent);
+        bench.arg("--baseline-manager").arg(baseline.manager);
+    }
     if ["control", "no-loss"].contains(&options.name.as_str()) {
         bench
             .arg("--dockerd")
-            .arg(setup::foreign::ensure_dockerd()?);
+            .arg(setup::third_party::ensure_dockerd()?);
     }
     if let Some(file) = &options.json {
         bench.arg("--json").arg(std::path::absolute(file)?);
     }
     Ok(bench)
+}
+
+fn refuse_against(name: &str, against: Option<&str>) -> anyhow::Result<()> {
+    anyhow::ensure!(
+        against.is_none() || name == "overlay",
+        "the benchmark {name} does not take --against: only overlay does"
+    );
+    Ok(())
+}
+
+/// The binaries that `--against` names. A directory takes precedence over a revision of its name.
+fn baseline(against: &str) -> anyhow::Result<build::Binaries> {
+    if !Path::new(against).is_dir() {
+        return build::commit::build(against);
+    }
+    let binaries = build::Binaries::in_directory(&std::path::absolute(against)?);
+    for binary in [&binaries.agent, &binaries.manager] {
+        let shown = binary.display();
+        anyhow::ensure!(binary.is_file(), "--against: {shown} does not exist");
+    }
+    Ok(binaries)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_overlay_benchmark_takes_a_baseline() {
+        assert!(refuse_against("overlay", Some("main")).is_ok());
+        assert!(refuse_against("raft", None).is_ok());
+        assert_eq!(
+            refuse_against("datapath", Some("main"))
+                .unwrap_err()
+                .to_string(),
+            "the benchmark datapath does not take --against: only overlay does"
+        );
+    }
+
+    #[test]
+    fn a_baseline_that_does_not_exist_is_named() {
+        let error = |against| baseline(against).unwrap_err().to_string();
+        let directory = env!("CARGO_MANIFEST_DIR");
+        let missing = format!("--against: {directory}/swarm-agent does not exist");
+        assert_eq!(error(directory), missing);
+        assert_eq!(error("--no-such"), "cannot find the git revision --no-such");
+    }
 }

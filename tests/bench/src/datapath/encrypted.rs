@@ -9,13 +9,14 @@ use std::{
 };
 
 use swarm_testkit::{
-    lab::{Lab, Plan, Underlay},
+    lab::Lab,
     netns::run,
     traffic::{Place, bulk_unchecked, exchange_tcp},
     wait,
 };
-use swarm_tests_netns::{CONVERGED_AT_MOST, Swarm};
+use swarm_tests_netns::CONVERGED_AT_MOST;
 
+use super::overlay;
 use crate::{
     datapath::peers::{self, Path, execute},
     table::{Peer, Row, median},
@@ -26,20 +27,12 @@ const EXCHANGES: usize = 2_000;
 const PORT: u16 = 51_820;
 
 pub(crate) fn measure(agent: PathBuf, manager: PathBuf, rounds: u32) -> anyhow::Result<Vec<Row>> {
-    let swarm = Swarm::on(Lab::start(&Plan {
-        hosts: 2,
-        underlay: Underlay::Cable,
-        agent,
-        manager,
-    })?)?;
+    let swarm = overlay::two_hosts(agent, manager)?;
     swarm
         .manager()
         .swarm(&["swarm", "update", "--encrypted-networks"])?;
     let mut daemons = Daemons::default();
-    let paths = [
-        crate::datapath::overlay::ours(&swarm)?,
-        plain(&swarm.lab, &mut daemons)?,
-    ];
+    let paths = [overlay::ours(&swarm)?, plain(&swarm.lab, &mut daemons)?];
     for path in &paths {
         path.shorten_frames()?;
         wait::until("a tunnel", CONVERGED_AT_MOST, || {

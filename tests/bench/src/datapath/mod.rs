@@ -1,5 +1,6 @@
 //! Benchmarks of packets: throughput, latency and cost per packet, beside the kernel's own paths.
 
+pub(crate) mod baseline;
 pub(crate) mod encrypted;
 pub(crate) mod ipvs;
 pub(crate) mod load_balancing;

@@ -1,7 +1,8 @@
-//! Throughput and round-trip time of one byte between tasks on two hosts. Every round measures all paths in turn; the table shows medians.
+//! Throughput and round-trip time of one byte between tasks on two hosts. Every round measures all
+//! paths in turn; the table shows medians.
 //!
-//! Everything is measured twice: with packets of up to 64 KiB, which this machine's virtual cables carry in one piece, and with frames of
-//! 1,500 bytes, as a real wire carries them.
+//! Everything is measured twice: with GSO packets of up to 64 KiB, which a veth pair carries
+//! unsegmented, and with frames of 1,500 bytes, as a physical link carries them.
 
 use std::{path::PathBuf, thread, time::Duration};
 
@@ -25,101 +26,109 @@ const BULK_GIGABITS: f64 = 2.147_483_648;
 const EXCHANGES: usize = 5_000;
 /// How often each path is measured in a round.
 const TURNS: u32 = 4;
-/// What ours is compared with, after it in every list.
-const PEERS: [&str; 2] = ["veth", "kernel VXLAN+bridge"];
 
-/// One quantity of the three paths, ours first. [`TURNS`] values per round.
+/// The samples of one path with one frame size.
 #[derive(Debug, Default)]
-struct Samples([Vec<f64>; 3]);
-
-/// What is measured with one kind of frames.
-#[derive(Debug, Default)]
-struct Measured {
-    one_stream: Samples,
-    four_streams: Samples,
-    /// Processor time for a gigabit of the one stream, of both ends together.
-    cpu_ms: Samples,
-    p50_us: Samples,
-    p99_us: Samples,
+pub(super) struct Samples {
+    one_stream: Vec<f64>,
+    four_streams: Vec<f64>,
+    /// CPU time for a gigabit of the one stream, of both ends together.
+    cpu_ms: Vec<f64>,
+    p50_us: Vec<f64>,
+    p99_us: Vec<f64>,
 }
 
-/// Names of the rows and the ratios to reach, each for [`PEERS`].
-struct Goals {
-    names: [&'static str; 5],
-    one_stream: [Option<f64>; 2],
-    four_streams: [Option<f64>; 2],
-    p50: [Option<f64>; 2],
-}
+/// Measures a path once, and adds the result to its samples.
+type Step = fn(&mut Samples, &Path) -> anyhow::Result<()>;
 
-const WHOLE: Goals = Goals {
-    names: [
+/// The steps of a turn.
+pub(super) const STEPS: [Step; 3] = [
+    Samples::add_one_stream,
+    Samples::add_four_streams,
+    Samples::add_exchanges,
+];
+
+/// The names of the rows: with GSO packets, and with frames of 1,500 bytes.
+pub(super) const ROWS: [[&str; 5]; 2] = [
+    [
         "one stream",
         "four streams",
-        "processor time",
+        "CPU time",
         "request/response p50",
         "request/response p99",
     ],
-    one_stream: [None, Some(1.2)],
-    four_streams: [None; 2],
-    p50: [Some(1.18), Some(0.75)],
-};
-
-const SHORT: Goals = Goals {
-    names: [
+    [
         "1500: one stream",
         "1500: four streams",
-        "1500: processor time",
+        "1500: CPU time",
         "1500: request/resp. p50",
         "1500: request/resp. p99",
     ],
-    one_stream: [None, Some(1.2)],
-    four_streams: [None, Some(1.0)],
-    p50: [Some(1.18), Some(0.75)],
-};
+];
+/// The unit of each row, and in which direction its target points.
+const UNITS: [(&str, Wanted); 5] = [
+    ("Gb/s", Wanted::AtLeast),
+    ("Gb/s", Wanted::AtLeast),
+    ("ms/Gb", Wanted::AtMost),
+    ("us", Wanted::AtMost),
+    ("us", Wanted::AtMost),
+];
+
+/// A peer's name, and for each row the ratio to it that ours must reach.
+pub(super) type Targets = (&'static str, [Option<f64>; 5]);
+
+const VETH: Targets = ("veth", [None, None, None, Some(1.18), None]);
+const VXLAN: Targets = (
+    "kernel VXLAN+bridge",
+    [Some(1.2), None, None, Some(0.75), None],
+);
+const VXLAN_1500: Targets = (VXLAN.0, [Some(1.2), Some(1.0), None, Some(0.75), None]);
 
 pub(crate) fn measure(agent: PathBuf, manager: PathBuf, rounds: u32) -> anyhow::Result<Vec<Row>> {
-    let plan = Plan {
-        hosts: 2,
-        underlay: Underlay::Cable,
-        agent,
-        manager,
-    };
-    let swarm = Swarm::on(Lab::start(&plan)?)?;
+    let swarm = two_hosts(agent, manager)?;
     let paths = [
         ours(&swarm)?,
         peers::cable(&swarm.lab)?,
         peers::vxlan_on_bridge(&swarm.lab)?,
     ];
-    for path in &paths {
-        wait::until("a path to carry packets", CONVERGED_AT_MOST, || {
-            exchange_tcp(&path.from.netns, &path.to, 100)
-        })?;
-    }
-    let mut rows = measure_frames(&paths, rounds)?.rows(&WHOLE);
-    for path in &paths {
-        path.shorten_frames()?;
-    }
+    paths.iter().try_for_each(until_open)?;
+    let [own, veth, vxlan] = measure_frames(&paths, rounds)?;
+    let mut all = rows(ROWS[0], &own, &[(VETH, veth), (VXLAN, vxlan)]);
+    paths.iter().try_for_each(Path::shorten_frames)?;
     println!("the same with frames of 1,500 bytes");
-    rows.extend(measure_frames(&paths, rounds)?.rows(&SHORT));
-    Ok(rows)
+    let [own, veth, vxlan] = measure_frames(&paths, rounds)?;
+    all.extend(rows(ROWS[1], &own, &[(VETH, veth), (VXLAN_1500, vxlan)]));
+    Ok(all)
 }
 
-fn measure_frames(paths: &[Path; 3], rounds: u32) -> anyhow::Result<Measured> {
-    let mut measured = Measured::default();
+/// A swarm of two hosts on one veth pair.
+pub(super) fn two_hosts(agent: PathBuf, manager: PathBuf) -> anyhow::Result<Swarm> {
+    Swarm::on(Lab::start(&Plan {
+        hosts: 2,
+        underlay: Underlay::Cable,
+        agent,
+        manager,
+    })?)
+}
+
+/// Waits until a path carries packets.
+pub(super) fn until_open(path: &Path) -> anyhow::Result<()> {
+    wait::until("a path to carry packets", CONVERGED_AT_MOST, || {
+        exchange_tcp(&path.from.netns, &path.to, 100).map(drop)
+    })
+}
+
+fn measure_frames(paths: &[Path; 3], rounds: u32) -> anyhow::Result<[Samples; 3]> {
+    let mut samples: [Samples; 3] = Default::default();
     for round in 1..=rounds {
         println!("round {round} of {rounds}");
-        for index in (0..TURNS).flat_map(|_| 0..paths.len()) {
-            let path = &paths[index];
-            let before = busy_ms()?;
-            measured.one_stream.0[index].push(gigabits(path, 1)?);
-            measured.cpu_ms.0[index].push((busy_ms()? - before) / BULK_GIGABITS);
-            measured.four_streams.0[index].push(gigabits(path, 4)?);
-            let exchange = exchange_tcp(&path.from.netns, &path.to, EXCHANGES)?;
-            measured.p50_us.0[index].push(microseconds(exchange.percentile(50)));
-            measured.p99_us.0[index].push(microseconds(exchange.percentile(99)));
+        for _ in 0..TURNS {
+            for (path, samples) in paths.iter().zip(&mut samples) {
+                STEPS.iter().try_for_each(|step| step(samples, path))?;
+            }
         }
     }
-    Ok(measured)
+    Ok(samples)
 }
 
 /// For how long all processors together have worked. proc_stat(5) counts in hundredths of a second.
@@ -148,43 +157,58 @@ fn gigabits(path: &Path, streams: u64) -> anyhow::Result<f64> {
     })
 }
 
-impl Measured {
-    fn rows(self, goals: &Goals) -> Vec<Row> {
-        let [one_stream, four_streams, cpu, p50, p99] = goals.names;
-        let more = Wanted::AtLeast;
-        let less = Wanted::AtMost;
-        vec![
-            self.one_stream
-                .row(one_stream, "Gb/s", (more, goals.one_stream)),
-            self.four_streams
-                .row(four_streams, "Gb/s", (more, goals.four_streams)),
-            self.cpu_ms.row(cpu, "ms/Gb", (less, [None; 2])),
-            self.p50_us.row(p50, "us", (less, goals.p50)),
-            self.p99_us.row(p99, "us", (less, [None; 2])),
-        ]
+impl Samples {
+    fn add_one_stream(&mut self, path: &Path) -> anyhow::Result<()> {
+        let before = busy_ms()?;
+        self.one_stream.push(gigabits(path, 1)?);
+        self.cpu_ms.push((busy_ms()? - before) / BULK_GIGABITS);
+        Ok(())
+    }
+
+    fn add_four_streams(&mut self, path: &Path) -> anyhow::Result<()> {
+        self.four_streams.push(gigabits(path, 4)?);
+        Ok(())
+    }
+
+    fn add_exchanges(&mut self, path: &Path) -> anyhow::Result<()> {
+        let exchange = exchange_tcp(&path.from.netns, &path.to, EXCHANGES)?;
+        self.p50_us.push(microseconds(exchange.percentile(50)));
+        self.p99_us.push(microseconds(exchange.percentile(99)));
+        Ok(())
+    }
+
+    /// The median of one of [`ROWS`].
+    fn median(&self, row: usize) -> f64 {
+        let rows = [
+            &self.one_stream,
+            &self.four_streams,
+            &self.cpu_ms,
+            &self.p50_us,
+            &self.p99_us,
+        ];
+        median(rows[row].clone())
     }
 }
 
-impl Samples {
-    fn row(
-        self,
-        name: &'static str,
-        unit: &'static str,
-        (wanted, ratios): (Wanted, [Option<f64>; 2]),
-    ) -> Row {
-        let [ours, veth, vxlan] = self.0.map(median);
-        let peer = |index: usize, value| Peer {
-            name: PEERS[index],
-            value,
-            target: ratios[index].map(|ratio| (wanted, ratio)),
+pub(super) fn rows(
+    names: [&'static str; 5],
+    ours: &Samples,
+    peers: &[(Targets, Samples)],
+) -> Vec<Row> {
+    let row = |(index, (name, (unit, wanted)))| {
+        let peer = |((name, ratios), samples): &(Targets, Samples)| Peer {
+            name,
+            value: samples.median(index),
+            target: ratios[index].map(|ratio: f64| (wanted, ratio)),
         };
         Row {
             name,
             unit,
-            ours,
-            peers: vec![peer(0, veth), peer(1, vxlan)],
+            ours: ours.median(index),
+            peers: peers.iter().map(peer).collect(),
         }
-    }
+    };
+    names.into_iter().zip(UNITS).enumerate().map(row).collect()
 }
 
 /// Two tasks of one service on two hosts.
