@@ -199,7 +199,7 @@ pub(crate) const COMMANDS: &[Command] = &[
         "bash|zsh|fish",
         Arguments::Exactly(1),
         (no_flags, |app, matches| {
-            Box::pin(ready(crate::commands::completion::script(app, matches)))
+            Box::pin(ready(completion::script(app, matches)))
         }),
     ),
     container::LOGS,

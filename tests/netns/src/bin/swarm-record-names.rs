@@ -3,12 +3,12 @@
 
 use std::{io::Write as _, process::Command};
 
-use swarm_tests_netns::dns;
+use swarm_tests_netns::names;
 
 fn main() -> anyhow::Result<()> {
     let docker = || Command::new("docker");
     match std::env::args().nth(1) {
-        Some(image) => dns::deploy(&docker, &image),
-        None => Ok(std::io::stdout().write_all(dns::table(&docker)?.as_bytes())?),
+        Some(image) => names::deploy(&docker, &image),
+        None => Ok(std::io::stdout().write_all(names::table(&docker)?.as_bytes())?),
     }
 }

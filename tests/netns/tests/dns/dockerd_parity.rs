@@ -2,7 +2,7 @@
 
 use anyhow::ensure;
 use swarm_testkit::wait;
-use swarm_tests_netns::{CONVERGED_AT_MOST, Swarm, dns};
+use swarm_tests_netns::{CONVERGED_AT_MOST, Swarm, names};
 
 /// Where we reply otherwise than dockerd, on purpose.
 const OURS: &[&str] = &[
@@ -26,16 +26,16 @@ const OURS: &[&str] = &[
 fn every_kind_of_name_resolves_as_in_docker_or_better() {
     let swarm = Swarm::up(1).unwrap();
     let docker = || swarm.manager().docker_command();
-    dns::deploy(&docker, &swarm.lab.web_image()).unwrap();
+    names::deploy(&docker, &swarm.lab.web_image()).unwrap();
     let query = |row: &'static str| row.rsplit_once(" | ").unwrap().0;
-    let expected = dns::DOCKERD.lines().map(|recorded| {
+    let expected = names::DOCKERD.lines().map(|recorded| {
         let ours = OURS.iter().find(|ours| query(ours) == query(recorded));
         assert_ne!(ours, Some(&recorded), "no difference");
         *ours.unwrap_or(&recorded)
     });
     let expected: Vec<_> = expected.collect();
     wait::until("the names", CONVERGED_AT_MOST, || {
-        let table = dns::table(&docker)?;
+        let table = names::table(&docker)?;
         let wrong = table.lines().filter(|row| !expected.contains(row));
         let wrong: Vec<_> = wrong.collect();
         ensure!(table.lines().eq(expected.clone()), "{wrong:#?}");

@@ -46,7 +46,7 @@ impl Scalar {
     }
 
     /// The value in the form that Docker's client reads too.
-    pub(super) fn read(self, node: &Node) -> Result<Node, Problem> {
+    pub(in crate::compose) fn read(self, node: &Node) -> Result<Node, Problem> {
         let is_plain = matches!(*node.data, Data::Plain(_));
         let value = node.text().and_then(|text| self.parse(text, is_plain));
         let value = value.ok_or_else(|| node.must_be(&self.expected()))?;
