@@ -1,5 +1,6 @@
-//! `cargo xtask check [CRATE...]`: the quick look after an edit. Formatting, lints and unit tests of the crates that changed, then
-//! the types of the crates that use them. The Rust toolchain is enough: no root, no set-up, no eBPF object.
+//! `cargo xtask check [CRATE...]`: the quick check after an edit. Formatting, lints and unit tests
+//! of the crates that changed, then the types of the crates that use them. The Rust toolchain is
+//! enough: no root, no set-up, no eBPF object.
 
 use std::{fs, path::Path, process::Command};
 
@@ -67,7 +68,7 @@ fn changed(all: &[Package]) -> anyhow::Result<Vec<Package>> {
         .find_map(|branch| git(&["merge-base", "HEAD", branch]).ok())
         .unwrap_or_else(|| "HEAD".to_owned());
     let edited = git(&["diff", "--name-only", base.trim()])
-        .context("what has changed is asked from git; or name the crates to check")?;
+        .context("cannot get the changed files from git; name the crates to check")?;
     let new = git(&["ls-files", "--others", "--exclude-standard"])?;
     let files = edited.lines().chain(new.lines()).map(Path::new);
     let mut changed: Vec<_> = files
@@ -132,11 +133,11 @@ fn cargo(verb: &[&str], packages: &[Package]) -> anyhow::Result<Command> {
         cargo.args(["--package", &package.name]);
     }
     if !workspace::ebpf_object().exists() {
-        let stand_in = workspace::target().join("no-ebpf-object");
-        if !stand_in.exists() {
-            fs::write(&stand_in, "").with_context(|| stand_in.display().to_string())?;
+        let placeholder = workspace::target().join("no-ebpf-object");
+        if !placeholder.exists() {
+            fs::write(&placeholder, "").with_context(|| placeholder.display().to_string())?;
         }
-        cargo.env("SWARM_EBPF_OBJECT", stand_in);
+        cargo.env("SWARM_EBPF_OBJECT", placeholder);
     }
     Ok(cargo)
 }
@@ -161,12 +162,12 @@ fn unit_tests(packages: &[Package]) -> anyhow::Result<()> {
     // Cargo refuses `--lib` when no crate has a library.
     if others
         .iter()
-        .any(|package| package.folder.join("src/lib.rs").exists())
+        .any(|package| package.directory.join("src/lib.rs").exists())
     {
         test.arg("--lib");
     }
     process::run(test.args(QUIET))
 }
 
-/// One character a test, and the whole story of those that fail.
+/// One character a test, and the whole output of those that fail.
 const QUIET: [&str; 2] = ["--", "--quiet"];

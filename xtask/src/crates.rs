@@ -8,7 +8,7 @@ use crate::{process, workspace};
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Package {
     pub(crate) name: String,
-    pub(crate) folder: PathBuf,
+    pub(crate) directory: PathBuf,
 }
 
 /// Every crate of the workspace.
@@ -39,41 +39,41 @@ fn listed(words: &[&str]) -> anyhow::Result<Vec<Package>> {
     Ok(packages)
 }
 
-/// Reads `swarm-core v0.1.0 (/folder/of/swarm-core)`. A crate from elsewhere has no folder.
+/// Reads `swarm-core v0.1.0 (/directory/of/swarm-core)`. A crate from elsewhere has no directory.
 fn parse(line: &str) -> Option<Package> {
     let (name, rest) = line.trim_end_matches(" (*)").split_once(' ')?;
-    let (_, folder) = rest.strip_suffix(')')?.rsplit_once('(')?;
-    folder.starts_with('/').then(|| Package {
+    let (_, directory) = rest.strip_suffix(')')?.rsplit_once('(')?;
+    directory.starts_with('/').then(|| Package {
         name: name.to_owned(),
-        folder: folder.into(),
+        directory: directory.into(),
     })
 }
 
-/// The crate that a file belongs to: the one with the deepest folder above it.
+/// The crate that a file belongs to: the one with the deepest directory above it.
 pub(crate) fn owner<'a>(packages: &'a [Package], file: &Path) -> Option<&'a Package> {
     let file = workspace::root().join(file);
     packages
         .iter()
-        .filter(|package| file.starts_with(&package.folder))
-        .max_by_key(|package| package.folder.components().count())
+        .filter(|package| file.starts_with(&package.directory))
+        .max_by_key(|package| package.directory.components().count())
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn package(name: &str, folder: &str) -> Package {
+    fn package(name: &str, directory: &str) -> Package {
         Package {
             name: name.to_owned(),
-            folder: workspace::root().join(folder),
+            directory: workspace::root().join(directory),
         }
     }
 
     #[test]
-    fn lines_with_a_folder_are_crates_of_the_workspace() {
+    fn lines_with_a_directory_are_crates_of_the_workspace() {
         let core = Package {
             name: "swarm-core".to_owned(),
-            folder: "/a/swarm-core".into(),
+            directory: "/a/swarm-core".into(),
         };
         assert_eq!(
             parse("swarm-core v0.1.0 (/a/swarm-core)"),

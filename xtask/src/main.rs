@@ -1,4 +1,13 @@
-//! `cargo xtask`: parses the command line; each subcommand has a file of its own.
+//! `cargo xtask`: parses the command line. Each subcommand has a module of its own.
+//!
+//! Modules import only from lines below their own:
+//!
+//! - `run`: `bench`, `compat`, `demo`, `fuzz`, `sim` and `soak`
+//! - `test`, `check`, `fix`
+//! - `verify`, `dist`
+//! - `docs`: the reference and the parser of `--help`
+//! - `build`, and below it `ebpf` and `setup`
+//! - `crates`, `phase`, `process`, `workspace`
 
 #![expect(
     clippy::print_stdout,
@@ -54,13 +63,13 @@ enum Command {
     Fuzz(run::fuzz::Options),
     /// Measure ours beside its peers in the same run
     Bench(run::bench::Options),
-    /// Run somebody else's tests of the Engine API beside one fresh host
+    /// Run third-party tests of the Engine API beside one fresh host
     Compat(run::compat::Options),
     /// Run a swarm under mixed traffic, floods, changes and killed agents for a while
     Soak(run::soak::Options),
     /// Check everything without writing anything
     Verify,
-    /// Format and mend what tools can mend
+    /// Format and apply the tools' automatic fixes
     Fix,
     /// Regenerate docs/reference.md from the agent's options
     Reference,
@@ -73,7 +82,7 @@ enum Command {
 }
 
 fn main() -> anyhow::Result<ExitCode> {
-    if let Some(words) = build::rustc_wrapper::asked() {
+    if let Some(words) = build::rustc_wrapper::invocation() {
         return build::rustc_wrapper::run(&words);
     }
     match Options::parse().command {

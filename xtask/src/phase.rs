@@ -1,4 +1,5 @@
-//! The phases of a long command. Each prints how long it took, so that whoever wants it faster sees where the time goes.
+//! The phases of a long command. Each prints how long it took, so that whoever wants it faster sees
+//! where the time goes.
 
 use std::time::{Duration, Instant};
 

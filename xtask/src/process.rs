@@ -1,5 +1,6 @@
-//! Child processes. Every child gets a `PATH` with cargo's tools, the project's tools and the system's administrative programs, because
-//! root's `PATH` under `su` or in a minimal container lacks some of them.
+//! Child processes. Every child gets a `PATH` with cargo's tools, the project's tools and the
+//! system's administrative binaries, because root's `PATH` under `su` or in a minimal container
+//! lacks some of them.
 
 use std::{
     env,
@@ -25,8 +26,8 @@ pub(crate) fn command(program: impl AsRef<OsStr>) -> Command {
     command
 }
 
-/// A command that only gets what others leave of the processors.
-pub(crate) fn patient(program: impl AsRef<OsStr>) -> Command {
+/// A command with the lowest CPU priority.
+pub(crate) fn low_priority(program: impl AsRef<OsStr>) -> Command {
     let mut nice = command("nice");
     nice.args(["-n", "19"]).arg(program);
     nice
@@ -45,8 +46,9 @@ pub(crate) fn cargo() -> Command {
     cargo
 }
 
-/// Whether a variable is one by which `cargo run` tells xtask about its own package. The build script of `ring` runs again when these
-/// change: TLS and gRPC would be built anew whenever `cargo xtask` and plain `cargo` take turns.
+/// Whether a variable is one by which `cargo run` tells xtask about its own package. The build
+/// script of `ring` runs again when these change: TLS and gRPC would be rebuilt whenever `cargo
+/// xtask` and plain `cargo` take turns.
 fn describes_xtask(variable: &OsStr) -> bool {
     let name = variable.to_string_lossy();
     name.starts_with("CARGO_PKG_") || name.starts_with("CARGO_MANIFEST_")
@@ -89,20 +91,21 @@ pub(crate) fn output(command: &mut Command) -> anyhow::Result<String> {
     Ok(text)
 }
 
-/// Becomes the command: signals from the terminal then reach it and nothing in between.
-pub(crate) fn become_command(command: &mut Command) -> anyhow::Error {
+/// Replaces this process by the command: signals from the terminal then reach it and nothing in
+/// between.
+pub(crate) fn exec(command: &mut Command) -> anyhow::Error {
     let error = command.exec();
     anyhow::Error::new(error).context(format!("cannot start {}", shown(command)))
 }
 
-/// Where a program is on [`search_path`], if anywhere.
+/// Where a binary is on [`search_path`], if anywhere.
 pub(crate) fn find(program: &str) -> Option<PathBuf> {
     find_in(env::split_paths(&search_path()), program)
 }
 
-fn find_in(folders: impl Iterator<Item = PathBuf>, program: &str) -> Option<PathBuf> {
-    folders
-        .map(|folder| folder.join(program))
+fn find_in(directories: impl Iterator<Item = PathBuf>, program: &str) -> Option<PathBuf> {
+    directories
+        .map(|directory| directory.join(program))
         .find(|path| is_executable(path))
 }
 
@@ -113,7 +116,7 @@ fn is_executable(path: &Path) -> bool {
 /// The caller's `PATH`, then cargo's tools, the project's and the system's.
 pub(crate) fn search_path() -> OsString {
     let given = env::var_os("PATH").unwrap_or_default();
-    let mut folders: Vec<PathBuf> = env::split_paths(&given).collect();
+    let mut directories: Vec<PathBuf> = env::split_paths(&given).collect();
     let cargo_home = env::var_os("CARGO_HOME")
         .map(PathBuf::from)
         .or_else(|| env::var_os("HOME").map(|home| Path::new(&home).join(".cargo")));
@@ -122,12 +125,12 @@ pub(crate) fn search_path() -> OsString {
         PathBuf::from("/usr/sbin"),
         PathBuf::from("/sbin"),
     ]);
-    for folder in more {
-        if !folders.contains(&folder) {
-            folders.push(folder);
+    for directory in more {
+        if !directories.contains(&directory) {
+            directories.push(directory);
         }
     }
-    env::join_paths(folders).unwrap_or(given)
+    env::join_paths(directories).unwrap_or(given)
 }
 
 /// The command as one would type it.
@@ -146,14 +149,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_program_is_found_in_the_first_folder_that_has_it_as_an_executable() {
-        let folders = || {
+    fn a_binary_is_found_in_the_first_directory_that_has_it_as_an_executable() {
+        let directories = || {
             ["/nonexistent", "/bin", "/usr/bin"]
                 .into_iter()
                 .map(PathBuf::from)
         };
-        assert_eq!(find_in(folders(), "sh"), Some(PathBuf::from("/bin/sh")));
-        assert_eq!(find_in(folders(), "no-such-program"), None);
+        assert_eq!(find_in(directories(), "sh"), Some(PathBuf::from("/bin/sh")));
+        assert_eq!(find_in(directories(), "no-such-program"), None);
         assert_eq!(
             find_in([PathBuf::from("/etc")].into_iter(), "passwd"),
             None,
@@ -174,9 +177,9 @@ mod tests {
     }
 
     #[test]
-    fn administrative_programs_are_on_the_search_path() {
-        let folders: Vec<PathBuf> = env::split_paths(&search_path()).collect();
-        assert!(folders.contains(&PathBuf::from("/usr/sbin")));
-        assert!(folders.contains(&workspace::tools().join("bin")));
+    fn administrative_binaries_are_on_the_search_path() {
+        let directories: Vec<PathBuf> = env::split_paths(&search_path()).collect();
+        assert!(directories.contains(&PathBuf::from("/usr/sbin")));
+        assert!(directories.contains(&workspace::tools().join("bin")));
     }
 }

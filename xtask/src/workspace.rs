@@ -12,7 +12,7 @@ pub(crate) const EBPF_TARGET: &str = "bpfel-unknown-none";
 pub(crate) fn root() -> &'static Path {
     Path::new(env!("CARGO_MANIFEST_DIR"))
         .parent()
-        .expect("xtask is a folder of the workspace")
+        .expect("xtask is a directory of the workspace")
 }
 
 /// Cargo's target directory, honouring `CARGO_TARGET_DIR`.

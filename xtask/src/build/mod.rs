@@ -56,7 +56,7 @@ pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Who compiles the programs, and how fast they are.
+/// Who compiles the binaries, and how fast they are.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Compiler {
     Plain,
@@ -68,11 +68,11 @@ pub(crate) enum Compiler {
 /// Builds the product and more crates beside it; everything needed must be installed.
 pub(crate) fn build(by: Compiler, more: &[&str]) -> anyhow::Result<Binaries> {
     phase("eBPF object", ebpf::build)?;
-    programs(by, more)
+    binaries(by, more)
 }
 
 /// The same with the eBPF object that is there.
-pub(crate) fn programs(by: Compiler, more: &[&str]) -> anyhow::Result<Binaries> {
+pub(crate) fn binaries(by: Compiler, more: &[&str]) -> anyhow::Result<Binaries> {
     let mut cargo = match by {
         Compiler::OfTests => rustc_wrapper::cargo()?,
         Compiler::Plain | Compiler::Optimising => process::cargo(),
@@ -85,10 +85,10 @@ pub(crate) fn programs(by: Compiler, more: &[&str]) -> anyhow::Result<Binaries> 
         cargo.arg("--release");
     }
     phase("programs", || process::run(&mut cargo))?;
-    let folder = if by == Compiler::Optimising {
+    let directory = if by == Compiler::Optimising {
         "release"
     } else {
         "debug"
     };
-    Ok(Binaries::in_directory(&workspace::target().join(folder)))
+    Ok(Binaries::in_directory(&workspace::target().join(directory)))
 }

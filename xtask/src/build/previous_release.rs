@@ -1,5 +1,6 @@
-//! The programs of the release before this one, for the tests of upgrades: built once from its source and kept in the target
-//! directory. Dependencies that did not change since are shared with the ordinary build.
+//! The binaries of the release before this one, for the tests of upgrades: built once from its
+//! source and kept in the target directory. Dependencies that did not change since are shared with
+//! the ordinary build.
 
 use std::{
     fs,
@@ -17,17 +18,17 @@ use crate::{
     process, workspace,
 };
 
-/// The folder of the last release in `releases`, and where its programs are once they are built.
-pub(crate) fn programs() -> anyhow::Result<(PathBuf, Binaries)> {
+/// The directory of the last release in `releases`, and where its binaries are once they are built.
+pub(crate) fn locate() -> anyhow::Result<(PathBuf, Binaries)> {
     let release = last_release()?;
     let version = release.file_name().context("a release has a name")?;
-    let folder = workspace::target().join("releases").join(version);
-    Ok((release, Binaries::in_directory(&folder)))
+    let directory = workspace::target().join("releases").join(version);
+    Ok((release, Binaries::in_directory(&directory)))
 }
 
 /// Builds them, or finds them built.
 pub(crate) fn build() -> anyhow::Result<Binaries> {
-    let (release, binaries) = programs()?;
+    let (release, binaries) = locate()?;
     if !binaries.agent.exists() || !binaries.manager.exists() {
         phase("last release", || build_in(&release, &binaries))?;
     }
@@ -54,7 +55,7 @@ fn build_in(release: &Path, binaries: &Binaries) -> anyhow::Result<()> {
     );
     let program =
         |name| there(process::cargo().args(["build", "--package", name, "--config", &patch]));
-    // Only the agent contains the eBPF object, whose build leaves a processor idle.
+    // Only the agent contains the eBPF object, whose build leaves a CPU idle.
     thread::scope(|scope| {
         let manager = scope.spawn(|| program("swarm-manager"));
         there(ebpf::cargo("build").arg("--release")).and_then(|()| process::joined(manager))
@@ -62,7 +63,7 @@ fn build_in(release: &Path, binaries: &Binaries) -> anyhow::Result<()> {
     program("swarm-agent")?;
     // Where the ordinary build puts its own right after this.
     for binary in [&binaries.agent, &binaries.manager] {
-        let name = binary.file_name().context("a program has a name")?;
+        let name = binary.file_name().context("a binary has a name")?;
         fs::copy(target.join("debug").join(name), binary)?;
     }
     fs::remove_dir_all(&source)?;
@@ -70,11 +71,11 @@ fn build_in(release: &Path, binaries: &Binaries) -> anyhow::Result<()> {
     ebpf::build()
 }
 
-/// The newest folder in `releases`.
+/// The newest directory in `releases`.
 fn last_release() -> anyhow::Result<PathBuf> {
     let all = fs::read_dir(workspace::root().join("releases"))?;
-    let folders = all.filter_map(|entry| Some(entry.ok()?.path()));
-    let versions = folders.filter(|path| path.is_dir());
+    let directories = all.filter_map(|entry| Some(entry.ok()?.path()));
+    let versions = directories.filter(|path| path.is_dir());
     versions.max().context("there are no files of any release")
 }
 

@@ -1,7 +1,8 @@
-//! The compiler of the tests: it lints each crate of the workspace while it compiles it, and checks the links in its documentation.
-//! `cargo clippy` and `cargo doc` find the same, but each of them first compiles every dependency once more.
+//! The compiler of the tests: it lints each crate of the workspace while it compiles it, and checks
+//! the links in its documentation. `cargo clippy` and `cargo doc` find the same, but each of them
+//! first compiles every dependency once more.
 //!
-//! Cargo calls this program instead of `rustc`, as `RUSTC_WORKSPACE_WRAPPER` asks it to.
+//! Cargo calls this binary instead of `rustc`, as `RUSTC_WORKSPACE_WRAPPER` asks it to.
 
 use std::{
     env,
@@ -14,16 +15,17 @@ use anyhow::Context as _;
 
 use crate::process;
 
-/// Cargo, with this compiler. Its programs lie beside those of `cargo build`: neither is compiled anew because of the other.
+/// Cargo, with this compiler. Its binaries lie beside those of `cargo build`: neither is recompiled
+/// because of the other.
 pub(crate) fn cargo() -> anyhow::Result<Command> {
-    let this = env::current_exe().context("xtask does not find its own program")?;
+    let this = env::current_exe().context("xtask does not find its own binary")?;
     let mut cargo = process::cargo();
     cargo.env("RUSTC_WORKSPACE_WRAPPER", this);
     Ok(cargo)
 }
 
-/// Compiles everything that has tests and shows what there is to mend; whether that is nothing.
-pub(crate) fn is_content() -> anyhow::Result<bool> {
+/// Compiles everything that has tests and shows the warnings. Returns whether there are none.
+pub(crate) fn is_clean() -> anyhow::Result<bool> {
     let everything = ["test", "--no-run", "--quiet", "--tests", "--workspace"];
     if !process::status(cargo()?.args(everything))?.success() {
         return Ok(false);
@@ -39,8 +41,9 @@ fn is_finding(message: &str) -> bool {
     message.starts_with(r#"{"reason":"compiler-message""#)
 }
 
-/// What cargo asks of the compiler, if it called this program as one: the path of `rustc` and its arguments.
-pub(crate) fn asked() -> Option<Vec<OsString>> {
+/// What cargo asks of the compiler, if it called this binary as one: the path of `rustc` and its
+/// arguments.
+pub(crate) fn invocation() -> Option<Vec<OsString>> {
     let words: Vec<OsString> = env::args_os().skip(1).collect();
     let program = Path::new(words.first()?).file_name()?;
     (program == "rustc").then_some(words)
@@ -78,8 +81,9 @@ fn code(status: ExitStatus) -> ExitCode {
         .map_or(ExitCode::FAILURE, ExitCode::from)
 }
 
-/// The arguments of `rustdoc` for a crate that `rustc` has compiled with these; `None` for a crate whose documentation nobody reads:
-/// build scripts and tests. A program is read when its unit tests are compiled, which happens to every program.
+/// The arguments of `rustdoc` for a crate that `rustc` has compiled with these; `None` for a crate
+/// whose documentation nobody reads: build scripts and tests. A binary is read when its unit tests
+/// are compiled, which happens to every binary.
 fn documentation(words: &[&str]) -> Option<Vec<String>> {
     let mut paths = words.iter().map(Path::new);
     let source = paths.find(|path| path.extension().is_some_and(|extension| extension == "rs"))?;
@@ -113,7 +117,7 @@ mod tests {
     }
 
     #[test]
-    fn libraries_and_programs_are_read_once_and_tests_never() {
+    fn libraries_and_binaries_are_read_once_and_tests_never() {
         let read = |line: &str| arguments(line).is_some();
         assert!(read("--crate-name a a/src/lib.rs"));
         assert!(!read("--crate-name a a/src/lib.rs --test"));

@@ -1,4 +1,5 @@
-//! `cargo xtask release-files`: what this version writes to disk, kept in `releases/` for the tests of all later ones.
+//! `cargo xtask release-files`: what this version writes to disk, kept in `releases/` for the tests
+//! of all later ones.
 
 use std::fs;
 
@@ -18,11 +19,11 @@ pub(crate) fn run() -> anyhow::Result<()> {
     setup::run()?;
     ebpf::build()?;
     let tree = process::output(process::command("git").args(["rev-parse", "HEAD^{tree}"]))?;
-    let folder = workspace::root()
+    let directory = workspace::root()
         .join("releases")
         .join(env!("CARGO_PKG_VERSION"));
-    fs::create_dir_all(&folder)?;
-    fs::write(folder.join("source"), tree)?;
+    fs::create_dir_all(&directory)?;
+    fs::write(directory.join("source"), tree)?;
     let mut tests = process::cargo();
     tests.arg("test").args(PACKAGES).arg("every_release");
     process::run(tests.env("SWARM_WRITE_RELEASE_FILES", "yes"))

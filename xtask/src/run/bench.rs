@@ -1,5 +1,5 @@
-//! `cargo xtask bench NAME`: builds ours optimised, then becomes the measurement of that name
-//! in `tests/bench`.
+//! `cargo xtask bench NAME`: builds ours optimised, then executes the benchmark of that name in
+//! `tests/bench`.
 
 use std::path::{Path, PathBuf};
 
@@ -14,7 +14,8 @@ use crate::{
 
 #[derive(Debug, Args)]
 pub(crate) struct Options {
-    /// Which measurement: datapath (the next five), overlay, addresses, programs, xdp, ipvs, encrypted, failover, raft, control, no-loss, scale
+    /// Which benchmark: datapath (the next five), overlay, addresses, programs, xdp, ipvs,
+    /// encrypted, failover, raft, control, no-loss, scale
     name: String,
     /// Also write the rows as JSON, one object per line
     #[arg(long, value_name = "FILE")]
@@ -34,7 +35,7 @@ pub(crate) struct Options {
     /// Compare with this git revision, or with the two binaries in this directory (overlay)
     #[arg(long, value_name = "COMMIT|DIRECTORY")]
     against: Option<String>,
-    /// Measure programs built without optimisation, to try the measurement itself
+    /// Measure binaries built without optimisation, to try the benchmark itself
     #[arg(long)]
     debug: bool,
 }
@@ -43,8 +44,9 @@ pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
     refuse_against(&options.name, options.against.as_deref())?;
     setup::require_root()?;
     setup::run()?;
-    // Packets pass only the eBPF object, which is always optimised. In the other measurements the programs do the measured work.
-    let managers_work = ![
+    // Packets pass only the eBPF object, which is always optimised. In the other benchmarks the
+    // binaries do the measured work.
+    let optimise = ![
         "datapath",
         "overlay",
         "addresses",
@@ -53,13 +55,13 @@ pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
         "ipvs",
     ]
     .contains(&options.name.as_str());
-    let by = if managers_work && !options.debug {
+    let by = if optimise && !options.debug {
         Compiler::Optimising
     } else {
         Compiler::Plain
     };
-    // The clients and simulated agents share the processors with what they measure, so they are compiled in the same way.
-    // `swarm-tests-netns` has the server of `no-loss`.
+    // The clients and simulated agents share the CPUs with what they measure, so they are compiled
+    // in the same way. `swarm-tests-netns` has the server of `no-loss`.
     let binaries = build::build(by, &["swarm-tests-bench", "swarm-tests-netns"])?;
     let program = binaries.agent.with_file_name("swarm-bench");
     match options.name.as_str() {
@@ -78,9 +80,7 @@ pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
         }
         _ => {}
     }
-    Err(process::become_command(&mut command(
-        &program, binaries, options,
-    )?))
+    Err(process::exec(&mut command(&program, binaries, options)?))
 }
 
 /// Measures under an emulated kernel, because not every machine's own has IPVS. `earlier` are the rows of JSON that come before these.

@@ -1,4 +1,5 @@
-//! `cargo xtask compat`: builds the product and runs somebody else's tests of the Engine API beside one fresh host.
+//! `cargo xtask compat`: builds the product and runs third-party tests of the Engine API beside one
+//! fresh host.
 
 use std::{ffi::OsString, path::PathBuf};
 
@@ -13,8 +14,8 @@ use crate::{
 
 #[derive(Debug, Args)]
 pub(crate) struct Options {
-    /// The folder with the tests
-    folder: PathBuf,
+    /// The directory with the tests
+    directory: PathBuf,
     /// The command that runs them there, with the host's socket in DOCKER_HOST
     #[arg(required = true, trailing_var_arg = true, allow_hyphen_values = true)]
     command: Vec<OsString>,
@@ -23,12 +24,12 @@ pub(crate) struct Options {
 pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
     setup::require_root()?;
     setup::run()?;
-    let folder = options.folder.canonicalize()?;
+    let directory = options.directory.canonicalize()?;
     let binaries = build::build(Compiler::Plain, &[demo::PACKAGE])?;
     let mut tests = process::command(workspace::target().join("debug").join("swarm-demo"));
-    tests.current_dir(folder);
+    tests.current_dir(directory);
     tests.arg("--agent").arg(binaries.agent);
     tests.arg("--manager").arg(binaries.manager);
-    tests.arg("--beside").args(&options.command);
-    Err(process::become_command(&mut tests))
+    tests.arg("--compat").args(&options.command);
+    Err(process::exec(&mut tests))
 }

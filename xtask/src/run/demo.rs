@@ -1,5 +1,5 @@
-//! `cargo xtask demo`: sets up, builds, then replaces itself by the demonstration (`swarm-demo` of `swarm-testkit`), so that Ctrl-C reaches
-//! the process that cleans up.
+//! `cargo xtask demo`: sets up, builds, then replaces itself by the demonstration (`swarm-demo` of
+//! `swarm-testkit`), so that Ctrl-C reaches the process that cleans up.
 
 use std::ffi::OsString;
 
@@ -40,7 +40,5 @@ pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
         arguments.push("--keep".into());
     }
     let demo = workspace::target().join("debug").join("swarm-demo");
-    Err(process::become_command(
-        process::command(demo).args(arguments),
-    ))
+    Err(process::exec(process::command(demo).args(arguments)))
 }

@@ -21,5 +21,5 @@ pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
     process::run(process::cargo().args(package))?;
     let mut sim = process::command(workspace::target().join("debug").join("swarm-sim"));
     sim.args(&options.arguments);
-    Err(process::become_command(&mut sim))
+    Err(process::exec(&mut sim))
 }

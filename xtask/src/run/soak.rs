@@ -1,4 +1,5 @@
-//! `cargo xtask soak`: builds the product optimised, as it is used, then becomes `tests/soak`, which runs a swarm under everything at once.
+//! `cargo xtask soak`: builds the product optimised, as it is used, then executes `tests/soak`,
+//! which runs a swarm under everything at once.
 
 use clap::Args;
 
@@ -26,5 +27,5 @@ pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
     soak.arg("--manager").arg(binaries.manager);
     soak.arg("--minutes").arg(options.minutes.to_string());
     soak.arg("--rate").arg(options.rate.to_string());
-    Err(process::become_command(&mut soak))
+    Err(process::exec(&mut soak))
 }

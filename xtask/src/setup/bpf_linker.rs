@@ -1,5 +1,5 @@
-//! bpf-linker links the eBPF object. It must use the LLVM version of the compiler, 22 for Rust 1.95. Version 0.10 loads the compiler's own
-//! LLVM library; later versions need one on the system.
+//! bpf-linker links the eBPF object. It must use the LLVM version of the compiler, 22 for Rust
+//! 1.95. Version 0.10 loads the compiler's own LLVM library; later versions need one on the system.
 
 use crate::process;
 

@@ -1,5 +1,6 @@
-//! bpftool prints maps and programs for people. Nothing depends on it, so set-up goes on where it cannot be installed. The version of the
-//! backports suite is preferred: from 7.2 on bpftool shows where tcx programs are attached.
+//! bpftool prints maps and eBPF programs for people. Nothing depends on it, so set-up goes on where
+//! it cannot be installed. The version of the backports suite is preferred: from 7.2 on bpftool
+//! shows where tcx programs are attached.
 
 use anyhow::Context as _;
 
@@ -11,7 +12,7 @@ pub(super) fn ensure() -> anyhow::Result<()> {
         return Ok(());
     }
     super::require_root()?;
-    println!("installing bpftool (to look at the maps and programs)");
+    println!("installing bpftool (to look at the maps and eBPF programs)");
     if let Err(reason) = from_backports().or_else(|_| debian::install_plain("bpftool")) {
         println!(
             "bpftool could not be installed; only people who look at maps need it: {reason:#}"

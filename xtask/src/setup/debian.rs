@@ -1,5 +1,6 @@
-//! Debian packages. A package is missing when the program that it is wanted for is not on the search path, so a containerd or runc from
-//! elsewhere is used. A few packages come from a backports suite, through a package source that only one command uses.
+//! Debian packages. A package is missing when the binary that it is wanted for is not on the search
+//! path, so a containerd or runc from elsewhere is used. A few packages come from a backports
+//! suite, through a package source that only one command uses.
 
 use std::{
     fs,
@@ -11,7 +12,7 @@ use anyhow::{Context as _, bail};
 
 use crate::process::{command, find, output, run};
 
-/// (package, the program it is wanted for, what that is wanted for)
+/// (package, the binary it is wanted for, what that is wanted for)
 const PACKAGES: &[(&str, &str, &str)] = &[
     ("build-essential", "cc", "linking, and the C in TLS"),
     (
@@ -34,7 +35,7 @@ const PACKAGES: &[(&str, &str, &str)] = &[
     ),
     ("iproute2", "ip", "the underlay of demo and tests"),
     ("ethtool", "ethtool", "offload settings of the underlay"),
-    ("nftables", "nft", "a peer in measurements"),
+    ("nftables", "nft", "a peer in benchmarks"),
     ("tcpdump", "tcpdump", "looking at the underlay"),
     ("curl", "curl", "requests in the demo"),
     ("procps", "ps", "looking at processes"),
@@ -50,7 +51,7 @@ const PACKAGES: &[(&str, &str, &str)] = &[
 /// registry, and no package should open a port on this machine.
 const POLICY: &str = "/usr/sbin/policy-rc.d";
 
-/// Packages whose program is nowhere on the search path.
+/// Packages whose binary is nowhere on the search path.
 pub(super) fn missing() -> Vec<&'static str> {
     missing_with(|program| find(program).is_some())
 }
@@ -94,12 +95,12 @@ pub(crate) fn install_plain(package: &str) -> anyhow::Result<()> {
     output(&mut apt_get(&[], &words)).map(drop)
 }
 
-/// The path of a program. Its package is installed if it is missing.
+/// The path of a binary. Its package is installed if it is missing.
 pub(crate) fn ensure(package: &str, program: &str) -> anyhow::Result<PathBuf> {
     if find(program).is_none() {
         install_plain(package)?;
     }
-    find(program).with_context(|| format!("package {package} has no program {program}"))
+    find(program).with_context(|| format!("package {package} has no binary {program}"))
 }
 
 /// Installs QEMU if it is missing. The release's own conflicts with a `qemu-utils` from the
@@ -166,11 +167,11 @@ impl Drop for NoServices {
     }
 }
 
-/// A package source used once and from a folder of its own: the machine's sources, lists and
+/// A package source used once and from a directory of its own: the machine's sources, lists and
 /// pins stay as they are.
 #[derive(Debug)]
 pub(crate) struct PrivateSource {
-    folder: PathBuf,
+    directory: PathBuf,
 }
 
 impl PrivateSource {
@@ -181,15 +182,15 @@ impl PrivateSource {
 
     fn open_all(suites: &[&str]) -> anyhow::Result<Self> {
         let name = format!("swarm-setup-{}-{}", process::id(), suites.join("+"));
-        let folder = std::env::temp_dir().join(name);
+        let directory = std::env::temp_dir().join(name);
         for part in ["lists/partial", "cache/archives/partial"] {
-            fs::create_dir_all(folder.join(part))?;
+            fs::create_dir_all(directory.join(part))?;
         }
-        let source = Self { folder };
+        let source = Self { directory };
         let (keys, mirror) = ("/usr/share/keyrings/debian-archive-keyring.gpg", mirror()?);
         let line = |suite| format!("deb [signed-by={keys}] {mirror} {suite} main\n");
         let lines: String = suites.iter().map(line).collect();
-        fs::write(source.folder.join("sources.list"), lines)?;
+        fs::write(source.directory.join("sources.list"), lines)?;
         output(&mut apt_get(&source.options(), &["update"]))?;
         Ok(source)
     }
@@ -217,12 +218,12 @@ impl PrivateSource {
         Ok(found.map(str::to_owned).collect())
     }
 
-    /// Unpacks one package into a folder and installs nothing.
+    /// Unpacks one package into a directory and installs nothing.
     pub(crate) fn unpack(&self, package: &str, version: &str, to: &Path) -> anyhow::Result<()> {
         let wanted = format!("{package}={version}");
         let mut download = apt_get(&self.options(), &["download", &wanted]);
-        output(download.current_dir(&self.folder))?;
-        unpack_debs(&self.folder, to)
+        output(download.current_dir(&self.directory))?;
+        unpack_debs(&self.directory, to)
     }
 
     pub(crate) fn install(&self, package: &str, version: &str) -> anyhow::Result<()> {
@@ -232,12 +233,12 @@ impl PrivateSource {
     }
 
     fn options(&self) -> Vec<String> {
-        let folder = self.folder.display();
+        let directory = self.directory.display();
         [
-            format!("Dir::Etc::sourcelist={folder}/sources.list"),
+            format!("Dir::Etc::sourcelist={directory}/sources.list"),
             "Dir::Etc::sourceparts=/dev/null".to_owned(),
-            format!("Dir::State::lists={folder}/lists"),
-            format!("Dir::Cache={folder}/cache"),
+            format!("Dir::State::lists={directory}/lists"),
+            format!("Dir::Cache={directory}/cache"),
             "APT::Sandbox::User=root".to_owned(),
         ]
         .into_iter()
@@ -248,24 +249,24 @@ impl PrivateSource {
 
 impl Drop for PrivateSource {
     fn drop(&mut self) {
-        if let Err(error) = fs::remove_dir_all(&self.folder) {
-            println!("could not remove {}: {error}", self.folder.display());
+        if let Err(error) = fs::remove_dir_all(&self.directory) {
+            println!("could not remove {}: {error}", self.directory.display());
         }
     }
 }
 
-/// Downloads a package from the machine's own sources and unpacks it into a folder.
+/// Downloads a package from the machine's own sources and unpacks it into a directory.
 pub(super) fn unpack(package: &str, to: &Path) -> anyhow::Result<()> {
-    let folder = to.join("deb");
-    fs::create_dir_all(&folder)?;
+    let directory = to.join("deb");
+    fs::create_dir_all(&directory)?;
     let own_user = ["-o".to_owned(), "APT::Sandbox::User=root".to_owned()];
-    output(apt_get(&own_user, &["download", package]).current_dir(&folder))?;
-    unpack_debs(&folder, to)?;
-    Ok(fs::remove_dir_all(&folder)?)
+    output(apt_get(&own_user, &["download", package]).current_dir(&directory))?;
+    unpack_debs(&directory, to)?;
+    Ok(fs::remove_dir_all(&directory)?)
 }
 
-fn unpack_debs(folder: &Path, to: &Path) -> anyhow::Result<()> {
-    for entry in fs::read_dir(folder)? {
+fn unpack_debs(directory: &Path, to: &Path) -> anyhow::Result<()> {
+    for entry in fs::read_dir(directory)? {
         let path = entry?.path();
         if path.extension().is_some_and(|extension| extension == "deb") {
             run(command("dpkg-deb").arg("--extract").arg(&path).arg(to))?;

@@ -1,5 +1,5 @@
-//! `cargo xtask setup`: installs what is missing on a Debian machine to build and run everything, and names it. The machine's own
-//! package sources are never changed.
+//! `cargo xtask setup`: installs what is missing on a Debian machine to build and run everything,
+//! and names it. The machine's own package sources are never changed.
 
 mod bpf_linker;
 mod bpftool;
@@ -20,7 +20,8 @@ pub(crate) fn run() -> anyhow::Result<()> {
     }
     let is_new = process::find("bpf-linker").is_none();
     thread::scope(|scope| {
-        // Set-up waits for downloads. Meanwhile the processors compile the libraries that every program needs.
+        // Set-up waits for downloads. Meanwhile the CPUs compile the libraries that every binary
+        // needs.
         let libraries = is_new.then(|| scope.spawn(compile_libraries));
         let linker = scope.spawn(bpf_linker::ensure);
         let others = system_packages()

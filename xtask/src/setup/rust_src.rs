@@ -1,5 +1,6 @@
-//! The source of Rust's `core` library, which is compiled for the BPF target and must have the compiler's version. It comes from rustup, from
-//! Debian's `rust-src` of the same version (unpacked, not installed), or from a copy beside the checkout, which a CI machine has.
+//! The source of Rust's `core` library, which is compiled for the BPF target and must have the
+//! compiler's version. It comes from rustup, from Debian's `rust-src` of the same version
+//! (unpacked, not installed), or from a copy beside the checkout, which a CI machine has.
 
 use std::{
     fs,
@@ -12,23 +13,23 @@ use super::debian::PrivateSource;
 use crate::{process, workspace};
 
 /// A file that is there when the source is.
-const WITNESS: &str = "library/core/src/lib.rs";
+const MARKER: &str = "library/core/src/lib.rs";
 
 /// Suites that carry recent `rust-src` packages.
 const SUITES: &[&str] = &["trixie-backports", "sid"];
 
 pub(super) fn ensure() -> anyhow::Result<()> {
     let sysroot = process::output(process::command("rustc").args(["--print", "sysroot"]))?;
-    let folder = Path::new(sysroot.trim()).join("lib/rustlib/src/rust");
-    if folder.join(WITNESS).exists() {
+    let directory = Path::new(sysroot.trim()).join("lib/rustlib/src/rust");
+    if directory.join(MARKER).exists() {
         return Ok(());
     }
     let version = compiler_version()?;
     println!("installing the source of Rust's core library {version} (for the eBPF target)");
     let mut refused = Vec::new();
-    for (name, way) in WAYS {
-        match way(&version, &folder) {
-            Ok(()) if folder.join(WITNESS).exists() => {
+    for (name, fetch) in SOURCES {
+        match fetch(&version, &directory) {
+            Ok(()) if directory.join(MARKER).exists() => {
                 println!("  from {name}");
                 return Ok(());
             }
@@ -42,10 +43,10 @@ pub(super) fn ensure() -> anyhow::Result<()> {
     )
 }
 
-/// Puts the source of a version into a folder.
-type Way = fn(&str, &Path) -> anyhow::Result<()>;
+/// Puts the source of a version into a directory.
+type Source = fn(&str, &Path) -> anyhow::Result<()>;
 
-const WAYS: &[(&str, Way)] = &[
+const SOURCES: &[(&str, Source)] = &[
     ("rustup", from_rustup),
     ("Debian", from_debian),
     ("the copy beside", from_copy_beside),
@@ -55,7 +56,7 @@ fn from_rustup(_version: &str, _folder: &Path) -> anyhow::Result<()> {
     process::output(process::command("rustup").args(["component", "add", "rust-src"])).map(drop)
 }
 
-fn from_debian(version: &str, folder: &Path) -> anyhow::Result<()> {
+fn from_debian(version: &str, directory: &Path) -> anyhow::Result<()> {
     let temporary = Temporary::new()?;
     for suite in SUITES {
         let source = PrivateSource::open(suite)?;
@@ -65,32 +66,32 @@ fn from_debian(version: &str, folder: &Path) -> anyhow::Result<()> {
         };
         source.unpack("rust-src", found, &temporary.0)?;
         let library = temporary.0.join(format!("usr/src/rustc-{version}/library"));
-        return copy_library(&library, folder);
+        return copy_library(&library, directory);
     }
     bail!("no rust-src {version} in {}", SUITES.join(", "))
 }
 
-fn from_copy_beside(version: &str, folder: &Path) -> anyhow::Result<()> {
+fn from_copy_beside(version: &str, directory: &Path) -> anyhow::Result<()> {
     let beside = workspace::root()
         .parent()
-        .context("the checkout has no parent folder")?;
+        .context("the checkout has no parent directory")?;
     let archive = beside.join(format!("shared/toolchain/rust-library-{version}.tar.xz"));
     if !archive.exists() {
         bail!("no {}", archive.display());
     }
-    fs::create_dir_all(folder)?;
+    fs::create_dir_all(directory)?;
     let mut tar = process::command("tar");
-    process::output(tar.arg("-xJf").arg(&archive).arg("-C").arg(folder)).map(drop)
+    process::output(tar.arg("-xJf").arg(&archive).arg("-C").arg(directory)).map(drop)
 }
 
 /// Copies `library` without its tests into the sysroot.
-fn copy_library(library: &Path, folder: &Path) -> anyhow::Result<()> {
-    fs::create_dir_all(folder)?;
+fn copy_library(library: &Path, directory: &Path) -> anyhow::Result<()> {
+    fs::create_dir_all(directory)?;
     let mut copy = process::command("cp");
     process::output(
         copy.args(["-a", "--no-preserve=ownership"])
             .arg(library)
-            .arg(folder),
+            .arg(directory),
     )
     .map(drop)
 }

@@ -1,5 +1,6 @@
-//! Other people's programs that tests use: Docker's own client, etcd, Prometheus and Traefik. They are taken out of
-//! their packages and kept below `target/`; nothing of them is installed on the machine.
+//! Third-party binaries that tests use: Docker's own client, etcd, Prometheus and Traefik. They are
+//! taken out of their packages and kept below `target/`; nothing of them is installed on the
+//! machine.
 
 use std::{
     fs,
@@ -11,7 +12,7 @@ use crate::{
     workspace,
 };
 
-/// Debian's packages, with the programs that are taken out of them.
+/// Debian's packages, with the binaries that are taken out of them.
 const DEBIAN: [(&str, &[&str]); 3] = [
     ("docker.io", &["docker"]),
     ("etcd-server", &["etcd"]),
@@ -35,8 +36,8 @@ pub(super) fn ensure() -> anyhow::Result<()> {
         super::debian::update()?;
     }
     for (package, programs) in debian {
-        take(programs, "usr/bin", |folder| {
-            super::debian::unpack(package, folder)
+        take(programs, "usr/bin", |directory| {
+            super::debian::unpack(package, directory)
         })?;
     }
     if !missing("traefik") {
@@ -48,14 +49,14 @@ pub(super) fn ensure() -> anyhow::Result<()> {
         );
         return Ok(());
     }
-    take(&["traefik"], "bin", |folder| {
+    take(&["traefik"], "bin", |directory| {
         let mut create = command("micromamba");
         create.args(["create", "--yes", "--quiet", "--channel", "conda-forge"]);
-        process::output(create.arg("--prefix").arg(folder).arg("traefik")).map(drop)
+        process::output(create.arg("--prefix").arg(directory).arg("traefik")).map(drop)
     })
 }
 
-/// The folder with `dockerd`, a peer in measurements.
+/// The directory with `dockerd`, a peer in benchmarks.
 pub(crate) fn ensure_dockerd() -> anyhow::Result<PathBuf> {
     let kept = workspace::tools().join("bin");
     if kept.join("dockerd").exists() {
@@ -69,13 +70,13 @@ pub(crate) fn ensure_dockerd() -> anyhow::Result<PathBuf> {
         }
     }
     super::debian::update()?;
-    take(&["dockerd"], "usr/sbin", |folder| {
-        super::debian::unpack("docker.io", folder)
+    take(&["dockerd"], "usr/sbin", |directory| {
+        super::debian::unpack("docker.io", directory)
     })?;
     Ok(kept)
 }
 
-/// Keeps programs. `unpack` puts their package into a folder, and they are in `place` below it.
+/// Keeps binaries. `unpack` puts their package into a directory, and they are in `place` below it.
 fn take(
     programs: &[&str],
     place: &str,
@@ -83,12 +84,12 @@ fn take(
 ) -> anyhow::Result<()> {
     let names = programs.join("-");
     println!("fetching {names} (for tests; kept under target/tools)");
-    let folder = workspace::tools().join(format!("unpacked-{names}"));
+    let directory = workspace::tools().join(format!("unpacked-{names}"));
     let kept = workspace::tools().join("bin");
     fs::create_dir_all(&kept)?;
-    unpack(&folder)?;
+    unpack(&directory)?;
     for program in programs {
-        fs::rename(folder.join(place).join(program), kept.join(program))?;
+        fs::rename(directory.join(place).join(program), kept.join(program))?;
     }
-    Ok(fs::remove_dir_all(&folder)?)
+    Ok(fs::remove_dir_all(&directory)?)
 }

@@ -1,5 +1,5 @@
-//! Test programs: built by cargo, run here. Cargo runs one after the other, although most tests wait for other processes most of
-//! their time.
+//! Test binaries: built by cargo, run here. Cargo runs one after the other, although most tests
+//! wait for other processes most of their time.
 
 use std::{
     collections::BTreeSet,
@@ -18,21 +18,25 @@ use crate::{
     dist, process, workspace,
 };
 
-/// A test program that cargo has built.
+/// A test binary that cargo has built.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Program {
+pub(super) struct TestBinary {
     executable: PathBuf,
     /// The file with its `main` or its tests.
     source: PathBuf,
-    /// Tests run in the folder of their crate.
-    folder: PathBuf,
+    /// Tests run in the directory of their crate.
+    directory: PathBuf,
 }
 
-impl Program {
-    /// The name of its source file.
+impl TestBinary {
+    /// Cargo's name for it: that of its source file, or of the directory of its `main.rs`.
     pub(super) fn name(&self) -> &str {
-        let stem = self.source.file_stem().and_then(|stem| stem.to_str());
-        stem.unwrap_or_default()
+        let directory = self
+            .source
+            .parent()
+            .filter(|_| self.source.ends_with("main.rs"));
+        let stem = directory.unwrap_or(&self.source).file_stem();
+        stem.and_then(|stem| stem.to_str()).unwrap_or_default()
     }
 
     pub(super) fn executable(&self) -> &Path {
@@ -45,20 +49,38 @@ impl Program {
     }
 }
 
-/// How programs run.
+/// The test binaries with these names. A name without one is an error, so that renaming a test
+/// file cannot silently take it out of a run.
+pub(super) fn named<'a>(
+    all: &'a [TestBinary],
+    names: &[&str],
+) -> anyhow::Result<Vec<&'a TestBinary>> {
+    if let Some(name) = names
+        .iter()
+        .find(|name| all.iter().all(|binary| binary.name() != **name))
+    {
+        bail!("there is no test binary {name}");
+    }
+    Ok(all
+        .iter()
+        .filter(|binary| names.contains(&binary.name()))
+        .collect())
+}
+
+/// How test binaries run.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Way {
-    /// Programs side by side.
+pub(super) struct Concurrency {
+    /// Binaries side by side.
     pub(super) programs: usize,
     /// Tests side by side in each.
     pub(super) tests: usize,
     /// While others run, whom they must not disturb.
-    pub(super) aside: bool,
+    pub(super) in_background: bool,
 }
 
-/// Builds the test programs of some crates. If the whole workspace `is_built`, they are there: a crate that cargo builds once more for some of
-/// them costs every run its time.
-pub(super) fn build(selection: &[&str], is_built: bool) -> anyhow::Result<Vec<Program>> {
+/// Builds the test binaries of some crates. If the whole workspace `is_built`, they are there: a
+/// crate that cargo builds once more for some of them costs every run its time.
+pub(super) fn build(selection: &[&str], is_built: bool) -> anyhow::Result<Vec<TestBinary>> {
     let mut cargo = rustc_wrapper::cargo()?;
     cargo
         .args(["test", "--no-run", "--tests", "--quiet"])
@@ -90,26 +112,30 @@ fn compiled(message: &str) -> Option<&str> {
     package.split('"').next()
 }
 
-/// Reads cargo's message about a built test program; `None` for any other message.
-fn program(message: &str) -> Option<Program> {
+/// Reads cargo's message about a built test binary; `None` for any other message.
+fn program(message: &str) -> Option<TestBinary> {
     let text = |field: &str| {
         let (_, value) = message.split_once(&format!("\"{field}\":\""))?;
         value.split('"').next()
     };
-    // The target says the same of every program that has tests, also when it was built without them.
+    // The target says the same of every binary that has tests, also when it was built without them.
     let (_, profile) = message.split_once("\"profile\":{")?;
     if !profile.split('}').next()?.contains("\"test\":true") {
         return None;
     }
-    Some(Program {
+    Some(TestBinary {
         executable: text("executable")?.into(),
         source: text("src_path")?.into(),
-        folder: Path::new(text("manifest_path")?).parent()?.to_owned(),
+        directory: Path::new(text("manifest_path")?).parent()?.to_owned(),
     })
 }
 
-/// Runs programs to their end.
-pub(super) fn run(programs: &[Program], way: &Way, binaries: &Binaries) -> anyhow::Result<Count> {
+/// Runs binaries to their end.
+pub(super) fn run(
+    programs: &[TestBinary],
+    concurrency: &Concurrency,
+    binaries: &Binaries,
+) -> anyhow::Result<Count> {
     let libraries = process::output(process::command("rustc").args(["--print", "target-libdir"]))?;
     let queue = Mutex::new(programs.iter());
     let work = || {
@@ -119,15 +145,17 @@ pub(super) fn run(programs: &[Program], way: &Way, binaries: &Binaries) -> anyho
             let Some(program) = next else {
                 return anyhow::Ok(count);
             };
-            let mut test = command(program, way, binaries);
+            let mut test = command(program, concurrency, binaries);
             // Tests of a procedural macro are linked with Rust's shared libraries.
             test.env("LD_LIBRARY_PATH", libraries.trim());
-            count.add(counted(&mut test, &program.title(), way)?);
+            count.add(counted(&mut test, &program.title(), concurrency)?);
         }
     };
     let mut total = Count::default();
     thread::scope(|scope| {
-        let workers: Vec<_> = (0..way.programs).map(|_| scope.spawn(work)).collect();
+        let workers: Vec<_> = (0..concurrency.programs)
+            .map(|_| scope.spawn(work))
+            .collect();
         for worker in workers {
             total.add(process::joined(worker)?);
         }
@@ -135,33 +163,43 @@ pub(super) fn run(programs: &[Program], way: &Way, binaries: &Binaries) -> anyho
     })
 }
 
-pub(super) fn command(program: &Program, way: &Way, binaries: &Binaries) -> Command {
-    let start = if way.aside {
-        process::patient
+pub(super) fn command(
+    program: &TestBinary,
+    concurrency: &Concurrency,
+    binaries: &Binaries,
+) -> Command {
+    let start = if concurrency.in_background {
+        process::low_priority
     } else {
         process::command
     };
     let mut test = start(&program.executable);
-    test.current_dir(&program.folder)
-        .arg(format!("--test-threads={}", way.tests))
-        // Test programs of a stable compiler report times only when they take it for an unstable one.
+    test.current_dir(&program.directory)
+        .arg(format!("--test-threads={}", concurrency.tests))
+        // Test binaries of a stable compiler report times only when they take it for an unstable
+        // one.
         .args(["-Zunstable-options", "--report-time"])
         .env("RUSTC_BOOTSTRAP", "1")
         .env("RUST_LIB_BACKTRACE", "0")
-        .env("CARGO_MANIFEST_DIR", &program.folder)
+        .env("CARGO_MANIFEST_DIR", &program.directory)
         .env("SWARM_PACKAGES", dist::of_tests())
         .env("SWARM_AGENT", &binaries.agent)
         .env("SWARM_MANAGER", &binaries.manager);
-    if let Ok((_release, previous)) = previous_release::programs() {
+    if let Ok((_release, previous)) = previous_release::locate() {
         test.env("SWARM_PREVIOUS_AGENT", previous.agent)
             .env("SWARM_PREVIOUS_MANAGER", previous.manager);
     }
     test
 }
 
-/// Runs a test program to its end, shows its output and counts its tests. Lines are shown as they come only while no other program runs
-/// that would mix them with its own. A run that fails without a failed test (it crashed) counts as one failure.
-pub(super) fn counted(command: &mut Command, title: &str, way: &Way) -> anyhow::Result<Count> {
+/// Runs a test binary to its end, shows its output and counts its tests. Lines are shown as they
+/// come only while no other binary runs that would mix them with its own. A run that fails without
+/// a failed test (it crashed) counts as one failure.
+pub(super) fn counted(
+    command: &mut Command,
+    title: &str,
+    concurrency: &Concurrency,
+) -> anyhow::Result<Count> {
     let mut child = command
         .stdin(Stdio::null())
         .stdout(Stdio::piped())
@@ -175,12 +213,12 @@ pub(super) fn counted(command: &mut Command, title: &str, way: &Way) -> anyhow::
         count.read(&line);
         text.push_str(&line);
         text.push('\n');
-        if way.programs == 1 && !way.aside {
+        if concurrency.programs == 1 && !concurrency.in_background {
             print!("{text}");
             text.clear();
         }
     }
-    if way.aside {
+    if concurrency.in_background {
         count.text = text;
     } else {
         print!("{text}");
@@ -196,6 +234,18 @@ mod tests {
     use super::*;
 
     #[test]
+    fn test_binaries_are_selected_by_name_and_an_unknown_name_is_an_error() {
+        let all = ["tests/a.rs", "tests/b/main.rs", "tests/c.rs"].map(|source| TestBinary {
+            executable: PathBuf::new(),
+            source: source.into(),
+            directory: PathBuf::new(),
+        });
+        assert_eq!(named(&all, &["b", "a"]).unwrap(), [&all[0], &all[1]]);
+        let error = named(&all, &["a", "main"]).unwrap_err();
+        assert_eq!(error.to_string(), "there is no test binary main");
+    }
+
+    #[test]
     fn a_crate_that_was_compiled_is_named_and_one_that_was_found_is_not() {
         let message =
             r#"{"reason":"compiler-artifact","package_id":"path+file:///w/a#0.1.0","fresh":false}"#;
@@ -208,12 +258,12 @@ mod tests {
     }
 
     #[test]
-    fn only_messages_about_test_programs_name_one() {
+    fn only_messages_about_test_binaries_name_one() {
         let test = r#"{"reason":"compiler-artifact","package_id":"path+file:///w/a#0.1.0","manifest_path":"/w/a/Cargo.toml","target":{"kind":["test"],"name":"t","src_path":"/w/a/tests/t.rs","test":true},"profile":{"opt_level":"0","test":true},"features":[],"filenames":["/t/t-1"],"executable":"/t/t-1","fresh":true}"#;
-        let expected = Program {
+        let expected = TestBinary {
             executable: "/t/t-1".into(),
             source: "/w/a/tests/t.rs".into(),
-            folder: "/w/a".into(),
+            directory: "/w/a".into(),
         };
         assert_eq!(program(test), Some(expected));
         assert_eq!(

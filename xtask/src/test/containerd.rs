@@ -6,28 +6,31 @@ use std::{env, fs, path::PathBuf};
 use anyhow::Context as _;
 
 use super::{
-    binaries::{self, Program, Way},
+    binaries::{self, Concurrency, TestBinary},
     report::Count,
 };
 use crate::{build::Binaries, phase::phase, process, setup::debian::PrivateSource, workspace};
 
 /// Debian's suites with containerd 1.6, 1.7 and 2.x.
 const SUITES: [&str; 3] = ["bookworm", "trixie", "sid"];
-/// The test programs that start a containerd.
-const PROGRAMS: [&str; 4] = ["containers", "contract", "images", "restart"];
+/// The test binaries that start a containerd.
+const TEST_BINARIES: [&str; 4] = ["containers", "contract", "images", "restart"];
 
-pub(super) fn run(programs: &[Program], way: &Way, binaries: &Binaries) -> anyhow::Result<Count> {
+pub(super) fn run(
+    programs: &[TestBinary],
+    concurrency: &Concurrency,
+    binaries: &Binaries,
+) -> anyhow::Result<Count> {
     let mut total = Count::default();
     for suite in SUITES {
         let directory = phase(suite, || unpack(suite))?;
         let usual = process::search_path();
         let path = env::join_paths([directory].into_iter().chain(env::split_paths(&usual)))?;
-        let wanted = |program: &&Program| PROGRAMS.contains(&program.name());
-        for program in programs.iter().filter(wanted) {
-            let mut test = binaries::command(program, way, binaries);
+        for program in binaries::named(programs, &TEST_BINARIES)? {
+            let mut test = binaries::command(program, concurrency, binaries);
             test.env("PATH", &path);
             let title = format!("{} with the containerd of {suite}", program.name());
-            total.add(binaries::counted(&mut test, &title, way)?);
+            total.add(binaries::counted(&mut test, &title, concurrency)?);
         }
     }
     Ok(total)

@@ -1,5 +1,6 @@
-//! Tests under other kernels than this machine's, each in a virtual machine that needs no hardware support: whether their verifiers accept the programs,
-//! packets through them, sockets, and WireGuard in the kernel. Everything is emulated, so only tests without tight deadlines run here.
+//! Tests under other kernels than this machine's, each in a virtual machine that needs no hardware
+//! support: whether their verifiers accept the eBPF programs, packets through them, sockets, and
+//! WireGuard in the kernel. Everything is emulated, so only tests without tight deadlines run here.
 
 use std::{
     fs,
@@ -9,7 +10,10 @@ use std::{
 
 use anyhow::Context as _;
 
-use super::{binaries::Program, report::Count};
+use super::{
+    binaries::{self, TestBinary},
+    report::Count,
+};
 use crate::{
     phase::phase,
     process,
@@ -25,14 +29,14 @@ const TOO_OLD: &str = "bullseye";
 const NEWEST: &str = "linux-image-cloud-amd64";
 /// Newer suites have the kernel and its modules in packages of their own.
 const PARTS: [&str; 3] = ["linux-base-", "linux-binary-", "linux-modules-"];
-/// (package, its program)
+/// (package, its binary)
 const TOOLS: [(&str, &str); 3] = [
     ("busybox-static", "busybox"),
     ("cpio", "cpio"),
     ("kmod", "modprobe"),
 ];
-/// The test programs that run, by their names.
-const PROGRAMS: [&str; 8] = [
+/// The test binaries that run, by their names.
+const TEST_BINARIES: [&str; 8] = [
     "load",
     "task_ingress",
     "underlay_ingress",
@@ -42,15 +46,14 @@ const PROGRAMS: [&str; 8] = [
     "sealed",
     "tunnels",
 ];
-/// Seconds after which a virtual machine is ended. Each of the 70 tests loads the programs that it uses, and all of them take 40 s there.
-const AT_MOST_S: &str = "7200";
+/// Seconds after which a virtual machine is ended. Each of the 70 tests loads the eBPF programs
+/// that it uses, and all of them take 40 s there.
+const TIMEOUT_S: &str = "7200";
 
-pub(super) fn run(programs: &[Program]) -> anyhow::Result<Count> {
-    let wanted = |program: &&Program| PROGRAMS.contains(&program.name());
-    let executables: Vec<&Path> = programs
-        .iter()
-        .filter(wanted)
-        .map(Program::executable)
+pub(super) fn run(programs: &[TestBinary]) -> anyhow::Result<Count> {
+    let executables: Vec<&Path> = binaries::named(programs, &TEST_BINARIES)?
+        .into_iter()
+        .map(TestBinary::executable)
         .collect();
     let mut total = refusal()?;
     for suite in SUITES {
@@ -91,16 +94,16 @@ pub(crate) fn machine(suite: &str) -> anyhow::Result<Command> {
     }
     let mut machine = process::command("timeout");
     machine
-        .args([AT_MOST_S, "tests/bpf/vm.sh"])
+        .args([TIMEOUT_S, "tests/bpf/vm.sh"])
         .arg(phase(suite, || kernel(suite))?);
     Ok(machine)
 }
 
-/// The folder with a suite's newest kernel.
+/// The directory with a suite's newest kernel.
 fn kernel(suite: &str) -> anyhow::Result<PathBuf> {
-    let folder = workspace::target().join("kernels").join(suite);
-    if folder.exists() {
-        return Ok(folder);
+    let directory = workspace::target().join("kernels").join(suite);
+    if directory.exists() {
+        return Ok(directory);
     }
     let source = PrivateSource::open(suite)?;
     let is_image = |name: &String| name.starts_with("linux-image-");
@@ -109,7 +112,7 @@ fn kernel(suite: &str) -> anyhow::Result<PathBuf> {
     let mut packages = source.dependencies(&image)?;
     packages.retain(|name| PARTS.iter().any(|part| name.starts_with(part)));
     packages.push(image);
-    let unfinished = folder.with_extension("new");
+    let unfinished = directory.with_extension("new");
     fs::create_dir_all(&unfinished)?;
     for package in packages {
         let versions = source.versions(&package)?;
@@ -120,11 +123,11 @@ fn kernel(suite: &str) -> anyhow::Result<PathBuf> {
     if !unfinished.join("lib").exists() {
         fs::rename(unfinished.join("usr/lib"), unfinished.join("lib"))?;
     }
-    fs::rename(&unfinished, &folder)?;
-    Ok(folder)
+    fs::rename(&unfinished, &directory)?;
+    Ok(directory)
 }
 
-/// Runs a machine and counts what its test programs say. One without a result has failed.
+/// Runs a machine and counts what its test binaries say. One without a result has failed.
 fn results(machine: &mut Command, programs: usize) -> anyhow::Result<Count> {
     let output = machine.output().context("cannot start a virtual machine")?;
     let text = String::from_utf8_lossy(&output.stdout).replace('\r', "");

@@ -1,4 +1,5 @@
-//! The lints in a process of their own, with the lowest priority: tests that run at the same time do not notice.
+//! The lints in a process of their own, with the lowest priority: tests that run at the same time
+//! do not notice.
 
 use anyhow::Context as _;
 
@@ -7,7 +8,7 @@ use crate::process;
 
 /// Runs `cargo xtask verify` and counts its checks.
 pub(super) fn run() -> anyhow::Result<Count> {
-    let mut verify = process::patient("cargo");
+    let mut verify = process::low_priority("cargo");
     verify.args(["xtask", "verify"]);
     let output = verify.output().context("cannot start the lints")?;
     let mut text = String::from_utf8_lossy(&output.stderr).into_owned();

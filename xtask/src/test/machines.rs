@@ -19,7 +19,7 @@ use crate::{
     workspace,
 };
 
-/// (package, its program)
+/// (package, its binary)
 const TOOLS: [(&str, &str); 3] = [
     ("mmdebstrap", "mmdebstrap"),
     ("e2fsprogs", "debugfs"),
@@ -32,7 +32,7 @@ pub(super) fn run() -> anyhow::Result<Count> {
         debian::ensure(package, program)?;
     }
     let image = phase("base image", base_image)?;
-    let (_, previous) = previous_release::programs()?;
+    let (_, previous) = previous_release::locate()?;
     let deb = dist::deb(&build::build(Compiler::Optimising, &[])?)?;
     process::run(rustc_wrapper::cargo()?.args(["build", "--package=swarm-tests-machines"]))?;
 

@@ -1,5 +1,5 @@
-//! `cargo xtask test`: every kind of test with the rights it needs, then the time of each kind, the slowest tests and a closing count.
-//! A kind that cannot run is a failure, not a skip.
+//! `cargo xtask test`: every kind of test with the rights it needs, then the time of each kind, the
+//! slowest tests and a closing count. A kind that cannot run is a failure, not a skip.
 
 mod binaries;
 mod containerd;
@@ -13,7 +13,7 @@ use std::thread;
 use clap::{Args, ValueEnum};
 
 use self::{
-    binaries::{Program, Way},
+    binaries::{Concurrency, TestBinary},
     report::{Count, Report},
 };
 use crate::{
@@ -43,7 +43,7 @@ enum Kind {
     Lint,
     /// Whole clusters of managers on virtual time, with faults by seed
     Sim,
-    /// The programs and encryption under other kernels, emulated; only when named
+    /// The eBPF programs and encryption under other kernels, emulated; only when named
     Kernels,
     /// The package on emulated Debian machines, through reboots and power cuts; only when named
     Machines,
@@ -65,7 +65,8 @@ impl Kind {
         }
     }
 
-    /// The crates whose test programs are of this kind, as arguments of cargo; none for a kind without programs.
+    /// The crates whose test binaries are of this kind, as arguments of cargo; none for a kind
+    /// without binaries.
     const fn selection(self) -> &'static [&'static str] {
         match self {
             Self::Lint | Self::Machines => &[],
@@ -87,26 +88,26 @@ impl Kind {
         }
     }
 
-    /// Whether it only computes, so that it makes no difference to it how much of the processors it gets.
-    const fn is_patient(self) -> bool {
+    /// Whether it only computes, so that it makes no difference to it how much of the CPUs it gets.
+    const fn is_cpu_bound(self) -> bool {
         matches!(self, Self::Lint | Self::Sim)
     }
 
-    fn way(self, aside: bool) -> Way {
-        let processors = thread::available_parallelism().map_or(1, usize::from);
+    fn concurrency(self, in_background: bool) -> Concurrency {
+        let cpus = thread::available_parallelism().map_or(1, usize::from);
         let (programs, tests) = match self {
             // These tests wait for other processes most of their time.
-            Self::Unit | Self::Containerd => (processors, 2 * processors),
-            Self::Netns => (1, 2 * processors),
-            // Each test fills a processor: it loads all programs, which the kernel verifies.
-            Self::Bpf => (processors, 1),
-            // It uses every processor by itself.
+            Self::Unit | Self::Containerd => (cpus, 2 * cpus),
+            Self::Netns => (1, 2 * cpus),
+            // Each test fills a CPU: it loads all eBPF programs, which the kernel verifies.
+            Self::Bpf => (cpus, 1),
+            // It uses every CPU by itself.
             Self::Sim | Self::Lint | Self::Kernels | Self::Machines => (1, 1),
         };
-        Way {
+        Concurrency {
             programs,
             tests,
-            aside,
+            in_background,
         }
     }
 }
@@ -126,17 +127,17 @@ pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
     let mut report = Report::default();
     report.phase("set-up", setup::run)?;
     let built = report.phase("build", || build_for(&kinds, all))?;
-    // The patient ones use the processors while the others wait.
-    let (patient, others): (Vec<Kind>, Vec<Kind>) =
-        kinds.iter().partition(|kind| kind.is_patient());
-    let (built, aside) = (&built, !others.is_empty());
+    // The CPU-bound ones use the CPUs while the others wait.
+    let (low_priority, others): (Vec<Kind>, Vec<Kind>) =
+        kinds.iter().partition(|kind| kind.is_cpu_bound());
+    let (built, in_background) = (&built, !others.is_empty());
     thread::scope(|scope| {
-        let start = |kind: Kind| (kind, scope.spawn(move || built.test(kind, aside)));
-        let patient: Vec<_> = patient.into_iter().map(start).collect();
+        let start = |kind: Kind| (kind, scope.spawn(move || built.test(kind, in_background)));
+        let low_priority: Vec<_> = low_priority.into_iter().map(start).collect();
         for kind in others {
             report.kind(kind.name(), || built.test(kind, false))?;
         }
-        for (kind, running) in patient {
+        for (kind, running) in low_priority {
             report.kind(kind.name(), || process::joined(running))?;
         }
         anyhow::Ok(())
@@ -148,13 +149,14 @@ pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
 #[derive(Debug)]
 struct Built {
     binaries: Binaries,
-    /// The test programs of each kind that has any.
-    programs: Vec<(Kind, Vec<Program>)>,
+    /// The test binaries of each kind that has any.
+    programs: Vec<(Kind, Vec<TestBinary>)>,
 }
 
 impl Built {
-    /// Runs the tests of one kind; with `aside`, they only get what others leave of the processors.
-    fn test(&self, kind: Kind, aside: bool) -> anyhow::Result<Count> {
+    /// Runs the tests of one kind; with `in_background`, they only get what others leave of the
+    /// CPUs.
+    fn test(&self, kind: Kind, in_background: bool) -> anyhow::Result<Count> {
         if kind == Kind::Lint {
             return lint::run();
         }
@@ -166,29 +168,29 @@ impl Built {
             total.add(if kind == Kind::Kernels {
                 kernels::run(programs)?
             } else if kind == Kind::Containerd {
-                containerd::run(programs, &kind.way(aside), &self.binaries)?
+                containerd::run(programs, &kind.concurrency(in_background), &self.binaries)?
             } else {
-                binaries::run(programs, &kind.way(aside), &self.binaries)?
+                binaries::run(programs, &kind.concurrency(in_background), &self.binaries)?
             });
         }
         Ok(total)
     }
 }
 
-/// Builds the programs and the tests.
+/// Builds the binaries and the tests.
 fn build_for(kinds: &[Kind], all: bool) -> anyhow::Result<Built> {
     if kinds.contains(&Kind::Netns) || kinds.contains(&Kind::Machines) {
-        // First: both builds leave their programs in the same place.
+        // First: both builds leave their binaries in the same place.
         previous_release::build()?;
     }
     phase("eBPF object", ebpf::build)?;
     if all {
-        // At once, which keeps every processor busy; what follows only lists.
+        // At once, which keeps every CPU busy; what follows only lists.
         let mut everything = rustc_wrapper::cargo()?;
         everything.args(["test", "--no-run", "--quiet", "--tests", "--workspace"]);
-        phase("programs and tests", || process::run(&mut everything))?;
+        phase("binaries and tests", || process::run(&mut everything))?;
     }
-    let binaries = build::programs(Compiler::OfTests, &[])?;
+    let binaries = build::binaries(Compiler::OfTests, &[])?;
     if kinds.contains(&Kind::Unit) || kinds.contains(&Kind::Netns) {
         phase("packages", || dist::for_tests(&binaries))?;
     }

@@ -1,4 +1,5 @@
-//! What a test run came to: passed and failed tests and the time of each kind, and the tests that took longest.
+//! What a test run came to: passed and failed tests and the time of each kind, and the tests that
+//! took longest.
 
 use std::{mem, time::Duration};
 
@@ -30,7 +31,7 @@ impl Count {
         self.text.push_str(&more.text);
     }
 
-    /// Reads a line that a test program prints.
+    /// Reads a line that a test binary prints.
     pub(super) fn read(&mut self, line: &str) {
         if let Some(time) = test_time(line) {
             self.times.push(time);
@@ -138,7 +139,7 @@ mod tests {
     }
 
     #[test]
-    fn closing_lines_of_test_programs_are_counted_and_others_are_not() {
+    fn closing_lines_of_test_binaries_are_counted_and_others_are_not() {
         let lines = [
             "running 3 tests",
             "test result_is_kept ... ok",

@@ -1,5 +1,6 @@
 //! `cargo xtask arm64`: type-checks the workspace for aarch64, where `c_char` is unsigned and
-//! system calls differ. Build scripts run, so ring's C and the containers' init are really compiled.
+//! system calls differ. Build scripts run, so ring's C and the containers' init are really
+//! compiled.
 
 use std::{env::consts::ARCH, path::Path};
 

@@ -1,5 +1,5 @@
-//! Whether the Markdown pages are true to the repository: their links lead somewhere, and the
-//! source paths and tests that they name exist. Only the pages below `tests/` may name tests.
+//! Checks the Markdown pages against the repository: their links lead somewhere, and the source
+//! paths and tests that they name exist. Only the pages below `tests/` may name tests.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -22,7 +22,7 @@ struct Repository {
 }
 
 /// Prints every fault of a page; whether there is none.
-pub(crate) fn kept() -> anyhow::Result<bool> {
+pub(crate) fn check() -> anyhow::Result<bool> {
     let arguments = ["ls-files", "--cached", "--others", "--exclude-standard"];
     let files = process::output(process::command("git").args(arguments))?;
     let mut repository = Repository::default();

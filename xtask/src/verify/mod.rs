@@ -1,6 +1,6 @@
-//! `cargo xtask verify`: the read-only gate. Formatting, lints for the host and for the BPF
-//! target, documentation, and spelling, TOML and dependency rules where their tools are
-//! installed; a tool that is missing is named, never silently left out.
+//! `cargo xtask verify`: the read-only gate. Formatting, lints for the host and for the BPF target,
+//! import cycles and documentation; spelling, TOML and dependency rules where their tools are
+//! installed. A tool that is missing is named, never silently left out.
 
 pub(crate) mod arm64;
 mod import_cycles;
@@ -36,7 +36,7 @@ pub(crate) fn run() -> anyhow::Result<()> {
         .iter()
         .any(|(_, outcome)| *outcome == Outcome::Failed)
     {
-        bail!("verify found something to mend; `cargo xtask fix` mends what a tool can");
+        bail!("verify failed; `cargo xtask fix` applies the automatic fixes");
     }
     Ok(())
 }
@@ -82,11 +82,11 @@ fn required_checks() -> anyhow::Result<Vec<(&'static str, Outcome)>> {
         ),
         (
             "lints, documentation",
-            Outcome::of(rustc_wrapper::is_content()?),
+            Outcome::of(rustc_wrapper::is_clean()?),
         ),
-        ("shared builds", Outcome::of(shared_builds::shared()?)),
+        ("shared builds", Outcome::of(shared_builds::check()?)),
         ("import cycles", Outcome::of(import_cycles::check()?)),
-        ("Markdown pages", Outcome::of(markdown::kept()?)),
+        ("Markdown pages", Outcome::of(markdown::check()?)),
         (
             "shell scripts",
             check(process::command("shellcheck").args(shell_scripts()?))?,

@@ -1,16 +1,17 @@
-//! Whether a crate that is built alone uses the same builds of its dependencies as the whole workspace does. `workspace-hack` sees to
-//! it by asking for features; a new dependency may need a line there.
+//! Whether a crate that is built alone uses the same builds of its dependencies as the whole
+//! workspace does. `workspace-hack` sees to it by asking for features; a new dependency may need a
+//! line there.
 
 use std::collections::BTreeSet;
 
 use crate::{crates, process};
 
-/// Crates that ask for their own features: xtask is built before anything else, and the derive macros for the compiler, which shares
-/// no build with the programs.
+/// Crates that ask for their own features: xtask is built before anything else, and the derive
+/// macros for the compiler, which shares no build with the binaries.
 const ALONE: [&str; 2] = ["xtask", "swarm-derive"];
 
 /// Prints every dependency that is built once more for a crate alone; whether there is none.
-pub(crate) fn shared() -> anyhow::Result<bool> {
+pub(crate) fn check() -> anyhow::Result<bool> {
     let whole = dependencies(&["--workspace"])?;
     let mut shared = true;
     for package in crates::all()? {

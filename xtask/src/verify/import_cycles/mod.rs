@@ -29,7 +29,7 @@ pub(super) fn check() -> anyhow::Result<bool> {
     let read = |file: &Path| fs::read_to_string(workspace::root().join(file)).ok();
     let mut is_acyclic = true;
     for package in crates::all()? {
-        for root in crate_roots(&package.folder) {
+        for root in crate_roots(&package.directory) {
             let root = root.strip_prefix(workspace::root())?;
             for cycle in cycles(&parse::modules(root, &read)?) {
                 println!("{}: {cycle}", root.display());
