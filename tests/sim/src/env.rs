@@ -1,5 +1,5 @@
-//! What every part of a simulated cluster stands on: seeded randomness, virtual time, the trace, the faults that were put in
-//! by hand.
+//! What all parts of a simulation share: seeded randomness, virtual time, the trace, the planted
+//! bug.
 
 use std::{
     sync::{Arc, Mutex, MutexGuard, PoisonError},
@@ -14,7 +14,7 @@ use swarm_core::{id::Random, store::Capacity, time::Timestamp};
 /// 2026-01-01 00:00:00 UTC, when every simulation begins.
 const EPOCH: Timestamp = Timestamp(1_767_225_600_000_000_000);
 
-/// A fault put in by hand, to prove that the simulation finds it.
+/// A planted bug, to prove that the simulation finds it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub enum Sabotage {
     /// The disk says that a vote is written before it is.
@@ -27,7 +27,7 @@ pub enum Sabotage {
     StaleReads,
     /// The cluster does not remember which nodes were removed.
     RemovalsForgotten,
-    /// An agent does not notice that its manager is gone, and waits for its answers.
+    /// An agent does not notice that its manager is gone, and waits for its responses.
     SilenceUnnoticed,
     /// A node acknowledges assignments before it has them.
     AcknowledgedEarly,
@@ -40,7 +40,7 @@ pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 
 /// Shared by everything in one simulation.
 #[derive(Debug)]
-pub(crate) struct Ground {
+pub(crate) struct Env {
     random: Mutex<u64>,
     trace: Mutex<Trace>,
     pub(crate) sabotage: Option<Sabotage>,
@@ -72,7 +72,7 @@ fn capacity(seed: u64) -> Capacity {
     }
 }
 
-impl Ground {
+impl Env {
     pub(crate) fn new(seed: u64, sabotage: Option<Sabotage>, keep_trace: bool) -> Arc<Self> {
         Arc::new(Self {
             random: Mutex::new(seed ^ 0x5377_6172_6d53_696d),
@@ -149,9 +149,9 @@ impl Ground {
 
 /// Randomness for core.
 #[derive(Debug)]
-pub(crate) struct Dice<'a>(pub(crate) &'a Ground);
+pub(crate) struct Rng<'a>(pub(crate) &'a Env);
 
-impl Random for Dice<'_> {
+impl Random for Rng<'_> {
     fn fill(&mut self, bytes: &mut [u8]) {
         for chunk in bytes.chunks_mut(8) {
             let random = self.0.next().to_le_bytes();

@@ -8,7 +8,11 @@
 //!                       history (what really happened) ─► invariants, one per file
 //! ```
 //!
-//! The same seed gives the same run, event by event. [`run`] is one run: set-up, faults, mending, rest.
+//! The same seed gives the same run, event by event. [`run`] is one run: set-up, faults, healing,
+//! rest.
+//!
+//! The layers, each of which imports only those after it: `scenarios`, `cluster`, `invariants`,
+//! `storage` and `network`, `env` and `raft_types`.
 
 mod cluster;
 mod env;

@@ -1,4 +1,5 @@
-//! Runs simulated clusters: `swarm-sim --seeds 200`, or one with its trace: `swarm-sim --seed 17 --trace`.
+//! Runs simulated clusters: `swarm-sim --seeds 200`, or one with its trace: `swarm-sim --seed 17
+//! --trace`.
 
 #![expect(
     clippy::print_stdout,

@@ -6,7 +6,7 @@ use std::{
     time::Duration,
 };
 
-use crate::env::{Ground, lock, sleep};
+use crate::env::{Env, lock, sleep};
 
 /// How long a connection resends a lost message before it breaks.
 const BREAKS_AFTER: Duration = Duration::from_secs(3);
@@ -30,7 +30,7 @@ struct State {
 /// See the module.
 #[derive(Debug)]
 pub(crate) struct Network {
-    ground: Arc<Ground>,
+    env: Arc<Env>,
     state: Mutex<State>,
 }
 
@@ -39,9 +39,9 @@ pub(crate) struct Network {
 pub(crate) struct Broken;
 
 impl Network {
-    pub(crate) fn new(ground: Arc<Ground>) -> Self {
+    pub(crate) fn new(env: Arc<Env>) -> Self {
         let network = Self {
-            ground,
+            env,
             state: Mutex::default(),
         };
         network.heal();
@@ -63,7 +63,7 @@ impl Network {
         state.delay = (100, delay_ms * 1000);
     }
 
-    /// Cuts the way from one host to another.
+    /// Cuts the link from one host to another.
     pub(crate) fn cut(&self, from: HostId, to: HostId) {
         lock(&self.state).cut.insert((from, to));
     }
@@ -83,7 +83,7 @@ impl Network {
     /// Whether a message is sent a second time.
     pub(crate) fn copies(&self) -> bool {
         let copied = lock(&self.state).copied;
-        self.ground.chance(copied)
+        self.env.chance(copied)
     }
 
     /// How long one message travels; `None` if it never arrives.
@@ -92,10 +92,10 @@ impl Network {
             return Some(Duration::from_micros(50));
         }
         let state = lock(&self.state);
-        if state.cut.contains(&(from, to)) || self.ground.chance(state.lost) {
+        if state.cut.contains(&(from, to)) || self.env.chance(state.lost) {
             return None;
         }
-        Some(self.ground.micros(state.delay.0, state.delay.1))
+        Some(self.env.micros(state.delay.0, state.delay.1))
     }
 
     /// One message that may get lost: never returns if it does.

@@ -1,4 +1,5 @@
-//! 200 simulated clusters with faults, the proof that a seed determines a run, and the proof that planted bugs are found.
+//! 200 simulated clusters with faults, the proof that a seed determines a run, and the proof that
+//! planted bugs are found.
 
 use std::{
     ops::Range,
@@ -16,7 +17,7 @@ const SEEDS: u64 = 200;
 /// A planted bug has to be found within this many seeds.
 const ENOUGH: u64 = 150;
 
-/// Runs seeds on all processors until one breaks an invariant. Returns that seed and the violation.
+/// Runs seeds on all CPUs until one breaks an invariant. Returns that seed and the violation.
 fn search(seeds: Range<u64>) -> Option<(u64, String)> {
     let next = AtomicU64::new(seeds.start);
     let threads = thread::available_parallelism().map_or(1, std::num::NonZero::get);
@@ -125,7 +126,7 @@ fn accepting_messages_of_a_removed_node_breaks_an_invariant() {
 
 /// Each agent uses a suspended manager at some time.
 #[test]
-fn only_agents_that_wait_for_a_suspended_manager_are_taken_for_dead() {
+fn only_agents_that_wait_for_a_suspended_manager_are_marked_down() {
     let mut clusters = 0..5;
     for seed in clusters.clone() {
         assert_eq!(suspended_managers(seed, None), Ok(()), "seed {seed}");
@@ -133,7 +134,7 @@ fn only_agents_that_wait_for_a_suspended_manager_are_taken_for_dead() {
     let sabotaged = |seed| suspended_managers(seed, Some(Sabotage::SilenceUnnoticed)).err();
     let violation = clusters.find_map(sabotaged);
     let violation = violation.expect("the bug is found");
-    assert!(violation.contains("is taken for dead"), "{violation}");
+    assert!(violation.contains("is marked down"), "{violation}");
 }
 
 #[test]

@@ -24,7 +24,7 @@ use swarm_manager_replica::{
 
 use crate::{
     cluster::{Cluster, session::Session, state_machine::Observed, transport::Transport},
-    env::{Dice, lock, spawn, within},
+    env::{Rng, lock, spawn, within},
     invariants::one_leader,
     network::HostId,
     raft_types::{RaftId, TypeConfig},
@@ -32,16 +32,16 @@ use crate::{
 };
 
 /// The consensus of a simulated manager.
-pub(crate) type RaftNode = swarm_manager_replica::RaftNode<Seat>;
+pub(crate) type RaftNode = swarm_manager_replica::RaftNode<SimPlatform>;
 
 /// What a simulated manager runs on: a host.
 #[derive(Clone)]
-pub(crate) struct Seat {
+pub(crate) struct SimPlatform {
     cluster: Arc<Cluster>,
     host: HostId,
 }
 
-impl Platform for Seat {
+impl Platform for SimPlatform {
     type Types = TypeConfig;
     type Machine = Observed;
 
@@ -50,11 +50,11 @@ impl Platform for Seat {
     }
 
     fn random(&self) -> impl Random {
-        Dice(&self.cluster.ground)
+        Rng(&self.cluster.env)
     }
 
     fn capacity(&self) -> Capacity {
-        self.cluster.ground.capacity
+        self.cluster.env.capacity
     }
 }
 
@@ -85,7 +85,7 @@ impl Process {
     ) -> Result<Arc<Self>, String> {
         let at = cluster.host(host);
         let db = at.disk.open();
-        let (history, sabotage) = (Arc::clone(&cluster.history), cluster.ground.sabotage);
+        let (history, sabotage) = (Arc::clone(&cluster.history), cluster.env.sabotage);
         let machine = Observed::open(db.clone(), raft_id, history, sabotage);
         let machine = machine.map_err(|error| error.to_string())?;
         let store = machine.shared();
@@ -99,11 +99,11 @@ impl Process {
         let log = LogStore(db.clone());
         let raft = openraft::Raft::new(raft_id, config, transport, log, machine);
         let raft = raft.await.map_err(|error| error.to_string())?;
-        let seat = Seat {
+        let platform = SimPlatform {
             cluster: Arc::clone(cluster),
             host,
         };
-        let raft = RaftNode::new(seat, raft, store, raft_id, at.as_member()).await;
+        let raft = RaftNode::new(platform, raft, store, raft_id, at.as_member()).await;
         let raft = raft.map_err(|error| error.to_string())?;
         let (drive, leading) = drive::new(raft.clone());
         let process = Arc::new(Self {
@@ -116,7 +116,7 @@ impl Process {
             feed: Mutex::new(Feed::new(Assignment::clone)),
             db,
         });
-        cluster.ground.trace(format_args!("start {process:?}"));
+        cluster.env.trace(format_args!("start {process:?}"));
         cluster.set_process(host, Some(Arc::clone(&process)));
         spawn(Arc::clone(&process).watch_leadership());
         spawn(leading.run());
@@ -152,7 +152,7 @@ impl Process {
     /// Tells the invariant who leads.
     async fn watch_leadership(self: Arc<Self>) {
         let mut metrics = self.raft.raft().server_metrics();
-        let life = self.cluster.ground.below(u64::MAX);
+        let life = self.cluster.env.below(u64::MAX);
         let mut led = None;
         loop {
             let now = metrics.borrow_watched().clone();
@@ -161,11 +161,11 @@ impl Process {
             if let Some(term) = term {
                 let mut history = lock(&self.cluster.history.inner);
                 let verdict = one_leader::note(&mut history, term, self.raft_id, life);
-                history.judge(verdict);
+                history.record_verdict(verdict);
             }
             if led != term {
-                let ground = &self.cluster.ground;
-                ground.trace(format_args!("{self:?} leads {led:?} -> {term:?}"));
+                let env = &self.cluster.env;
+                env.trace(format_args!("{self:?} leads {led:?} -> {term:?}"));
                 led = term;
             }
             if metrics.changed().await.is_err() {
@@ -174,8 +174,8 @@ impl Process {
         }
     }
 
-    /// Discards the answer of a process that has died in the meantime.
-    fn spoken<T>(&self, outcome: Result<T, ControlError>) -> Result<T, ControlError> {
+    /// Discards the response of a process that has died in the meantime.
+    fn if_alive<T>(&self, outcome: Result<T, ControlError>) -> Result<T, ControlError> {
         if self.is_alive() {
             return outcome;
         }
@@ -183,7 +183,7 @@ impl Process {
     }
 
     pub(crate) async fn linearize(&self) -> Result<(), ControlError> {
-        self.spoken(self.raft.linearize().await)
+        self.if_alive(self.raft.linearize().await)
     }
 
     /// Decides and commits a change as the control API does. Gives the log index, 0 if there was nothing to write, and the change.
@@ -196,11 +196,11 @@ impl Process {
             Ok((transaction.clone(), transaction))
         };
         let written = write(&self.raft, decide).await;
-        let Written { result, index } = self.spoken(written)?;
+        let Written { result, index } = self.if_alive(written)?;
         Ok((index.unwrap_or(0), result))
     }
 
-    /// Nodes of members that do not answer.
+    /// Nodes of members that do not respond.
     pub(crate) fn unreachable(&self) -> BTreeSet<NodeId> {
         let members = self.raft.members().into_values();
         let runs = |host| self.cluster.process(host).is_some();
@@ -212,9 +212,9 @@ impl Process {
 
     /// Hands the leadership to another voter that is up to date.
     pub(crate) async fn hand_over(&self) {
-        let heir = self.raft.hand_over().await;
-        let trace = format_args!("{self:?} hands over to {heir:?}");
-        self.cluster.ground.trace(trace);
+        let successor = self.raft.hand_over().await;
+        let trace = format_args!("{self:?} hands over to {successor:?}");
+        self.cluster.env.trace(trace);
     }
 
     /// Gives a node that is to be a manager a number (`raft_id` 0), or makes it a voter; says which nodes were removed, and up to
@@ -228,7 +228,7 @@ impl Process {
         let (node, addr) = (&joining.node_id, joining.manager_addr());
         let reachable = self.reach(host);
         let join = self.raft.join(node, addr, raft_id, CURRENT, reachable);
-        let number = self.spoken(join.await)?;
+        let number = self.if_alive(join.await)?;
         let (index, removed) = (self.store().read().index(), self.store().removed_nodes());
         Ok((number, removed, index))
     }
@@ -241,12 +241,12 @@ impl Process {
             self.cluster.process(host)?;
             network.stream(host, self.host).await.ok()
         };
-        let answer = within(REACH_TIMEOUT, asked).await.flatten();
-        answer.ok_or_else(|| ControlError::new(Code::FailedPrecondition, "no answer"))
+        let response = within(REACH_TIMEOUT, asked).await.flatten();
+        response.ok_or_else(|| ControlError::new(Code::FailedPrecondition, "no response"))
     }
 
     /// Randomness for core.
-    pub(crate) fn dice(&self) -> Dice<'_> {
-        Dice(&self.cluster.ground)
+    pub(crate) fn rng(&self) -> Rng<'_> {
+        Rng(&self.cluster.env)
     }
 }

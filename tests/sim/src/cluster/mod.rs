@@ -1,4 +1,5 @@
-//! A simulated cluster: its hosts, the network between them, and its history.
+//! A simulated cluster: its hosts, and what runs on them. `manager`, `state_machine`, `transport` and
+//! `requests` are the manager's side; `session`, `worker` and `supervisor` are the agent's.
 
 pub(crate) mod manager;
 pub(crate) mod reachability;
@@ -27,7 +28,7 @@ use swarm_core::{
 
 use crate::{
     cluster::{manager::Process, worker::Worker},
-    env::{Dice, Ground, clock, elapsed, lock, sleep},
+    env::{Env, Rng, clock, elapsed, lock, sleep},
     invariants::{history::SharedHistory, reachable_nodes_stay_up::Reach},
     network::{HostId, Network},
     raft_types::{Member, RaftId},
@@ -41,7 +42,7 @@ const RESTART_MS: (u64, u64) = (50, 1500);
 
 /// The latest state of a host's node that its agent has received.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Wish {
+pub(crate) struct DesiredRole {
     pub(crate) role: Role,
     /// The member it is, as the node object says.
     pub(crate) member: Option<RaftId>,
@@ -54,9 +55,9 @@ pub(crate) struct Host {
     pub(crate) node_id: NodeId,
     pub(crate) disk: Arc<Disk>,
     pub(crate) worker: Mutex<Worker>,
-    pub(crate) wish: Mutex<Option<Wish>>,
-    /// The latest store index that its agent was told of.
-    pub(crate) told: Mutex<u64>,
+    pub(crate) desired_role: Mutex<Option<DesiredRole>>,
+    /// The latest store index that its agent has received.
+    pub(crate) received: Mutex<u64>,
     /// The member this host's manager is; written to disk by init and join.
     pub(crate) member: Mutex<Option<RaftId>>,
     process: Mutex<Option<Arc<Process>>>,
@@ -72,17 +73,17 @@ pub(crate) struct Host {
 }
 
 impl Host {
-    fn new(ground: &Arc<Ground>, id: HostId) -> Self {
-        let skew = ground.below(2 * SKEW_MS);
+    fn new(env: &Arc<Env>, id: HostId) -> Self {
+        let skew = env.below(2 * SKEW_MS);
         let skew = i64::try_from(skew).unwrap_or(0) - i64::try_from(SKEW_MS).unwrap_or(0);
         let skew = skew * 1_000_000;
         Self {
             id,
-            node_id: NodeId::random(&mut Dice(ground)),
-            disk: Disk::new(Arc::clone(ground)),
+            node_id: NodeId::random(&mut Rng(env)),
+            disk: Disk::new(Arc::clone(env)),
             worker: Mutex::default(),
-            wish: Mutex::default(),
-            told: Mutex::default(),
+            desired_role: Mutex::default(),
+            received: Mutex::default(),
             member: Mutex::default(),
             process: Mutex::default(),
             starts_at: Mutex::default(),
@@ -156,7 +157,7 @@ impl Host {
 /// Everything in one simulation.
 #[derive(Debug)]
 pub(crate) struct Cluster {
-    pub(crate) ground: Arc<Ground>,
+    pub(crate) env: Arc<Env>,
     pub(crate) network: Network,
     pub(crate) history: Arc<SharedHistory>,
     pub(crate) hosts: Vec<Host>,
@@ -167,15 +168,15 @@ pub(crate) struct Cluster {
 }
 
 impl Cluster {
-    pub(crate) fn new(ground: Arc<Ground>, hosts: usize) -> Arc<Self> {
+    pub(crate) fn new(env: Arc<Env>, hosts: usize) -> Arc<Self> {
         let reach = Arc::default();
         Arc::new(Self {
-            network: Network::new(Arc::clone(&ground)),
-            history: SharedHistory::new(Arc::clone(&ground), Arc::clone(&reach)),
+            network: Network::new(Arc::clone(&env)),
+            history: SharedHistory::new(Arc::clone(&env), Arc::clone(&reach)),
             reach,
-            hosts: (0..hosts).map(|id| Host::new(&ground, id)).collect(),
+            hosts: (0..hosts).map(|id| Host::new(&env, id)).collect(),
             chaos: AtomicBool::new(false),
-            ground,
+            env,
         })
     }
 
@@ -201,7 +202,7 @@ impl Cluster {
     }
 
     /// The last manager process of a host, running or not.
-    pub(crate) fn corpse(&self, host: HostId) -> Option<Arc<Process>> {
+    pub(crate) fn dead_process(&self, host: HostId) -> Option<Arc<Process>> {
         let mut process = lock(&self.host(host).process);
         process.take_if(|process| !process.is_alive())
     }
@@ -229,13 +230,13 @@ impl Cluster {
 
     /// The manager process dies; what was not synced may be lost.
     pub(crate) fn kill(&self, host: HostId) {
-        let pause = self.ground.millis(RESTART_MS.0, RESTART_MS.1);
+        let pause = self.env.millis(RESTART_MS.0, RESTART_MS.1);
         self.kill_for(host, pause);
     }
 
     /// Delays the restart of a manager that has died by itself.
     pub(crate) fn pause(&self, host: HostId) {
-        let pause = self.ground.millis(RESTART_MS.0, RESTART_MS.1);
+        let pause = self.env.millis(RESTART_MS.0, RESTART_MS.1);
         let mut starts_at = lock(&self.host(host).starts_at);
         *starts_at = (*starts_at).max(elapsed() + pause);
     }
@@ -262,7 +263,7 @@ impl Cluster {
     }
 
     /// Breaks the reference cycle between the cluster and its processes, so that both are freed.
-    pub(crate) fn take_apart(&self) {
+    pub(crate) fn break_cycles(&self) {
         for host in &self.hosts {
             lock(&host.process).take();
         }

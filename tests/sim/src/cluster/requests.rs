@@ -1,4 +1,5 @@
-//! Requests of operators. Any manager forwards them to the leader, as `swarm-manager`'s `api/gate.rs` does.
+//! Requests of operators. Any manager forwards them to the leader, as `swarm-manager`'s
+//! `api/gate.rs` does.
 
 use std::{sync::Arc, time::Duration};
 
@@ -23,7 +24,7 @@ use crate::{
 };
 
 /// How long a client waits.
-const PATIENCE: Duration = Duration::from_secs(12);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(12);
 
 /// A request.
 #[derive(Clone, Debug)]
@@ -68,9 +69,9 @@ pub(crate) enum Request {
     },
 }
 
-/// The answer to a request.
+/// The response to a request.
 #[derive(Clone, Debug)]
-pub(crate) enum Answer {
+pub(crate) enum Response {
     /// The state at this index was read.
     Read(u64),
     /// This was written at that index.
@@ -140,17 +141,17 @@ fn named(name: &str) -> Annotations {
 
 impl Process {
     /// Does what is asked, on the leader.
-    pub(crate) async fn execute(&self, request: &Request) -> Result<Answer, ControlError> {
+    pub(crate) async fn execute(&self, request: &Request) -> Result<Response, ControlError> {
         if let Request::Read = request {
-            let careless = self.cluster.ground.sabotage == Some(Sabotage::StaleReads);
-            if !careless {
+            let skips_read_index = self.cluster.env.sabotage == Some(Sabotage::StaleReads);
+            if !skips_read_index {
                 self.linearize().await?;
             }
-            return Ok(Answer::Read(self.store().read().index()));
+            return Ok(Response::Read(self.store().read().index()));
         }
         let decide = |store: &Store, now: Timestamp| self.decide(store, now, request);
         let (index, transaction) = self.write(decide).await?;
-        Ok(Answer::Written(index, transaction))
+        Ok(Response::Written(index, transaction))
     }
 
     fn decide(
@@ -159,12 +160,12 @@ impl Process {
         now: Timestamp,
         request: &Request,
     ) -> Result<Transaction, ControlError> {
-        let mut dice = self.dice();
+        let mut rng = self.rng();
         match request {
             Request::Read => Ok(Transaction::new(now)),
             Request::CreateService { .. } => {
                 let spec = service_spec(store, request)?;
-                control::create_service(store, spec, now, &mut dice).map(|made| made.1)
+                control::create_service(store, spec, now, &mut rng).map(|made| made.1)
             }
             Request::Scale { name, replicas } => update(store, name, now, |spec| {
                 spec.mode = ServiceMode::Replicated {
@@ -184,7 +185,7 @@ impl Process {
                     driver: "overlay".to_owned(),
                     ..NetworkSpec::default()
                 };
-                let mut made = control::create_network(store, spec, now, &mut dice)?.1;
+                let mut made = control::create_network(store, spec, now, &mut rng)?.1;
                 // The services on the network use this secret.
                 let secret = FileSpec {
                     annotations: named(name),
@@ -192,7 +193,7 @@ impl Process {
                     is_template: false,
                 };
                 let kind = FileKind::Secret;
-                let secret = control::create_file(store, kind, secret, now, &mut dice)?.1;
+                let secret = control::create_file(store, kind, secret, now, &mut rng)?.1;
                 made.changes.extend(secret.changes);
                 Ok(made)
             }
@@ -223,7 +224,7 @@ impl Process {
                     },
                     root: control::RootChange::Keep,
                 };
-                control::update_cluster(store, update, now, &mut dice)
+                control::update_cluster(store, update, now, &mut rng)
             }
             Request::RemoveNode { node } => control::remove_node(store, node, true, now),
         }
@@ -258,9 +259,13 @@ fn update(
 }
 
 /// Asks from a host; `None` if it was refused or the outcome is not known.
-pub(crate) async fn ask(cluster: &Arc<Cluster>, from: HostId, request: Request) -> Option<Answer> {
+pub(crate) async fn send_request(
+    cluster: &Arc<Cluster>,
+    from: HostId,
+    request: Request,
+) -> Option<Response> {
     let managers = cluster.managers();
-    let first = *cluster.ground.pick(&managers)?;
+    let first = *cluster.env.pick(&managers)?;
     let network = &cluster.network;
     let exchange = async {
         network.stream(from, first).await.ok()?;
@@ -271,13 +276,13 @@ pub(crate) async fn ask(cluster: &Arc<Cluster>, from: HostId, request: Request) 
             .filter(|leader| leader.leads().is_some())?;
         // A manager completes a request even if its client has given up.
         let serving = SimRuntime::spawn(async move { leader.execute(&request).await });
-        let answer = serving.await.ok()?;
-        if let Err(refusal) = &answer {
-            cluster.ground.trace(format_args!("answer: {refusal}"));
+        let response = serving.await.ok()?;
+        if let Err(refusal) = &response {
+            cluster.env.trace(format_args!("answer: {refusal}"));
         }
         network.stream(to, first).await.ok()?;
         network.stream(first, from).await.ok()?;
-        answer.ok()
+        response.ok()
     };
-    within(PATIENCE, exchange).await.flatten()
+    within(RESPONSE_TIMEOUT, exchange).await.flatten()
 }

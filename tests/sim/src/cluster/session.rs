@@ -1,6 +1,7 @@
-//! Sessions between agents and the leader, as in `swarm-manager`'s `api/dispatcher.rs`: the leader sends a snapshot of the assignments,
-//! then differences; the agent sends reports. One exchange stands for all messages of the real streams in that time. As with the
-//! real agent, a session goes through whichever manager answers first, and an agent without answers opens another one.
+//! Sessions between agents and the leader, as in `swarm-manager`'s `api/dispatcher.rs`: the leader
+//! sends a snapshot of the assignments, then differences; the agent sends reports. One exchange
+//! stands for all messages of the real streams in that time. As with the real agent, a session goes
+//! through whichever manager answers first, and an agent without responses opens another one.
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
@@ -13,20 +14,20 @@ use swarm_core::{
 use swarm_manager_replica::drive::{Event, Registration};
 
 use crate::{
-    cluster::{Cluster, Host, Wish, manager::Process},
+    cluster::{Cluster, DesiredRole, Host, manager::Process},
     env::{Sabotage, lock, sleep, spawn, within},
     invariants::{assignments_are_monotonic, secrets_do_not_leak},
     network::HostId,
 };
 
-/// An agent's look at its tasks and its session.
+/// The period at which an agent polls its tasks and its session.
 const TICK: Duration = Duration::from_millis(100);
-/// How long an agent waits for an answer before it turns to another manager.
-const PATIENCE: Duration = Duration::from_secs(1);
+/// How long an agent waits for a response before it turns to another manager.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long a manager may take to open a session.
-const WELCOME: Duration = Duration::from_millis(1500);
+const OPEN_TIMEOUT: Duration = Duration::from_millis(1500);
 /// How long a manager may take to accept a connection before the next one is tried.
-const HEAD_START: Duration = Duration::from_millis(100);
+const CONNECT_TIMEOUT: Duration = Duration::from_millis(100);
 /// Before an agent tries all managers again, milliseconds.
 const RECONNECT_MS: (u64, u64) = (50, 400);
 
@@ -47,11 +48,11 @@ struct Report {
 }
 
 /// A message to an agent.
-struct Told {
+struct Update {
     /// The store index that this reflects.
     index: u64,
     delta: Option<Delta>,
-    wish: Wish,
+    desired_role: DesiredRole,
 }
 
 impl Process {
@@ -79,10 +80,10 @@ impl Process {
     }
 
     /// One exchange; `None` ends the session.
-    async fn exchange(&self, host: &Host, id: &SessionId, report: Report) -> Option<Told> {
+    async fn exchange(&self, host: &Host, id: &SessionId, report: Report) -> Option<Update> {
         (*self.drive.leading().borrow()).then_some(())?;
         let node = &host.node_id;
-        // As in `api/dispatcher.rs`, the answer does not wait for the leader's loop.
+        // As in `api/dispatcher.rs`, the response does not wait for the leader's loop.
         let (drive, sessions) = (self.drive.clone(), Arc::clone(&self.sessions));
         let (beating, its_session) = (node.clone(), id.clone());
         spawn(async move {
@@ -98,14 +99,14 @@ impl Process {
             let event = Event::Statuses { node, reports };
             self.drive.send(event).await.ok()?;
         }
-        let (told, reached) = self.update(host, id, report.programmed)?;
-        let is_hasty = self.cluster.ground.sabotage == Some(Sabotage::AcknowledgedEarly);
-        if let Some(index) = is_hasty.then_some(u64::MAX).or(reached) {
+        let (received, reached) = self.update(host, id, report.programmed)?;
+        let acks_early = self.cluster.env.sabotage == Some(Sabotage::AcknowledgedEarly);
+        if let Some(index) = acks_early.then_some(u64::MAX).or(reached) {
             let node = node.clone();
             let event = Event::Programmed { node, index };
             self.drive.send(event).await.ok()?;
         }
-        Some(told)
+        Some(received)
     }
 
     /// The changes that the agent does not have yet, and the index that its kernel has reached if the leader waits for it.
@@ -114,7 +115,7 @@ impl Process {
         host: &Host,
         id: &SessionId,
         acknowledged: Option<u64>,
-    ) -> Option<(Told, Option<u64>)> {
+    ) -> Option<(Update, Option<u64>)> {
         let node_id = &host.node_id;
         let store = self.store().read();
         let mut sessions = lock(&self.sessions);
@@ -122,7 +123,7 @@ impl Process {
             .get_mut(node_id)
             .filter(|session| session.id == *id)?;
         let node = store.node(node_id)?;
-        let wish = Wish {
+        let desired_role = DesiredRole {
             role: node.spec.role,
             member: node.manager.as_ref().map(|manager| manager.raft_id),
         };
@@ -133,10 +134,10 @@ impl Process {
         let awaited = *self.drive.awaited().borrow();
         if session.index == Some(index) {
             return Some((
-                Told {
+                Update {
                     index,
                     delta: None,
-                    wish,
+                    desired_role,
                 },
                 session.progress.news(awaited),
             ));
@@ -144,18 +145,25 @@ impl Process {
         session.index = Some(index);
         let delta = lock(&self.feed).next(&store, node_id, &mut session.cursor);
         if let Some(delta) = &delta {
-            let told = delta.upserts.iter();
-            let told = told
+            let received = delta.upserts.iter();
+            let received = received
                 .map(|item| (dispatch::key_of(item), item.clone()))
                 .collect();
-            let verdict = secrets_do_not_leak::check(&store, node_id, &told);
-            lock(&self.cluster.history.inner).judge(verdict);
+            let verdict = secrets_do_not_leak::check(&store, node_id, &received);
+            lock(&self.cluster.history.inner).record_verdict(verdict);
             session.progress.sent(index);
         } else {
             session.progress.unchanged(index);
         }
         let reached = session.progress.news(awaited);
-        Some((Told { index, delta, wish }, reached))
+        Some((
+            Update {
+                index,
+                delta,
+                desired_role,
+            },
+            reached,
+        ))
     }
 }
 
@@ -175,41 +183,41 @@ fn describe(host: &Host) -> NodeDescription {
     }
 }
 
-/// The agent's side of a host: looks after its tasks.
+/// The agent's side of a host: supervises its tasks.
 pub(crate) async fn work(cluster: Arc<Cluster>, host: HostId) {
     let host = cluster.host(host);
     loop {
         sleep(TICK).await;
         if host.has_agent() {
-            lock(&host.worker).tick(&cluster.ground, host.now(), cluster.is_chaos());
+            lock(&host.worker).tick(&cluster.env, host.now(), cluster.is_chaos());
         }
     }
 }
 
 /// The agent's side of a host: keeps a session with whoever leads.
-pub(crate) async fn talk(cluster: Arc<Cluster>, host: HostId) {
+pub(crate) async fn run_sessions(cluster: Arc<Cluster>, host: HostId) {
     let mut remembered: BTreeSet<HostId> = BTreeSet::new();
     let mut last = None;
     loop {
         remembered.extend(cluster.managers());
         if cluster.host(host).has_agent()
-            && let Some(way) = connect(&cluster, host, &remembered, &mut last).await
+            && let Some(route) = connect(&cluster, host, &remembered, &mut last).await
         {
-            serve(way).await;
+            serve(route).await;
         }
-        sleep(cluster.ground.millis(RECONNECT_MS.0, RECONNECT_MS.1)).await;
+        sleep(cluster.env.millis(RECONNECT_MS.0, RECONNECT_MS.1)).await;
     }
 }
 
-/// The way of a session's messages: from the host to a manager, and from there to the leader.
-struct Way {
+/// The route of a session's messages: from the host to a manager, and from there to the leader.
+struct Route {
     cluster: Arc<Cluster>,
     host: HostId,
     relay: HostId,
     leader: HostId,
 }
 
-impl Way {
+impl Route {
     async fn there(&self) -> Option<()> {
         let network = &self.cluster.network;
         network.stream(self.host, self.relay).await.ok()?;
@@ -238,88 +246,88 @@ async fn connect(
     host: HostId,
     managers: &BTreeSet<HostId>,
     last: &mut Option<HostId>,
-) -> Option<Way> {
+) -> Option<Route> {
     let mut managers: Vec<HostId> = managers.iter().copied().collect();
-    let first = cluster.ground.index(managers.len());
+    let first = cluster.env.index(managers.len());
     managers.rotate_left(first);
     managers.sort_by_key(|manager| Some(*manager) == *last);
     for relay in managers {
-        let mut way = Way {
+        let mut route = Route {
             cluster: Arc::clone(cluster),
             host,
             relay,
             leader: relay,
         };
         let accepted = async {
-            way.there().await?;
-            way.back().await
+            route.there().await?;
+            route.back().await
         };
-        if within(HEAD_START, accepted).await.flatten().is_none() {
+        if within(CONNECT_TIMEOUT, accepted).await.flatten().is_none() {
             continue;
         }
         *last = Some(relay);
         let process = cluster.process(relay)?;
-        way.leader = within(WELCOME, process.leader_host()).await??;
-        return Some(way);
+        route.leader = within(OPEN_TIMEOUT, process.leader_host()).await??;
+        return Some(route);
     }
     None
 }
 
 /// A session from its beginning to its end.
-async fn serve(way: Way) -> Option<()> {
-    let (cluster, host) = (Arc::clone(&way.cluster), way.host);
-    let (this, ground) = (cluster.host(host), &cluster.ground);
-    let manager = cluster.process(way.leader)?;
-    let id = SessionId(format!("{:016x}", ground.below(u64::MAX)));
+async fn serve(route: Route) -> Option<()> {
+    let (cluster, host) = (Arc::clone(&route.cluster), route.host);
+    let (this, env) = (cluster.host(host), &cluster.env);
+    let manager = cluster.process(route.leader)?;
+    let id = SessionId(format!("{:016x}", env.below(u64::MAX)));
     // An agent that waits for a lost manager shows only if the leader does not know why the node is silent.
-    let is_named = way.relay != way.leader && ground.sabotage != Some(Sabotage::SilenceUnnoticed);
-    let relay = is_named.then(|| cluster.host(way.relay).node_id.clone());
+    let is_named = route.relay != route.leader && env.sabotage != Some(Sabotage::SilenceUnnoticed);
+    let relay = is_named.then(|| cluster.host(route.relay).node_id.clone());
     let opened = async {
-        way.there().await?;
+        route.there().await?;
         manager.open_session(this, relay, &id).await?;
-        way.back().await
+        route.back().await
     };
-    if within(WELCOME, opened).await.flatten().is_some() {
-        ground.trace(format_args!(
+    if within(OPEN_TIMEOUT, opened).await.flatten().is_some() {
+        env.trace(format_args!(
             "session of host {host} with host {} through {}",
-            way.leader, way.relay
+            route.leader, route.relay
         ));
         lock(&this.worker).connected();
-        while exchange(&way, &manager, &id).await.is_some() {
+        while exchange(&route, &manager, &id).await.is_some() {
             sleep(TICK).await;
         }
-        ground.trace(format_args!("session of host {host} ends"));
+        env.trace(format_args!("session of host {host} ends"));
     }
-    spawn(hang_up(way, manager, id));
+    spawn(close_session(route, manager, id));
     None
 }
 
 /// One exchange between the agent and the leader; `None` ends the session.
-async fn exchange(way: &Way, manager: &Process, id: &SessionId) -> Option<()> {
-    let (cluster, this) = (&way.cluster, way.cluster.host(way.host));
+async fn exchange(route: &Route, manager: &Process, id: &SessionId) -> Option<()> {
+    let (cluster, this) = (&route.cluster, route.cluster.host(route.host));
     let (statuses, programmed) = lock(&this.worker).report();
     let report = Report {
         statuses,
         programmed,
     };
-    let told = async {
-        way.there().await?;
+    let received = async {
+        route.there().await?;
         manager.is_alive().then_some(())?;
-        let told = manager.exchange(this, id, report).await?;
-        way.back().await?;
-        Some(told)
+        let received = manager.exchange(this, id, report).await?;
+        route.back().await?;
+        Some(received)
     };
-    let patience = match cluster.ground.sabotage {
-        Some(Sabotage::SilenceUnnoticed) => 10 * PATIENCE,
-        Some(_) | None => PATIENCE,
+    let timeout = match cluster.env.sabotage {
+        Some(Sabotage::SilenceUnnoticed) => 10 * RESPONSE_TIMEOUT,
+        Some(_) | None => RESPONSE_TIMEOUT,
     };
-    let told = within(patience, told).await.flatten();
-    let told = told.filter(|_| this.has_agent())?;
-    *lock(&this.wish) = Some(told.wish);
+    let received = within(timeout, received).await.flatten();
+    let received = received.filter(|_| this.has_agent())?;
+    *lock(&this.desired_role) = Some(received.desired_role);
     let verdict =
-        assignments_are_monotonic::check(&mut lock(&this.told), &this.node_id, told.index);
-    lock(&cluster.history.inner).judge(verdict);
-    if let Some(delta) = told.delta {
+        assignments_are_monotonic::check(&mut lock(&this.received), &this.node_id, received.index);
+    lock(&cluster.history.inner).record_verdict(verdict);
+    if let Some(delta) = received.delta {
         lock(&this.worker).take(delta.clone());
         let programmed = &mut lock(&cluster.history.inner).programmed;
         dispatch::apply(programmed.entry(this.node_id.clone()).or_default(), delta);
@@ -327,11 +335,11 @@ async fn exchange(way: &Way, manager: &Process, id: &SessionId) -> Option<()> {
     Some(())
 }
 
-/// Tells the leader that the session has ended, as the kernel does that closes the connection. The leader learns nothing if a host on the way
-/// is off or cannot be reached.
-async fn hang_up(way: Way, manager: Arc<Process>, id: SessionId) {
-    let this = way.cluster.host(way.host);
-    if this.is_powered() && way.there().await.is_some() {
+/// Notifies the leader that the session has ended, as the kernel does that closes the connection.
+/// The leader learns nothing if a host on the way is off or cannot be reached.
+async fn close_session(route: Route, manager: Arc<Process>, id: SessionId) {
+    let this = route.cluster.host(route.host);
+    if this.is_powered() && route.there().await.is_some() {
         let closed = Event::Closed {
             node: this.node_id.clone(),
             session: id,

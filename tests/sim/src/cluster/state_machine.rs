@@ -1,4 +1,5 @@
-//! The managers' state machine, wrapped so that the history sees every applied entry, and so that planted bugs can change what is applied.
+//! The managers' state machine, wrapped so that the history sees every applied entry, and so that
+//! planted bugs can change what is applied.
 
 use std::{io, sync::Arc};
 

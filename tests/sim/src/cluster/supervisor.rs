@@ -1,4 +1,5 @@
-//! The part of an agent that looks after its manager: restarts it after a crash, and lets it join and leave as the node's role demands.
+//! The part of an agent that supervises its manager: restarts it after a crash, and lets it join
+//! and leave as the node's role demands.
 
 use std::{sync::Arc, time::Duration};
 
@@ -6,7 +7,7 @@ use swarm_core::model::Role;
 use swarm_manager_replica::Snapshots as _;
 
 use crate::{
-    cluster::{Cluster, Host, Wish, manager::Process},
+    cluster::{Cluster, DesiredRole, Host, manager::Process},
     env::{lock, sleep, spawn, within},
     network::HostId,
 };
@@ -15,15 +16,15 @@ const TICK: Duration = Duration::from_millis(50);
 /// How long a join may take.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(35);
 
-/// Looks after the manager of a host.
-pub(crate) async fn keep(cluster: Arc<Cluster>, host: HostId) {
+/// Supervises the manager of a host.
+pub(crate) async fn supervise(cluster: Arc<Cluster>, host: HostId) {
     let mut joined = false;
     loop {
         sleep(TICK).await;
-        if let Some(corpse) = cluster.corpse(host) {
-            cluster.ground.trace(format_args!("dead {corpse:?}"));
+        if let Some(dead_process) = cluster.dead_process(host) {
+            cluster.env.trace(format_args!("dead {dead_process:?}"));
             cluster.pause(host);
-            bury(corpse);
+            reap(dead_process);
         }
         if !cluster.may_start(host) {
             continue;
@@ -32,7 +33,9 @@ pub(crate) async fn keep(cluster: Arc<Cluster>, host: HostId) {
         let member = *lock(&this.member);
         let Some(member) = member else {
             joined = false;
-            if (*lock(&this.wish)).is_some_and(|wish| wish.role == Role::Manager) {
+            if (*lock(&this.desired_role))
+                .is_some_and(|desired_role| desired_role.role == Role::Manager)
+            {
                 join(&cluster, this).await;
             }
             continue;
@@ -40,42 +43,44 @@ pub(crate) async fn keep(cluster: Arc<Cluster>, host: HostId) {
         if cluster.process(host).is_none() {
             if let Err(error) = Process::start(&cluster, host, member).await {
                 cluster
-                    .ground
+                    .env
                     .trace(format_args!("host {host}: no start: {error}"));
             }
             continue;
         }
-        let Some(wish) = *lock(&this.wish) else {
+        let Some(desired_role) = *lock(&this.desired_role) else {
             continue;
         };
-        joined |= wish.member == Some(member);
-        match wish {
-            Wish {
+        joined |= desired_role.member == Some(member);
+        match desired_role {
+            DesiredRole {
                 role: Role::Worker,
                 member: None,
             } => forget(&cluster, this),
             // A manager that was demoted and promoted again joins under a new member number.
-            Wish { member: now, .. } if joined && now != Some(member) => forget(&cluster, this),
-            Wish {
+            DesiredRole { member: now, .. } if joined && now != Some(member) => {
+                forget(&cluster, this)
+            }
+            DesiredRole {
                 role: Role::Manager,
                 member: now,
             } if now != Some(member) => become_voter(&cluster, this, member).await,
-            Wish { .. } => {}
+            DesiredRole { .. } => {}
         }
     }
 }
 
 /// Waits for the end of a dead process's tasks.
-fn bury(corpse: Arc<Process>) {
+fn reap(dead_process: Arc<Process>) {
     spawn(async move {
-        corpse.raft.stop().await;
+        dead_process.raft.stop().await;
     });
 }
 
 /// Removes a manager that has left, with its disk.
 fn forget(cluster: &Arc<Cluster>, host: &Host) {
     cluster
-        .ground
+        .env
         .trace(format_args!("host {} forgets its manager", host.id));
     *lock(&host.member) = None;
     host.disk.wipe();
@@ -84,7 +89,7 @@ fn forget(cluster: &Arc<Cluster>, host: &Host) {
 /// Asks any manager for the leader.
 async fn find_leader(cluster: &Arc<Cluster>, host: HostId) -> Option<Arc<Process>> {
     let managers = cluster.managers();
-    let first = *cluster.ground.pick(&managers)?;
+    let first = *cluster.env.pick(&managers)?;
     cluster.network.stream(host, first).await.ok()?;
     let leader = cluster.process(first)?.leader_host().await?;
     cluster.network.stream(first, host).await.ok()?;
@@ -101,14 +106,14 @@ async fn join(cluster: &Arc<Cluster>, host: &Host) {
         Some(given)
     };
     let Some((number, removed, index)) = within(JOIN_TIMEOUT, asked).await.flatten() else {
-        sleep(cluster.ground.millis(100, 1000)).await;
+        sleep(cluster.env.millis(100, 1000)).await;
         return;
     };
     host.disk.wipe();
     let noted = host.disk.open().note_removed(move || removed).await;
     if let Err(error) = noted {
         cluster
-            .ground
+            .env
             .trace(format_args!("host {}: no join: {error}", host.id));
         return;
     }
@@ -116,7 +121,7 @@ async fn join(cluster: &Arc<Cluster>, host: &Host) {
     *lock(&host.member) = Some(number);
     if let Err(error) = Process::start(cluster, host.id, number).await {
         cluster
-            .ground
+            .env
             .trace(format_args!("host {}: no start: {error}", host.id));
         return;
     }
@@ -131,12 +136,12 @@ async fn become_voter(cluster: &Arc<Cluster>, host: &Host, number: u64) {
         let joined = leader.join(host_id, number).await;
         if let Err(error) = &joined {
             cluster
-                .ground
+                .env
                 .trace(format_args!("host {host_id} does not join: {error}"));
         }
         joined.ok()
     };
     if within(JOIN_TIMEOUT, asked).await.flatten().is_none() {
-        sleep(cluster.ground.millis(100, 1000)).await;
+        sleep(cluster.env.millis(100, 1000)).await;
     }
 }

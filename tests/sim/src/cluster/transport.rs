@@ -1,5 +1,5 @@
-//! Raft messages over the simulated network: late, lost, twice, out of order. As with the real transport, a message is for
-//! one member only, and the receiver must admit the sender.
+//! Raft messages over the simulated network: late, lost, twice, out of order. As with the real
+//! transport, a message is for one member only, and the receiver must admit the sender.
 
 use std::{sync::Arc, time::Duration};
 
@@ -58,7 +58,7 @@ impl RaftNetworkFactory<TypeConfig> for Transport {
     }
 }
 
-/// The way to one other member.
+/// The connection to one other member.
 pub(crate) struct Connection {
     from: Transport,
     target: RaftId,
@@ -70,7 +70,8 @@ fn unreachable(why: &str) -> RPCError<TypeConfig> {
     RPCError::Unreachable(Unreachable::new(&AnyError::error(why)))
 }
 
-/// The process that is to take a message, if it is the one that is meant and admits the sender, which speaks as member `number`.
+/// The process that is to take a message, if it is the one that is meant and admits the sender,
+/// which claims to be member `number`.
 pub(crate) fn receiver(
     cluster: &Cluster,
     to: HostId,
@@ -83,13 +84,13 @@ pub(crate) fn receiver(
     if takes {
         let mut history = lock(&cluster.history.inner);
         let verdict = removed_nodes_rejected::check(&history, target, sender, what);
-        history.judge(verdict);
+        history.record_verdict(verdict);
     }
     takes.then_some(process)
 }
 
-/// A member that speaks, and what for.
-fn spoken(vote: &Vote, what: Message) -> (RaftId, Message) {
+/// The sender of a message, and its kind.
+fn sender_of(vote: &Vote, what: Message) -> (RaftId, Message) {
     (vote.leader_id.node_id, what)
 }
 
@@ -98,7 +99,7 @@ impl Connection {
     async fn call<Q, A, F>(
         &self,
         limit: Duration,
-        spoken: (RaftId, Message),
+        origin: (RaftId, Message),
         request: Q,
         handle: impl Fn(RaftNode, Q) -> F + Clone + Send + Sync + 'static,
     ) -> Result<A, RPCError<TypeConfig>>
@@ -121,25 +122,25 @@ impl Connection {
                 let (cluster, sender) = (Arc::clone(cluster), sender.clone());
                 let (handle, request) = (handle.clone(), request.clone());
                 spawn(async move {
-                    sleep(cluster.ground.millis(1, COPY_DELAY_MS)).await;
+                    sleep(cluster.env.millis(1, COPY_DELAY_MS)).await;
                     cluster.network.datagram(host, to).await;
-                    if let Some(process) = receiver(&cluster, to, target, &sender, spoken) {
+                    if let Some(process) = receiver(&cluster, to, target, &sender, origin) {
                         drop(handle(process.raft.clone(), request).await);
                     }
                 });
             }
             cluster.network.datagram(host, to).await;
             cluster.host(to).thawed().await;
-            let process = receiver(cluster, to, target, sender, spoken)?;
+            let process = receiver(cluster, to, target, sender, origin)?;
             // The receiver finishes what it began, whoever still waits.
-            let answer = SimRuntime::spawn(handle(process.raft.clone(), request)).await;
+            let response = SimRuntime::spawn(handle(process.raft.clone(), request)).await;
             cluster.network.datagram(to, host).await;
-            answer.ok().flatten().filter(|_| process.is_alive())
+            response.ok().flatten().filter(|_| process.is_alive())
         };
         match within(limit, exchange).await {
-            Some(Some(answer)) => Ok(answer),
+            Some(Some(response)) => Ok(response),
             Some(None) => Err(unreachable("refused")),
-            None => Err(unreachable("no answer in time")),
+            None => Err(unreachable("no response in time")),
         }
     }
 }
@@ -159,7 +160,7 @@ impl RaftNetworkV2<TypeConfig> for Connection {
         };
         self.call(
             limit,
-            spoken(&rpc.vote, Message::Entries),
+            sender_of(&rpc.vote, Message::Entries),
             rpc,
             |raft, rpc| async move { raft.append_entries(rpc).await.ok() },
         )
@@ -183,8 +184,8 @@ impl RaftNetworkV2<TypeConfig> for Connection {
         option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
         let by_transfer = rpc.leadership_transfer;
-        let spoken = spoken(&rpc.vote, Message::Vote { by_transfer });
-        self.call(option.hard_ttl(), spoken, rpc, |raft, rpc| async move {
+        let origin = sender_of(&rpc.vote, Message::Vote { by_transfer });
+        self.call(option.hard_ttl(), origin, rpc, |raft, rpc| async move {
             raft.raft().vote(rpc).await.ok()
         })
         .await
@@ -195,8 +196,8 @@ impl RaftNetworkV2<TypeConfig> for Connection {
         rpc: VoteRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
-        let spoken = spoken(&rpc.vote, Message::PreVote);
-        self.call(option.hard_ttl(), spoken, rpc, |raft, rpc| async move {
+        let origin = sender_of(&rpc.vote, Message::PreVote);
+        self.call(option.hard_ttl(), origin, rpc, |raft, rpc| async move {
             raft.raft().pre_vote(rpc).await.ok()
         })
         .await
@@ -207,8 +208,8 @@ impl RaftNetworkV2<TypeConfig> for Connection {
         rpc: TransferLeaderRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<TransferLeaderResponse<TypeConfig>, RPCError<TypeConfig>> {
-        let spoken = spoken(rpc.from_leader(), Message::Transfer);
-        self.call(option.hard_ttl(), spoken, rpc, |raft, rpc| async move {
+        let origin = sender_of(rpc.from_leader(), Message::Transfer);
+        self.call(option.hard_ttl(), origin, rpc, |raft, rpc| async move {
             raft.transfer_leader(rpc).await.ok()
         })
         .await
@@ -222,19 +223,14 @@ impl RaftNetworkV2<TypeConfig> for Connection {
         option: RPCOption,
     ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
         let cluster = &self.from.cluster;
-        cluster.ground.trace(format_args!(
+        cluster.env.trace(format_args!(
             "snapshot host {} to host {:?}",
             self.from.host, self.to
         ));
-        sleep(
-            cluster
-                .ground
-                .millis(SNAPSHOT_DELAY_MS.0, SNAPSHOT_DELAY_MS.1),
-        )
-        .await;
+        sleep(cluster.env.millis(SNAPSHOT_DELAY_MS.0, SNAPSHOT_DELAY_MS.1)).await;
         let sent = self.call(
             option.hard_ttl(),
-            spoken(&vote, Message::Snapshot),
+            sender_of(&vote, Message::Snapshot),
             (vote, snapshot),
             |raft, rpc| async move { raft.install_snapshot(rpc.0, rpc.1).await.ok() },
         );

@@ -1,4 +1,5 @@
-//! A host's worker: follows its assignments with the task steps of `swarm-core`; containers are simulated.
+//! A host's worker: follows its assignments with the task steps of `swarm-core`; containers are
+//! simulated.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,11 +11,11 @@ use swarm_core::{
     worker::{Action, Outcome, adopt, conclude, task_step},
 };
 
-use crate::env::Ground;
+use crate::env::Env;
 
-/// Chance per look, in thousandths, that a slow action of a task has ended.
+/// Chance per tick, in thousandths, that a slow action of a task has ended.
 const DONE: u64 = 400;
-/// Chance per look, in thousandths, that a running task has failed by itself while faults happen.
+/// Chance per tick, in thousandths, that a running task has failed by itself while faults happen.
 const DIES: u64 = 2;
 
 /// What survives a restart of the agent.
@@ -24,7 +25,7 @@ pub(crate) struct Worker {
     local: BTreeMap<TaskId, TaskStatus>,
     /// Not reported to a manager yet.
     outbox: BTreeMap<TaskId, TaskStatus>,
-    /// Index of the assignments that the data path has and no manager was told of.
+    /// Index of the assignments that the data path has and no manager knows of.
     programmed: Option<u64>,
 }
 
@@ -70,7 +71,7 @@ impl Worker {
     }
 
     /// Takes one step of every task.
-    pub(crate) fn tick(&mut self, ground: &Ground, now: Timestamp, chaos: bool) {
+    pub(crate) fn tick(&mut self, env: &Env, now: Timestamp, chaos: bool) {
         let tasks: Vec<Task> = self
             .assignments
             .values()
@@ -91,17 +92,17 @@ impl Worker {
             let (id, action) = (task.id, task_step(observed, task.desired_state));
             let outcome = match action {
                 Action::Advance(_) => Outcome::Done,
-                Action::Wait if chaos && ground.chance(DIES) => Outcome::Exited { code: 1 },
+                Action::Wait if chaos && env.chance(DIES) => Outcome::Exited { code: 1 },
                 Action::Rest | Action::Wait => continue,
                 Action::Prepare | Action::Start | Action::Shutdown => {
-                    if !ground.chance(DONE) {
+                    if !env.chance(DONE) {
                         continue;
                     }
                     Outcome::Done
                 }
             };
             if let Some((state, _message, err)) = conclude(action, outcome) {
-                ground.trace(format_args!("task {} {}", id.short(), state.name()));
+                env.trace(format_args!("task {} {}", id.short(), state.name()));
                 self.set(id, state, err, now);
             }
         }

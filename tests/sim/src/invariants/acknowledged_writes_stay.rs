@@ -1,5 +1,6 @@
-//! No acknowledged write is lost (`docs/internals/consensus.md`, rules 1 and 2): what was confirmed to a client stays at its place in
-//! the log, and what a client made and nobody took away is there at the end.
+//! No acknowledged write is lost (`docs/internals/consensus.md`, rules 1 and 2): what was confirmed
+//! to a client stays at its place in the log, and what a client made and nobody took away is there
+//! at the end.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,7 +16,7 @@ pub(crate) struct Acknowledged {
     /// Names of services and networks whose creation was confirmed.
     created: BTreeSet<String>,
     /// Names that somebody has asked to remove.
-    doomed: BTreeSet<String>,
+    removal_requested: BTreeSet<String>,
     /// Names of services whose removal was confirmed.
     removed: BTreeSet<String>,
     /// The last confirmed scale of a service, unless another one may have taken effect.
@@ -32,8 +33,8 @@ impl Acknowledged {
     }
 
     /// A removal is about to be asked for.
-    pub(crate) fn doomed(&mut self, name: &str) {
-        self.doomed.insert(name.to_owned());
+    pub(crate) fn removal_requested(&mut self, name: &str) {
+        self.removal_requested.insert(name.to_owned());
     }
 
     pub(crate) fn removed(&mut self, name: &str) {
@@ -78,7 +79,7 @@ pub(crate) fn check_end(history: &History, store: &Store) -> Result<(), String> 
     }
     let exists =
         |name: &str| store.service_by_name(name).is_some() || store.network_by_name(name).is_some();
-    for name in promised.created.difference(&promised.doomed) {
+    for name in promised.created.difference(&promised.removal_requested) {
         if !exists(name) {
             return Err(format!(
                 "{name} was created, nobody removed it, and it is gone"

@@ -1,5 +1,5 @@
-//! No address, network number, subnet or port is given twice. Found from the objects themselves, not from the indexes over
-//! them, after every committed entry.
+//! No address, network number, subnet or port is given twice. Found from the objects themselves,
+//! not from the indexes over them, after every committed entry.
 
 use std::collections::{BTreeMap, BTreeSet};
 

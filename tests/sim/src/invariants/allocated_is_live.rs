@@ -1,5 +1,5 @@
-//! In a cluster at rest every live task and endpoint has its addresses, nothing else holds an address, and the allocator's indexes
-//! equal those that a restart would build.
+//! In a cluster at rest every live task and endpoint has its addresses, nothing else holds an
+//! address, and the allocator's indexes equal those that a restart would build.
 
 use std::collections::BTreeSet;
 

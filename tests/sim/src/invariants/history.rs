@@ -1,5 +1,6 @@
-//! The history of a run as an outside observer sees it: the committed entries, the state that results from them, and the answers that
-//! clients got. The invariants are checked whenever it grows.
+//! The history of a run as an outside observer sees it: the committed entries, the state that
+//! results from them, and the responses that clients got. The invariants are checked whenever it
+//! grows.
 
 use std::{
     collections::BTreeMap,
@@ -9,7 +10,7 @@ use std::{
 use swarm_core::{dispatch::Assignments, id::NodeId, store::Store};
 
 use crate::{
-    env::{Ground, lock},
+    env::{Env, lock},
     invariants::{
         acknowledged_writes_stay, addresses_are_unique, linearizable, one_leader,
         reachable_nodes_stay_up, removed_nodes_rejected, same_state, stopped_get_no_traffic,
@@ -34,7 +35,7 @@ pub(crate) struct Applied {
 /// See the module.
 #[derive(Debug)]
 pub(crate) struct History {
-    ground: Arc<Ground>,
+    env: Arc<Env>,
     /// By index, without holes from 0.
     pub(crate) entries: Vec<Applied>,
     /// The state after `entries`.
@@ -53,12 +54,12 @@ pub(crate) struct History {
 
 impl SharedHistory {
     pub(crate) fn new(
-        ground: Arc<Ground>,
+        env: Arc<Env>,
         reach: Arc<Mutex<reachable_nodes_stay_up::Reach>>,
     ) -> Arc<Self> {
         Arc::new(Self {
             inner: Mutex::new(History {
-                ground,
+                env,
                 entries: Vec::new(),
                 store: Store::new(),
                 milestones: BTreeMap::new(),
@@ -86,9 +87,9 @@ impl History {
     }
 
     /// Notes the first violation; later ones follow from it.
-    pub(crate) fn judge(&mut self, verdict: Result<(), String>) {
+    pub(crate) fn record_verdict(&mut self, verdict: Result<(), String>) {
         if let Err(violation) = verdict {
-            self.ground.trace(format_args!("VIOLATION {violation}"));
+            self.env.trace(format_args!("VIOLATION {violation}"));
             self.violation.get_or_insert(violation);
         }
     }
@@ -96,22 +97,22 @@ impl History {
     /// A member is about to apply an entry.
     pub(crate) fn applied(&mut self, member: RaftId, id: LogId, command: Option<&Command>) {
         let verdict = same_state::check_entry(self, member, id, command);
-        self.judge(verdict);
+        self.record_verdict(verdict);
         if id.index != self.entries.len() as u64 {
             return;
         }
         let changes = command.map_or(0, |command| command.0.changes.len());
-        self.ground
+        self.env
             .trace(format_args!("committed {} {changes} changes", id.index));
         self.entries.push(Applied {
             id,
             command: command.cloned(),
         });
         let verdict = one_leader::check_entry(self);
-        self.judge(verdict);
+        self.record_verdict(verdict);
         if let Some(command) = command {
             let verdict = reachable_nodes_stay_up::check(&lock(&self.reach), &self.store, command);
-            self.judge(verdict);
+            self.record_verdict(verdict);
             // A transaction may be refused; then it is refused everywhere.
             let outcome = self
                 .store
@@ -121,14 +122,14 @@ impl History {
                     self.removals.committed(id.index, command);
                     let verdict =
                         stopped_get_no_traffic::check(&self.store, &events, &self.programmed);
-                    self.judge(verdict);
+                    self.record_verdict(verdict);
                 }
                 Err(refusal) => self
-                    .ground
+                    .env
                     .trace(format_args!("refused {} {refusal}", id.index)),
             }
             let verdict = addresses_are_unique::check(&self.store);
-            self.judge(verdict);
+            self.record_verdict(verdict);
         }
     }
 
@@ -136,13 +137,13 @@ impl History {
     pub(crate) fn changed(&mut self, member: RaftId, store: &Store) {
         self.removals.knows(member, store.index());
         let verdict = same_state::check_changes(self, member, store);
-        self.judge(verdict);
+        self.record_verdict(verdict);
     }
 
     /// A member's whole state, when it makes or gets a snapshot.
     pub(crate) fn whole_state(&mut self, member: RaftId, store: &Store) {
         self.removals.knows(member, store.index());
         let verdict = same_state::check_whole(self, member, store);
-        self.judge(verdict);
+        self.record_verdict(verdict);
     }
 }

@@ -1,12 +1,13 @@
-//! Reads and writes are linearizable. The log is the order; so an operation that began after another one had ended must not
-//! see, or be written at, an earlier place (`docs/internals/consensus.md`, rule 7).
+//! Reads and writes are linearizable. The log is the order; so an operation that began after
+//! another one had ended must not see, or be written at, an earlier place
+//! (`docs/internals/consensus.md`, rule 7).
 
 use crate::invariants::history::History;
 
 /// What clients know for certain.
 #[derive(Debug, Default)]
 pub(crate) struct Order {
-    /// The latest place that a client was told of.
+    /// The latest place that a client has seen.
     floor: u64,
     pub(crate) reads: u64,
     pub(crate) writes: u64,

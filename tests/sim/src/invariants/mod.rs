@@ -1,4 +1,5 @@
-//! The invariants, one per file. A failed check gives a message; the history keeps the first.
+//! The invariants, one per file, and the `history` of a run that they check. A failed check returns
+//! a message; the history keeps the first.
 
 pub(crate) mod acknowledged_writes_stay;
 pub(crate) mod addresses_are_unique;

@@ -1,4 +1,5 @@
-//! A node that can reach the leader is never taken for dead, whichever manager its session went through before.
+//! A node that can reach the leader is never marked down, whichever manager its session went
+//! through before.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -40,7 +41,7 @@ pub(crate) fn check(reach: &Reach, store: &Store, command: &Command) -> Result<(
         let reached = since.map_or(Duration::ZERO, |since| elapsed().saturating_sub(*since));
         if reached >= ENOUGH {
             return Err(format!(
-                "node {} is taken for dead ({}), and could reach the leader for {reached:?}",
+                "node {} is marked down ({}), and could reach the leader for {reached:?}",
                 node.id, node.status.message
             ));
         }

@@ -1,5 +1,6 @@
-//! No manager accepts a Raft message of a node after it has learnt of the node's removal: by applying it, before or after a restart, or
-//! from the leader when it joined. This check takes the removals from the log, not from the managers' own lists.
+//! No manager accepts a Raft message of a node after it has learnt of the node's removal: by
+//! applying it, before or after a restart, or from the leader when it joined. This check takes the
+//! removals from the log, not from the managers' own lists.
 
 use std::collections::BTreeMap;
 

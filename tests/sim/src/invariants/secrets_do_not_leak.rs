@@ -1,5 +1,5 @@
-//! A node's assignments contain neither keys and tokens of the cluster, nor registry credentials and secrets of services without
-//! a task on the node.
+//! A node's assignments contain neither keys and tokens of the cluster, nor registry credentials
+//! and secrets of services without a task on the node.
 
 use std::collections::BTreeSet;
 
@@ -11,9 +11,9 @@ use swarm_core::{
 
 use crate::raft_types::encode;
 
-/// Checks what a node is told.
-pub(crate) fn check(store: &Store, node: &NodeId, told: &Assignments) -> Result<(), String> {
-    let items: Vec<&Assignment> = told.values().collect();
+/// Checks what a node is sent.
+pub(crate) fn check(store: &Store, node: &NodeId, received: &Assignments) -> Result<(), String> {
+    let items: Vec<&Assignment> = received.values().collect();
     let bytes = encode(&items).map_err(|error| format!("assignments of {node}: {error}"))?;
     let holds = |secret: &[u8]| {
         !secret.is_empty() && bytes.windows(secret.len()).any(|window| window == secret)
@@ -22,7 +22,7 @@ pub(crate) fn check(store: &Store, node: &NodeId, told: &Assignments) -> Result<
         let root = &cluster.root_ca;
         for secret in [&root.key_pem, &root.worker_secret, &root.manager_secret] {
             if holds(secret.as_bytes()) {
-                return Err(format!("node {node} is told a secret of the cluster"));
+                return Err(format!("node {node} is sent a secret of the cluster"));
             }
         }
     }
@@ -31,7 +31,7 @@ pub(crate) fn check(store: &Store, node: &NodeId, told: &Assignments) -> Result<
             && task.node != *node
         {
             return Err(format!(
-                "node {node} is told the whole of a task of {}",
+                "node {node} is sent the whole of a task of {}",
                 task.node
             ));
         }
@@ -46,7 +46,7 @@ pub(crate) fn check(store: &Store, node: &NodeId, told: &Assignments) -> Result<
     for secret in all.filter(|secret| !own.contains(secret)) {
         if holds(secret.as_bytes()) {
             return Err(format!(
-                "node {node} is told the registry credentials of a service it runs nothing of"
+                "node {node} is sent the registry credentials of a service it runs nothing of"
             ));
         }
     }
@@ -61,7 +61,7 @@ pub(crate) fn check(store: &Store, node: &NodeId, told: &Assignments) -> Result<
         if holds(file.spec.data.bytes()) {
             let name = &file.spec.annotations.name;
             return Err(format!(
-                "node {node} is told secret {name}, which no task there uses"
+                "node {node} is sent secret {name}, which no task there uses"
             ));
         }
     }
@@ -77,12 +77,12 @@ mod tests {
     };
 
     use super::*;
-    use crate::env::{Dice, Ground};
+    use crate::env::{Env, Rng};
 
     #[test]
     fn a_leaked_key_is_found() {
-        let ground = Ground::new(1, None, false);
-        let id = NodeId::random(&mut Dice(&ground));
+        let env = Env::new(1, None, false);
+        let id = NodeId::random(&mut Rng(&env));
         let request = InitRequest {
             spec: ClusterSpec::default(),
             default_address_pools: Vec::new(),
@@ -101,18 +101,18 @@ mod tests {
             },
         };
         let now = swarm_core::time::Timestamp(1);
-        let first = control::bootstrap(request, now, &mut Dice(&ground)).unwrap();
+        let first = control::bootstrap(request, now, &mut Rng(&env)).unwrap();
         let mut store = Store::new();
         store.apply(1, first).unwrap();
-        let mut told = assignments_for(&store, &id);
-        assert_eq!(check(&store, &id, &told), Ok(()));
+        let mut received = assignments_for(&store, &id);
+        assert_eq!(check(&store, &id, &received), Ok(()));
         let leak = Assignment::Peer(swarm_core::dispatch::Peer {
             node: id.clone(),
             hostname: "the private key".to_owned(),
             ..swarm_core::dispatch::Peer::default()
         });
-        told.insert(swarm_core::dispatch::key_of(&leak), leak);
-        let found = check(&store, &id, &told);
+        received.insert(swarm_core::dispatch::key_of(&leak), leak);
+        let found = check(&store, &id, &received);
         assert!(found.unwrap_err().contains("a secret of the cluster"));
     }
 }

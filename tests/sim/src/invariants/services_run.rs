@@ -1,4 +1,5 @@
-//! In a cluster at rest every service runs as specified, and the managers' task states agree with the containers on the nodes.
+//! In a cluster at rest every service runs as specified, and the managers' task states agree with
+//! the containers on the nodes.
 
 use std::collections::BTreeSet;
 

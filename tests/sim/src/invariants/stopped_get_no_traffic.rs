@@ -1,5 +1,6 @@
-//! When a task gets its stop signal, no node that has acknowledged its end chooses it for new connections. Nodes that were late are named in the
-//! task's status, and nodes that are down are not waited for.
+//! When a task gets its stop signal, no node that has acknowledged its end chooses it for new
+//! connections. Nodes that were late are named in the task's status, and nodes that are down are
+//! not waited for.
 
 use std::collections::BTreeMap;
 

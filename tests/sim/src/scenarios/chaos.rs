@@ -17,7 +17,7 @@ use swarm_core::{
 
 use crate::{
     cluster::{Cluster, Host, manager::Process, reachability, session, supervisor},
-    env::{Dice, Ground, Sabotage, elapsed, lock, sleep, spawn, start, within},
+    env::{Env, Rng, Sabotage, elapsed, lock, sleep, spawn, start, within},
     invariants::{acknowledged_writes_stay, allocated_is_live, same_state, services_run},
     scenarios::{clients, nemesis, removed_nodes},
 };
@@ -26,7 +26,7 @@ use crate::{
 const HOSTS: (u64, u64) = (4, 6);
 const CLIENTS: usize = 3;
 /// Nodes that are removed while faults happen.
-const OUTCASTS: usize = 2;
+const REMOVED_NODES: usize = 2;
 /// How long faults go on, milliseconds.
 const CHAOS_MS: (u64, u64) = (7_000, 16_000);
 /// How long the cluster may take to come to rest.
@@ -76,17 +76,17 @@ pub struct Outcome {
 
 /// Runs a cluster through the faults of a seed.
 pub fn run(options: Options) -> Outcome {
-    let ground = Ground::new(options.seed, options.sabotage, options.keep_trace);
+    let env = Env::new(options.seed, options.sabotage, options.keep_trace);
     let mut runtime = SimRuntime::with_seed(options.seed);
-    let hosts = HOSTS.0 + ground.below(HOSTS.1 - HOSTS.0 + 1);
-    let cluster = Cluster::new(ground, usize::try_from(hosts).unwrap_or(4));
+    let hosts = HOSTS.0 + env.below(HOSTS.1 - HOSTS.0 + 1);
+    let cluster = Cluster::new(env, usize::try_from(hosts).unwrap_or(4));
     let lasted = runtime.block_on(async {
         if let Err(problem) = whole_life(&cluster).await {
-            lock(&cluster.history.inner).judge(Err(problem));
+            lock(&cluster.history.inner).record_verdict(Err(problem));
         }
         elapsed()
     });
-    let (events, digest, trace) = cluster.ground.finish_trace();
+    let (events, digest, trace) = cluster.env.finish_trace();
     let history = lock(&cluster.history.inner);
     let outcome = Outcome {
         violation: None,
@@ -100,7 +100,7 @@ pub fn run(options: Options) -> Outcome {
     };
     drop(history);
     let violation = cluster.history.violation();
-    cluster.take_apart();
+    cluster.break_cycles();
     Outcome {
         violation,
         ..outcome
@@ -108,17 +108,17 @@ pub fn run(options: Options) -> Outcome {
 }
 
 async fn whole_life(cluster: &Arc<Cluster>) -> Result<(), String> {
-    let outcasts = set_up(cluster).await?;
+    let hostless = set_up(cluster).await?;
     let names = Arc::new(Mutex::default());
     cluster.chaos.store(true, Ordering::Relaxed);
     let asking = |_| start(clients::run(Arc::clone(cluster), Arc::clone(&names)));
     let clients: Vec<_> = (0..CLIENTS).map(asking).collect();
     spawn(reachability::watch(Arc::clone(cluster)));
     let faults = start(nemesis::run(Arc::clone(cluster)));
-    for node in outcasts {
+    for node in hostless {
         spawn(removed_nodes::live(Arc::clone(cluster), node));
     }
-    let end = elapsed() + cluster.ground.millis(CHAOS_MS.0, CHAOS_MS.1);
+    let end = elapsed() + cluster.env.millis(CHAOS_MS.0, CHAOS_MS.1);
     while elapsed() < end && cluster.history.violation().is_none() {
         sleep(POLL).await;
     }
@@ -130,11 +130,11 @@ async fn whole_life(cluster: &Arc<Cluster>) -> Result<(), String> {
     let ended = within(FAULTS_TIMEOUT, faults).await;
     let ended = ended.ok_or("faults do not end")?.flatten();
     ended.map_err(|error| format!("a fault did not end: {error}"))?;
-    nemesis::mend_everything(cluster);
+    nemesis::heal_everything(cluster);
     for client in clients {
         // A last request may drain a node.
         let ended = within(FAULTS_TIMEOUT, client).await;
-        let ended = ended.ok_or("a client gets no answer")?;
+        let ended = ended.ok_or("a client gets no response")?;
         ended.map_err(|error| format!("a client did not end: {error}"))?;
     }
     let give_up = elapsed() + REST_TIMEOUT;
@@ -168,14 +168,14 @@ async fn whole_life(cluster: &Arc<Cluster>) -> Result<(), String> {
 /// The first manager makes the cluster, the other nodes join, two to four of them as managers. Gives the nodes that have no host.
 pub(crate) async fn set_up(cluster: &Arc<Cluster>) -> Result<Vec<NodeId>, String> {
     let first = cluster.host(0);
-    let raft_id = cluster.ground.below(1 << 48) + 1;
+    let raft_id = cluster.env.below(1 << 48) + 1;
     *lock(&first.member) = Some(raft_id);
     let process = Process::start(cluster, 0, raft_id).await?;
     let made = process.raft.initialize().await;
     made.map_err(|error| error.to_string())?;
     until(cluster, "the first election", || process.leads().is_some()).await?;
     propose(&process, first_transaction(cluster, first, raft_id)?).await?;
-    let managers = 2 + cluster.ground.below(3);
+    let managers = 2 + cluster.env.below(3);
     for host in cluster.hosts.iter().skip(1) {
         let node = NewNode {
             id: host.node_id.clone(),
@@ -192,32 +192,32 @@ pub(crate) async fn set_up(cluster: &Arc<Cluster>) -> Result<Vec<NodeId>, String
         propose(&process, joins.map_err(|error| error.to_string())?).await?;
     }
     for host in 0..cluster.hosts.len() {
-        spawn(supervisor::keep(Arc::clone(cluster), host));
+        spawn(supervisor::supervise(Arc::clone(cluster), host));
         spawn(session::work(Arc::clone(cluster), host));
-        spawn(session::talk(Arc::clone(cluster), host));
+        spawn(session::run_sessions(Arc::clone(cluster), host));
     }
     until(cluster, "set-up", || at_rest(cluster).is_ok()).await?;
-    add_outcasts(cluster).await
+    add_hostless_nodes(cluster).await
 }
 
 /// Nodes without a host: there is no rest until they are gone.
-async fn add_outcasts(cluster: &Arc<Cluster>) -> Result<Vec<NodeId>, String> {
-    let leader = cluster.leader().ok_or("nobody leads")?;
-    let mut outcasts = Vec::new();
-    for _ in 0..OUTCASTS {
+async fn add_hostless_nodes(cluster: &Arc<Cluster>) -> Result<Vec<NodeId>, String> {
+    let leader = cluster.leader().ok_or("no leader")?;
+    let mut hostless = Vec::new();
+    for _ in 0..REMOVED_NODES {
         let node = NewNode {
-            id: NodeId::random(&mut Dice(&cluster.ground)),
+            id: NodeId::random(&mut Rng(&cluster.env)),
             role: Role::Worker,
             availability: Availability::Active,
             addr: None,
             manager: None,
         };
-        outcasts.push(node.id.clone());
+        hostless.push(node.id.clone());
         let now = cluster.host(leader.host).now();
         let joins = control::add_node(&leader.store().read(), node, now);
         propose(&leader, joins.map_err(|error| error.to_string())?).await?;
     }
-    Ok(outcasts)
+    Ok(hostless)
 }
 
 async fn propose(process: &Process, transaction: Transaction) -> Result<(), String> {
@@ -262,13 +262,13 @@ fn first_transaction(cluster: &Cluster, host: &Host, raft_id: u64) -> Result<Tra
             manager: Some((raft_id, host.manager_addr())),
         },
     };
-    control::bootstrap(request, host.now(), &mut Dice(&cluster.ground))
+    control::bootstrap(request, host.now(), &mut Rng(&cluster.env))
         .map_err(|error| error.to_string())
 }
 
 /// Whether every member has the same state, is a member as the nodes' roles say, and every service runs.
 fn at_rest(cluster: &Arc<Cluster>) -> Result<(), String> {
-    let leader = cluster.leader().ok_or("nobody leads")?;
+    let leader = cluster.leader().ok_or("no leader")?;
     let store = leader.store().read().clone();
     let wanted: BTreeSet<_> = store
         .nodes()

@@ -1,4 +1,5 @@
-//! Simulated operators: they create, scale, update, remove and read services from any host, and record every answer.
+//! Simulated operators: they create, scale, update, remove and read services from any host, and
+//! record every response.
 
 use std::{
     collections::BTreeSet,
@@ -10,17 +11,17 @@ use swarm_core::model::{Availability, Role, ServiceMode};
 use crate::{
     cluster::{
         Cluster,
-        requests::{Answer, Request, ask},
+        requests::{Request, Response, send_request},
     },
     env::{lock, sleep},
     invariants::{acknowledged_writes_stay as promised, linearizable},
 };
 
 /// Time between two requests of one client, milliseconds.
-const THINKS_MS: (u64, u64) = (20, 900);
-const MOST_SERVICES: usize = 7;
-const MOST_NETWORKS: usize = 4;
-const MOST_REPLICAS: u64 = 4;
+const THINK_TIME_MS: (u64, u64) = (20, 900);
+const MAX_SERVICES: usize = 7;
+const MAX_NETWORKS: usize = 4;
+const MAX_REPLICAS: u64 = 4;
 
 /// Names that are or may be in use.
 #[derive(Debug, Default)]
@@ -33,34 +34,34 @@ pub(crate) struct Names {
 /// Runs one client until the faults end.
 pub(crate) async fn run(cluster: Arc<Cluster>, names: Arc<Mutex<Names>>) {
     while cluster.is_chaos() {
-        sleep(cluster.ground.millis(THINKS_MS.0, THINKS_MS.1)).await;
+        sleep(cluster.env.millis(THINK_TIME_MS.0, THINK_TIME_MS.1)).await;
         let request = choose(&cluster, &mut lock(&names));
         before(&cluster, &request);
         let floor = linearizable::begin(&lock(&cluster.history.inner));
-        let from = cluster.ground.index(cluster.hosts.len());
-        let answer = ask(&cluster, from, request.clone()).await;
-        cluster.ground.trace(format_args!(
+        let from = cluster.env.index(cluster.hosts.len());
+        let response = send_request(&cluster, from, request.clone()).await;
+        cluster.env.trace(format_args!(
             "client on host {from} {request:?}: {}",
-            match &answer {
+            match &response {
                 None => "no".to_owned(),
-                Some(Answer::Read(index)) => format!("read {index}"),
-                Some(Answer::Written(index, _)) => format!("written {index}"),
+                Some(Response::Read(index)) => format!("read {index}"),
+                Some(Response::Written(index, _)) => format!("written {index}"),
             }
         ));
-        if let Some(answer) = answer {
-            after(&cluster, &request, floor, &answer);
+        if let Some(response) = response {
+            after(&cluster, &request, floor, &response);
         }
     }
 }
 
 fn choose(cluster: &Cluster, names: &mut Names) -> Request {
-    let ground = &cluster.ground;
+    let env = &cluster.env;
     let services: Vec<String> = names.services.iter().cloned().collect();
     let networks: Vec<String> = names.networks.iter().cloned().collect();
-    let service = ground.pick(&services).cloned();
-    let network = ground.pick(&networks).cloned();
-    match (ground.below(100), service, network) {
-        (25..45, _, network) if services.len() < MOST_SERVICES => {
+    let service = env.pick(&services).cloned();
+    let network = env.pick(&networks).cloned();
+    match (env.below(100), service, network) {
+        (25..45, _, network) if services.len() < MAX_SERVICES => {
             names.made += 1;
             // With the dash, no name is the beginning of another object's identifier.
             let name = format!("s-{}", names.made);
@@ -69,17 +70,17 @@ fn choose(cluster: &Cluster, names: &mut Names) -> Request {
         }
         (45..65, Some(name), _) => Request::Scale {
             name,
-            replicas: ground.below(MOST_REPLICAS + 1),
+            replicas: env.below(MAX_REPLICAS + 1),
         },
         (65..70, Some(name), _) => Request::SetImage {
             name,
-            image: format!("nginx:{}", ground.below(9)),
+            image: format!("nginx:{}", env.below(9)),
         },
         (70..78, Some(name), _) => {
             names.services.remove(&name);
             Request::RemoveService { name }
         }
-        (78..86, _, _) if networks.len() < MOST_NETWORKS => {
+        (78..86, _, _) if networks.len() < MAX_NETWORKS => {
             names.made += 1;
             let name = format!("n-{}", names.made);
             names.networks.insert(name.clone());
@@ -90,10 +91,10 @@ fn choose(cluster: &Cluster, names: &mut Names) -> Request {
             role: Role::Manager,
         },
         (91..96, _, _) => Request::SetAvailability {
-            node: cluster.hosts[ground.index(cluster.hosts.len())]
+            node: cluster.hosts[env.index(cluster.hosts.len())]
                 .node_id
                 .clone(),
-            availability: if ground.chance(400) {
+            availability: if env.chance(400) {
                 Availability::Drain
             } else {
                 Availability::Active
@@ -104,22 +105,22 @@ fn choose(cluster: &Cluster, names: &mut Names) -> Request {
 }
 
 fn create(cluster: &Cluster, name: String, network: Option<String>) -> Request {
-    let ground = &cluster.ground;
-    let replicas = ground.below(MOST_REPLICAS) + 1;
-    let mode = if ground.chance(100) {
+    let env = &cluster.env;
+    let replicas = env.below(MAX_REPLICAS) + 1;
+    let mode = if env.chance(100) {
         ServiceMode::Global
     } else {
         ServiceMode::Replicated { replicas }
     };
-    let port = match ground.below(10) {
+    let port = match env.below(10) {
         0..3 => Some(0),
-        3..5 => Some(8000 + u16::try_from(ground.below(4)).unwrap_or(0)),
+        3..5 => Some(8000 + u16::try_from(env.below(4)).unwrap_or(0)),
         _ => None,
     };
     Request::CreateService {
         name,
         mode,
-        network: network.filter(|_| ground.chance(700)),
+        network: network.filter(|_| env.chance(700)),
         port,
     }
 }
@@ -128,7 +129,7 @@ fn before(cluster: &Cluster, request: &Request) {
     let acknowledged = &mut lock(&cluster.history.inner).acknowledged;
     match request {
         Request::RemoveService { name } | Request::RemoveNetwork { name } => {
-            acknowledged.doomed(name);
+            acknowledged.removal_requested(name);
         }
         Request::Scale { name, .. } => acknowledged.scaling(name),
         Request::Read
@@ -142,21 +143,21 @@ fn before(cluster: &Cluster, request: &Request) {
     }
 }
 
-fn after(cluster: &Cluster, request: &Request, floor: u64, answer: &Answer) {
+fn after(cluster: &Cluster, request: &Request, floor: u64, response: &Response) {
     let history = &mut *lock(&cluster.history.inner);
-    let (index, transaction) = match answer {
-        Answer::Read(index) => {
+    let (index, transaction) = match response {
+        Response::Read(index) => {
             let verdict = linearizable::read(history, floor, *index);
-            history.judge(verdict);
+            history.record_verdict(verdict);
             return;
         }
-        Answer::Written(0, _) => return,
-        Answer::Written(index, transaction) => (*index, transaction),
+        Response::Written(0, _) => return,
+        Response::Written(index, transaction) => (*index, transaction),
     };
     let verdict = linearizable::write(history, floor, index);
-    history.judge(verdict);
+    history.record_verdict(verdict);
     let verdict = promised::confirm(history, index, transaction);
-    history.judge(verdict);
+    history.record_verdict(verdict);
     let acknowledged = &mut history.acknowledged;
     match request {
         Request::CreateService { name, mode, .. } => {

@@ -1,4 +1,5 @@
-//! Two changes of the set of managers at once, without any fault: the one that had to wait is carried out afterwards.
+//! Two changes of the set of managers at once, without any fault: the one that had to wait is
+//! carried out afterwards.
 
 use std::sync::Arc;
 
@@ -15,9 +16,9 @@ use crate::{
     cluster::{
         Cluster,
         manager::Process,
-        requests::{Request, ask},
+        requests::{Request, send_request},
     },
-    env::{Ground, spawn},
+    env::{Env, spawn},
     scenarios::chaos::{set_up, until},
 };
 
@@ -26,16 +27,16 @@ const HOSTS: usize = 6;
 /// Demotes a manager while another one requests an address that nobody can reach. The refusal writes no entry, so only the end of the
 /// refused change can trigger the postponed demotion.
 pub fn a_demotion_during_a_join(seed: u64) -> Result<(), String> {
-    let ground = Ground::new(seed, None, false);
-    let cluster = Cluster::new(ground, HOSTS);
+    let env = Env::new(seed, None, false);
+    let cluster = Cluster::new(env, HOSTS);
     let outcome = SimRuntime::with_seed(seed).block_on(script(&cluster));
-    cluster.take_apart();
+    cluster.break_cycles();
     outcome
 }
 
 async fn script(cluster: &Arc<Cluster>) -> Result<(), String> {
     set_up(cluster).await?;
-    let leader = cluster.leader().ok_or("nobody leads")?;
+    let leader = cluster.leader().ok_or("no leader")?;
     let mut others = cluster.managers().into_iter();
     let mut other = || {
         others
@@ -49,7 +50,7 @@ async fn script(cluster: &Arc<Cluster>) -> Result<(), String> {
         node: node.clone(),
         role: Role::Worker,
     };
-    ask(cluster, leader.host, demotion)
+    send_request(cluster, leader.host, demotion)
         .await
         .ok_or("not demoted")?;
     let is_member = || {
@@ -81,7 +82,10 @@ fn move_in_vain(
     let (refuse, refused) = oneshot::channel();
     let reachable = async move {
         let (Ok(()) | Err(oneshot::Canceled)) = refused.await;
-        Err(ControlError::new(Code::Unavailable, "nobody answers there"))
+        Err(ControlError::new(
+            Code::Unavailable,
+            "no response from that address",
+        ))
     };
     let leader = Arc::clone(leader);
     spawn(async move {
@@ -92,7 +96,7 @@ fn move_in_vain(
         let joined = join.await;
         leader
             .cluster
-            .ground
+            .env
             .trace(format_args!("a move ends: {joined:?}"));
     });
     Ok(refuse)

@@ -18,7 +18,7 @@ use swarm_core::{
 
 use crate::{
     cluster::{Cluster, manager::Process},
-    env::{Ground, sleep},
+    env::{Env, sleep},
     scenarios::chaos::{set_up, until},
 };
 
@@ -37,7 +37,7 @@ enum Fate {
 
 /// Creates, updates and removes huge services. The seed has to be one with tiny transactions.
 pub fn a_small_service_beside_a_huge_one(seed: u64) -> Result<(), String> {
-    let cluster = Cluster::new(Ground::new(seed, None, false), HOSTS);
+    let cluster = Cluster::new(Env::new(seed, None, false), HOSTS);
     let outcome = SimRuntime::with_seed(seed).block_on(async {
         set_up(&cluster).await?;
         let leader = cluster.leader().ok_or("no leader")?;
@@ -48,7 +48,7 @@ pub fn a_small_service_beside_a_huge_one(seed: u64) -> Result<(), String> {
         Ok::<(), String>(())
     });
     let violation = cluster.history.violation();
-    cluster.take_apart();
+    cluster.break_cycles();
     violation.map_or(outcome, Err)
 }
 
@@ -102,7 +102,7 @@ async fn huge_spec(leader: &Process, fate: Fate) -> Result<ServiceSpec, String> 
             };
             "narrow".clone_into(&mut network.annotations.name);
             write(leader, |store, now| {
-                Ok(control::create_network(store, network.clone(), now, &mut leader.dice())?.1)
+                Ok(control::create_network(store, network.clone(), now, &mut leader.rng())?.1)
             })
             .await?;
             let store = leader.store().read();
@@ -149,7 +149,7 @@ async fn beside(
 
 async fn create(leader: &Process, spec: &ServiceSpec) -> Result<(ServiceId, u64), String> {
     let index = write(leader, |store, now| {
-        Ok(control::create_service(store, spec.clone(), now, &mut leader.dice())?.1)
+        Ok(control::create_service(store, spec.clone(), now, &mut leader.rng())?.1)
     })
     .await?;
     let store = leader.store().read();

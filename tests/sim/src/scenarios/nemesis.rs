@@ -8,7 +8,7 @@ use swarm_core::model::{Availability, Role};
 use crate::{
     cluster::{
         Cluster,
-        requests::{Request, ask},
+        requests::{Request, send_request},
     },
     env::{Task, sleep, start},
     network::HostId,
@@ -19,7 +19,7 @@ use crate::{
 const PAUSE_MS: (u64, u64) = (150, 2000);
 /// How long a fault lasts, milliseconds.
 const LASTS_MS: (u64, u64) = (200, 5000);
-const MOST_MANAGERS: usize = 5;
+const MAX_MANAGERS: usize = 5;
 /// A clock is set forward or back by up to this many milliseconds.
 const CLOCK_STEP_MS: u64 = 60_000;
 
@@ -30,7 +30,7 @@ type Rest = Vec<Task>;
 pub(crate) async fn run(cluster: Arc<Cluster>) -> Result<(), SimJoinError> {
     let mut under_way = Rest::new();
     while cluster.is_chaos() {
-        sleep(cluster.ground.millis(PAUSE_MS.0, PAUSE_MS.1)).await;
+        sleep(cluster.env.millis(PAUSE_MS.0, PAUSE_MS.1)).await;
         under_way.extend(one_fault(&cluster));
     }
     for rest in under_way {
@@ -40,15 +40,15 @@ pub(crate) async fn run(cluster: Arc<Cluster>) -> Result<(), SimJoinError> {
 }
 
 fn one_fault(cluster: &Arc<Cluster>) -> Rest {
-    let ground = &cluster.ground;
-    let lasts = ground.millis(LASTS_MS.0, LASTS_MS.1);
-    let any = ground.index(cluster.hosts.len());
+    let env = &cluster.env;
+    let lasts = env.millis(LASTS_MS.0, LASTS_MS.1);
+    let any = env.index(cluster.hosts.len());
     let managers = cluster.managers();
-    let Some(manager) = ground.pick(&managers).copied() else {
+    let Some(manager) = env.pick(&managers).copied() else {
         return Rest::new();
     };
     let leader = cluster.leader().map_or(manager, |leader| leader.host);
-    match ground.below(30) {
+    match env.below(30) {
         0 => kill(cluster, manager),
         1 | 2 => kill(cluster, leader),
         3 => kill_all(cluster, &managers),
@@ -63,7 +63,7 @@ fn one_fault(cluster: &Arc<Cluster>) -> Rest {
         13 => crash_point(cluster, manager, CrashPoint::AfterVote),
         14 => crash_point(cluster, manager, CrashPoint::AfterAppend),
         15 | 20 => hand_over(cluster),
-        16 if managers.len() < MOST_MANAGERS => set_role(cluster, any, Role::Manager),
+        16 if managers.len() < MAX_MANAGERS => set_role(cluster, any, Role::Manager),
         16 | 17 => set_role(cluster, manager, Role::Worker),
         18 | 19 => set_role(cluster, any, Role::Manager),
         23 => freeze(cluster, leader, lasts),
@@ -77,7 +77,7 @@ fn one_fault(cluster: &Arc<Cluster>) -> Rest {
 
 fn kill(cluster: &Arc<Cluster>, host: HostId) -> Rest {
     cluster
-        .ground
+        .env
         .trace(format_args!("FAULT kill manager of host {host}"));
     cluster.kill(host);
     Rest::new()
@@ -85,7 +85,7 @@ fn kill(cluster: &Arc<Cluster>, host: HostId) -> Rest {
 
 fn kill_all(cluster: &Arc<Cluster>, managers: &[HostId]) -> Rest {
     cluster
-        .ground
+        .env
         .trace(format_args!("FAULT kill all managers {managers:?}"));
     for host in managers {
         cluster.kill(*host);
@@ -95,7 +95,7 @@ fn kill_all(cluster: &Arc<Cluster>, managers: &[HostId]) -> Rest {
 
 /// Kills the leader, and every other manager after it has given its vote in the election.
 fn kill_during_election(cluster: &Arc<Cluster>, leader: HostId, managers: &[HostId]) -> Rest {
-    cluster.ground.trace(format_args!(
+    cluster.env.trace(format_args!(
         "FAULT kill {leader} and each other after its vote"
     ));
     cluster.kill(leader);
@@ -103,8 +103,8 @@ fn kill_during_election(cluster: &Arc<Cluster>, leader: HostId, managers: &[Host
     let deaths = voters.map(|host| {
         let (cluster, host) = (Arc::clone(cluster), *host);
         start(async move {
-            sleep(cluster.ground.millis(250, 1200)).await;
-            cluster.kill_for(host, cluster.ground.millis(1, 60));
+            sleep(cluster.env.millis(250, 1200)).await;
+            cluster.kill_for(host, cluster.env.millis(1, 60));
         })
     });
     deaths.collect()
@@ -112,7 +112,7 @@ fn kill_during_election(cluster: &Arc<Cluster>, leader: HostId, managers: &[Host
 
 fn power_off(cluster: &Arc<Cluster>, host: HostId, lasts: Duration) -> Rest {
     cluster
-        .ground
+        .env
         .trace(format_args!("FAULT power off host {host} for {lasts:?}"));
     cluster.power(host, false);
     let cluster = Arc::clone(cluster);
@@ -128,7 +128,7 @@ fn join_later(cluster: &Arc<Cluster>, lasts: Duration) -> Rest {
     let cluster = Arc::clone(cluster);
     let rest = start(async move {
         sleep(lasts).await;
-        cluster.ground.trace(format_args!("mended: cuts"));
+        cluster.env.trace(format_args!("healed: cuts"));
         cluster.network.join();
     });
     vec![rest]
@@ -136,7 +136,7 @@ fn join_later(cluster: &Arc<Cluster>, lasts: Duration) -> Rest {
 
 fn isolate(cluster: &Arc<Cluster>, host: HostId, lasts: Duration) -> Rest {
     cluster
-        .ground
+        .env
         .trace(format_args!("FAULT isolate host {host} for {lasts:?}"));
     for other in 0..cluster.hosts.len() {
         cluster.network.cut(host, other);
@@ -147,7 +147,7 @@ fn isolate(cluster: &Arc<Cluster>, host: HostId, lasts: Duration) -> Rest {
 
 fn one_way(cluster: &Arc<Cluster>, from: HostId, to: HostId, lasts: Duration) -> Rest {
     cluster
-        .ground
+        .env
         .trace(format_args!("FAULT cut from {from} to {to} for {lasts:?}"));
     cluster.network.cut(from, to);
     join_later(cluster, lasts)
@@ -155,9 +155,9 @@ fn one_way(cluster: &Arc<Cluster>, from: HostId, to: HostId, lasts: Duration) ->
 
 fn split(cluster: &Arc<Cluster>, lasts: Duration) -> Rest {
     let hosts = cluster.hosts.len();
-    let side: Vec<bool> = (0..hosts).map(|_| cluster.ground.chance(500)).collect();
+    let side: Vec<bool> = (0..hosts).map(|_| cluster.env.chance(500)).collect();
     cluster
-        .ground
+        .env
         .trace(format_args!("FAULT split {side:?} for {lasts:?}"));
     for from in 0..hosts {
         for to in 0..hosts {
@@ -170,10 +170,10 @@ fn split(cluster: &Arc<Cluster>, lasts: Duration) -> Rest {
 }
 
 fn bad_network(cluster: &Arc<Cluster>, lasts: Duration) -> Rest {
-    let ground = &cluster.ground;
-    let (lost, copied) = (ground.below(250), ground.below(250));
-    let delay_ms = 2 + ground.below(150);
-    ground.trace(format_args!(
+    let env = &cluster.env;
+    let (lost, copied) = (env.below(250), env.below(250));
+    let delay_ms = 2 + env.below(150);
+    env.trace(format_args!(
         "FAULT bad network {lost} {copied} {delay_ms} for {lasts:?}"
     ));
     cluster.network.set_bad(lost, copied, delay_ms);
@@ -186,8 +186,8 @@ fn bad_network(cluster: &Arc<Cluster>, lasts: Duration) -> Rest {
 }
 
 fn slow_disk(cluster: &Arc<Cluster>, host: HostId, lasts: Duration) -> Rest {
-    let factor = 10 + u32::try_from(cluster.ground.below(300)).unwrap_or(0);
-    cluster.ground.trace(format_args!(
+    let factor = 10 + u32::try_from(cluster.env.below(300)).unwrap_or(0);
+    cluster.env.trace(format_args!(
         "FAULT disk of {host} {factor} times slower for {lasts:?}"
     ));
     cluster.host(host).disk.set_slow(factor);
@@ -201,14 +201,14 @@ fn slow_disk(cluster: &Arc<Cluster>, host: HostId, lasts: Duration) -> Rest {
 
 fn crash_point(cluster: &Arc<Cluster>, host: HostId, point: CrashPoint) -> Rest {
     cluster
-        .ground
+        .env
         .trace(format_args!("FAULT host {host} will die {point:?}"));
     cluster.host(host).disk.set_crash_point(Some(point));
     Rest::new()
 }
 
 fn freeze(cluster: &Arc<Cluster>, host: HostId, lasts: Duration) -> Rest {
-    cluster.ground.trace(format_args!(
+    cluster.env.trace(format_args!(
         "FAULT manager of {host} is suspended for {lasts:?}"
     ));
     cluster.host(host).freeze(lasts);
@@ -217,16 +217,16 @@ fn freeze(cluster: &Arc<Cluster>, host: HostId, lasts: Duration) -> Rest {
 
 fn kill_agent(cluster: &Arc<Cluster>, host: HostId, lasts: Duration) -> Rest {
     cluster
-        .ground
+        .env
         .trace(format_args!("FAULT agent of {host} is gone for {lasts:?}"));
     cluster.host(host).kill_agent(lasts);
     Rest::new()
 }
 
 fn set_clock(cluster: &Arc<Cluster>, host: HostId, lasts: Duration) -> Rest {
-    let step = i64::try_from(cluster.ground.below(2 * CLOCK_STEP_MS)).unwrap_or(0);
+    let step = i64::try_from(cluster.env.below(2 * CLOCK_STEP_MS)).unwrap_or(0);
     let step = step - i64::try_from(CLOCK_STEP_MS).unwrap_or(0);
-    cluster.ground.trace(format_args!(
+    cluster.env.trace(format_args!(
         "FAULT clock of {host} is set by {step} ms for {lasts:?}"
     ));
     cluster.host(host).set_clock(step);
@@ -252,18 +252,18 @@ fn set_role(cluster: &Arc<Cluster>, host: HostId, role: Role) -> Rest {
     let cluster = Arc::clone(cluster);
     let rest = start(async move {
         let node = cluster.host(host).node_id.clone();
-        let answer = ask(&cluster, host, Request::SetRole { node, role }).await;
-        let done = answer.is_some();
+        let response = send_request(&cluster, host, Request::SetRole { node, role }).await;
+        let done = response.is_some();
         cluster
-            .ground
+            .env
             .trace(format_args!("role of host {host} {role:?}: {done}"));
     });
     vec![rest]
 }
 
 /// Ends every fault.
-pub(crate) fn mend_everything(cluster: &Arc<Cluster>) {
-    cluster.ground.trace(format_args!("everything is mended"));
+pub(crate) fn heal_everything(cluster: &Arc<Cluster>) {
+    cluster.env.trace(format_args!("all faults are healed"));
     cluster.network.heal();
     for host in &cluster.hosts {
         host.disk.set_slow(1);
@@ -280,7 +280,7 @@ pub(crate) async fn activate_everything(cluster: &Arc<Cluster>) {
                 node: host.node_id.clone(),
                 availability: Availability::Active,
             };
-            if ask(cluster, host.id, request).await.is_some() {
+            if send_request(cluster, host.id, request).await.is_some() {
                 break;
             }
             if cluster.history.violation().is_some() {

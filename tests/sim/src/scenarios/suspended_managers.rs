@@ -1,4 +1,5 @@
-//! One manager after the other stops answering for a while, and nothing else happens: no node is down because of it.
+//! One manager after the other stops answering for a while, and nothing else happens: no node is
+//! down because of it.
 
 use std::{sync::Arc, time::Duration};
 
@@ -7,21 +8,21 @@ use openraft_rt_sim::SimRuntime;
 
 use crate::{
     cluster::{Cluster, reachability},
-    env::{Ground, Sabotage, sleep, spawn},
+    env::{Env, Sabotage, sleep, spawn},
     scenarios::chaos::set_up,
 };
 
 const HOSTS: usize = 6;
-/// A node is taken for dead after less than half of this.
+/// A node is marked down after less than half of this.
 const SUSPENDED: Duration = Duration::from_secs(8);
 
 /// Suspends the managers, the leader first. Their connections stay open, and the agents that use them have to turn to another manager.
 pub fn suspended_managers(seed: u64, sabotage: Option<Sabotage>) -> Result<(), String> {
-    let ground = Ground::new(seed, sabotage, false);
-    let cluster = Cluster::new(ground, HOSTS);
+    let env = Env::new(seed, sabotage, false);
+    let cluster = Cluster::new(env, HOSTS);
     let outcome = SimRuntime::with_seed(seed).block_on(script(&cluster));
     let violation = cluster.history.violation();
-    cluster.take_apart();
+    cluster.break_cycles();
     outcome?;
     violation.map_or(Ok(()), Err)
 }

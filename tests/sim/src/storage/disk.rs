@@ -1,4 +1,5 @@
-//! A simulated disk: writing takes time, and a crash of the host loses unsynced writes. Every write is one transaction.
+//! A simulated disk: writing takes time, and a crash of the host loses unsynced writes. Every write
+//! is one transaction.
 
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -10,7 +11,7 @@ use std::{
 
 use serde::{Serialize, de::DeserializeOwned};
 
-use crate::env::{Ground, Sabotage, elapsed, lock, sleep, spawn};
+use crate::env::{Env, Sabotage, elapsed, lock, sleep, spawn};
 use crate::raft_types::{Entry, LogId, decode, encode};
 
 /// How long a disk that reports writes too early takes to really sync them.
@@ -27,9 +28,9 @@ pub(crate) mod key {
 /// After which write the host dies at once.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum CrashPoint {
-    /// After the next vote is on disk, before anybody hears of it.
+    /// After the next vote is on disk, before it is acknowledged.
     AfterVote,
-    /// After the next entries are on disk, before anybody hears of it.
+    /// After the next entries are on disk, before it is acknowledged.
     AfterAppend,
 }
 
@@ -123,14 +124,14 @@ struct Inner {
 /// A host's disk.
 #[derive(Debug)]
 pub(crate) struct Disk {
-    ground: Arc<Ground>,
+    env: Arc<Env>,
     inner: Mutex<Inner>,
 }
 
 impl Disk {
-    pub(crate) fn new(ground: Arc<Ground>) -> Arc<Self> {
+    pub(crate) fn new(env: Arc<Env>) -> Arc<Self> {
         Arc::new(Self {
-            ground,
+            env,
             inner: Mutex::new(Inner {
                 slow: 1,
                 ..Inner::default()
@@ -152,7 +153,7 @@ impl Disk {
         inner.life += 1;
         inner.crash_point = None;
         for (_, write) in std::mem::take(&mut inner.queue) {
-            if !self.ground.chance(500) {
+            if !self.env.chance(500) {
                 break;
             }
             inner.durable.apply(&write);
@@ -248,7 +249,7 @@ impl StateDb {
         if inner.life != self.life {
             return Err(dead());
         }
-        if write.is_lied_about(self.disk.ground.sabotage) {
+        if write.is_lied_about(self.disk.env.sabotage) {
             inner.visible.apply(&write);
             let dies = inner.crash_point.is_some_and(|point| write.is(point));
             drop(inner);
@@ -263,13 +264,13 @@ impl StateDb {
 
     async fn sync_later(self, write: Write, dies: bool) {
         if dies {
-            sleep(self.disk.ground.millis(1, 150)).await;
+            sleep(self.disk.env.millis(1, 150)).await;
             if self.is_alive() {
                 self.disk.crash();
             }
             return;
         }
-        sleep(self.disk.ground.millis(LIE.0, LIE.1)).await;
+        sleep(self.disk.env.millis(LIE.0, LIE.1)).await;
         let mut inner = lock(&self.disk.inner);
         if inner.life == self.life {
             inner.durable.apply(&write);
@@ -280,7 +281,7 @@ impl StateDb {
     async fn synced(&self, number: u64) -> io::Result<()> {
         let wait = {
             let mut inner = lock(&self.disk.inner);
-            let latency = self.disk.ground.micros(100, 2000) * inner.slow;
+            let latency = self.disk.env.micros(100, 2000) * inner.slow;
             let start = inner.busy_until.max(elapsed());
             inner.busy_until = start + latency;
             inner.busy_until.saturating_sub(elapsed())
