@@ -21,7 +21,7 @@ pub struct Terminal {
     pub input: Box<dyn BufRead>,
     /// The columns of the terminal behind `out`, or `None` when `out` is a file or a pipe.
     pub screen: Option<usize>,
-    /// Whether `input` is a terminal, so that somebody may be asked.
+    /// Whether `input` is a terminal, so that the user can be prompted.
     pub interactive: bool,
     pub clock: Clock,
     pub zone: TimeZone,

@@ -1,8 +1,8 @@
 //! HTTP to the Engine API over a unix socket: one connection per request, version negotiation,
 //! and errors as Docker's client words them.
 //!
-//! Requests and answers have the types of `swarm-api`. Only `inspect` and templates work on the text
-//! that the server sent, because they show every field, also those that our types do not have.
+//! Requests and responses have the types of `swarm-api`. Only `inspect` and templates work on the
+//! text that the server sent, because they show every field, also those that our types do not have.
 
 use std::cell::OnceCell;
 use std::io;
@@ -29,8 +29,8 @@ use crate::command::PROGRAM;
 use crate::error::{CliError, Outcome};
 use crate::format::append;
 
-/// What a server speaks that does not say it in the `Api-Version` header.
-const UNTOLD: ApiVersion = ApiVersion {
+/// The API version of a server that sends no `Api-Version` header.
+const DEFAULT_SERVER_VERSION: ApiVersion = ApiVersion {
     major: 1,
     minor: 24,
 };
@@ -77,19 +77,21 @@ impl Client {
         if let Some(version) = self.version.get() {
             return Ok(*version);
         }
-        let mut answer = self
+        let mut response = self
             .exchange(Method::HEAD, "/_ping", Payload::None, &[])
             .await?;
-        if !answer.status().is_success() {
-            answer = self
+        if !response.status().is_success() {
+            response = self
                 .exchange(Method::GET, "/_ping", Payload::None, &[])
                 .await?;
         }
-        let header = answer
+        let header = response
             .headers()
             .get("Api-Version")
             .and_then(|value| value.to_str().ok());
-        let theirs = header.and_then(version::parse).unwrap_or(UNTOLD);
+        let theirs = header
+            .and_then(version::parse)
+            .unwrap_or(DEFAULT_SERVER_VERSION);
         Ok(*self.version.get_or_init(|| theirs.min(version::DEFAULT)))
     }
 
@@ -152,7 +154,7 @@ impl Client {
             .await
     }
 
-    /// POST whose answer is a stream.
+    /// POST whose response is a stream.
     pub(crate) async fn post_stream(
         &self,
         path: &str,
@@ -163,7 +165,7 @@ impl Client {
             .await
     }
 
-    /// POST of a request whose answer says nothing more than that it worked.
+    /// POST of a request whose response says nothing more than that it worked.
     pub(crate) async fn send(
         &self,
         path: &str,
@@ -195,7 +197,7 @@ impl Client {
         decode(&format!("POST {path}"), &text)
     }
 
-    /// POST, with the answer as the text the server sent. The unit type stands for no body.
+    /// POST, with the response as the text the server sent. The unit type stands for no body.
     async fn post_text(
         &self,
         path: &str,
@@ -230,7 +232,7 @@ impl Client {
             .map(drop)
     }
 
-    /// DELETE whose answer says what was removed.
+    /// DELETE whose response says what was removed.
     pub(crate) async fn delete_for<T: DeserializeOwned>(
         &self,
         path: &str,
@@ -250,10 +252,10 @@ impl Client {
         body: Payload,
         headers: Query<'_>,
     ) -> Result<String, CliError> {
-        let answer = self
+        let response = self
             .request(method.clone(), path, query, body, headers)
             .await?;
-        let bytes = collect(answer, &format!("{method} {path}")).await?;
+        let bytes = collect(response, &format!("{method} {path}")).await?;
         Ok(String::from_utf8_lossy(&bytes).into_owned())
     }
 
@@ -276,14 +278,14 @@ impl Client {
                 format_args!("{mark}{key}={}", utf8_percent_encode(value, UNRESERVED)),
             );
         }
-        let answer = self
+        let response = self
             .exchange(method.clone(), &target, body, headers)
             .await?;
-        let status = answer.status();
+        let status = response.status();
         if status.is_success() {
-            return Ok(answer);
+            return Ok(response);
         }
-        let bytes = collect(answer, &format!("{method} {path}")).await?;
+        let bytes = collect(response, &format!("{method} {path}")).await?;
         Err(refusal(status, &target, &String::from_utf8_lossy(&bytes)))
     }
 
@@ -388,12 +390,12 @@ fn next_frame(file: &mut impl io::Read) -> io::Result<Option<Frame<Bytes>>> {
     Ok((length > 0).then(|| Frame::data(piece.into())))
 }
 
-async fn collect(answer: Response<Incoming>, route: &str) -> Result<Bytes, CliError> {
+async fn collect(response: Response<Incoming>, route: &str) -> Result<Bytes, CliError> {
     let broken = |source: hyper::Error| CliError::Transport {
         route: route.to_owned(),
         source: source.into(),
     };
-    Ok(answer
+    Ok(response
         .into_body()
         .collect()
         .await
@@ -403,10 +405,10 @@ async fn collect(answer: Response<Incoming>, route: &str) -> Result<Bytes, CliEr
 
 /// Reads a stream of JSON values, one on each line.
 pub(crate) async fn each_line<T: DeserializeOwned>(
-    answer: Response<Incoming>,
+    response: Response<Incoming>,
     mut take: impl FnMut(T) -> Outcome,
 ) -> Outcome {
-    let mut body = answer.into_body();
+    let mut body = response.into_body();
     let mut pending = Vec::new();
     while let Some(frame) = body.frame().await {
         let frame = frame.map_err(|source| CliError::Transport {
@@ -422,7 +424,7 @@ pub(crate) async fn each_line<T: DeserializeOwned>(
     Ok(())
 }
 
-/// Reads an answer, as a type of `swarm-api` or as the [`Value`] that the server sent.
+/// Reads a response, as a type of `swarm-api` or as the [`Value`] that the server sent.
 pub(crate) fn decode<T: DeserializeOwned>(route: &str, text: &str) -> Result<T, CliError> {
     json::parse_answer(text.as_bytes()).map_err(|refusal| CliError::json(route, refusal))
 }
@@ -446,7 +448,7 @@ fn lost(sent: &Value, kept: &Value) -> Option<String> {
     }
 }
 
-/// The error of an answer: its `message`, its plain text, or at least its status.
+/// The error of a response: its `message`, its plain text, or at least its status.
 fn refusal(status: hyper::StatusCode, target: &str, body: &str) -> CliError {
     let json: Option<Value> = serde_json::from_str(body).ok();
     let message = json.as_ref().and_then(|value| value["message"].as_str());

@@ -8,7 +8,7 @@ use crate::error::{CliError, Outcome};
 use crate::flags::{self, Flag, FlagError, Matches};
 use crate::format::append;
 
-/// The name of this program.
+/// The name of this binary.
 pub(crate) const PROGRAM: &str = "swarm-manager";
 /// Docker wraps help texts at this width when it does not know the terminal's.
 pub(crate) const HELP_WIDTH: usize = 80;
@@ -26,7 +26,7 @@ pub(crate) enum Arguments {
     Between(usize, usize),
 }
 
-/// The heading a command stands under in the program's help.
+/// The heading a command stands under in the top-level help.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Section {
     Common,
@@ -60,7 +60,8 @@ pub(crate) struct Leaf {
     pub arguments: Arguments,
     /// Whether flags may follow arguments.
     pub interspersed: bool,
-    /// The names in the help text, with `{}` for the program's name. When empty, the name and its aliases.
+    /// The names in the help text, with `{}` for the binary's name. When empty, the name and its
+    /// aliases.
     pub also: &'static str,
     pub flags: fn() -> Vec<Flag>,
     pub run: Handler,
@@ -261,7 +262,7 @@ fn rows<'a>(commands: impl Iterator<Item = &'a Command>) -> String {
     text
 }
 
-/// The help of a group; of the whole program when `path` is its name.
+/// The help of a group; of the whole binary when `path` is its name.
 fn group_help(path: &str, about: &str, commands: &'static [Command], width: usize) -> String {
     if path == PROGRAM {
         return root_help(commands, width);

@@ -1,7 +1,7 @@
 //! The errors of commands, with their texts and exit codes.
 //!
-//! The texts are Docker's wherever Docker has one, because scripts match them. So they do not follow the
-//! lower-case rule of the other crates.
+//! The texts are Docker's wherever Docker has one, because scripts match them. So they do not
+//! follow the lower-case rule of the other crates.
 
 use std::io;
 
@@ -40,7 +40,7 @@ pub(crate) enum CliError {
     Daemon {
         /// HTTP status.
         status: u16,
-        /// The `message` field of the answer.
+        /// The `message` field of the response.
         message: String,
     },
     /// Nothing listens on the socket.
@@ -61,7 +61,7 @@ pub(crate) enum CliError {
         /// The address as given.
         host: String,
     },
-    /// The connection broke or the answer was not HTTP.
+    /// The connection broke or the response was not HTTP.
     #[error("error during connect: {route}: {source}")]
     Transport {
         /// Method and path of the request.
@@ -69,7 +69,7 @@ pub(crate) enum CliError {
         /// What broke.
         source: Box<dyn std::error::Error + Send + Sync>,
     },
-    /// The answer was not JSON, or not of the expected type.
+    /// The response was not JSON, or not of the expected type.
     #[error("{route}: {source}")]
     Json {
         /// Method and path of the request.

@@ -2,8 +2,8 @@
 //! exit codes.
 //!
 //! The binary calls [`run`]. `command` finds the command and `flags` reads its flags. A function in
-//! `commands` then asks the server through `client`. `format`, `template` and `progress` decide what is
-//! shown. Only `commands` and `client` have effects.
+//! `commands` then calls the server through `client`. `format` and `progress` decide
+//! what is shown. Only `commands` and `client` have effects.
 
 mod app;
 mod client;
@@ -45,8 +45,8 @@ const GLOBAL_FLAGS: &[Flag] = &[
     flag("version", Kind::Bool, "Print version information and quit").short('v'),
 ];
 
-/// Runs the command line with the process's own terminal and environment. `args` come without
-/// the program's name.
+/// Runs the command line with the process's own terminal and environment. `args` come without the
+/// binary's name.
 pub fn run(args: impl IntoIterator<Item = String>) -> ExitCode {
     let args: Vec<String> = args.into_iter().collect();
     let host = std::env::var("SWARM_HOST")

@@ -2,7 +2,7 @@
 //! socket, and compares what this client prints, and what it asks for, with what the stock client
 //! printed and asked for. `tests/captures/NAME.txt` is the terminal, `NAME.http.json` the wire.
 //!
-//! The clock is stopped at the moment of the recorded answers, so ages need no masks.
+//! The clock is stopped at the moment of the recorded responses, so ages need no masks.
 
 #![expect(
     clippy::unwrap_used,
@@ -59,7 +59,7 @@ fn run(name: &str, words: &[&str]) -> Ran {
     run_at(name, words, 0)
 }
 
-/// Runs a command so many milliseconds into the second of the recorded answers.
+/// Runs a command so many milliseconds into the second of the recorded responses.
 fn run_at(name: &str, words: &[&str], millis: i64) -> Ran {
     let recorded: Vec<_> = name.split('+').flat_map(exchanges).collect();
     let date = recorded

@@ -1,5 +1,6 @@
-//! Wrong arguments, flags and values, and `--help`, which need no server. `tests/captures/refusals.txt` is what the stock
-//! client (28.2) printed. This program must print the same under its own name, and end with the same exit code.
+//! Wrong arguments, flags and values, and `--help`, which need no server.
+//! `tests/captures/refusals.txt` is what the stock client (28.2) printed. This binary must print
+//! the same under its own name, and end with the same exit code.
 
 #![expect(
     clippy::unwrap_used,

@@ -1,4 +1,4 @@
-//! Completion in shells. `completion SHELL` prints a script that calls this program with
+//! Completion in shells. `completion SHELL` prints a script that calls this binary with
 //! `__complete` and the words so far, and offers the lines that it prints: commands, flags, and the
 //! names of the objects that a command takes.
 
@@ -131,7 +131,7 @@ fn flags(leaf: &Leaf) -> Vec<String> {
     flags.map(|flag| format!("--{}", flag.name)).collect()
 }
 
-/// The names of the objects that the usage line mentions. None if the server does not answer.
+/// The names of the objects that the usage line mentions. None if the server does not respond.
 async fn names(app: &App, leaf: &Leaf) -> Vec<String> {
     let usage = leaf
         .usage
@@ -182,7 +182,7 @@ mod tests {
         }
     }
 
-    /// The script asks this program, and offers its lines.
+    /// The script asks this binary, and offers its lines.
     #[test]
     fn bash_offers_what_this_program_prints() {
         let test = format!(

@@ -86,7 +86,7 @@ const COLUMNS: Columns = Columns {
 const WITH_DIGESTS: &str =
     "table {{.Repository}}\\t{{.Tag}}\\t{{.Digest}}\\t{{.ID}}\\t{{.CreatedSince}}\\t{{.Size}}";
 /// The table of `system df --verbose`.
-const MEASURED: &str = "table {{.Repository}}\\t{{.Tag}}\\t{{.ID}}\\t{{.CreatedSince}}\\t{{.Size}}\\t{{.SharedSize}}\\t{{.UniqueSize}}\\t{{.Containers}}";
+const WITH_SIZES: &str = "table {{.Repository}}\\t{{.Tag}}\\t{{.ID}}\\t{{.CreatedSince}}\\t{{.Size}}\\t{{.SharedSize}}\\t{{.UniqueSize}}\\t{{.Containers}}";
 
 fn ls_flags() -> Vec<Flag> {
     vec![
@@ -128,11 +128,11 @@ async fn ls(app: &mut App, matches: &Matches) -> Outcome {
 }
 
 /// The table of images in `system df --verbose`.
-pub(super) fn measured(images: &[ImageSummary], app: &App) -> Result<String, CliError> {
+pub(super) fn with_sizes(images: &[ImageSummary], app: &App) -> Result<String, CliError> {
     let first = images
         .iter()
         .flat_map(|image| rows(image, false, app).into_iter().take(1));
-    render(&COLUMNS, MEASURED, false, &first.collect::<Vec<_>>())
+    render(&COLUMNS, WITH_SIZES, false, &first.collect::<Vec<_>>())
 }
 
 /// One row for each name of an image.
@@ -224,13 +224,13 @@ async fn pull(app: &mut App, matches: &Matches) -> Outcome {
     let name = image.clone().with_digest(None).familiar_name();
     let version = image.digest().or_else(|| image.tag()).unwrap_or_default();
     let query = [("fromImage", name.as_str()), ("tag", version)];
-    let answer = app
+    let response = app
         .client
         .post_stream("/images/create", &query, &headers(auth.as_deref().ok()))
         .await?;
     let mut screen = Screen::new(app.terminal.screen);
     let quiet = matches.on("quiet");
-    each_line(answer, |message: PullMessage| {
+    each_line(response, |message: PullMessage| {
         if !message.error.is_empty() {
             return Err(CliError::refused(message.error));
         }
@@ -322,7 +322,7 @@ pub(super) fn remove_unused<'a>(app: &'a App, matches: &'a Matches) -> Prune<'a>
     Box::pin(async move {
         let dangling = ("dangling", if matches.on("all") { "false" } else { "true" });
         let pruned: ImagesPruned =
-            prune::ask(app, matches, "/images/prune", Some(dangling)).await?;
+            prune::request(app, matches, "/images/prune", Some(dangling)).await?;
         let removed = pruned.images_deleted.unwrap_or_default();
         let lines = report(&removed, ["untagged", "deleted"]);
         Ok((prune::list("Images", &lines), pruned.space_reclaimed))

@@ -24,7 +24,7 @@ pub(super) const INFO: Command = leaf(
 );
 
 async fn run(app: &mut App, matches: &Matches) -> Outcome {
-    let answer = app.client.get_text("/info", &[]).await;
+    let response = app.client.get_text("/info", &[]).await;
     let version = env!("CARGO_PKG_VERSION");
     let format = match matches.text("format") {
         "json" => "{{json .}}",
@@ -32,14 +32,14 @@ async fn run(app: &mut App, matches: &Matches) -> Outcome {
     };
     if !format.is_empty() {
         let template = Template::parse(format).map_err(CliError::TemplateSyntax)?;
-        let mut info: Value = decode("GET /info", &answer?)?;
+        let mut info: Value = decode("GET /info", &response?)?;
         info["ClientInfo"] = json!({"Version": version, "Debug": false});
         return app.put(&(template.execute(&info, Mode::Rows)? + "\n"));
     }
     app.put(&format!(
         "Client:\n Version:    {version}\n Debug Mode: false\n\nServer:\n"
     ))?;
-    let info: Info = match answer {
+    let info: Info = match response {
         Ok(text) => decode("GET /info", &text)?,
         Err(error @ CliError::Daemon { .. }) => {
             app.warn(format_args!("ERROR: {error}"))?;

@@ -1,4 +1,4 @@
-//! `login` and `logout`. The agent asks the registry; the credentials stay with the user.
+//! `login` and `logout`. The agent contacts the registry; the credentials stay with the user.
 
 use std::io::Read as _;
 

@@ -65,8 +65,8 @@ pub(super) async fn request(
 }
 
 /// Copies a stream without frames (a task with a terminal) to standard output.
-pub(super) async fn copy_raw(app: &mut App, answer: Response<Incoming>) -> Outcome {
-    let mut body = answer.into_body();
+pub(super) async fn copy_raw(app: &mut App, response: Response<Incoming>) -> Outcome {
+    let mut body = response.into_body();
     while let Some(frame) = body.frame().await {
         if let Ok(data) = frame.map_err(broken)?.into_data() {
             app.terminal.out.write_all(&data)?;
@@ -79,10 +79,10 @@ pub(super) async fn copy_raw(app: &mut App, answer: Response<Incoming>) -> Outco
 /// Prints the payloads of a framed stream, each with its prefix.
 pub(super) async fn copy_framed(
     app: &mut App,
-    answer: Response<Incoming>,
+    response: Response<Incoming>,
     mut prefix: Option<Prefix>,
 ) -> Outcome {
-    let mut body = answer.into_body();
+    let mut body = response.into_body();
     let mut decoder = FrameDecoder::default();
     while let Some(frame) = body.frame().await {
         let Ok(data) = frame.map_err(broken)?.into_data() else {

@@ -1,5 +1,5 @@
-//! The commands: the tree of their names, and one file per command. A command reads its flags, asks the
-//! server, and prints the answer.
+//! The commands: the tree of their names, and one file per command. A command reads its flags,
+//! calls the server, and prints the response.
 
 pub(crate) mod completion;
 mod container;

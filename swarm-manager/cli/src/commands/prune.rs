@@ -1,4 +1,5 @@
-//! What the commands that remove unused objects have in common: the question before it, and the report after it.
+//! What the commands that remove unused objects have in common: the confirmation prompt before it,
+//! and the report after it.
 
 use std::io::{BufRead, Read as _};
 
@@ -53,7 +54,7 @@ pub(super) async fn run(
 }
 
 /// Asks the server to remove, with the user's filters and one of the command's own.
-pub(super) async fn ask<T: DeserializeOwned>(
+pub(super) async fn request<T: DeserializeOwned>(
     app: &App,
     matches: &Matches,
     path: &str,
@@ -72,16 +73,16 @@ pub(super) fn list(kind: &str, lines: &str) -> String {
     }
 }
 
-/// Asks for a yes. No answer means no.
+/// Prompts for confirmation. No input means no.
 pub(super) fn confirm(app: &mut App, question: &str) -> Result<bool, CliError> {
     app.put(question)?;
-    let mut answer = String::new();
+    let mut response = String::new();
     let read = (&mut app.terminal.input)
         .take(MAX_LINE)
-        .read_line(&mut answer);
+        .read_line(&mut response);
     read.map_err(|source| CliError::Input {
         path: "stdin".to_owned(),
         source,
     })?;
-    Ok(answer.trim().eq_ignore_ascii_case("y"))
+    Ok(response.trim().eq_ignore_ascii_case("y"))
 }

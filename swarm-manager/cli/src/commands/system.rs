@@ -84,9 +84,9 @@ async fn df(app: &mut App, matches: &Matches) -> Outcome {
             "the verbose and the format options conflict",
         ));
     }
-    let images = image::measured(&usage.images, app)?;
-    let containers = container::measured(&usage.containers, app)?;
-    let volumes = volume::measured(&usage.volumes)?;
+    let images = image::with_sizes(&usage.images, app)?;
+    let containers = container::with_sizes(&usage.containers, app)?;
+    let volumes = volume::with_sizes(&usage.volumes)?;
     app.put(&format!(
         "Images space usage:\n\n{images}\nContainers space usage:\n\n{containers}\n\
          Local Volumes space usage:\n\n{volumes}\nBuild cache usage: 0B\n\n"
@@ -214,8 +214,8 @@ async fn events(app: &mut App, matches: &Matches) -> Outcome {
         .iter()
         .map(|(name, value)| (*name, value.as_str()))
         .collect();
-    let answer = app.client.stream("/events", &query).await?;
-    each_line(answer, |event: Value| match &template {
+    let response = app.client.stream("/events", &query).await?;
+    each_line(response, |event: Value| match &template {
         Some(template) => app.put(&(template.execute(&event, Mode::Rows)? + "\n")),
         None => app.say(escape::line(&describe(&event).to_string())),
     })
@@ -273,7 +273,8 @@ async fn run_prune(app: &mut App, matches: &Matches) -> Outcome {
 
 fn remove_containers<'a>(app: &'a App, matches: &'a Matches) -> Prune<'a> {
     Box::pin(async move {
-        let pruned: ContainersPruned = prune::ask(app, matches, "/containers/prune", None).await?;
+        let pruned: ContainersPruned =
+            prune::request(app, matches, "/containers/prune", None).await?;
         let ids = pruned.containers_deleted.unwrap_or_default().into_iter();
         let lines: String = ids.map(|id| id + "\n").collect();
         Ok((prune::list("Containers", &lines), pruned.space_reclaimed))
@@ -283,7 +284,7 @@ fn remove_containers<'a>(app: &'a App, matches: &'a Matches) -> Prune<'a> {
 /// Removes networks that no service uses.
 pub(super) fn remove_networks<'a>(app: &'a App, matches: &'a Matches) -> Prune<'a> {
     Box::pin(async move {
-        let pruned: NetworksPruned = prune::ask(app, matches, "/networks/prune", None).await?;
+        let pruned: NetworksPruned = prune::request(app, matches, "/networks/prune", None).await?;
         let names = pruned.networks_deleted.unwrap_or_default().into_iter();
         let lines: String = names.map(|name| name + "\n").collect();
         Ok((prune::list("Networks", &lines), 0))

@@ -27,10 +27,10 @@ async fn run(app: &mut App, matches: &Matches) -> Outcome {
         "json" => Some(Template::parse("{{json .}}")?),
         source => Some(Template::parse(source).map_err(CliError::TemplateSyntax)?),
     };
-    let answer = app.client.get_text("/version", &[]).await;
+    let response = app.client.get_text("/version", &[]).await;
     let negotiated = app.client.version().await.unwrap_or(CURRENT);
-    // The client's part is shown also when the server does not answer.
-    let (server, failure) = match answer {
+    // The client's part is shown also when the server does not respond.
+    let (server, failure) = match response {
         Ok(text) => (Some(text), None),
         Err(error) => (None, Some(error)),
     };
@@ -47,7 +47,7 @@ async fn run(app: &mut App, matches: &Matches) -> Outcome {
     failure.map_or(Ok(()), Err)
 }
 
-/// Go's name of this machine's processor.
+/// Go's name of this machine's CPU.
 fn architecture() -> &'static str {
     match std::env::consts::ARCH {
         "x86_64" => "amd64",

@@ -119,7 +119,7 @@ async fn ls(app: &mut App, matches: &Matches) -> Outcome {
 }
 
 /// The table of volumes in `system df --verbose`.
-pub(super) fn measured(volumes: &[Volume]) -> Result<String, CliError> {
+pub(super) fn with_sizes(volumes: &[Volume]) -> Result<String, CliError> {
     let rows: Vec<Row> = volumes.iter().map(row).collect();
     let table = "table {{.Name}}\\t{{.Links}}\\t{{.Size}}";
     render(&COLUMNS, table, false, &rows)
@@ -205,7 +205,7 @@ pub(super) fn remove_anonymous<'a>(app: &'a App, matches: &'a Matches) -> Prune<
 
 fn remove<'a>(app: &'a App, matches: &'a Matches, own: Option<(&'a str, &'a str)>) -> Prune<'a> {
     Box::pin(async move {
-        let pruned: VolumesPruned = prune::ask(app, matches, "/volumes/prune", own).await?;
+        let pruned: VolumesPruned = prune::request(app, matches, "/volumes/prune", own).await?;
         let names = pruned.volumes_deleted.unwrap_or_default().into_iter();
         let lines: String = names.map(|name| name + "\n").collect();
         Ok((prune::list("Volumes", &lines), pruned.space_reclaimed))

@@ -1,5 +1,5 @@
-//! A swarm that exists only in this process. A stack's objects are created in it with the managers'
-//! own functions, so what a manager would refuse is found before the first request.
+//! A dry run in a swarm that exists only in this process. A stack's objects are created in it with
+//! the managers' own functions, so what a manager would refuse is found before the first request.
 
 use std::cell::Cell;
 use std::collections::BTreeSet;
@@ -19,7 +19,7 @@ use super::limits;
 use crate::values::input::MIB;
 
 /// The functions for objects return the change that creates one, and leave the store as it is.
-pub(super) struct Rehearsal {
+pub(super) struct DryRun {
     store: Store,
     /// What the stack's name adds to those of its services.
     prefix: String,
@@ -42,7 +42,7 @@ impl Random for Counter<'_> {
 
 const NOW: Timestamp = Timestamp(0);
 
-impl Rehearsal {
+impl DryRun {
     pub(super) fn new(prefix: String, existing: &[NetworkResource]) -> Result<Self, String> {
         let mut swarm = Self {
             store: Store::default(),

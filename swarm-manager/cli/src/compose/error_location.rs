@@ -4,7 +4,7 @@
 use super::node::{Data, Node, Problem};
 
 /// With more members than this, the search ends at their list or mapping.
-const MOST_MEMBERS: usize = 100;
+const MAX_MEMBERS: usize = 100;
 
 /// The result of `convert`, or its error at the innermost field that causes it.
 pub(super) fn located<T>(
@@ -23,7 +23,7 @@ fn narrow(node: &Node, text: &str, fails: &dyn Fn(&Node) -> bool) -> Problem {
     let mut kept: Vec<_> = items
         .chain(node.map().cloned().unwrap_or_default())
         .collect();
-    if kept.len() > MOST_MEMBERS {
+    if kept.len() > MAX_MEMBERS {
         return node.problem(text);
     }
     let rebuilt = |members: Vec<(String, Node)>| match node.list() {

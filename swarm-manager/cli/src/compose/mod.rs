@@ -1,7 +1,7 @@
 //! Compose files, as `stack deploy` and `stack config` read them.
 //!
-//! A [`Loader`] checks the files against `schema.rs` and merges them into a [`Document`]. [`Stack`]
-//! makes the objects of the swarm from that, and `rehearsal.rs` checks them with the managers' own
+//! A [`Loader`] checks the files against `schema` and merges them into a [`Document`]. [`Stack`]
+//! makes the objects of the swarm from that, and `dry_run` checks them with the managers' own
 //! functions. Values keep their line throughout, so every error names file, line and field.
 
 mod dry_run;

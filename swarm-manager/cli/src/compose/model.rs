@@ -1,5 +1,5 @@
 //! The fields of Compose files that a swarm honours. The values have been checked against
-//! `schema.rs`.
+//! `schema`.
 
 use std::collections::BTreeMap;
 

@@ -8,7 +8,7 @@ use swarm_api::service_spec::ServiceSpec;
 use swarm_core::model::FileKind;
 use swarm_core::store::Transaction;
 
-use super::dry_run::Rehearsal;
+use super::dry_run::DryRun;
 use super::error_location::located;
 use super::limits;
 use super::node::{Node, Problem};
@@ -39,7 +39,7 @@ const KINDS: [(FileKind, &str); 2] = [(FileKind::Secret, "secrets"), (FileKind::
 impl Stack {
     /// Makes and checks all objects, for a swarm that has the `existing` networks.
     pub(crate) fn plan(&self, existing: &[NetworkResource]) -> Result<Plan, String> {
-        let (mut plan, mut swarm) = (Plan::default(), Rehearsal::new(self.scoped(""), existing)?);
+        let (mut plan, mut swarm) = (Plan::default(), DryRun::new(self.scoped(""), existing)?);
         self.plan_networks(&mut plan, &mut swarm)?;
         self.plan_files(&mut plan, &mut swarm)?;
         self.plan_external_files(&mut plan, &mut swarm)?;
@@ -55,7 +55,7 @@ impl Stack {
         Ok(plan)
     }
 
-    fn plan_networks(&self, plan: &mut Plan, swarm: &mut Rehearsal) -> Result<(), String> {
+    fn plan_networks(&self, plan: &mut Plan, swarm: &mut DryRun) -> Result<(), String> {
         let root = &self.document.root;
         for key in self.used_networks() {
             let (name, is_external) = self.network_name(&key);
@@ -79,7 +79,7 @@ impl Stack {
         Ok(())
     }
 
-    fn plan_files(&self, plan: &mut Plan, swarm: &mut Rehearsal) -> Result<(), String> {
+    fn plan_files(&self, plan: &mut Plan, swarm: &mut DryRun) -> Result<(), String> {
         let (mut contents, mut size) = (Vec::new(), 0);
         for (kind, field) in KINDS {
             let all = self.document.root.members(field);
@@ -112,7 +112,7 @@ impl Stack {
         Ok(())
     }
 
-    fn plan_external_files(&self, plan: &mut Plan, swarm: &mut Rehearsal) -> Result<(), String> {
+    fn plan_external_files(&self, plan: &mut Plan, swarm: &mut DryRun) -> Result<(), String> {
         let root = &self.document.root;
         for (kind, field) in KINDS {
             let references = root.members("services").flat_map(|(_, it)| it.items(field));
@@ -133,7 +133,7 @@ impl Stack {
         &self,
         key: &str,
         node: &Node,
-        swarm: &Rehearsal,
+        swarm: &DryRun,
     ) -> Result<(ServiceSpec, Transaction), Problem> {
         if node.field("image").is_empty() {
             return Err(node

@@ -1,7 +1,7 @@
-//! Flags with the grammar of Docker's command line (pflag): long and short forms, clusters of
-//! short flags, `--flag=value`, and the texts of its errors. Each command has a list of its flags.
-//! A flag that Docker has and that has no effect in this swarm is there with the reason; the parser refuses
-//! it with that reason, and help texts leave it out.
+//! Flags with the grammar of Docker's command line (pflag): long and short forms, clusters of short
+//! flags, `--flag=value`, and the texts of its errors. Each command has a list of its flags. A flag
+//! that Docker has and that has no effect in this swarm is there with the reason; the parser
+//! refuses it with that reason, and help texts leave it out.
 
 mod parse;
 mod usage;

@@ -1,4 +1,5 @@
-//! How values become what the user sees: tables, JSON, ages and sizes. No function here has effects.
+//! How values become what the user sees: tables, JSON, ages and sizes. No function here has
+//! effects.
 
 use std::fmt::{Arguments, Write as _};
 

@@ -1,6 +1,6 @@
-//! Decides what is shown while a command waits for a service to converge, and when the waiting ends.
-//! [`Reducer`] takes each poll of the service, its tasks and the nodes, and returns the lines to show and
-//! whether to go on. Requests, the clock and the terminal are the caller's part.
+//! Decides what is shown while a command waits for a service to converge, and when the waiting
+//! ends. [`Reducer`] takes each poll of the service, its tasks and the nodes, and returns the lines
+//! to show and whether to go on. Requests, the clock and the terminal are the caller's part.
 
 mod failed;
 mod modes;

@@ -8,7 +8,7 @@ use super::{COMPLETE, Line, ProgressError, RUNNING, TaskView, View, failed};
 use crate::format::text::short_id;
 
 /// With more tasks than this, only the overall line is shown.
-const MOST_BARS: u64 = 20;
+const MAX_BARS: u64 = 20;
 /// The width of the longest state's name.
 const STATE_WIDTH: usize = 9;
 
@@ -121,7 +121,7 @@ fn least_advanced<'a, K: Ord, R: Ord>(
 
 /// A line for each expected task, to be replaced when the task is seen.
 fn expected(total: u64, lines: &mut Vec<Line>) {
-    if total <= MOST_BARS {
+    if total <= MAX_BARS {
         lines.extend((1..=total).map(|row| Line::new(format!("{row}/{total}"), " ")));
     }
 }
@@ -142,7 +142,7 @@ fn running<K>(
     let mut running = 0;
     for (place, task) in tasks.iter().filter(|(_, task)| view.is_live(task)) {
         running += u64::from(task.is_running());
-        let label = label(place).filter(|_| !*done && total <= MOST_BARS);
+        let label = label(place).filter(|_| !*done && total <= MAX_BARS);
         if let Some(label) = label
             && (!task.error.is_empty() || task.is_alive())
         {
@@ -240,7 +240,7 @@ impl ReplicatedJob {
         let tasks = least_advanced(current.clone(), |task| task.slot, |task| task.state);
         let (mut active, mut complete) = (0, 0);
         for task in tasks.values() {
-            if self.total <= MOST_BARS {
+            if self.total <= MAX_BARS {
                 lines.push(task_line(
                     format!("{}/{}", task.slot + 1, self.total),
                     task,
@@ -298,7 +298,7 @@ impl GlobalJob {
         let tasks = least_advanced(expected.clone(), |task| &task.node, |task| task.state);
         // The tasks of a node that was removed are deleted.
         let total = tasks.len() as u64;
-        if total <= MOST_BARS {
+        if total <= MAX_BARS {
             let shown = tasks.iter();
             lines.extend(shown.map(|(node, task)| task_line((*node).clone(), task, COMPLETE)));
         }

@@ -1,5 +1,5 @@
-//! What is shown while a command waits for the nodes to move to a new root certificate, and when the
-//! waiting ends.
+//! What is shown while a command waits for the nodes to move to a new root certificate, and when
+//! the waiting ends.
 
 use sha2::{Digest as _, Sha256};
 use swarm_api::{node::Node, node::TlsInfo, swarm::Swarm};
@@ -21,7 +21,7 @@ pub(crate) fn begin() -> Vec<Line> {
 }
 
 /// The lines after a poll of the cluster and its nodes, and whether the rotation is over.
-pub(crate) fn look(swarm: &Swarm, nodes: &[Node]) -> (Vec<Line>, Verdict) {
+pub(crate) fn poll(swarm: &Swarm, nodes: &[Node]) -> (Vec<Line>, Verdict) {
     let wanted = &swarm.info.tls_info;
     let count = |same: fn(&TlsInfo, &TlsInfo) -> bool| {
         let reported = nodes.iter().map(|node| &node.description.tls_info);
@@ -117,11 +117,11 @@ mod tests {
             ),
         ] {
             let nodes = nodes.map(Node::clone);
-            let (lines, seen) = look(swarm, &nodes);
+            let (lines, seen) = poll(swarm, &nodes);
             assert_eq!([&*lines[1].text, &*lines[2].text], counts);
             assert_eq!(seen, verdict);
         }
-        let (lines, _) = look(&after, &[]);
+        let (lines, _) = poll(&after, &[]);
         // sha256 of "new"
         let digest = "sha256:11507a0e2f5e69d5dfa40a62a1bd7b6ee57e6bcd85c67c9b8431b36fff21c437";
         assert_eq!(lines[0].text, digest);

@@ -1,5 +1,5 @@
-//! Image references as the command line sends them and as tables show them. A text that is not a reference stays as it is:
-//! the server says why it refuses it.
+//! Image references as the command line sends them and as tables show them. A text that is not a
+//! reference stays as it is: the server says why it refuses it.
 
 use swarm_core::image::ImageReference;
 

@@ -13,7 +13,7 @@ use tokio::{
     net::{UnixListener, UnixStream},
 };
 
-/// One recorded request with its answer.
+/// One recorded request with its response.
 #[derive(Debug, Clone)]
 pub(crate) struct Exchange {
     /// Method and target without the API version.
@@ -104,7 +104,7 @@ impl Server {
         }))
     }
 
-    fn answer(&mut self, route: &str, body: &str) -> Vec<u8> {
+    fn response(&mut self, route: &str, body: &str) -> Vec<u8> {
         let matching: Vec<usize> = (0..self.exchanges.len())
             .filter(|at| self.exchanges[*at].route == route)
             .collect();
@@ -179,8 +179,8 @@ async fn serve_one(mut stream: UnixStream, server: Rc<RefCell<Server>>) {
         if body.len() < length.map_or(0, |length| length.parse().unwrap()) {
             continue;
         }
-        let answer = server.borrow_mut().answer(&normal_route(head), body);
-        stream.write_all(&answer).await.unwrap();
+        let response = server.borrow_mut().response(&normal_route(head), body);
+        stream.write_all(&response).await.unwrap();
         return;
     }
 }

@@ -108,19 +108,19 @@ pub(super) async fn run(app: &mut App, matches: &Matches) -> Outcome {
 const SIZED_TABLE: &str = "table {{.ID}}\\t{{.Image}}\\t{{.Command}}\\t{{.RunningFor}}\\t{{.Status}}\\t{{.Ports}}\\t{{.Names}}\\t{{.Size}}";
 
 /// The containers' table of `system df --verbose`.
-pub(in crate::commands) fn measured(
+pub(in crate::commands) fn with_sizes(
     containers: &[ContainerSummary],
     app: &App,
 ) -> Result<String, CliError> {
     let rows: Vec<Row> = containers.iter().map(|c| row(app, c, true)).collect();
     let columns = Columns {
-        table: MEASURED_TABLE,
+        table: DISK_USAGE_TABLE,
         ..COLUMNS
     };
     render(&columns, "", false, &rows)
 }
 
-const MEASURED_TABLE: &str = "table {{.ID}}\\t{{.Image}}\\t{{.Command}}\\t{{.LocalVolumes}}\\t{{.Size}}\\t{{.RunningFor}}\\t{{.Status}}\\t{{.Names}}";
+const DISK_USAGE_TABLE: &str = "table {{.ID}}\\t{{.Image}}\\t{{.Command}}\\t{{.LocalVolumes}}\\t{{.Size}}\\t{{.RunningFor}}\\t{{.Status}}\\t{{.Names}}";
 
 fn row(app: &App, container: &ContainerSummary, trunc: bool) -> Row {
     let created = Timestamp::from_second(container.created).unwrap_or_default();

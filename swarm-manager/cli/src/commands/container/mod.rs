@@ -3,7 +3,7 @@
 mod ls;
 mod rm;
 
-pub(super) use ls::measured;
+pub(super) use ls::with_sizes;
 
 use serde_json::Value;
 
@@ -61,10 +61,10 @@ async fn run_logs(app: &mut App, matches: &Matches) -> Outcome {
     let container: Value = app.client.get(&path, &[]).await?;
     let id = container["Id"].as_str().unwrap_or(name);
     let path = format!("/containers/{id}/logs");
-    let answer = logs::request(app, matches, &path, matches.on("details")).await?;
+    let response = logs::request(app, matches, &path, matches.on("details")).await?;
     if container["Config"]["Tty"] == true {
-        logs::copy_raw(app, answer).await
+        logs::copy_raw(app, response).await
     } else {
-        logs::copy_framed(app, answer, None).await
+        logs::copy_framed(app, response, None).await
     }
 }

@@ -1,8 +1,9 @@
-//! What the flags of `service create` and `service update` do when it is more than writing one value: how
-//! an update merges its `--X-add` and `--X-rm` flags into a list, and flags that depend on each other.
+//! What the flags of `service create` and `service update` do when it is more than writing one
+//! value: how an update merges its `--X-add` and `--X-rm` flags into a list, and flags that depend
+//! on each other.
 //!
-//! Lists whose order means nothing are sorted, so that the same set of values is the same specification
-//! and replaces no task.
+//! Lists whose order means nothing are sorted, so that the same set of values is the same
+//! specification and replaces no task.
 #![expect(
     clippy::unnecessary_wraps,
     reason = "the rows of the table call all of these functions in the same way"

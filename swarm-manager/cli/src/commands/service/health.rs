@@ -1,4 +1,5 @@
-//! What the flags of health checks and log drivers do. Each belongs to a group, of which a service has all or nothing.
+//! What the flags of health checks and log drivers do. Each belongs to a group, of which a service
+//! has all or nothing.
 
 use std::collections::BTreeMap;
 

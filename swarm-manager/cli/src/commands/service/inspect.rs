@@ -41,11 +41,11 @@ pub(super) async fn run(app: &mut App, matches: &Matches) -> Outcome {
 
 async fn fetch(app: &App, name: &str) -> Result<String, CliError> {
     let path = format!("/services/{name}");
-    let answer = app
+    let response = app
         .client
         .get_text(&path, &[("insertDefaults", "true")])
         .await;
-    answer.map_err(|error| {
+    response.map_err(|error| {
         if error.is_not_found() {
             CliError::refused(format!("Error: no such service: {name}"))
         } else {

@@ -48,9 +48,9 @@ pub(super) async fn run(app: &mut App, matches: &Matches) -> Outcome {
         ));
     }
     let details = matches.on("details") || !raw;
-    let answer = logs::request(app, matches, &target.path, details).await?;
+    let response = logs::request(app, matches, &target.path, details).await?;
     if target.terminal {
-        return logs::copy_raw(app, answer).await;
+        return logs::copy_raw(app, response).await;
     }
     let prefix = Prefix {
         names: Names::new(matches.on("no-resolve")),
@@ -61,7 +61,7 @@ pub(super) async fn run(app: &mut App, matches: &Matches) -> Outcome {
         width: target.width,
         known: BTreeMap::new(),
     };
-    logs::copy_framed(app, answer, (!raw).then_some(prefix)).await
+    logs::copy_framed(app, response, (!raw).then_some(prefix)).await
 }
 
 /// Finds the service with this name or id, or else the task with this id.

@@ -1,5 +1,5 @@
-//! What a service needs from registries: the image's digest, which the server looks up, and the user's
-//! credentials.
+//! What a service needs from registries: the image's digest, which the server looks up, and the
+//! user's credentials.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE;
@@ -15,8 +15,9 @@ use crate::credentials::{Store, key};
 use crate::error::CliError;
 use crate::values::image;
 
-/// Gives the image of a specification its tag, and with `pin` also its digest and platforms. Returns the
-/// warning to show when the registry does not answer; the service is created all the same.
+/// Gives the image of a specification its tag, and with `pin` also its digest and platforms.
+/// Returns the warning to show when the registry does not respond; the service is created all the
+/// same.
 pub(in crate::commands) async fn resolve(
     app: &App,
     spec: &mut ServiceSpec,
@@ -29,11 +30,11 @@ pub(in crate::commands) async fn resolve(
         return None;
     }
     let path = format!("/distribution/{tagged}/json");
-    let answer = app.client.get_with(&path, &[], &headers(auth)).await;
+    let response = app.client.get_with(&path, &[], &headers(auth)).await;
     let Ok(DistributionInspect {
         descriptor,
         platforms,
-    }) = answer
+    }) = response
     else {
         return Some(warning(&tagged));
     };
@@ -53,8 +54,8 @@ pub(in crate::commands) fn headers(auth: Option<&str>) -> Vec<(&str, &str)> {
         .collect()
 }
 
-/// The processor `arm` stands for several variants that do not run each other's programs, and the
-/// registry does not say which one is meant. So any processor is taken.
+/// The CPU `arm` stands for several variants that do not run each other's binaries, and the
+/// registry does not say which one is meant. So any CPU is taken.
 fn platform(found: DistributionPlatform) -> Platform {
     Platform {
         architecture: Some(found.architecture)

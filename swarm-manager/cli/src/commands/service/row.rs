@@ -1,5 +1,5 @@
-//! The forms of a row of the flag table: how `service create` and `service update` write the values of
-//! their flags into a service's specification.
+//! The forms of a row of the flag table: how `service create` and `service update` write the values
+//! of their flags into a service's specification.
 
 use std::collections::BTreeMap;
 

@@ -1,5 +1,5 @@
-//! The groups of a service's specification that flags write into. A group that is missing is created,
-//! with the values that the swarm uses without it.
+//! The groups of a service's specification that flags write into. A group that is missing is
+//! created, with the values that the swarm uses without it.
 
 use swarm_api::container_spec::{ContainerSpec, DnsConfig};
 use swarm_api::endpoint::EndpointSpec;

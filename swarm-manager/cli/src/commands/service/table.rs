@@ -1,6 +1,6 @@
-//! Every flag of `service create` and `service update`. A row has the flags with their help texts, and
-//! says where their values go; see `row` for the forms. Both commands, their help texts and their checks
-//! follow from this table alone.
+//! Every flag of `service create` and `service update`. A row has the flags with their help texts,
+//! and says where their values go; see `row` for the forms. Both commands, their help texts and
+//! their checks follow from this table alone.
 
 use swarm_api::service_spec::ServiceSpec;
 use swarm_core::model::FileKind;
@@ -62,7 +62,7 @@ fn rows() -> Vec<Row> {
             flag("dns-search-add", Kind::Domain, "Add or update a custom DNS search domain"),
             flag("dns-search-rm", ANY, "Remove a DNS search domain"),
         ], |s| &mut dns(s).search, edits::set),
-        option(flag("dry-run", Kind::Bool, "Say where the tasks would run and why not elsewhere, and create nothing")).create_only(),
+        option(flag("dry-run", Kind::Bool, "Show task placement and scheduling errors without creating the service")).create_only(),
         field(flag("endpoint-mode", Kind::Lower, "Endpoint mode (vip or dnsrr)").default("vip"), |s| &mut endpoint(s).mode),
         field(flag("entrypoint", Kind::Words, "Overwrite the default ENTRYPOINT of the image"), |s| &mut container(s).command),
         Row::new([

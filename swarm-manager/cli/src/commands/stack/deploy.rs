@@ -223,7 +223,7 @@ async fn create_service(
     Ok(created.id)
 }
 
-/// What the registry of the service's image is told, if the nodes are to know it.
+/// The credentials for the registry of the service's image, if the nodes are to get them.
 fn credentials(matches: &Matches, spec: &ServiceSpec) -> Result<Option<String>, CliError> {
     let image = spec.labels.get(IMAGE).map_or("", String::as_str);
     let wanted = matches.on("with-registry-auth");

@@ -101,7 +101,7 @@ async fn wait(app: &mut App, quiet: bool) -> Outcome {
     }
     loop {
         let (lines, verdict) = tokio::select! {
-            looked = look(app) => looked?,
+            looked = poll(app) => looked?,
             _ = interrupt.recv() => return interrupted(app, quiet),
         };
         if !quiet {
@@ -117,10 +117,10 @@ async fn wait(app: &mut App, quiet: bool) -> Outcome {
     }
 }
 
-async fn look(app: &App) -> Result<(Vec<Line>, Verdict), CliError> {
+async fn poll(app: &App) -> Result<(Vec<Line>, Verdict), CliError> {
     let swarm: Swarm = app.client.get("/swarm", &[]).await?;
     let nodes: Vec<_> = app.client.get("/nodes", &[]).await?;
-    Ok(rotation::look(&swarm, &nodes))
+    Ok(rotation::poll(&swarm, &nodes))
 }
 
 fn interrupted(app: &mut App, quiet: bool) -> Outcome {

@@ -32,8 +32,8 @@ pub(super) fn flags() -> Vec<Flag> {
 
 pub(super) async fn run(app: &mut App, matches: &Matches) -> Outcome {
     let request = request(matches)?;
-    let answer = app.client.post("/swarm/init", &[], &request).await;
-    let node: String = answer.map_err(with_hint)?;
+    let response = app.client.post("/swarm/init", &[], &request).await;
+    let node: String = response.map_err(with_hint)?;
     app.say(format_args!(
         "Swarm initialized: current node ({node}) is now a manager.\n"
     ))?;

@@ -85,7 +85,7 @@ pub(super) const BACKUP: Command = leaf(
 
 pub(super) const RESTORE: Command = leaf(
     "restore",
-    "Make a swarm from a backup, with this node as its manager",
+    "Restore a swarm from a backup, with this node as its manager",
     "[OPTIONS] FILE",
     Arguments::Exactly(1),
     (backup::restore_flags, handler!(backup::restore)),

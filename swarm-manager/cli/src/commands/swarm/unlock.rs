@@ -57,8 +57,10 @@ pub(super) async fn fetch_key(app: &App) -> Result<String, CliError> {
         target: "could not fetch unlock key".to_owned(),
         source: Box::new(source),
     };
-    let answer: Result<UnlockKey, CliError> = app.client.get("/swarm/unlockkey", &[]).await;
-    answer.map(|answer| answer.unlock_key).map_err(prefixed)
+    let response: Result<UnlockKey, CliError> = app.client.get("/swarm/unlockkey", &[]).await;
+    response
+        .map(|response| response.unlock_key)
+        .map_err(prefixed)
 }
 
 pub(super) fn print_key(app: &mut App, key: &str) -> Outcome {

@@ -1,11 +1,11 @@
-//! Lays one file or service over another. Both have the long forms of all fields.
+//! Merges one file or service into another. Both have the long forms of all fields.
 
 use indexmap::IndexMap;
 
 use crate::compose::node::{Data, Members, Node};
 
 /// Changes `base` to what it is with `over` on top. `name` is the field that both are values of.
-pub(super) fn lay(base: &mut Node, over: &Node, name: &str) {
+pub(super) fn merge(base: &mut Node, over: &Node, name: &str) {
     // A command is replaced as a whole.
     let is_command = over.list().is_some() && matches!(name, "command" | "entrypoint" | "test");
     if !over.replaces && !is_command {
@@ -14,7 +14,7 @@ pub(super) fn lay(base: &mut Node, over: &Node, name: &str) {
             return;
         }
         if let (Some(over), Some(base)) = (over.map(), base.map_mut()) {
-            return lay_members(base, over, name);
+            return merge_members(base, over, name);
         }
         if let (Some(items), Some(base)) = (over.list(), base.list_mut()) {
             if name == "ports" {
@@ -22,7 +22,7 @@ pub(super) fn lay(base: &mut Node, over: &Node, name: &str) {
                 base.push(over.place.node(Data::Null));
                 return base.extend_from_slice(items);
             }
-            return lay_items(base, items, name);
+            return merge_items(base, items, name);
         }
     }
     let replaces = base.replaces || over.replaces;
@@ -32,7 +32,7 @@ pub(super) fn lay(base: &mut Node, over: &Node, name: &str) {
     };
 }
 
-fn lay_members(base: &mut Members, over: &Members, name: &str) {
+fn merge_members(base: &mut Members, over: &Members, name: &str) {
     // The options of one log driver mean nothing to another.
     let drivers = [&*base, over].map(|it| it.get("driver").and_then(Node::text));
     if name == "logging" && matches!(drivers, [Some(old), Some(new)] if old != new) {
@@ -48,14 +48,14 @@ fn lay_members(base: &mut Members, over: &Members, name: &str) {
     }
     for (field, value) in over {
         match base.get_mut(field) {
-            Some(known) => lay(known, value, field),
+            Some(known) => merge(known, value, field),
             None => drop(base.insert(field.clone(), value.clone())),
         }
     }
 }
 
 /// Replaces the items that have the same identity, and adds the others.
-fn lay_items(base: &mut Vec<Node>, over: &[Node], name: &str) {
+fn merge_items(base: &mut Vec<Node>, over: &[Node], name: &str) {
     let identity = |item: &Node| match (name, item.map()) {
         ("volumes", Some(_)) => item.field("target"),
         ("secrets" | "configs", Some(_)) => item.field("source") + "\0" + &item.field("target"),

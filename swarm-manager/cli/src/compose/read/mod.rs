@@ -1,5 +1,5 @@
 //! Reads stack files. Each goes through these steps: YAML, variables, shapes and long forms, paths,
-//! `include`, `extends`. Later files are then laid over earlier ones.
+//! `include`, `extends`. Later files are then merged into earlier ones.
 
 pub(crate) mod dotenv;
 pub(crate) mod interpolate;
@@ -74,7 +74,7 @@ impl Loader {
         }
     }
 
-    /// Lays each file over the ones before it. `-` is standard input. Relative paths begin where
+    /// Merges each file into the ones before it. `-` is standard input. Relative paths begin where
     /// the first file is.
     pub(crate) fn load(
         mut self,
@@ -280,7 +280,7 @@ impl Loader {
         let base = self.base(&extends, file.clone(), scope.clone(), users);
         let mut base = base.map_err(|problem| problem.within("extends"))?;
         let replaces = std::mem::take(&mut service.replaces);
-        merge::lay(&mut base, service, "");
+        merge::merge(&mut base, service, "");
         (service.data, service.replaces) = (base.data, replaces);
         Ok(())
     }
@@ -324,7 +324,7 @@ impl Loader {
 
 fn merged(layers: Vec<Node>) -> Option<Node> {
     layers.into_iter().reduce(|mut base, over| {
-        merge::lay(&mut base, &over, "");
+        merge::merge(&mut base, &over, "");
         base
     })
 }

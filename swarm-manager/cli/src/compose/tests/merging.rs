@@ -16,7 +16,7 @@ services:
   root: {image: httpd}
 ";
 
-/// The service `web` with the fields of a second file laid over those of a first.
+/// The service `web` with the fields of a second file merged into those of a first.
 fn overlaid(base: &str, over: &str) -> Value {
     let [base, over] = [base, over].map(|fields| format!("services: {{web: {{{fields}}}}}"));
     let files = [

@@ -1,4 +1,5 @@
-//! Templates of `--format`: Go's, with Docker's additional functions, over objects of the Engine API.
+//! Templates of `--format`: Go's, with Docker's additional functions, over objects of the Engine
+//! API.
 
 mod functions;
 mod zeros;

@@ -3,9 +3,9 @@
 //! nothing and is no mistake.
 //!
 //! The fields come from the types of `swarm-api`. [`complete`] reads an object into its type with a
-//! deserialiser that learns each structure's fields on the way. It adds the missing ones to the object
-//! under the name [`ABSENT`], where templates find them and `{{json .}}` does not. A map, in which every
-//! key may be missing, gets `null` there.
+//! deserialiser that learns each structure's fields on the way. It adds the missing ones to the
+//! object under the name [`ABSENT`], where templates find them and `{{json .}}` does not. A map, in
+//! which every key may be missing, gets `null` there.
 
 use serde::de::value::{MapDeserializer, SeqDeserializer};
 use serde::de::{Deserialize, Deserializer, IntoDeserializer, Visitor};
