@@ -1,4 +1,5 @@
-//! TCP connections whose two ends are both in the test's hands, and floods of datagrams around them.
+//! TCP connections whose two ends are both in the test's hands, and floods of datagrams around
+//! them.
 
 use std::io::{Read as _, Write as _};
 use std::net::{Ipv4Addr, SocketAddr, SocketAddrV4, TcpListener, TcpStream, UdpSocket};
@@ -13,7 +14,7 @@ use nix::sys::time::{TimeVal, TimeValLike as _};
 
 use crate::netns::Netns;
 
-/// Deadline for every step: a connection, an answer.
+/// Deadline for every step: a connection, a response.
 pub const DEADLINE: Duration = Duration::from_secs(5);
 
 /// An address and port as sockets take them.
@@ -21,7 +22,7 @@ pub fn at(addr: [u8; 4], port: u16) -> SocketAddrV4 {
     SocketAddrV4::new(Ipv4Addr::from(addr), port)
 }
 
-/// Listens on every address of a namespace. Accepting fails when nobody connects in time.
+/// Listens on every address of a namespace. Accepting fails when no client connects in time.
 pub fn listen(netns: &Netns, port: u16) -> Result<TcpListener> {
     let listener = netns.run(move || Ok(TcpListener::bind(at([0; 4], port))?))?;
     setsockopt(&listener, sockopt::ReceiveTimeout, &limit())?;
@@ -76,20 +77,24 @@ impl Connection {
         listener: &TcpListener,
     ) -> Result<Self> {
         let client = netns.run(move || connect_from(sport, to))?;
-        let (server, _) = listener.accept().context("nobody has connected")?;
+        let (server, _) = listener.accept().context("no client has connected")?;
         server.set_read_timeout(Some(DEADLINE))?;
         Ok(Self { client, server })
     }
 
-    /// The server speaks first, and each side hears the other one.
+    /// The server sends first, and each side must receive the other's byte.
     pub fn check(&mut self, word: u8) -> Result<()> {
-        let mut heard = [0];
+        let mut received = [0];
         self.server.write_all(&[word])?;
-        self.client.read_exact(&mut heard).context("the client")?;
-        ensure!(heard == [word], "the client heard {heard:?}");
+        self.client
+            .read_exact(&mut received)
+            .context("the client")?;
+        ensure!(received == [word], "the client received {received:?}");
         self.client.write_all(&[word])?;
-        self.server.read_exact(&mut heard).context("the server")?;
-        ensure!(heard == [word], "the server heard {heard:?}");
+        self.server
+            .read_exact(&mut received)
+            .context("the server")?;
+        ensure!(received == [word], "the server received {received:?}");
         Ok(())
     }
 }
@@ -109,7 +114,7 @@ pub fn echo(netns: &Netns, port: u16) -> Result<()> {
 
 /// Makes many flows of at least three packets each to an address behind which is [`echo`].
 pub fn flood(netns: &Netns, to: SocketAddrV4, flows: u16) -> Result<()> {
-    // Above the port on which nodes accept VXLAN: no answer goes there.
+    // Above the port on which nodes accept VXLAN: no response goes there.
     const FIRST_PORT: u16 = 5000;
     netns.run(move || {
         let mut buffer = [0; 64];

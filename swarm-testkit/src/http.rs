@@ -1,5 +1,6 @@
-//! One HTTP/1.1 exchange over a plain connection: enough for the registry of a lab, for asking a task for its page, and for an
-//! Engine API. A new connection each time, because each is balanced anew.
+//! One HTTP/1.1 exchange over a plain connection: enough for the registry of a lab, for asking a
+//! task for its page, and for an Engine API. A new connection each time, because each is balanced
+//! separately.
 
 use std::{
     io::{Read, Write},
@@ -11,17 +12,17 @@ use std::{
 
 use anyhow::{Context as _, bail};
 
-const AT_MOST: Duration = Duration::from_secs(5);
+const TIMEOUT: Duration = Duration::from_secs(5);
 
-/// What a server answered.
+/// A server's response.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Answer {
+pub struct Response {
     pub status: u16,
     pub headers: Vec<(String, String)>,
     pub body: Vec<u8>,
 }
 
-impl Answer {
+impl Response {
     /// The value of a header, by its lower-case name.
     pub fn header(&self, name: &str) -> Option<&str> {
         self.headers
@@ -35,31 +36,31 @@ impl Answer {
     }
 }
 
-/// `GET path`; the text of an answer of 200.
+/// `GET path`; the text of a response of 200.
 pub fn get(server: SocketAddr, path: &str) -> anyhow::Result<String> {
-    let answer = request("GET", server, path, &[], &[])?;
-    if answer.status != 200 {
+    let response = request("GET", server, path, &[], &[])?;
+    if response.status != 200 {
         bail!(
             "http://{server}{path} answered {}: {}",
-            answer.status,
-            answer.text()
+            response.status,
+            response.text()
         );
     }
-    Ok(answer.text())
+    Ok(response.text())
 }
 
-/// One request and its answer.
+/// One request and its response.
 pub fn request(
     method: &str,
     server: SocketAddr,
     path: &str,
     headers: &[(&str, &str)],
     body: &[u8],
-) -> anyhow::Result<Answer> {
+) -> anyhow::Result<Response> {
     let context = || format!("{method} http://{server}{path}");
-    let stream = TcpStream::connect_timeout(&server, AT_MOST).with_context(context)?;
-    stream.set_read_timeout(Some(AT_MOST))?;
-    stream.set_write_timeout(Some(AT_MOST))?;
+    let stream = TcpStream::connect_timeout(&server, TIMEOUT).with_context(context)?;
+    stream.set_read_timeout(Some(TIMEOUT))?;
+    stream.set_write_timeout(Some(TIMEOUT))?;
     let is_named = headers.iter().any(|(name, _)| *name == "Host");
     let host = if is_named {
         String::new()
@@ -70,8 +71,13 @@ pub fn request(
     exchange(stream, &start, headers, body).with_context(context)
 }
 
-/// One request with a JSON body to a server that listens on a Unix socket, and its answer.
-pub fn request_unix(method: &str, socket: &Path, path: &str, json: &str) -> anyhow::Result<Answer> {
+/// One request with a JSON body to a server that listens on a Unix socket, and its response.
+pub fn request_unix(
+    method: &str,
+    socket: &Path,
+    path: &str,
+    json: &str,
+) -> anyhow::Result<Response> {
     let context = || format!("{method} {path} at {}", socket.display());
     let stream = UnixStream::connect(socket).with_context(context)?;
     let start = format!("{method} {path} HTTP/1.1\r\nHost: engine\r\n");
@@ -84,7 +90,7 @@ fn exchange(
     start: &str,
     headers: &[(&str, &str)],
     body: &[u8],
-) -> anyhow::Result<Answer> {
+) -> anyhow::Result<Response> {
     let mut message = Vec::new();
     write!(message, "{start}Connection: close\r\n")?;
     for (name, value) in headers {
@@ -93,36 +99,36 @@ fn exchange(
     write!(message, "Content-Length: {}\r\n\r\n", body.len())?;
     message.extend_from_slice(body);
     stream.write_all(&message)?;
-    let mut answer = Vec::new();
-    stream.read_to_end(&mut answer)?;
-    parse(&answer)
+    let mut response = Vec::new();
+    stream.read_to_end(&mut response)?;
+    parse(&response)
 }
 
-fn parse(bytes: &[u8]) -> anyhow::Result<Answer> {
+fn parse(bytes: &[u8]) -> anyhow::Result<Response> {
     let end = bytes
         .windows(4)
         .position(|window| window == b"\r\n\r\n")
-        .context("the answer has no head")?;
+        .context("the response has no head")?;
     let head = String::from_utf8_lossy(&bytes[..end]);
     let mut lines = head.lines();
     let status = lines
         .next()
         .and_then(|line| line.split(' ').nth(1))
         .and_then(|status| status.parse().ok())
-        .context("the answer has no status")?;
+        .context("the response has no status")?;
     let headers: Vec<_> = lines
         .filter_map(|line| line.split_once(':'))
         .map(|(name, value)| (name.to_ascii_lowercase(), value.trim().to_owned()))
         .collect();
-    let mut answer = Answer {
+    let mut response = Response {
         status,
         headers,
         body: bytes[end + 4..].to_vec(),
     };
-    if answer.header("transfer-encoding").is_some() {
-        answer.body = dechunk(&answer.body)?;
+    if response.header("transfer-encoding").is_some() {
+        response.body = dechunk(&response.body)?;
     }
-    Ok(answer)
+    Ok(response)
 }
 
 fn dechunk(mut bytes: &[u8]) -> anyhow::Result<Vec<u8>> {
@@ -147,11 +153,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_answer_has_status_headers_and_body() {
-        let answer = parse(b"HTTP/1.1 202 Accepted\r\nLocation: /x\r\n\r\nhello").unwrap();
-        assert_eq!(answer.status, 202);
-        assert_eq!(answer.header("location"), Some("/x"));
-        assert_eq!(answer.text(), "hello");
+    fn a_response_has_status_headers_and_body() {
+        let response = parse(b"HTTP/1.1 202 Accepted\r\nLocation: /x\r\n\r\nhello").unwrap();
+        assert_eq!(response.status, 202);
+        assert_eq!(response.header("location"), Some("/x"));
+        assert_eq!(response.text(), "hello");
     }
 
     #[test]
@@ -161,7 +167,7 @@ mod tests {
     }
 
     #[test]
-    fn a_cut_answer_is_refused() {
+    fn a_truncated_response_is_refused() {
         assert!(parse(b"HTTP/1.1 200 OK\r\n").is_err());
         assert!(dechunk(b"5\r\nab").is_err());
     }

@@ -1,6 +1,6 @@
-//! Named network namespaces: made and deleted with `ip`, entered in two ways. A closure runs on
-//! a thread of its own that stays in the namespace; a program is started through `nsenter`
-//! (never `ip netns exec`, which mounts a fresh /sys and so hides the eBPF file system).
+//! Named network namespaces: made and deleted with `ip`, entered in two ways. A closure runs on a
+//! thread of its own that stays in the namespace; a command is started through `nsenter` (never `ip
+//! netns exec`, which mounts a fresh /sys and so hides the eBPF file system).
 
 use std::{
     fs::File,
@@ -17,7 +17,7 @@ use nix::sched::{CloneFlags, setns};
 use crate::wait;
 
 /// Where `ip netns` keeps its names.
-pub const FOLDER: &str = "/run/netns";
+pub const DIRECTORY: &str = "/run/netns";
 
 /// A network namespace that can be entered. Does not own it: who made it deletes it.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -36,7 +36,7 @@ impl Netns {
     /// A namespace that `ip netns` knows.
     pub fn named(name: &str) -> Self {
         Self {
-            path: Path::new(FOLDER).join(name),
+            path: Path::new(DIRECTORY).join(name),
         }
     }
 
@@ -105,7 +105,7 @@ pub fn ip(namespace: &str, words: &str) -> anyhow::Result<String> {
 }
 
 /// No command of a lab takes longer; one that does hangs.
-const COMMAND_AT_MOST: Duration = Duration::from_secs(90);
+const COMMAND_TIMEOUT: Duration = Duration::from_secs(90);
 
 /// Has a namespace send frames of 1,500 bytes through an interface, as over a real wire, instead of packets of up to 64 KiB.
 pub fn shorten_frames(netns: &Netns, interface: &str) -> anyhow::Result<()> {
@@ -113,13 +113,13 @@ pub fn shorten_frames(netns: &Netns, interface: &str) -> anyhow::Result<()> {
     offload(netns, interface, features)
 }
 
-/// Changes what an interface does instead of the kernel: `tx off`.
+/// Changes what an interface does in hardware: `tx off`.
 pub fn offload(netns: &Netns, interface: &str, features: &str) -> anyhow::Result<()> {
     let mut ethtool = netns.command("ethtool");
     run(ethtool.args(["-K", interface]).args(features.split(' '))).map(drop)
 }
 
-/// Runs a command to its end; its output, or an error with everything it said.
+/// Runs a command to its end; its output, or an error with all its output.
 pub fn run(command: &mut Command) -> anyhow::Result<String> {
     let shown = format!("{command:?}");
     let mut child = command
@@ -130,7 +130,7 @@ pub fn run(command: &mut Command) -> anyhow::Result<String> {
         .with_context(|| format!("cannot start {shown}"))?;
     let output = read_all(child.stdout.take().context("the output was asked for")?);
     let errors = read_all(child.stderr.take().context("the errors were asked for")?);
-    let ended = wait::until(&shown, COMMAND_AT_MOST, || {
+    let ended = wait::until(&shown, COMMAND_TIMEOUT, || {
         child.try_wait()?.context("it has not ended")
     });
     if ended.is_err() {
@@ -138,7 +138,7 @@ pub fn run(command: &mut Command) -> anyhow::Result<String> {
         child.wait()?;
     }
     let (text, errors) = (joined(output)?, joined(errors)?);
-    let status = ended.with_context(|| format!("it said {text}{errors}"))?;
+    let status = ended.with_context(|| format!("it printed {text}{errors}"))?;
     if !status.success() {
         bail!("{shown} ({status}): {text}{errors}");
     }

@@ -58,8 +58,8 @@ pub fn resident_kib(pid: i32) -> anyhow::Result<u64> {
     Ok(number.context("no VmRSS")?.parse()?)
 }
 
-/// Processor time that a process has used, in user space and in the kernel.
-pub fn processor_time(pid: i32) -> anyhow::Result<Duration> {
+/// CPU time that a process has used, in user space and in the kernel.
+pub fn cpu_time(pid: i32) -> anyhow::Result<Duration> {
     /// Clock ticks per second in `/proc`, on every architecture.
     const TICKS: u64 = 100;
     let stat = fs::read_to_string(format!("/proc/{pid}/stat"))?;
@@ -72,8 +72,9 @@ pub fn processor_time(pid: i32) -> anyhow::Result<Duration> {
     ))
 }
 
-/// Memory in RAM of one program, in KiB: what each of its processes has for itself, and once the code that they share.
-pub fn program_kib(pids: &[i32]) -> anyhow::Result<u64> {
+/// Memory in RAM of one binary, in KiB: what each of its processes has for itself, and once the
+/// code that they share.
+pub fn binary_kib(pids: &[i32]) -> anyhow::Result<u64> {
     let (mut own, mut code) = (0, 0);
     for pid in pids {
         let text = fs::read_to_string(format!("/proc/{pid}/smaps_rollup"))?;
@@ -89,9 +90,9 @@ pub fn program_kib(pids: &[i32]) -> anyhow::Result<u64> {
     Ok(own + code)
 }
 
-/// The processes of a program that have an argument naming something below a folder.
-pub fn of_program(name: &str, folder: &std::path::Path) -> anyhow::Result<Vec<Row>> {
-    let below = format!("{}/", folder.display());
+/// The processes of a binary that have an argument naming something below a directory.
+pub fn of_binary(name: &str, directory: &std::path::Path) -> anyhow::Result<Vec<Row>> {
+    let below = format!("{}/", directory.display());
     let is_it =
         |row: &Row| row.name == name && row.arguments.iter().any(|word| word.contains(&below));
     Ok(table()?.into_iter().filter(is_it).collect())

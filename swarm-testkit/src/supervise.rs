@@ -1,5 +1,6 @@
-//! Runs work with a lab in a child process, while this process waits for its end or for a signal. On a signal it ends the child first
-//! and takes the lab down afterwards, so that nothing is created during the removal.
+//! Runs work with a lab in a child process, while this process waits for its end or for a signal.
+//! On a signal it ends the child first and takes the lab down afterwards, so that nothing is
+//! created during the removal.
 
 use std::{
     env,
@@ -14,9 +15,9 @@ use nix::{
 
 use crate::lab;
 
-/// Runs this very program with `--supervised` and its arguments, as a process group of its own,
-/// until it ends or a signal comes.
-pub fn this_program() -> anyhow::Result<ExitCode> {
+/// Runs this binary with `--supervised` and its arguments, as a process group of its own, until it
+/// ends or a signal comes.
+pub fn run_self() -> anyhow::Result<ExitCode> {
     let mut signals = SigSet::empty();
     for signal in [
         Signal::SIGINT,

@@ -16,14 +16,14 @@ use sha2::{Digest as _, Sha256};
 use crate::netns::Netns;
 
 /// How long one message may take before it counts as lost.
-const MESSAGE_AT_MOST: Duration = Duration::from_secs(2);
+const MESSAGE_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long a stalled transfer is waited for.
-const STALL_AT_MOST: Duration = Duration::from_secs(15);
+const STALL_TIMEOUT: Duration = Duration::from_secs(15);
 const CHUNK: usize = 256 * 1024;
 
-/// A place where something listens.
+/// A namespace and an address where something listens.
 #[derive(Debug, Clone)]
-pub struct Place {
+pub struct Endpoint {
     pub netns: Netns,
     pub address: Ipv4Addr,
 }
@@ -44,44 +44,44 @@ impl Bulk {
 }
 
 /// Sends `bytes` over one TCP stream and compares the hashes of what went in and came out.
-pub fn bulk(from: &Netns, to: &Place, bytes: u64) -> anyhow::Result<Bulk> {
+pub fn bulk(from: &Netns, to: &Endpoint, bytes: u64) -> anyhow::Result<Bulk> {
     transfer(from, to, to.address, bytes, true)
 }
 
-/// The same to another address that leads to the place.
+/// The same to another address that leads to the endpoint.
 pub fn bulk_through(
     from: &Netns,
     address: Ipv4Addr,
-    to: &Place,
+    to: &Endpoint,
     bytes: u64,
 ) -> anyhow::Result<Bulk> {
     transfer(from, to, address, bytes, true)
 }
 
 /// Sends `bytes` over one TCP stream as fast as it goes; only the count is checked.
-pub fn bulk_unchecked(from: &Netns, to: &Place, bytes: u64) -> anyhow::Result<Bulk> {
+pub fn bulk_unchecked(from: &Netns, to: &Endpoint, bytes: u64) -> anyhow::Result<Bulk> {
     transfer(from, to, to.address, bytes, false)
 }
 
 fn transfer(
     from: &Netns,
-    to: &Place,
+    to: &Endpoint,
     address: Ipv4Addr,
     bytes: u64,
     hashed: bool,
 ) -> anyhow::Result<Bulk> {
-    let (listener, mut asked) = listen_tcp(to)?;
-    asked.set_ip(address.into());
+    let (listener, mut frontend_addr) = listen_tcp(to)?;
+    frontend_addr.set_ip(address.into());
     let receiver = to.netns.spawn(move || {
         let (mut stream, _) = accept(&listener)?;
-        stream.set_read_timeout(Some(STALL_AT_MOST))?;
+        stream.set_read_timeout(Some(STALL_TIMEOUT))?;
         receive(&mut stream, hashed)
     });
     let start = Instant::now();
     let sent = from.run(|| {
-        let mut stream = TcpStream::connect_timeout(&asked, MESSAGE_AT_MOST)
-            .with_context(|| format!("connecting to {asked}"))?;
-        stream.set_write_timeout(Some(STALL_AT_MOST))?;
+        let mut stream = TcpStream::connect_timeout(&frontend_addr, MESSAGE_TIMEOUT)
+            .with_context(|| format!("connecting to {frontend_addr}"))?;
+        stream.set_write_timeout(Some(STALL_TIMEOUT))?;
         send(&mut stream, bytes, hashed)
     })?;
     let (received, hash) = join(receiver)?;
@@ -153,7 +153,7 @@ impl Rounds {
     }
 }
 
-/// Echoes datagrams at a place until dropped.
+/// Echoes datagrams at an endpoint until dropped.
 #[derive(Debug)]
 pub struct UdpEcho {
     pub address: SocketAddr,
@@ -162,8 +162,8 @@ pub struct UdpEcho {
 }
 
 impl UdpEcho {
-    /// Listens on every address of the namespace, so that a virtual address reaches it too.
-    pub fn start(at: &Place, port: u16) -> anyhow::Result<Self> {
+    /// Listens on every address of the namespace, so that a VIP reaches it too.
+    pub fn start(at: &Endpoint, port: u16) -> anyhow::Result<Self> {
         let socket = at
             .netns
             .run(|| Ok(UdpSocket::bind((Ipv4Addr::UNSPECIFIED, port))?))?;
@@ -215,7 +215,7 @@ pub fn ping_until(
     from.spawn(move || {
         let socket = UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0))?;
         socket.connect(to)?;
-        socket.set_read_timeout(Some(MESSAGE_AT_MOST))?;
+        socket.set_read_timeout(Some(MESSAGE_TIMEOUT))?;
         let mut rounds = Rounds {
             times: Vec::new(),
             lost: 0,
@@ -225,12 +225,12 @@ pub fn ping_until(
             number += 1;
             let start = Instant::now();
             socket.send(&number.to_be_bytes())?;
-            let mut answer = [0; 8];
-            match socket.recv(&mut answer) {
-                Ok(_) if u64::from_be_bytes(answer) == number => {
+            let mut response = [0; 8];
+            match socket.recv(&mut response) {
+                Ok(_) if u64::from_be_bytes(response) == number => {
                     rounds.times.push(start.elapsed());
                 }
-                // A late answer to an earlier datagram.
+                // A late response to an earlier datagram.
                 Ok(_) => {}
                 Err(error) if is_timeout(&error) => rounds.lost += 1,
                 Err(error) => return Err(error).with_context(|| format!("pinging {to}")),
@@ -240,32 +240,32 @@ pub fn ping_until(
     })
 }
 
-/// One datagram and its answer.
-pub fn ask_udp(from: &Netns, to: SocketAddr) -> anyhow::Result<()> {
-    ask_udp_with(from, to, b"hello")
+/// One datagram and its response.
+pub fn udp_round_trip(from: &Netns, to: SocketAddr) -> anyhow::Result<()> {
+    udp_round_trip_with(from, to, b"hello")
 }
 
 /// The same with other words.
-pub fn ask_udp_with(from: &Netns, to: SocketAddr, words: &[u8]) -> anyhow::Result<()> {
+pub fn udp_round_trip_with(from: &Netns, to: SocketAddr, words: &[u8]) -> anyhow::Result<()> {
     from.run(|| {
         let socket = UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0))?;
-        // Connected: an answer from any other address than the one asked does not count.
+        // Connected: a response from any other address than the one asked does not count.
         socket.connect(to)?;
-        socket.set_read_timeout(Some(MESSAGE_AT_MOST))?;
+        socket.set_read_timeout(Some(MESSAGE_TIMEOUT))?;
         socket.send(words)?;
-        let mut answer = [0; 2048];
+        let mut response = [0; 2048];
         let size = socket
-            .recv(&mut answer)
+            .recv(&mut response)
             .with_context(|| format!("datagram to {to}"))?;
-        if &answer[..size] != words {
-            bail!("{to} answered {:?}", &answer[..size]);
+        if &response[..size] != words {
+            bail!("{to} answered {:?}", &response[..size]);
         }
         Ok(())
     })
 }
 
 /// Opens a TCP connection and gives the address that the other side saw it come from.
-pub fn seen_source(from: &Netns, at: &Place) -> anyhow::Result<SocketAddr> {
+pub fn seen_source(from: &Netns, at: &Endpoint) -> anyhow::Result<SocketAddr> {
     let (listener, address) = listen_tcp(at)?;
     let acceptor = at.netns.spawn(move || {
         let (mut stream, peer) = accept(&listener)?;
@@ -273,26 +273,26 @@ pub fn seen_source(from: &Netns, at: &Place) -> anyhow::Result<SocketAddr> {
         Ok(peer)
     });
     from.run(|| {
-        let mut stream = TcpStream::connect_timeout(&address, MESSAGE_AT_MOST)
+        let mut stream = TcpStream::connect_timeout(&address, MESSAGE_TIMEOUT)
             .with_context(|| format!("connecting to {address}"))?;
-        stream.set_read_timeout(Some(MESSAGE_AT_MOST))?;
-        let mut answer = [0];
-        Ok(stream.read_exact(&mut answer)?)
+        stream.set_read_timeout(Some(MESSAGE_TIMEOUT))?;
+        let mut response = [0];
+        Ok(stream.read_exact(&mut response)?)
     })?;
     join(acceptor)
 }
 
-/// How clients reach a place that another address or port stands for.
+/// How clients reach an endpoint that another address or port stands for.
 #[derive(Debug, Clone, Copy)]
-pub struct Way {
-    /// The port on which the place listens.
+pub struct Frontend {
+    /// The port on which the endpoint listens.
     pub port: u16,
     /// What clients connect to.
-    pub asked: SocketAddr,
+    pub address: SocketAddr,
 }
 
 /// A TCP request/response exchange of one byte over one connection, `count` times.
-pub fn exchange_tcp(from: &Netns, to: &Place, count: usize) -> anyhow::Result<Rounds> {
+pub fn exchange_tcp(from: &Netns, to: &Endpoint, count: usize) -> anyhow::Result<Rounds> {
     let (listener, address) = listen_tcp(to)?;
     exchange(from, listener, to, address, count)
 }
@@ -300,18 +300,24 @@ pub fn exchange_tcp(from: &Netns, to: &Place, count: usize) -> anyhow::Result<Ro
 /// The same through another address.
 pub fn exchange_tcp_through(
     from: &Netns,
-    way: Way,
-    to: &Place,
+    frontend: Frontend,
+    to: &Endpoint,
     count: usize,
 ) -> anyhow::Result<Rounds> {
-    exchange(from, listen_at(to, way.port)?, to, way.asked, count)
+    exchange(
+        from,
+        listen_at(to, frontend.port)?,
+        to,
+        frontend.address,
+        count,
+    )
 }
 
 fn exchange(
     from: &Netns,
     listener: TcpListener,
-    to: &Place,
-    asked: SocketAddr,
+    to: &Endpoint,
+    frontend_addr: SocketAddr,
     count: usize,
 ) -> anyhow::Result<Rounds> {
     let server = to.netns.spawn(move || {
@@ -324,9 +330,9 @@ fn exchange(
         Ok(())
     });
     let times = from.run(|| {
-        let mut stream = TcpStream::connect_timeout(&asked, MESSAGE_AT_MOST)?;
+        let mut stream = TcpStream::connect_timeout(&frontend_addr, MESSAGE_TIMEOUT)?;
         stream.set_nodelay(true)?;
-        stream.set_read_timeout(Some(MESSAGE_AT_MOST))?;
+        stream.set_read_timeout(Some(MESSAGE_TIMEOUT))?;
         let mut times = Vec::with_capacity(count);
         let mut byte = [1];
         for _ in 0..count {
@@ -341,9 +347,15 @@ fn exchange(
     Ok(Rounds { times, lost: 0 })
 }
 
-/// Opens `count` TCP connections one after the other, each for one byte and its answer, which the server closes.
-pub fn connect_often(from: &Netns, way: Way, to: &Place, count: usize) -> anyhow::Result<Rounds> {
-    let listener = listen_at(to, way.port)?;
+/// Opens `count` TCP connections one after the other, each for one byte and its response, which the
+/// server closes.
+pub fn connect_often(
+    from: &Netns,
+    frontend: Frontend,
+    to: &Endpoint,
+    count: usize,
+) -> anyhow::Result<Rounds> {
+    let listener = listen_at(to, frontend.port)?;
     let server = to.netns.spawn(move || {
         for _ in 0..count {
             let (mut stream, _) = accept(&listener)?;
@@ -357,8 +369,8 @@ pub fn connect_often(from: &Netns, way: Way, to: &Place, count: usize) -> anyhow
         let mut times = Vec::with_capacity(count);
         for _ in 0..count {
             let start = Instant::now();
-            let mut stream = TcpStream::connect_timeout(&way.asked, MESSAGE_AT_MOST)?;
-            stream.set_read_timeout(Some(MESSAGE_AT_MOST))?;
+            let mut stream = TcpStream::connect_timeout(&frontend.address, MESSAGE_TIMEOUT)?;
+            stream.set_read_timeout(Some(MESSAGE_TIMEOUT))?;
             stream.write_all(&[1])?;
             stream.read_to_end(&mut Vec::new())?;
             times.push(start.elapsed());
@@ -369,13 +381,13 @@ pub fn connect_often(from: &Netns, way: Way, to: &Place, count: usize) -> anyhow
     Ok(Rounds { times, lost: 0 })
 }
 
-fn listen_tcp(at: &Place) -> anyhow::Result<(TcpListener, SocketAddr)> {
+fn listen_tcp(at: &Endpoint) -> anyhow::Result<(TcpListener, SocketAddr)> {
     let listener = listen_at(at, 0)?;
     let address = listener.local_addr()?;
     Ok((listener, address))
 }
 
-fn listen_at(at: &Place, port: u16) -> anyhow::Result<TcpListener> {
+fn listen_at(at: &Endpoint, port: u16) -> anyhow::Result<TcpListener> {
     at.netns.run(|| Ok(TcpListener::bind((at.address, port))?))
 }
 
@@ -385,7 +397,7 @@ fn accept(listener: &TcpListener) -> anyhow::Result<(TcpStream, SocketAddr)> {
 
     use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
     let mut waited = [PollFd::new(listener.as_fd(), PollFlags::POLLIN)];
-    if poll(&mut waited, PollTimeout::try_from(STALL_AT_MOST)?)? == 0 {
+    if poll(&mut waited, PollTimeout::try_from(STALL_TIMEOUT)?)? == 0 {
         bail!("no connection came to {}", listener.local_addr()?);
     }
     Ok(listener.accept()?)
@@ -409,8 +421,8 @@ fn is_timeout(error: &std::io::Error) -> bool {
 mod tests {
     use super::*;
 
-    fn here() -> Place {
-        Place {
+    fn here() -> Endpoint {
+        Endpoint {
             netns: Netns::of_process(std::process::id()),
             address: Ipv4Addr::LOCALHOST,
         }
@@ -446,7 +458,7 @@ mod tests {
                 .is_loopback()
         );
         let echo = UdpEcho::start(&place, 0).unwrap();
-        ask_udp(&place.netns, echo.address).unwrap();
+        udp_round_trip(&place.netns, echo.address).unwrap();
         let (stop, stopped) = mpsc::channel();
         let pinging = ping_until(&place.netns, echo.address, stopped);
         drop(stop);

@@ -1,5 +1,5 @@
-//! A VPN between two namespaces: a point-to-point interface without Ethernet on each side, as of WireGuard or Tailscale. This process
-//! carries the packets.
+//! A VPN between two namespaces: a point-to-point interface without Ethernet on each side, as of
+//! WireGuard or Tailscale. This process carries the packets.
 
 use std::{
     fs::File,

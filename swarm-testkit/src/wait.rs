@@ -1,4 +1,5 @@
-//! Waits for a condition with a deadline. The error names the condition and the last reason why it did not hold.
+//! Waits for a condition with a deadline. The error names the condition and the last reason why it
+//! did not hold.
 
 use std::{
     thread,
@@ -13,16 +14,16 @@ const PAUSE: Duration = Duration::from_millis(5);
 /// Waits until `condition` gives a value; an error from it is "not yet".
 pub fn until<T>(
     what: &str,
-    at_most: Duration,
+    timeout: Duration,
     mut condition: impl FnMut() -> anyhow::Result<T>,
 ) -> anyhow::Result<T> {
-    let deadline = Instant::now() + at_most;
+    let deadline = Instant::now() + timeout;
     loop {
         match condition() {
             Ok(value) => return Ok(value),
             Err(reason) if Instant::now() >= deadline => {
                 return Err(reason)
-                    .with_context(|| format!("waited {:.1} s for {what}", at_most.as_secs_f64()));
+                    .with_context(|| format!("waited {:.1} s for {what}", timeout.as_secs_f64()));
             }
             Err(_) => thread::park_timeout(PAUSE),
         }
@@ -32,10 +33,10 @@ pub fn until<T>(
 /// Waits until `condition` holds.
 pub fn until_true(
     what: &str,
-    at_most: Duration,
+    timeout: Duration,
     mut condition: impl FnMut() -> bool,
 ) -> anyhow::Result<()> {
-    until(what, at_most, || {
+    until(what, timeout, || {
         if condition() {
             Ok(())
         } else {

@@ -10,7 +10,7 @@ use std::{
 use anyhow::Context as _;
 
 use crate::{
-    lab::{Lab, Layer, Start, busybox, copy_with_libraries, write_program},
+    lab::{Lab, Layer, Start, busybox, copy_with_libraries, write_script},
     netns::run,
 };
 
@@ -52,7 +52,7 @@ pub fn push(lab: &Lab) -> anyhow::Result<()> {
     push_one(lab, "drupal", &["psql"], &httpd, "")
 }
 
-/// Makes an image of busybox and some of PostgreSQL's programs.
+/// Makes an image of busybox and some of PostgreSQL's binaries.
 fn push_one(
     lab: &Lab,
     name: &str,
@@ -62,31 +62,33 @@ fn push_one(
 ) -> anyhow::Result<()> {
     let root = lab.folder().join(name);
     busybox(&root)?;
-    write_program(&root, "bin/database", DATABASE)?;
-    write_program(&root, "www/cgi-bin/index.cgi", SITE)?;
+    write_script(&root, "bin/database", DATABASE)?;
+    write_script(&root, "www/cgi-bin/index.cgi", SITE)?;
     let users = "root:x:0:0::/:/bin/sh\npostgres:x:70:70::/tmp:/bin/sh\n";
     fs::write(root.join("etc/passwd"), users)?;
-    let folder = newest("/usr/lib/postgresql")?;
+    let directory = newest("/usr/lib/postgresql")?;
     if !programs.is_empty() {
-        copy_programs(&root, &folder, programs)?;
+        copy_programs(&root, &directory, programs)?;
     }
-    let path = format!("PATH=/bin:{}/bin", folder.display());
+    let path = format!("PATH=/bin:{}/bin", directory.display());
     let start = Start {
         command,
         environment: &[&path],
         user,
     };
-    lab.push_official(name, &Layer::of(&root)?, &start)
+    lab.push_to_hub_mirror(name, &Layer::of(&root)?, &start)
 }
 
-/// Copies programs with everything that they load.
+/// Copies binaries with everything that they load.
 fn copy_programs(root: &Path, installed: &Path, programs: &[&str]) -> anyhow::Result<()> {
     let mut files: Vec<_> = programs
         .iter()
         .map(|name| installed.join("bin").join(name))
         .collect();
     if programs.contains(&"postgres") {
-        let version = installed.file_name().context("a folder for each version")?;
+        let version = installed
+            .file_name()
+            .context("a directory for each version")?;
         let modules = ["plpgsql.so", "dict_snowball.so"];
         files.extend(modules.map(|name| installed.join("lib").join(name)));
         files.push(Path::new("/usr/share/postgresql").join(version));
@@ -97,9 +99,10 @@ fn copy_programs(root: &Path, installed: &Path, programs: &[&str]) -> anyhow::Re
     copy_with_libraries(root, files)
 }
 
-/// The last entry of a folder.
-fn newest(folder: &str) -> anyhow::Result<PathBuf> {
-    let entries = fs::read_dir(folder).context("PostgreSQL is installed by `cargo xtask setup`")?;
+/// The last entry of a directory.
+fn newest(directory: &str) -> anyhow::Result<PathBuf> {
+    let entries =
+        fs::read_dir(directory).context("PostgreSQL is installed by `cargo xtask setup`")?;
     let entries = entries.filter_map(Result::ok).map(|entry| entry.path());
     entries.max().context("no version of PostgreSQL")
 }

@@ -54,13 +54,16 @@ fn hosts_reach_each_other_the_client_and_the_registry_and_nothing_is_left() {
             .unwrap();
     }
     assert_eq!(lab.tasks(lab.host(1)).unwrap(), []);
-    let folder = lab.folder().to_owned();
-    assert!(mentions("/proc/self/mountinfo", folder.to_str().unwrap()));
+    let directory = lab.folder().to_owned();
+    assert!(mentions(
+        "/proc/self/mountinfo",
+        directory.to_str().unwrap()
+    ));
     drop(lab);
-    assert!(!folder.exists());
+    assert!(!directory.exists());
     assert!(!mentions(
         "/proc/self/mountinfo",
-        &format!("{}/", folder.display())
+        &format!("{}/", directory.display())
     ));
 }
 
@@ -83,7 +86,7 @@ fn two_labs_live_beside_each_other() {
 }
 
 #[test]
-fn an_agent_that_cannot_start_is_reported_with_its_last_words() {
+fn an_agent_that_cannot_start_is_reported_with_its_log_tail() {
     let _alone = alone();
     let mut lab = Lab::start(&plan(1, Underlay::Switch)).unwrap();
     let error = format!("{:#}", lab.host_mut(1).spawn_agent().unwrap_err());

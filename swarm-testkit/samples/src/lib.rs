@@ -1,9 +1,10 @@
-//! Values of any type that serde can read, made from the type alone: every field is set, every option has a value, every
-//! list and map has an entry. So a test of a stored format covers fields that are added later without being changed.
+//! Values of any type that serde can read, made from the type alone: every field is set, every
+//! option has a value, every list and map has an entry. So a test of a stored format covers fields
+//! that are added later without being changed.
 //!
-//! [`samples`] gives the values, [`demands`] tells what a reader of the type does not forgive. serde hands the names of
-//! fields and variants to whoever deserializes a type; `Full` is a deserializer that answers each question for a value
-//! with a valid one.
+//! [`samples`] gives the values, [`demands`] tells what a reader of the type requires. serde hands
+//! the names of fields and variants to whoever deserializes a type; `Full` is a deserializer that
+//! answers each request for a value with a valid one.
 
 mod releases;
 
@@ -19,7 +20,7 @@ use serde::de::{
 /// Every text in a sample, map keys and identifiers included.
 pub const TEXT: &str = "*";
 /// The field that no type has.
-const STRANGER: &str = "a field that a later release adds";
+const UNKNOWN_FIELD: &str = "a field that a later release adds";
 /// Numbers go from 1 to this, so that they fit every type.
 const MAX_NUMBER: u64 = 100;
 
@@ -45,8 +46,8 @@ fn all<T: DeserializeOwned>(mut walk: Walk) -> Result<Vec<T>, Error> {
     Ok(values)
 }
 
-/// What a reader of the type does not forgive: `Struct.field` for a field that may not be missing, `Struct.*` for a struct
-/// that refuses fields it does not know.
+/// What a reader of the type requires: `Struct.field` for a field that may not be missing,
+/// `Struct.*` for a struct that refuses fields it does not know.
 pub fn demands<T: DeserializeOwned>() -> Result<BTreeSet<String>, Error> {
     let mut walk = Walk::default();
     // Where each field was met first: the walk as it was before that value.
@@ -154,7 +155,7 @@ impl<'w> Full<'w> {
             }
         }
         if self.walk.meets(format!("{name}.*")) {
-            left.push(STRANGER);
+            left.push(UNKNOWN_FIELD);
         }
         Fields {
             full: self,

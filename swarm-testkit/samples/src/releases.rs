@@ -1,4 +1,5 @@
-//! The folder `releases`: what each release wrote to disk, for the tests that read it with today's code.
+//! The directory `releases`: what each release wrote to disk, for the tests that read it with
+//! today's code.
 
 use std::{
     env, fs, io,

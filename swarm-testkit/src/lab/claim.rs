@@ -1,5 +1,6 @@
-//! The number of a lab and its owner. A lab claims number N by renaming a prepared folder to `/tmp/swarm-lab/N`, which fails when N is
-//! taken. The folder names the process that owns the lab; when that process has ended, the next lab takes the stale one down.
+//! The number of a lab and its owner. A lab claims number N by renaming a prepared directory to
+//! `/tmp/swarm-lab/N`, which fails when N is taken. The directory names the process that owns the
+//! lab; when that process has ended, the next lab takes the stale one down.
 
 use std::{
     fs, io,
@@ -13,24 +14,24 @@ use anyhow::{Context as _, bail};
 
 use super::teardown;
 
-/// Folder of all labs; short, because unix socket paths must be.
-const FOLDER: &str = "/tmp/swarm-lab";
+/// Directory of all labs; short, because unix socket paths must be.
+const DIRECTORY: &str = "/tmp/swarm-lab";
 
 /// Content of the owner file of a lab that is kept after its process has ended.
 const KEPT: &str = "kept";
 
 /// The names and addresses of one lab.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Site {
+pub(super) struct Slot {
     number: u8,
-    pub(super) folder: PathBuf,
+    pub(super) directory: PathBuf,
 }
 
-impl Site {
+impl Slot {
     fn new(number: u8) -> Self {
         Self {
             number,
-            folder: Path::new(FOLDER).join(number.to_string()),
+            directory: Path::new(DIRECTORY).join(number.to_string()),
         }
     }
 
@@ -48,41 +49,41 @@ impl Site {
     }
 
     fn owner(&self) -> PathBuf {
-        self.folder.join("owner")
+        self.directory.join("owner")
     }
 }
 
-/// A claimed site; dropping it takes the lab down.
+/// A claimed slot; dropping it takes the lab down.
 #[derive(Debug)]
 pub(super) struct Claim {
-    pub(super) site: Site,
+    pub(super) slot: Slot,
     kept: bool,
 }
 
 impl Claim {
     pub(super) fn new() -> anyhow::Result<Self> {
-        /// Tests of one process claim labs at the same time: each prepares a folder of its own.
+        /// Tests of one process claim labs at the same time: each prepares a directory of its own.
         static CLAIMS: AtomicU32 = AtomicU32::new(0);
-        fs::create_dir_all(FOLDER).context(FOLDER)?;
+        fs::create_dir_all(DIRECTORY).context(DIRECTORY)?;
         let claim = CLAIMS.fetch_add(1, Ordering::Relaxed);
-        let prepared = Path::new(FOLDER).join(format!("new-{}-{claim}", process::id()));
+        let prepared = Path::new(DIRECTORY).join(format!("new-{}-{claim}", process::id()));
         fs::create_dir_all(&prepared)?;
         fs::write(prepared.join("owner"), Owner::this_process()?.to_string())?;
         for number in 1..=250 {
-            let site = Site::new(number);
-            match fs::rename(&prepared, &site.folder) {
-                Ok(()) => return Ok(Self { site, kept: false }),
+            let slot = Slot::new(number);
+            match fs::rename(&prepared, &slot.directory) {
+                Ok(()) => return Ok(Self { slot, kept: false }),
                 Err(error) if is_taken(&error) => {}
-                Err(error) => return Err(error).context(FOLDER),
+                Err(error) => return Err(error).context(DIRECTORY),
             }
         }
         fs::remove_dir_all(&prepared)?;
-        bail!("250 labs are running; see {FOLDER}")
+        bail!("250 labs are running; see {DIRECTORY}")
     }
 
     /// Leaves the lab to be taken down by [`stop_kept`].
     pub(super) fn keep(mut self) -> anyhow::Result<()> {
-        fs::write(self.site.owner(), KEPT)?;
+        fs::write(self.slot.owner(), KEPT)?;
         self.kept = true;
         Ok(())
     }
@@ -97,8 +98,8 @@ impl Drop for Claim {
         if self.kept {
             return;
         }
-        if let Err(error) = teardown::remove(&self.site) {
-            eprintln!("lab {} is not wholly gone: {error:#}", self.site.number);
+        if let Err(error) = teardown::remove(&self.slot) {
+            eprintln!("lab {} is not wholly gone: {error:#}", self.slot.number);
         }
     }
 }
@@ -113,10 +114,10 @@ fn is_taken(error: &io::Error) -> bool {
 /// Takes down the labs of processes that are gone. Every lab does it when it starts; whoever
 /// ended such a process on purpose does it right away.
 pub fn remove_stale() -> anyhow::Result<()> {
-    for (site, owner) in labs()? {
+    for (slot, owner) in labs()? {
         if owner.is_gone()? {
-            teardown::remove(&site)
-                .with_context(|| format!("what a killed run left of {}*", site.prefix()))?;
+            teardown::remove(&slot)
+                .with_context(|| format!("what a killed run left of {}*", slot.prefix()))?;
         }
     }
     Ok(())
@@ -125,20 +126,20 @@ pub fn remove_stale() -> anyhow::Result<()> {
 /// Takes down labs that were kept, and stale ones; gives how many.
 pub fn stop_kept() -> anyhow::Result<usize> {
     let mut stopped = 0;
-    for (site, owner) in labs()? {
+    for (slot, owner) in labs()? {
         if owner == Owner::Nobody || owner.is_gone()? {
-            teardown::remove(&site)?;
+            teardown::remove(&slot)?;
             stopped += 1;
         }
     }
     Ok(stopped)
 }
 
-fn labs() -> anyhow::Result<Vec<(Site, Owner)>> {
-    let entries = match fs::read_dir(FOLDER) {
+fn labs() -> anyhow::Result<Vec<(Slot, Owner)>> {
+    let entries = match fs::read_dir(DIRECTORY) {
         Ok(entries) => entries,
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
-        Err(error) => return Err(error).context(FOLDER),
+        Err(error) => return Err(error).context(DIRECTORY),
     };
     let mut labs = Vec::new();
     for entry in entries {
@@ -146,12 +147,12 @@ fn labs() -> anyhow::Result<Vec<(Site, Owner)>> {
         let Some(number) = name.to_str().and_then(|name| name.parse().ok()) else {
             continue;
         };
-        let site = Site::new(number);
-        match fs::read_to_string(site.owner()) {
-            Ok(text) => labs.push((site, Owner::parse(&text))),
+        let slot = Slot::new(number);
+        match fs::read_to_string(slot.owner()) {
+            Ok(text) => labs.push((slot, Owner::parse(&text))),
             // Another process is taking it down at the moment.
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-            Err(error) => return Err(error).context(FOLDER),
+            Err(error) => return Err(error).context(DIRECTORY),
         }
     }
     Ok(labs)
@@ -203,7 +204,7 @@ impl std::fmt::Display for Owner {
 /// When a process started, in clock ticks since boot (field 22 of `/proc/PID/stat`).
 fn start_ticks(pid: u32) -> anyhow::Result<Option<u64>> {
     match fs::read_to_string(format!("/proc/{pid}/stat")) {
-        // The second field is the program's name in brackets and may hold anything.
+        // The second field is the command's name in brackets and may hold anything.
         Ok(stat) => {
             let after_name = stat.rsplit(')').next().unwrap_or_default();
             let ticks = after_name
@@ -228,7 +229,7 @@ mod tests {
             claims.map(|claim| claim.join().unwrap())
         });
         let numbers: std::collections::BTreeSet<u8> =
-            claims.iter().map(|claim| claim.site.number).collect();
+            claims.iter().map(|claim| claim.slot.number).collect();
         assert_eq!(numbers.len(), claims.len());
     }
 

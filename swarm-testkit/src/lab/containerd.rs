@@ -10,12 +10,12 @@ use std::{
 
 use anyhow::Context as _;
 
-use super::claim::Site;
+use super::claim::Slot;
 use crate::{netns, wait};
 
 #[derive(Debug)]
 pub(super) struct Containerd {
-    folder: PathBuf,
+    directory: PathBuf,
     socket: PathBuf,
     process: Option<Child>,
 }
@@ -30,26 +30,29 @@ pub struct TaskProcess {
 }
 
 impl Containerd {
-    pub(super) fn start(site: &Site) -> anyhow::Result<Self> {
-        let folder = site.folder.join("containerd");
-        fs::create_dir_all(&folder)?;
-        fs::write(folder.join("config.toml"), configuration_text(&folder))?;
+    pub(super) fn start(slot: &Slot) -> anyhow::Result<Self> {
+        let directory = slot.directory.join("containerd");
+        fs::create_dir_all(&directory)?;
+        fs::write(
+            directory.join("config.toml"),
+            configuration_text(&directory),
+        )?;
         let mut containerd = Self {
-            socket: folder.join("containerd.sock"),
-            folder,
+            socket: directory.join("containerd.sock"),
+            directory,
             process: None,
         };
         containerd.spawn()?;
         Ok(containerd)
     }
 
-    /// Starts the process and waits until it answers.
+    /// Starts the process and waits until it responds.
     pub(super) fn spawn(&mut self) -> anyhow::Result<()> {
-        let path = self.folder.join("log");
+        let path = self.directory.join("log");
         let log = File::options().create(true).append(true).open(&path)?;
         let process = Command::new("containerd")
             .arg("--config")
-            .arg(self.folder.join("config.toml"))
+            .arg(self.directory.join("config.toml"))
             .stdin(Stdio::null())
             .stdout(log.try_clone()?)
             .stderr(log)
@@ -57,7 +60,7 @@ impl Containerd {
             .spawn()
             .context("cannot start containerd")?;
         self.process = Some(process);
-        wait::until("containerd to answer", Duration::from_secs(20), || {
+        wait::until("containerd to respond", Duration::from_secs(20), || {
             UnixStream::connect(&self.socket)?;
             self.ctr(&["version"])
         })
@@ -118,12 +121,12 @@ fn running(table: &str) -> Vec<TaskProcess> {
         .collect()
 }
 
-fn configuration_text(folder: &Path) -> String {
-    let folder = folder.display();
+fn configuration_text(directory: &Path) -> String {
+    let directory = directory.display();
     format!(
         r#"version = 2
-root = "{folder}/root"
-state = "{folder}/state"
+root = "{directory}/root"
+state = "{directory}/state"
 disabled_plugins = [
     "io.containerd.grpc.v1.cri",
     "io.containerd.internal.v1.opt",
@@ -134,10 +137,10 @@ disabled_plugins = [
 ]
 
 [grpc]
-address = "{folder}/containerd.sock"
+address = "{directory}/containerd.sock"
 
 [ttrpc]
-address = "{folder}/containerd.sock.ttrpc"
+address = "{directory}/containerd.sock.ttrpc"
 "#
     )
 }

@@ -1,4 +1,5 @@
-//! Faults of the power and of the network between hosts. The switch drops the packets, so the hosts' interfaces stay up, as with a broken switch.
+//! Faults of the power and of the network between hosts. The switch drops the packets, so the
+//! hosts' interfaces stay up, as with a broken switch.
 
 use std::{fs, process::Command};
 
@@ -20,7 +21,7 @@ impl Lab {
     }
 
     /// Drops everything between two groups of hosts, in both directions.
-    pub fn part(&self, these: &[usize], those: &[usize]) -> anyhow::Result<()> {
+    pub fn partition(&self, these: &[usize], those: &[usize]) -> anyhow::Result<()> {
         for one in these {
             for other in those {
                 self.drop_packets(*one, *other)?;
@@ -31,7 +32,7 @@ impl Lab {
     }
 
     /// Ends all these faults.
-    pub fn mend(&self) -> anyhow::Result<()> {
+    pub fn heal(&self) -> anyhow::Result<()> {
         self.nft(&format!("delete table bridge {TABLE}"))
     }
 
@@ -42,9 +43,9 @@ impl Lab {
         }
         self.kill_containerd()?;
         let containerd = self.folder().join("containerd");
-        teardown::stop(&self.claim.site, &containerd)?;
+        teardown::stop(&self.claim.slot, &containerd)?;
         for host in self.hosts() {
-            host.lose_memory()?;
+            host.power_off()?;
         }
         fs::remove_dir_all(containerd.join("state"))?;
         self.start_containerd()

@@ -1,4 +1,4 @@
-//! One host: a network namespace, folders, and the agent that runs in them. The agent is the
+//! One host: a network namespace, directories, and the agent that runs in them. The agent is the
 //! real binary with nothing but its documented flags.
 
 use std::{
@@ -19,18 +19,18 @@ use nix::{
     unistd::Pid,
 };
 
-use super::{Plan, claim::Site, teardown};
+use super::{Plan, claim::Slot, teardown};
 use crate::{
     netns::{Netns, run},
     processes, wait,
 };
 
-const SOCKET_AT_MOST: Duration = Duration::from_mins(1);
+const SOCKET_TIMEOUT: Duration = Duration::from_mins(1);
 
 /// What all hosts of a lab share.
 #[derive(Debug, Clone)]
-pub(super) struct Setting {
-    pub(super) site: Site,
+pub(super) struct Shared {
+    pub(super) slot: Slot,
     pub(super) agent: PathBuf,
     pub(super) manager: PathBuf,
     pub(super) containerd: PathBuf,
@@ -43,20 +43,20 @@ pub struct Host {
     name: String,
     netns: Netns,
     ip: Ipv4Addr,
-    folder: PathBuf,
+    directory: PathBuf,
     containerd_namespace: String,
-    setting: Setting,
+    shared: Shared,
     /// Options of the agent beside those that every agent of a lab has.
     options: Vec<String>,
     agent: Option<Child>,
 }
 
-/// Makes the folders of a host that has just been switched on.
-fn make_folders(folder: &Path) -> anyhow::Result<()> {
+/// Makes the directories of a host that has just been switched on.
+fn make_directories(directory: &Path) -> anyhow::Result<()> {
     for part in ["state", "run", "bpf"] {
-        fs::create_dir_all(folder.join(part))?;
+        fs::create_dir_all(directory.join(part))?;
     }
-    let bpffs = folder.join("bpf");
+    let bpffs = directory.join("bpf");
     let no_source: Option<&str> = None;
     mount(no_source, &bpffs, Some("bpf"), MsFlags::empty(), no_source)
         .with_context(|| format!("bpffs on {}", bpffs.display()))
@@ -78,19 +78,19 @@ impl Host {
         number: usize,
         netns: Netns,
         ip: Ipv4Addr,
-        setting: Setting,
+        shared: Shared,
     ) -> anyhow::Result<Self> {
         let name = format!("host{number}");
-        let folder = setting.site.folder.join(&name);
-        make_folders(&folder)?;
-        let containerd_namespace = setting.site.namespace(&name);
+        let directory = shared.slot.directory.join(&name);
+        make_directories(&directory)?;
+        let containerd_namespace = shared.slot.namespace(&name);
         Ok(Self {
             name,
             netns,
             ip,
-            folder,
+            directory,
             containerd_namespace,
-            setting,
+            shared,
             options: Vec::new(),
             agent: None,
         })
@@ -115,24 +115,24 @@ impl Host {
 
     /// The Engine API's socket.
     pub fn socket(&self) -> PathBuf {
-        self.folder.join("run/swarm.sock")
+        self.directory.join("run/swarm.sock")
     }
 
     pub fn state_dir(&self) -> PathBuf {
-        self.folder.join("state")
+        self.directory.join("state")
     }
 
     pub fn bpffs(&self) -> PathBuf {
-        self.folder.join("bpf")
+        self.directory.join("bpf")
     }
 
     /// Stands for the host's `/etc/resolv.conf`. It does not exist until a test writes it.
     pub fn resolv_conf(&self) -> PathBuf {
-        self.folder.join("resolv.conf")
+        self.directory.join("resolv.conf")
     }
 
     pub fn log(&self) -> PathBuf {
-        self.folder.join("agent.log")
+        self.directory.join("agent.log")
     }
 
     /// Gives the next agent that is started a further option, `--name=value`.
@@ -149,8 +149,9 @@ impl Host {
             .append(true)
             .open(self.log())?;
         let agent = self.agent_command(&[]);
-        // In a session of its own the agent gets a share of the processors, as a systemd service does, however many threads of the
-        // test are busy. And Ctrl-C reaches only the owner of the lab, which takes it down.
+        // In a session of its own the agent gets a share of the CPUs, as a systemd service does,
+        // however many threads of the test are busy. And Ctrl-C reaches only the owner of the lab,
+        // which takes it down.
         let mut child = Command::new("setsid")
             .arg(agent.get_program())
             .args(agent.get_args())
@@ -163,9 +164,9 @@ impl Host {
             .stdout(log.try_clone()?)
             .stderr(log)
             .spawn()
-            .with_context(|| format!("cannot start {}", self.setting.agent.display()))?;
+            .with_context(|| format!("cannot start {}", self.shared.agent.display()))?;
         let socket = self.socket();
-        let answered = wait::until("the agent's socket", SOCKET_AT_MOST, || {
+        let responded = wait::until("the agent's socket", SOCKET_TIMEOUT, || {
             if let Some(status) = child.try_wait()? {
                 return Ok(Some(status));
             }
@@ -174,14 +175,14 @@ impl Host {
         });
         let tail = || {
             format!(
-                "{}: the agent's last words:\n{}",
+                "{}: the agent's last log lines:\n{}",
                 self.name,
                 self.log_tail()
             )
         };
-        if let Some(status) = answered.with_context(tail)? {
+        if let Some(status) = responded.with_context(tail)? {
             bail!(
-                "{}: the agent ended ({status}); its last words:\n{}",
+                "{}: the agent ended ({status}); its last log lines:\n{}",
                 self.name,
                 self.log_tail()
             );
@@ -192,8 +193,8 @@ impl Host {
 
     /// The agent's command line, or that of a subcommand about this host.
     pub fn agent_command(&self, subcommand: &[&str]) -> Command {
-        let path = |part: &str| self.folder.join(part);
-        let mut agent = self.netns.command(&self.setting.agent);
+        let path = |part: &str| self.directory.join(part);
+        let mut agent = self.netns.command(&self.shared.agent);
         agent.args(subcommand);
         agent
             .arg("--state-dir")
@@ -201,14 +202,14 @@ impl Host {
             .arg("--run-dir")
             .arg(path("run"));
         agent.arg("--bpffs").arg(self.bpffs());
-        agent.arg("--containerd").arg(&self.setting.containerd);
+        agent.arg("--containerd").arg(&self.shared.containerd);
         agent.args(["--containerd-namespace", &self.containerd_namespace]);
         agent.args(["--hostname", &self.name]);
-        agent.arg("--manager-binary").arg(&self.setting.manager);
-        agent.args(["--insecure-registry", &self.setting.registry]);
+        agent.arg("--manager-binary").arg(&self.shared.manager);
+        agent.args(["--insecure-registry", &self.shared.registry]);
         agent.env(
             "SWARM_REGISTRY_MIRRORS",
-            format!("http://{}", self.setting.registry),
+            format!("http://{}", self.shared.registry),
         );
         agent.arg("--cgroup-root").arg(unified_cgroup());
         // In the environment, because the previous release does not know these options.
@@ -218,10 +219,11 @@ impl Host {
         agent
     }
 
-    /// Installs the programs of a plan; the next agent that is started is of them, and so is its manager.
+    /// Installs the binaries of a plan; the next agent that is started is of them, and so is its
+    /// manager.
     pub fn install(&mut self, plan: &Plan) {
-        self.setting.agent.clone_from(&plan.agent);
-        self.setting.manager.clone_from(&plan.manager);
+        self.shared.agent.clone_from(&plan.agent);
+        self.shared.manager.clone_from(&plan.manager);
     }
 
     /// Kills the agent with SIGKILL and waits for its end.
@@ -232,10 +234,10 @@ impl Host {
         Ok(())
     }
 
-    /// Ends the host's programs, and leaves nothing of it but its disk and its network card.
-    pub(super) fn lose_memory(&self) -> anyhow::Result<()> {
-        teardown::stop(&self.setting.site, &self.folder)?;
-        fs::remove_dir_all(self.folder.join("run"))?;
+    /// Ends the host's processes, and leaves nothing of it but its disk and its NIC.
+    pub(super) fn power_off(&self) -> anyhow::Result<()> {
+        teardown::stop(&self.shared.slot, &self.directory)?;
+        fs::remove_dir_all(self.directory.join("run"))?;
         for interface in ["swhost0", "swtunnel"] {
             self.exec("ip", &["link", "delete", interface])?;
         }
@@ -243,7 +245,7 @@ impl Host {
         if runc.exists() {
             fs::remove_dir_all(runc)?;
         }
-        make_folders(&self.folder)
+        make_directories(&self.directory)
     }
 
     /// Ends the agent with SIGTERM, as a service manager does, and waits for its end.
@@ -261,7 +263,7 @@ impl Host {
 
     /// The process number of the manager this host's agent runs, if it runs one.
     pub fn manager_pid(&self) -> anyhow::Result<i32> {
-        let managers = processes::of_program("swarm-manager", &self.folder)?;
+        let managers = processes::of_binary("swarm-manager", &self.directory)?;
         managers
             .first()
             .map(|row| row.pid)
@@ -286,7 +288,7 @@ impl Host {
     pub fn docker_command(&self) -> Command {
         let mut docker = Command::new("docker");
         docker
-            .env("DOCKER_CONFIG", self.folder.join("docker"))
+            .env("DOCKER_CONFIG", self.directory.join("docker"))
             .env("DOCKER_HOST", format!("unix://{}", self.socket().display()))
             .env("DOCKER_CLI_HINTS", "false")
             .env_remove("DOCKER_CONTEXT");
@@ -299,12 +301,12 @@ impl Host {
     }
 
     pub fn swarm_command(&self) -> Command {
-        let mut swarm = Command::new(&self.setting.manager);
+        let mut swarm = Command::new(&self.shared.manager);
         swarm.env("SWARM_HOST", format!("unix://{}", self.socket().display()));
         swarm
     }
 
-    /// A subcommand of the agent's binary that looks at this host's data path.
+    /// A subcommand of the agent's binary that inspects this host's data path.
     pub fn datapath(&self, words: &[&str]) -> anyhow::Result<String> {
         let words: Vec<_> = ["datapath"].iter().chain(words).copied().collect();
         run(&mut self.agent_command(&words))
@@ -332,9 +334,9 @@ impl Host {
 
 /// Where cgroup version 2 is mounted, alone or beside version 1.
 fn unified_cgroup() -> &'static Path {
-    let beside = Path::new("/sys/fs/cgroup/unified");
-    if beside.exists() {
-        beside
+    let compat = Path::new("/sys/fs/cgroup/unified");
+    if compat.exists() {
+        compat
     } else {
         Path::new("/sys/fs/cgroup")
     }

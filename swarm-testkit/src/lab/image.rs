@@ -1,5 +1,6 @@
-//! Images, built on the spot from files of this machine. The one of demo and tests is a web server on its static busybox, whose
-//! page names the task that answered and the client address that task saw.
+//! Images, built on the spot from files of this machine. The one of demo and tests is a web server
+//! on its static busybox, whose page names the task that answered and the client address that task
+//! saw.
 
 use std::{
     fs,
@@ -60,12 +61,12 @@ pub struct Start<'a> {
     pub user: &'a str,
 }
 
-/// A folder's files, which belong to root in the image. Images can share a layer.
+/// A directory's files, which belong to root in the image. Images can share a layer.
 #[derive(Debug)]
 pub struct Layer(Blob);
 
 impl Layer {
-    /// Packs a folder.
+    /// Packs a directory.
     pub fn of(root: &Path) -> anyhow::Result<Self> {
         let archive = root.with_extension("tar");
         let mut tar = Command::new("tar");
@@ -106,15 +107,15 @@ impl<'a> Image<'a> {
 /// The files of the image that serves the page; they are written to `root`.
 pub(super) fn web(root: &Path) -> anyhow::Result<Layer> {
     busybox(root)?;
-    write_program(root, "bin/start", START)?;
-    write_program(root, "www/cgi-bin/index.cgi", PAGE)?;
+    write_script(root, "bin/start", START)?;
+    write_script(root, "www/cgi-bin/index.cgi", PAGE)?;
     Layer::of(root)
 }
 
-/// Writes busybox and the folders that every container needs to `root`.
+/// Writes busybox and the directories that every container needs to `root`.
 pub fn busybox(root: &Path) -> anyhow::Result<()> {
-    for folder in ["bin", "etc", "proc", "sys", "dev", "tmp"] {
-        fs::create_dir_all(root.join(folder))?;
+    for directory in ["bin", "etc", "proc", "sys", "dev", "tmp"] {
+        fs::create_dir_all(root.join(directory))?;
     }
     fs::set_permissions(root.join("tmp"), fs::Permissions::from_mode(0o1777))?;
     fs::copy(static_busybox()?, root.join("bin/busybox"))?;
@@ -126,7 +127,7 @@ pub fn busybox(root: &Path) -> anyhow::Result<()> {
 }
 
 /// Writes a script to `path` below `root`.
-pub fn write_program(root: &Path, path: &str, text: &str) -> anyhow::Result<()> {
+pub fn write_script(root: &Path, path: &str, text: &str) -> anyhow::Result<()> {
     let path = root.join(path);
     fs::create_dir_all(path.parent().context("a path below the root")?)?;
     fs::write(&path, text)?;
@@ -155,7 +156,7 @@ fn static_busybox() -> anyhow::Result<&'static Path> {
         .into_iter()
         .find(|path| path.exists())
         .context("no busybox; `cargo xtask setup` installs it")?;
-    // A dynamically linked program names its loader in its first page.
+    // A dynamically linked binary names its loader in its first page.
     let bytes = fs::read(path)?;
     let head = &bytes[..bytes.len().min(4096)];
     if head

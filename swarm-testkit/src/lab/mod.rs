@@ -1,4 +1,4 @@
-//! A swarm on one machine. A lab owns a folder, a prefix of namespace names and an address
+//! A swarm on one machine. A lab owns a directory, a prefix of namespace names and an address
 //! range, all from one number that it claims for itself, so labs run beside each other:
 //!
 //! ```text
@@ -30,7 +30,7 @@ pub use self::{
     claim::{remove_stale, stop_kept},
     containerd::TaskProcess,
     host::Host,
-    image::{Layer, Start, busybox, copy_with_libraries, write_program},
+    image::{Layer, Start, busybox, copy_with_libraries, write_script},
 };
 use crate::netns::{self, Netns};
 
@@ -99,20 +99,20 @@ impl Lab {
     pub fn start(plan: &Plan) -> anyhow::Result<Self> {
         remove_stale()?;
         let claim = Claim::new()?;
-        let network = network::build(&claim.site, plan)?;
-        let registry = Registry::start(&claim.site, network.registry, network.registry_ip)?;
-        let containerd = Containerd::start(&claim.site)?;
-        registry.push_web_image(&claim.site)?;
+        let network = network::build(&claim.slot, plan)?;
+        let registry = Registry::start(&claim.slot, network.registry, network.registry_ip)?;
+        let containerd = Containerd::start(&claim.slot)?;
+        registry.push_web_image(&claim.slot)?;
         let mut hosts = Vec::new();
         for (index, (netns, ip)) in network.hosts.into_iter().enumerate() {
-            let setting = host::Setting {
-                site: claim.site.clone(),
+            let shared = host::Shared {
+                slot: claim.slot.clone(),
                 agent: plan.agent.clone(),
                 manager: plan.manager.clone(),
                 containerd: containerd.socket().to_owned(),
                 registry: registry.address().to_owned(),
             };
-            hosts.push(Host::prepare(index + 1, netns, ip, setting)?);
+            hosts.push(Host::prepare(index + 1, netns, ip, shared)?);
         }
         Ok(Self {
             hosts,
@@ -142,12 +142,12 @@ impl Lab {
 
     /// The namespace of a machine on the segment that is no part of the swarm.
     pub fn client(&self) -> Netns {
-        Netns::named(&self.claim.site.namespace("client"))
+        Netns::named(&self.claim.slot.namespace("client"))
     }
 
     /// The namespace of the switch, of a lab that has one.
     pub fn switch(&self) -> Netns {
-        Netns::named(&self.claim.site.namespace("net"))
+        Netns::named(&self.claim.slot.namespace("net"))
     }
 
     /// Has the hosts, the client and the switch between them send short frames, see [`netns::shorten_frames`].
@@ -164,12 +164,12 @@ impl Lab {
     }
 
     pub fn client_ip(&self) -> Ipv4Addr {
-        self.claim.site.ip(network::CLIENT)
+        self.claim.slot.ip(network::CLIENT)
     }
 
     /// Makes one more namespace without any link; it is removed with the lab.
     pub fn namespace(&self, role: &str) -> anyhow::Result<(String, Netns)> {
-        let name = self.claim.site.namespace(role);
+        let name = self.claim.slot.namespace(role);
         let netns = Netns::create(&name)?;
         Ok((name, netns))
     }
@@ -180,16 +180,19 @@ impl Lab {
     }
 
     /// Makes an image whose name has no domain, such as `alpine` or `alpine:3.10`. The lab's registry is a mirror of Docker's.
-    pub fn push_official(
+    pub fn push_to_hub_mirror(
         &self,
         name: &str,
         layer: &Layer,
         start: &Start<'_>,
     ) -> anyhow::Result<()> {
         let (name, tag) = name.split_once(':').unwrap_or((name, "latest"));
-        let folder = if name.contains('/') { "" } else { "library/" };
-        self.registry
-            .push(&format!("{folder}{name}"), tag, &Image::new(layer, start))
+        let directory = if name.contains('/') { "" } else { "library/" };
+        self.registry.push(
+            &format!("{directory}{name}"),
+            tag,
+            &Image::new(layer, start),
+        )
     }
 
     /// `HOST:PORT` of the registry.
@@ -197,9 +200,9 @@ impl Lab {
         self.registry.address()
     }
 
-    /// Everything the lab has on disk is below this folder.
+    /// Everything the lab has on disk is below this directory.
     pub fn folder(&self) -> &Path {
-        &self.claim.site.folder
+        &self.claim.slot.directory
     }
 
     /// Running tasks of a host, as containerd knows them.

@@ -2,7 +2,7 @@
 
 use std::net::Ipv4Addr;
 
-use super::{Plan, Underlay, claim::Site};
+use super::{Plan, Underlay, claim::Slot};
 use crate::netns::{Netns, ip};
 
 /// Last byte of the switch's address.
@@ -20,33 +20,33 @@ pub(super) struct Network {
     pub(super) registry_ip: Ipv4Addr,
 }
 
-pub(super) fn build(site: &Site, plan: &Plan) -> anyhow::Result<Network> {
+pub(super) fn build(slot: &Slot, plan: &Plan) -> anyhow::Result<Network> {
     let mut hosts = Vec::new();
     for number in 1..=u8::try_from(plan.hosts)? {
-        let netns = Netns::create(&site.namespace(&format!("host{number}")))?;
-        hosts.push((netns, site.ip(BEFORE_HOSTS + number)));
+        let netns = Netns::create(&slot.namespace(&format!("host{number}")))?;
+        hosts.push((netns, slot.ip(BEFORE_HOSTS + number)));
     }
     match plan.underlay {
-        Underlay::Switch => switch(site, hosts),
-        Underlay::Cable => cable(site, hosts),
+        Underlay::Switch => switch(slot, hosts),
+        Underlay::Cable => cable(slot, hosts),
     }
 }
 
-fn switch(site: &Site, hosts: Vec<(Netns, Ipv4Addr)>) -> anyhow::Result<Network> {
-    let net = site.namespace("net");
+fn switch(slot: &Slot, hosts: Vec<(Netns, Ipv4Addr)>) -> anyhow::Result<Network> {
+    let net = slot.namespace("net");
     let registry = Netns::create(&net)?;
-    let registry_ip = site.ip(SWITCH);
+    let registry_ip = slot.ip(SWITCH);
     ip(&net, "link add switch type bridge forward_delay 0")?;
     ip(&net, "link set switch up")?;
     ip(&net, &format!("addr add {registry_ip}/24 dev switch"))?;
-    Netns::create(&site.namespace("client"))?;
+    Netns::create(&slot.namespace("client"))?;
     let names = (1..=hosts.len()).map(|number| format!("host{number}"));
     let addresses = hosts.iter().map(|(_, address)| *address);
     let ends = names
         .zip(addresses)
-        .chain([("client".to_owned(), site.ip(CLIENT))]);
+        .chain([("client".to_owned(), slot.ip(CLIENT))]);
     for (port, (role, address)) in ends.enumerate() {
-        let namespace = site.namespace(&role);
+        let namespace = slot.namespace(&role);
         ip(
             &net,
             &format!("link add port{port} type veth peer name eth0 netns {namespace}"),
@@ -62,11 +62,11 @@ fn switch(site: &Site, hosts: Vec<(Netns, Ipv4Addr)>) -> anyhow::Result<Network>
     })
 }
 
-fn cable(site: &Site, hosts: Vec<(Netns, Ipv4Addr)>) -> anyhow::Result<Network> {
+fn cable(slot: &Slot, hosts: Vec<(Netns, Ipv4Addr)>) -> anyhow::Result<Network> {
     let [(registry, first), (_, second)] = hosts.as_slice() else {
         anyhow::bail!("a cable has two ends, not {}", hosts.len());
     };
-    let (one, two) = (site.namespace("host1"), site.namespace("host2"));
+    let (one, two) = (slot.namespace("host1"), slot.namespace("host2"));
     ip(
         &one,
         &format!("link add eth0 type veth peer name eth0 netns {two}"),

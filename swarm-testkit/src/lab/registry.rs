@@ -12,7 +12,7 @@ use std::{
 use anyhow::{Context as _, bail};
 
 use super::{
-    claim::Site,
+    claim::Slot,
     image::{self, Blob, Image, Start},
 };
 use crate::{http, netns::Netns, wait};
@@ -28,20 +28,20 @@ pub(super) struct Registry {
 }
 
 impl Registry {
-    pub(super) fn start(site: &Site, netns: Netns, ip: Ipv4Addr) -> anyhow::Result<Self> {
-        let folder = site.folder.join("registry");
-        fs::create_dir_all(&folder)?;
+    pub(super) fn start(slot: &Slot, netns: Netns, ip: Ipv4Addr) -> anyhow::Result<Self> {
+        let directory = slot.directory.join("registry");
+        fs::create_dir_all(&directory)?;
         let socket = SocketAddr::from((ip, PORT));
-        let configuration = folder.join("config.yml");
+        let configuration = directory.join("config.yml");
         fs::write(
             &configuration,
             format!(
                 "version: 0.1\nlog:\n  accesslog:\n    disabled: true\nstorage:\n  filesystem:\n    \
                  rootdirectory: {}/blobs\nhttp:\n  addr: {socket}\n",
-                folder.display()
+                directory.display()
             ),
         )?;
-        let log = File::create(folder.join("log"))?;
+        let log = File::create(directory.join("log"))?;
         let process = netns
             .command("docker-registry")
             .arg("serve")
@@ -58,10 +58,10 @@ impl Registry {
             address: socket.to_string(),
             process: Some(process),
         };
-        wait::until("the registry to answer", Duration::from_secs(20), || {
+        wait::until("the registry to respond", Duration::from_secs(20), || {
             registry.netns.run(|| http::get(socket, "/v2/"))
         })
-        .with_context(|| format!("its log is {}", folder.join("log").display()))?;
+        .with_context(|| format!("its log is {}", directory.join("log").display()))?;
         Ok(registry)
     }
 
@@ -71,8 +71,8 @@ impl Registry {
     }
 
     /// Builds the page-serving image on the spot and pushes it as `web:1`.
-    pub(super) fn push_web_image(&self, site: &Site) -> anyhow::Result<()> {
-        let layer = image::web(&site.folder.join("web"))?;
+    pub(super) fn push_web_image(&self, slot: &Slot) -> anyhow::Result<()> {
+        let layer = image::web(&slot.directory.join("web"))?;
         let start = Start {
             command: &["/bin/start"],
             environment: &["PATH=/bin"],
@@ -98,37 +98,39 @@ fn push(registry: SocketAddr, name: &str, tag: &str, image: &Image<'_>) -> anyho
     }
     let path = format!("/v2/{name}/manifests/{tag}");
     let kind = [("Content-Type", image::MANIFEST)];
-    let answer = http::request("PUT", registry, &path, &kind, image.manifest.as_bytes())?;
-    if answer.status != 201 {
+    let response = http::request("PUT", registry, &path, &kind, image.manifest.as_bytes())?;
+    if response.status != 201 {
         bail!(
-            "the manifest was answered {}: {}",
-            answer.status,
-            answer.text()
+            "the manifest got status {}: {}",
+            response.status,
+            response.text()
         );
     }
     Ok(())
 }
 
 fn push_blob(registry: SocketAddr, name: &str, blob: &Blob) -> anyhow::Result<()> {
-    let answer = http::request(
+    let response = http::request(
         "POST",
         registry,
         &format!("/v2/{name}/blobs/uploads/"),
         &[],
         &[],
     )?;
-    let location = answer.header("location").context("no place to upload to")?;
+    let location = response
+        .header("location")
+        .context("no place to upload to")?;
     let path = location.find("/v2/").map_or(location, |at| &location[at..]);
     let separator = if path.contains('?') { '&' } else { '?' };
     let path = format!("{path}{separator}digest={}", blob.digest);
     let kind = [("Content-Type", "application/octet-stream")];
-    let answer = http::request("PUT", registry, &path, &kind, &blob.bytes)?;
-    if answer.status != 201 {
+    let response = http::request("PUT", registry, &path, &kind, &blob.bytes)?;
+    if response.status != 201 {
         bail!(
-            "blob {} was answered {}: {}",
+            "blob {} got status {}: {}",
             blob.digest,
-            answer.status,
-            answer.text()
+            response.status,
+            response.text()
         );
     }
     Ok(())

@@ -1,6 +1,7 @@
-//! Takes a lab down, also one of a killed run. Its parts are found in the system, because a killed run may not have recorded them all:
-//! the lab's programs with an argument below its folder, and their descendants; mounts below the folder; namespaces with the lab's
-//! prefix; cgroups of its containers.
+//! Takes a lab down, also one of a killed run. Its parts are found in the system, because a killed
+//! run may not have recorded them all: the lab's binaries with an argument below its directory, and
+//! their descendants; mounts below the directory; namespaces with the lab's prefix; cgroups of its
+//! containers.
 
 use std::{
     collections::BTreeSet,
@@ -20,14 +21,14 @@ use nix::{
     unistd::Pid,
 };
 
-use super::claim::Site;
+use super::claim::Slot;
 use crate::{
-    netns::{FOLDER as NAMESPACES, run},
+    netns::{DIRECTORY as NAMESPACES, run},
     processes::{self, Row},
     wait,
 };
 
-/// Programs that a lab or its test starts, as the kernel shortens their names (15 bytes).
+/// Binaries that a lab or its test starts, as the kernel shortens their names (15 bytes).
 const PROGRAMS: &[&str] = &[
     "swarm-agent",
     "swarm-manager",
@@ -41,24 +42,26 @@ const PROGRAMS: &[&str] = &[
 ];
 
 /// Deadline for killed processes to disappear.
-const AT_MOST: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 
-pub(super) fn remove(site: &Site) -> anyhow::Result<()> {
-    stop(site, &site.folder)?;
-    delete_namespaces(&site.prefix())?;
-    remove_cgroups(&site.prefix())?;
-    if site.folder.exists() {
-        fs::remove_dir_all(&site.folder).with_context(|| site.folder.display().to_string())?;
+pub(super) fn remove(slot: &Slot) -> anyhow::Result<()> {
+    stop(slot, &slot.directory)?;
+    delete_namespaces(&slot.prefix())?;
+    remove_cgroups(&slot.prefix())?;
+    if slot.directory.exists() {
+        fs::remove_dir_all(&slot.directory)
+            .with_context(|| slot.directory.display().to_string())?;
     }
     Ok(())
 }
 
-/// Ends the programs whose files are below `folder`, a part of the lab or all of it, and removes what the kernel has of them.
-pub(super) fn stop(site: &Site, folder: &Path) -> anyhow::Result<()> {
+/// Ends the processes whose files are below `directory`, a part of the lab or all of it, and
+/// removes what the kernel has of them.
+pub(super) fn stop(slot: &Slot, directory: &Path) -> anyhow::Result<()> {
     // Read first, because containerd removes the file that names the socket when the shim dies.
-    let shim_sockets = shim_sockets(&site.folder);
-    let cgroups = kill_all(folder)?;
-    unmount_below(folder)?;
+    let shim_sockets = shim_sockets(&slot.directory);
+    let cgroups = kill_all(directory)?;
+    unmount_below(directory)?;
     // Deepest first. A cgroup that a process still uses stays, which harms nothing.
     for cgroup in cgroups.iter().rev() {
         remove_empty(cgroup)?;
@@ -72,10 +75,10 @@ pub(super) fn stop(site: &Site, folder: &Path) -> anyhow::Result<()> {
 }
 
 /// Kills all processes of the lab, parents before their children, until none is left. Gives the cgroups of its containers.
-fn kill_all(folder: &Path) -> anyhow::Result<BTreeSet<PathBuf>> {
+fn kill_all(directory: &Path) -> anyhow::Result<BTreeSet<PathBuf>> {
     let mut cgroups = BTreeSet::new();
-    wait::until("the lab's processes to end", AT_MOST, || {
-        let ours = processes_of(folder)?;
+    wait::until("the lab's processes to end", TIMEOUT, || {
+        let ours = processes_of(directory)?;
         for process in &ours {
             if process.is_container {
                 cgroups.extend(container_cgroups(process.pid));
@@ -111,10 +114,10 @@ struct Ours {
     is_container: bool,
 }
 
-/// The lab's programs, then all their descendants. Zombies are dead already.
-fn processes_of(folder: &Path) -> anyhow::Result<Vec<Ours>> {
+/// The lab's binaries, then all their descendants. Zombies are dead already.
+fn processes_of(directory: &Path) -> anyhow::Result<Vec<Ours>> {
     let table = processes::table()?;
-    let below = format!("{}/", folder.display());
+    let below = format!("{}/", directory.display());
     let is_root = |row: &Row| {
         PROGRAMS.contains(&row.name.as_str())
             && row
@@ -214,9 +217,9 @@ fn remove_empty(cgroup: &Path) -> anyhow::Result<()> {
     }
 }
 
-/// Sockets of shims lie in one folder for the whole machine; each bundle names its own.
-fn shim_sockets(folder: &Path) -> Vec<PathBuf> {
-    let tasks = folder.join("containerd/state/io.containerd.runtime.v2.task");
+/// Sockets of shims lie in one directory for the whole machine; each bundle names its own.
+fn shim_sockets(directory: &Path) -> Vec<PathBuf> {
+    let tasks = directory.join("containerd/state/io.containerd.runtime.v2.task");
     let bundles = entries(&tasks)
         .into_iter()
         .flat_map(|namespace| entries(&namespace));
@@ -226,32 +229,32 @@ fn shim_sockets(folder: &Path) -> Vec<PathBuf> {
         .collect()
 }
 
-fn entries(folder: &Path) -> Vec<PathBuf> {
-    fs::read_dir(folder)
+fn entries(directory: &Path) -> Vec<PathBuf> {
+    fs::read_dir(directory)
         .map(|entries| entries.flatten().map(|entry| entry.path()).collect())
         .unwrap_or_default()
 }
 
-/// Unmounts everything below a folder, the last mounted first. Unmounting a bpffs lets go of
+/// Unmounts everything below a directory, the last mounted first. Unmounting a bpffs lets go of
 /// every program, map and link pinned there.
-fn unmount_below(folder: &Path) -> anyhow::Result<()> {
-    let mounts = mounts_below(folder, &fs::read_to_string("/proc/self/mountinfo")?);
+fn unmount_below(directory: &Path) -> anyhow::Result<()> {
+    let mounts = mounts_below(directory, &fs::read_to_string("/proc/self/mountinfo")?);
     for mount in mounts.iter().rev() {
         umount2(mount, MntFlags::MNT_DETACH).with_context(|| mount.display().to_string())?;
     }
-    let left = mounts_below(folder, &fs::read_to_string("/proc/self/mountinfo")?);
+    let left = mounts_below(directory, &fs::read_to_string("/proc/self/mountinfo")?);
     if let Some(mount) = left.first() {
         bail!("{} is still mounted", mount.display());
     }
     Ok(())
 }
 
-fn mounts_below(folder: &Path, mountinfo: &str) -> Vec<PathBuf> {
+fn mounts_below(directory: &Path, mountinfo: &str) -> Vec<PathBuf> {
     mountinfo
         .lines()
         .filter_map(|line| line.split(' ').nth(4))
         .map(PathBuf::from)
-        .filter(|mount| mount.starts_with(folder))
+        .filter(|mount| mount.starts_with(directory))
         .collect()
 }
 

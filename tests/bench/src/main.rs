@@ -1,9 +1,6 @@
 //! `cargo xtask bench NAME`, after the build: ours beside its peers in one run, interleaved.
 
-#![expect(
-    clippy::print_stdout,
-    reason = "the table is what a measurement is for"
-)]
+#![expect(clippy::print_stdout, reason = "the table is what a benchmark is for")]
 
 mod control_plane;
 mod datapath;
@@ -42,7 +39,7 @@ struct Options {
     /// The manager that belongs to it
     #[arg(long, requires = "baseline_agent")]
     baseline_manager: Option<PathBuf>,
-    /// The folder of dockerd's programs (control, no-loss)
+    /// The directory of dockerd's binaries (control, no-loss)
     #[arg(long)]
     dockerd: Option<PathBuf>,
     /// Another XDP program, pinned, that balances packets to 192.0.2.1:8080 (xdp)
@@ -71,13 +68,13 @@ enum Name {
     Overlay,
     /// All of overlay, addresses, programs and xdp
     Datapath,
-    /// Virtual addresses and published ports beside a task's own address and the kernel's NAT
+    /// VIPs and published ports beside a task's own address and the kernel's NAT
     Addresses,
     /// A packet in each program, with many services, and with the log
     Programs,
     /// One forwarded packet on one core, beside nftables
     Xdp,
-    /// A virtual address beside one of IPVS
+    /// A VIP beside one of IPVS
     Ipvs,
     /// An encrypted network beside plain WireGuard
     Encrypted,
@@ -96,7 +93,7 @@ enum Name {
 fn main() -> anyhow::Result<ExitCode> {
     let options = Options::parse();
     if !options.supervised {
-        return supervise::this_program();
+        return supervise::run_self();
     }
     if matches!(
         options.name,

@@ -1,4 +1,4 @@
-//! The rows of a measurement with their targets, printed as a table and as JSON.
+//! The rows of a benchmark with their targets, printed as a table and as JSON.
 
 use std::fmt::Write as _;
 

@@ -4,7 +4,7 @@
 use std::os::unix::fs::symlink;
 
 use swarm_testkit::{
-    lab::{Lab, Layer, Start, busybox, write_program},
+    lab::{Lab, Layer, Start, busybox, write_script},
     walkthrough,
 };
 
@@ -61,7 +61,7 @@ pub(crate) fn push(lab: &Lab) -> anyhow::Result<()> {
         ("probe", PROBE),
         ("keeper", KEEPER),
     ] {
-        write_program(&root, &format!("bin/{name}"), script)?;
+        write_script(&root, &format!("bin/{name}"), script)?;
     }
     symlink("usr/lib", root.join("lib"))?;
     symlink("usr/lib64", root.join("lib64"))?;
@@ -72,7 +72,7 @@ pub(crate) fn push(lab: &Lab) -> anyhow::Result<()> {
             environment: &["PATH=/bin", &format!("VERSION={version}")],
             user: "",
         };
-        lab.push_official(&format!("nginx:{version}"), &layer, &start)?;
+        lab.push_to_hub_mirror(&format!("nginx:{version}"), &layer, &start)?;
     }
     walkthrough::push(lab)
 }

@@ -11,7 +11,7 @@ use std::{
 
 use anyhow::{Context as _, bail, ensure};
 use swarm_testkit::{
-    lab::write_program,
+    lab::write_script,
     netns::{self, Netns},
     wait,
 };
@@ -83,7 +83,7 @@ impl Machine {
             "#!/bin/sh\nexec nsenter --net={switch} ssh {SSH_OPTIONS} -i '{image}/key' \
              -S {directory}/connection root@{address} \"$@\"\n"
         );
-        write_program(&self.directory, "ssh", &script)
+        write_script(&self.directory, "ssh", &script)
     }
 
     /// Writes to the disk before the first boot, which costs no emulated time.

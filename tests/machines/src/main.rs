@@ -55,7 +55,7 @@ struct Options {
 fn main() -> anyhow::Result<ExitCode> {
     let options = Options::parse();
     if !options.supervised {
-        return supervise::this_program();
+        return supervise::run_self();
     }
     let run = Run::start(options)?;
     scenarios::run_selected(&run);

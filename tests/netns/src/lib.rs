@@ -1,5 +1,5 @@
-//! Shared by the end-to-end tests: a running swarm, its tasks, and the page that a task serves. Every test has a lab of its own and
-//! uses the real programs.
+//! Shared by the end-to-end tests: a running swarm, its tasks, and the page that a task serves.
+//! Every test has a lab of its own and uses the real binaries.
 
 pub mod load;
 pub mod names;
@@ -16,7 +16,7 @@ use swarm_testkit::{
     http,
     lab::{Host, Lab, Plan},
     netns::{Netns, run},
-    traffic::Place,
+    traffic::Endpoint,
     wait,
 };
 
@@ -215,7 +215,7 @@ impl Drop for Swarm {
         if std::thread::panicking() {
             for host in self.lab.hosts() {
                 eprintln!(
-                    "== last words of {}'s agent\n{}",
+                    "== last log lines of {}'s agent\n{}",
                     host.name(),
                     host.log_tail()
                 );
@@ -252,8 +252,8 @@ impl Task {
     }
 
     /// The task on the service network `app`, the first that was created.
-    pub fn on_app(&self) -> anyhow::Result<Place> {
-        Ok(Place {
+    pub fn on_app(&self) -> anyhow::Result<Endpoint> {
+        Ok(Endpoint {
             netns: self.netns(),
             address: self.address(APP)?,
         })
@@ -293,7 +293,7 @@ fn parse_page(text: &str) -> anyhow::Result<Page> {
 }
 
 /// Runs a client to its end with `input` on its standard input.
-pub fn fed(mut client: Command, words: &[&str], input: &str) -> anyhow::Result<Output> {
+pub fn run_with_stdin(mut client: Command, words: &[&str], input: &str) -> anyhow::Result<Output> {
     let mut child = client
         .args(words)
         .stdin(Stdio::piped())

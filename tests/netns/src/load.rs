@@ -1,5 +1,6 @@
-//! Web requests at a steady rate, each of them counted: over connections that are opened for one request, and over connections that are
-//! kept. [`crate::load::push_server`] makes the image of a server that loses none by itself.
+//! Web requests at a steady rate, each of them counted: over connections that are opened for one
+//! request, and over connections that are kept. [`crate::load::push_server`] makes the image of a
+//! server that loses none by itself.
 
 use std::{
     fmt,
@@ -24,9 +25,10 @@ use swarm_testkit::{
 /// The image of [`push_server`].
 pub const SERVER: &str = "server:1";
 /// How long a request may take. A lost packet is repeated within it.
-const REQUEST_AT_MOST: Duration = Duration::from_secs(5);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Makes the image [`SERVER`] of the program `swarm-test-server` and the libraries of this machine that it needs.
+/// Makes the image [`SERVER`] of the binary `swarm-test-server` and the libraries of this machine
+/// that it needs.
 pub fn push_server(lab: &Lab, program: &Path) -> anyhow::Result<()> {
     let root = lab.folder().join("server-image");
     busybox(&root)?;
@@ -35,7 +37,7 @@ pub fn push_server(lab: &Lab, program: &Path) -> anyhow::Result<()> {
     for path in libraries.split_whitespace().map(Path::new) {
         if let Ok(inside) = path.strip_prefix("/") {
             let to = root.join(inside);
-            std::fs::create_dir_all(to.parent().context("a file in a folder")?)?;
+            std::fs::create_dir_all(to.parent().context("a file in a directory")?)?;
             std::fs::copy(path, to)?;
         }
     }
@@ -43,7 +45,7 @@ pub fn push_server(lab: &Lab, program: &Path) -> anyhow::Result<()> {
         command: &["/bin/server"],
         ..Start::default()
     };
-    lab.push_official(SERVER, &Layer::of(&root)?, &start)
+    lab.push_to_hub_mirror(SERVER, &Layer::of(&root)?, &start)
 }
 
 /// Whether a connection serves one request or many.
@@ -82,7 +84,7 @@ struct Shared {
     began: Instant,
 }
 
-/// Clients in one namespace that ask one server until they are stopped.
+/// Clients in one namespace that send requests to one server until they are stopped.
 #[derive(Debug)]
 pub struct Load {
     name: String,
@@ -110,7 +112,7 @@ impl Load {
             let shared = Arc::clone(&shared);
             let first = now + pause * number / clients;
             from.spawn(move || {
-                ask_steadily(&shared, to, connections, first, pause);
+                request_steadily(&shared, to, connections, first, pause);
                 Ok(())
             })
         };
@@ -179,7 +181,7 @@ impl Shared {
     }
 }
 
-fn ask_steadily(
+fn request_steadily(
     shared: &Shared,
     to: SocketAddr,
     connections: Connections,
@@ -192,14 +194,14 @@ fn ask_steadily(
         thread::park_timeout(next.saturating_duration_since(Instant::now()));
         next = (next + pause).max(Instant::now()); // what was missed is not sent later
         let begin = Instant::now();
-        let outcome = ask(kept.take(), to, connections);
+        let outcome = request(kept.take(), to, connections);
         shared.note(outcome.as_ref().err(), begin);
         kept = outcome.ok().flatten();
     }
 }
 
-/// One request and its answer. Returns the connection if it stays open.
-fn ask(
+/// One request and its response. Returns the connection if it stays open.
+fn request(
     kept: Option<TcpStream>,
     to: SocketAddr,
     connections: Connections,
@@ -209,30 +211,32 @@ fn ask(
         Some(stream) => stream,
         None => connect(to).context("connecting")?,
     };
-    let wish = match connections {
+    let header = match connections {
         Connections::New => "close",
         Connections::Kept => "keep-alive",
     };
-    let asked = write!(
+    let requested = write!(
         stream,
-        "GET / HTTP/1.1\r\nHost: web\r\nConnection: {wish}\r\n\r\n"
+        "GET / HTTP/1.1\r\nHost: web\r\nConnection: {header}\r\n\r\n"
     );
-    let answer = asked.map_err(Into::into).and_then(|()| answer(&mut stream));
+    let response = requested
+        .map_err(Into::into)
+        .and_then(|()| response(&mut stream));
     let from = if reused { "a kept" } else { "a new" };
-    let answer = answer.with_context(|| format!("asking on {from} connection"))?;
-    let stays = connections == Connections::Kept && !answer.contains("Connection: close");
+    let response = response.with_context(|| format!("request on {from} connection"))?;
+    let stays = connections == Connections::Kept && !response.contains("Connection: close");
     Ok(stays.then_some(stream))
 }
 
 fn connect(to: SocketAddr) -> anyhow::Result<TcpStream> {
-    let stream = TcpStream::connect_timeout(&to, REQUEST_AT_MOST)?;
-    stream.set_read_timeout(Some(REQUEST_AT_MOST))?;
+    let stream = TcpStream::connect_timeout(&to, REQUEST_TIMEOUT)?;
+    stream.set_read_timeout(Some(REQUEST_TIMEOUT))?;
     stream.set_nodelay(true)?;
     Ok(stream)
 }
 
-/// The whole answer, which ends with `ok`.
-fn answer(stream: &mut TcpStream) -> anyhow::Result<String> {
+/// The whole response, which ends with `ok`.
+fn response(stream: &mut TcpStream) -> anyhow::Result<String> {
     let mut text = Vec::new();
     let mut part = [0; 1024];
     while !text.ends_with(b"\r\n\r\nok") {

@@ -1,4 +1,5 @@
-//! The end-to-end tests, one program with a module per subject: a second program would only take longer to link.
+//! The end-to-end tests, one test binary with a directory per subject: a second binary would only
+//! take longer to link.
 
 #![expect(
     clippy::unwrap_used,

@@ -1,10 +1,8 @@
-//! `cargo xtask soak`, after the build: a swarm of three hosts works for a while under everything at once. In the end no connection
-//! may be lost, every node's maps must hold its plan, and the manager's host must not have grown.
+//! `cargo xtask soak`, after the build: a swarm of three hosts works for a while under everything
+//! at once. In the end no connection may be lost, every node's maps must hold its plan, and the
+//! manager's host must not have grown.
 
-#![expect(
-    clippy::print_stdout,
-    reason = "the figures are what the program is for"
-)]
+#![expect(clippy::print_stdout, reason = "the figures are what the soak is for")]
 
 mod traffic;
 
@@ -23,16 +21,16 @@ use swarm_testkit::{
 };
 use swarm_tests_netns::{Swarm, Task};
 
-use self::traffic::{Steady, Tally, come_and_go, flood, join, serve};
+use self::traffic::{Steady, Tally, churn, flood, join, serve};
 
 /// The port on which tasks and the machine outside answer.
 const ECHO: u16 = 7;
 /// The same, published.
 const PUBLISHED: u16 = 8081;
-/// A port where nobody answers.
+/// A port where nothing listens.
 const CLOSED: u16 = 9;
 /// How long the first connections may take.
-const STARTED_AT_MOST: Duration = Duration::from_secs(30);
+const START_TIMEOUT: Duration = Duration::from_secs(30);
 /// Connections of each kind.
 const EACH: usize = 50;
 /// By how much a process may grow: what is allocated once under load stays, and a leak grows with the hours.
@@ -64,7 +62,7 @@ struct Options {
 fn main() -> anyhow::Result<std::process::ExitCode> {
     let options = Options::parse();
     if !options.supervised {
-        return supervise::this_program();
+        return supervise::run_self();
     }
     let lab = Lab::start(&Plan {
         hosts: 3,
@@ -91,7 +89,7 @@ fn soak(swarm: &mut Swarm, options: &Options) -> anyhow::Result<()> {
     let steady = |name, from, to| Steady::open(name, from, to, EACH);
     let open = || -> anyhow::Result<[Steady; 3]> {
         Ok([
-            steady("virtual address", &task, servers.virtual_ip)?,
+            steady("VIP", &task, servers.virtual_ip)?,
             steady("published port", &client, servers.published)?,
             steady("outside", &task, servers.outside)?,
         ])
@@ -100,17 +98,11 @@ fn soak(swarm: &mut Swarm, options: &Options) -> anyhow::Result<()> {
     let end = Instant::now() + Duration::from_secs(60 * options.minutes);
     let busy = busy.map(|steady| steady.use_until(end));
     let short = [
-        (
-            "outside",
-            come_and_go(&task, servers.outside, options.rate, end),
-        ),
-        (
-            "virtual address",
-            come_and_go(&task, servers.virtual_ip, 100, end),
-        ),
+        ("outside", churn(&task, servers.outside, options.rate, end)),
+        ("VIP", churn(&task, servers.virtual_ip, 100, end)),
         (
             "published port",
-            come_and_go(&client, servers.published, 100, end),
+            churn(&client, servers.published, 100, end),
         ),
     ];
     let closed = |to: SocketAddr| SocketAddr::new(to.ip(), CLOSED);
@@ -126,10 +118,7 @@ fn soak(swarm: &mut Swarm, options: &Options) -> anyhow::Result<()> {
     for (name, tally) in short {
         report(name, &join(tally)?)?;
     }
-    for (name, steady) in ["virtual address", "published port", "outside"]
-        .iter()
-        .zip(busy)
-    {
+    for (name, steady) in ["VIP", "published port", "outside"].iter().zip(busy) {
         println!("  {name}: {} busy connections lived", join(steady)?);
     }
     for mut steady in idle {
@@ -169,12 +158,12 @@ fn servers(swarm: &Swarm, tasks: &[Task]) -> anyhow::Result<Servers> {
         published: (swarm.lab.host(2).ip(), PUBLISHED).into(),
         outside: (swarm.lab.client_ip(), ECHO).into(),
     };
-    // The nodes have to hear first that a task listens.
+    // The nodes have to learn first that a task listens.
     for (from, to) in [
         (tasks[0].netns(), servers.virtual_ip),
         (swarm.lab.client(), servers.published),
     ] {
-        wait::until("the service to answer", STARTED_AT_MOST, || {
+        wait::until("the service to respond", START_TIMEOUT, || {
             from.run(|| Ok(TcpStream::connect(to)?))
         })?;
     }

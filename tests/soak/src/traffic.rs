@@ -1,4 +1,5 @@
-//! What runs all the time: connections that stay, connections that come and go, floods of single datagrams.
+//! What runs all the time: connections that stay, connections that come and go, floods of single
+//! datagrams.
 
 use std::{
     io::{Read as _, Write as _},
@@ -12,7 +13,7 @@ use anyhow::{Context as _, bail, ensure};
 use swarm_testkit::netns::Netns;
 
 /// How long one step of a connection may take. A lost packet is repeated within it.
-const STEP_AT_MOST: Duration = Duration::from_secs(5);
+const STEP_TIMEOUT: Duration = Duration::from_secs(5);
 /// A lost packet costs a new connection one second at least before it is sent again.
 const REPEATED: Duration = Duration::from_millis(900);
 /// The byte after which the server closes. Whoever closes first keeps the port for a minute, and servers have one port only.
@@ -50,17 +51,17 @@ fn echo_byte(stream: &mut TcpStream) -> anyhow::Result<bool> {
 }
 
 fn connect(to: SocketAddr) -> anyhow::Result<TcpStream> {
-    let stream = TcpStream::connect_timeout(&to, STEP_AT_MOST)?;
-    stream.set_read_timeout(Some(STEP_AT_MOST))?;
+    let stream = TcpStream::connect_timeout(&to, STEP_TIMEOUT)?;
+    stream.set_read_timeout(Some(STEP_TIMEOUT))?;
     stream.set_nodelay(true)?;
     Ok(stream)
 }
 
 fn exchange(stream: &mut TcpStream, word: u8) -> anyhow::Result<()> {
-    let mut heard = [0];
+    let mut received = [0];
     stream.write_all(&[word])?;
-    stream.read_exact(&mut heard)?;
-    ensure!(heard == [word], "{word} was answered with {heard:?}");
+    stream.read_exact(&mut received)?;
+    ensure!(received == [word], "{word} was answered with {received:?}");
     Ok(())
 }
 
@@ -85,7 +86,7 @@ impl Steady {
         Ok(steady)
     }
 
-    /// Says something on each connection, and hears it.
+    /// Exchanges one byte on each connection.
     pub(crate) fn check(&mut self) -> anyhow::Result<()> {
         for (number, stream) in self.streams.iter_mut().enumerate() {
             exchange(stream, b'h')
@@ -133,8 +134,8 @@ impl Tally {
     }
 }
 
-/// Opens new connections at a steady rate, each for one question and its answer.
-pub(crate) fn come_and_go(
+/// Opens new connections at a steady rate, each for one request and its response.
+pub(crate) fn churn(
     from: &Netns,
     to: SocketAddr,
     per_second: u32,
@@ -153,7 +154,7 @@ pub(crate) fn come_and_go(
                         thread::park_timeout(next.saturating_duration_since(Instant::now()));
                         next += pause;
                         let begin = Instant::now();
-                        let outcome = ask_once(to);
+                        let outcome = request_once(to);
                         let mut tally = tally.lock().unwrap_or_else(PoisonError::into_inner);
                         tally.note(&outcome, begin.elapsed());
                     }
@@ -169,7 +170,7 @@ pub(crate) fn come_and_go(
     })
 }
 
-fn ask_once(to: SocketAddr) -> anyhow::Result<()> {
+fn request_once(to: SocketAddr) -> anyhow::Result<()> {
     let mut stream = connect(to).with_context(|| format!("connecting to {to}"))?;
     exchange(&mut stream, LAST)?;
     if stream.read(&mut [0])? != 0 {

@@ -1,4 +1,5 @@
-//! `cargo xtask compat`: one host that belongs to no swarm yet, and somebody else's tests of the Engine API beside it.
+//! `cargo xtask compat`: one host that belongs to no swarm yet, and third-party tests of the Engine
+//! API beside it.
 
 use std::{
     ffi::OsString,
@@ -57,5 +58,5 @@ fn push_images(lab: &Lab) -> anyhow::Result<()> {
     };
     IMAGES
         .iter()
-        .try_for_each(|name| lab.push_official(name, &layer, &start))
+        .try_for_each(|name| lab.push_to_hub_mirror(name, &layer, &start))
 }

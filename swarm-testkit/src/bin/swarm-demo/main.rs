@@ -1,5 +1,5 @@
-//! `cargo xtask demo`, after the build: the story is told in a supervised process, so that
-//! Ctrl-C leaves nothing behind.
+//! `cargo xtask demo`, after the build: the script runs in a supervised process, so that Ctrl-C
+//! leaves nothing behind.
 
 #![expect(clippy::print_stdout, reason = "a demonstration is for reading")]
 
@@ -30,8 +30,8 @@ struct Options {
     stop: bool,
     /// Instead of the demonstration, run this command beside one fresh host
     #[arg(long, num_args = 1.., allow_hyphen_values = true, value_name = "COMMAND", conflicts_with_all = ["keep", "stop"])]
-    beside: Vec<OsString>,
-    /// Tell the story in this process
+    compat: Vec<OsString>,
+    /// Run the script in this process
     #[arg(long = "supervised", hide = true)]
     supervised: bool,
 }
@@ -43,12 +43,12 @@ fn main() -> anyhow::Result<ExitCode> {
         return Ok(ExitCode::SUCCESS);
     }
     if !options.supervised {
-        return supervise::this_program();
+        return supervise::run_self();
     }
     let agent = options.agent.context("--agent is missing")?;
     let manager = options.manager.context("--manager is missing")?;
-    if !options.beside.is_empty() {
-        return compat::run(agent, manager, &options.beside);
+    if !options.compat.is_empty() {
+        return compat::run(agent, manager, &options.compat);
     }
-    script::tell(agent, manager, options.keep).map(|()| ExitCode::SUCCESS)
+    script::run(agent, manager, options.keep).map(|()| ExitCode::SUCCESS)
 }

@@ -1,5 +1,5 @@
-//! The demonstration itself, in the order a new user would type it. Every command is the real
-//! one and every output what it printed; a command that fails ends the story.
+//! The demonstration itself, in the order a new user would type it. Every command is the real one
+//! and every output what it printed; a command that fails ends the script.
 
 use std::{
     path::PathBuf,
@@ -22,7 +22,7 @@ use crate::screen::{act, say, show, show_output};
 const HOSTS: usize = 3;
 const CONVERGED_AT_MOST: Duration = Duration::from_secs(30);
 
-pub(crate) fn tell(agent: PathBuf, manager: PathBuf, keep: bool) -> anyhow::Result<()> {
+pub(crate) fn run(agent: PathBuf, manager: PathBuf, keep: bool) -> anyhow::Result<()> {
     let start = Instant::now();
     let earlier = lab::stop_kept()?;
     if earlier > 0 {
@@ -37,8 +37,8 @@ pub(crate) fn tell(agent: PathBuf, manager: PathBuf, keep: bool) -> anyhow::Resu
     introduce(&mut lab)?;
     make_swarm(&lab)?;
     run_service(&lab)?;
-    ask_from_outside(&lab)?;
-    ask_from_task(&lab)?;
+    request_from_outside(&lab)?;
+    request_from_task(&lab)?;
     kill_task(&lab)?;
     let web = lab.host(1);
     typed(web, &["service", "scale", "web=5"])?;
@@ -139,8 +139,8 @@ fn run_service(lab: &Lab) -> anyhow::Result<()> {
     typed(manager, &["service", "ps", "web"])
 }
 
-fn ask_from_outside(lab: &Lab) -> anyhow::Result<()> {
-    act("through the mesh: every host answers, and the task sees who really asked");
+fn request_from_outside(lab: &Lab) -> anyhow::Result<()> {
+    act("through the mesh: every host answers, and the task sees the real client");
     for host in lab.hosts() {
         typed(
             host,
@@ -154,8 +154,8 @@ fn ask_from_outside(lab: &Lab) -> anyhow::Result<()> {
     Ok(())
 }
 
-fn ask_from_task(lab: &Lab) -> anyhow::Result<()> {
-    act("task to task: the name is a virtual address, balanced in eBPF");
+fn request_from_task(lab: &Lab) -> anyhow::Result<()> {
+    act("task to task: the name is a VIP, balanced in eBPF");
     let host = lab.host(2);
     let task = first_task(lab, host)?;
     let machine = format!("task on {}", host.name());

@@ -1,5 +1,6 @@
-//! How long writes wait for a new leader: the leader is killed, frozen or cut off, and from that moment one client asks a
-//! surviving manager to write, and one node opens its session through another. Both end with a committed Raft entry.
+//! How long writes wait for a new leader: the leader is killed, frozen or cut off, and from that
+//! moment one client asks a surviving manager to write, and one node opens its session through
+//! another. Both end with a committed Raft entry.
 
 use std::{fmt::Write as _, path::Path, time::Duration};
 
@@ -20,7 +21,7 @@ use crate::control_plane::managers::{Fault, Managers};
 /// A write must be committed within this time after the fault.
 const TARGET: Duration = Duration::from_secs(1);
 /// Longest wait for anything.
-const AT_MOST: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 /// Pause of a client before it asks again.
 const PAUSE: Duration = Duration::from_millis(10);
 
@@ -70,7 +71,7 @@ async fn all_trials(managers: &mut Managers, trials: u32) -> anyhow::Result<Vec<
     Ok(series)
 }
 
-#[expect(clippy::print_stderr, reason = "progress of a measurement of minutes")]
+#[expect(clippy::print_stderr, reason = "progress of a benchmark of minutes")]
 fn print_trial(trial: u32, fault: &str, api: Duration, session: Duration) {
     eprintln!(
         "trial {trial}, leader {fault}: API {} ms, session {} ms",
@@ -90,7 +91,7 @@ async fn one_trial(
     let (control, addr) = (managers.all[one].control(), managers.all[other].addr);
     let name = format!("{fault:?}-{trial}-{leader}").to_lowercase();
     written(&control, &format!("{name}-before")).await?;
-    managers.strike(leader, fault)?;
+    managers.inject(leader, fault)?;
     let began = Instant::now();
     let api = async {
         written(&control, &name).await?;
@@ -112,7 +113,7 @@ async fn one_trial(
 
 /// Repeats a write until it is confirmed. After "outcome unknown" it looks the object up, as a user would.
 async fn written(control: &ControlClient, name: &str) -> anyhow::Result<()> {
-    let deadline = Instant::now() + AT_MOST;
+    let deadline = Instant::now() + TIMEOUT;
     loop {
         // On the heap: the specification in the request is large.
         let Err(error) = Box::pin(control.create_service(&service(name))).await else {
@@ -125,9 +126,10 @@ async fn written(control: &ControlClient, name: &str) -> anyhow::Result<()> {
     }
 }
 
-/// Opens a session, as a node does whose session broke; the answer comes after its registration was committed.
+/// Opens a session, as a node does whose session broke; the response comes after its registration
+/// was committed.
 async fn opened(addr: &str, node: &std::sync::Arc<Identity>) -> anyhow::Result<()> {
-    let deadline = Instant::now() + AT_MOST;
+    let deadline = Instant::now() + TIMEOUT;
     loop {
         let hello = Hello {
             description: NodeDescription::default(),
@@ -143,7 +145,7 @@ async fn opened(addr: &str, node: &std::sync::Arc<Identity>) -> anyhow::Result<(
 
 async fn again(error: ControlError, deadline: Instant) -> anyhow::Result<()> {
     if Instant::now() > deadline {
-        bail!("not within {AT_MOST:?}: {error}");
+        bail!("not within {TIMEOUT:?}: {error}");
     }
     sleep(PAUSE).await;
     Ok(())

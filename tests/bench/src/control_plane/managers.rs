@@ -1,5 +1,5 @@
-//! Three real managers on one switch, each in a network namespace of its own. There are no agents and no containers: only consensus is
-//! measured.
+//! Three real managers on one switch, each in a network namespace of its own. There are no agents
+//! and no containers: only consensus is measured.
 
 use std::{
     fs::{self, File},
@@ -22,14 +22,14 @@ use swarm_proto::{
 };
 use swarm_testkit::{
     netns::{self, Netns, ip, run},
-    processes::{processor_time, resident_kib},
+    processes::{cpu_time, resident_kib},
     wait,
 };
 
-/// Name of the namespaces and folders, with the process that made them.
+/// Name of the namespaces and directories, with the process that made them.
 const PREFIX: &str = "swmgr";
 const PORT: u16 = 2377;
-const AT_MOST: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A fault of the leader.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -44,67 +44,67 @@ pub(crate) enum Fault {
 pub(crate) struct Managers {
     pub(crate) all: Vec<Manager>,
     // Last: the processes go before the namespaces.
-    site: Site,
+    sandbox: Sandbox,
 }
 
 /// One manager.
 #[derive(Debug)]
 pub(crate) struct Manager {
-    folder: PathBuf,
+    directory: PathBuf,
     binary: PathBuf,
     netns: Netns,
     pub(crate) addr: SocketAddr,
     child: Option<Child>,
 }
 
-/// Namespaces and the folder.
+/// Namespaces and the directory.
 #[derive(Debug)]
-struct Site {
-    folder: PathBuf,
+struct Sandbox {
+    directory: PathBuf,
     namespaces: Vec<String>,
 }
 
-impl Drop for Site {
-    #[expect(clippy::print_stderr, reason = "nobody else would hear of it")]
+impl Drop for Sandbox {
+    #[expect(clippy::print_stderr, reason = "a drop cannot return an error")]
     fn drop(&mut self) {
         for name in &self.namespaces {
             if let Err(error) = run(Command::new("ip").args(["netns", "del", name])) {
                 eprintln!("namespace {name} stays: {error:#}");
             }
         }
-        if let Err(error) = fs::remove_dir_all(&self.folder) {
-            eprintln!("{} stays: {error}", self.folder.display());
+        if let Err(error) = fs::remove_dir_all(&self.directory) {
+            eprintln!("{} stays: {error}", self.directory.display());
         }
     }
 }
 
-impl Site {
+impl Sandbox {
     fn new() -> anyhow::Result<Self> {
         remove_stale()?;
         let own = format!("{PREFIX}{}", std::process::id());
-        let folder = std::env::temp_dir().join(&own);
-        fs::create_dir(&folder).with_context(|| folder.display().to_string())?;
-        let mut site = Self {
-            folder,
+        let directory = std::env::temp_dir().join(&own);
+        fs::create_dir(&directory).with_context(|| directory.display().to_string())?;
+        let mut sandbox = Self {
+            directory,
             namespaces: Vec::new(),
         };
         for role in ["net", "1", "2", "3"] {
             let name = format!("{own}-{role}");
             Netns::create(&name)?;
-            site.namespaces.push(name);
+            sandbox.namespaces.push(name);
         }
-        let net = site.switch();
+        let net = sandbox.switch();
         ip(net, "link add switch type bridge forward_delay 0")?;
         ip(net, "link set switch up")?;
         ip(net, "addr add 10.78.0.200/24 dev switch")?;
-        for (index, name) in site.namespaces.iter().enumerate().skip(1) {
+        for (index, name) in sandbox.namespaces.iter().enumerate().skip(1) {
             let add = format!("link add port{index} type veth peer name eth0 netns {name}");
             ip(net, &add)?;
             ip(net, &format!("link set port{index} master switch up"))?;
             ip(name, &format!("addr add 10.78.0.{index}/24 dev eth0"))?;
             ip(name, "link set eth0 up")?;
         }
-        Ok(site)
+        Ok(sandbox)
     }
 
     fn switch(&self) -> &str {
@@ -118,10 +118,10 @@ fn remove_stale() -> anyhow::Result<()> {
         let digits: String = name.chars().take_while(char::is_ascii_digit).collect();
         Path::new("/proc").join(digits).exists()
     };
-    let stale = |folder: &Path| -> anyhow::Result<Vec<String>> {
+    let stale = |directory: &Path| -> anyhow::Result<Vec<String>> {
         let mut names = Vec::new();
-        if folder.exists() {
-            for entry in fs::read_dir(folder)? {
+        if directory.exists() {
+            for entry in fs::read_dir(directory)? {
                 let name = entry?.file_name().to_string_lossy().into_owned();
                 if name.strip_prefix(PREFIX).is_some_and(|rest| !alive(rest)) {
                     names.push(name);
@@ -130,7 +130,7 @@ fn remove_stale() -> anyhow::Result<()> {
         }
         Ok(names)
     };
-    for name in stale(Path::new(netns::FOLDER))? {
+    for name in stale(Path::new(netns::DIRECTORY))? {
         run(Command::new("ip").args(["netns", "del", &name]))?;
     }
     for name in stale(&std::env::temp_dir())? {
@@ -142,27 +142,27 @@ fn remove_stale() -> anyhow::Result<()> {
 impl Managers {
     /// Starts the processes; [`Managers::form`] is to follow.
     pub(crate) fn start(binary: &Path) -> anyhow::Result<Self> {
-        let site = Site::new()?;
+        let sandbox = Sandbox::new()?;
         let mut all = Vec::new();
         for number in 1..=3_u8 {
-            let folder = site.folder.join(number.to_string());
-            fs::create_dir_all(folder.join("certificates"))?;
+            let directory = sandbox.directory.join(number.to_string());
+            fs::create_dir_all(directory.join("certificates"))?;
             let mut manager = Manager {
-                folder,
+                directory,
                 binary: binary.to_owned(),
-                netns: Netns::named(&site.namespaces[usize::from(number)]),
+                netns: Netns::named(&sandbox.namespaces[usize::from(number)]),
                 addr: (Ipv4Addr::new(10, 78, 0, number), PORT).into(),
                 child: None,
             };
             manager.spawn()?;
             all.push(manager);
         }
-        Ok(Self { all, site })
+        Ok(Self { all, sandbox })
     }
 
     /// The namespace of clients.
     pub(crate) fn outside(&self) -> Netns {
-        Netns::named(self.site.switch())
+        Netns::named(self.sandbox.switch())
     }
 
     /// Makes the cluster; the first manager leads. Call it [outside](Self::outside).
@@ -199,7 +199,7 @@ impl Managers {
 
     /// The position of the manager that leads, as itself and all others see it.
     pub(crate) async fn leader(&self) -> anyhow::Result<usize> {
-        let deadline = tokio::time::Instant::now() + AT_MOST;
+        let deadline = tokio::time::Instant::now() + TIMEOUT;
         loop {
             let mut seen = Vec::new();
             for manager in &self.all {
@@ -223,7 +223,7 @@ impl Managers {
     }
 
     /// Causes a fault and returns when it is in effect.
-    pub(crate) fn strike(&mut self, position: usize, fault: Fault) -> anyhow::Result<()> {
+    pub(crate) fn inject(&mut self, position: usize, fault: Fault) -> anyhow::Result<()> {
         match fault {
             Fault::Killed => self.all[position].kill(),
             Fault::Frozen => self.all[position].signal(Signal::SIGSTOP),
@@ -243,7 +243,7 @@ impl Managers {
     /// Cuts the line of a manager at the switch, so that the manager itself notices nothing but silence.
     fn line(&self, position: usize, state: &str) -> anyhow::Result<()> {
         let set = format!("link set port{} {state}", position + 1);
-        ip(self.site.switch(), &set).map(drop)
+        ip(self.sandbox.switch(), &set).map(drop)
     }
 }
 
@@ -257,11 +257,11 @@ pub(crate) async fn certificate(manager: SocketAddr, token: &str) -> anyhow::Res
 
 impl Manager {
     fn socket(&self) -> PathBuf {
-        self.folder.join("manager.sock")
+        self.directory.join("manager.sock")
     }
 
     fn certificates(&self) -> PathBuf {
-        self.folder.join("certificates")
+        self.directory.join("certificates")
     }
 
     /// Control over the unix socket, as its agent has it.
@@ -300,10 +300,10 @@ impl Manager {
         let log = File::options()
             .create(true)
             .append(true)
-            .open(self.folder.join("log"))?;
+            .open(self.directory.join("log"))?;
         let mut daemon = self.netns.command(&self.binary);
         daemon.arg("daemon");
-        daemon.arg("--state-dir").arg(self.folder.join("state"));
+        daemon.arg("--state-dir").arg(self.directory.join("state"));
         daemon.arg("--socket").arg(self.socket());
         daemon.arg("--certificates").arg(self.certificates());
         let child = daemon
@@ -314,7 +314,7 @@ impl Manager {
             .with_context(|| self.binary.display().to_string())?;
         self.child = Some(child);
         let socket = self.socket();
-        wait::until("the manager's socket", AT_MOST, || {
+        wait::until("the manager's socket", TIMEOUT, || {
             Ok(std::os::unix::net::UnixStream::connect(&socket).map(drop)?)
         })
     }
@@ -334,9 +334,9 @@ impl Manager {
         Ok(resident_kib(self.pid()?)?.try_into()?)
     }
 
-    /// The processor time that the process has used.
-    pub(crate) fn processor_time(&self) -> anyhow::Result<Duration> {
-        processor_time(self.pid()?)
+    /// The CPU time that the process has used.
+    pub(crate) fn cpu_time(&self) -> anyhow::Result<Duration> {
+        cpu_time(self.pid()?)
     }
 
     fn kill(&mut self) -> anyhow::Result<()> {
@@ -349,7 +349,7 @@ impl Manager {
 }
 
 impl Drop for Manager {
-    #[expect(clippy::print_stderr, reason = "nobody else would hear of it")]
+    #[expect(clippy::print_stderr, reason = "a drop cannot return an error")]
     fn drop(&mut self) {
         if let Err(error) = self.kill() {
             eprintln!("a manager still runs: {error:#}");

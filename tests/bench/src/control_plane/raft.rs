@@ -1,5 +1,5 @@
-//! Committed writes per second and their latency: three managers that sync, with 1 and 64 clients at one of them, beside a
-//! loop that only writes and syncs on the same disk.
+//! Committed writes per second and their latency: three managers that sync, with 1 and 64 clients
+//! at one of them, beside a loop that only writes and syncs on the same disk.
 
 use std::{
     fs::File,

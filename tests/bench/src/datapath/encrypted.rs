@@ -1,5 +1,6 @@
-//! An encrypted network beside plain WireGuard between two namespaces, on frames of 1,500 bytes. Both use the kernel's WireGuard if it has one. Otherwise
-//! the agents encrypt, and `wireguard-go` does for the peer.
+//! An encrypted network beside plain WireGuard between two namespaces, on frames of 1,500 bytes.
+//! Both use the kernel's WireGuard if it has one. Otherwise the agents encrypt, and `wireguard-go`
+//! does for the peer.
 
 use std::{
     fs,
@@ -11,7 +12,7 @@ use std::{
 use swarm_testkit::{
     lab::Lab,
     netns::run,
-    traffic::{Place, bulk_unchecked, exchange_tcp},
+    traffic::{Endpoint, bulk_unchecked, exchange_tcp},
     wait,
 };
 use swarm_tests_netns::CONVERGED_AT_MOST;
@@ -106,12 +107,12 @@ fn plain(lab: &Lab, daemons: &mut Daemons) -> anyhow::Result<Path> {
 }
 
 /// `wireguard-go` needs names that are unique on the machine.
-fn interface(place: &Place) -> String {
+fn interface(place: &Endpoint) -> String {
     format!("swbench{}", place.address.octets()[3])
 }
 
 /// Makes one end of the tunnel, and returns its public key.
-fn open(lab: &Lab, place: &Place, daemons: &mut Daemons) -> anyhow::Result<String> {
+fn open(lab: &Lab, place: &Endpoint, daemons: &mut Daemons) -> anyhow::Result<String> {
     let (netns, name) = (&place.netns, interface(place));
     if execute(netns, &format!("ip link add {name} type wireguard")).is_err() {
         let mut daemon = netns.command("wireguard-go");

@@ -1,6 +1,8 @@
-//! What it costs to reach a task by a virtual address and by a published port. Every round measures all ways in turn; the table shows medians.
+//! What it costs to reach a task by a VIP and by a published port. Every round measures all routes
+//! in turn; the table shows medians.
 //!
-//! A virtual address is compared with the task's own one, a published port with the kernel's NAT: on the task's host, and over VXLAN on another one.
+//! A VIP is compared with the task's own one, a published port with the kernel's NAT: on the task's
+//! host, and over VXLAN on another one.
 
 use std::{
     net::{Ipv4Addr, SocketAddr},
@@ -12,13 +14,13 @@ use anyhow::Context as _;
 use swarm_testkit::{
     lab::{Lab, Plan, Underlay},
     netns::Netns,
-    traffic::{Place, Rounds, Way, connect_often, exchange_tcp_through},
+    traffic::{Endpoint, Frontend, Rounds, connect_often, exchange_tcp_through},
     wait,
 };
 use swarm_tests_netns::{CONVERGED_AT_MOST, Swarm, Task};
 
 use crate::{
-    datapath::peers::{self, Door},
+    datapath::peers::{self, Route},
     table::{Peer, Row, Wanted, median},
 };
 
@@ -26,28 +28,28 @@ use crate::{
 const EXCHANGES: usize = 5_000;
 /// Connections per turn. All turns of a minute together have to leave the client some ports.
 const CONNECTIONS: usize = 400;
-/// How often each way is measured in a round.
+/// How often each route is measured in a round.
 const TURNS: u32 = 4;
 /// The port that the measured tasks listen on.
 const PORT: u16 = 7000;
 
-/// A way to a task, and all its measurements.
+/// A route to a task, and all its samples.
 #[derive(Debug)]
 pub(crate) struct Measured {
     name: &'static str,
-    door: Door,
+    route: Route,
     exchange_us: Vec<f64>,
     /// Connections of one client, one after the other.
     per_second: Vec<f64>,
 }
 
-/// Which way is compared with which, and the ratio to reach.
+/// Which route is compared with which, and the ratio to reach.
 const COMPARED: [(&str, &str, Option<f64>); 5] = [
-    ("virtual address", "task's address", Some(1.02)),
-    ("vip at connect", "task's address", Some(1.02)),
+    ("VIP", "task's address", Some(1.02)),
+    ("VIP, socket LB", "task's address", Some(1.02)),
     ("port, task here", "nftables, here", Some(1.0)),
     ("port, elsewhere", "nftables, VXLAN", Some(1.0)),
-    ("port, direct return", "nftables, VXLAN", Some(1.0)),
+    ("port, DSR", "nftables, VXLAN", Some(1.0)),
 ];
 
 pub(crate) fn measure(agent: PathBuf, manager: PathBuf, rounds: u32) -> anyhow::Result<Vec<Row>> {
@@ -63,7 +65,7 @@ pub(crate) fn measure(agent: PathBuf, manager: PathBuf, rounds: u32) -> anyhow::
     all.push(Measured::new("nftables, here", here));
     all.push(Measured::new("nftables, VXLAN", elsewhere));
     for one in &all {
-        let what = format!("the way `{}` to answer", one.name);
+        let what = format!("the route `{}` to respond", one.name);
         wait::until(&what, CONVERGED_AT_MOST, || one.exchange(100))?;
     }
     repeat(&mut all, rounds)?;
@@ -81,25 +83,25 @@ pub(crate) fn repeat(all: &mut [Measured], rounds: u32) -> anyhow::Result<()> {
 }
 
 impl Measured {
-    pub(crate) fn new(name: &'static str, door: Door) -> Self {
+    pub(crate) fn new(name: &'static str, route: Route) -> Self {
         Self {
             name,
-            door,
+            route,
             exchange_us: Vec::new(),
             per_second: Vec::new(),
         }
     }
 
     pub(crate) fn exchange(&self, count: usize) -> anyhow::Result<Rounds> {
-        let Door { from, way, to } = &self.door;
-        exchange_tcp_through(from, *way, to, count).context(self.name)
+        let Route { from, frontend, to } = &self.route;
+        exchange_tcp_through(from, *frontend, to, count).context(self.name)
     }
 
     fn measure(&mut self) -> anyhow::Result<()> {
         let exchanged = self.exchange(EXCHANGES)?;
         self.exchange_us.push(middle(&exchanged));
-        let Door { from, way, to } = &self.door;
-        let connected = connect_often(from, *way, to, CONNECTIONS).context(self.name)?;
+        let Route { from, frontend, to } = &self.route;
+        let connected = connect_often(from, *frontend, to, CONNECTIONS).context(self.name)?;
         self.per_second.push(1e6 / middle(&connected));
         Ok(())
     }
@@ -117,7 +119,7 @@ pub(crate) fn rows(
     let find = |name| {
         let mut all = all.iter();
         all.find(|one| one.name == name)
-            .with_context(|| format!("no way is called `{name}`"))
+            .with_context(|| format!("no route is called `{name}`"))
     };
     let mut rows = Vec::new();
     for &(ours, peer, ratio) in compared {
@@ -140,7 +142,7 @@ pub(crate) fn rows(
     Ok(rows)
 }
 
-/// All ways to tasks on host 2.
+/// All routes to tasks on host 2.
 fn ours(swarm: &Swarm) -> anyhow::Result<Vec<Measured>> {
     let manager = swarm.manager();
     manager.swarm(&["network", "create", "--driver", "overlay", "app"])?;
@@ -150,7 +152,7 @@ fn ours(swarm: &Swarm) -> anyhow::Result<Vec<Measured>> {
         ("port, task here", 2, 9001, &[][..]),
         ("port, elsewhere", 1, 9002, &[]),
         (
-            "port, direct return",
+            "port, DSR",
             1,
             9003,
             &["--label=swarm.traffic.return=direct"],
@@ -165,15 +167,15 @@ fn ours(swarm: &Swarm) -> anyhow::Result<Vec<Measured>> {
         )?;
         all.push(Measured::new(
             name,
-            door(swarm.lab.client(), (swarm.lab.host(host).ip(), port), &task),
+            route(swarm.lab.client(), (swarm.lab.host(host).ip(), port), &task),
         ));
     }
     Ok(all)
 }
 
-/// The ways of a task on host 1.
+/// The routes of a task on host 1.
 fn from_task(swarm: &Swarm) -> anyhow::Result<Vec<Measured>> {
-    let asker = on_host(swarm, "asker", 1, &[])?;
+    let client = on_host(swarm, "asker", 1, &[])?;
     let server = on_host(swarm, "server", 2, &[])?;
     let short = on_host(
         swarm,
@@ -183,31 +185,32 @@ fn from_task(swarm: &Swarm) -> anyhow::Result<Vec<Measured>> {
     )?;
     let vip = |name| {
         wait::until("the service's name", CONVERGED_AT_MOST, || {
-            asker.resolve(name)?.first().copied().context("no address")
+            client.resolve(name)?.first().copied().context("no address")
         })
     };
-    let way = |name, address, task| Measured::new(name, door(asker.netns(), (address, PORT), task));
+    let measured =
+        |name, address, task| Measured::new(name, route(client.netns(), (address, PORT), task));
     Ok(vec![
-        way("task's address", server.on_app()?.address, &server),
-        way("virtual address", vip("server")?, &server),
-        way("vip at connect", vip("short")?, &short),
+        measured("task's address", server.on_app()?.address, &server),
+        measured("VIP", vip("server")?, &server),
+        measured("VIP, socket LB", vip("short")?, &short),
     ])
 }
 
-fn door(from: Netns, asked: (Ipv4Addr, u16), to: &Task) -> Door {
-    Door {
+fn route(from: Netns, address: (Ipv4Addr, u16), to: &Task) -> Route {
+    Route {
         from,
-        way: Way {
+        frontend: Frontend {
             port: PORT,
-            asked: SocketAddr::from(asked),
+            address: SocketAddr::from(address),
         },
         to: everywhere(to.netns()),
     }
 }
 
 /// A published port leads to the task's address on the ingress network, and a name to any of the networks that both tasks have.
-fn everywhere(netns: Netns) -> Place {
-    Place {
+fn everywhere(netns: Netns) -> Endpoint {
+    Endpoint {
         netns,
         address: Ipv4Addr::UNSPECIFIED,
     }

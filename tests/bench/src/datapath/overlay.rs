@@ -131,7 +131,7 @@ fn measure_frames(paths: &[Path; 3], rounds: u32) -> anyhow::Result<[Samples; 3]
     Ok(samples)
 }
 
-/// For how long all processors together have worked. proc_stat(5) counts in hundredths of a second.
+/// For how long all CPUs together have worked. proc_stat(5) counts in hundredths of a second.
 fn busy_ms() -> anyhow::Result<f64> {
     /// The columns user, nice, system, irq and softirq.
     const BUSY: [usize; 5] = [1, 2, 3, 6, 7];

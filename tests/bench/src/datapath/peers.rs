@@ -1,12 +1,12 @@
-//! The paths that ours is compared with: a bare cable, and the kernel's VXLAN device on a bridge with a veth per container, as Docker
-//! builds its overlay.
+//! The paths that ours is compared with: a bare cable, and the kernel's VXLAN device on a bridge
+//! with a veth per container, as Docker builds its overlay.
 
 use std::net::Ipv4Addr;
 
 use swarm_testkit::{
     lab::Lab,
     netns::{Netns, ip, run, shorten_frames},
-    traffic::{Place, Way},
+    traffic::{Endpoint, Frontend},
 };
 
 /// Makes namespaces and removes them at its end.
@@ -21,11 +21,11 @@ impl Namespaces for Lab {
     }
 }
 
-/// Two places that talk to each other.
+/// Two endpoints and the link between them.
 #[derive(Debug)]
 pub(crate) struct Path {
-    pub(crate) from: Place,
-    pub(crate) to: Place,
+    pub(crate) from: Endpoint,
+    pub(crate) to: Endpoint,
     /// The namespaces at the ends of the cable, which is called `eth0` in both.
     pub(crate) cable: [Netns; 2],
 }
@@ -38,12 +38,12 @@ impl Path {
     }
 }
 
-/// A client, what it asks, and where that leads.
+/// A client, the address that it connects to, and the backend behind it.
 #[derive(Debug)]
-pub(crate) struct Door {
+pub(crate) struct Route {
     pub(crate) from: Netns,
-    pub(crate) way: Way,
-    pub(crate) to: Place,
+    pub(crate) frontend: Frontend,
+    pub(crate) to: Endpoint,
 }
 
 /// Two namespaces on one cable, MTU 1500.
@@ -76,16 +76,17 @@ pub(crate) fn vxlan_on_bridge(lab: &impl Namespaces) -> anyhow::Result<Path> {
         }
         ip(&task, &format!("addr add {address}/24 dev eth0"))?;
         ip(&task, "link set eth0 up")?;
-        places.push(Place { netns, address });
+        places.push(Endpoint { netns, address });
     }
-    let [from, to] = <[Place; 2]>::try_from(places).map_err(|_| anyhow::anyhow!("two places"))?;
+    let [from, to] =
+        <[Endpoint; 2]>::try_from(places).map_err(|_| anyhow::anyhow!("two endpoints"))?;
     let cable = hosts.map(|(_, host)| host.netns);
     Ok(Path { from, to, cable })
 }
 
 /// A client of a host that translates two of its ports with nftables: one to a container of its own, one to a container of another host, as
 /// Docker's routing mesh does with IPVS.
-pub(crate) fn translated(lab: &Lab) -> anyhow::Result<[Door; 2]> {
+pub(crate) fn translated(lab: &Lab) -> anyhow::Result<[Route; 2]> {
     const PORTS: [u16; 2] = [9001, 9002];
     let inside = vxlan_on_bridge(lab)?;
     let (outside, client) = lab.namespace("vxlan-client")?;
@@ -115,15 +116,15 @@ pub(crate) fn translated(lab: &Lab) -> anyhow::Result<[Door; 2]> {
         execute(&place.netns, "ip route add default via 10.78.3.254")?;
     }
     let [here, elsewhere] = places;
-    let door = |port, to| Door {
+    let route = |port, to| Route {
         from: client.clone(),
-        way: Way {
+        frontend: Frontend {
             port,
-            asked: (Ipv4Addr::new(10, 78, 4, 1), port).into(),
+            address: (Ipv4Addr::new(10, 78, 4, 1), port).into(),
         },
         to,
     };
-    Ok([door(PORTS[0], here), door(PORTS[1], elsewhere)])
+    Ok([route(PORTS[0], here), route(PORTS[1], elsewhere)])
 }
 
 pub(crate) fn execute(netns: &Netns, words: &str) -> anyhow::Result<String> {
@@ -136,7 +137,7 @@ fn joined(
     lab: &impl Namespaces,
     roles: [&str; 2],
     addresses: [Ipv4Addr; 2],
-) -> anyhow::Result<[(String, Place); 2]> {
+) -> anyhow::Result<[(String, Endpoint); 2]> {
     let (one, one_netns) = lab.namespace(roles[0])?;
     let (two, two_netns) = lab.namespace(roles[1])?;
     ip(
@@ -150,14 +151,14 @@ fn joined(
     Ok([
         (
             one,
-            Place {
+            Endpoint {
                 netns: one_netns,
                 address: addresses[0],
             },
         ),
         (
             two,
-            Place {
+            Endpoint {
                 netns: two_netns,
                 address: addresses[1],
             },

@@ -1,10 +1,10 @@
-//! What each program costs a packet, and whether that depends on the number of services or on the programs' log. Every variant is a pair of nodes of its own,
-//! so that all are measured in turn.
+//! What each program costs a packet, and whether that depends on the number of services or on the
+//! programs' log. Every variant is a pair of nodes of its own, so that all are measured in turn.
 
 use anyhow::{Context as _, Result};
 use aya::sys::{Stats, enable_stats};
 use swarm_common::{config::Config, verdict::Program};
-use swarm_testkit::traffic::{Place, Way};
+use swarm_testkit::traffic::{Endpoint, Frontend};
 use swarm_tests_bpf::{
     cluster::Cluster,
     world::{self, FAR, VIP, VNI},
@@ -13,7 +13,7 @@ use swarm_tests_bpf::{
 use crate::{
     datapath::{
         load_balancing::{Measured, middle},
-        peers::Door,
+        peers::Route,
     },
     table::{Peer, Row, Wanted, median},
 };
@@ -25,7 +25,7 @@ const NUMBER: u32 = 77;
 const EXCHANGES: usize = 5_000;
 /// How often each variant is measured in a round.
 const TURNS: u32 = 4;
-/// The programs that a request through a virtual address passes.
+/// The programs that a request through a VIP passes.
 const PROGRAMS: [Program; 2] = [Program::TaskIngress, Program::UnderlayIngress];
 /// Name, number of services, and whether the programs can log. The others are compared with the first one.
 const VARIANTS: [(&str, u16, bool); 4] = [
@@ -38,7 +38,7 @@ const VARIANTS: [(&str, u16, bool); 4] = [
 struct Variant {
     name: &'static str,
     cluster: Cluster,
-    way: Measured,
+    route: Measured,
     exchange_us: Vec<f64>,
     /// For each of [`PROGRAMS`], on the client's node.
     packet_ns: [Vec<f64>; 2],
@@ -76,17 +76,17 @@ pub(crate) fn measure(rounds: u32) -> Result<Vec<Row>> {
     Ok(requests.into_iter().chain(packets).collect())
 }
 
-/// The way from a task to the virtual address of a service whose only task is on the other node.
-pub(crate) fn to_virtual_address(cluster: &mut Cluster) -> Result<Door> {
+/// The route from a task to the VIP of a service whose only task is on the other node.
+pub(crate) fn to_virtual_address(cluster: &mut Cluster) -> Result<Route> {
     world::backend(&mut cluster.node_a, NUMBER, VNI, FAR)?;
     world::service(&mut cluster.node_a, VIP, NUMBER, &[NUMBER])?;
-    Ok(Door {
+    Ok(Route {
         from: cluster.one.clone(),
-        way: Way {
+        frontend: Frontend {
             port: PORT,
-            asked: (VIP, PORT).into(),
+            address: (VIP, PORT).into(),
         },
-        to: Place {
+        to: Endpoint {
             netns: cluster.far.clone(),
             address: FAR.into(),
         },
@@ -108,7 +108,7 @@ impl Variant {
         }
         Ok(Self {
             name,
-            way: Measured::new(name, to_virtual_address(&mut cluster)?),
+            route: Measured::new(name, to_virtual_address(&mut cluster)?),
             cluster,
             exchange_us: Vec::new(),
             packet_ns: Default::default(),
@@ -117,11 +117,12 @@ impl Variant {
 
     fn measure(&mut self) -> Result<()> {
         self.exchange_us
-            .push(middle(&self.way.exchange(EXCHANGES)?));
-        // Apart, because looking at the clock costs something as well. The figures contain one such look.
+            .push(middle(&self.route.exchange(EXCHANGES)?));
+        // Apart, because reading the clock costs something as well. The figures contain one such
+        // read.
         let _clock = enable_stats(Stats::RunTime)?;
         let before = self.totals()?;
-        self.way.exchange(EXCHANGES)?;
+        self.route.exchange(EXCHANGES)?;
         for (index, (seconds, runs)) in self.totals()?.into_iter().enumerate() {
             let runs = u32::try_from(runs - before[index].1)?;
             self.packet_ns[index].push((seconds - before[index].0) * 1e9 / f64::from(runs));

@@ -1,6 +1,7 @@
-//! What one packet of a client to a published port costs a node that only forwards it. All that happens to a packet happens on one core, and what
-//! sending it and dropping it at once would cost is taken off. No program can be faster than the one that only sends it back: that is the cost of this
-//! machine's virtual cable.
+//! What one packet of a client to a published port costs a node that only forwards it. All that
+//! happens to a packet happens on one core, and what sending it and dropping it at once would cost
+//! is taken off. No program can be faster than the one that only sends it back: that is the cost of
+//! this machine's veth pair.
 
 use std::{net::Ipv4Addr, path::Path, time::Duration};
 
@@ -49,7 +50,8 @@ struct Contender<'a> {
 
 #[derive(Debug, Clone, Copy)]
 enum Part {
-    /// All of a packet's way when the card is busy. This decides how many packets a core can forward.
+    /// All of a packet's path when the NIC is busy. This decides how many packets a core can
+    /// forward.
     InBursts = 0,
     /// The same when each packet wakes the driver.
     Singly = 1,
@@ -94,7 +96,7 @@ pub(crate) fn measure(other: Option<&Path>, rounds: u32) -> Result<Vec<Row>> {
         all.push(contender("other program", &cluster.a, wire, program));
     }
     let mut packet = ip(CLIENT, NODE_A, Body::Tcp(PORT, PUBLISHED, ACK));
-    // The kernel cuts no shorter segments (`TCP_MIN_GSO_SIZE`).
+    // GSO makes no shorter segments (`TCP_MIN_GSO_SIZE`).
     packet.payload = 8;
     for _ in 0..rounds * TURNS {
         for one in &mut all {
@@ -113,7 +115,7 @@ impl Contender<'_> {
         let link = attach(self.host, "under0", &mut self.program)?;
         self.samples[Part::InBursts as usize].push(nanoseconds(in_bursts()?));
         self.samples[Part::Singly as usize].push(nanoseconds(singly()?));
-        // Apart, because looking at the clock costs something as well.
+        // Apart, because reading the clock costs something as well.
         let clock = enable_stats(Stats::RunTime)?;
         let before = self.program.info()?;
         singly()?;
@@ -200,7 +202,7 @@ fn cluster() -> Result<Cluster> {
         offload(machine, "under0", "tx off")?;
     }
     cluster.receive_early()?;
-    // Nothing answers ARP during the measurement, and the entry would expire.
+    // Nothing answers ARP during the benchmark, and the entry would expire.
     add_neighbour(&cluster.a, NODE_B, "under0")?;
     Ok(cluster)
 }
@@ -242,7 +244,7 @@ fn translating() -> Result<(Netns, Netns)> {
     run(router
         .command("sysctl")
         .args(["-qw", "net.ipv4.ip_forward=1"])
-        // A real card would have checked them.
+        // A real NIC would have checked them.
         .arg("net.netfilter.nf_conntrack_checksum=0"))?;
     offload(&router, "under0", "gro off")?;
     Ok((router, beyond))

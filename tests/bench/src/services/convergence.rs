@@ -1,5 +1,5 @@
-//! How long services take to start, to change and to stop, beside dockerd in swarm mode with the same image. Both are asked through the
-//! Engine API, and every round measures them in turn.
+//! How long services take to start, to change and to stop, beside dockerd in swarm mode with the
+//! same image. Both are driven through the Engine API, and every round measures them in turn.
 
 use std::{
     panic,
@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 use swarm_testkit::{
     http,
     lab::{Host, Lab, Plan, Underlay},
-    processes::{of_program, program_kib},
+    processes::{binary_kib, of_binary},
     wait,
 };
 
@@ -22,7 +22,7 @@ use crate::{
     table::{Peer, Row, Wanted, median},
 };
 
-const AT_MOST: Duration = Duration::from_mins(5);
+const TIMEOUT: Duration = Duration::from_mins(5);
 /// How long an engine has had nothing to do when its memory is measured.
 const REST: Duration = Duration::from_secs(15);
 const SERVICE: &str = "web";
@@ -52,11 +52,11 @@ pub(crate) fn measure(
     lab.host_mut(1).spawn_agent()?;
     let daemon = Dockerd::start(lab.host(2), dockerd, lab.registry())?;
     let image = pinned(lab.host(1), &lab.web_image())?;
-    let folder = lab.folder();
-    let ours = ["swarm-agent", "swarm-manager", "containerd"].map(|name| (name, folder));
-    let theirs = ["dockerd", "containerd"].map(|name| (name, daemon.folder.as_path()));
+    let directory = lab.folder();
+    let ours = ["swarm-agent", "swarm-manager", "containerd"].map(|name| (name, directory));
+    let theirs = ["dockerd", "containerd"].map(|name| (name, daemon.directory.as_path()));
     let engines = [
-        Engine::start(lab.host(1), &image, &ours, Some(&daemon.folder))?,
+        Engine::start(lab.host(1), &image, &ours, Some(&daemon.directory))?,
         Engine::start(lab.host(2), &image, &theirs, None)?,
     ];
     let floor = Floor::new(&lab, &image)?;
@@ -133,7 +133,8 @@ impl<'a> Floor<'a> {
         self.lab.ctr(&[&Self::NAMESPACE, words].concat())
     }
 
-    /// Returns how many seconds it took until all containers were started, as many at a time as there are processors.
+    /// Returns how many seconds it took until all containers were started, as many at a time as
+    /// there are CPUs.
     fn start(&self, containers: usize) -> anyhow::Result<f64> {
         let names: Vec<String> = (0..containers)
             .map(|number| format!("floor-{number}"))
@@ -184,12 +185,13 @@ fn pinned(host: &Host, image: &str) -> anyhow::Result<String> {
 struct Engine {
     socket: PathBuf,
     image: String,
-    /// The processes of each of its programs.
+    /// The processes of each of its binaries.
     processes: Vec<Vec<i32>>,
 }
 
 impl Engine {
-    /// Makes a swarm, and pulls the image by running it once. `programs` are those whose memory counts, each with the folder of its files.
+    /// Makes a swarm, and pulls the image by running it once. `programs` are those whose memory
+    /// counts, each with the directory of its files.
     fn start(
         host: &Host,
         image: &str,
@@ -198,8 +200,8 @@ impl Engine {
     ) -> anyhow::Result<Self> {
         host.docker(&["swarm", "init", "--advertise-addr", &host.ip().to_string()])?;
         let mut processes = Vec::new();
-        for (name, folder) in programs {
-            let found = of_program(name, folder)?;
+        for (name, directory) in programs {
+            let found = of_binary(name, directory)?;
             let found = found.iter().filter(|row| {
                 let names = |path: &Path| {
                     row.arguments
@@ -251,7 +253,7 @@ impl Engine {
     #[expect(clippy::disallowed_methods, reason = "the rest is what is measured")]
     fn memory_mib(&self) -> anyhow::Result<f64> {
         thread::sleep(REST);
-        let sizes = self.processes.iter().map(|pids| program_kib(pids));
+        let sizes = self.processes.iter().map(|pids| binary_kib(pids));
         let kib: u64 = sizes.sum::<anyhow::Result<u64>>()?;
         Ok(kib as f64 / 1024.0)
     }
@@ -283,7 +285,7 @@ impl Engine {
     fn remove(&self) -> anyhow::Result<()> {
         self.call("DELETE", &format!("/services/{SERVICE}"), None)?;
         self.until("the tasks to be gone", <[Value]>::is_empty)?;
-        wait::until("the containers to be gone", AT_MOST, || {
+        wait::until("the containers to be gone", TIMEOUT, || {
             let left = self.call("GET", "/containers/json?all=1", None)?;
             ensure!(left == json!([]), "{left}");
             Ok(())
@@ -292,7 +294,7 @@ impl Engine {
 
     /// Waits until the tasks of the swarm are as wanted.
     fn until(&self, what: &str, wanted: impl Fn(&[Value]) -> bool) -> anyhow::Result<()> {
-        wait::until(what, AT_MOST, || {
+        wait::until(what, TIMEOUT, || {
             let tasks = self.call("GET", "/tasks", None)?;
             let tasks = tasks.as_array().context("a list of tasks")?;
             ensure!(wanted(tasks), "{} tasks", tasks.len());

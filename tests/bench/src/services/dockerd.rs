@@ -1,5 +1,6 @@
-//! dockerd on a host of a lab: the peer of our agent, manager and containerd. It has a mount namespace of its own, because it keeps files
-//! at fixed places below /run, and a process namespace, so that everything it has started ends with it.
+//! dockerd on a host of a lab: the peer of our agent, manager and containerd. It has a mount
+//! namespace of its own, because it keeps files at fixed places below /run, and a process
+//! namespace, so that everything it has started ends with it.
 
 use std::{
     fs::{self, File},
@@ -12,7 +13,8 @@ use std::{
 use anyhow::Context as _;
 use swarm_testkit::{lab::Host, wait};
 
-/// Arguments: the folder of dockerd's programs, the folder for its files, its socket, the registry.
+/// Arguments: the directory of dockerd's binaries, the directory for its files, its socket, the
+/// registry.
 const SCRIPT: &str = r#"
 mount -t tmpfs run /run
 export PATH="$1:$PATH"
@@ -24,15 +26,15 @@ exec "$1/dockerd" --data-root "$2/data" --exec-root "$2/exec" --pidfile "$2/pid"
 pub(crate) struct Dockerd {
     process: Child,
     /// All of its files are below.
-    pub(crate) folder: PathBuf,
+    pub(crate) directory: PathBuf,
 }
 
 impl Dockerd {
-    /// Starts it in the place of the host's agent, and waits until it answers.
+    /// Starts it in the place of the host's agent, and waits until it responds.
     pub(crate) fn start(host: &Host, programs: &Path, registry: &str) -> anyhow::Result<Self> {
-        let folder = host.state_dir().join("docker");
-        fs::create_dir_all(&folder)?;
-        let log = folder.join("log");
+        let directory = host.state_dir().join("docker");
+        fs::create_dir_all(&directory)?;
+        let log = directory.join("log");
         let output = File::create(&log)?;
         let namespaces = [
             "--mount",
@@ -47,7 +49,7 @@ impl Dockerd {
             .command("unshare")
             .args(namespaces)
             .args(["sh", "-ec", SCRIPT, "dockerd"])
-            .args([programs, &folder, &host.socket()])
+            .args([programs, &directory, &host.socket()])
             .arg(registry)
             .stdin(Stdio::null())
             .stdout(output.try_clone()?)
@@ -55,8 +57,8 @@ impl Dockerd {
             .process_group(0)
             .spawn()
             .context("cannot start unshare")?;
-        let dockerd = Self { process, folder };
-        wait::until("dockerd to answer", Duration::from_mins(1), || {
+        let dockerd = Self { process, directory };
+        wait::until("dockerd to respond", Duration::from_mins(1), || {
             host.docker(&["version"])
         })
         .with_context(|| fs::read_to_string(log).unwrap_or_default())?;
@@ -65,7 +67,7 @@ impl Dockerd {
 }
 
 impl Drop for Dockerd {
-    #[expect(clippy::print_stderr, reason = "nobody else would hear of it")]
+    #[expect(clippy::print_stderr, reason = "a drop cannot return an error")]
     fn drop(&mut self) {
         if let Err(error) = self.process.kill().and_then(|()| self.process.wait()) {
             eprintln!("dockerd may still run: {error}");

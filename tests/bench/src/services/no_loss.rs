@@ -1,6 +1,8 @@
-//! Requests that are lost while a service is changed, over new and kept connections, through the routing mesh and through the virtual
-//! address. Servers that listen at once, after a second, and after a second with a health check. For comparison: ours without the
-//! wait for the nodes before a task stops, and dockerd with a port of its host, which is all that it can publish on a kernel without IPVS.
+//! Requests that are lost while a service is changed, over new and kept connections, through the
+//! routing mesh and through the VIP. Servers that listen at once, after a second, and after a
+//! second with a health check. For comparison: ours without the wait for the nodes before a task
+//! stops, and dockerd with a port of its host, which is all that it can publish on a kernel without
+//! IPVS.
 
 use std::{
     fmt::Write as _,
@@ -103,10 +105,10 @@ struct Series {
 }
 
 impl Series {
-    /// Starts clients with new and with kept connections on each way.
-    fn start(server: &'static str, may_lose: bool, ways: &[(Netns, SocketAddr)]) -> Self {
+    /// Starts clients with new and with kept connections on each route.
+    fn start(server: &'static str, may_lose: bool, routes: &[(Netns, SocketAddr)]) -> Self {
         let kinds = [Connections::New, Connections::Kept];
-        let loads = ways.iter().flat_map(|(from, to)| {
+        let loads = routes.iter().flat_map(|(from, to)| {
             kinds.map(|kind| Load::start(&format!("{to}, {kind:?}"), from, *to, kind, RATE))
         });
         let mut series = Self {
@@ -157,19 +159,23 @@ pub(crate) fn measure(
         manager,
     };
     let mut swarm = Swarm::with_managers(Lab::start(plan)?, HOSTS)?;
-    push_server(&swarm.lab, &server_program()?)?;
+    push_server(&swarm.lab, &server_binary()?)?;
     swarm
         .manager()
         .swarm(&["network", "create", "--driver", "overlay", "app"])?;
     let flags = ["--network=app", "--constraint=node.hostname==host1"];
     let client = swarm.create("client", 1, &flags)?.remove(0);
     let mut rows = Vec::new();
-    let hasty = (
+    let no_barrier = (
         "without barrier",
         &["--label=swarm.traffic.drain-timeout=0s"][..],
     );
-    for (server, flags) in SERVERS.into_iter().chain([hasty]) {
-        let mut series = Series::start(server, server == hasty.0, &create(&swarm, &client, flags)?);
+    for (server, flags) in SERVERS.into_iter().chain([no_barrier]) {
+        let mut series = Series::start(
+            server,
+            server == no_barrier.0,
+            &create(&swarm, &client, flags)?,
+        );
         planned(&mut swarm, plan, &mut series)?;
         rows.extend(series.finish()?);
         swarm.manager().swarm(&["service", "rm", "web"])?;
@@ -181,7 +187,7 @@ pub(crate) fn measure(
     Ok(rows)
 }
 
-fn server_program() -> anyhow::Result<PathBuf> {
+fn server_binary() -> anyhow::Result<PathBuf> {
     Ok(std::env::current_exe()?.with_file_name("swarm-test-server"))
 }
 
@@ -199,13 +205,13 @@ fn planned(swarm: &mut Swarm, plan: &Plan, series: &mut Series) -> anyhow::Resul
     kill_manager(swarm)?;
     series.end_phase("manager killed");
     upgrade(swarm, plan, series.server)?;
-    series.end_phase("programs replaced");
+    series.end_phase("binaries replaced");
     Ok(())
 }
 
 /// The last host loses its task, and then its network. Each phase ends when a replacement runs.
-fn unplanned(swarm: &Swarm, ways: &[(Netns, SocketAddr)]) -> anyhow::Result<Vec<Row>> {
-    let mut series = Series::start("unplanned", true, ways);
+fn unplanned(swarm: &Swarm, routes: &[(Netns, SocketAddr)]) -> anyhow::Result<Vec<Row>> {
+    let mut series = Series::start("unplanned", true, routes);
     let until_replaced = |before: &[Task]| {
         wait::until("the replacement", CONVERGED_AT_MOST, || {
             let tasks = swarm.tasks()?;
@@ -220,8 +226,8 @@ fn unplanned(swarm: &Swarm, ways: &[(Netns, SocketAddr)]) -> anyhow::Result<Vec<
     series.end_phase("task killed");
     let mut rows = series.finish()?;
     // New clients, because the kept connections have left that host with its task.
-    let mut series = Series::start("unplanned", true, ways);
-    swarm.lab.part(&[1, 2], &[HOSTS])?;
+    let mut series = Series::start("unplanned", true, routes);
+    swarm.lab.partition(&[1, 2], &[HOSTS])?;
     until_replaced(&tasks)?;
     series.end_phase("host cut off");
     rows.extend(series.finish()?);
@@ -231,7 +237,7 @@ fn unplanned(swarm: &Swarm, ways: &[(Netns, SocketAddr)]) -> anyhow::Result<Vec<
 /// One node each. The old task has to leave the port before the new one can have it, and there is no room for more replicas.
 fn on_a_port_of_the_host(plan: &Plan, dockerd: &Path) -> anyhow::Result<Vec<Row>> {
     let mut lab = Lab::start(plan)?;
-    push_server(&lab, &server_program()?)?;
+    push_server(&lab, &server_binary()?)?;
     lab.host_mut(1).spawn_agent()?;
     let _daemon = Dockerd::start(lab.host(2), dockerd, lab.registry())?;
     let image = format!("{}/library/{SERVER}", lab.registry());
@@ -247,8 +253,8 @@ fn on_a_port_of_the_host(plan: &Plan, dockerd: &Path) -> anyhow::Result<Vec<Row>
             &publish,
             &image,
         ])?;
-        let way = (lab.client(), SocketAddr::from((host.ip(), PUBLISHED)));
-        let mut series = Series::start(server, true, &[way.clone(), way]);
+        let route = (lab.client(), SocketAddr::from((host.ip(), PUBLISHED)));
+        let mut series = Series::start(server, true, &[route.clone(), route]);
         let [(phase, words), ..] = CHANGES;
         host.docker(words)?;
         series.end_phase(phase);
@@ -257,7 +263,7 @@ fn on_a_port_of_the_host(plan: &Plan, dockerd: &Path) -> anyhow::Result<Vec<Row>
     Ok(rows)
 }
 
-/// Creates the service. Returns its clients' ways: through the mesh, and through the virtual address.
+/// Creates the service. Returns its clients' routes: through the mesh, and through the VIP.
 fn create(
     swarm: &Swarm,
     client: &Task,
@@ -320,18 +326,19 @@ fn kill_agent(swarm: &mut Swarm) -> anyhow::Result<()> {
 fn kill_manager(swarm: &Swarm) -> anyhow::Result<()> {
     let before = swarm.manager().manager_pid()?;
     kill(Pid::from_raw(before), Signal::SIGKILL)?;
-    wait::until("the manager to answer again", CONVERGED_AT_MOST, || {
+    wait::until("the manager to respond again", CONVERGED_AT_MOST, || {
         swarm.nodes()
     })?;
     Ok(())
 }
 
-/// Replaces the programs of one host, as an upgrade does: the new agent takes over tasks and packets, and starts the new manager.
+/// Replaces the binaries of one host, as an upgrade does: the new agent takes over tasks and
+/// packets, and starts the new manager.
 fn upgrade(swarm: &mut Swarm, plan: &Plan, name: &str) -> anyhow::Result<()> {
-    let folder = swarm.lab.folder().join("programs").join(name);
-    std::fs::create_dir_all(&folder)?;
+    let directory = swarm.lab.folder().join("programs").join(name);
+    std::fs::create_dir_all(&directory)?;
     let [agent, manager] = [&plan.agent, &plan.manager].map(|program| {
-        let copy = folder.join(program.file_name().unwrap_or_default());
+        let copy = directory.join(program.file_name().unwrap_or_default());
         std::fs::copy(program, &copy).map(|_bytes| copy)
     });
     let new = Plan {
@@ -372,7 +379,7 @@ fn total(loads: &[Load]) -> Tally {
     total
 }
 
-#[expect(clippy::print_stderr, reason = "progress of a measurement of minutes")]
+#[expect(clippy::print_stderr, reason = "progress of a benchmark of minutes")]
 fn print_progress(row: &Row) {
     eprintln!("{}, {}: {}", row.server, row.phase, row.tally);
 }

@@ -1,4 +1,5 @@
-//! Removal by the commands of the manual: the package first, which keeps the volumes, then the rest.
+//! Removal by the commands of the manual: the package first, which keeps the volumes, then the
+//! rest.
 
 use crate::{report::Aborted, run::Run, swarm::Swarm};
 

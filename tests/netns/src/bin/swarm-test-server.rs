@@ -1,5 +1,6 @@
-//! A web server as it should be, for tests that count lost requests. It needs `DELAY_MS` before it listens on port 80. After SIGTERM it
-//! refuses new connections, answers what is asked on the others and closes them, and ends with the last one.
+//! A web server as it should be, for tests that count lost requests. It needs `DELAY_MS` before it
+//! listens on port 80. After SIGTERM it refuses new connections, answers what is asked on the
+//! others and closes them, and ends with the last one.
 
 use std::{
     io::{Read as _, Write as _},
@@ -19,7 +20,7 @@ const PORT: u16 = 80;
 const LONG: usize = 16_000;
 /// A client that says nothing for this long is gone.
 const IDLE: Duration = Duration::from_secs(30);
-/// Time between two looks at the connections that are left.
+/// Time between two checks of the connections that are left.
 const PAUSE: Duration = Duration::from_millis(5);
 
 #[derive(Debug, Default)]
@@ -51,7 +52,8 @@ fn main() -> anyhow::Result<()> {
 
 fn serve(state: &Arc<State>) -> anyhow::Result<()> {
     let listener = TcpListener::bind((Ipv4Addr::UNSPECIFIED, PORT))?;
-    // The listener counts as well. Otherwise the program could end between `accept` and the counting of that connection.
+    // The listener counts as well. Otherwise the process could end between `accept` and the
+    // counting of that connection.
     state.connections.fetch_add(1, Ordering::SeqCst);
     while !state.stopping.load(Ordering::SeqCst) {
         let (stream, _) = listener.accept()?;
@@ -59,7 +61,7 @@ fn serve(state: &Arc<State>) -> anyhow::Result<()> {
         let state = Arc::clone(state);
         thread::spawn(move || {
             // The client notices, and counts, what goes wrong.
-            drop(answer_all(stream, &state.stopping));
+            drop(serve_connection(stream, &state.stopping));
             state.connections.fetch_sub(1, Ordering::SeqCst);
         });
     }
@@ -68,7 +70,7 @@ fn serve(state: &Arc<State>) -> anyhow::Result<()> {
 }
 
 /// Answers the requests of a connection until one side wants to close it.
-fn answer_all(mut stream: TcpStream, stopping: &AtomicBool) -> std::io::Result<()> {
+fn serve_connection(mut stream: TcpStream, stopping: &AtomicBool) -> std::io::Result<()> {
     stream.set_read_timeout(Some(IDLE))?;
     stream.set_nodelay(true)?;
     let mut request = Vec::new();
@@ -81,11 +83,11 @@ fn answer_all(mut stream: TcpStream, stopping: &AtomicBool) -> std::io::Result<(
                 size => request.extend_from_slice(&part[..size]),
             }
         }
-        let asked = String::from_utf8_lossy(&request).contains("Connection: close");
+        let requested = String::from_utf8_lossy(&request).contains("Connection: close");
         let is_long = request.starts_with(b"GET /long ");
         let body = "ok".repeat(if is_long { LONG / 2 } else { 1 });
         let length = body.len();
-        let last = asked || stopping.load(Ordering::SeqCst);
+        let last = requested || stopping.load(Ordering::SeqCst);
         let connection = if last { "close" } else { "keep-alive" };
         write!(
             stream,

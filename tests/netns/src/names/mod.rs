@@ -7,7 +7,7 @@ use anyhow::{Context as _, ensure};
 use serde_json::Value;
 use swarm_testkit::netns::run;
 
-use crate::fed;
+use crate::run_with_stdin;
 
 /// Lines of `CLIENT | QUERY | REPLY`, as dockerd has answered them.
 pub const DOCKERD: &str = include_str!("dockerd.txt");
@@ -29,7 +29,7 @@ pub fn deploy(docker: Docker<'_>, image: &str) -> anyhow::Result<()> {
         let mut client = docker();
         client.env("IMAGE", image);
         let words = ["stack", "deploy", "--resolve-image=never", "-c-", name];
-        let output = fed(client, &words, file)?;
+        let output = run_with_stdin(client, &words, file)?;
         let error = String::from_utf8_lossy(&output.stderr);
         ensure!(output.status.success(), "{error}");
     }

@@ -1,5 +1,5 @@
-//! Our command line and Docker's own client against the same swarm: both print the same, and what is refused is refused with Docker's
-//! text and changes nothing.
+//! Our command line and Docker's own client against the same swarm: both print the same, and what
+//! is refused is refused with Docker's text and changes nothing.
 
 use std::{
     io::{BufRead as _, BufReader},
@@ -226,7 +226,7 @@ fn service_logs_prints_the_output_of_every_task() {
     .unwrap();
 }
 
-/// A client's connection, as the operator sees it on the host that the client speaks to.
+/// A client's connection, as the operator sees it on the host that the client connects to.
 fn see_a_connection(swarm: &Swarm) {
     let host = swarm.manager();
     let server = SocketAddr::from((host.ip(), PUBLISHED));
@@ -274,7 +274,8 @@ fn see_a_connection(swarm: &Swarm) {
     assert!(is_open, "{top}");
 }
 
-/// What the programs do with a client's request, as the operator sees it on the host that the client speaks to.
+/// What the programs do with a client's request, as the operator sees it on the host that the
+/// client connects to.
 fn trace_a_request(swarm: &Swarm) {
     let host = swarm.manager();
     let client = swarm.lab.client_ip().to_string();
@@ -322,7 +323,7 @@ fn capture_a_request(swarm: &Swarm) {
     assert!(capture.wait().unwrap().success());
 }
 
-/// A packet from a stranger, as the operator sees it.
+/// A packet from an unknown peer, as the operator sees it.
 fn watch_a_drop(swarm: &Swarm) {
     let host = swarm.manager();
     let mut watch = host.datapath_command("watch");

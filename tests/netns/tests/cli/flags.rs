@@ -10,7 +10,7 @@ use std::{
 use anyhow::ensure;
 use swarm_testkit::{
     http,
-    lab::{Host, write_program},
+    lab::{Host, write_script},
     netns::run,
     wait,
 };
@@ -34,7 +34,7 @@ fn until_shown(text: &str, mut read: impl FnMut() -> anyhow::Result<String>) {
 }
 
 /// Waits until a command prints a text.
-fn until_said(host: &Host, line: &str, text: &str) {
+fn until_reported(host: &Host, line: &str, text: &str) {
     until_shown(text, || host.swarm(&line.split(' ').collect::<Vec<_>>()));
 }
 
@@ -148,31 +148,35 @@ const USERS: &str = "user:$2b$04$abcdefghijklmnopqrstuuinwY/tkBVrn3xrxQI/TgnMHhk
 const HELPER: &str = "#!/bin/sh\necho '{\"Username\":\"user\",\"Secret\":\"sesame\"}'\n";
 
 /// Starts the registry, and writes a client's configuration whose credential helper knows the password.
-fn private_registry(host: &Host, folder: &Path) -> Background {
-    let shown = folder.display();
+fn private_registry(host: &Host, directory: &Path) -> Background {
+    let shown = directory.display();
     let settings = format!(
         "version: 0.1\nstorage: {{filesystem: {{rootdirectory: {shown}/registry/blobs}}}}\n\
          auth: {{htpasswd: {{realm: lab, path: {shown}/users}}}}\nhttp: {{addr: '{PRIVATE}'}}\n"
     );
-    fs::write(folder.join("private.yml"), settings).unwrap();
-    fs::write(folder.join("users"), USERS).unwrap();
-    fs::write(folder.join("config.json"), r#"{"credsStore": "lab"}"#).unwrap();
-    write_program(folder, "docker-credential-lab", HELPER).unwrap();
+    fs::write(directory.join("private.yml"), settings).unwrap();
+    fs::write(directory.join("users"), USERS).unwrap();
+    fs::write(directory.join("config.json"), r#"{"credsStore": "lab"}"#).unwrap();
+    write_script(directory, "docker-credential-lab", HELPER).unwrap();
     let mut registry = host.netns().command("docker-registry");
-    registry.arg("serve").arg(folder.join("private.yml"));
-    let registry = Background::start(&mut registry, folder.join("private.log"));
-    let ask = || http::request("GET", PRIVATE.parse()?, "/v2/", &[], &[]);
-    let answer = wait::until("the registry", CONVERGED_AT_MOST, || host.netns().run(ask));
+    registry.arg("serve").arg(directory.join("private.yml"));
+    let registry = Background::start(&mut registry, directory.join("private.log"));
+    let round_trip = || http::request("GET", PRIVATE.parse()?, "/v2/", &[], &[]);
+    let answer = wait::until("the registry", CONVERGED_AT_MOST, || {
+        host.netns().run(round_trip)
+    });
     assert_eq!(answer.unwrap().status, 401);
     registry
 }
 
 /// Runs a command of the user who knows the password.
 fn logged_in(swarm: &Swarm, line: &str) -> String {
-    let folder = swarm.lab.folder();
+    let directory = swarm.lab.folder();
     let mut client = swarm.manager().swarm_command();
-    client.env("DOCKER_CONFIG", folder).env("PATH", folder);
-    run(client.current_dir(folder).args(line.split(' '))).unwrap()
+    client
+        .env("DOCKER_CONFIG", directory)
+        .env("PATH", directory);
+    run(client.current_dir(directory).args(line.split(' '))).unwrap()
 }
 
 #[test]
@@ -185,12 +189,12 @@ fn private_images_need_credentials_and_a_node_shows_and_removes_what_it_stores()
     assert!(denied.contains("pull access denied"), "{denied}");
     let create = "service create --detach --restart-condition=none";
     logged_in(&swarm, &format!("{create} --name=denied {image}"));
-    until_said(host, "service ps --no-trunc denied", "pull access denied");
+    until_reported(host, "service ps --no-trunc denied", "pull access denied");
 
     let flags = "--name=allowed --with-registry-auth --mount=src=data,dst=/data";
     ours(host, "volume create --label=kept=yes data");
     logged_in(&swarm, &format!("{create} {flags} {image}"));
-    until_said(
+    until_reported(
         host,
         "service ps --format={{.CurrentState}} allowed",
         "Running",
@@ -204,7 +208,7 @@ fn private_images_need_credentials_and_a_node_shows_and_removes_what_it_stores()
     assert!(pulled.ends_with(&format!("{image}\n")), "{pulled}");
     let listed = ours(host, "image ls --format={{.Repository}}:{{.Tag}}");
     assert!(listed.lines().any(|line| line == image), "{listed}");
-    events_are_told(&swarm);
+    events_are_reported(&swarm);
     a_login_lasts_until_the_logout(&swarm, &image);
 }
 
@@ -243,7 +247,7 @@ fn a_login_lasts_until_the_logout(swarm: &Swarm, image: &str) {
     }
 }
 
-fn events_are_told(swarm: &Swarm) {
+fn events_are_reported(swarm: &Swarm) {
     let host = swarm.manager();
     let mut events = host.swarm_command();
     events.args(["events", "--filter=type=service"]);
@@ -285,7 +289,7 @@ fn what_is_used_is_shown_and_stays(host: &Host) {
 }
 
 fn what_is_unused_is_removed(host: &Host) {
-    until_said(
+    until_reported(
         host,
         USAGE,
         "Images:1:0\nContainers:0:0\nLocal Volumes:1:0\n",
@@ -304,7 +308,7 @@ fn stacks_pin_images_and_send_credentials(swarm: &Swarm, image: &str) {
     let stored = "service inspect --format={{.Spec.TaskTemplate.ContainerSpec.Image}} shop_web";
     logged_in(swarm, &format!("{deploy} --resolve-image=never"));
     assert_eq!(ours(host, stored).trim(), image);
-    until_said(host, "stack ps --format={{.CurrentState}} shop", "Running");
+    until_reported(host, "stack ps --format={{.CurrentState}} shop", "Running");
     logged_in(swarm, &format!("{deploy} --resolve-image=changed"));
     assert_eq!(ours(host, stored).trim(), image);
     logged_in(swarm, &format!("{deploy} --resolve-image=always"));

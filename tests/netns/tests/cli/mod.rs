@@ -1,4 +1,5 @@
-//! The command line and the Engine API against real hosts, compared with Docker's client and dockerd.
+//! The command line and the Engine API against real hosts, compared with Docker's client and
+//! dockerd.
 
 pub(crate) mod commands;
 pub(crate) mod dockerd_parity;

@@ -1,4 +1,5 @@
-//! `--advertise-addr` and `--listen-addr` on hosts with two network links: the swarm uses the link whose interface or address is named.
+//! `--advertise-addr` and `--listen-addr` on hosts with two network links: the swarm uses the link
+//! whose interface or address is named.
 
 use std::net::Ipv4Addr;
 
@@ -42,7 +43,7 @@ fn addresses(host: &Host, node: &str) -> String {
 }
 
 /// Runs the `join` command that `join-token` or `init` has printed.
-fn join_as_told(host: &Host, told: &str) {
+fn join_as_printed(host: &Host, told: &str) {
     let command = told.lines().find(|line| line.contains(" join --token "));
     let (_, arguments) = command.unwrap().split_once(" join ").unwrap();
     let mut words = vec!["swarm", "join"];
@@ -112,7 +113,7 @@ fn a_swarm_uses_the_interface_that_advertise_addr_names() {
     assert_eq!(addresses(one, "self"), format!("{} {own}", SECOND[0]));
 
     // The worker joins at the printed address and is listed with its own address on that link.
-    join_as_told(two, &told);
+    join_as_printed(two, &told);
     until_roles(one, &["host1 Ready Leader", "host2 Ready"]);
     assert_eq!(addresses(one, "host2"), SECOND[1]);
     // The same holds after its promotion.

@@ -1,4 +1,5 @@
-//! A locked manager, as an operator with Docker's own client sees it; tasks and traffic do not depend on it.
+//! A locked manager, as an operator with Docker's own client sees it; tasks and traffic do not
+//! depend on it.
 
 use std::{fs, process::Command};
 
@@ -7,12 +8,12 @@ use nix::{
     unistd::Pid,
 };
 use swarm_testkit::{lab::Host, wait};
-use swarm_tests_netns::{CONVERGED_AT_MOST, Swarm, fed};
+use swarm_tests_netns::{CONVERGED_AT_MOST, Swarm, run_with_stdin};
 
 const LOCKED: &str = "Swarm is encrypted and needs to be unlocked before it can be used. Please use \"docker swarm unlock\" to unlock it.";
 
 fn refusal(client: Command, words: &[&str], input: &str) -> String {
-    let output = fed(client, words, input).unwrap();
+    let output = run_with_stdin(client, words, input).unwrap();
     assert!(!output.status.success(), "{words:?} succeeded");
     String::from_utf8(output.stderr).unwrap()
 }
@@ -46,8 +47,8 @@ fn until_ready(swarm: &Swarm) {
     .unwrap();
 }
 
-/// Checks that no log, no command line and no answer contains the key.
-fn assert_told_nowhere(swarm: &Swarm, key: &str) {
+/// Checks that no log, no command line and no response contains the key.
+fn assert_not_leaked(swarm: &Swarm, key: &str) {
     let host = swarm.manager();
     let mut said = vec![
         fs::read_to_string(host.log()).unwrap(),
@@ -129,7 +130,7 @@ fn a_locked_manager_waits_for_dockers_unlock_while_tasks_and_packets_go_on() {
     );
     until_state(host, "locked");
 
-    let unlocked = fed(
+    let unlocked = run_with_stdin(
         host.docker_command(),
         &["swarm", "unlock"],
         &format!("{key}\n"),
@@ -138,7 +139,7 @@ fn a_locked_manager_waits_for_dockers_unlock_while_tasks_and_packets_go_on() {
     assert!(unlocked.status.success(), "{unlocked:?}");
     until_ready(&swarm);
     assert_eq!(swarm.tasks().unwrap(), tasks, "the same tasks");
-    assert_told_nowhere(&swarm, key);
+    assert_not_leaked(&swarm, key);
 
     rotated_and_then_off(&swarm, key);
 }
@@ -164,5 +165,5 @@ fn rotated_and_then_off(swarm: &Swarm, key: &str) {
     let manager = Pid::from_raw(swarm.manager().manager_pid().unwrap());
     kill(manager, Signal::SIGKILL).unwrap();
     until_ready(swarm);
-    assert_told_nowhere(swarm, &rotated);
+    assert_not_leaked(swarm, &rotated);
 }

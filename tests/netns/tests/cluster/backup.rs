@@ -8,7 +8,7 @@ use nix::{
     unistd::Pid,
 };
 use swarm_testkit::{lab::Host, traffic::seen_source, wait};
-use swarm_tests_netns::{CONVERGED_AT_MOST, Swarm, Task, fed};
+use swarm_tests_netns::{CONVERGED_AT_MOST, Swarm, Task, run_with_stdin};
 
 use crate::refusal;
 
@@ -91,7 +91,7 @@ fn swarm_and_spare_host() -> (Swarm, Vec<Task>) {
     run(swarm.lab.host(3), "swarm leave");
     run(manager, "node rm --force host3");
     for kind in ["secret", "config"] {
-        let created = fed(
+        let created = run_with_stdin(
             manager.swarm_command(),
             &[kind, "create", "key", "-"],
             SECRET,
@@ -126,7 +126,7 @@ fn assert_bad_backups_change_nothing(host: &Host, file: &str, key: &str) {
         ),
     ] {
         fs::write(&bad, bytes).unwrap();
-        let ended = fed(host.swarm_command(), &["restore", &bad], key).unwrap();
+        let ended = run_with_stdin(host.swarm_command(), &["restore", &bad], key).unwrap();
         let said = String::from_utf8_lossy(&ended.stderr);
         assert!(!ended.status.success() && said.contains(expected), "{said}");
         assert!(run(host, "info").contains("Swarm: inactive"));
@@ -147,7 +147,7 @@ fn a_backup_is_restored_on_another_machine_and_the_worker_keeps_its_task() {
     fs::write(&key_file, format!("{key}\n")).unwrap();
     assert_eq!(fs::metadata(&file).unwrap().mode() & 0o777, 0o600);
     let to_pipe = ["backup", "-o", "-", "--key-file", &key_file];
-    let piped = fed(swarm.manager().swarm_command(), &to_pipe, "").unwrap();
+    let piped = run_with_stdin(swarm.manager().swarm_command(), &to_pipe, "").unwrap();
     assert!(
         piped.status.success() && piped.stderr.is_empty(),
         "{piped:?}"
@@ -200,12 +200,13 @@ fn a_worker_returns_by_itself_to_a_swarm_that_is_restored_at_the_same_address() 
     let tasks = swarm.create_web(2).unwrap();
     let manager = swarm.manager();
     let file = swarm.lab.folder().join("backup").display().to_string();
-    let made = fed(manager.swarm_command(), &["backup", "-o", "-"], "").unwrap();
+    let made = run_with_stdin(manager.swarm_command(), &["backup", "-o", "-"], "").unwrap();
     fs::write(&file, made.stdout).unwrap();
     let said = String::from_utf8(made.stderr).unwrap();
     let key = said.lines().find(|line| line.contains("SWMKEY-1-"));
     run(manager, "swarm leave --force");
-    let restored = fed(manager.swarm_command(), &["restore", &file], key.unwrap()).unwrap();
+    let restored =
+        run_with_stdin(manager.swarm_command(), &["restore", &file], key.unwrap()).unwrap();
     assert!(restored.status.success(), "{restored:?}");
     until_nodes(
         manager,

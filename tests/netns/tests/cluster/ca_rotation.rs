@@ -52,11 +52,11 @@ fn rotating_the_root_under_a_running_ping_loses_nothing() {
         .swarm(&["service", "scale", "web=4"])
         .unwrap();
     swarm.until_tasks(4).unwrap();
-    assert_told_nowhere(&swarm, &token);
+    assert_not_leaked(&swarm, &token);
 }
 
-/// Checks that no log and no ordinary answer contains a token or a private key.
-fn assert_told_nowhere(swarm: &Swarm, old_token: &str) {
+/// Checks that no log and no ordinary response contains a token or a private key.
+fn assert_not_leaked(swarm: &Swarm, old_token: &str) {
     let manager = swarm.manager();
     let tokens = ["worker", "manager"].map(|role| {
         manager

@@ -1,4 +1,5 @@
-//! What an operator does to a host: makes, joins and leaves swarms one after the other, and restarts containerd under running tasks.
+//! What an operator does to a host: makes, joins and leaves swarms one after the other, and
+//! restarts containerd under running tasks.
 
 use std::{fs, path::Path, time::Duration};
 
@@ -10,8 +11,8 @@ use swarm_tests_netns::{CONVERGED_AT_MOST, Swarm};
 
 /// How often the same is done again: what is answered too early is answered in time by chance, too.
 const ROUNDS: usize = 8;
-/// Without the node's farewell, the managers would wait for it for fifteen seconds.
-const HEARD_AT_ONCE: Duration = Duration::from_secs(3);
+/// Without the node's shutdown notification, the managers would wait for it for fifteen seconds.
+const NOTICED_WITHIN: Duration = Duration::from_secs(3);
 
 fn init(host: &Host) {
     let own = host.ip().to_string();
@@ -65,7 +66,7 @@ fn a_swarm_is_usable_as_soon_as_init_and_join_return() {
                 let mut others = nodes.lines().filter(|line| line.starts_with("host2"));
                 others.all(|line| line == "host2 Down")
             };
-            wait::until_true("the node that left to be down", HEARD_AT_ONCE, is_down).unwrap();
+            wait::until_true("the node that left to be down", NOTICED_WITHIN, is_down).unwrap();
         }
         leave(first);
     }
@@ -92,7 +93,7 @@ fn a_farewell_is_repeated_when_its_connection_breaks() {
     leave(worker);
     let inspect = ["node", "inspect", "--format={{.Status.Message}}", "host2"];
     let has_left = || manager.swarm(&inspect).unwrap().contains("left the swarm");
-    wait::until_true("the farewell", HEARD_AT_ONCE, has_left).unwrap();
+    wait::until_true("the farewell", NOTICED_WITHIN, has_left).unwrap();
 }
 
 fn runs(pid: u32) -> bool {

@@ -1,6 +1,7 @@
-//! Five hosts, three of them managers. The leader is frozen, cut off in both directions and in one, and killed with its agent; then all
-//! managers are killed at once, and a worker host is lost. A client requests the service all the time: no request may fail, because the
-//! tasks run on hosts that stay up.
+//! Five hosts, three of them managers. The leader is frozen, cut off in both directions and in one,
+//! and killed with its agent; then all managers are killed at once, and a worker host is lost. A
+//! client requests the service all the time: no request may fail, because the tasks run on hosts
+//! that stay up.
 
 use std::{net::SocketAddr, sync::mpsc, thread::JoinHandle, time::Duration};
 
@@ -19,7 +20,7 @@ pub(crate) const MANAGERS: [usize; 3] = [1, 2, 3];
 fn requests_and_writes_survive_every_fault_of_the_leader() {
     let mut swarm = Swarm::up_with(5, 3).unwrap();
     serve_from_workers(&swarm);
-    let asking = Asking::start(&swarm, 5);
+    let asking = RequestLoop::start(&swarm, 5);
     frozen_leader(&swarm);
     cut_off_leader(&swarm);
     deaf_leader(&swarm);
@@ -39,12 +40,12 @@ fn serve_from_workers(swarm: &Swarm) {
 }
 
 /// A client outside of the swarm that requests the page from one host in a loop.
-struct Asking {
+struct RequestLoop {
     stop: mpsc::Sender<()>,
     thread: JoinHandle<anyhow::Result<(usize, Vec<String>)>>,
 }
 
-impl Asking {
+impl RequestLoop {
     fn start(swarm: &Swarm, number: usize) -> Self {
         let server = SocketAddr::from((swarm.lab.host(number).ip(), PUBLISHED));
         let (stop, stopped) = mpsc::channel();
@@ -128,7 +129,7 @@ fn frozen_leader(swarm: &Swarm) {
     signal(host, Signal::SIGSTOP);
     write(swarm.lab.host(other_than(leads)), "frozen");
     signal(host, Signal::SIGCONT);
-    // The first answer of the thawed manager must not come from its outdated state.
+    // The first response of the thawed manager must not come from its outdated state.
     assert_has(host, &["frozen"]);
     write(host, "thawed");
 }
@@ -137,13 +138,13 @@ fn cut_off_leader(swarm: &Swarm) {
     let leads = leader(swarm, None);
     let host = swarm.lab.host(leads);
     let others: Vec<usize> = MANAGERS.into_iter().filter(|one| *one != leads).collect();
-    swarm.lab.part(&[leads], &others).unwrap();
+    swarm.lab.partition(&[leads], &others).unwrap();
     write(swarm.lab.host(others[0]), "majority");
     match host.swarm(&["network", "create", "--driver", "overlay", "minority"]) {
         Ok(text) => panic!("a minority wrote: {text}"),
         Err(error) => assert!(format!("{error:#}").contains(NO_LEADER), "{error:#}"),
     }
-    swarm.lab.mend().unwrap();
+    swarm.lab.heal().unwrap();
     write(host, "joined-again");
     assert_has(host, &["majority"]);
     assert_has(swarm.lab.host(others[1]), &["joined-again"]);
@@ -167,7 +168,7 @@ fn one_way(swarm: &Swarm, name: &str, direction: fn(usize, usize) -> (usize, usi
         swarm.lab.drop_packets(from, to).unwrap();
     }
     write(swarm.lab.host(others[0]), name);
-    swarm.lab.mend().unwrap();
+    swarm.lab.heal().unwrap();
     assert_has(swarm.lab.host(leads), &[name]);
     write(swarm.lab.host(leads), &format!("{name}-over"));
 }
@@ -213,12 +214,12 @@ fn lost_host(swarm: &Swarm) {
         let there = text.lines().skip(1).filter(|line| line.contains(host));
         anyhow::Ok((there.count(), text))
     };
-    swarm.lab.part(&[4], &MANAGERS).unwrap();
+    swarm.lab.partition(&[4], &MANAGERS).unwrap();
     wait::until("replacements", CONVERGED_AT_MOST, || {
         let ((lost, text), (kept, _)) = (placed("host4")?, placed("host5")?);
         anyhow::ensure!(lost == 0 && kept == 2, "{text}");
         Ok(())
     })
     .unwrap();
-    swarm.lab.mend().unwrap();
+    swarm.lab.heal().unwrap();
 }

@@ -1,4 +1,5 @@
-//! Hosts that are cut off: they are down and their tasks replaced within seconds, and no other node is taken for dead.
+//! Hosts that are cut off: they are down and their tasks replaced within seconds, and no other node
+//! is marked down.
 
 use std::{
     collections::BTreeSet,
@@ -20,25 +21,25 @@ use crate::cluster::leader_failures::{MANAGERS, leader, other_than};
 const HOSTS: usize = 5;
 /// A lost host's tasks run elsewhere after 3 s. This leaves room for a busy machine, and is far less than the 15 s that a restarting
 /// agent has.
-const REPLACED_AT_MOST: Duration = Duration::from_secs(10);
+const REPLACE_TIMEOUT: Duration = Duration::from_secs(10);
 /// A silent host is down after this time.
-const SILENT_AT_MOST: Duration = Duration::from_millis(2_500);
-/// Between two looks at the nodes.
+const MAX_SILENCE: Duration = Duration::from_millis(2_500);
+/// Between two polls of the nodes.
 const PAUSE: Duration = Duration::from_millis(20);
 
 /// The sessions of both workers go through followers, because they cannot reach the leader for a while. One of these followers is cut off.
 #[test]
-fn nobody_is_blamed_for_a_lost_follower_or_a_broken_way_to_the_leader() {
+fn no_node_is_marked_down_for_a_lost_follower_or_a_broken_route_to_the_leader() {
     let swarm = Swarm::up_with(HOSTS, 3).unwrap();
     let flags = ["--constraint", "node.role==worker"];
     let tasks = swarm.create("web", 4, &flags).unwrap();
     let leads = leader(&swarm, None);
     let blamed = blamed_while(&swarm, leads, || {
-        swarm.lab.part(&[4, 5], &[leads]).unwrap();
+        swarm.lab.partition(&[4, 5], &[leads]).unwrap();
         for worker in [4, 5] {
             relay_other_than(&swarm, worker, leads);
         }
-        swarm.lab.mend().unwrap();
+        swarm.lab.heal().unwrap();
     });
     assert_eq!(blamed, BTreeSet::new());
     let lost = relay_other_than(&swarm, 4, leads);
@@ -50,7 +51,7 @@ fn nobody_is_blamed_for_a_lost_follower_or_a_broken_way_to_the_leader() {
     });
     assert_eq!(blamed, [down(&swarm, lost)].into());
     assert_eq!(swarm.tasks().unwrap(), tasks);
-    swarm.lab.mend().unwrap();
+    swarm.lab.heal().unwrap();
 }
 
 #[test]
@@ -72,10 +73,10 @@ fn the_tasks_of_the_lost_leaders_host_run_elsewhere_within_seconds() {
         .unwrap();
         report(cut.elapsed());
     });
-    assert!(cut.elapsed() < REPLACED_AT_MOST, "{:?}", cut.elapsed());
+    assert!(cut.elapsed() < REPLACE_TIMEOUT, "{:?}", cut.elapsed());
     assert_eq!(blamed, [down(&swarm, lost)].into());
     // The host returns with its old task, which must not run beside the new one.
-    swarm.lab.mend().unwrap();
+    swarm.lab.heal().unwrap();
     let after = swarm.until_tasks(HOSTS).unwrap();
     assert_eq!(elsewhere(&after), HOSTS);
 }
@@ -92,15 +93,15 @@ fn a_leader_and_its_agent_can_be_killed_and_return_without_the_loss_of_a_task() 
     kill(manager, Signal::SIGKILL).unwrap();
     let since = Instant::now();
     let mut blamed = BTreeSet::new();
-    while since.elapsed() < 2 * SILENT_AT_MOST {
-        // There is no answer during an election.
-        blamed.extend(troubled(swarm.lab.host(asked)).unwrap_or_default());
+    while since.elapsed() < 2 * MAX_SILENCE {
+        // There is no response during an election.
+        blamed.extend(unready(swarm.lab.host(asked)).unwrap_or_default());
     }
     assert!(!blamed.contains(&down(&swarm, killed)), "{blamed:?}");
     swarm.lab.host_mut(killed).spawn_agent().unwrap();
     wait::until("all nodes to be ready", CONVERGED_AT_MOST, || {
-        let troubled = troubled(swarm.lab.host(asked))?;
-        anyhow::ensure!(troubled.is_empty(), "{troubled:?}");
+        let unready = unready(swarm.lab.host(asked))?;
+        anyhow::ensure!(unready.is_empty(), "{unready:?}");
         Ok(())
     })
     .unwrap();
@@ -129,16 +130,16 @@ fn an_agent_that_starts_slowly_keeps_its_tasks() {
     let blamed = thread::scope(|scope| {
         let starting = scope.spawn(|| slow.spawn_agent());
         let blamed = wait::until("the other node to be down", CONVERGED_AT_MOST, || {
-            let troubled = troubled(manager)?;
-            anyhow::ensure!(troubled.contains(&killed_down), "{troubled:?}");
-            Ok(troubled)
+            let unready = unready(manager)?;
+            anyhow::ensure!(unready.contains(&killed_down), "{unready:?}");
+            Ok(unready)
         });
         fs::write(&file, content).unwrap();
         starting.join().unwrap().unwrap();
         blamed.unwrap()
     });
     assert!(!blamed.contains(&slow_down), "{blamed:?}");
-    let is_back = || troubled(swarm.manager()).is_ok_and(|troubled| troubled.len() == 1);
+    let is_back = || unready(swarm.manager()).is_ok_and(|unready| unready.len() == 1);
     wait::until_true("the node to be ready", CONVERGED_AT_MOST, is_back).unwrap();
     assert_eq!(swarm.tasks().unwrap(), tasks);
 }
@@ -158,8 +159,8 @@ fn after_a_power_cut_of_all_hosts_the_service_answers_again() {
     assert!(after.iter().all(|task| !before.contains(task)));
     swarm.until_served().unwrap();
     wait::until("all nodes to be ready", CONVERGED_AT_MOST, || {
-        let troubled = troubled(swarm.manager())?;
-        anyhow::ensure!(troubled.is_empty(), "{troubled:?}");
+        let unready = unready(swarm.manager())?;
+        anyhow::ensure!(unready.is_empty(), "{unready:?}");
         Ok(())
     })
     .unwrap();
@@ -170,15 +171,15 @@ fn report(replaced: Duration) {
     eprintln!("the task of the lost leader's host runs elsewhere after {replaced:?}");
 }
 
-/// How `troubled` shows a host that is down.
+/// How `unready` shows a host that is down.
 fn down(swarm: &Swarm, number: usize) -> String {
     format!("{} Down", swarm.lab.host(number).name())
 }
 
 fn until_down(swarm: &Swarm, asked: usize, lost: usize) {
     wait::until("the lost host to be down", CONVERGED_AT_MOST, || {
-        let troubled = troubled(swarm.lab.host(asked))?;
-        anyhow::ensure!(troubled.contains(&down(swarm, lost)), "{troubled:?}");
+        let unready = unready(swarm.lab.host(asked))?;
+        anyhow::ensure!(unready.contains(&down(swarm, lost)), "{unready:?}");
         Ok(())
     })
     .unwrap();
@@ -187,7 +188,7 @@ fn until_down(swarm: &Swarm, asked: usize, lost: usize) {
 /// Disconnects a host from all others.
 fn cut_off(swarm: &Swarm, number: usize) {
     let others: Vec<usize> = (1..=HOSTS).filter(|other| *other != number).collect();
-    swarm.lab.part(&[number], &others).unwrap();
+    swarm.lab.partition(&[number], &others).unwrap();
 }
 
 /// Waits until the agent has opened a session with another manager than `not`, and returns that one.
@@ -214,10 +215,10 @@ fn blamed_while(swarm: &Swarm, asked: usize, happens: impl FnOnce()) -> BTreeSet
         let asking = scope.spawn(move || {
             let mut blamed = BTreeSet::new();
             loop {
-                // The last look comes after all that happens.
+                // The last poll comes after all that happens.
                 let is_last = stopped.recv_timeout(PAUSE) != Err(mpsc::RecvTimeoutError::Timeout);
-                // There is no answer during an election.
-                blamed.extend(troubled(host).unwrap_or_default());
+                // There is no response during an election.
+                blamed.extend(unready(host).unwrap_or_default());
                 if is_last {
                     return blamed;
                 }
@@ -230,7 +231,7 @@ fn blamed_while(swarm: &Swarm, asked: usize, happens: impl FnOnce()) -> BTreeSet
 }
 
 /// The nodes that are not ready, each with its state.
-fn troubled(asked: &Host) -> anyhow::Result<BTreeSet<String>> {
+fn unready(asked: &Host) -> anyhow::Result<BTreeSet<String>> {
     let text = asked.swarm(&["node", "ls", "--format", "{{.Hostname}} {{.Status}}"])?;
     let lines = text.lines().filter(|line| !line.ends_with(" Ready"));
     Ok(lines.map(str::to_owned).collect())

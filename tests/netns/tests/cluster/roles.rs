@@ -1,5 +1,6 @@
-//! Promotion, demotion, `swarm join`, `swarm leave` and `node rm` on whole hosts. A node changes its role without any command on its
-//! host; what is refused is refused with a useful message and changes nothing.
+//! Promotion, demotion, `swarm join`, `swarm leave` and `node rm` on whole hosts. A node changes
+//! its role without any command on its host; what is refused is refused with a useful message and
+//! changes nothing.
 
 use std::{
     io::{Read as _, Write as _},

@@ -1,5 +1,6 @@
-//! Hosts that still hold the state of an earlier swarm: `--force-new-cluster` on the last manager, an agent that was killed during
-//! `swarm init`, an `init` that failed, and `swarm leave` on a node that cannot start.
+//! Hosts that still hold the state of an earlier swarm: `--force-new-cluster` on the last manager,
+//! an agent that was killed during `swarm init`, an `init` that failed, and `swarm leave` on a node
+//! that cannot start.
 
 use std::fs;
 
@@ -134,7 +135,8 @@ fn assert_clear(lab: &Lab) {
 #[test]
 fn an_init_that_fails_after_loading_the_data_path_cleans_up_and_can_be_repeated() {
     let mut lab = Lab::start(&Plan::from_environment(1).unwrap()).unwrap();
-    // A file where the agent needs a folder for the tasks' namespaces, which it creates after it has loaded the data path.
+    // A file where the agent needs a directory for the tasks' namespaces, which it creates after it
+    // has loaded the data path.
     let in_the_way = lab.host(1).socket().with_file_name("netns");
     fs::write(&in_the_way, "").unwrap();
     lab.host_mut(1).spawn_agent().unwrap();

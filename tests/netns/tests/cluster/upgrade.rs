@@ -1,4 +1,5 @@
-//! Two releases in one swarm, with the programs of both: a rolling upgrade, and what an older program may not do after it.
+//! Two releases in one swarm, with the binaries of both: a rolling upgrade, and what an older
+//! binary may not do after it.
 
 use std::{
     collections::VecDeque, fs, net::SocketAddr, path::Path, sync::mpsc, thread::JoinHandle,
@@ -26,7 +27,8 @@ const MANAGERS: usize = 3;
 /// A second published port and the one behind it, on which the test listens in the tasks' place.
 const LATE: (u16, u16) = (8081, 81);
 
-/// Installs the programs of a plan on a host and starts them as a package would: the agent, which sees to its manager.
+/// Installs the binaries of a plan on a host and starts them as a package would: the agent, which
+/// sees to its manager.
 fn install(swarm: &mut Swarm, number: usize, plan: &Plan) {
     let host = swarm.lab.host_mut(number);
     host.kill_agent().unwrap();
@@ -132,7 +134,7 @@ fn a_swarm_is_upgraded_host_by_host_while_it_serves() {
     a_downgrade_is_refused_and_undone(&mut swarm, &old, &new);
 }
 
-/// Whether the state on a manager's disk refuses programs of the previous release.
+/// Whether the state on a manager's disk refuses binaries of the previous release.
 fn needs_this_release(swarm: &Swarm, number: usize) -> bool {
     let path = swarm.lab.host(number).state_dir().join("manager/seal.key");
     let text = fs::read_to_string(path).unwrap();
@@ -171,7 +173,7 @@ fn an_older_manager_may_not_join(swarm: &Swarm) {
     swarm.until_tasks(MANAGERS + 1).unwrap();
 }
 
-/// The manager says why it does not start; with the right programs it goes on.
+/// The manager says why it does not start; with the right binaries it goes on.
 fn a_downgrade_is_refused_and_undone(swarm: &mut Swarm, old: &Plan, new: &Plan) {
     let tasks = swarm.tasks().unwrap();
     swarm.lab.host_mut(3).kill_agent().unwrap();
@@ -203,7 +205,8 @@ fn a_downgrade_is_refused_and_undone(swarm: &mut Swarm, old: &Plan, new: &Plan) 
     assert_eq!(swarm.tasks().unwrap(), tasks);
 }
 
-/// The recipe of `docs/upgrade.md`, with clients that ask all the time and a task on each host that counts into its log.
+/// The recipe of `docs/upgrade.md`, with clients that send requests all the time and a task on each
+/// host that counts into its log.
 #[test]
 fn an_upgrade_loses_no_packet_no_connection_and_no_line_of_a_log() {
     let old = Plan::of_previous_release(2).unwrap();
@@ -255,8 +258,8 @@ fn no_line_is_missing(swarm: &Swarm, tasks: &[Task]) {
     }
 }
 
-/// Opens connections all the time, on each of which the server speaks first, half a second later. No packet of the client helps a node that has
-/// forgotten one. Ends when the sender is dropped.
+/// Opens connections all the time, on each of which the server sends first, half a second later. No
+/// packet of the client helps a node that has forgotten one. Ends when the sender is dropped.
 fn answer_late(
     swarm: &Swarm,
     tasks: &[Task],

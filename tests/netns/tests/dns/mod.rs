@@ -1,5 +1,5 @@
-//! Names and virtual addresses inside tasks: DNS at 127.0.0.11, balancing over a service's tasks for every protocol, a task that
-//! connects to its own service, and connections to the outside.
+//! Names and VIPs inside tasks: DNS at 127.0.0.11, balancing over a service's tasks for every
+//! protocol, a task that connects to its own service, and connections to the outside.
 
 mod dockerd_parity;
 mod peer_discovery;
@@ -11,13 +11,13 @@ use std::{
 };
 
 use swarm_testkit::{
-    traffic::{Place, UdpEcho, ask_udp, seen_source},
+    traffic::{Endpoint, UdpEcho, seen_source, udp_round_trip},
     wait,
 };
 use swarm_tests_netns::{CONVERGED_AT_MOST, Swarm, Task, page};
 
 #[test]
-fn a_service_name_resolves_to_a_virtual_address_that_reaches_every_task() {
+fn a_service_name_resolves_to_a_vip_that_reaches_every_task() {
     let swarm = Swarm::up(3).unwrap();
     let tasks = swarm.create_web(3).unwrap();
     let vip = wait::until("the name web", CONVERGED_AT_MOST, || {
@@ -66,7 +66,7 @@ fn datagrams_through(vip: Ipv4Addr, tasks: &[Task]) {
         .collect();
     for task in tasks {
         for _ in 0..10 {
-            ask_udp(&task.netns(), SocketAddr::from((vip, 7000))).unwrap();
+            udp_round_trip(&task.netns(), SocketAddr::from((vip, 7000))).unwrap();
         }
     }
     drop(echoes);
@@ -85,7 +85,7 @@ fn connections_to_the_outside_come_from_the_hosts_address() {
             .filter(|task| task.address(swarm_tests_netns::APP).is_err()),
     );
     assert_eq!(tasks.len(), 3);
-    let outside = Place {
+    let outside = Endpoint {
         netns: swarm.lab.client(),
         address: swarm.lab.client_ip(),
     };
@@ -97,7 +97,7 @@ fn connections_to_the_outside_come_from_the_hosts_address() {
         })
         .unwrap();
         assert_eq!(source.ip(), host.ip());
-        ask_udp(&task.netns(), echo.address).unwrap();
+        udp_round_trip(&task.netns(), echo.address).unwrap();
         task.exec(&["ping", "-c", "2", "-W", "2", &outside.address.to_string()])
             .unwrap();
     }
@@ -114,7 +114,7 @@ fn networks_with_the_same_subnet_are_apart_on_one_node() {
         let flags = ["--network", colour, "--hostname", colour];
         swarm.create(&format!("{colour}-web"), 2, &flags).unwrap();
     }
-    let outside = Place {
+    let outside = Endpoint {
         netns: swarm.lab.client(),
         address: swarm.lab.client_ip(),
     };
@@ -133,14 +133,14 @@ fn networks_with_the_same_subnet_are_apart_on_one_node() {
             let page = task.netns().run(|| page(server)).unwrap();
             assert_eq!(page.hostname, colour, "{server}");
         }
-        ask_udp(&task.netns(), echo.address).unwrap();
+        udp_round_trip(&task.netns(), echo.address).unwrap();
     }
     assert_eq!(addresses.into_values().collect::<Vec<_>>(), [2, 2]);
 }
 
-/// A question can carry anything to whoever answers for the name.
+/// A query can carry anything to whoever answers for the name.
 #[test]
-fn a_task_that_cannot_reach_the_outside_cannot_ask_it_either() {
+fn a_task_that_cannot_reach_the_outside_cannot_query_its_dns_either() {
     let swarm = Swarm::up(1).unwrap();
     let address = swarm.lab.client_ip();
     let bind = || Ok(UdpSocket::bind((address, 53))?);

@@ -6,7 +6,7 @@ use anyhow::ensure;
 use serde_json::{Value, json};
 use swarm_testkit::{
     http,
-    lab::{Lab, Layer, Start, busybox, copy_with_libraries, write_program},
+    lab::{Lab, Layer, Start, busybox, copy_with_libraries, write_script},
     netns::run,
     wait,
 };
@@ -33,12 +33,12 @@ fn push_etcd(lab: &Lab) -> anyhow::Result<()> {
     let root = lab.folder().join("etcd");
     busybox(&root)?;
     copy_with_libraries(&root, vec![etcd.trim().into()])?;
-    write_program(&root, "bin/member", &MEMBER.replace("ETCD", etcd.trim()))?;
+    write_script(&root, "bin/member", &MEMBER.replace("ETCD", etcd.trim()))?;
     let start = Start {
         command: &["/bin/member"],
         ..Start::default()
     };
-    lab.push_official("etcd", &Layer::of(&root)?, &start)
+    lab.push_to_hub_mirror("etcd", &Layer::of(&root)?, &start)
 }
 
 /// A call of etcd's JSON gateway through the routing mesh.

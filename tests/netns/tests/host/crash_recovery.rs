@@ -65,7 +65,7 @@ fn clients_that_wait_for_a_lost_host_are_reset() {
     let here = ["--network", "app", "--constraint", "node.hostname==host1"];
     let tasks = swarm.create("asker", 1, &here).unwrap();
     swarm.until_served().unwrap();
-    let ask = |netns: Netns, server: SocketAddr| {
+    let round_trip = |netns: Netns, server: SocketAddr| {
         netns.run(|| {
             let mut stream = TcpStream::connect(server)?;
             stream.set_read_timeout(Some(CONVERGED_AT_MOST))?;
@@ -76,9 +76,9 @@ fn clients_that_wait_for_a_lost_host_are_reset() {
     let vip = tasks[0].resolve("web").unwrap()[0];
     let published = SocketAddr::from((swarm.lab.host(1).ip(), PUBLISHED));
     let waiting = [
-        ask(swarm.lab.client(), published).unwrap(),
-        ask(tasks[0].netns(), published).unwrap(),
-        ask(tasks[0].netns(), SocketAddr::from((vip, 80))).unwrap(),
+        round_trip(swarm.lab.client(), published).unwrap(),
+        round_trip(tasks[0].netns(), published).unwrap(),
+        round_trip(tasks[0].netns(), SocketAddr::from((vip, 80))).unwrap(),
     ];
     let cut = ["link", "set", "eth0", "down"];
     swarm.lab.host(2).exec("ip", &cut).unwrap();

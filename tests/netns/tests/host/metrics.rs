@@ -1,4 +1,5 @@
-//! What nodes measure, scraped by a real Prometheus, with the alerts and the dashboard that the documentation offers.
+//! The nodes' metrics, scraped by a real Prometheus, with the alerts and the dashboard that the
+//! documentation offers.
 
 use std::{
     collections::BTreeSet,
@@ -13,9 +14,9 @@ use swarm_testkit::{
     lab::{Host, Lab, Plan},
     wait,
 };
-use swarm_tests_netns::{CONVERGED_AT_MOST, Swarm, fed};
+use swarm_tests_netns::{CONVERGED_AT_MOST, Swarm, run_with_stdin};
 
-const MEASUREMENTS: u16 = 9323;
+const METRICS_PORT: u16 = 9323;
 const PROMETHEUS: &str = "127.0.0.1:9090";
 const MONITORING: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/monitoring");
 
@@ -27,24 +28,24 @@ struct Prometheus<'a> {
 
 impl<'a> Prometheus<'a> {
     fn start(host: &'a Host, lab: &Lab) -> anyhow::Result<Self> {
-        let folder = host.state_dir().with_file_name("prometheus");
-        fs::create_dir_all(&folder)?;
+        let directory = host.state_dir().with_file_name("prometheus");
+        fs::create_dir_all(&directory)?;
         let hosts = lab.hosts().iter();
         let targets: Vec<String> = hosts
-            .map(|host| format!("'{}:{MEASUREMENTS}'", host.ip()))
+            .map(|host| format!("'{}:{METRICS_PORT}'", host.ip()))
             .collect();
         let text = format!(
             "global: {{scrape_interval: 1s, evaluation_interval: 1s}}\nrule_files: ['{MONITORING}/alerts.yml']\n\
              scrape_configs:\n- job_name: swarm\n  static_configs:\n  - targets: [{}]\n",
             targets.join(", ")
         );
-        let configuration = folder.join("prometheus.yml");
+        let configuration = directory.join("prometheus.yml");
         fs::write(&configuration, text)?;
-        let log = fs::File::create(folder.join("log"))?;
+        let log = fs::File::create(directory.join("log"))?;
         let mut prometheus = host.netns().command("prometheus");
         prometheus
             .arg(format!("--config.file={}", configuration.display()))
-            .arg(format!("--storage.tsdb.path={}", folder.display()))
+            .arg(format!("--storage.tsdb.path={}", directory.display()))
             .arg(format!("--web.listen-address={PROMETHEUS}"));
         let process = prometheus
             .stdin(Stdio::null())
@@ -89,7 +90,7 @@ fn mentioned(file: &str) -> BTreeSet<String> {
 
 /// Prometheus' own opinion of the format. It dislikes some names, which are Docker's.
 fn is_well_formed(text: &str) {
-    let checked = fed(Command::new("promtool"), &["check", "metrics"], text).unwrap();
+    let checked = run_with_stdin(Command::new("promtool"), &["check", "metrics"], text).unwrap();
     let said = String::from_utf8(checked.stderr).unwrap();
     let of_ours = said
         .lines()
@@ -99,10 +100,10 @@ fn is_well_formed(text: &str) {
 }
 
 #[test]
-fn prometheus_measures_nodes_services_and_packets_for_the_alerts_and_the_dashboard() {
+fn prometheus_scrapes_nodes_services_and_packets_for_the_alerts_and_the_dashboard() {
     let mut lab = Lab::start(&Plan::from_environment(2).unwrap()).unwrap();
     for host in lab.hosts_mut() {
-        let address = format!("{}:{MEASUREMENTS}", host.ip());
+        let address = format!("{}:{METRICS_PORT}", host.ip());
         host.add_option(&format!("--metrics-addr={address}"));
     }
     let swarm = Swarm::on(lab).unwrap();
@@ -154,7 +155,7 @@ fn prometheus_measures_nodes_services_and_packets_for_the_alerts_and_the_dashboa
         Ok(())
     })
     .unwrap();
-    let server = (swarm.manager().ip(), MEASUREMENTS).into();
+    let server = (swarm.manager().ip(), METRICS_PORT).into();
     let text = swarm.lab.client().run(|| http::get(server, "/metrics"));
     is_well_formed(&text.unwrap());
 }

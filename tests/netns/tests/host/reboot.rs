@@ -55,7 +55,8 @@ fn until_converged(swarm: &Swarm, hosts: usize) {
     swarm.until_tasks(2 * hosts).unwrap();
 }
 
-/// Shuts a host down while clients ask through another one, and checks what is left of it.
+/// Shuts a host down while clients send requests through another one, and checks what is left of
+/// it.
 fn shut_down(swarm: &mut Swarm, number: usize, through: usize) {
     let to = SocketAddr::from((swarm.lab.host(through).ip(), PUBLISHED));
     let client = swarm.lab.client();

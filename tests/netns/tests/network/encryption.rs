@@ -13,7 +13,7 @@ use swarm_common::verdict::DropReason;
 use swarm_testkit::{
     lab::Host,
     netns::run,
-    traffic::{Place, UdpEcho, ask_udp_with, bulk, ping_until},
+    traffic::{Endpoint, UdpEcho, bulk, ping_until, udp_round_trip_with},
     wait,
 };
 use swarm_tests_netns::{CONVERGED_AT_MOST, Swarm, Task};
@@ -21,14 +21,14 @@ use swarm_tests_netns::{CONVERGED_AT_MOST, Swarm, Task};
 /// Prefixes of the addresses on the two networks.
 const OPEN: &str = "10.0.0.";
 const SECRET: &str = "10.0.1.";
-/// Between two datagrams that nobody answers.
+/// Between two datagrams that get no reply.
 const PAUSE: Duration = Duration::from_millis(1);
 /// What the tasks say on each of them.
 const WORDS: [&[u8]; 2] = [b"everybody may read this", b"nobody may read that"];
 
-fn on(tasks: &[Task], host: usize, prefix: &str) -> Place {
+fn on(tasks: &[Task], host: usize, prefix: &str) -> Endpoint {
     let task = tasks.iter().find(|task| task.host == host).unwrap();
-    Place {
+    Endpoint {
         netns: task.netns(),
         address: task.address(prefix).unwrap(),
     }
@@ -41,8 +41,8 @@ struct Capture {
 }
 
 impl Capture {
-    fn start(host: &Host, folder: &std::path::Path) -> Self {
-        let file = folder.join(format!("{}.pcap", host.name()));
+    fn start(host: &Host, directory: &std::path::Path) -> Self {
+        let file = directory.join(format!("{}.pcap", host.name()));
         let mut tcpdump: Command = host.netns().command("tcpdump");
         let words = "--interface eth0 --snapshot-length 256 --packet-buffered -Z root -w";
         let mut tcpdump = tcpdump
@@ -96,7 +96,7 @@ fn an_encrypted_network_is_not_readable_between_nodes_and_changes_keys_without_l
         let (from, to) = (on(&tasks, 1, prefix), on(&tasks, 2, prefix));
         let echo = UdpEcho::start(&to, 0).unwrap();
         wait::until("an answer", CONVERGED_AT_MOST, || {
-            ask_udp_with(&from.netns, echo.address, words)
+            udp_round_trip_with(&from.netns, echo.address, words)
         })
         .unwrap();
         bulk(&from.netns, &to, 50_000_000).unwrap();
@@ -157,8 +157,8 @@ fn survives_the_agent(swarm: &mut Swarm, tasks: &[Task]) {
         host.kill_agent().unwrap();
         let killed = Instant::now();
         host.spawn_agent().unwrap();
-        let ask = || ask_udp_with(&from.netns, echo.address, WORDS[1]);
-        wait::until("the tunnel to be back", CONVERGED_AT_MOST, ask)
+        let round_trip = || udp_round_trip_with(&from.netns, echo.address, WORDS[1]);
+        wait::until("the tunnel to be back", CONVERGED_AT_MOST, round_trip)
             .context("after the agent's restart")
             .unwrap();
         report(killed.elapsed());
@@ -195,15 +195,15 @@ fn a_node_that_joins_and_leaves_an_encrypted_network_disturbs_no_other() {
     let link = run(from.netns.command("ip").args(["link", "show", "eth0"])).unwrap();
     assert!(link.contains("mtu 1370"), "{link}");
     for length in [1370 - 28, 1371 - 28] {
-        let ask = || ask_udp_with(&from.netns, echo.address, &vec![7; length]);
-        wait::until("an answer", CONVERGED_AT_MOST, ask).unwrap();
+        let round_trip = || udp_round_trip_with(&from.netns, echo.address, &vec![7; length]);
+        wait::until("an answer", CONVERGED_AT_MOST, round_trip).unwrap();
     }
     let (stop, stopped) = mpsc::channel();
     let pings = ping_until(&from.netns, echo.address, stopped);
     let flags = ["--network=app", "--constraint=node.hostname==host3"];
     let newcomer = on(&swarm.create("third", 1, &flags).unwrap(), 3, OPEN);
-    let ask = || ask_udp_with(&newcomer.netns, echo.address, WORDS[1]);
-    wait::until("an answer to the third node", CONVERGED_AT_MOST, ask).unwrap();
+    let round_trip = || udp_round_trip_with(&newcomer.netns, echo.address, WORDS[1]);
+    wait::until("an answer to the third node", CONVERGED_AT_MOST, round_trip).unwrap();
     assert_eq!(tunnels(third).unwrap().len(), 1);
     manager.swarm(&["service", "rm", "third"]).unwrap();
     let has_left = || tunnels(third).unwrap().is_empty();

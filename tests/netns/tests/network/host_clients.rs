@@ -15,8 +15,8 @@ use swarm_tests_netns::{CONVERGED_AT_MOST, Swarm, Task};
 
 /// The published port and the one behind it, on which the test listens in the tasks' place.
 const PORTS: (u16, u16) = (8081, 81);
-/// How long an answer is waited for before the next datagram is sent.
-const PATIENCE: Duration = Duration::from_millis(200);
+/// How long a response is waited for before the next datagram is sent.
+const REPLY_TIMEOUT: Duration = Duration::from_millis(200);
 /// More sockets than would all get the same one of two backends.
 const SOCKETS: usize = 12;
 
@@ -41,7 +41,7 @@ fn exchange(socket: &UdpSocket) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// A connected socket that speaks from an address to the published port of its own host.
+/// A connected socket that sends from an address to the published port of its own host.
 fn connected(host: &Netns, from: Ipv4Addr, to: Ipv4Addr) -> UdpSocket {
     let socket = host.run(|| {
         let socket = UdpSocket::bind((from, 0))?;
@@ -49,12 +49,12 @@ fn connected(host: &Netns, from: Ipv4Addr, to: Ipv4Addr) -> UdpSocket {
         Ok(socket)
     });
     let socket = socket.unwrap();
-    socket.set_read_timeout(Some(PATIENCE)).unwrap();
+    socket.set_read_timeout(Some(REPLY_TIMEOUT)).unwrap();
     socket
 }
 
 /// Over TCP, and over datagram sockets. All name the server by the address that was asked.
-fn speak_v6(server: SocketAddr) -> anyhow::Result<()> {
+fn connect_over_ipv6(server: SocketAddr) -> anyhow::Result<()> {
     let stream = TcpStream::connect_timeout(&server, CONVERGED_AT_MOST)
         .with_context(|| format!("connecting to {server}"))?;
     ensure!(stream.peer_addr()? == server, "the peer's name");
@@ -95,14 +95,14 @@ fn a_process_may_choose_its_address_and_keeps_its_socket_when_a_task_ends() {
             })
             .unwrap();
         }
-        // `localhost`, and how runtimes with IPv6 sockets speak IPv4.
+        // `localhost`, and how runtimes with IPv6 sockets use IPv4.
         for address in [
             Ipv6Addr::LOCALHOST,
             Ipv4Addr::LOCALHOST.to_ipv6_mapped(),
             host.ip().to_ipv6_mapped(),
         ] {
             let server = SocketAddr::from((address, PORTS.0));
-            host.netns().run(|| speak_v6(server)).unwrap();
+            host.netns().run(|| connect_over_ipv6(server)).unwrap();
         }
         let open = || connected(host.netns(), Ipv4Addr::UNSPECIFIED, host.ip());
         sockets.extend((0..SOCKETS).map(|_| open()));

@@ -1,4 +1,5 @@
-//! What else lives on a node's host: machines that it routes for, its own servers, and programs that manage its network.
+//! What else lives on a node's host: machines that it routes for, its own servers, and daemons that
+//! manage its network.
 
 use std::{
     collections::BTreeSet,
@@ -7,12 +8,12 @@ use std::{
 
 use swarm_testkit::{
     netns::Netns,
-    traffic::{Place, UdpEcho, seen_source},
+    traffic::{Endpoint, UdpEcho, seen_source},
     tunnel, wait,
 };
 use swarm_tests_bpf::raw::send_frame;
 use swarm_tests_engine::packet::{self, Body};
-use swarm_tests_netns::{APP, CONVERGED_AT_MOST, PUBLISHED, Swarm, Task, fed, page};
+use swarm_tests_netns::{APP, CONVERGED_AT_MOST, PUBLISHED, Swarm, Task, page, run_with_stdin};
 
 use crate::network::{
     isolation::{DATA_PATH, REFUSED_AFTER, datagrams, vni},
@@ -31,7 +32,7 @@ fn two_hosts() -> (Swarm, Vec<Task>) {
 }
 
 /// A machine whose router is host 1, behind an interface with an MTU of 1400 that has Ethernet or none.
-fn behind_first_host(swarm: &Swarm, has_ethernet: bool) -> Place {
+fn behind_first_host(swarm: &Swarm, has_ethernet: bool) -> Endpoint {
     let (name, subnet) = if has_ethernet {
         ("box", 30)
     } else {
@@ -57,7 +58,7 @@ fn behind_first_host(swarm: &Swarm, has_ethernet: bool) -> Place {
     }
     ip(&netns, &format!("route add default via {router}"));
     until_page(&netns, router);
-    Place { netns, address }
+    Endpoint { netns, address }
 }
 
 /// Waits until an echo returns a datagram of this length. The first one may be lost while its sender learns the MTU.
@@ -81,7 +82,7 @@ fn machines_that_a_host_masquerades_do_not_get_the_rights_of_its_node() {
     host.exec("nft", &[rules]).unwrap();
     host.exec("sysctl", &["-w", "net.ipv4.ip_forward=1"])
         .unwrap();
-    // The host's own packets take another way than those that it forwards.
+    // The host's own packets take another path than those that it forwards.
     ip(host.netns(), "route add default dev eth0 table 8");
     ip(host.netns(), "rule add iif lo to 10.255.0.0/16 table 8");
     let [from, to] = [&tasks[0], &tasks[1]].map(|task| task.address(APP).unwrap());
@@ -123,7 +124,7 @@ fn tags_and_forged_sources_get_no_vxlan_forwarded() {
     host.exec("nft", &[rules]).unwrap();
     let own = machine.address.octets();
     let to_port = |src| packet::ip(src, other, Body::Udp(1234, DATA_PATH));
-    // A NAT of the host would send the answer to this one as the node's own.
+    // A NAT of the host would send the response to this one as the node's own.
     let from_port = packet::ip(other, host.ip().octets(), Body::Udp(DATA_PATH, PORT));
     let harmless = packet::ip(own, other, Body::Udp(1234, PORT));
     for (sent, tags, passed) in [
@@ -172,7 +173,7 @@ fn a_network_of_the_host_that_overlaps_with_the_ingress_network_is_still_reached
     ip(host.netns(), &format!("route add {address} dev vpn"));
     seen_source(
         &client,
-        &Place {
+        &Endpoint {
             netns: server,
             address,
         },
@@ -187,7 +188,7 @@ fn long_datagrams_leave_through_an_interface_that_is_narrower_than_the_tasks() {
     until_echo(&tasks[0].netns(), echo.address, 4000);
     // Fragments of the host itself are not taken for forwarded ones.
     let (netns, address) = (tasks[1].netns(), tasks[1].address("10.255.").unwrap());
-    let echo = UdpEcho::start(&Place { netns, address }, PORT).unwrap();
+    let echo = UdpEcho::start(&Endpoint { netns, address }, PORT).unwrap();
     until_echo(swarm.lab.host(1).netns(), echo.address, 4000);
 }
 
@@ -196,7 +197,7 @@ fn a_host_and_its_tasks_reach_each_other_whatever_is_done_to_its_interface() {
     let (swarm, tasks) = two_hosts();
     let host = swarm.lab.host(1);
     let (netns, address) = (host.netns().clone(), host.ip());
-    let echo = UdpEcho::start(&Place { netns, address }, PORT).unwrap();
+    let echo = UdpEcho::start(&Endpoint { netns, address }, PORT).unwrap();
     ip(host.netns(), "link add bridge0 type bridge");
     for damage in [
         "link set swhost0 master bridge0",
@@ -213,7 +214,7 @@ fn a_host_and_its_tasks_reach_each_other_whatever_is_done_to_its_interface() {
     until_page(host.netns(), Ipv4Addr::UNSPECIFIED);
     host.swarm(&["service", "rm", "web"]).unwrap();
     let remove = || {
-        fed(host.swarm_command(), &["network", "rm", "ingress"], "y\n")
+        run_with_stdin(host.swarm_command(), &["network", "rm", "ingress"], "y\n")
             .unwrap()
             .status
             .success()
@@ -232,12 +233,12 @@ fn a_host_and_its_tasks_reach_each_other_whatever_is_done_to_its_interface() {
 fn a_host_and_its_tasks_reach_each_other_in_a_swarm_without_ingress_network() {
     let swarm = Swarm::up(1).unwrap();
     let host = swarm.manager();
-    let removed = fed(host.swarm_command(), &["network", "rm", "ingress"], "y\n");
+    let removed = run_with_stdin(host.swarm_command(), &["network", "rm", "ingress"], "y\n");
     assert!(removed.unwrap().status.success());
     let publish = format!("--publish=mode=host,published={PUBLISHED},target=80");
     let task = swarm.create("web", 1, &[&publish]).unwrap()[0].netns();
     let (netns, address) = (host.netns().clone(), host.ip());
-    let echo = UdpEcho::start(&Place { netns, address }, PORT).unwrap();
+    let echo = UdpEcho::start(&Endpoint { netns, address }, PORT).unwrap();
     let check = || {
         until_page(host.netns(), Ipv4Addr::LOCALHOST);
         until_page(&task, address);

@@ -1,4 +1,5 @@
-//! Hosts whose interfaces are stacked, made anew or crowded with addresses, and hosts that admit only some clients.
+//! Hosts whose interfaces are stacked, recreated or crowded with addresses, and hosts that admit
+//! only some clients.
 
 use std::net::{Ipv4Addr, SocketAddr, TcpStream};
 use std::time::Duration;
@@ -9,7 +10,7 @@ use swarm_testkit::{
     traffic::seen_source,
     wait,
 };
-use swarm_tests_netns::{CONVERGED_AT_MOST, PUBLISHED, Swarm, Task, fed};
+use swarm_tests_netns::{CONVERGED_AT_MOST, PUBLISHED, Swarm, Task, run_with_stdin};
 
 use crate::network::underlay::{ip, until_page};
 
@@ -42,7 +43,7 @@ fn until_tasks_meet(tasks: &[Task]) {
     wait::until("the other task", CONVERGED_AT_MOST, reach).unwrap();
 }
 
-/// Linux answers ARP through both interfaces, so a neighbour may have either hardware address.
+/// Linux answers ARP through both interfaces, so a neighbour may have either MAC address.
 fn pin_second_host(swarm: &Swarm, mac: &str) {
     let words = format!(
         "neigh replace {} lladdr {mac} dev eth0",
@@ -52,14 +53,14 @@ fn pin_second_host(swarm: &Swarm, mac: &str) {
 }
 
 #[test]
-fn a_node_with_its_address_on_a_macvlan_hears_other_nodes_through_the_parent() {
+fn a_node_with_its_address_on_a_macvlan_receives_vxlan_through_the_parent() {
     let (swarm, tasks) = with_address_on("upper0");
     pin_second_host(&swarm, LOWER);
     until_tasks_meet(&tasks);
 }
 
 #[test]
-fn a_node_hears_other_nodes_through_a_macvlan_of_another_subnet() {
+fn a_node_receives_vxlan_through_a_macvlan_of_another_subnet() {
     let (swarm, tasks) = with_address_on("eth0");
     let (host, client) = (swarm.lab.host(2), swarm.lab.client());
     ip(host.netns(), "addr add 198.51.100.1/24 dev upper0");
@@ -73,7 +74,7 @@ fn a_node_hears_other_nodes_through_a_macvlan_of_another_subnet() {
 
 /// `netplan apply` does this to a bond.
 #[test]
-fn the_interface_with_the_nodes_address_can_be_made_anew() {
+fn the_interface_with_the_nodes_address_can_be_recreated() {
     let (swarm, tasks) = with_address_on("upper0");
     let host = swarm.lab.host(2);
     pin_second_host(&swarm, UPPER);
@@ -108,7 +109,7 @@ fn a_full_map_is_named_by_node_inspect_and_nothing_else_suffers() {
     let lines: Vec<_> = addresses
         .map(|ip| format!("addr add {ip}/32 dev lo\n"))
         .collect();
-    let added = fed(
+    let added = run_with_stdin(
         host.netns().command("ip"),
         &["-batch", "-"],
         &lines.concat(),

@@ -1,4 +1,5 @@
-//! What a hostile task tries: to get into networks that it is not on, and to the nodes' own services.
+//! What a hostile task tries: to get into networks that it is not on, and to the nodes' own
+//! services.
 
 use std::{
     net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream, UdpSocket},
@@ -45,12 +46,12 @@ fn a_task_gets_neither_into_other_networks_nor_to_the_nodes() {
     secret.retain(|task| !public.contains(task));
     swarm.until_served().unwrap();
     let attacker = public.iter().find(|task| task.host == 1).unwrap();
-    wraps_packets_itself(&swarm, attacker, &secret);
+    forges_vxlan(&swarm, attacker, &secret);
     connects_to_nodes(&swarm, attacker);
 }
 
 /// A node would take these packets for another node's, if they arrived.
-fn wraps_packets_itself(swarm: &Swarm, attacker: &Task, secret: &[Task]) {
+fn forges_vxlan(swarm: &Swarm, attacker: &Task, secret: &[Task]) {
     let on = |host: usize| secret.iter().find(|task| task.host == host).unwrap();
     let (friend, target) = (on(1), on(2));
     let [from, to] = [friend, target].map(|task| task.address(SECRET).unwrap());
@@ -61,7 +62,7 @@ fn wraps_packets_itself(swarm: &Swarm, attacker: &Task, secret: &[Task]) {
     attack
         .send_to(&forged.in_vxlan(vni(swarm, "secret")), node)
         .unwrap();
-    // It comes later and takes the same way, but is allowed to.
+    // It comes later and takes the same path, but is allowed to.
     let honest = datagrams(&friend.netns(), 0);
     honest.send_to(b"honest", (to, PORT)).unwrap();
     let mut buffer = [0; 64];

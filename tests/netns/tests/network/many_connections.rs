@@ -1,4 +1,5 @@
-//! Connections among very many others: they live as long as their two ends want, and nobody gets another one's packets.
+//! Conntrack and SNAT under load: connections outlive floods and port collisions, and none gets
+//! another's packets.
 
 use std::{
     net::{SocketAddrV4, TcpListener, UdpSocket},
@@ -10,7 +11,7 @@ use anyhow::Context as _;
 use swarm_testkit::{
     connection::{Connection, DEADLINE, at, connect_from, echo, flood, listen},
     netns::Netns,
-    processes::processor_time,
+    processes::cpu_time,
     wait,
 };
 use swarm_tests_netns::{CONVERGED_AT_MOST, Swarm, Task};
@@ -18,10 +19,11 @@ use swarm_tests_netns::{CONVERGED_AT_MOST, Swarm, Task};
 /// The published port and the one behind it, on which the test listens in the task's place.
 const PORTS: (u16, u16) = (8081, 81);
 /// More flows than the maps of unconfirmed ones hold: each has an entry for either direction.
-const CROWD: u16 = 33_000;
+const FLOOD_FLOWS: u16 = 33_000;
 /// Source ports that a client uses one after the other. The kernel gives none of them to others in the task.
 const SOURCES: std::ops::Range<u16> = 5_000..30_000;
-/// Processor time of both agents for a service that is removed and another one that is created. Programs without optimisation need half of it.
+/// CPU time of both agents for a service that is removed and another one that is created.
+/// Unoptimised binaries need half of it.
 const CHEAP: Duration = Duration::from_secs(3);
 /// Connections of one task to one address outside.
 const OUTSIDE: u32 = 6_000;
@@ -31,7 +33,7 @@ struct Scene {
     swarm: Swarm,
     asking: Vec<Task>,
     answering: Task,
-    /// The virtual address of the task that answers.
+    /// The VIP of the task that answers.
     service: SocketAddrV4,
     listener: TcpListener,
 }
@@ -94,15 +96,15 @@ impl Scene {
 }
 
 #[test]
-fn idle_connections_outlive_a_crowd_and_its_source_ports_can_be_used_again() {
+fn idle_connections_outlive_a_flood_and_its_source_ports_can_be_used_again() {
     let scene = scene();
     let (client, task) = (scene.swarm.lab.client(), scene.elsewhere().netns());
     let mut idle = [
         scene.open(&client, 0, scene.published(1)),
         scene.open(&task, 0, scene.service),
     ];
-    flood(&client, scene.published(1), CROWD).unwrap();
-    flood(&task, scene.service, CROWD).unwrap();
+    flood(&client, scene.published(1), FLOOD_FLOWS).unwrap();
+    flood(&task, scene.service, FLOOD_FLOWS).unwrap();
     one_datagram_each(&scene, &task);
     for (connection, word) in idle.iter_mut().zip(1..) {
         connection.check(word).unwrap();
@@ -120,7 +122,7 @@ fn a_change_costs_no_more_than_without_a_crowd(scene: &Scene) {
         i32::try_from(pid).unwrap()
     });
     let pids: Vec<i32> = pids.collect();
-    let used = || -> Duration { pids.iter().map(|pid| processor_time(*pid).unwrap()).sum() };
+    let used = || -> Duration { pids.iter().map(|pid| cpu_time(*pid).unwrap()).sum() };
     let before = used();
     manager.swarm(&["service", "rm", "answering"]).unwrap();
     scene.swarm.until_tasks(scene.asking.len()).unwrap();
@@ -129,11 +131,11 @@ fn a_change_costs_no_more_than_without_a_crowd(scene: &Scene) {
     assert!(used < CHEAP, "both agents needed {used:?}");
 }
 
-/// Flows that nobody answers displace each other, and the operator sees how many.
+/// Flows that get no reply displace each other, and the operator sees how many.
 fn one_datagram_each(scene: &Scene, task: &Netns) {
     let (service, closed) = (scene.service.ip().octets(), PORTS.1 + 1);
     let sent = task.run(|| {
-        for source in 5_000..5_000 + CROWD {
+        for source in 5_000..5_000 + FLOOD_FLOWS {
             let socket = UdpSocket::bind(at([0; 4], source))?;
             socket.send_to(b"crowd", at(service, closed))?;
         }
@@ -149,7 +151,7 @@ fn one_datagram_each(scene: &Scene, task: &Netns) {
     assert!(evicted > 0, "{counters}");
 }
 
-/// A client's port that was used through the virtual address reaches the task directly, too.
+/// A client's port that was used through the VIP reaches the task directly, too.
 fn directly_after_virtually(scene: &Scene, task: &Netns) {
     let backend = scene.answering.on_app().unwrap().address;
     thread::scope(|scope| {
@@ -172,7 +174,7 @@ fn directly_after_virtually(scene: &Scene, task: &Netns) {
     }
 }
 
-/// Longer than a packet: questions and answers come in fragments.
+/// Longer than a packet: requests and replies come in fragments.
 fn long_datagrams(scene: &Scene, client: &Netns, task: &Netns) {
     for (from, to) in [
         (client, scene.published(1)),

@@ -1,4 +1,4 @@
-//! Long transfers over a wire that carries frames of 1,500 bytes, and tunnels inside the tunnel.
+//! GRO, GSO and BIG TCP: long transfers in frames of 1,500 bytes, and a task's own tunnel in VXLAN.
 
 use std::{
     io::{Read as _, Write as _},
@@ -17,7 +17,7 @@ use nix::sys::socket::{
 use swarm_testkit::{
     lab::Host,
     netns::{Netns, offload, run},
-    traffic::{Place, bulk, bulk_through, bulk_unchecked},
+    traffic::{Endpoint, bulk, bulk_through, bulk_unchecked},
     wait,
 };
 use swarm_tests_netns::{CONVERGED_AT_MOST, Swarm, Task};
@@ -32,7 +32,7 @@ fn on(tasks: &[Task], host: usize) -> &Task {
 }
 
 /// Packets that the programs have taken from the underlay.
-fn unwrapped(host: &Host) -> u64 {
+fn decapsulated(host: &Host) -> u64 {
     let counters = host.datapath(&["counters"]).unwrap();
     let of_overlay = counters
         .lines()
@@ -42,7 +42,7 @@ fn unwrapped(host: &Host) -> u64 {
 }
 
 #[test]
-fn the_kernel_merges_short_frames_before_they_reach_a_task() {
+fn gro_merges_short_frames_before_they_reach_a_task() {
     let swarm = Swarm::up(2).unwrap();
     swarm.lab.shorten_frames().unwrap();
     let tasks = swarm.create_web(2).unwrap();
@@ -54,15 +54,15 @@ fn the_kernel_merges_short_frames_before_they_reach_a_task() {
         bulk(&from.netns, &to, 1)
     })
     .unwrap();
-    let before = unwrapped(swarm.lab.host(2));
+    let before = decapsulated(swarm.lab.host(2));
     bulk(&from.netns, &to, LONG as u64).unwrap();
-    let packets = unwrapped(swarm.lab.host(2)) - before;
+    let packets = decapsulated(swarm.lab.host(2)) - before;
     let frames = LONG as u64 / 1398;
     assert!(packets < frames / 4, "{packets} packets of {frames} frames");
 }
 
 /// The length of the longest packet that a task sends during a long transfer.
-fn longest_packet(from: &Netns, to: &Place) -> anyhow::Result<usize> {
+fn longest_packet(from: &Netns, to: &Endpoint) -> anyhow::Result<usize> {
     let (kind, all) = (SockType::Datagram, SockProtocol::EthAll);
     let open = || socket(AddressFamily::Packet, kind, SockFlag::empty(), all);
     let tap = from.run(|| Ok(open()?))?;
@@ -74,15 +74,15 @@ fn longest_packet(from: &Netns, to: &Place) -> anyhow::Result<usize> {
 }
 
 #[test]
-fn tasks_send_longer_pieces_while_the_card_leaves_the_cutting_to_the_kernel() {
+fn tasks_use_big_tcp_while_the_nic_leaves_segmentation_to_gso() {
     let swarm = Swarm::up(2).unwrap();
     let tasks = swarm.create_web(2).unwrap();
     let [from, to] = [1, 2].map(|host| on(&tasks, host).on_app().unwrap());
-    let outside = Place {
+    let outside = Endpoint {
         netns: swarm.lab.client(),
         address: swarm.lab.client_ip(),
     };
-    let expect = |from: &Netns, to: &Place, is_long: bool| {
+    let expect = |from: &Netns, to: &Endpoint, is_long: bool| {
         wait::until("the length of the pieces", CONVERGED_AT_MOST, || {
             let longest = longest_packet(from, to)?;
             ensure!((longest > 65_536) == is_long, "{longest} bytes");
@@ -104,9 +104,10 @@ fn tasks_send_longer_pieces_while_the_card_leaves_the_cutting_to_the_kernel() {
     expect(&from.netns, &to, false);
 }
 
-/// The answers come from a task of one node through the other to the client. There they must not stay marked as a tunnel's.
+/// The replies come from a task of one node through the other to the client. There they must not
+/// stay marked as a tunnel's.
 #[test]
-fn long_answers_of_a_published_port_arrive_complete_over_short_frames() {
+fn long_responses_of_a_published_port_arrive_complete_over_short_frames() {
     let swarm = Swarm::up(2).unwrap();
     swarm.lab.shorten_frames().unwrap();
     let (port, target) = PORTS;
@@ -134,7 +135,8 @@ fn long_answers_of_a_published_port_arrive_complete_over_short_frames() {
             ip_in(host.netns(), &narrow);
             let began = Instant::now();
             assert!(download(&client, server) == content, "{}", host.name());
-            // Without being told, Linux tries shorter segments after some seconds (`net.ipv4.tcp_mtu_probing`).
+            // Without an ICMP error, Linux tries shorter segments after some seconds
+            // (`net.ipv4.tcp_mtu_probing`).
             let took = began.elapsed();
             assert!(took < Duration::from_secs(4), "{}: {took:?}", host.name());
         }
@@ -179,7 +181,7 @@ fn a_task_may_have_a_tunnel_of_its_own() {
             ip_in(&place.netns, words);
         }
     }
-    let [one, two] = [0, 1].map(|end| Place {
+    let [one, two] = [0, 1].map(|end| Endpoint {
         netns: ends[end].netns.clone(),
         address: inner[end],
     });

@@ -1,5 +1,5 @@
-//! Traffic between tasks on different hosts: every protocol in both directions, large transfers without loss, and only well-formed
-//! VXLAN on the underlay.
+//! Traffic between tasks on different hosts: every protocol in both directions, large transfers
+//! without loss, and only well-formed VXLAN on the underlay.
 
 use std::{
     io::Read as _,
@@ -8,7 +8,7 @@ use std::{
 
 use swarm_testkit::{
     lab::{Host, Lab, Plan},
-    traffic::{UdpEcho, ask_udp, bulk},
+    traffic::{UdpEcho, bulk, udp_round_trip},
     wait,
 };
 use swarm_tests_netns::{CONVERGED_AT_MOST, Swarm};
@@ -43,7 +43,7 @@ fn tasks_on_two_hosts_reach_each_other_and_large_transfers_arrive_complete() {
         ])
         .unwrap();
         let echo = UdpEcho::start(to, 0).unwrap();
-        ask_udp(&from.netns, echo.address).unwrap();
+        udp_round_trip(&from.netns, echo.address).unwrap();
         bulk(&from.netns, to, 1_000_000).unwrap();
     }
     let wire = wire.stop();

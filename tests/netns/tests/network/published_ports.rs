@@ -1,5 +1,5 @@
-//! Published ports as operators meet them: numbers that a process of a host has already, ports of a single node, and ports that not everybody
-//! may reach.
+//! Published ports as operators meet them: numbers that a process of a host has already, ports of a
+//! single node, and ports that not everybody may reach.
 
 use std::{
     collections::BTreeSet,
@@ -26,7 +26,7 @@ fn listen(host: &Host, port: u16) -> TcpListener {
 }
 
 /// Both command lines show the same about the port that a process of host 2 has.
-fn until_said(swarm: &Swarm, is_held: bool) {
+fn until_reported(swarm: &Swarm, is_held: bool) {
     let manager = swarm.manager();
     let error = "port 8080/tcp in use on node host2";
     // Docker begins the message with a capital letter.
@@ -45,12 +45,12 @@ fn until_said(swarm: &Swarm, is_held: bool) {
 }
 
 #[test]
-fn operators_hear_of_a_published_port_that_a_process_of_a_host_has() {
+fn a_port_conflict_with_a_process_of_a_host_is_reported() {
     let swarm = Swarm::up(2).unwrap();
     swarm.create_web(1).unwrap();
     swarm.until_served().unwrap();
     let own = [PUBLISHED, LATER].map(|port| listen(swarm.lab.host(2), port));
-    until_said(&swarm, true);
+    until_reported(&swarm, true);
     // The port stays with the process there, and leads to the service on the other host.
     let at = |number| SocketAddr::from((swarm.lab.host(number).ip(), PUBLISHED));
     let connected = swarm.lab.client().run(|| Ok(TcpStream::connect(at(2))?));
@@ -75,7 +75,7 @@ fn operators_hear_of_a_published_port_that_a_process_of_a_host_has() {
     assert!(created.contains(warning), "{created}");
 
     drop(own);
-    until_said(&swarm, false);
+    until_reported(&swarm, false);
     swarm.until_served().unwrap();
 }
 

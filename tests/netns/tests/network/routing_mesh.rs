@@ -1,4 +1,5 @@
-//! Published ports: every host answers on the port, wherever the task runs, and the task sees the client's own address.
+//! Published ports: every host answers on the port, wherever the task runs, and the task sees the
+//! client's own address.
 
 use std::{
     collections::BTreeSet,
@@ -6,7 +7,7 @@ use std::{
 };
 
 use swarm_testkit::wait;
-use swarm_tests_netns::{CONVERGED_AT_MOST, PUBLISHED, Swarm, fed, page};
+use swarm_tests_netns::{CONVERGED_AT_MOST, PUBLISHED, Swarm, page, run_with_stdin};
 
 #[test]
 fn one_task_is_reached_through_every_host_and_sees_the_clients_own_address() {
@@ -88,7 +89,7 @@ fn ports_published_on_a_new_ingress_network_are_served_as_soon_as_the_update_say
     let manager = swarm.manager();
     let unpublish = ["service", "update", "--quiet", "--publish-rm", "80", "web"];
     manager.swarm(&unpublish).unwrap();
-    let removed = fed(
+    let removed = run_with_stdin(
         manager.swarm_command(),
         &["network", "rm", "ingress"],
         "y\n",

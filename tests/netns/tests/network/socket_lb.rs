@@ -1,4 +1,4 @@
-//! Virtual addresses that are translated when a socket connects.
+//! Socket-level load balancing: VIPs that are translated at `connect`.
 
 use std::{
     io::{ErrorKind, Read as _, Write as _},
@@ -8,7 +8,7 @@ use std::{
 use anyhow::Context as _;
 use swarm_testkit::{
     connection::listen,
-    traffic::{UdpEcho, ask_udp},
+    traffic::{UdpEcho, udp_round_trip},
     wait,
 };
 use swarm_tests_netns::{CONVERGED_AT_MOST, Swarm, Task, page};
@@ -48,7 +48,7 @@ fn a_socket_gets_its_backend_without_a_flow_and_learns_when_it_is_lost() {
     let flows = swarm.manager().datapath(&["flows"]).unwrap();
     assert!(!flows.contains("tcp"), "{flows}");
     let _echo = UdpEcho::start(&tasks[1].on_app().unwrap(), PORT).unwrap();
-    ask_udp(&asker, asked[0]).unwrap();
+    udp_round_trip(&asker, asked[0]).unwrap();
 
     swarm.lab.host_mut(1).kill_agent().unwrap();
     swarm.lab.host_mut(1).spawn_agent().unwrap();
@@ -69,7 +69,7 @@ fn a_socket_gets_its_backend_without_a_flow_and_learns_when_it_is_lost() {
 }
 
 #[test]
-fn after_a_backend_has_ended_its_last_words_are_read_and_writing_fails() {
+fn after_a_backend_has_ended_its_last_bytes_are_read_and_writing_fails() {
     let swarm = Swarm::up(1).unwrap();
     swarm
         .manager()
@@ -103,7 +103,7 @@ fn after_a_backend_has_ended_its_last_words_are_read_and_writing_fails() {
 }
 
 #[test]
-fn sockets_are_spread_over_all_backends_and_other_tasks_get_no_shortcut() {
+fn sockets_are_spread_over_all_backends_and_other_tasks_get_no_socket_lb() {
     let swarm = Swarm::up(1).unwrap();
     swarm
         .manager()
@@ -128,7 +128,7 @@ fn sockets_are_spread_over_all_backends_and_other_tasks_get_no_shortcut() {
 }
 
 /// Sends a datagram, has its receiver answer, and returns which of the servers that was.
-fn ask(client: &UdpSocket, to: SocketAddr, servers: &[UdpSocket]) -> usize {
+fn round_trip(client: &UdpSocket, to: SocketAddr, servers: &[UdpSocket]) -> usize {
     client.send_to(b"x", to).unwrap();
     let answer = |server: &UdpSocket| {
         let asked = server.recv_from(&mut [0]);
@@ -176,7 +176,11 @@ fn datagrams_need_no_flow_and_keep_their_backend_until_it_goes() {
     serve(&mut servers);
     let vip = SocketAddr::from((asker.resolve("web").unwrap()[0], PORT));
     let clients = [(); 20].map(|()| bind(&asker, 0));
-    let ask_all = |servers: &[_]| clients.each_ref().map(|client| ask(client, vip, servers));
+    let ask_all = |servers: &[_]| {
+        clients
+            .each_ref()
+            .map(|client| round_trip(client, vip, servers))
+    };
     assert_eq!(ask_all(&servers), [0; 20]);
     manager.swarm(&["service", "scale", "web=3"]).unwrap();
     serve(&mut servers);
@@ -197,7 +201,7 @@ fn datagrams_need_no_flow_and_keep_their_backend_until_it_goes() {
         "{now:?}"
     );
     assert!(!manager.datapath(&["flows"]).unwrap().contains("udp"));
-    // `ask` checks from where each answer seems to come.
-    ask(&clients[0], (known[now[0] + 1], PORT).into(), &servers);
-    ask(&clients[0], vip, &servers);
+    // `round_trip` checks from where each response seems to come.
+    round_trip(&clients[0], (known[now[0] + 1], PORT).into(), &servers);
+    round_trip(&clients[0], vip, &servers);
 }

@@ -1,4 +1,5 @@
-//! Hosts on networks that are not the lab's plain one: several interfaces, a VPN, a NAT, addresses that move.
+//! Hosts on networks that are not the lab's plain one: several interfaces, a VPN, a NAT, addresses
+//! that move.
 
 use std::{
     collections::BTreeSet,
@@ -14,7 +15,7 @@ use swarm_testkit::{
     connection::{at, connect_from, listen},
     lab::{Host, Lab, Plan},
     netns::{Netns, shorten_frames},
-    traffic::{Place, bulk, seen_source},
+    traffic::{Endpoint, bulk, seen_source},
     tunnel, wait,
 };
 use swarm_tests_bpf::raw::send_frame;
@@ -68,12 +69,12 @@ fn tasks_and_clients_use_every_network_of_a_host() {
     let one = swarm.lab.host(1);
     let (_, office) = swarm.lab.namespace("office").unwrap();
     ip(&office, &format!("addr add {INTERNET}/32 dev lo"));
-    let internet = Place {
+    let internet = Endpoint {
         netns: office.clone(),
         address: INTERNET,
     };
     let task = tasks.iter().find(|task| task.host == 1).unwrap();
-    // `netplan apply` and the like make an interface anew.
+    // `netplan apply` and the like recreate an interface.
     for _ in 0..2 {
         add_second_network(one, &office);
         let page = until_page(&office, SECOND);
@@ -103,12 +104,13 @@ fn through_a_narrow_interface(host: &Host, office: &Netns, task: &Netns) {
         office,
         &format!("route add {SECOND}/32 dev eth0 advmss 1410"),
     );
-    let internet = Place {
+    let internet = Endpoint {
         netns: office.clone(),
         address: INTERNET,
     };
     let took = bulk(task, &internet, 1_000_000).unwrap().took;
-    // Without being told, Linux tries shorter segments after some seconds (`net.ipv4.tcp_mtu_probing`).
+    // Without an ICMP error, Linux tries shorter segments after some seconds
+    // (`net.ipv4.tcp_mtu_probing`).
     assert!(took < Duration::from_secs(2), "{took:?}");
     ip(host.netns(), "link delete eth1");
 }
@@ -148,7 +150,7 @@ fn to_every_node(swarm: &Swarm) {
             }
         }
         let own = swarm.lab.host(task.host);
-        let process = Place {
+        let process = Endpoint {
             netns: own.netns().clone(),
             address: own.ip(),
         };
@@ -197,7 +199,7 @@ fn no_connection_is_lost_when_an_address_moves_to_another_host() {
     let moving = Ipv4Addr::new(a, b, c, 100);
     move_to(&swarm, 1, moving);
     let to = SocketAddr::from((moving, ECHO));
-    // The second host hears of the task a little later than the first.
+    // The second host learns of the task a little later than the first.
     for at in [to, (swarm.lab.host(2).ip(), ECHO).into()] {
         wait::until("the port to be served", CONVERGED_AT_MOST, || {
             client.run(|| exchange(&connect(at)?))
@@ -280,7 +282,8 @@ fn neither_old_flows_nor_forged_ones_capture_the_connections_of_a_moving_address
         go(closed_on.unwrap_or(1));
         earlier.write_all(b"x").unwrap();
         earlier.peek(&mut [0]).unwrap();
-        // With unread data it is reset, and its port is free. Without a route nobody hears of that.
+        // With unread data it is reset, and its port is free. Without a route the peer does not
+        // learn of that.
         let (kind, way) = closed_on.map_or(("blackhole", ""), |_| ("unicast", " dev eth0"));
         ip(&client, &format!("route add {kind} {a}.{b}.{c}.100{way}"));
         drop(earlier);
@@ -358,7 +361,8 @@ fn serve(swarm: &Swarm, tasks: &[Task], backends: usize) {
     }
 }
 
-/// What keepalived does: the address leaves one host, comes to the other one, and a gratuitous ARP tells the neighbours its hardware address, which is returned.
+/// What keepalived does: the address leaves one host, comes to the other one, and a gratuitous ARP
+/// tells the neighbours its MAC address, which is returned.
 fn move_to(swarm: &Swarm, host: usize, address: Ipv4Addr) -> [u8; 6] {
     let (to, from) = (swarm.lab.host(host), swarm.lab.host(3 - host));
     if from

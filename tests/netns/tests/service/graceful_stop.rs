@@ -1,5 +1,5 @@
-//! Connections that are on their way to a task when it is told to stop, and answers that are on their way when it ends. The server closes its
-//! listener at SIGTERM, as most servers do.
+//! Connections that are in flight to a task when it is stopped, and responses in flight when it
+//! exits. The server closes its listener at SIGTERM, as most servers do.
 
 use std::{
     io::{Read as _, Write as _},
@@ -28,7 +28,10 @@ fn serve() -> (Swarm, Task) {
     let words = ["service", "create", "--detach", name, &publish, SERVER];
     swarm.manager().swarm(&words).unwrap();
     let task = swarm.until_tasks(1).unwrap().remove(0);
-    wait::until("an answer", CONVERGED_AT_MOST, || ask(connect(&swarm)?)).unwrap();
+    wait::until("an answer", CONVERGED_AT_MOST, || {
+        round_trip(connect(&swarm)?)
+    })
+    .unwrap();
     (swarm, task)
 }
 
@@ -39,7 +42,7 @@ fn connect(swarm: &Swarm) -> anyhow::Result<TcpStream> {
     swarm.lab.client().run(connect)
 }
 
-fn ask(mut stream: TcpStream) -> anyhow::Result<()> {
+fn round_trip(mut stream: TcpStream) -> anyhow::Result<()> {
     stream.set_read_timeout(Some(CONVERGED_AT_MOST))?;
     stream.write_all(b"GET / HTTP/1.1\r\nConnection: close\r\n\r\n")?;
     let mut answer = String::new();
@@ -92,7 +95,7 @@ fn a_handshake_that_has_begun_is_completed_before_the_task_is_stopped() {
     let stream = connect(&swarm).unwrap();
     stop(&swarm, &task);
     lose_no_more(&task);
-    ask(stream).unwrap();
+    round_trip(stream).unwrap();
     swarm.until_tasks(0).unwrap();
 }
 
@@ -117,7 +120,7 @@ fn connections_in_the_queue_are_accepted_before_the_task_is_stopped() {
     stop(&swarm, &task);
     kill(server, Signal::SIGCONT).unwrap();
     for stream in streams {
-        ask(stream).unwrap();
+        round_trip(stream).unwrap();
     }
     swarm.until_tasks(0).unwrap();
 }
@@ -129,7 +132,7 @@ fn a_client_whose_syn_was_lost_reaches_the_replacement() {
     let _kept = connect(&swarm).unwrap();
     lose(&task, "syn");
     std::thread::scope(|scope| {
-        let client = scope.spawn(|| ask(connect(&swarm)?));
+        let client = scope.spawn(|| round_trip(connect(&swarm)?));
         wait::until_true("a lost SYN", CONVERGED_AT_MOST, || {
             !nft(&task, "list table t").contains("packets 0 ")
         })
@@ -143,7 +146,8 @@ fn a_client_whose_syn_was_lost_reaches_the_replacement() {
     });
 }
 
-/// Lets the server write a long answer and end, while its client has room for a part only. Returns when the agent has acted on the end.
+/// Lets the server write a long response and end, while its client has room for a part only.
+/// Returns when the agent has acted on the end.
 fn end_before_the_answer_is_read(swarm: &Swarm, task: &Task) -> TcpStream {
     let small = "net.ipv4.tcp_rmem=4096 4096 4096";
     run(swarm.lab.client().command("sysctl").arg(small)).unwrap();
@@ -168,7 +172,7 @@ fn is_gone(swarm: &Swarm) -> bool {
 }
 
 #[test]
-fn a_slow_client_gets_the_whole_answer_of_a_process_that_has_ended() {
+fn a_slow_client_gets_the_whole_response_of_a_process_that_has_ended() {
     let (swarm, task) = serve();
     let mut stream = end_before_the_answer_is_read(&swarm, &task);
     let mut answer = String::new();

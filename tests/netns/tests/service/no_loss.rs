@@ -1,4 +1,5 @@
-//! Planned changes lose no request: the server needs half a second before it listens, while clients ask all the time.
+//! Planned changes lose no request: the server needs half a second before it listens, while clients
+//! send requests all the time.
 
 use std::{
     io::{Read as _, Write as _},
@@ -17,10 +18,10 @@ use swarm_tests_netns::{
 const RATE: (u32, u32) = (8, 200);
 
 /// A client, and what it asks.
-type Way = (Netns, SocketAddr);
+type Frontend = (Netns, SocketAddr);
 
-/// Three replicas of the slow server, and a task on the first host that is a client of its virtual address.
-fn serve(swarm: &Swarm) -> ([Load; 4], [Way; 2]) {
+/// Three replicas of the slow server, and a task on the first host that is a client of its VIP.
+fn serve(swarm: &Swarm) -> ([Load; 4], [Frontend; 2]) {
     push_server(
         &swarm.lab,
         Path::new(env!("CARGO_BIN_EXE_swarm-test-server")),
@@ -116,13 +117,13 @@ fn moved(address: SocketAddr) -> SocketAddr {
     SocketAddr::new(address.ip(), address.port() + 1)
 }
 
-fn connect((from, to): &Way) -> TcpStream {
+fn connect((from, to): &Frontend) -> TcpStream {
     let connect = || Ok(TcpStream::connect_timeout(to, CONVERGED_AT_MOST)?);
     let connect = || from.run(connect);
     wait::until("a connection", CONVERGED_AT_MOST, connect).unwrap()
 }
 
-fn ask(mut stream: &TcpStream) {
+fn round_trip(mut stream: &TcpStream) {
     stream.set_read_timeout(Some(CONVERGED_AT_MOST)).unwrap();
     let request = b"GET / HTTP/1.1\r\nHost: web\r\n\r\n";
     stream.write_all(request).unwrap();
@@ -132,7 +133,7 @@ fn ask(mut stream: &TcpStream) {
 }
 
 /// The tasks of before are replaced later, and one after the other.
-fn connections_outlive_their_port(swarm: &Swarm, way: &Way) {
+fn connections_outlive_their_port(swarm: &Swarm, way: &Frontend) {
     let streams = [connect(way), connect(way), connect(way)];
     let publish = format!("--publish-add={}:80", moved(way.1).port());
     let change = [
@@ -153,7 +154,7 @@ fn connections_outlive_their_port(swarm: &Swarm, way: &Way) {
         opened.is_err()
     })
     .unwrap();
-    streams.iter().for_each(ask);
+    streams.iter().for_each(round_trip);
     swarm
         .manager()
         .swarm(&["service", "update", "--quiet", "web"])
@@ -161,7 +162,7 @@ fn connections_outlive_their_port(swarm: &Swarm, way: &Way) {
 }
 
 /// Its tasks are asked to end, and finish what they have begun.
-fn connections_outlive_their_service(swarm: &Swarm, ways: &[Way]) {
+fn connections_outlive_their_service(swarm: &Swarm, ways: &[Frontend]) {
     let streams: Vec<TcpStream> = ways.iter().map(connect).collect();
     swarm.manager().swarm(&["service", "rm", "web"]).unwrap();
     let client = swarm.tasks().unwrap();
@@ -170,5 +171,5 @@ fn connections_outlive_their_service(swarm: &Swarm, ways: &[Way]) {
         client.resolve("web").is_err()
     })
     .unwrap();
-    streams.iter().for_each(ask);
+    streams.iter().for_each(round_trip);
 }

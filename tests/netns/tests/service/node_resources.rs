@@ -1,4 +1,4 @@
-//! What a service wants of its nodes: their user-defined resources, and their own networks.
+//! What a service needs of its nodes: their generic resources, and their own networks.
 
 use std::{net::SocketAddr, path::Path};
 

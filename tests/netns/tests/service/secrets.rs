@@ -1,4 +1,5 @@
-//! A secret on its way from the operator to the tasks that use it, and what is left of it afterwards.
+//! A secret on its way from the operator to the tasks that use it, and what is left of it
+//! afterwards.
 
 use std::{fs, path::Path};
 
@@ -13,9 +14,10 @@ use crate::refusal;
 
 const SECRET: &str = "geheim-4711";
 
-/// Whether any file below a folder contains the secret. What is in memory, and the BPF file system, are left out.
-fn is_written(folder: &Path) -> bool {
-    let entries = fs::read_dir(folder).into_iter().flatten().flatten();
+/// Whether any file below a directory contains the secret. What is in memory, and the BPF file
+/// system, are left out.
+fn is_written(directory: &Path) -> bool {
+    let entries = fs::read_dir(directory).into_iter().flatten().flatten();
     entries.into_iter().any(|entry| {
         let (path, name) = (entry.path(), entry.file_name());
         let Ok(kind) = entry.file_type() else {
@@ -33,8 +35,8 @@ fn is_written(folder: &Path) -> bool {
 /// How many containers of a host have secrets.
 fn holders(host: &Host) -> usize {
     let run = host.state_dir().with_file_name("run");
-    let folder = run.join("containers/files");
-    fs::read_dir(folder).map_or(0, Iterator::count)
+    let directory = run.join("containers/files");
+    fs::read_dir(directory).map_or(0, Iterator::count)
 }
 
 #[test]

@@ -1,5 +1,5 @@
-//! What goes wrong on ordinary days: images that are not there, programs that end, limits, taken ports. The tables say what happened,
-//! `service rm` ends it, and nothing of a removed service stays on a host.
+//! Tasks that fail: images that are not there, processes that exit, limits, taken ports. The tables
+//! say what happened, `service rm` ends it, and nothing of a removed service stays on a host.
 
 use std::{
     collections::BTreeMap,
@@ -97,7 +97,7 @@ fn bad_services(swarm: &Swarm) {
 }
 
 /// A service with everything that a node makes for one.
-fn come_and_go(swarm: &Swarm, key: &str) {
+fn churn(swarm: &Swarm, key: &str) {
     let host = swarm.manager();
     host.swarm(&["network", "create", "--driver=overlay", "app"])
         .unwrap();
@@ -123,8 +123,8 @@ fn come_and_go(swarm: &Swarm, key: &str) {
 
 /// How many things of each kind a host has.
 fn held(swarm: &Swarm, host: &Host) -> anyhow::Result<BTreeMap<&'static str, usize>> {
-    let (namespace, folder) = (host.containerd_namespace(), host.state_dir());
-    let folder = folder.parent().unwrap_or(&folder);
+    let (namespace, directory) = (host.containerd_namespace(), host.state_dir());
+    let directory = directory.parent().unwrap_or(&directory);
     let ip = |words: &[&str]| host.exec("ip", words).map(|text| text.lines().count());
     let socket = swarm.lab.folder().join("containerd/containerd.sock");
     let containerd = |words: &[&str]| {
@@ -134,11 +134,14 @@ fn held(swarm: &Swarm, host: &Host) -> anyhow::Result<BTreeMap<&'static str, usi
         text.map(|text| text.lines().count())
     };
     let mounts = fs::read_to_string("/proc/self/mountinfo")?;
-    let places = [format!("{}/", folder.display()), format!("/{namespace}/")];
+    let places = [
+        format!("{}/", directory.display()),
+        format!("/{namespace}/"),
+    ];
     let is_ours = |line: &&str| places.iter().any(|place| line.contains(place));
     let has_name = |row: &&processes::Row| row.arguments.iter().any(|word| word == namespace);
     Ok(BTreeMap::from([
-        ("files", files(folder)),
+        ("files", files(directory)),
         ("mounts", mounts.lines().filter(is_ours).count()),
         ("cgroups", cgroups(namespace)),
         (
@@ -155,9 +158,9 @@ fn held(swarm: &Swarm, host: &Host) -> anyhow::Result<BTreeMap<&'static str, usi
     ]))
 }
 
-/// Files below a folder, without the manager's, which has a history.
-fn files(folder: &Path) -> usize {
-    let entries = fs::read_dir(folder).into_iter().flatten().flatten();
+/// Files below a directory, without the manager's, which has a history.
+fn files(directory: &Path) -> usize {
+    let entries = fs::read_dir(directory).into_iter().flatten().flatten();
     let counted = entries.map(|entry| match entry.file_type() {
         Ok(kind) if kind.is_dir() && entry.file_name() != "manager" => 1 + files(&entry.path()),
         _ => 1,
@@ -171,9 +174,9 @@ fn cgroups(namespace: &str) -> usize {
         .into_iter()
         .flatten()
         .flatten();
-    let folders = hierarchies.map(|entry| entry.path().join(namespace));
-    let folders = folders.chain([Path::new("/sys/fs/cgroup").join(namespace)]);
-    let containers = folders.filter_map(|folder| fs::read_dir(folder).ok());
+    let directories = hierarchies.map(|entry| entry.path().join(namespace));
+    let directories = directories.chain([Path::new("/sys/fs/cgroup").join(namespace)]);
+    let containers = directories.filter_map(|directory| fs::read_dir(directory).ok());
     containers
         .map(|entries| {
             entries
@@ -231,7 +234,7 @@ fn bad_services_say_what_is_wrong_and_removed_ones_leave_nothing() {
     fs::write(&key, "geheim").unwrap();
     let key = key.to_str().unwrap();
     // The image and what a node makes only once stay.
-    come_and_go(&swarm, key);
+    churn(&swarm, key);
     let count = || -> anyhow::Result<Vec<_>> {
         let hosts = swarm.lab.hosts().iter();
         hosts.map(|host| held(&swarm, host)).collect()
@@ -240,7 +243,7 @@ fn bad_services_say_what_is_wrong_and_removed_ones_leave_nothing() {
     bad_services(&swarm);
     let rounds = env::var(ROUNDS_VARIABLE).map_or(ROUNDS, |rounds| rounds.parse().unwrap());
     for _ in 0..rounds {
-        come_and_go(&swarm, key);
+        churn(&swarm, key);
     }
     wait::until("everything to be gone", CONVERGED_AT_MOST, || {
         let after = count()?;

@@ -1,4 +1,5 @@
-//! What a service does over time: it is updated to a version that does not work, and it runs to its end as a job.
+//! What a service does over time: it is updated to a version that does not work, and it runs to its
+//! end as a job.
 
 use std::collections::BTreeSet;
 

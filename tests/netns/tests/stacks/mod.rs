@@ -1,5 +1,6 @@
-//! A stack from Compose files on real hosts, deployed by our command line and by Docker's client, with two programs beside it that live on
-//! the Engine API: Traefik, which routes requests to services by their labels, and Prometheus, which finds what it is to measure.
+//! A stack from Compose files on real hosts, deployed by our command line and by Docker's client,
+//! with two tools that use the Engine API: Traefik, which routes requests to services by their
+//! labels, and Prometheus, which finds what to scrape.
 
 mod refusals;
 
@@ -217,8 +218,8 @@ struct Prometheus<'a> {
 
 impl<'a> Prometheus<'a> {
     fn start(host: &'a Host) -> anyhow::Result<Self> {
-        let folder = host.state_dir().with_file_name("prometheus");
-        fs::create_dir_all(&folder)?;
+        let directory = host.state_dir().with_file_name("prometheus");
+        fs::create_dir_all(&directory)?;
         let socket = host.socket();
         let jobs = ["nodes", "services", "tasks"].map(|role| {
             format!(
@@ -227,13 +228,13 @@ impl<'a> Prometheus<'a> {
             )
         });
         let text = format!("scrape_configs:\n{}", jobs.concat());
-        let configuration = folder.join("prometheus.yml");
+        let configuration = directory.join("prometheus.yml");
         fs::write(&configuration, text)?;
-        let log = fs::File::create(folder.join("log"))?;
+        let log = fs::File::create(directory.join("log"))?;
         let mut prometheus = host.netns().command("prometheus");
         prometheus
             .arg(format!("--config.file={}", configuration.display()))
-            .arg(format!("--storage.tsdb.path={}", folder.display()))
+            .arg(format!("--storage.tsdb.path={}", directory.display()))
             .arg(format!("--web.listen-address={PROMETHEUS}"));
         let process = prometheus
             .stdin(Stdio::null())

@@ -19,11 +19,11 @@ fn deploy(swarm: &Swarm, services: &[(&str, &str)], rest: &str) -> anyhow::Resul
 
 /// The names of all objects, and the versions of the services' specifications.
 fn objects(swarm: &Swarm) -> String {
-    let ask = |words: &[&str]| swarm.manager().swarm(words).unwrap();
+    let round_trip = |words: &[&str]| swarm.manager().swarm(words).unwrap();
     let kinds = ["service", "network", "secret", "config"];
-    let names = kinds.map(|kind| ask(&[kind, "ls", "--format={{.Name}}"]));
+    let names = kinds.map(|kind| round_trip(&[kind, "ls", "--format={{.Name}}"]));
     names.concat()
-        + &ask(&[
+        + &round_trip(&[
             "service",
             "inspect",
             "--format={{json .Spec}}",

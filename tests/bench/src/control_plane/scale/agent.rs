@@ -1,5 +1,6 @@
-//! A simulated agent: a node with a certificate of its own and the real agent's session, over gRPC and TLS. Its containers start and stop at once, and
-//! its data path takes everything; it reports and acknowledges what a real agent does.
+//! A simulated agent: a node with a certificate of its own and the real agent's session, over gRPC
+//! and TLS. Its containers start and stop at once, and its data path takes everything; it reports
+//! and acknowledges what a real agent does.
 
 use std::{
     collections::BTreeMap,
@@ -39,7 +40,7 @@ pub(super) struct Counts {
     pub(super) acknowledged: usize,
 }
 
-/// Where the agents note what the measurement waits for.
+/// Where the agents note what the benchmark waits for.
 #[derive(Debug, Default)]
 pub(super) struct Board {
     pub(super) counts: watch::Sender<Counts>,
@@ -74,9 +75,9 @@ impl Board {
     }
 }
 
-/// What the measurement makes an agent do.
+/// What the benchmark makes an agent do.
 #[derive(Debug)]
-enum Order {
+enum Instruction {
     /// Report a changed health of the container of its task on the ingress network.
     Health { unhealthy: bool },
     /// Fall silent, with the connection open: a host without power. Answers how many tasks have to run elsewhere.
@@ -86,7 +87,7 @@ enum Order {
 /// A running agent. It ends when it is dropped.
 #[derive(Debug)]
 pub(super) struct Agent {
-    orders: mpsc::UnboundedSender<Order>,
+    instructions: mpsc::UnboundedSender<Instruction>,
     life: JoinHandle<()>,
 }
 
@@ -104,41 +105,41 @@ impl Agent {
         number: usize,
         board: Arc<Board>,
     ) -> Self {
-        let (orders, inbox) = mpsc::unbounded_channel();
+        let (instructions, inbox) = mpsc::unbounded_channel();
         let (worker, commands) = mpsc::unbounded_channel();
         let session = session(identity, manager, number, worker);
-        let life = Life {
+        let life = Worker {
             reports: None,
             number,
             board,
-            orders: inbox,
+            instructions: inbox,
             tasks: BTreeMap::new(),
         };
         Self {
-            orders,
+            instructions,
             life: tokio::spawn(life.live(session, commands)),
         }
     }
 
     pub(super) fn report_health(&self, unhealthy: bool) -> anyhow::Result<()> {
-        Ok(self.orders.send(Order::Health { unhealthy })?)
+        Ok(self.instructions.send(Instruction::Health { unhealthy })?)
     }
 
     /// Returns how many tasks have to run elsewhere.
     pub(super) async fn die(&self) -> anyhow::Result<usize> {
         let (reply, lost) = oneshot::channel();
-        self.orders.send(Order::Die(reply))?;
+        self.instructions.send(Instruction::Die(reply))?;
         Ok(lost.await?)
     }
 }
 
 /// Takes the place of the agent's worker.
-struct Life {
+struct Worker {
     /// Leads to the last session.
     reports: Option<mpsc::UnboundedSender<AgentEvent>>,
     number: usize,
     board: Arc<Board>,
-    orders: mpsc::UnboundedReceiver<Order>,
+    instructions: mpsc::UnboundedReceiver<Instruction>,
     tasks: BTreeMap<TaskId, Running>,
 }
 
@@ -193,7 +194,7 @@ fn session(
     }
 }
 
-impl Life {
+impl Worker {
     async fn live(
         mut self,
         session: Session,
@@ -203,9 +204,9 @@ impl Life {
         loop {
             tokio::select! {
                 () = &mut open => return,
-                Some(order) = self.orders.recv() => match order {
-                    Order::Health { unhealthy } => self.report_health(unhealthy),
-                    Order::Die(reply) => {
+                Some(order) = self.instructions.recv() => match order {
+                    Instruction::Health { unhealthy } => self.report_health(unhealthy),
+                    Instruction::Die(reply) => {
                         // The task of the global service, the only one with an endpoint, belongs to this node alone.
                         let runs = |task: &&Running| !task.has_endpoint && task.status.state == TaskState::Running;
                         let _waits = reply.send(self.tasks.values().filter(runs).count());
@@ -226,10 +227,10 @@ impl Life {
         self.count(|counts| counts.sessions += 1);
         let known = self.tasks.iter();
         let known = known.map(|(id, task)| (id.clone(), task.status.clone()));
-        self.tell(AgentEvent::TaskStatuses(known.collect()));
+        self.report(AgentEvent::TaskStatuses(known.collect()));
     }
 
-    fn tell(&self, report: AgentEvent) {
+    fn report(&self, report: AgentEvent) {
         if let Some(reports) = &self.reports {
             drop(reports.send(report)); // the next session begins with all states
         }
@@ -241,7 +242,7 @@ impl Life {
 
     fn follow(&mut self, delta: Delta) {
         let is_watched = self.board.is_watched(&delta);
-        self.tell(AgentEvent::Programmed(delta.index));
+        self.report(AgentEvent::Programmed(delta.index));
         if is_watched {
             self.count(|counts| counts.acknowledged += 1);
         }
@@ -257,7 +258,8 @@ impl Life {
         }
     }
 
-    /// Takes a task to the state that the managers want. Each state on the way is a report of its own, as it is of a real agent.
+    /// Takes a task to the state that the managers want. Each state on the way is a report of its
+    /// own, as it is of a real agent.
     fn run(&mut self, task: &Task) {
         let known = self.tasks.get(&task.id).map(|known| known.status.clone());
         if known.is_none() {
@@ -282,7 +284,7 @@ impl Life {
                 self.count(|counts| counts.stopped += 1);
             }
             let report = vec![(task.id.clone(), status.clone())];
-            self.tell(AgentEvent::TaskStatuses(report));
+            self.report(AgentEvent::TaskStatuses(report));
         }
         let running = Running {
             status,
@@ -305,11 +307,11 @@ impl Life {
         });
         self.board.watch(id.clone(), unhealthy);
         let report = vec![(id.clone(), task.status.clone())];
-        self.tell(AgentEvent::TaskStatuses(report));
+        self.report(AgentEvent::TaskStatuses(report));
     }
 }
 
-#[expect(clippy::print_stderr, reason = "explains a measurement that fails")]
+#[expect(clippy::print_stderr, reason = "explains a benchmark that fails")]
 fn note(number: usize, what: &dyn std::fmt::Display) {
     eprintln!("node {number}: {what}");
 }

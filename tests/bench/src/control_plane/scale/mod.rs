@@ -1,5 +1,6 @@
-//! What a swarm of 100, 300 and 1,000 nodes costs its managers. Three real managers, and agents that exist only as their sessions.
-//! Every size is measured in the same run, so that the growth shows whatever else the machine does.
+//! What a swarm of 100, 300 and 1,000 nodes costs its managers. Three real managers, and agents
+//! that exist only as their sessions. Every size is measured in the same run, so that the growth
+//! shows whatever else the machine does.
 
 mod agent;
 mod figures;
@@ -28,13 +29,13 @@ const LEAVING: usize = 100;
 /// How long the managers are watched at rest.
 const REST: Duration = Duration::from_secs(10);
 /// Longest wait for anything.
-const AT_MOST: Duration = Duration::from_mins(3);
+const TIMEOUT: Duration = Duration::from_mins(3);
 /// Nodes that join at the same time.
 const JOINING: usize = 16;
 /// Largest number of open files of this process and the managers: each session is one.
 const OPEN_FILES: u64 = 65_536;
 
-/// The measurement of all sizes.
+/// The benchmark of all sizes.
 pub(crate) fn measure(binary: &Path, sizes: &[usize]) -> anyhow::Result<Vec<Figure>> {
     use nix::sys::resource::{Resource, getrlimit, setrlimit};
     let (_soft, hard) = getrlimit(Resource::RLIMIT_NOFILE)?;
@@ -103,7 +104,7 @@ impl Swarm<'_> {
         let each = |value: f64| value / count(nodes);
         add("memory of the leader, per node", "KiB", each(rest.kib));
         add(
-            "processor time at rest, per node",
+            "CPU time at rest, per node",
             "ms/s",
             each(rest.ms_per_second),
         );
@@ -179,9 +180,9 @@ impl Swarm<'_> {
     async fn rest(&self) -> anyhow::Result<Usage> {
         let leader = &self.managers.all[0];
         tokio::time::sleep(REST / 2).await; // the last reports are written
-        let before = leader.processor_time()?;
+        let before = leader.cpu_time()?;
         tokio::time::sleep(REST).await;
-        let used = leader.processor_time()?.saturating_sub(before);
+        let used = leader.cpu_time()?.saturating_sub(before);
         Ok(Usage {
             kib: count(leader.memory_kib()?),
             ms_per_second: ms(used) / REST.as_secs_f64(),
@@ -234,10 +235,10 @@ impl Swarm<'_> {
 
     async fn wait(&self, what: &str, reached: impl Fn(&Counts) -> bool) -> anyhow::Result<()> {
         let mut counts = self.board.counts.subscribe();
-        let seen = timeout(AT_MOST, counts.wait_for(|seen| reached(seen))).await;
+        let seen = timeout(TIMEOUT, counts.wait_for(|seen| reached(seen))).await;
         let seen = seen.map(|seen| seen.map(drop));
         let now = *self.board.counts.borrow();
-        seen.with_context(|| format!("{what} not within {AT_MOST:?}: {now:?}"))??;
+        seen.with_context(|| format!("{what} not within {TIMEOUT:?}: {now:?}"))??;
         Ok(())
     }
 }
@@ -257,7 +258,7 @@ fn count(number: usize) -> f64 {
     number as f64
 }
 
-#[expect(clippy::print_stderr, reason = "progress of a measurement of minutes")]
+#[expect(clippy::print_stderr, reason = "progress of a benchmark of minutes")]
 fn progress(nodes: usize, name: &str, unit: &str, value: f64) {
     eprintln!("{nodes} nodes: {name}: {value:.1} {unit}");
 }

@@ -1,7 +1,9 @@
-//! Compares what a command printed with what the story says. Both are sequences of words, so the widths of columns do not matter.
+//! Compares what a command printed with what the story says. Both are sequences of words, so the
+//! widths of columns do not matter.
 //!
-//! `...` stands for any number of words. `<name>` stands for something that every run chooses anew, such as an identifier: it is the same
-//! at each place of a chapter, and two names in one answer stand for different things.
+//! `...` stands for any number of words. `<name>` stands for something that every run chooses
+//! afresh, such as an identifier: it is the same at each place of a chapter, and two names in one
+//! response stand for different things.
 
 use std::collections::{BTreeMap, BTreeSet};
 

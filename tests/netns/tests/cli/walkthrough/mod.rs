@@ -1,5 +1,5 @@
-//! The first hours with a swarm, as people have been walked through them for years: `story.txt` has every command and its answer. Nodes
-//! are hosts of a lab; the images are made on the spot.
+//! The first hours with a swarm, as people have been walked through them for years: `story.txt` has
+//! every command and its response. Nodes are hosts of a lab; the images are made on the spot.
 
 mod expected_output;
 mod terminal;
@@ -49,9 +49,9 @@ fn steps(chapter: &str) -> impl Iterator<Item = Step<'_>> {
     })
 }
 
-/// Whether a command only asks. It is then asked with Docker's own client, too, and until the answer is the wanted one: a table changes
-/// as long as something happens.
-fn asks(words: &[&str]) -> bool {
+/// Whether a command only asks. It is then asked with Docker's own client, too, and until the
+/// response is the wanted one: a table changes as long as something happens.
+fn is_read_only(words: &[&str]) -> bool {
     let questions = ["info", "ls", "ps", "logs", "--help", "join-token"];
     words.iter().take(3).any(|word| questions.contains(word))
 }
@@ -78,7 +78,7 @@ fn perform(lab: &Lab, step: &Step<'_>, names: &mut Names) -> anyhow::Result<()> 
     let host = host(lab, step.place, names)?;
     let words: Vec<&str> = command.split(' ').skip(1).collect();
     let screen = |mut client: Command| terminal::watch(client.args(&words));
-    if !asks(&words) {
+    if !is_read_only(&words) {
         return compare(step, &screen(host.swarm_command())?, names);
     }
     wait::until("the answer", CONVERGED_AT_MOST, || {
@@ -88,7 +88,7 @@ fn perform(lab: &Lab, step: &Step<'_>, names: &mut Names) -> anyhow::Result<()> 
 }
 
 fn compare(step: &Step<'_>, text: &str, names: &mut Names) -> anyhow::Result<()> {
-    // Our program has a name of its own.
+    // Our binary has a name of its own.
     let mut text = text.replace("swarm-manager", "docker");
     let mut answer = step.answer.to_owned();
     // An election can happen at any time.
