@@ -1,4 +1,4 @@
-# Rules for Prometheus: what an operator of a swarm should hear of. docs/monitoring/README.md says how to use them.
+# Prometheus alerting rules for a swarm. docs/monitoring/README.md says how to use them.
 groups:
   - name: swarm
     rules:
@@ -7,8 +7,8 @@ groups:
         for: 30s
         labels: { severity: critical }
         annotations:
-          summary: No manager leads the swarm
-          description: Services cannot be changed, and lost tasks are not replaced. Start enough managers that more than half of them run.
+          summary: The swarm has no leader
+          description: Services cannot be changed, and lost tasks are not replaced. Start enough managers for a quorum.
       - alert: SwarmNodeIsDown
         expr: max by (state) (swarm_manager_nodes{state="down"}) > 0
         for: 1m
@@ -21,14 +21,14 @@ groups:
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: 'Service {{ $labels.service }} misses {{ $value }} tasks'
+          summary: 'Service {{ $labels.service }} is missing {{ $value }} tasks'
           description: '`swarm-manager service ps --no-trunc {{ $labels.service }}` says why.'
       - alert: SwarmServiceRefusesConnections
         expr: sum by (service) (rate(swarm_service_refused_total[1m])) > 0
         for: 1m
         labels: { severity: critical }
         annotations:
-          summary: 'No task of service {{ $labels.service }} takes connections'
+          summary: 'Service {{ $labels.service }} has no backend available'
           description: Clients are refused. `swarm-manager service ps {{ $labels.service }}` shows its tasks.
       - alert: SwarmDataPathMapIsFull
         expr: swarm_datapath_map_entries{map!~".*_opening"} / swarm_datapath_map_capacity > 0.9
@@ -49,12 +49,12 @@ groups:
         for: 1m
         labels: { severity: warning }
         annotations:
-          summary: 'The manager on {{ $labels.instance }} has not applied {{ $value }} changes'
-          description: Its disk or processor is too slow.
+          summary: 'The manager on {{ $labels.instance }} has not applied {{ $value }} Raft entries'
+          description: Its disk or CPU is too slow.
       - alert: SwarmNodeIsNotMeasured
         expr: min by (instance, part) (swarm_measured) < 1
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: 'The {{ $labels.part }} of {{ $labels.instance }} cannot be measured'
+          summary: 'Cannot collect the {{ $labels.part }} metrics of {{ $labels.instance }}'
           description: The log of swarm-agent on the node says why, with `--log debug`.
