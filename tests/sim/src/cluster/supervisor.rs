@@ -59,7 +59,7 @@ pub(crate) async fn supervise(cluster: Arc<Cluster>, host: HostId) {
             } => forget(&cluster, this),
             // A manager that was demoted and promoted again joins under a new member number.
             DesiredRole { member: now, .. } if joined && now != Some(member) => {
-                forget(&cluster, this)
+                forget(&cluster, this);
             }
             DesiredRole {
                 role: Role::Manager,
