@@ -60,7 +60,7 @@ fn push_one(
     command: &[&str],
     user: &str,
 ) -> anyhow::Result<()> {
-    let root = lab.folder().join(name);
+    let root = lab.directory().join(name);
     busybox(&root)?;
     write_script(&root, "bin/database", DATABASE)?;
     write_script(&root, "www/cgi-bin/index.cgi", SITE)?;

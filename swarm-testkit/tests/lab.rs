@@ -54,7 +54,7 @@ fn hosts_reach_each_other_the_client_and_the_registry_and_nothing_is_left() {
             .unwrap();
     }
     assert_eq!(lab.tasks(lab.host(1)).unwrap(), []);
-    let directory = lab.folder().to_owned();
+    let directory = lab.directory().to_owned();
     assert!(mentions(
         "/proc/self/mountinfo",
         directory.to_str().unwrap()
@@ -72,7 +72,7 @@ fn two_labs_live_beside_each_other() {
     let _alone = alone();
     let switch = Lab::start(&plan(1, Underlay::Switch)).unwrap();
     let cable = Lab::start(&plan(2, Underlay::Cable)).unwrap();
-    assert_ne!(switch.folder(), cable.folder());
+    assert_ne!(switch.directory(), cable.directory());
     let other = cable.host(2).ip().to_string();
     cable
         .host(1)

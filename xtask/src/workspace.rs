@@ -22,13 +22,13 @@ pub(crate) fn target() -> PathBuf {
 }
 
 /// Where the eBPF programs are built.
-pub(crate) fn ebpf_folder() -> PathBuf {
+pub(crate) fn ebpf_directory() -> PathBuf {
     target().join("ebpf")
 }
 
 /// The linked eBPF object.
 pub(crate) fn ebpf_object() -> PathBuf {
-    ebpf_folder()
+    ebpf_directory()
         .join(EBPF_TARGET)
         .join("release")
         .join("swarm-ebpf")

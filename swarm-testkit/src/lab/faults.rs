@@ -42,7 +42,7 @@ impl Lab {
             host.kill_agent()?;
         }
         self.kill_containerd()?;
-        let containerd = self.folder().join("containerd");
+        let containerd = self.directory().join("containerd");
         teardown::stop(&self.claim.slot, &containerd)?;
         for host in self.hosts() {
             host.power_off()?;

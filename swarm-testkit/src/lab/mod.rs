@@ -201,7 +201,7 @@ impl Lab {
     }
 
     /// Everything the lab has on disk is below this directory.
-    pub fn folder(&self) -> &Path {
+    pub fn directory(&self) -> &Path {
         &self.claim.slot.directory
     }
 

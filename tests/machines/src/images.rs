@@ -53,7 +53,7 @@ wait
 ";
 
 pub(crate) fn push(lab: &Lab) -> anyhow::Result<()> {
-    let root = lab.folder().join("nginx");
+    let root = lab.directory().join("nginx");
     busybox(&root)?;
     for (name, script) in [
         ("serve", SERVE),

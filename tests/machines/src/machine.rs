@@ -53,7 +53,7 @@ impl Machine {
         let name = format!("vm{number}");
         let machine = Self {
             address: run.address(10 + number),
-            directory: run.lab.folder().join(&name),
+            directory: run.lab.directory().join(&name),
             image: run.options.image.clone(),
             console: run.logs.join(format!("{name}-console.log")),
             switch: run.lab.switch(),

@@ -57,7 +57,10 @@ impl Run {
         })?;
         images::push(&lab)?;
         println!("logs are in {}", logs.display());
-        println!("a shell in machine N: {}/vmN/ssh", lab.folder().display());
+        println!(
+            "a shell in machine N: {}/vmN/ssh",
+            lab.directory().display()
+        );
         Ok(Self {
             options,
             report,
@@ -88,7 +91,7 @@ impl Run {
     pub(crate) fn finish(self) -> anyhow::Result<ExitCode> {
         let outcome = self.report.close();
         if self.options.keep {
-            let directory = self.lab.folder().display();
+            let directory = self.lab.directory().display();
             println!("kept: {directory}/vmN/ssh is a shell, `cargo xtask demo --stop` ends it all");
             self.lab.keep()?;
         }

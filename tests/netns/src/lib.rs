@@ -21,7 +21,7 @@ use swarm_testkit::{
 };
 
 /// Deadline for the swarm to reach the state that a test asked for.
-pub const CONVERGED_AT_MOST: Duration = Duration::from_secs(40);
+pub const CONVERGE_TIMEOUT: Duration = Duration::from_secs(40);
 
 /// The port that [`Swarm::create_web`] publishes.
 pub const PUBLISHED: u16 = 8080;
@@ -90,7 +90,7 @@ impl Swarm {
         for host in rest {
             host.swarm(&["swarm", "join", "--token", &token, &addr])?;
         }
-        wait::until("every node to be ready", CONVERGED_AT_MOST, || {
+        wait::until("every node to be ready", CONVERGE_TIMEOUT, || {
             let nodes = swarm.nodes()?;
             let ready = nodes.lines().filter(|line| line.contains("Ready")).count();
             if ready == hosts {
@@ -164,7 +164,7 @@ impl Swarm {
 
     /// Waits for exactly this many running tasks in the swarm.
     pub fn until_tasks(&self, count: usize) -> anyhow::Result<Vec<Task>> {
-        wait::until(&format!("{count} running tasks"), CONVERGED_AT_MOST, || {
+        wait::until(&format!("{count} running tasks"), CONVERGE_TIMEOUT, || {
             let tasks = self.tasks()?;
             if tasks.len() == count {
                 Ok(tasks)
@@ -201,7 +201,7 @@ impl Swarm {
         for number in 1..=self.lab.hosts().len() {
             wait::until(
                 &format!("host {number} to serve the page"),
-                CONVERGED_AT_MOST,
+                CONVERGE_TIMEOUT,
                 || self.page_from_outside(number),
             )?;
         }

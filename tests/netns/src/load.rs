@@ -30,7 +30,7 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 /// Makes the image [`SERVER`] of the binary `swarm-test-server` and the libraries of this machine
 /// that it needs.
 pub fn push_server(lab: &Lab, program: &Path) -> anyhow::Result<()> {
-    let root = lab.folder().join("server-image");
+    let root = lab.directory().join("server-image");
     busybox(&root)?;
     std::fs::copy(program, root.join("bin/server"))?;
     let libraries = run(Command::new("ldd").arg(program))?;

@@ -48,7 +48,7 @@ pub(crate) fn run(
 }
 
 fn push_images(lab: &Lab) -> anyhow::Result<()> {
-    let root = lab.folder().join("busybox");
+    let root = lab.directory().join("busybox");
     lab::busybox(&root)?;
     let layer = Layer::of(&root)?;
     let start = Start {

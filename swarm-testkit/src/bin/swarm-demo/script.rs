@@ -20,7 +20,7 @@ use swarm_testkit::{
 use crate::screen::{act, say, show, show_output};
 
 const HOSTS: usize = 3;
-const CONVERGED_AT_MOST: Duration = Duration::from_secs(30);
+const CONVERGE_TIMEOUT: Duration = Duration::from_secs(30);
 
 pub(crate) fn run(agent: PathBuf, manager: PathBuf, keep: bool) -> anyhow::Result<()> {
     let start = Instant::now();
@@ -103,7 +103,7 @@ fn make_swarm(lab: &Lab) -> anyhow::Result<()> {
         typed(host, &["swarm", "join", "--token", token, &address])?;
     }
     // Tasks are spread over nodes that are ready; a join does not wait for ever for its node to be.
-    wait::until("every node to be ready", CONVERGED_AT_MOST, || {
+    wait::until("every node to be ready", CONVERGE_TIMEOUT, || {
         let listed = manager.swarm(&["node", "ls"])?;
         if listed.matches("Ready").count() != HOSTS {
             bail!("the nodes are {listed}");
@@ -174,7 +174,7 @@ fn kill_task(lab: &Lab) -> anyhow::Result<()> {
     let start = Instant::now();
     wait::until(
         "three tasks without the killed one",
-        CONVERGED_AT_MOST,
+        CONVERGE_TIMEOUT,
         || {
             let tasks = all_tasks(lab)?;
             if tasks.contains(&killed) || tasks.len() != 3 {

@@ -15,7 +15,7 @@ use swarm_testkit::{
     traffic::{Endpoint, bulk_unchecked, exchange_tcp},
     wait,
 };
-use swarm_tests_netns::CONVERGED_AT_MOST;
+use swarm_tests_netns::CONVERGE_TIMEOUT;
 
 use super::overlay;
 use crate::{
@@ -36,7 +36,7 @@ pub(crate) fn measure(agent: PathBuf, manager: PathBuf, rounds: u32) -> anyhow::
     let paths = [overlay::ours(&swarm)?, plain(&swarm.lab, &mut daemons)?];
     for path in &paths {
         path.shorten_frames()?;
-        wait::until("a tunnel", CONVERGED_AT_MOST, || {
+        wait::until("a tunnel", CONVERGE_TIMEOUT, || {
             exchange_tcp(&path.from.netns, &path.to, 100)
         })?;
     }
@@ -123,13 +123,13 @@ fn open(lab: &Lab, place: &Endpoint, daemons: &mut Daemons) -> anyhow::Result<St
                 .spawn()?,
         );
     }
-    let file = lab.folder().join(&name);
+    let file = lab.directory().join(&name);
     fs::write(&file, run(Command::new("wg").arg("genkey"))?)?;
     let set = format!(
         "wg set {name} listen-port {PORT} private-key {}",
         file.display()
     );
-    wait::until("the interface", CONVERGED_AT_MOST, || execute(netns, &set))?;
+    wait::until("the interface", CONVERGE_TIMEOUT, || execute(netns, &set))?;
     Ok(execute(netns, &format!("wg show {name} public-key"))?
         .trim()
         .to_owned())

@@ -17,7 +17,7 @@ use swarm_testkit::{
     traffic::{Endpoint, Frontend, Rounds, connect_often, exchange_tcp_through},
     wait,
 };
-use swarm_tests_netns::{CONVERGED_AT_MOST, Swarm, Task};
+use swarm_tests_netns::{CONVERGE_TIMEOUT, Swarm, Task};
 
 use crate::{
     datapath::peers::{self, Route},
@@ -66,7 +66,7 @@ pub(crate) fn measure(agent: PathBuf, manager: PathBuf, rounds: u32) -> anyhow::
     all.push(Measured::new("nftables, VXLAN", elsewhere));
     for one in &all {
         let what = format!("the route `{}` to respond", one.name);
-        wait::until(&what, CONVERGED_AT_MOST, || one.exchange(100))?;
+        wait::until(&what, CONVERGE_TIMEOUT, || one.exchange(100))?;
     }
     repeat(&mut all, rounds)?;
     rows(&all, &COMPARED)
@@ -184,7 +184,7 @@ fn from_task(swarm: &Swarm) -> anyhow::Result<Vec<Measured>> {
         &["--label=swarm.traffic.translate=connect"],
     )?;
     let vip = |name| {
-        wait::until("the service's name", CONVERGED_AT_MOST, || {
+        wait::until("the service's name", CONVERGE_TIMEOUT, || {
             client.resolve(name)?.first().copied().context("no address")
         })
     };

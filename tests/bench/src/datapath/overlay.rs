@@ -12,7 +12,7 @@ use swarm_testkit::{
     traffic::{bulk_unchecked, exchange_tcp},
     wait,
 };
-use swarm_tests_netns::{CONVERGED_AT_MOST, Swarm};
+use swarm_tests_netns::{CONVERGE_TIMEOUT, Swarm};
 
 use crate::{
     datapath::peers::{self, Path},
@@ -113,7 +113,7 @@ pub(super) fn two_hosts(agent: PathBuf, manager: PathBuf) -> anyhow::Result<Swar
 
 /// Waits until a path carries packets.
 pub(super) fn until_open(path: &Path) -> anyhow::Result<()> {
-    wait::until("a path to carry packets", CONVERGED_AT_MOST, || {
+    wait::until("a path to carry packets", CONVERGE_TIMEOUT, || {
         exchange_tcp(&path.from.netns, &path.to, 100).map(drop)
     })
 }

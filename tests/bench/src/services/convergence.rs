@@ -52,7 +52,7 @@ pub(crate) fn measure(
     lab.host_mut(1).spawn_agent()?;
     let daemon = Dockerd::start(lab.host(2), dockerd, lab.registry())?;
     let image = pinned(lab.host(1), &lab.web_image())?;
-    let directory = lab.folder();
+    let directory = lab.directory();
     let ours = ["swarm-agent", "swarm-manager", "containerd"].map(|name| (name, directory));
     let theirs = ["dockerd", "containerd"].map(|name| (name, daemon.directory.as_path()));
     let engines = [
@@ -117,7 +117,7 @@ impl<'a> Floor<'a> {
 
     /// Takes over an image that the first host has pulled.
     fn new(lab: &'a Lab, image: &str) -> anyhow::Result<Self> {
-        let archive = lab.folder().join("floor.tar").display().to_string();
+        let archive = lab.directory().join("floor.tar").display().to_string();
         let host = lab.host(1).containerd_namespace();
         let listed = lab.ctr(&["--namespace", host, "images", "list", "--quiet"])?;
         let (_, digest) = image.split_once('@').context("an image with a digest")?;

@@ -23,7 +23,7 @@ use swarm_testkit::{
     wait,
 };
 use swarm_tests_netns::{
-    CONVERGED_AT_MOST, PUBLISHED, Swarm, Task,
+    CONVERGE_TIMEOUT, PUBLISHED, Swarm, Task,
     load::{Connections, Load, SERVER, Tally, push_server},
 };
 
@@ -213,7 +213,7 @@ fn planned(swarm: &mut Swarm, plan: &Plan, series: &mut Series) -> anyhow::Resul
 fn unplanned(swarm: &Swarm, routes: &[(Netns, SocketAddr)]) -> anyhow::Result<Vec<Row>> {
     let mut series = Series::start("unplanned", true, routes);
     let until_replaced = |before: &[Task]| {
-        wait::until("the replacement", CONVERGED_AT_MOST, || {
+        wait::until("the replacement", CONVERGE_TIMEOUT, || {
             let tasks = swarm.tasks()?;
             ensure!(tasks.iter().any(|task| !before.contains(task)), "{tasks:?}");
             Ok(tasks)
@@ -295,7 +295,7 @@ fn create(
 fn drain(swarm: &Swarm) -> anyhow::Result<()> {
     let words = ["node", "update", "--availability=drain", "host3"];
     swarm.manager().swarm(&words)?;
-    wait::until("the node to be empty", CONVERGED_AT_MOST, || {
+    wait::until("the node to be empty", CONVERGE_TIMEOUT, || {
         let tasks = swarm.tasks()?;
         if tasks.iter().any(|task| task.host == HOSTS) {
             bail!("running are {tasks:?}");
@@ -326,7 +326,7 @@ fn kill_agent(swarm: &mut Swarm) -> anyhow::Result<()> {
 fn kill_manager(swarm: &Swarm) -> anyhow::Result<()> {
     let before = swarm.manager().manager_pid()?;
     kill(Pid::from_raw(before), Signal::SIGKILL)?;
-    wait::until("the manager to respond again", CONVERGED_AT_MOST, || {
+    wait::until("the manager to respond again", CONVERGE_TIMEOUT, || {
         swarm.nodes()
     })?;
     Ok(())
@@ -335,7 +335,7 @@ fn kill_manager(swarm: &Swarm) -> anyhow::Result<()> {
 /// Replaces the binaries of one host, as an upgrade does: the new agent takes over tasks and
 /// packets, and starts the new manager.
 fn upgrade(swarm: &mut Swarm, plan: &Plan, name: &str) -> anyhow::Result<()> {
-    let directory = swarm.lab.folder().join("programs").join(name);
+    let directory = swarm.lab.directory().join("programs").join(name);
     std::fs::create_dir_all(&directory)?;
     let [agent, manager] = [&plan.agent, &plan.manager].map(|program| {
         let copy = directory.join(program.file_name().unwrap_or_default());
@@ -351,7 +351,7 @@ fn upgrade(swarm: &mut Swarm, plan: &Plan, name: &str) -> anyhow::Result<()> {
     host.kill_agent()?;
     host.install(&new);
     host.spawn_agent()?;
-    wait::until("the new manager to be a member", CONVERGED_AT_MOST, || {
+    wait::until("the new manager to be a member", CONVERGE_TIMEOUT, || {
         ensure!(
             swarm.lab.host(2).manager_pid()? != before,
             "the old one runs"

@@ -19,8 +19,8 @@ const OBJECTS: &str = "swarm-manager service ls -q | sort; swarm-manager secret 
 pub(super) fn run(run: &Run, swarm: &mut Swarm) -> Result<(), Aborted> {
     let report = &run.report;
     let (backup, key) = (
-        run.lab.folder().join("backup"),
-        run.lab.folder().join("key"),
+        run.lab.directory().join("backup"),
+        run.lab.directory().join("key"),
     );
     let (objects, token, tasks) = report.step("the running manager writes a backup", || {
         swarm

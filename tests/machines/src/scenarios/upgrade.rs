@@ -22,7 +22,7 @@ pub(super) fn machines(run: &Run) -> anyhow::Result<Swarm> {
     let mut git = Command::new("git");
     git.args(["-C", env!("CARGO_MANIFEST_DIR"), "show"]);
     git.arg(format!("{}:xtask/dist/swarm-agent.service", SOURCE.trim()));
-    let unit = run.lab.folder().join("swarm-agent.service");
+    let unit = run.lab.directory().join("swarm-agent.service");
     fs::write(&unit, netns::run(&mut git)?)?;
     let files: [&Path; 3] = [
         &run.options.previous_agent,

@@ -18,7 +18,7 @@ use swarm_common::{
     maps::{PublishedKey, PublishedValue, names},
 };
 use swarm_testkit::{lab::Host, netns::run, wait};
-use swarm_tests_netns::{CONVERGED_AT_MOST, PUBLISHED, Swarm};
+use swarm_tests_netns::{CONVERGE_TIMEOUT, PUBLISHED, Swarm};
 
 use crate::refusal;
 
@@ -98,7 +98,7 @@ fn unreachable_registry(swarm: &Swarm) {
     let image = format!("{}:5999/none:1", swarm.lab.client_ip());
     host.swarm(&["service", "create", "--detach", "--name", "lost", &image])
         .unwrap();
-    wait::until("the task to be rejected", CONVERGED_AT_MOST, || {
+    wait::until("the task to be rejected", CONVERGE_TIMEOUT, || {
         let tasks = host.swarm(&["service", "ps", "--no-trunc", "lost"])?;
         anyhow::ensure!(tasks.contains("Rejected"), "{tasks}");
         Ok(())
@@ -179,7 +179,7 @@ fn dockers_client_prints_what_ours_prints() {
     swarm.until_tasks(1).unwrap();
     host.docker(&["service", "rm", "web"]).unwrap();
     swarm.until_tasks(0).unwrap();
-    wait::until("the network to be free", CONVERGED_AT_MOST, || {
+    wait::until("the network to be free", CONVERGE_TIMEOUT, || {
         host.docker(&["network", "rm", "app"])
     })
     .unwrap();
@@ -218,7 +218,7 @@ fn service_logs_prints_the_output_of_every_task() {
     let swarm = Swarm::up(2).unwrap();
     swarm.create_web(2).unwrap();
     let host = swarm.manager();
-    wait::until("both tasks' first lines", CONVERGED_AT_MOST, || {
+    wait::until("both tasks' first lines", CONVERGE_TIMEOUT, || {
         let logs = host.swarm(&["service", "logs", "web"])?;
         anyhow::ensure!(logs.matches("serves port 80").count() == 2, "{logs}");
         Ok(())
@@ -233,7 +233,7 @@ fn see_a_connection(swarm: &Swarm) {
     let client = swarm.lab.client();
     let connection = client.run(|| Ok(TcpStream::connect(server)?)).unwrap();
     let client = connection.local_addr().unwrap().to_string();
-    wait::until("the connection", CONVERGED_AT_MOST, || {
+    wait::until("the connection", CONVERGE_TIMEOUT, || {
         let flows = host.datapath(&["flows", "--service", "web"])?;
         let line = flows.lines().find(|line| line.contains(&client));
         let words: Vec<&str> = line.context("not listed")?.split_whitespace().collect();
@@ -301,12 +301,12 @@ fn capture_a_request(swarm: &Swarm) {
     let host = swarm.manager();
     let (client, file) = (
         swarm.lab.client_ip().to_string(),
-        swarm.lab.folder().join("capture.pcapng"),
+        swarm.lab.directory().join("capture.pcapng"),
     );
     let mut capture = host.datapath_command("capture");
     capture.args(["--from", &client, "--write"]).arg(&file);
     let mut capture = capture.spawn().unwrap();
-    wait::until("the capture", CONVERGED_AT_MOST, || {
+    wait::until("the capture", CONVERGE_TIMEOUT, || {
         swarm.page_from_outside(1)?;
         let mut tcpdump = host.netns().command("tcpdump");
         let seen = run(tcpdump.arg("-nr").arg(&file))?;
@@ -371,7 +371,7 @@ fn an_operator_sees_what_the_data_path_drops_and_the_agent_repairs_its_maps() {
     for key in &keys {
         ports.remove(key).unwrap();
     }
-    wait::until("the published port", CONVERGED_AT_MOST, || {
+    wait::until("the published port", CONVERGE_TIMEOUT, || {
         let found: Vec<_> = ports.keys().collect::<Result<_, _>>()?;
         anyhow::ensure!(found == keys, "{found:?}");
         Ok(())

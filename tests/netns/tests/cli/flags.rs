@@ -14,7 +14,7 @@ use swarm_testkit::{
     netns::run,
     wait,
 };
-use swarm_tests_netns::{CONVERGED_AT_MOST, Swarm, Task, page};
+use swarm_tests_netns::{CONVERGE_TIMEOUT, Swarm, Task, page};
 
 use crate::refusal;
 
@@ -25,7 +25,7 @@ fn ours(host: &Host, line: &str) -> String {
 
 /// Waits until what `read` returns has a text.
 fn until_shown(text: &str, mut read: impl FnMut() -> anyhow::Result<String>) {
-    let shown = wait::until(text, CONVERGED_AT_MOST, || {
+    let shown = wait::until(text, CONVERGE_TIMEOUT, || {
         let shown = read()?;
         ensure!(shown.contains(text), "{shown}");
         Ok(())
@@ -69,7 +69,7 @@ impl Drop for Background {
 #[test]
 fn a_service_has_its_variables_ports_and_networks_and_its_log_names_a_lost_node() {
     let mut swarm = Swarm::up(2).unwrap();
-    let variables = swarm.lab.folder().join("web.env");
+    let variables = swarm.lab.directory().join("web.env");
     fs::write(&variables, "# of the server\nPORT=81\n").unwrap();
     let flags = [
         &format!("--env-file={}", variables.display()),
@@ -81,7 +81,7 @@ fn a_service_has_its_variables_ports_and_networks_and_its_log_names_a_lost_node(
     for port in 8080..=8082 {
         let server = SocketAddr::from((swarm.manager().ip(), port));
         let answer = || swarm.lab.client().run(|| page(server));
-        wait::until("every port of the range", CONVERGED_AT_MOST, answer).unwrap();
+        wait::until("every port of the range", CONVERGE_TIMEOUT, answer).unwrap();
     }
     networks_are_added_and_removed(&swarm);
     a_lost_node_is_a_stated_gap(&mut swarm);
@@ -94,7 +94,7 @@ fn replaced(swarm: &Swarm, flag: &str) -> Task {
         swarm.manager(),
         &format!("service update --detach {flag} web"),
     );
-    let new = wait::until("a new task", CONVERGED_AT_MOST, || {
+    let new = wait::until("a new task", CONVERGE_TIMEOUT, || {
         let mut tasks = swarm.tasks()?;
         ensure!(tasks.len() == 1 && tasks != before, "{tasks:?}");
         // The process exists before it is in the task's namespaces.
@@ -112,7 +112,7 @@ fn networks_are_added_and_removed(swarm: &Swarm) {
     );
     let task = replaced(swarm, "--network-add=name=back,alias=pages");
     let own = task.address("10.88.0.").unwrap();
-    let reached = wait::until("the alias to answer", CONVERGED_AT_MOST, || {
+    let reached = wait::until("the alias to answer", CONVERGE_TIMEOUT, || {
         let alias = task.resolve("pages")?;
         ensure!(alias.len() == 1 && alias != [own], "{alias:?}");
         ensure!(alias == task.resolve("web")?, "the virtual address");
@@ -129,7 +129,7 @@ fn a_lost_node_is_a_stated_gap(swarm: &mut Swarm) {
     let node = format!("node {}", node.trim());
     let mut follow = swarm.manager().swarm_command();
     follow.args(["service", "logs", "--follow", "web"]);
-    let follow = Background::start(&mut follow, swarm.lab.folder().join("followed"));
+    let follow = Background::start(&mut follow, swarm.lab.directory().join("followed"));
     follow.until_printed("serves port 81");
     // A node that leaves is down at once.
     ours(swarm.lab.host(2), "swarm leave");
@@ -162,7 +162,7 @@ fn private_registry(host: &Host, directory: &Path) -> Background {
     registry.arg("serve").arg(directory.join("private.yml"));
     let registry = Background::start(&mut registry, directory.join("private.log"));
     let round_trip = || http::request("GET", PRIVATE.parse()?, "/v2/", &[], &[]);
-    let answer = wait::until("the registry", CONVERGED_AT_MOST, || {
+    let answer = wait::until("the registry", CONVERGE_TIMEOUT, || {
         host.netns().run(round_trip)
     });
     assert_eq!(answer.unwrap().status, 401);
@@ -171,7 +171,7 @@ fn private_registry(host: &Host, directory: &Path) -> Background {
 
 /// Runs a command of the user who knows the password.
 fn logged_in(swarm: &Swarm, line: &str) -> String {
-    let directory = swarm.lab.folder();
+    let directory = swarm.lab.directory();
     let mut client = swarm.manager().swarm_command();
     client
         .env("DOCKER_CONFIG", directory)
@@ -183,7 +183,7 @@ fn logged_in(swarm: &Swarm, line: &str) -> String {
 fn private_images_need_credentials_and_a_node_shows_and_removes_what_it_stores() {
     let swarm = Swarm::up(1).unwrap();
     let host = swarm.manager();
-    let _registry = private_registry(host, swarm.lab.folder());
+    let _registry = private_registry(host, swarm.lab.directory());
     let image = format!("{PRIVATE}/web:1");
     let denied = refusal(host, &["pull", &image]);
     assert!(denied.contains("pull access denied"), "{denied}");
@@ -213,9 +213,9 @@ fn private_images_need_credentials_and_a_node_shows_and_removes_what_it_stores()
 }
 
 fn a_login_lasts_until_the_logout(swarm: &Swarm, image: &str) {
-    let directory = swarm.lab.folder().join("new-user");
+    let directory = swarm.lab.directory().join("new-user");
     let client = |line: &str, input: &str| {
-        let typed = swarm.lab.folder().join("typed");
+        let typed = swarm.lab.directory().join("typed");
         fs::write(&typed, input).unwrap();
         let mut client = swarm.manager().swarm_command();
         client
@@ -252,7 +252,7 @@ fn events_are_reported(swarm: &Swarm) {
     let mut events = host.swarm_command();
     events.args(["events", "--filter=type=service"]);
     events.arg("--format={{.Action}} {{.Actor.Attributes.name}}");
-    let events = Background::start(&mut events, swarm.lab.folder().join("events"));
+    let events = Background::start(&mut events, swarm.lab.directory().join("events"));
     // Only an event shows that the client listens, and that the agent of a new manager does.
     let mut changes = 0;
     until_shown("update shop_web\n", || {
@@ -303,7 +303,7 @@ fn what_is_unused_is_removed(host: &Host) {
 fn stacks_pin_images_and_send_credentials(swarm: &Swarm, image: &str) {
     let host = swarm.manager();
     let file = format!("services: {{web: {{image: '{image}'}}}}");
-    fs::write(swarm.lab.folder().join("shop.yml"), file).unwrap();
+    fs::write(swarm.lab.directory().join("shop.yml"), file).unwrap();
     let deploy = "stack deploy --compose-file=shop.yml --with-registry-auth shop";
     let stored = "service inspect --format={{.Spec.TaskTemplate.ContainerSpec.Image}} shop_web";
     logged_in(swarm, &format!("{deploy} --resolve-image=never"));

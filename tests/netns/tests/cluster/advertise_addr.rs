@@ -8,7 +8,7 @@ use swarm_testkit::{
     traffic::exchange_tcp,
     wait,
 };
-use swarm_tests_netns::{CONVERGED_AT_MOST, Swarm};
+use swarm_tests_netns::{CONVERGE_TIMEOUT, Swarm};
 
 use crate::{refusal, same_but_for_the_leader};
 
@@ -53,7 +53,7 @@ fn join_as_printed(host: &Host, told: &str) {
 
 fn until_roles(host: &Host, wanted: &[&str]) {
     let format = "{{.Hostname}} {{.Status}} {{.ManagerStatus}}";
-    wait::until(&format!("{wanted:?}"), CONVERGED_AT_MOST, || {
+    wait::until(&format!("{wanted:?}"), CONVERGE_TIMEOUT, || {
         let listed = host.swarm(&["node", "ls", "--format", format])?;
         let mut seen: Vec<_> = listed.lines().map(|line| line.trim().to_owned()).collect();
         seen.sort_unstable();
@@ -125,7 +125,7 @@ fn a_swarm_uses_the_interface_that_advertise_addr_names() {
     let tasks = swarm.create_web(2).unwrap();
     one.exec("ip", &["link", "set", "eth0", "down"]).unwrap();
     let there = tasks[1].on_app().unwrap().address.to_string();
-    wait::until("the overlay to carry packets", CONVERGED_AT_MOST, || {
+    wait::until("the overlay to carry packets", CONVERGE_TIMEOUT, || {
         tasks[0].exec(&["ping", "-c", "1", "-W", "1", &there])
     })
     .unwrap();
@@ -185,7 +185,7 @@ fn a_worker_is_reached_at_the_address_that_its_host_has_got() {
     give(swarm.lab.host(2), old, next);
     let until_at = |swarm: &Swarm, address: Ipv4Addr| {
         let what = format!("host2 to be reached at {address}");
-        wait::until(&what, CONVERGED_AT_MOST, || {
+        wait::until(&what, CONVERGE_TIMEOUT, || {
             let peers = swarm.manager().datapath(&["show"])?;
             anyhow::ensure!(peers.contains(&address.to_string()), "{peers}");
             exchange_tcp(&near.netns, &far, 10)?;

@@ -8,7 +8,7 @@ use nix::{
     unistd::Pid,
 };
 use swarm_testkit::{lab::Host, wait};
-use swarm_tests_netns::{CONVERGED_AT_MOST, Swarm, run_with_stdin};
+use swarm_tests_netns::{CONVERGE_TIMEOUT, Swarm, run_with_stdin};
 
 const LOCKED: &str = "Swarm is encrypted and needs to be unlocked before it can be used. Please use \"docker swarm unlock\" to unlock it.";
 
@@ -21,7 +21,7 @@ fn refusal(client: Command, words: &[&str], input: &str) -> String {
 /// Waits until the node's private key on disk is sealed.
 fn until_sealed(host: &Host) {
     let path = host.state_dir().join("certificates/node.key");
-    wait::until("the sealed private key", CONVERGED_AT_MOST, || {
+    wait::until("the sealed private key", CONVERGE_TIMEOUT, || {
         let text = fs::read_to_string(&path)?;
         anyhow::ensure!(text.contains("SEALED PRIVATE KEY"), "it is in plain");
         Ok(())
@@ -30,7 +30,7 @@ fn until_sealed(host: &Host) {
 }
 
 fn until_state(host: &Host, state: &str) {
-    wait::until(state, CONVERGED_AT_MOST, || {
+    wait::until(state, CONVERGE_TIMEOUT, || {
         let found = host.docker(&["info", "--format", "{{.Swarm.LocalNodeState}}"])?;
         anyhow::ensure!(found.trim() == state, "it is {found}");
         Ok(())
@@ -39,7 +39,7 @@ fn until_state(host: &Host, state: &str) {
 }
 
 fn until_ready(swarm: &Swarm) {
-    wait::until("both nodes", CONVERGED_AT_MOST, || {
+    wait::until("both nodes", CONVERGE_TIMEOUT, || {
         let nodes = swarm.manager().docker(&["node", "ls"])?;
         anyhow::ensure!(nodes.matches("Ready").count() == 2, "{nodes}");
         Ok(())
@@ -156,7 +156,7 @@ fn rotated_and_then_off(swarm: &Swarm, key: &str) {
         .swarm(&["swarm", "update", "--autolock=false"]);
     assert_eq!(off.unwrap().trim(), "Swarm updated.");
     let path = swarm.manager().state_dir().join("certificates/node.key");
-    wait::until("the private key in plain", CONVERGED_AT_MOST, || {
+    wait::until("the private key in plain", CONVERGE_TIMEOUT, || {
         let text = fs::read_to_string(&path)?;
         anyhow::ensure!(text.contains("BEGIN PRIVATE KEY"), "it is sealed");
         Ok(())

@@ -8,7 +8,7 @@ use nix::{
     unistd::Pid,
 };
 use swarm_testkit::{lab::Host, traffic::seen_source, wait};
-use swarm_tests_netns::{CONVERGED_AT_MOST, Swarm, Task, run_with_stdin};
+use swarm_tests_netns::{CONVERGE_TIMEOUT, Swarm, Task, run_with_stdin};
 
 use crate::refusal;
 
@@ -32,12 +32,12 @@ fn join_command(printed: &str) -> Vec<&str> {
 /// Runs that command once the node has noticed that its session is gone.
 fn rejoin(host: &Host, printed: &str) {
     let join = || host.swarm(&join_command(printed));
-    wait::until("the node to rejoin", CONVERGED_AT_MOST, join).unwrap();
+    wait::until("the node to rejoin", CONVERGE_TIMEOUT, join).unwrap();
 }
 
 fn until_nodes(host: &Host, wanted: &[&str]) {
     let format = "{{.Hostname}} {{.Status}} {{.ManagerStatus}}";
-    wait::until(&format!("{wanted:?}"), CONVERGED_AT_MOST, || {
+    wait::until(&format!("{wanted:?}"), CONVERGE_TIMEOUT, || {
         let listed = host.swarm(&["node", "ls", "--format", format])?;
         let mut seen: Vec<_> = listed.lines().map(str::trim).collect();
         seen.sort_unstable();
@@ -48,7 +48,7 @@ fn until_nodes(host: &Host, wanted: &[&str]) {
 }
 
 fn until_info(host: &Host, wanted: &str) -> String {
-    wait::until(wanted, CONVERGED_AT_MOST, || {
+    wait::until(wanted, CONVERGE_TIMEOUT, || {
         let info = host.swarm(&["info"])?;
         anyhow::ensure!(info.contains(wanted), "{info}");
         Ok(info)
@@ -58,7 +58,7 @@ fn until_info(host: &Host, wanted: &str) -> String {
 
 fn until_tasks_meet(from: &Task, to: &Task) {
     let reach = || seen_source(&from.netns(), &to.on_app()?);
-    wait::until("the other task", CONVERGED_AT_MOST, reach).unwrap();
+    wait::until("the other task", CONVERGE_TIMEOUT, reach).unwrap();
 }
 
 fn kill_first_manager(swarm: &mut Swarm) {
@@ -138,7 +138,7 @@ fn assert_bad_backups_change_nothing(host: &Host, file: &str, key: &str) {
 #[test]
 fn a_backup_is_restored_on_another_machine_and_the_worker_keeps_its_task() {
     let (mut swarm, tasks) = swarm_and_spare_host();
-    let file = swarm.lab.folder().join("backup").display().to_string();
+    let file = swarm.lab.directory().join("backup").display().to_string();
     let printed = run(swarm.manager(), &format!("backup --output {file}"));
     let key = words(&printed)
         .into_iter()
@@ -172,7 +172,7 @@ fn a_backup_is_restored_on_another_machine_and_the_worker_keeps_its_task() {
     rejoin(worker, &printed);
     assert!(refusal(worker, &join_command(&printed)).contains(MEMBER));
     until_nodes(new, &["host1 Down", "host2 Ready", "host3 Ready Leader"]);
-    let now = wait::until("a task on each host", CONVERGED_AT_MOST, || {
+    let now = wait::until("a task on each host", CONVERGE_TIMEOUT, || {
         let now = swarm.tasks()?;
         anyhow::ensure!(now.iter().map(|task| task.host).eq(1..=3), "{now:?}");
         Ok(now)
@@ -199,7 +199,7 @@ fn a_worker_returns_by_itself_to_a_swarm_that_is_restored_at_the_same_address() 
     let swarm = Swarm::up(2).unwrap();
     let tasks = swarm.create_web(2).unwrap();
     let manager = swarm.manager();
-    let file = swarm.lab.folder().join("backup").display().to_string();
+    let file = swarm.lab.directory().join("backup").display().to_string();
     let made = run_with_stdin(manager.swarm_command(), &["backup", "-o", "-"], "").unwrap();
     fs::write(&file, made.stdout).unwrap();
     let said = String::from_utf8(made.stderr).unwrap();

@@ -6,7 +6,7 @@ use swarm_testkit::{
     traffic::{UdpEcho, ping_until},
     wait,
 };
-use swarm_tests_netns::{CONVERGED_AT_MOST, Swarm};
+use swarm_tests_netns::{CONVERGE_TIMEOUT, Swarm};
 
 #[test]
 fn rotating_the_root_under_a_running_ping_loses_nothing() {
@@ -41,7 +41,7 @@ fn rotating_the_root_under_a_running_ping_loses_nothing() {
         swarm.lab.host_mut(number).kill_agent().unwrap();
         swarm.lab.host_mut(number).spawn_agent().unwrap();
     }
-    wait::until("every node to be back", CONVERGED_AT_MOST, || {
+    wait::until("every node to be back", CONVERGE_TIMEOUT, || {
         let nodes = swarm.nodes()?;
         anyhow::ensure!(nodes.matches("Ready").count() == 3, "{nodes}");
         Ok(())

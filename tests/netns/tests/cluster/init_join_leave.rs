@@ -7,7 +7,7 @@ use swarm_testkit::{
     lab::{Host, Lab, Plan},
     wait,
 };
-use swarm_tests_netns::{CONVERGED_AT_MOST, Swarm};
+use swarm_tests_netns::{CONVERGE_TIMEOUT, Swarm};
 
 /// How often the same is done again: what is answered too early is answered in time by chance, too.
 const ROUNDS: usize = 8;
@@ -111,7 +111,7 @@ fn a_task_is_replaced_only_after_its_container_has_ended() {
     let host = swarm.manager();
     host.swarm(&["service", "update", "--detach", "--force", "db"])
         .unwrap();
-    wait::until("the reason of the delay", CONVERGED_AT_MOST, || {
+    wait::until("the reason of the delay", CONVERGE_TIMEOUT, || {
         let tasks = host.swarm(&["service", "ps", "--no-trunc", "db"])?;
         anyhow::ensure!(tasks.contains("the container may still run"), "{tasks}");
         Ok(())
@@ -119,7 +119,7 @@ fn a_task_is_replaced_only_after_its_container_has_ended() {
     .unwrap();
     assert!(runs(old.pid));
     swarm.lab.start_containerd().unwrap();
-    wait::until("the replacement", CONVERGED_AT_MOST, || {
+    wait::until("the replacement", CONVERGE_TIMEOUT, || {
         let tasks = swarm.tasks()?;
         anyhow::ensure!(tasks.iter().any(|task| *task != old), "{tasks:?}");
         Ok(())

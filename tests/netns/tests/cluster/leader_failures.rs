@@ -10,7 +10,7 @@ use nix::{
     unistd::Pid,
 };
 use swarm_testkit::{lab::Host, wait};
-use swarm_tests_netns::{CONVERGED_AT_MOST, PUBLISHED, Swarm, page};
+use swarm_tests_netns::{CONVERGE_TIMEOUT, PUBLISHED, Swarm, page};
 
 /// Docker's error for a manager without a majority.
 const NO_LEADER: &str = "The swarm does not have a leader. It's possible that too few managers are online. Make sure more than half of the managers are online.";
@@ -83,7 +83,7 @@ pub(crate) fn leader(swarm: &Swarm, but: Option<usize>) -> usize {
         anyhow::ensure!(found.is_some() && found != but, "{text}");
         Ok(found.unwrap())
     };
-    wait::until("a leader", CONVERGED_AT_MOST, find).unwrap()
+    wait::until("a leader", CONVERGE_TIMEOUT, find).unwrap()
 }
 
 pub(crate) fn other_than(leader: usize) -> usize {
@@ -102,13 +102,13 @@ fn write(host: &Host, name: &str) {
         }
         Err(error)
     };
-    wait::until(&format!("network {name}"), CONVERGED_AT_MOST, done).unwrap();
+    wait::until(&format!("network {name}"), CONVERGE_TIMEOUT, done).unwrap();
 }
 
 #[track_caller]
 fn assert_has(host: &Host, names: &[&str]) {
     // While no manager answers, `network ls` lists only the networks of the host, as Docker does.
-    let text = wait::until("an answer", CONVERGED_AT_MOST, || {
+    let text = wait::until("an answer", CONVERGE_TIMEOUT, || {
         let text = host.swarm(&["network", "ls"])?;
         anyhow::ensure!(text.contains("ingress"), "{text}");
         Ok(text)
@@ -198,7 +198,7 @@ fn all_managers_killed(swarm: &Swarm) {
         let all = ["last-words", "back", "majority", "frozen", "missed-29"];
         assert_has(swarm.lab.host(number), &all);
     }
-    wait::until("every node to be back", CONVERGED_AT_MOST, || {
+    wait::until("every node to be back", CONVERGE_TIMEOUT, || {
         let nodes = swarm.nodes()?;
         anyhow::ensure!(nodes.matches("Ready").count() == 5, "{nodes}");
         Ok(())
@@ -215,7 +215,7 @@ fn lost_host(swarm: &Swarm) {
         anyhow::Ok((there.count(), text))
     };
     swarm.lab.partition(&[4], &MANAGERS).unwrap();
-    wait::until("replacements", CONVERGED_AT_MOST, || {
+    wait::until("replacements", CONVERGE_TIMEOUT, || {
         let ((lost, text), (kept, _)) = (placed("host4")?, placed("host5")?);
         anyhow::ensure!(lost == 0 && kept == 2, "{text}");
         Ok(())

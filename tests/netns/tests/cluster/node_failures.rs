@@ -14,7 +14,7 @@ use nix::{
     unistd::Pid,
 };
 use swarm_testkit::{lab::Host, wait};
-use swarm_tests_netns::{CONVERGED_AT_MOST, Swarm, Task};
+use swarm_tests_netns::{CONVERGE_TIMEOUT, Swarm, Task};
 
 use crate::cluster::leader_failures::{MANAGERS, leader, other_than};
 
@@ -65,7 +65,7 @@ fn the_tasks_of_the_lost_leaders_host_run_elsewhere_within_seconds() {
     let cut = Instant::now();
     let blamed = blamed_while(&swarm, asked, || {
         cut_off(&swarm, lost);
-        wait::until("the replacement", CONVERGED_AT_MOST, || {
+        wait::until("the replacement", CONVERGE_TIMEOUT, || {
             let tasks = swarm.tasks()?;
             anyhow::ensure!(elsewhere(&tasks) == HOSTS, "running are {tasks:?}");
             Ok(())
@@ -99,7 +99,7 @@ fn a_leader_and_its_agent_can_be_killed_and_return_without_the_loss_of_a_task() 
     }
     assert!(!blamed.contains(&down(&swarm, killed)), "{blamed:?}");
     swarm.lab.host_mut(killed).spawn_agent().unwrap();
-    wait::until("all nodes to be ready", CONVERGED_AT_MOST, || {
+    wait::until("all nodes to be ready", CONVERGE_TIMEOUT, || {
         let unready = unready(swarm.lab.host(asked))?;
         anyhow::ensure!(unready.is_empty(), "{unready:?}");
         Ok(())
@@ -129,7 +129,7 @@ fn an_agent_that_starts_slowly_keeps_its_tasks() {
     );
     let blamed = thread::scope(|scope| {
         let starting = scope.spawn(|| slow.spawn_agent());
-        let blamed = wait::until("the other node to be down", CONVERGED_AT_MOST, || {
+        let blamed = wait::until("the other node to be down", CONVERGE_TIMEOUT, || {
             let unready = unready(manager)?;
             anyhow::ensure!(unready.contains(&killed_down), "{unready:?}");
             Ok(unready)
@@ -140,7 +140,7 @@ fn an_agent_that_starts_slowly_keeps_its_tasks() {
     });
     assert!(!blamed.contains(&slow_down), "{blamed:?}");
     let is_back = || unready(swarm.manager()).is_ok_and(|unready| unready.len() == 1);
-    wait::until_true("the node to be ready", CONVERGED_AT_MOST, is_back).unwrap();
+    wait::until_true("the node to be ready", CONVERGE_TIMEOUT, is_back).unwrap();
     assert_eq!(swarm.tasks().unwrap(), tasks);
 }
 
@@ -158,7 +158,7 @@ fn after_a_power_cut_of_all_hosts_the_service_answers_again() {
     let after = swarm.until_tasks(HOSTS).unwrap();
     assert!(after.iter().all(|task| !before.contains(task)));
     swarm.until_served().unwrap();
-    wait::until("all nodes to be ready", CONVERGED_AT_MOST, || {
+    wait::until("all nodes to be ready", CONVERGE_TIMEOUT, || {
         let unready = unready(swarm.manager())?;
         anyhow::ensure!(unready.is_empty(), "{unready:?}");
         Ok(())
@@ -177,7 +177,7 @@ fn down(swarm: &Swarm, number: usize) -> String {
 }
 
 fn until_down(swarm: &Swarm, asked: usize, lost: usize) {
-    wait::until("the lost host to be down", CONVERGED_AT_MOST, || {
+    wait::until("the lost host to be down", CONVERGE_TIMEOUT, || {
         let unready = unready(swarm.lab.host(asked))?;
         anyhow::ensure!(unready.contains(&down(swarm, lost)), "{unready:?}");
         Ok(())
@@ -204,7 +204,7 @@ fn relay_other_than(swarm: &Swarm, number: usize, not: usize) -> usize {
         anyhow::ensure!(relay.is_some_and(|relay| relay != not), "{last:?}");
         Ok(relay.unwrap_or_default())
     };
-    wait::until("another manager", CONVERGED_AT_MOST, found).unwrap()
+    wait::until("another manager", CONVERGE_TIMEOUT, found).unwrap()
 }
 
 /// Asks a manager for the nodes again and again while something happens, and returns those that were ever not ready.

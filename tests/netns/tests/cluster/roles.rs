@@ -11,7 +11,7 @@ use swarm_testkit::{
     lab::{Host, Lab, Plan},
     wait,
 };
-use swarm_tests_netns::{CONVERGED_AT_MOST, Swarm};
+use swarm_tests_netns::{CONVERGE_TIMEOUT, Swarm};
 
 use crate::{refusal, same_but_for_the_leader};
 
@@ -25,7 +25,7 @@ fn roles(host: &Host) -> anyhow::Result<Vec<String>> {
 }
 
 fn until_roles(host: &Host, what: &str, wanted: impl Fn(&[String]) -> bool) {
-    wait::until(what, CONVERGED_AT_MOST, || {
+    wait::until(what, CONVERGE_TIMEOUT, || {
         let seen = roles(host)?;
         anyhow::ensure!(wanted(&seen), "roles are {seen:?}");
         Ok(())
@@ -60,13 +60,13 @@ fn a_node_changes_its_role_without_a_command_on_its_host() {
     until_roles(third, "another leader", |seen| {
         seen[0] == "host1" && seen.iter().filter(|role| role.ends_with("Leader")).count() == 1
     });
-    wait::until("the end of host1's manager", CONVERGED_AT_MOST, || {
+    wait::until("the end of host1's manager", CONVERGE_TIMEOUT, || {
         anyhow::ensure!(swarm.manager().manager_pid().is_err(), "it still runs");
         Ok(())
     })
     .unwrap();
     // The manager process ends shortly before the agent has written the new role to disk.
-    wait::until("host1 to be a worker", CONVERGED_AT_MOST, || {
+    wait::until("host1 to be a worker", CONVERGE_TIMEOUT, || {
         let said = refusal(swarm.manager(), &["node", "ls"]);
         anyhow::ensure!(said.contains("Worker nodes can't be used"), "{said}");
         Ok(())
@@ -88,7 +88,7 @@ fn a_node_changes_its_role_without_a_command_on_its_host() {
         .swarm(&["node", "demote", "host1"])
         .unwrap();
     swarm.lab.host_mut(1).spawn_agent().unwrap();
-    wait::until("the end of host1's manager", CONVERGED_AT_MOST, || {
+    wait::until("the end of host1's manager", CONVERGE_TIMEOUT, || {
         anyhow::ensure!(swarm.manager().manager_pid().is_err(), "it still runs");
         Ok(())
     })

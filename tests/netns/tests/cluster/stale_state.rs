@@ -12,7 +12,7 @@ use swarm_testkit::{
     lab::{Host, Lab, Plan},
     wait,
 };
-use swarm_tests_netns::{CONVERGED_AT_MOST, Swarm};
+use swarm_tests_netns::{CONVERGE_TIMEOUT, Swarm};
 
 fn init(host: &Host, flags: &[&str]) -> anyhow::Result<String> {
     let own = host.ip().to_string();
@@ -30,7 +30,7 @@ fn nodes(host: &Host) -> anyhow::Result<Vec<String>> {
 }
 
 fn until_nodes(host: &Host, wanted: &[&str]) {
-    wait::until(&format!("{wanted:?}"), CONVERGED_AT_MOST, || {
+    wait::until(&format!("{wanted:?}"), CONVERGE_TIMEOUT, || {
         let seen = nodes(host)?;
         anyhow::ensure!(seen == wanted, "nodes are {seen:?}");
         Ok(())
@@ -63,7 +63,7 @@ fn the_last_manager_forces_a_new_cluster_with_its_state() {
     assert_eq!(swarm.tasks().unwrap(), tasks, "tasks go on meanwhile");
     // A restart of the manager changes nothing: it belongs to the new cluster and has the same address.
     let killed = kill_manager(swarm.manager());
-    wait::until("another manager process", CONVERGED_AT_MOST, || {
+    wait::until("another manager process", CONVERGE_TIMEOUT, || {
         let pid = swarm.manager().manager_pid()?;
         anyhow::ensure!(pid != killed, "it is the old one");
         Ok(())
@@ -74,7 +74,7 @@ fn the_last_manager_forces_a_new_cluster_with_its_state() {
     until_nodes(swarm.manager(), &["host1 Ready Leader", "host2 Down"]);
     assert_eq!(swarm.tasks().unwrap(), tasks, "adopted");
     let scale = || swarm.manager().swarm(&["service", "scale", "web=3"]);
-    wait::until("the service to be scaled", CONVERGED_AT_MOST, scale).unwrap();
+    wait::until("the service to be scaled", CONVERGE_TIMEOUT, scale).unwrap();
     swarm.until_tasks(3).unwrap();
 }
 

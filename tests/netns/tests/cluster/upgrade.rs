@@ -18,7 +18,7 @@ use swarm_testkit::{
     wait,
 };
 use swarm_tests_netns::{
-    CONVERGED_AT_MOST, PUBLISHED, Swarm, Task,
+    CONVERGE_TIMEOUT, PUBLISHED, Swarm, Task,
     load::{Connections, Load, SERVER, push_server},
 };
 
@@ -56,7 +56,7 @@ fn leader(swarm: &Swarm, asked: usize) -> anyhow::Result<usize> {
 
 /// Waits until all hosts are ready and managers reachable; then the tasks are those that were there, and every host serves them.
 fn check(swarm: &Swarm, tasks: &[Task]) {
-    wait::until("the swarm to be whole", CONVERGED_AT_MOST, || {
+    wait::until("the swarm to be whole", CONVERGE_TIMEOUT, || {
         let nodes = swarm.lab.host(1).swarm(&["node", "ls"])?;
         let whole = nodes.matches("Ready").count() == MANAGERS + 1
             && nodes.matches("Reachable").count() == MANAGERS - 1
@@ -103,7 +103,7 @@ fn a_swarm_is_upgraded_host_by_host_while_it_serves() {
         // It hands over. If it were killed, it could be back before the others elect another leader, and lead again.
         end_manager(&swarm, 1, Signal::SIGTERM);
     }
-    wait::until("an upgraded manager to lead", CONVERGED_AT_MOST, || {
+    wait::until("an upgraded manager to lead", CONVERGE_TIMEOUT, || {
         let leads = leader(&swarm, 2)?;
         anyhow::ensure!(leads != 1, "host 1 still leads");
         Ok(())
@@ -117,7 +117,7 @@ fn a_swarm_is_upgraded_host_by_host_while_it_serves() {
     install(&mut swarm, 1, &new);
     check(&swarm, &tasks);
     for number in 1..=MANAGERS {
-        wait::until("the feature level to rise", CONVERGED_AT_MOST, || {
+        wait::until("the feature level to rise", CONVERGE_TIMEOUT, || {
             anyhow::ensure!(needs_this_release(&swarm, number), "host {number}");
             Ok(())
         })
@@ -187,7 +187,7 @@ fn a_downgrade_is_refused_and_undone(swarm: &mut Swarm, old: &Plan, new: &Plan) 
     swarm.lab.host_mut(3).install(old);
     swarm.lab.host_mut(3).spawn_agent().unwrap();
     let log = swarm.lab.host(3).state_dir().join("manager.log");
-    wait::until("the refusal", CONVERGED_AT_MOST, || {
+    wait::until("the refusal", CONVERGE_TIMEOUT, || {
         let text = fs::read_to_string(&log)?;
         let said = text.contains("seal.key") && text.contains(env!("CARGO_PKG_VERSION"));
         anyhow::ensure!(said, "{text}");
@@ -195,7 +195,7 @@ fn a_downgrade_is_refused_and_undone(swarm: &mut Swarm, old: &Plan, new: &Plan) 
     })
     .unwrap();
     install(swarm, 3, new);
-    wait::until("the manager to be back", CONVERGED_AT_MOST, || {
+    wait::until("the manager to be back", CONVERGE_TIMEOUT, || {
         let nodes = swarm.nodes()?;
         let reachable = nodes.matches("Reachable").count() + nodes.matches("Leader").count();
         anyhow::ensure!(reachable == MANAGERS, "{nodes}");
@@ -221,7 +221,7 @@ fn an_upgrade_loses_no_packet_no_connection_and_no_line_of_a_log() {
         host.install(&Plan::from_environment(2).unwrap());
         host.end_agent().unwrap();
         host.spawn_agent().unwrap();
-        wait::until("the node to be back", CONVERGED_AT_MOST, || {
+        wait::until("the node to be back", CONVERGE_TIMEOUT, || {
             let nodes = swarm.nodes()?;
             let is_back =
                 |line: &&str| line.contains("Ready") && line.contains(env!("CARGO_PKG_VERSION"));

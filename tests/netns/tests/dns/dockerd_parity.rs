@@ -2,7 +2,7 @@
 
 use anyhow::ensure;
 use swarm_testkit::wait;
-use swarm_tests_netns::{CONVERGED_AT_MOST, Swarm, names};
+use swarm_tests_netns::{CONVERGE_TIMEOUT, Swarm, names};
 
 /// Where we reply otherwise than dockerd, on purpose.
 const OURS: &[&str] = &[
@@ -34,7 +34,7 @@ fn every_kind_of_name_resolves_as_in_docker_or_better() {
         *ours.unwrap_or(&recorded)
     });
     let expected: Vec<_> = expected.collect();
-    wait::until("the names", CONVERGED_AT_MOST, || {
+    wait::until("the names", CONVERGE_TIMEOUT, || {
         let table = names::table(&docker)?;
         let wrong = table.lines().filter(|row| !expected.contains(row));
         let wrong: Vec<_> = wrong.collect();

@@ -14,13 +14,13 @@ use swarm_testkit::{
     traffic::{Endpoint, UdpEcho, seen_source, udp_round_trip},
     wait,
 };
-use swarm_tests_netns::{CONVERGED_AT_MOST, Swarm, Task, page};
+use swarm_tests_netns::{CONVERGE_TIMEOUT, Swarm, Task, page};
 
 #[test]
 fn a_service_name_resolves_to_a_vip_that_reaches_every_task() {
     let swarm = Swarm::up(3).unwrap();
     let tasks = swarm.create_web(3).unwrap();
-    let vip = wait::until("the name web", CONVERGED_AT_MOST, || {
+    let vip = wait::until("the name web", CONVERGE_TIMEOUT, || {
         let addresses = tasks[0].resolve("web")?;
         anyhow::ensure!(addresses.len() == 1, "web is {addresses:?}");
         Ok(addresses[0])
@@ -92,7 +92,7 @@ fn connections_to_the_outside_come_from_the_hosts_address() {
     let echo = UdpEcho::start(&outside, 0).unwrap();
     for task in &tasks {
         let host = swarm.lab.host(task.host);
-        let source = wait::until("a way out", CONVERGED_AT_MOST, || {
+        let source = wait::until("a way out", CONVERGE_TIMEOUT, || {
             seen_source(&task.netns(), &outside)
         })
         .unwrap();
@@ -125,7 +125,7 @@ fn networks_with_the_same_subnet_are_apart_on_one_node() {
             .entry(task.address("10.9.0.").unwrap())
             .or_default() += 1;
         let own = SocketAddr::from(([127, 0, 0, 1], 80));
-        let own = wait::until("the task's page", CONVERGED_AT_MOST, || {
+        let own = wait::until("the task's page", CONVERGE_TIMEOUT, || {
             task.netns().run(|| page(own))
         });
         let colour = own.unwrap().hostname;
@@ -145,7 +145,7 @@ fn a_task_that_cannot_reach_the_outside_cannot_query_its_dns_either() {
     let address = swarm.lab.client_ip();
     let bind = || Ok(UdpSocket::bind((address, 53))?);
     let server = swarm.lab.client().run(bind).unwrap();
-    server.set_read_timeout(Some(CONVERGED_AT_MOST)).unwrap();
+    server.set_read_timeout(Some(CONVERGE_TIMEOUT)).unwrap();
     let manager = swarm.manager();
     let closed = [
         "network",

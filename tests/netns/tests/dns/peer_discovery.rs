@@ -10,7 +10,7 @@ use swarm_testkit::{
     netns::run,
     wait,
 };
-use swarm_tests_netns::{CONVERGED_AT_MOST, Swarm};
+use swarm_tests_netns::{CONVERGE_TIMEOUT, Swarm};
 
 const CLIENT_PORT: u16 = 2379;
 
@@ -30,7 +30,7 @@ exec ETCD --name "$(hostname)" --data-dir /data/etcd --initial-cluster "$(echo $
 fn push_etcd(lab: &Lab) -> anyhow::Result<()> {
     let etcd = run(Command::new("sh").args(["-c", "command -v etcd"]))
         .expect("etcd; `cargo xtask setup` fetches it");
-    let root = lab.folder().join("etcd");
+    let root = lab.directory().join("etcd");
     busybox(&root)?;
     copy_with_libraries(&root, vec![etcd.trim().into()])?;
     write_script(&root, "bin/member", &MEMBER.replace("ETCD", etcd.trim()))?;
@@ -54,7 +54,7 @@ fn call(swarm: &Swarm, path: &str, request: &Value) -> anyhow::Result<Value> {
 /// Waits until each of three members has returned the value, which takes a quorum.
 fn members_with(swarm: &Swarm, key: &str, value: &str) -> BTreeSet<String> {
     let mut members = BTreeSet::new();
-    wait::until("three members to read", CONVERGED_AT_MOST, || {
+    wait::until("three members to read", CONVERGE_TIMEOUT, || {
         let reply = call(swarm, "/v3/kv/range", &json!({"key": key}))?;
         assert_eq!(reply["kvs"][0]["value"], value);
         members.insert(reply["header"]["member_id"].to_string());
@@ -68,7 +68,7 @@ fn members_with(swarm: &Swarm, key: &str, value: &str) -> BTreeSet<String> {
 fn put(swarm: &Swarm, key: &str, value: &str) {
     let request = json!({"key": key, "value": value});
     let write = || call(swarm, "/v3/kv/put", &request);
-    wait::until("a quorum", CONVERGED_AT_MOST, write).unwrap();
+    wait::until("a quorum", CONVERGE_TIMEOUT, write).unwrap();
 }
 
 #[test]

@@ -6,7 +6,7 @@ use std::{
 };
 
 use swarm_testkit::lab::Host;
-use swarm_tests_netns::{CONVERGED_AT_MOST, Swarm, Task};
+use swarm_tests_netns::{CONVERGE_TIMEOUT, Swarm, Task};
 
 use crate::refusal;
 
@@ -15,7 +15,7 @@ fn name_server(host: &Host, last: u8) -> UdpSocket {
     let address = Ipv4Addr::new(127, 0, 0, last);
     let server = host.netns().run(|| Ok(UdpSocket::bind((address, 53))?));
     let server = server.unwrap();
-    server.set_read_timeout(Some(CONVERGED_AT_MOST)).unwrap();
+    server.set_read_timeout(Some(CONVERGE_TIMEOUT)).unwrap();
     let file = format!("nameserver {address}\nsearch zone{last}.test\noptions timeout:{last}\n");
     fs::write(host.resolv_conf(), file).unwrap();
     server

@@ -8,7 +8,7 @@ use swarm_testkit::{
     processes, wait,
 };
 use swarm_tests_netns::{
-    CONVERGED_AT_MOST, PUBLISHED, Swarm, Task,
+    CONVERGE_TIMEOUT, PUBLISHED, Swarm, Task,
     load::{Connections, Load, SERVER, push_server},
 };
 
@@ -34,7 +34,7 @@ fn import(lab: &Lab) {
 
 /// The options of `ctr run` that make the container the agent of a lab's host.
 fn options(lab: &Lab, host: &Host) -> Vec<String> {
-    let containerd = lab.folder().join("containerd/containerd.sock");
+    let containerd = lab.directory().join("containerd/containerd.sock");
     let run_dir = host.socket().parent().unwrap().to_owned();
     vec![
         format!("--with-ns=pid:/proc/{}/ns/pid", process::id()),
@@ -61,7 +61,7 @@ fn start_container(lab: &Lab) {
     let container = container();
     words.extend([IMAGE, &container]);
     ctr(lab, &words).unwrap();
-    wait::until("the agent's API", CONVERGED_AT_MOST, || {
+    wait::until("the agent's API", CONVERGE_TIMEOUT, || {
         host.swarm(&["info"])
     })
     .unwrap_or_else(|error| panic!("{error:#}\n{}", host.log_tail()));
@@ -72,7 +72,7 @@ fn remove_container(lab: &Lab, signal: &str) {
     let agent = lab.host(1).state_dir().join("bin/swarm-agent");
     wait::until(
         "the agent to end with its container",
-        CONVERGED_AT_MOST,
+        CONVERGE_TIMEOUT,
         || {
             let is_agent = |row: &processes::Row| row.arguments == [agent.to_str().unwrap()];
             ensure!(!processes::table()?.iter().any(is_agent), "it runs");
@@ -87,7 +87,7 @@ fn remove_container(lab: &Lab, signal: &str) {
 fn create_web(swarm: &Swarm) -> Vec<Task> {
     let (lab, host) = (&swarm.lab, swarm.manager());
     push_server(lab, Path::new(env!("CARGO_BIN_EXE_swarm-test-server"))).unwrap();
-    let file = lab.folder().join("greeting");
+    let file = lab.directory().join("greeting");
     fs::write(&file, "from the host\n").unwrap();
     host.swarm(&["network", "create", "--driver=overlay", "app"])
         .unwrap();
@@ -113,7 +113,7 @@ fn create_web(swarm: &Swarm) -> Vec<Task> {
 fn until_served(loads: &[Load]) {
     for load in loads {
         let before = load.sent();
-        wait::until("more requests", CONVERGED_AT_MOST, || {
+        wait::until("more requests", CONVERGE_TIMEOUT, || {
             ensure!(load.sent() >= before + 20, "{}", load.name());
             Ok(())
         })
@@ -149,7 +149,7 @@ fn the_agents_container_is_replaced_and_no_connection_is_lost() {
         until_served(&loads);
         remove_container(lab, signal);
         let resolve = || tasks[0].resolve("web");
-        let resolved = wait::until("the standby resolver", CONVERGED_AT_MOST, resolve);
+        let resolved = wait::until("the standby resolver", CONVERGE_TIMEOUT, resolve);
         assert_eq!(resolved.unwrap(), virtual_ip, "{signal}");
         until_served(&loads);
         start_container(lab);
@@ -158,7 +158,7 @@ fn the_agents_container_is_replaced_and_no_connection_is_lost() {
         assert_eq!(swarm.tasks().unwrap(), tasks, "{signal}");
     }
     let scale = || host.swarm(&["service", "scale", "web=2"]);
-    wait::until("the new agent to start a task", CONVERGED_AT_MOST, scale).unwrap();
+    wait::until("the new agent to start a task", CONVERGE_TIMEOUT, scale).unwrap();
     let logs = host.swarm(&["service", "logs", "--raw", "web"]).unwrap();
     assert_eq!(logs.matches("from the host").count(), 2, "{logs}");
     for load in loads {

@@ -19,13 +19,13 @@ use nix::{
     sys::stat::Mode,
 };
 use swarm_testkit::{lab::Host, netns::run, processes, wait};
-use swarm_tests_netns::CONVERGED_AT_MOST;
+use swarm_tests_netns::CONVERGE_TIMEOUT;
 
 use super::lab;
 
 fn ping(socket: &Path) -> UnixStream {
     let mut api = UnixStream::connect(socket).unwrap();
-    api.set_read_timeout(Some(CONVERGED_AT_MOST)).unwrap();
+    api.set_read_timeout(Some(CONVERGE_TIMEOUT)).unwrap();
     api.write_all(b"GET /_ping HTTP/1.0\r\n\r\n").unwrap();
     api
 }
@@ -69,7 +69,7 @@ fn a_mounted_socket_reaches_every_later_agent() {
     let first = keepers(host);
     run(Command::new("kill").args(["-9", &first[0].to_string()])).unwrap();
     let is_replaced = || keepers(host).iter().any(|pid| *pid != first[0]);
-    wait::until_true("another keeper", CONVERGED_AT_MOST, is_replaced).unwrap();
+    wait::until_true("another keeper", CONVERGE_TIMEOUT, is_replaced).unwrap();
     host.kill_agent().unwrap();
     let refused = crate::refusal(host, &["service", "ls"]);
     assert!(
@@ -82,7 +82,7 @@ fn a_mounted_socket_reaches_every_later_agent() {
     host.end_agent().unwrap();
     fs::remove_file(host.socket()).unwrap();
     let is_gone = || keepers(host).is_empty();
-    wait::until_true("the keeper's end", CONVERGED_AT_MOST, is_gone).unwrap();
+    wait::until_true("the keeper's end", CONVERGE_TIMEOUT, is_gone).unwrap();
 }
 
 #[test]
@@ -134,10 +134,10 @@ fn under_systemd_the_agent_takes_the_socket_says_when_it_is_ready_and_logs_prior
     let lab = lab();
     let host = lab.host(1);
     let listener = UnixListener::bind(host.socket()).unwrap();
-    let path = lab.folder().join("notify");
+    let path = lab.directory().join("notify");
     let notifications = UnixDatagram::bind(&path).unwrap();
     notifications
-        .set_read_timeout(Some(CONVERGED_AT_MOST))
+        .set_read_timeout(Some(CONVERGE_TIMEOUT))
         .unwrap();
     let journal = File::create(host.log()).unwrap();
     fs::write(host.state_dir().join("format.json"), "").unwrap(); // for a warning

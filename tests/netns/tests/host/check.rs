@@ -54,7 +54,7 @@ fn a_data_path_port_that_is_in_use_fails_check_init_and_join() {
         .unwrap();
     let overlap = "subnets warn 10.255.7.0/24 on lo overlaps 10.255.0.0/16";
     let is_found = || check(second, "subnets") == (true, overlap.to_owned());
-    let deadline = swarm_tests_netns::CONVERGED_AT_MOST;
+    let deadline = swarm_tests_netns::CONVERGE_TIMEOUT;
     swarm_testkit::wait::until_true("the node's networks to be stored", deadline, is_found)
         .unwrap();
 }

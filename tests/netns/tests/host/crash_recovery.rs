@@ -16,7 +16,7 @@ use swarm_testkit::{
     traffic::{UdpEcho, bulk, ping_until},
     wait,
 };
-use swarm_tests_netns::{CONVERGED_AT_MOST, PUBLISHED, Swarm, page};
+use swarm_tests_netns::{CONVERGE_TIMEOUT, PUBLISHED, Swarm, page};
 
 #[test]
 fn a_killed_task_is_replaced_and_the_service_answers_again() {
@@ -29,7 +29,7 @@ fn a_killed_task_is_replaced_and_the_service_answers_again() {
         Signal::SIGKILL,
     )
     .unwrap();
-    wait::until("a replacement", CONVERGED_AT_MOST, || {
+    wait::until("a replacement", CONVERGE_TIMEOUT, || {
         let tasks = swarm.tasks()?;
         anyhow::ensure!(
             tasks.len() == 2 && !tasks.contains(killed),
@@ -68,7 +68,7 @@ fn clients_that_wait_for_a_lost_host_are_reset() {
     let round_trip = |netns: Netns, server: SocketAddr| {
         netns.run(|| {
             let mut stream = TcpStream::connect(server)?;
-            stream.set_read_timeout(Some(CONVERGED_AT_MOST))?;
+            stream.set_read_timeout(Some(CONVERGE_TIMEOUT))?;
             stream.write_all(b"GET / HTTP/1.0\r\n")?; // the empty line is missing
             Ok(stream)
         })
@@ -131,7 +131,7 @@ fn an_agent_that_is_told_to_end_leaves_its_tasks_and_their_connections_alone() {
     swarm.lab.host_mut(2).end_agent().unwrap();
     let format = "{{.Status.State}}";
     let inspect = ["node", "inspect", "--format", format, "host2"];
-    let state = wait::until("the managers to miss the agent", CONVERGED_AT_MOST, || {
+    let state = wait::until("the managers to miss the agent", CONVERGE_TIMEOUT, || {
         let state = swarm.manager().swarm(&inspect)?;
         anyhow::ensure!(state.trim() != "ready", "{state}");
         Ok(state)
@@ -153,7 +153,7 @@ fn names_resolve_while_no_agent_runs_and_follow_the_next_one() {
     let known = |name: &str, count: usize| {
         wait::until(
             &format!("{count} addresses of {name}"),
-            CONVERGED_AT_MOST,
+            CONVERGE_TIMEOUT,
             || {
                 let addresses = task.resolve(name)?;
                 anyhow::ensure!(addresses.len() == count, "{addresses:?}");
@@ -196,7 +196,7 @@ fn kill_and_restart_agents(swarm: &mut Swarm) {
             swarm.page_from_outside(number).unwrap();
         }
     }
-    wait::until("the swarm to be whole again", CONVERGED_AT_MOST, || {
+    wait::until("the swarm to be whole again", CONVERGE_TIMEOUT, || {
         let nodes = swarm.nodes()?;
         anyhow::ensure!(nodes.matches("Ready").count() == 2, "{nodes}");
         Ok(())
@@ -218,18 +218,18 @@ fn a_killed_manager_restarts_with_its_whole_state() {
     let host = swarm.manager();
     let server = SocketAddr::from((host.ip(), PUBLISHED));
     swarm.lab.client().run(|| page(server)).unwrap();
-    wait::until("another manager process", CONVERGED_AT_MOST, || {
+    wait::until("another manager process", CONVERGE_TIMEOUT, || {
         let pid = host.manager_pid()?;
         anyhow::ensure!(pid != killed, "it is the old one");
         Ok(())
     })
     .unwrap();
-    let after = wait::until("the manager to answer", CONVERGED_AT_MOST, || {
+    let after = wait::until("the manager to answer", CONVERGE_TIMEOUT, || {
         host.swarm(&["service", "inspect", "web"])
     })
     .unwrap();
     assert_eq!(before, after);
-    wait::until("both nodes to be back", CONVERGED_AT_MOST, || {
+    wait::until("both nodes to be back", CONVERGE_TIMEOUT, || {
         let nodes = swarm.nodes()?;
         anyhow::ensure!(nodes.matches("Ready").count() == 2, "{nodes}");
         Ok(())
@@ -263,7 +263,7 @@ fn an_agent_that_cannot_read_its_assignments_asks_for_them() {
     }
     swarm.lab.host_mut(2).spawn_agent().unwrap();
     swarm.lab.host_mut(1).spawn_agent().unwrap();
-    wait::until("the assignments", CONVERGED_AT_MOST, || {
+    wait::until("the assignments", CONVERGE_TIMEOUT, || {
         anyhow::ensure!(file.exists(), "not there yet");
         Ok(())
     })
@@ -311,7 +311,7 @@ fn without_managers_a_task_that_dies_is_taken_out_of_service_on_all_nodes() {
     swarm.until_served().unwrap();
     let (asking, dying) = (&tasks[1], &tasks[2]);
     let until_named = |count| {
-        wait::until("the names to follow", CONVERGED_AT_MOST, || {
+        wait::until("the names to follow", CONVERGE_TIMEOUT, || {
             let addresses = asking.resolve("tasks.web")?;
             anyhow::ensure!(addresses.len() == count, "{addresses:?}");
             Ok(())

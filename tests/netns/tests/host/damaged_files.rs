@@ -5,7 +5,7 @@ use std::{fs, path::Path};
 
 use anyhow::ensure;
 use swarm_testkit::{lab::Host, wait};
-use swarm_tests_netns::{CONVERGED_AT_MOST, Swarm};
+use swarm_tests_netns::{CONVERGE_TIMEOUT, Swarm};
 
 /// Files below the state directory that the node rebuilds.
 const REBUILT: [&str; 4] = [
@@ -43,7 +43,7 @@ fn damage(host: &mut Host, path: &Path, halves: Option<usize>) -> Vec<u8> {
 
 fn until_ready(swarm: &Swarm) {
     let host = swarm.manager();
-    wait::until("a session", CONVERGED_AT_MOST, || {
+    wait::until("a session", CONVERGE_TIMEOUT, || {
         ensure!(fs::read_to_string(host.log())?.contains("session opened"));
         ensure!(host.state_dir().join("assignments.json").exists());
         Ok(())

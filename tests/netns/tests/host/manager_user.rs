@@ -7,7 +7,7 @@ use std::{
 };
 
 use swarm_testkit::{netns::run, wait};
-use swarm_tests_netns::{CONVERGED_AT_MOST, Swarm};
+use swarm_tests_netns::{CONVERGE_TIMEOUT, Swarm};
 
 #[test]
 fn nobody_can_neither_read_the_keys_nor_call_the_manager() {
@@ -53,5 +53,5 @@ fn nobody_can_neither_read_the_keys_nor_call_the_manager() {
             .unwrap()
             .contains("refusing another user")
     };
-    wait::until_true("the refusal", CONVERGED_AT_MOST, is_logged).unwrap();
+    wait::until_true("the refusal", CONVERGE_TIMEOUT, is_logged).unwrap();
 }

@@ -14,7 +14,7 @@ use swarm_testkit::{
     lab::{Host, Lab, Plan},
     wait,
 };
-use swarm_tests_netns::{CONVERGED_AT_MOST, Swarm, run_with_stdin};
+use swarm_tests_netns::{CONVERGE_TIMEOUT, Swarm, run_with_stdin};
 
 const METRICS_PORT: u16 = 9323;
 const PROMETHEUS: &str = "127.0.0.1:9090";
@@ -125,7 +125,7 @@ fn prometheus_scrapes_nodes_services_and_packets_for_the_alerts_and_the_dashboar
         (r#"sum(swarm_task_memory_bytes{service="web"})"#, 1.0),
         ("max(swarm_raft_applied_index)", 1.0),
     ] {
-        wait::until(expression, CONVERGED_AT_MOST, || {
+        wait::until(expression, CONVERGE_TIMEOUT, || {
             let value = prometheus.value(expression)?;
             ensure!(value >= at_least, "{value}");
             Ok(())
@@ -143,7 +143,7 @@ fn prometheus_scrapes_nodes_services_and_packets_for_the_alerts_and_the_dashboar
             assert!(known, "{file}: nobody measures {name}");
         }
     }
-    wait::until("all alerts to be evaluated", CONVERGED_AT_MOST, || {
+    wait::until("all alerts to be evaluated", CONVERGE_TIMEOUT, || {
         let groups = prometheus.data("/api/v1/rules")?;
         let rules = groups["groups"][0]["rules"]
             .as_array()

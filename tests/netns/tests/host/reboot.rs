@@ -5,7 +5,7 @@ use std::{fs, net::SocketAddr, path::Path};
 use anyhow::ensure;
 use swarm_testkit::{http, netns::run, wait};
 use swarm_tests_netns::{
-    CONVERGED_AT_MOST, PUBLISHED, Swarm,
+    CONVERGE_TIMEOUT, PUBLISHED, Swarm,
     load::{Connections, Load, SERVER, push_server},
 };
 
@@ -23,7 +23,7 @@ fn serve(hosts: usize, managers: usize) -> Swarm {
     };
     let (replicas, publish) = (format!("--replicas={hosts}"), format!("-p{PUBLISHED}:80"));
     create(&["--name=web", &replicas, &publish, SERVER]);
-    let out = swarm.lab.folder().join("out");
+    let out = swarm.lab.directory().join("out");
     fs::create_dir(&out).unwrap();
     let mount = format!("--mount=type=bind,src={},dst=/out", out.display());
     create(&[
@@ -42,7 +42,7 @@ fn serve(hosts: usize, managers: usize) -> Swarm {
 }
 
 fn until_converged(swarm: &Swarm, hosts: usize) {
-    wait::until("all tasks to run", CONVERGED_AT_MOST, || {
+    wait::until("all tasks to run", CONVERGE_TIMEOUT, || {
         let words = ["service", "ls", "--format={{.Replicas}}"];
         let replicas = swarm.manager().swarm(&words)?;
         ensure!(
@@ -64,7 +64,7 @@ fn shut_down(swarm: &mut Swarm, number: usize, through: usize) {
     let loads = loads.map(|(name, kind)| Load::start(name, &client, to, kind, (8, 200)));
     let more_requests = || {
         let wanted = loads[0].sent() + 100;
-        wait::until_true("requests", CONVERGED_AT_MOST, || loads[0].sent() > wanted).unwrap();
+        wait::until_true("requests", CONVERGE_TIMEOUT, || loads[0].sent() > wanted).unwrap();
     };
     more_requests();
     let host = swarm.lab.host(number);
@@ -72,7 +72,7 @@ fn shut_down(swarm: &mut Swarm, number: usize, through: usize) {
     assert!(swarm.lab.tasks(host).unwrap().is_empty());
     assert!(host.manager_pid().is_err(), "its manager runs");
     assert!(!host.exec("ip", &["link"]).unwrap().contains(": sw"));
-    let signal = fs::read_to_string(swarm.lab.folder().join("out").join(host.name()));
+    let signal = fs::read_to_string(swarm.lab.directory().join("out").join(host.name()));
     assert_eq!(signal.unwrap(), "QUIT\n");
     swarm.lab.host_mut(number).end_agent().unwrap();
     more_requests();
@@ -87,7 +87,7 @@ fn boot(swarm: &mut Swarm, number: usize) {
     until_converged(swarm, swarm.lab.hosts().len());
     let server = SocketAddr::from((swarm.lab.host(number).ip(), PUBLISHED));
     let request = || swarm.lab.client().run(|| http::get(server, "/"));
-    wait::until("the host to serve again", CONVERGED_AT_MOST, request).unwrap();
+    wait::until("the host to serve again", CONVERGE_TIMEOUT, request).unwrap();
     let words = [
         "service",
         "ps",
@@ -118,7 +118,7 @@ fn a_worker_and_then_the_only_manager_reboot_without_a_lost_request() {
     let mut swarm = serve(2, 1);
     shut_down(&mut swarm, 2, 1);
     let format = "--format={{.Status.State}}: {{.Status.Message}}";
-    wait::until("the node to be down", CONVERGED_AT_MOST, || {
+    wait::until("the node to be down", CONVERGE_TIMEOUT, || {
         let status = swarm
             .manager()
             .swarm(&["node", "inspect", format, "host2"])?;

@@ -12,7 +12,7 @@ use swarm_testkit::{
     netns::Netns,
     wait,
 };
-use swarm_tests_netns::{CONVERGED_AT_MOST, PUBLISHED, Swarm, Task, page};
+use swarm_tests_netns::{CONVERGE_TIMEOUT, PUBLISHED, Swarm, Task, page};
 
 const HOST_GATEWAY: Ipv4Addr = Ipv4Addr::new(172, 17, 0, 1);
 const ANY: Ipv4Addr = Ipv4Addr::UNSPECIFIED;
@@ -140,7 +140,7 @@ fn tasks_reach_their_host_at_172_17_0_1_with_and_without_docker0() {
         host.exec("ip", &words.split(' ').collect::<Vec<_>>())
             .unwrap();
     }
-    wait::until("the agent to know the bridge", CONVERGED_AT_MOST, || {
+    wait::until("the agent to know the bridge", CONVERGE_TIMEOUT, || {
         let maps = host.datapath(&["show"])?;
         let (_, addresses) = maps.split_once("local addresses").unwrap();
         anyhow::ensure!(addresses.contains("172.17.0.1"), "{maps}");

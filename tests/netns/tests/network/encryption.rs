@@ -16,7 +16,7 @@ use swarm_testkit::{
     traffic::{Endpoint, UdpEcho, bulk, ping_until, udp_round_trip_with},
     wait,
 };
-use swarm_tests_netns::{CONVERGED_AT_MOST, Swarm, Task};
+use swarm_tests_netns::{CONVERGE_TIMEOUT, Swarm, Task};
 
 /// Prefixes of the addresses on the two networks.
 const OPEN: &str = "10.0.0.";
@@ -91,18 +91,18 @@ fn an_encrypted_network_is_not_readable_between_nodes_and_changes_keys_without_l
     manager.swarm(&[&create[..], &["secret"]].concat()).unwrap();
     let flags = ["--network", "app", "--network", "secret"];
     let tasks = swarm.create("both", 2, &flags).unwrap();
-    let captures = [1, 2].map(|host| Capture::start(swarm.lab.host(host), swarm.lab.folder()));
+    let captures = [1, 2].map(|host| Capture::start(swarm.lab.host(host), swarm.lab.directory()));
     for (prefix, words) in [(OPEN, WORDS[0]), (SECRET, WORDS[1])] {
         let (from, to) = (on(&tasks, 1, prefix), on(&tasks, 2, prefix));
         let echo = UdpEcho::start(&to, 0).unwrap();
-        wait::until("an answer", CONVERGED_AT_MOST, || {
+        wait::until("an answer", CONVERGE_TIMEOUT, || {
             udp_round_trip_with(&from.netns, echo.address, words)
         })
         .unwrap();
         bulk(&from.netns, &to, 50_000_000).unwrap();
     }
     for capture in &captures {
-        wait::until("the capture", CONVERGED_AT_MOST, || {
+        wait::until("the capture", CONVERGE_TIMEOUT, || {
             ensure!(
                 capture.has_seen(WORDS[0]),
                 "the open network was not captured"
@@ -126,7 +126,7 @@ fn keys_change(swarm: &Swarm, tasks: &[Task]) {
     assert_eq!(before.len(), 1, "{before:?}");
     swarm.lab.host(1).datapath(&["renew-keys"]).unwrap();
     for host in swarm.lab.hosts() {
-        wait::until("the new keys alone", CONVERGED_AT_MOST, || {
+        wait::until("the new keys alone", CONVERGE_TIMEOUT, || {
             let now = tunnels(host)?;
             ensure!(now.len() == 1 && now != before, "{now:?} after {before:?}");
             Ok(())
@@ -158,7 +158,7 @@ fn survives_the_agent(swarm: &mut Swarm, tasks: &[Task]) {
         let killed = Instant::now();
         host.spawn_agent().unwrap();
         let round_trip = || udp_round_trip_with(&from.netns, echo.address, WORDS[1]);
-        wait::until("the tunnel to be back", CONVERGED_AT_MOST, round_trip)
+        wait::until("the tunnel to be back", CONVERGE_TIMEOUT, round_trip)
             .context("after the agent's restart")
             .unwrap();
         report(killed.elapsed());
@@ -196,18 +196,18 @@ fn a_node_that_joins_and_leaves_an_encrypted_network_disturbs_no_other() {
     assert!(link.contains("mtu 1370"), "{link}");
     for length in [1370 - 28, 1371 - 28] {
         let round_trip = || udp_round_trip_with(&from.netns, echo.address, &vec![7; length]);
-        wait::until("an answer", CONVERGED_AT_MOST, round_trip).unwrap();
+        wait::until("an answer", CONVERGE_TIMEOUT, round_trip).unwrap();
     }
     let (stop, stopped) = mpsc::channel();
     let pings = ping_until(&from.netns, echo.address, stopped);
     let flags = ["--network=app", "--constraint=node.hostname==host3"];
     let newcomer = on(&swarm.create("third", 1, &flags).unwrap(), 3, OPEN);
     let round_trip = || udp_round_trip_with(&newcomer.netns, echo.address, WORDS[1]);
-    wait::until("an answer to the third node", CONVERGED_AT_MOST, round_trip).unwrap();
+    wait::until("an answer to the third node", CONVERGE_TIMEOUT, round_trip).unwrap();
     assert_eq!(tunnels(third).unwrap().len(), 1);
     manager.swarm(&["service", "rm", "third"]).unwrap();
     let has_left = || tunnels(third).unwrap().is_empty();
-    wait::until_true("the third tunnel to go", CONVERGED_AT_MOST, has_left).unwrap();
+    wait::until_true("the third tunnel to go", CONVERGE_TIMEOUT, has_left).unwrap();
     stop.send(()).unwrap();
     let rounds = pings.join().unwrap().unwrap();
     assert_eq!(rounds.lost, 0, "of {}", rounds.times.len());

@@ -11,7 +11,7 @@ use swarm_testkit::{
     netns::Netns,
     wait,
 };
-use swarm_tests_netns::{CONVERGED_AT_MOST, Swarm, Task};
+use swarm_tests_netns::{CONVERGE_TIMEOUT, Swarm, Task};
 
 /// The published port and the one behind it, on which the test listens in the tasks' place.
 const PORTS: (u16, u16) = (8081, 81);
@@ -55,19 +55,19 @@ fn connected(host: &Netns, from: Ipv4Addr, to: Ipv4Addr) -> UdpSocket {
 
 /// Over TCP, and over datagram sockets. All name the server by the address that was asked.
 fn connect_over_ipv6(server: SocketAddr) -> anyhow::Result<()> {
-    let stream = TcpStream::connect_timeout(&server, CONVERGED_AT_MOST)
+    let stream = TcpStream::connect_timeout(&server, CONVERGE_TIMEOUT)
         .with_context(|| format!("connecting to {server}"))?;
     ensure!(stream.peer_addr()? == server, "the peer's name");
     let open = || UdpSocket::bind((Ipv6Addr::UNSPECIFIED, 0));
     let socket = open()?;
-    socket.set_read_timeout(Some(CONVERGED_AT_MOST))?;
+    socket.set_read_timeout(Some(CONVERGE_TIMEOUT))?;
     socket.connect(server)?;
     exchange(&socket)?;
     if server.ip() == Ipv6Addr::LOCALHOST {
         return Ok(()); // the kernel lets only connected sockets through
     }
     let socket = open()?;
-    socket.set_read_timeout(Some(CONVERGED_AT_MOST))?;
+    socket.set_read_timeout(Some(CONVERGE_TIMEOUT))?;
     socket.send_to(b"datagram", server)?;
     let (_, from) = socket.recv_from(&mut [0; 8])?;
     ensure!(from == server, "{server} answers as {from}");
@@ -83,7 +83,7 @@ fn a_process_may_choose_its_address_and_keeps_its_socket_when_a_task_ends() {
         for own in [Ipv4Addr::LOCALHOST, host.ip()] {
             let server = SocketAddrV4::new(own, PORTS.0);
             let what = format!("{} to reach {server} from {own}", host.name());
-            wait::until(&what, CONVERGED_AT_MOST, || {
+            wait::until(&what, CONVERGE_TIMEOUT, || {
                 let stream = host
                     .netns()
                     .run(|| connect_as(SocketAddrV4::new(own, 0), server))?;
@@ -108,7 +108,7 @@ fn a_process_may_choose_its_address_and_keeps_its_socket_when_a_task_ends() {
         sockets.extend((0..SOCKETS).map(|_| open()));
     }
     let all_answer = || sockets.iter().try_for_each(exchange);
-    wait::until("all sockets to get answers", CONVERGED_AT_MOST, all_answer).unwrap();
+    wait::until("all sockets to get answers", CONVERGE_TIMEOUT, all_answer).unwrap();
     swarm
         .manager()
         .swarm(&["service", "scale", "--detach", "echo=1"])
@@ -116,7 +116,7 @@ fn a_process_may_choose_its_address_and_keeps_its_socket_when_a_task_ends() {
     swarm.until_tasks(1).unwrap();
     wait::until(
         "the sockets to use the other task",
-        CONVERGED_AT_MOST,
+        CONVERGE_TIMEOUT,
         all_answer,
     )
     .unwrap();

@@ -13,7 +13,7 @@ use swarm_testkit::{
 };
 use swarm_tests_bpf::raw::send_frame;
 use swarm_tests_engine::packet::{self, Body};
-use swarm_tests_netns::{APP, CONVERGED_AT_MOST, PUBLISHED, Swarm, Task, page, run_with_stdin};
+use swarm_tests_netns::{APP, CONVERGE_TIMEOUT, PUBLISHED, Swarm, Task, page, run_with_stdin};
 
 use crate::network::{
     isolation::{DATA_PATH, REFUSED_AFTER, datagrams, vni},
@@ -66,7 +66,7 @@ fn until_echo(from: &Netns, server: SocketAddr, length: usize) {
     let socket = datagrams(from, 0);
     socket.set_read_timeout(Some(REFUSED_AFTER)).unwrap();
     socket.connect(server).unwrap();
-    let echoed = wait::until(&format!("an echo from {server}"), CONVERGED_AT_MOST, || {
+    let echoed = wait::until(&format!("an echo from {server}"), CONVERGE_TIMEOUT, || {
         socket.send(&vec![7; length])?;
         Ok(socket.recv(&mut [0])?)
     });
@@ -219,11 +219,11 @@ fn a_host_and_its_tasks_reach_each_other_whatever_is_done_to_its_interface() {
             .status
             .success()
     };
-    wait::until_true("the network to be unused", CONVERGED_AT_MOST, remove).unwrap();
+    wait::until_true("the network to be unused", CONVERGE_TIMEOUT, remove).unwrap();
     let is_gone = || host.exec("ip", &["link", "show", "swhost0"]).is_err();
     wait::until_true(
         "the interface to go with its network",
-        CONVERGED_AT_MOST,
+        CONVERGE_TIMEOUT,
         is_gone,
     )
     .unwrap();
@@ -258,7 +258,7 @@ fn a_host_and_its_tasks_reach_each_other_in_a_swarm_without_ingress_network() {
         host.exec("ip", &["addr", "show", "swhost0"])
             .is_ok_and(|text| text.contains("10.9.0."))
     };
-    wait::until_true("the host to join the network", CONVERGED_AT_MOST, is_member).unwrap();
+    wait::until_true("the host to join the network", CONVERGE_TIMEOUT, is_member).unwrap();
     check();
 }
 
@@ -289,7 +289,7 @@ fn the_task_of_a_node_with_more_weight_gets_more_connections() {
     swarm.until_served().unwrap();
     let heavy = tasks.iter().find(|task| task.host == 2).unwrap();
     let name = heavy.exec(&["busybox", "hostname"]).unwrap();
-    wait::until("nine tenths of the connections", CONVERGED_AT_MOST, || {
+    wait::until("nine tenths of the connections", CONVERGE_TIMEOUT, || {
         let pages = (0..200).map(|_| swarm.page_from_outside(1));
         let pages = pages.collect::<anyhow::Result<Vec<_>>>()?;
         let of_heavy = pages.iter().filter(|page| page.hostname == name.trim());

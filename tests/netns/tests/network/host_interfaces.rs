@@ -10,7 +10,7 @@ use swarm_testkit::{
     traffic::seen_source,
     wait,
 };
-use swarm_tests_netns::{CONVERGED_AT_MOST, PUBLISHED, Swarm, Task, run_with_stdin};
+use swarm_tests_netns::{CONVERGE_TIMEOUT, PUBLISHED, Swarm, Task, run_with_stdin};
 
 use crate::network::underlay::{ip, until_page};
 
@@ -40,7 +40,7 @@ fn with_address_on(interface: &str) -> (Swarm, Vec<Task>) {
 
 fn until_tasks_meet(tasks: &[Task]) {
     let reach = || seen_source(&tasks[0].netns(), &tasks[1].on_app()?);
-    wait::until("the other task", CONVERGED_AT_MOST, reach).unwrap();
+    wait::until("the other task", CONVERGE_TIMEOUT, reach).unwrap();
 }
 
 /// Linux answers ARP through both interfaces, so a neighbour may have either MAC address.
@@ -66,7 +66,7 @@ fn a_node_receives_vxlan_through_a_macvlan_of_another_subnet() {
     ip(host.netns(), "addr add 198.51.100.1/24 dev upper0");
     ip(&client, "addr add 198.51.100.9/24 dev eth0");
     let is_known = || (host.datapath(&["show"])).is_ok_and(|maps| maps.contains("198.51.100.1"));
-    wait::until_true("the new address", CONVERGED_AT_MOST, is_known).unwrap();
+    wait::until_true("the new address", CONVERGE_TIMEOUT, is_known).unwrap();
     pin_second_host(&swarm, UPPER);
     until_tasks_meet(&tasks);
     until_page(&client, Ipv4Addr::new(198, 51, 100, 1));
@@ -96,7 +96,7 @@ fn a_full_map_is_named_by_node_inspect_and_nothing_else_suffers() {
     let swarm = Swarm::up(2).unwrap();
     let host = swarm.lab.host(2);
     let until_warned = |wanted: bool| {
-        wait::until("the warning to come or go", CONVERGED_AT_MOST, || {
+        wait::until("the warning to come or go", CONVERGE_TIMEOUT, || {
             let node = swarm.manager().swarm(&["node", "inspect", host.name()])?;
             let is_warned = node.contains("map local_addresses has room for 1024 entries");
             ensure!(is_warned == wanted, "{node}");

@@ -8,7 +8,7 @@ use std::{
 
 use swarm_testkit::{lab::Host, netns::Netns};
 use swarm_tests_engine::packet::{Body, ip};
-use swarm_tests_netns::{CONVERGED_AT_MOST, Swarm, Task};
+use swarm_tests_netns::{CONVERGE_TIMEOUT, Swarm, Task};
 
 /// Port on which nodes accept VXLAN.
 pub(crate) const DATA_PATH: u16 = 4789;
@@ -22,7 +22,7 @@ pub(crate) const REFUSED_AFTER: Duration = Duration::from_millis(500);
 pub(crate) fn datagrams(netns: &Netns, port: u16) -> UdpSocket {
     let socket = netns.run(|| Ok(UdpSocket::bind((Ipv4Addr::UNSPECIFIED, port))?));
     let socket = socket.unwrap();
-    socket.set_read_timeout(Some(CONVERGED_AT_MOST)).unwrap();
+    socket.set_read_timeout(Some(CONVERGE_TIMEOUT)).unwrap();
     socket
 }
 

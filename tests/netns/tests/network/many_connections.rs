@@ -14,7 +14,7 @@ use swarm_testkit::{
     processes::cpu_time,
     wait,
 };
-use swarm_tests_netns::{CONVERGED_AT_MOST, Swarm, Task};
+use swarm_tests_netns::{CONVERGE_TIMEOUT, Swarm, Task};
 
 /// The published port and the one behind it, on which the test listens in the task's place.
 const PORTS: (u16, u16) = (8081, 81);
@@ -52,7 +52,7 @@ fn scene() -> Scene {
     let answering = tasks.remove(0);
     let listener = listen(&answering.netns(), target).unwrap();
     echo(&answering.netns(), target).unwrap();
-    let vip = wait::until("the service's name", CONVERGED_AT_MOST, || {
+    let vip = wait::until("the service's name", CONVERGE_TIMEOUT, || {
         let found = asking[0].resolve("answering")?;
         found.first().copied().context("no address")
     })
@@ -69,7 +69,7 @@ fn scene() -> Scene {
         (scene.swarm.lab.client(), scene.published(2)),
         (scene.elsewhere().netns(), scene.service),
     ] {
-        wait::until("the service to be reached", CONVERGED_AT_MOST, || {
+        wait::until("the service to be reached", CONVERGE_TIMEOUT, || {
             Connection::open(&from, 0, to, &scene.listener)
         })
         .unwrap();

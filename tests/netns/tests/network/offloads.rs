@@ -20,7 +20,7 @@ use swarm_testkit::{
     traffic::{Endpoint, bulk, bulk_through, bulk_unchecked},
     wait,
 };
-use swarm_tests_netns::{CONVERGED_AT_MOST, Swarm, Task};
+use swarm_tests_netns::{CONVERGE_TIMEOUT, Swarm, Task};
 
 /// Length of a long transfer.
 const LONG: usize = 100_000_000;
@@ -50,7 +50,7 @@ fn gro_merges_short_frames_before_they_reach_a_task() {
         on(&tasks, 1).on_app().unwrap(),
         on(&tasks, 2).on_app().unwrap(),
     );
-    wait::until("the overlay to carry packets", CONVERGED_AT_MOST, || {
+    wait::until("the overlay to carry packets", CONVERGE_TIMEOUT, || {
         bulk(&from.netns, &to, 1)
     })
     .unwrap();
@@ -83,7 +83,7 @@ fn tasks_use_big_tcp_while_the_nic_leaves_segmentation_to_gso() {
         address: swarm.lab.client_ip(),
     };
     let expect = |from: &Netns, to: &Endpoint, is_long: bool| {
-        wait::until("the length of the pieces", CONVERGED_AT_MOST, || {
+        wait::until("the length of the pieces", CONVERGE_TIMEOUT, || {
             let longest = longest_packet(from, to)?;
             ensure!((longest > 65_536) == is_long, "{longest} bytes");
             Ok(())
@@ -145,10 +145,10 @@ fn long_responses_of_a_published_port_arrive_complete_over_short_frames() {
 
 /// Everything that a server sends until it ends the connection.
 fn download(client: &Netns, server: SocketAddr) -> Vec<u8> {
-    let connect = || Ok(TcpStream::connect_timeout(&server, CONVERGED_AT_MOST)?);
+    let connect = || Ok(TcpStream::connect_timeout(&server, CONVERGE_TIMEOUT)?);
     let opened = || client.run(connect);
-    let mut stream = wait::until("the published port", CONVERGED_AT_MOST, opened).unwrap();
-    stream.set_read_timeout(Some(CONVERGED_AT_MOST)).unwrap();
+    let mut stream = wait::until("the published port", CONVERGE_TIMEOUT, opened).unwrap();
+    stream.set_read_timeout(Some(CONVERGE_TIMEOUT)).unwrap();
     let mut received = Vec::with_capacity(LONG);
     stream.read_to_end(&mut received).unwrap();
     received
@@ -185,7 +185,7 @@ fn a_task_may_have_a_tunnel_of_its_own() {
         netns: ends[end].netns.clone(),
         address: inner[end],
     });
-    wait::until("the tunnel to carry packets", CONVERGED_AT_MOST, || {
+    wait::until("the tunnel to carry packets", CONVERGE_TIMEOUT, || {
         bulk(&one.netns, &two, 1)
     })
     .unwrap();

@@ -11,7 +11,7 @@ use swarm_testkit::{
     traffic::{UdpEcho, bulk, udp_round_trip},
     wait,
 };
-use swarm_tests_netns::{CONVERGED_AT_MOST, Swarm};
+use swarm_tests_netns::{CONVERGE_TIMEOUT, Swarm};
 
 #[test]
 fn tasks_on_two_hosts_reach_each_other_and_large_transfers_arrive_complete() {
@@ -19,7 +19,7 @@ fn tasks_on_two_hosts_reach_each_other_and_large_transfers_arrive_complete() {
     let tasks = swarm.create_web(2).unwrap();
     assert_ne!(tasks[0].host, tasks[1].host, "replicas are spread");
     let (one, two) = (tasks[0].on_app().unwrap(), tasks[1].on_app().unwrap());
-    wait::until("the overlay to carry packets", CONVERGED_AT_MOST, || {
+    wait::until("the overlay to carry packets", CONVERGE_TIMEOUT, || {
         tasks[0].exec(&["ping", "-c", "1", "-W", "1", &two.address.to_string()])
     })
     .unwrap();
@@ -72,7 +72,7 @@ fn tasks_use_the_mtu_of_a_narrow_underlay() {
     let tasks = swarm.create_web(2).unwrap();
     let (one, two) = (tasks[0].on_app().unwrap(), tasks[1].on_app().unwrap());
     let address = two.address.to_string();
-    wait::until("the overlay to carry packets", CONVERGED_AT_MOST, || {
+    wait::until("the overlay to carry packets", CONVERGE_TIMEOUT, || {
         tasks[0].exec(&["ping", "-c", "1", "-W", "1", &address])
     })
     .unwrap();

@@ -9,7 +9,7 @@ use std::{
 };
 
 use swarm_testkit::{lab::Host, wait};
-use swarm_tests_netns::{CONVERGED_AT_MOST, PUBLISHED, Swarm, Task, page};
+use swarm_tests_netns::{CONVERGE_TIMEOUT, PUBLISHED, Swarm, Task, page};
 
 use crate::network::egress::{exchange, udp};
 
@@ -33,7 +33,7 @@ fn until_reported(swarm: &Swarm, is_held: bool) {
     let message = "process of this node has published port 8080/tcp of service web";
     let tasks = ["service", "ps", "--no-trunc", "web"];
     let node = ["node", "inspect", "--pretty", "host2"];
-    wait::until("what is said of the port", CONVERGED_AT_MOST, || {
+    wait::until("what is said of the port", CONVERGE_TIMEOUT, || {
         for (words, expected) in [(&tasks[..], error), (&node, message)] {
             for said in [manager.swarm(words)?, manager.docker(words)?] {
                 anyhow::ensure!(said.contains(expected) == is_held, "{said}");
@@ -82,7 +82,7 @@ fn a_port_conflict_with_a_process_of_a_host_is_reported() {
 /// The numbers that `service ps` shows for the tasks of a service, with their hosts.
 fn chosen_ports(swarm: &Swarm, service: &str) -> BTreeSet<(String, u16)> {
     let format = "{{.Node}} {{.Ports}}";
-    wait::until("ports of the tasks", CONVERGED_AT_MOST, || {
+    wait::until("ports of the tasks", CONVERGE_TIMEOUT, || {
         let words = ["service", "ps", "--format", format, service];
         let listed = swarm.manager().docker(&words)?;
         assert_eq!(listed, swarm.manager().swarm(&words)?);
@@ -146,7 +146,7 @@ fn only_the_clients_that_a_label_names_reach_a_published_port() {
         "web",
     ];
     swarm.manager().swarm(&update).unwrap();
-    wait::until_true("the other client", CONVERGED_AT_MOST, || {
+    wait::until_true("the other client", CONVERGE_TIMEOUT, || {
         reached(1) && reached(2)
     })
     .unwrap();
@@ -195,7 +195,7 @@ fn a_turn_servers_ranges_work_beside_other_services() {
     let _listeners: Vec<_> = turn.iter().map(listen).collect();
     for host in swarm.lab.hosts() {
         let to = SocketAddr::from((host.ip(), last));
-        wait::until("the last port to be served", CONVERGED_AT_MOST, || {
+        wait::until("the last port to be served", CONVERGE_TIMEOUT, || {
             client.run(|| Ok(TcpStream::connect_timeout(&to, REFUSED_AFTER)?))
         })
         .unwrap();

@@ -7,7 +7,7 @@ use std::{
 };
 
 use swarm_testkit::wait;
-use swarm_tests_netns::{CONVERGED_AT_MOST, PUBLISHED, Swarm, page, run_with_stdin};
+use swarm_tests_netns::{CONVERGE_TIMEOUT, PUBLISHED, Swarm, page, run_with_stdin};
 
 #[test]
 fn one_task_is_reached_through_every_host_and_sees_the_clients_own_address() {
@@ -34,7 +34,7 @@ fn from_the_hosts_themselves(swarm: &Swarm) {
         for address in [Ipv4Addr::LOCALHOST, Ipv4Addr::new(127, 0, 0, 9), host.ip()] {
             let server = SocketAddr::from((address, PUBLISHED));
             let what = format!("{} asking {server}", host.name());
-            wait::until(&what, CONVERGED_AT_MOST, || {
+            wait::until(&what, CONVERGE_TIMEOUT, || {
                 host.netns().run(|| page(server))
             })
             .unwrap();
@@ -65,7 +65,7 @@ fn requests_are_spread_over_all_tasks_and_the_port_closes_with_the_service() {
     for number in 1..=3 {
         wait::until_true(
             &format!("host {number} to stop serving"),
-            CONVERGED_AT_MOST,
+            CONVERGE_TIMEOUT,
             || swarm.page_from_outside(number).is_err(),
         )
         .unwrap();

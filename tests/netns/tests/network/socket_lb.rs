@@ -11,7 +11,7 @@ use swarm_testkit::{
     traffic::{UdpEcho, udp_round_trip},
     wait,
 };
-use swarm_tests_netns::{CONVERGED_AT_MOST, Swarm, Task, page};
+use swarm_tests_netns::{CONVERGE_TIMEOUT, Swarm, Task, page};
 
 use crate::network::underlay::ip;
 
@@ -58,7 +58,7 @@ fn a_socket_gets_its_backend_without_a_flow_and_learns_when_it_is_lost() {
     );
     ip(swarm.lab.host(2).netns(), "link set eth0 down");
     for mut stream in waiting {
-        stream.set_read_timeout(Some(CONVERGED_AT_MOST)).unwrap();
+        stream.set_read_timeout(Some(CONVERGE_TIMEOUT)).unwrap();
         assert_eq!(
             stream.read(&mut [0]).unwrap_err().kind(),
             ErrorKind::ConnectionAborted
@@ -94,7 +94,7 @@ fn after_a_backend_has_ended_its_last_bytes_are_read_and_writing_fails() {
         .manager()
         .swarm(&["service", "scale", "--detach", "web=0"])
         .unwrap();
-    wait::until_true("the socket to be aborted", CONVERGED_AT_MOST, || {
+    wait::until_true("the socket to be aborted", CONVERGE_TIMEOUT, || {
         stream.peer_addr().is_err()
     })
     .unwrap();
@@ -119,7 +119,7 @@ fn sockets_are_spread_over_all_backends_and_other_tasks_get_no_socket_lb() {
         reached.insert(tasks[0].netns().run(|| page(server)).unwrap().hostname);
         reached.len() == 3
     };
-    wait::until_true("every backend to answer", CONVERGED_AT_MOST, all).unwrap();
+    wait::until_true("every backend to answer", CONVERGE_TIMEOUT, all).unwrap();
     let refused = swarm.create("alone", 1, &[LABEL]).unwrap_err();
     assert!(
         format!("{refused:#}").contains("needs a network"),
@@ -135,8 +135,8 @@ fn round_trip(client: &UdpSocket, to: SocketAddr, servers: &[UdpSocket]) -> usiz
         asked.is_ok_and(|(_, from)| server.send_to(b"x", from).is_ok())
     };
     let answered = || servers.iter().position(answer).context("no datagram");
-    let server = wait::until("a server", CONVERGED_AT_MOST, answered).unwrap();
-    client.set_read_timeout(Some(CONVERGED_AT_MOST)).unwrap();
+    let server = wait::until("a server", CONVERGE_TIMEOUT, answered).unwrap();
+    client.set_read_timeout(Some(CONVERGE_TIMEOUT)).unwrap();
     assert_eq!(client.recv_from(&mut [0]).unwrap().1, to);
     server
 }

@@ -20,7 +20,7 @@ use swarm_testkit::{
 };
 use swarm_tests_bpf::raw::send_frame;
 use swarm_tests_engine::packet::{self, ACK, Body, FIN, RST, SYN};
-use swarm_tests_netns::{CONVERGED_AT_MOST, PUBLISHED, Page, Swarm, Task, page};
+use swarm_tests_netns::{CONVERGE_TIMEOUT, PUBLISHED, Page, Swarm, Task, page};
 
 use crate::refusal;
 
@@ -40,7 +40,7 @@ pub(crate) fn ip(netns: &Netns, words: &str) {
 pub(crate) fn until_page(from: &Netns, address: Ipv4Addr) -> Page {
     let server = SocketAddr::from((address, PUBLISHED));
     let what = format!("{server} to serve the page");
-    wait::until(&what, CONVERGED_AT_MOST, || from.run(|| page(server))).unwrap()
+    wait::until(&what, CONVERGE_TIMEOUT, || from.run(|| page(server))).unwrap()
 }
 
 /// Gives a host the interface `eth1` with the default route.
@@ -173,8 +173,8 @@ fn echo_in(task: &Netns) {
 }
 
 fn connect(to: SocketAddr) -> anyhow::Result<TcpStream> {
-    let stream = TcpStream::connect_timeout(&to, CONVERGED_AT_MOST)?;
-    stream.set_read_timeout(Some(CONVERGED_AT_MOST))?;
+    let stream = TcpStream::connect_timeout(&to, CONVERGE_TIMEOUT)?;
+    stream.set_read_timeout(Some(CONVERGE_TIMEOUT))?;
     Ok(stream)
 }
 
@@ -201,7 +201,7 @@ fn no_connection_is_lost_when_an_address_moves_to_another_host() {
     let to = SocketAddr::from((moving, ECHO));
     // The second host learns of the task a little later than the first.
     for at in [to, (swarm.lab.host(2).ip(), ECHO).into()] {
-        wait::until("the port to be served", CONVERGED_AT_MOST, || {
+        wait::until("the port to be served", CONVERGE_TIMEOUT, || {
             client.run(|| exchange(&connect(at)?))
         })
         .unwrap();
@@ -223,7 +223,7 @@ fn no_connection_is_lost_when_an_address_moves_to_another_host() {
             move_to(&swarm, host, moving);
             exchange(&lasting).context("the lasting connection")?;
             let enough = opened.load(Ordering::Relaxed) + 20;
-            wait::until_true("new connections", CONVERGED_AT_MOST * 2, || {
+            wait::until_true("new connections", CONVERGE_TIMEOUT * 2, || {
                 opened.load(Ordering::Relaxed) > enough || opening.is_finished()
             })
         });
@@ -331,7 +331,7 @@ fn a_task_reaches_its_silent_client_after_the_host_with_the_address_was_lost() {
     server.write_all(b"x").unwrap();
     client.read_exact(&mut [0]).unwrap();
     client.write_all(b"x").unwrap();
-    server.set_read_timeout(Some(CONVERGED_AT_MOST)).unwrap();
+    server.set_read_timeout(Some(CONVERGE_TIMEOUT)).unwrap();
     server.read_exact(&mut [0]).unwrap();
 }
 
@@ -347,9 +347,9 @@ fn serve(swarm: &Swarm, tasks: &[Task], backends: usize) {
             .swarm(&["service", "ls"])
             .is_ok_and(|table| table.contains(&all))
     };
-    wait::until_true("all tasks to serve", CONVERGED_AT_MOST, run).unwrap();
+    wait::until_true("all tasks to serve", CONVERGE_TIMEOUT, run).unwrap();
     for host in swarm.lab.hosts() {
-        wait::until("the backends", CONVERGED_AT_MOST, || {
+        wait::until("the backends", CONVERGE_TIMEOUT, || {
             let maps = host.datapath(&["show"])?;
             ensure!(
                 maps.contains(&format!("backends {backends}\nallowed")),
@@ -416,7 +416,7 @@ fn nodes_meet_through_a_vpn_without_ethernet() {
     let tasks = swarm.create_web(2).unwrap();
     let (here, there) = (tasks[0].on_app().unwrap(), tasks[1].on_app().unwrap());
     let address = there.address.to_string();
-    wait::until("the overlay to carry packets", CONVERGED_AT_MOST, || {
+    wait::until("the overlay to carry packets", CONVERGE_TIMEOUT, || {
         tasks[0].exec(&["ping", "-c", "1", "-W", "1", &address])
     })
     .unwrap();
@@ -453,7 +453,7 @@ fn a_host_behind_a_nat_and_a_narrow_path_takes_part() {
     let tasks = swarm.create_web(2).unwrap();
     let (here, there) = (tasks[0].on_app().unwrap(), tasks[1].on_app().unwrap());
     let address = there.address.to_string();
-    wait::until("the overlay to carry packets", CONVERGED_AT_MOST, || {
+    wait::until("the overlay to carry packets", CONVERGE_TIMEOUT, || {
         tasks[0].exec(&["ping", "-c", "1", "-W", "1", &address])
     })
     .unwrap();

@@ -14,7 +14,7 @@ use nix::{
 };
 use swarm_testkit::{netns::run, wait};
 use swarm_tests_netns::{
-    CONVERGED_AT_MOST, PUBLISHED, Swarm, Task,
+    CONVERGE_TIMEOUT, PUBLISHED, Swarm, Task,
     load::{SERVER, push_server},
 };
 
@@ -28,7 +28,7 @@ fn serve() -> (Swarm, Task) {
     let words = ["service", "create", "--detach", name, &publish, SERVER];
     swarm.manager().swarm(&words).unwrap();
     let task = swarm.until_tasks(1).unwrap().remove(0);
-    wait::until("an answer", CONVERGED_AT_MOST, || {
+    wait::until("an answer", CONVERGE_TIMEOUT, || {
         round_trip(connect(&swarm)?)
     })
     .unwrap();
@@ -38,12 +38,12 @@ fn serve() -> (Swarm, Task) {
 /// Opens a connection from outside.
 fn connect(swarm: &Swarm) -> anyhow::Result<TcpStream> {
     let server = SocketAddr::from((swarm.manager().ip(), PUBLISHED));
-    let connect = || Ok(TcpStream::connect_timeout(&server, CONVERGED_AT_MOST)?);
+    let connect = || Ok(TcpStream::connect_timeout(&server, CONVERGE_TIMEOUT)?);
     swarm.lab.client().run(connect)
 }
 
 fn round_trip(mut stream: TcpStream) -> anyhow::Result<()> {
-    stream.set_read_timeout(Some(CONVERGED_AT_MOST))?;
+    stream.set_read_timeout(Some(CONVERGE_TIMEOUT))?;
     stream.write_all(b"GET / HTTP/1.1\r\nConnection: close\r\n\r\n")?;
     let mut answer = String::new();
     stream.read_to_string(&mut answer)?;
@@ -73,7 +73,7 @@ fn is_listening(task: &Task) -> bool {
 
 fn until_closed(task: &Task) {
     let is_closed = || !is_listening(task);
-    wait::until_true("the listener to close", CONVERGED_AT_MOST, is_closed).unwrap();
+    wait::until_true("the listener to close", CONVERGE_TIMEOUT, is_closed).unwrap();
 }
 
 /// Scales the service to zero. Returns when the agent says that it waits, or when the task no longer listens.
@@ -81,7 +81,7 @@ fn stop(swarm: &Swarm, task: &Task) {
     let manager = swarm.manager();
     let words = ["service", "scale", "--detach", "web=0"];
     manager.swarm(&words).unwrap();
-    wait::until_true("the agent to act", CONVERGED_AT_MOST, || {
+    wait::until_true("the agent to act", CONVERGE_TIMEOUT, || {
         manager.log_tail().contains("waits for connections") || !is_listening(task)
     })
     .unwrap();
@@ -133,7 +133,7 @@ fn a_client_whose_syn_was_lost_reaches_the_replacement() {
     lose(&task, "syn");
     std::thread::scope(|scope| {
         let client = scope.spawn(|| round_trip(connect(&swarm)?));
-        wait::until_true("a lost SYN", CONVERGED_AT_MOST, || {
+        wait::until_true("a lost SYN", CONVERGE_TIMEOUT, || {
             !nft(&task, "list table t").contains("packets 0 ")
         })
         .unwrap();
@@ -152,14 +152,14 @@ fn end_before_the_answer_is_read(swarm: &Swarm, task: &Task) -> TcpStream {
     let small = "net.ipv4.tcp_rmem=4096 4096 4096";
     run(swarm.lab.client().command("sysctl").arg(small)).unwrap();
     let mut stream = connect(swarm).unwrap();
-    stream.set_read_timeout(Some(CONVERGED_AT_MOST)).unwrap();
+    stream.set_read_timeout(Some(CONVERGE_TIMEOUT)).unwrap();
     let manager = swarm.manager();
     let words = ["service", "scale", "--detach", "web=0"];
     manager.swarm(&words).unwrap();
     until_closed(task);
     let request = b"GET /long HTTP/1.1\r\nConnection: close\r\n\r\n";
     stream.write_all(request).unwrap();
-    wait::until_true("the agent to act", CONVERGED_AT_MOST, || {
+    wait::until_true("the agent to act", CONVERGE_TIMEOUT, || {
         manager.log_tail().contains("waits for bytes") || is_gone(swarm)
     })
     .unwrap();
@@ -178,14 +178,14 @@ fn a_slow_client_gets_the_whole_response_of_a_process_that_has_ended() {
     let mut answer = String::new();
     stream.read_to_string(&mut answer).unwrap();
     assert!(answer.ends_with(&"ok".repeat(8_000)), "{}", answer.len());
-    wait::until_true("the task to go", CONVERGED_AT_MOST, || is_gone(&swarm)).unwrap();
+    wait::until_true("the task to go", CONVERGE_TIMEOUT, || is_gone(&swarm)).unwrap();
 }
 
 #[test]
 fn a_client_that_never_reads_does_not_keep_a_task() {
     let (swarm, task) = serve();
     let _stream = end_before_the_answer_is_read(&swarm, &task);
-    wait::until_true("the task to go", CONVERGED_AT_MOST, || is_gone(&swarm)).unwrap();
+    wait::until_true("the task to go", CONVERGE_TIMEOUT, || is_gone(&swarm)).unwrap();
     let log = swarm.manager().log_tail();
     assert!(log.contains("in spite of bytes"), "{log}");
 }

@@ -10,7 +10,7 @@ use std::{
 use anyhow::bail;
 use swarm_testkit::{netns::Netns, wait};
 use swarm_tests_netns::{
-    CONVERGED_AT_MOST, PUBLISHED, Swarm,
+    CONVERGE_TIMEOUT, PUBLISHED, Swarm,
     load::{Connections, Load, SERVER, push_server},
 };
 
@@ -62,7 +62,7 @@ fn serve(swarm: &Swarm) -> ([Load; 4], [Frontend; 2]) {
 fn check(loads: &[Load], phase: &str) {
     let mut lost = Vec::new();
     for load in loads {
-        wait::until_true("requests", CONVERGED_AT_MOST, || load.sent() >= 100).unwrap();
+        wait::until_true("requests", CONVERGE_TIMEOUT, || load.sent() >= 100).unwrap();
         let tally = load.take();
         if tally.failed > 0 {
             lost.push(format!("{phase}, {}: {tally}", load.name()));
@@ -90,7 +90,7 @@ fn a_slow_server_is_updated_scaled_and_drained_without_a_lost_request() {
         ),
     ] {
         manager.swarm(words).unwrap();
-        wait::until(phase, CONVERGED_AT_MOST, || {
+        wait::until(phase, CONVERGE_TIMEOUT, || {
             let tasks = swarm.tasks()?;
             let left = tasks.iter().any(|task| task.host == 3) && phase == "drain";
             if left || (phase == "scale down" && tasks.len() > 4) {
@@ -118,13 +118,13 @@ fn moved(address: SocketAddr) -> SocketAddr {
 }
 
 fn connect((from, to): &Frontend) -> TcpStream {
-    let connect = || Ok(TcpStream::connect_timeout(to, CONVERGED_AT_MOST)?);
+    let connect = || Ok(TcpStream::connect_timeout(to, CONVERGE_TIMEOUT)?);
     let connect = || from.run(connect);
-    wait::until("a connection", CONVERGED_AT_MOST, connect).unwrap()
+    wait::until("a connection", CONVERGE_TIMEOUT, connect).unwrap()
 }
 
 fn round_trip(mut stream: &TcpStream) {
-    stream.set_read_timeout(Some(CONVERGED_AT_MOST)).unwrap();
+    stream.set_read_timeout(Some(CONVERGE_TIMEOUT)).unwrap();
     let request = b"GET / HTTP/1.1\r\nHost: web\r\n\r\n";
     stream.write_all(request).unwrap();
     let mut answer = [0; 12];
@@ -146,11 +146,11 @@ fn connections_outlive_their_port(swarm: &Swarm, way: &Frontend) {
     ];
     swarm.manager().swarm(&change).unwrap();
     drop(connect(&(way.0.clone(), moved(way.1))));
-    wait::until_true("the former port to refuse", CONVERGED_AT_MOST, || {
+    wait::until_true("the former port to refuse", CONVERGE_TIMEOUT, || {
         let to = way.1;
         let opened = way
             .0
-            .run(move || Ok(TcpStream::connect_timeout(&to, CONVERGED_AT_MOST)?));
+            .run(move || Ok(TcpStream::connect_timeout(&to, CONVERGE_TIMEOUT)?));
         opened.is_err()
     })
     .unwrap();
@@ -167,7 +167,7 @@ fn connections_outlive_their_service(swarm: &Swarm, ways: &[Frontend]) {
     swarm.manager().swarm(&["service", "rm", "web"]).unwrap();
     let client = swarm.tasks().unwrap();
     let client = client.iter().find(|task| task.host == 1).unwrap();
-    wait::until_true("the name to be gone", CONVERGED_AT_MOST, || {
+    wait::until_true("the name to be gone", CONVERGE_TIMEOUT, || {
         client.resolve("web").is_err()
     })
     .unwrap();

@@ -6,7 +6,7 @@ use swarm_testkit::{
     lab::{Lab, Plan},
     wait,
 };
-use swarm_tests_netns::{CONVERGED_AT_MOST, Page, Swarm, Task, page};
+use swarm_tests_netns::{CONVERGE_TIMEOUT, Page, Swarm, Task, page};
 
 /// Where the task on its node's network listens.
 const PORT: u16 = 8088;
@@ -77,7 +77,7 @@ Nodes that cannot take a further task:
     // It answers at the node's address, under the node's name, and sees its clients.
     let server = SocketAddr::from((swarm.lab.host(2).ip(), PORT));
     let client = swarm.lab.client();
-    let answer = wait::until("the task to answer", CONVERGED_AT_MOST, || {
+    let answer = wait::until("the task to answer", CONVERGE_TIMEOUT, || {
         client.run(|| page(server))
     });
     let expected = Page {
@@ -89,7 +89,7 @@ Nodes that cannot take a further task:
         .unwrap();
     wait::until(
         "the second task to say why it waits",
-        CONVERGED_AT_MOST,
+        CONVERGE_TIMEOUT,
         || {
             let shown = host.docker(&["service", "ps", "--no-trunc", "near"])?;
             anyhow::ensure!(shown.contains(why), "{shown}");

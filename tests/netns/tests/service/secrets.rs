@@ -8,7 +8,7 @@ use nix::{
     unistd::Pid,
 };
 use swarm_testkit::{lab::Host, wait};
-use swarm_tests_netns::{CONVERGED_AT_MOST, Swarm};
+use swarm_tests_netns::{CONVERGE_TIMEOUT, Swarm};
 
 use crate::refusal;
 
@@ -42,7 +42,7 @@ fn holders(host: &Host) -> usize {
 #[test]
 fn a_secret_is_only_where_its_tasks_are_and_outlives_agents_and_managers() {
     let mut swarm = Swarm::up(3).unwrap();
-    let file = swarm.lab.folder().join("key");
+    let file = swarm.lab.directory().join("key");
     fs::write(&file, SECRET).unwrap();
     let manager = swarm.manager();
     let path = file.to_str().unwrap();
@@ -66,7 +66,10 @@ fn a_secret_is_only_where_its_tasks_are_and_outlives_agents_and_managers() {
         assert_eq!(found.unwrap(), SECRET);
         let holding: Vec<usize> = swarm.lab.hosts().iter().map(holders).collect();
         assert_eq!(holding, [0, 1, 0]);
-        assert!(!is_written(swarm.lab.folder()), "the secret is on a disk");
+        assert!(
+            !is_written(swarm.lab.directory()),
+            "the secret is on a disk"
+        );
     };
     read(&swarm);
     let refused = refusal(manager, &["secret", "rm", "key"]);
@@ -82,14 +85,14 @@ fn a_secret_is_only_where_its_tasks_are_and_outlives_agents_and_managers() {
 
     swarm.lab.host_mut(1).spawn_agent().unwrap();
     let manager = swarm.manager();
-    wait::until("the service to be removed", CONVERGED_AT_MOST, || {
+    wait::until("the service to be removed", CONVERGE_TIMEOUT, || {
         manager.swarm(&["service", "rm", "web"])
     })
     .unwrap();
     swarm.until_tasks(0).unwrap();
     wait::until(
         "the secret to be gone from its node",
-        CONVERGED_AT_MOST,
+        CONVERGE_TIMEOUT,
         || {
             anyhow::ensure!(holders(swarm.lab.host(2)) == 0, "it is still there");
             Ok(())

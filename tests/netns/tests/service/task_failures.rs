@@ -17,7 +17,7 @@ use swarm_testkit::{
     netns::run,
     processes, wait,
 };
-use swarm_tests_netns::{CONVERGED_AT_MOST, Swarm};
+use swarm_tests_netns::{CONVERGE_TIMEOUT, Swarm};
 
 /// A service is created and removed so often, unless the variable says otherwise.
 const ROUNDS: usize = 4;
@@ -83,7 +83,7 @@ fn bad_services(swarm: &Swarm) {
     let text = format!("\"No such image: {missing}\"");
     let texts = BAD.iter().map(|(name, .., text)| (*name, *text));
     let texts: Vec<_> = texts.chain([("missing", text.as_str())]).collect();
-    wait::until("what is wrong", CONVERGED_AT_MOST, || {
+    wait::until("what is wrong", CONVERGE_TIMEOUT, || {
         for (name, text) in &texts {
             let table = host.swarm(&["service", "ps", "--no-trunc", name])?;
             ensure!(table.contains(text), "{text:?} is not in\n{table}");
@@ -114,7 +114,7 @@ fn churn(swarm: &Swarm, key: &str) {
     host.swarm(&["secret", "rm", "key"]).unwrap();
     host.swarm(&["network", "rm", "app"]).unwrap();
     for host in swarm.lab.hosts() {
-        wait::until("the volume to be free", CONVERGED_AT_MOST, || {
+        wait::until("the volume to be free", CONVERGE_TIMEOUT, || {
             host.swarm(&["volume", "rm", "data"])
         })
         .unwrap();
@@ -126,7 +126,7 @@ fn held(swarm: &Swarm, host: &Host) -> anyhow::Result<BTreeMap<&'static str, usi
     let (namespace, directory) = (host.containerd_namespace(), host.state_dir());
     let directory = directory.parent().unwrap_or(&directory);
     let ip = |words: &[&str]| host.exec("ip", words).map(|text| text.lines().count());
-    let socket = swarm.lab.folder().join("containerd/containerd.sock");
+    let socket = swarm.lab.directory().join("containerd/containerd.sock");
     let containerd = |words: &[&str]| {
         let mut ctr = Command::new("ctr");
         ctr.arg("--address").arg(&socket);
@@ -207,7 +207,7 @@ fn full_disk(swarm: &Swarm) {
     };
     // The manager ends with the first write that fails. That may be one of its own, so the first refusal can be a broken connection.
     assert!((0..100_000).any(|number| write(&format!("lost{number}")).is_err()));
-    wait::until("the agent to say why", CONVERGED_AT_MOST, || {
+    wait::until("the agent to say why", CONVERGE_TIMEOUT, || {
         let refused = host.swarm(&["node", "ls"]).err().context("no refusal")?;
         let refused = format!("{refused:#}");
         let texts = ["Manager is being prepared", "No space left on device"];
@@ -216,7 +216,7 @@ fn full_disk(swarm: &Swarm) {
     })
     .unwrap();
     fs::remove_file(filler).unwrap();
-    wait::until("the manager to write again", CONVERGED_AT_MOST, || {
+    wait::until("the manager to write again", CONVERGE_TIMEOUT, || {
         write("after")
     })
     .unwrap();
@@ -230,7 +230,7 @@ fn bad_services_say_what_is_wrong_and_removed_ones_leave_nothing() {
     let (kind, state) = (Some("tmpfs"), lab.host(1).state_dir());
     mount(kind, &state, kind, MsFlags::empty(), small).unwrap();
     let swarm = Swarm::on(lab).unwrap();
-    let key = swarm.lab.folder().join("key");
+    let key = swarm.lab.directory().join("key");
     fs::write(&key, "geheim").unwrap();
     let key = key.to_str().unwrap();
     // The image and what a node makes only once stay.
@@ -245,7 +245,7 @@ fn bad_services_say_what_is_wrong_and_removed_ones_leave_nothing() {
     for _ in 0..rounds {
         churn(&swarm, key);
     }
-    wait::until("everything to be gone", CONVERGED_AT_MOST, || {
+    wait::until("everything to be gone", CONVERGE_TIMEOUT, || {
         let after = count()?;
         ensure!(after == before, "first {before:?}\nnow {after:?}");
         Ok(())

@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use swarm_testkit::{lab::Host, wait};
-use swarm_tests_netns::{CONVERGED_AT_MOST, Swarm, Task};
+use swarm_tests_netns::{CONVERGE_TIMEOUT, Swarm, Task};
 
 fn replicas(host: &Host, service: &str) -> String {
     let format = "{{.Name}} {{.Mode}} {{.Replicas}}";
@@ -60,7 +60,7 @@ fn an_update_to_an_unhealthy_version_rolls_back_and_none_of_its_tasks_ever_serve
     let good = names(&good);
     let (mut seen, mut pages) = (BTreeSet::new(), 0);
     let state = "{{.UpdateStatus.State}}";
-    wait::until("the end of the rollback", CONVERGED_AT_MOST, || {
+    wait::until("the end of the rollback", CONVERGE_TIMEOUT, || {
         for number in [1, 2] {
             let page = swarm.page_from_outside(number).unwrap();
             assert!(good.contains(&page.hostname), "{page:?} of {good:?}");

@@ -12,7 +12,7 @@ use std::{
 
 use anyhow::{Context as _, ensure};
 use swarm_testkit::{http, lab::Host, netns::run, wait};
-use swarm_tests_netns::{CONVERGED_AT_MOST, Swarm};
+use swarm_tests_netns::{CONVERGE_TIMEOUT, Swarm};
 
 const FILES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/stacks");
 /// Where Traefik is published.
@@ -123,7 +123,7 @@ fn a_stack_of_compose_files_serves_through_traefik_and_is_found_by_prometheus() 
     ] {
         assert!(said.contains(&format!("Creating {object}\n")), "{said}");
     }
-    let serving = wait::until("Traefik to route to both tasks", CONVERGED_AT_MOST, || {
+    let serving = wait::until("Traefik to route to both tasks", CONVERGE_TIMEOUT, || {
         let serving = containers(&swarm)?;
         ensure!(serving.len() == 2, "{serving:?}");
         Ok(serving)
@@ -136,7 +136,7 @@ fn a_stack_of_compose_files_serves_through_traefik_and_is_found_by_prometheus() 
     ] {
         assert_eq!(ours(&swarm, words), dockers(&swarm, words), "{words:?}");
     }
-    wait::until("Prometheus to find everything", CONVERGED_AT_MOST, || {
+    wait::until("Prometheus to find everything", CONVERGE_TIMEOUT, || {
         let targets = prometheus.targets()?;
         for (label, value) in [
             ("node_hostname", "host2"),
@@ -163,7 +163,7 @@ fn a_stack_of_compose_files_serves_through_traefik_and_is_found_by_prometheus() 
 
 /// A stack that Docker's client deploys and ours changes.
 fn classic(swarm: &Swarm) {
-    let merged = swarm.lab.folder().join("merged.yml");
+    let merged = swarm.lab.directory().join("merged.yml");
     fs::write(&merged, ours(swarm, &["config", "-c", "classic.yml"])).unwrap();
     assert_eq!(
         dockers(swarm, &["config", "-c", "classic.yml"]),

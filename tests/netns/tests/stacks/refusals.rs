@@ -3,14 +3,14 @@
 use std::fs;
 
 use swarm_testkit::{netns::run, wait};
-use swarm_tests_netns::{CONVERGED_AT_MOST, Swarm};
+use swarm_tests_netns::{CONVERGE_TIMEOUT, Swarm};
 
 /// Deploys the stack `st` from a file with these services, which have no tasks, and these other lines.
 fn deploy(swarm: &Swarm, services: &[(&str, &str)], rest: &str) -> anyhow::Result<String> {
     let service = |(name, fields): &(&str, &str)| format!("  {name}: {{<<: *idle, {fields}}}\n");
     let services = services.iter().map(service).collect::<Vec<_>>().concat();
     let idle = "x-idle: &idle {image: never-pulled, deploy: {replicas: 0}}";
-    let file = swarm.lab.folder().join("st.yml");
+    let file = swarm.lab.directory().join("st.yml");
     fs::write(&file, format!("{idle}\nservices:\n{services}{rest}\n"))?;
     let mut client = swarm.manager().swarm_command();
     client.args(["stack", "deploy", "-d", "--prune", "--resolve-image=never"]);
@@ -127,7 +127,7 @@ fn a_stack_that_the_swarm_would_refuse_changes_nothing() {
 
 fn until_published(swarm: &Swarm, wanted: &str) {
     let list = ["stack", "services", "--format={{.Name}} {{.Ports}}", "st"];
-    let published = wait::until("the ports", CONVERGED_AT_MOST, || {
+    let published = wait::until("the ports", CONVERGE_TIMEOUT, || {
         let ports = swarm.manager().swarm(&list)?;
         anyhow::ensure!(ports.contains(wanted), "{ports}");
         Ok(())

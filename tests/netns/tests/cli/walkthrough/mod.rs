@@ -12,7 +12,7 @@ use swarm_testkit::{
     netns::{ip, run},
     wait,
 };
-use swarm_tests_netns::CONVERGED_AT_MOST;
+use swarm_tests_netns::CONVERGE_TIMEOUT;
 
 use self::expected_output::{Names, fill_in, matches};
 
@@ -81,7 +81,7 @@ fn perform(lab: &Lab, step: &Step<'_>, names: &mut Names) -> anyhow::Result<()> 
     if !is_read_only(&words) {
         return compare(step, &screen(host.swarm_command())?, names);
     }
-    wait::until("the answer", CONVERGED_AT_MOST, || {
+    wait::until("the answer", CONVERGE_TIMEOUT, || {
         compare(step, &screen(host.swarm_command())?, names)?;
         compare(step, &screen(host.docker_command())?, names)
     })
