@@ -5,11 +5,14 @@ use std::{
     path::{Path, PathBuf},
 };
 
+/// The target triple of the eBPF object.
+pub(crate) const EBPF_TARGET: &str = "bpfel-unknown-none";
+
 /// The root of the checkout.
 pub(crate) fn root() -> &'static Path {
     Path::new(env!("CARGO_MANIFEST_DIR"))
         .parent()
-        .expect("xtask is a folder of the workspace")
+        .expect("xtask is a directory of the workspace")
 }
 
 /// Cargo's target directory, honouring `CARGO_TARGET_DIR`.
@@ -19,14 +22,14 @@ pub(crate) fn target() -> PathBuf {
 }
 
 /// Where the eBPF programs are built.
-pub(crate) fn ebpf_folder() -> PathBuf {
+pub(crate) fn ebpf_directory() -> PathBuf {
     target().join("ebpf")
 }
 
 /// The linked eBPF object.
 pub(crate) fn ebpf_object() -> PathBuf {
-    ebpf_folder()
-        .join(crate::ebpf::TARGET)
+    ebpf_directory()
+        .join(EBPF_TARGET)
         .join("release")
         .join("swarm-ebpf")
 }

@@ -2,14 +2,13 @@
 //! exit codes.
 //!
 //! The binary calls [`run`]. `command` finds the command and `flags` reads its flags. A function in
-//! `commands` then asks the server through `client`. `format`, `template` and `progress` decide what is
-//! shown. Only `commands` and `client` have effects.
+//! `commands` then calls the server through `client`. `format` and `progress` decide
+//! what is shown. Only `commands` and `client` have effects.
 
 mod app;
 mod client;
 mod command;
 mod commands;
-mod complete;
 mod compose;
 mod credentials;
 mod error;
@@ -18,7 +17,6 @@ mod format;
 #[cfg(any(test, fuzzing))]
 pub mod fuzz;
 mod progress;
-mod template;
 mod values;
 
 use std::io::Write as _;
@@ -47,8 +45,8 @@ const GLOBAL_FLAGS: &[Flag] = &[
     flag("version", Kind::Bool, "Print version information and quit").short('v'),
 ];
 
-/// Runs the command line with the process's own terminal and environment. `args` come without
-/// the program's name.
+/// Runs the command line with the process's own terminal and environment. `args` come without the
+/// binary's name.
 pub fn run(args: impl IntoIterator<Item = String>) -> ExitCode {
     let args: Vec<String> = args.into_iter().collect();
     let host = std::env::var("SWARM_HOST")
@@ -108,9 +106,9 @@ async fn dispatch(app: &mut App, args: &[String], env_host: Option<String>) -> O
         app.client = Client::new(&host)?;
     }
     if let Some((first, words)) = globals.args.split_first()
-        && first == complete::COMPLETE
+        && first == commands::completion::COMPLETE
     {
-        return complete::print(app, words).await;
+        return commands::completion::print(app, words).await;
     }
     let width = app.terminal.screen.unwrap_or(command::HELP_WIDTH);
     match command::resolve(commands::COMMANDS, &help_words(&globals.args), width)? {

@@ -1,25 +1,11 @@
 //! `cargo xtask bench NAME`, after the build: ours beside its peers in one run, interleaved.
 
-#![expect(
-    clippy::print_stdout,
-    reason = "the table is what a measurement is for"
-)]
+#![expect(clippy::print_stdout, reason = "the table is what a benchmark is for")]
 
-mod addresses;
-mod control;
-mod dockerd;
-mod encrypted;
-mod failover;
-mod ipvs;
-mod managers;
-mod no_loss;
-mod overlay;
-mod peers;
-mod programs;
-mod raft;
-mod scale;
+mod control_plane;
+mod datapath;
+mod services;
 mod table;
-mod xdp;
 
 use std::{path::PathBuf, process::ExitCode};
 
@@ -31,6 +17,12 @@ use nix::{
 };
 use swarm_testkit::supervise;
 
+use crate::{
+    control_plane::{failover, raft, scale},
+    datapath::{baseline, encrypted, ipvs, load_balancing, overlay, programs, xdp},
+    services::{convergence, no_loss},
+};
+
 #[derive(Debug, Parser)]
 #[command(name = "swarm-bench", about = "Ours beside its peers in one run")]
 struct Options {
@@ -41,7 +33,13 @@ struct Options {
     /// The manager's binary
     #[arg(long)]
     manager: PathBuf,
-    /// The folder of dockerd's programs (control, no-loss)
+    /// The agent to compare with, instead of the usual peers (overlay)
+    #[arg(long, requires = "baseline_manager")]
+    baseline_agent: Option<PathBuf>,
+    /// The manager that belongs to it
+    #[arg(long, requires = "baseline_agent")]
+    baseline_manager: Option<PathBuf>,
+    /// The directory of dockerd's binaries (control, no-loss)
     #[arg(long)]
     dockerd: Option<PathBuf>,
     /// Another XDP program, pinned, that balances packets to 192.0.2.1:8080 (xdp)
@@ -70,13 +68,13 @@ enum Name {
     Overlay,
     /// All of overlay, addresses, programs and xdp
     Datapath,
-    /// Virtual addresses and published ports beside a task's own address and the kernel's NAT
+    /// VIPs and published ports beside a task's own address and the kernel's NAT
     Addresses,
     /// A packet in each program, with many services, and with the log
     Programs,
     /// One forwarded packet on one core, beside nftables
     Xdp,
-    /// A virtual address beside one of IPVS
+    /// A VIP beside one of IPVS
     Ipvs,
     /// An encrypted network beside plain WireGuard
     Encrypted,
@@ -95,7 +93,7 @@ enum Name {
 fn main() -> anyhow::Result<ExitCode> {
     let options = Options::parse();
     if !options.supervised {
-        return supervise::this_program();
+        return supervise::run_self();
     }
     if matches!(
         options.name,
@@ -119,11 +117,24 @@ fn main() -> anyhow::Result<ExitCode> {
 fn measure(options: &Options) -> anyhow::Result<(String, String, bool)> {
     let (agent, manager) = (options.agent.clone(), options.manager.clone());
     let rounds = options.rounds;
+    if let Some(baseline) = options
+        .baseline_agent
+        .clone()
+        .zip(options.baseline_manager.clone())
+    {
+        let is_overlay = matches!(options.name, Name::Overlay);
+        anyhow::ensure!(is_overlay, "only overlay takes --baseline-agent");
+        let rows = baseline::measure(&[(agent, manager), baseline], rounds)?;
+        return Ok(report("overlay-against", &rows));
+    }
     let dockerd = options.dockerd.as_ref().context("--dockerd is missing");
     Ok(match options.name {
         Name::Overlay => report("overlay", &overlay::measure(agent, manager, rounds)?),
         Name::Datapath => report("datapath", &whole_data_path(options)?),
-        Name::Addresses => report("addresses", &addresses::measure(agent, manager, rounds)?),
+        Name::Addresses => report(
+            "addresses",
+            &load_balancing::measure(agent, manager, rounds)?,
+        ),
         Name::Programs => report("programs", &programs::measure(rounds)?),
         Name::Xdp => report("xdp", &xdp::measure(options.other.as_deref(), rounds)?),
         Name::Ipvs => report("ipvs", &ipvs::measure(rounds)?),
@@ -131,7 +142,7 @@ fn measure(options: &Options) -> anyhow::Result<(String, String, bool)> {
         Name::Raft => report("raft", &raft::measure(&manager, rounds)?),
         Name::Control => report(
             "control",
-            &control::measure(agent, manager, dockerd?, rounds)?,
+            &convergence::measure(agent, manager, dockerd?, rounds)?,
         ),
         Name::Failover => {
             let all = failover::measure(&manager, options.trials)?;
@@ -154,7 +165,11 @@ fn measure(options: &Options) -> anyhow::Result<(String, String, bool)> {
 fn whole_data_path(options: &Options) -> anyhow::Result<Vec<table::Row>> {
     let (agent, manager, rounds) = (&options.agent, &options.manager, options.rounds);
     let mut rows = overlay::measure(agent.clone(), manager.clone(), rounds)?;
-    rows.extend(addresses::measure(agent.clone(), manager.clone(), rounds)?);
+    rows.extend(load_balancing::measure(
+        agent.clone(),
+        manager.clone(),
+        rounds,
+    )?);
     rows.extend(programs::measure(rounds)?);
     rows.extend(xdp::measure(options.other.as_deref(), rounds)?);
     Ok(rows)

@@ -1,5 +1,5 @@
-//! Shared by the end-to-end tests: a running swarm, its tasks, and the page that a task serves. Every test has a lab of its own and
-//! uses the real programs.
+//! Shared by the end-to-end tests: a running swarm, its tasks, and the page that a task serves.
+//! Every test has a lab of its own and uses the real binaries.
 
 pub mod load;
 pub mod names;
@@ -16,12 +16,12 @@ use swarm_testkit::{
     http,
     lab::{Host, Lab, Plan},
     netns::{Netns, run},
-    traffic::Place,
+    traffic::Endpoint,
     wait,
 };
 
 /// Deadline for the swarm to reach the state that a test asked for.
-pub const CONVERGED_AT_MOST: Duration = Duration::from_secs(40);
+pub const CONVERGE_TIMEOUT: Duration = Duration::from_secs(40);
 
 /// The port that [`Swarm::create_web`] publishes.
 pub const PUBLISHED: u16 = 8080;
@@ -90,7 +90,7 @@ impl Swarm {
         for host in rest {
             host.swarm(&["swarm", "join", "--token", &token, &addr])?;
         }
-        wait::until("every node to be ready", CONVERGED_AT_MOST, || {
+        wait::until("every node to be ready", CONVERGE_TIMEOUT, || {
             let nodes = swarm.nodes()?;
             let ready = nodes.lines().filter(|line| line.contains("Ready")).count();
             if ready == hosts {
@@ -164,7 +164,7 @@ impl Swarm {
 
     /// Waits for exactly this many running tasks in the swarm.
     pub fn until_tasks(&self, count: usize) -> anyhow::Result<Vec<Task>> {
-        wait::until(&format!("{count} running tasks"), CONVERGED_AT_MOST, || {
+        wait::until(&format!("{count} running tasks"), CONVERGE_TIMEOUT, || {
             let tasks = self.tasks()?;
             if tasks.len() == count {
                 Ok(tasks)
@@ -201,7 +201,7 @@ impl Swarm {
         for number in 1..=self.lab.hosts().len() {
             wait::until(
                 &format!("host {number} to serve the page"),
-                CONVERGED_AT_MOST,
+                CONVERGE_TIMEOUT,
                 || self.page_from_outside(number),
             )?;
         }
@@ -215,7 +215,7 @@ impl Drop for Swarm {
         if std::thread::panicking() {
             for host in self.lab.hosts() {
                 eprintln!(
-                    "== last words of {}'s agent\n{}",
+                    "== last log lines of {}'s agent\n{}",
                     host.name(),
                     host.log_tail()
                 );
@@ -252,8 +252,8 @@ impl Task {
     }
 
     /// The task on the service network `app`, the first that was created.
-    pub fn on_app(&self) -> anyhow::Result<Place> {
-        Ok(Place {
+    pub fn on_app(&self) -> anyhow::Result<Endpoint> {
+        Ok(Endpoint {
             netns: self.netns(),
             address: self.address(APP)?,
         })
@@ -293,7 +293,7 @@ fn parse_page(text: &str) -> anyhow::Result<Page> {
 }
 
 /// Runs a client to its end with `input` on its standard input.
-pub fn fed(mut client: Command, words: &[&str], input: &str) -> anyhow::Result<Output> {
+pub fn run_with_stdin(mut client: Command, words: &[&str], input: &str) -> anyhow::Result<Output> {
     let mut child = client
         .args(words)
         .stdin(Stdio::piped())

@@ -1,4 +1,5 @@
-//! The end-to-end tests, one program with a module per subject: a second program would only take longer to link.
+//! The end-to-end tests, one test binary with a directory per subject: a second binary would only
+//! take longer to link.
 
 #![expect(
     clippy::unwrap_used,
@@ -6,46 +7,14 @@
     reason = "a test fails by panicking"
 )]
 
-mod addresses;
-mod agent_image;
-mod attacks;
-mod autolock;
-mod backup;
-mod certificates;
-mod commands;
-mod crowds;
-mod dockerd;
-mod encryption;
-mod flags;
+mod cli;
+mod cluster;
+mod dns;
 mod host;
-mod interfaces;
-mod liveness;
-mod managers;
-mod mesh;
-mod metrics;
-mod names;
-mod neighbours;
-mod networks;
-mod no_loss;
-mod operating;
-mod outbound;
-mod overlay;
-mod places;
-mod ports;
-mod processes;
-mod rebuild;
-mod roles;
-mod secrets;
-mod services;
-mod shortcuts;
+mod network;
+mod service;
 mod stacks;
-mod stopping;
-mod survival;
-mod ugly;
-mod upgrade;
-mod walkthrough;
 mod watching;
-mod wires;
 
 use swarm_testkit::lab::Host;
 

@@ -1,11 +1,11 @@
-//! `cargo xtask setup`: installs what is missing on a Debian machine to build and run everything, and names it. The machine's own
-//! package sources are never changed.
+//! `cargo xtask setup`: installs what is missing on a Debian machine to build and run everything,
+//! and names it. The machine's own package sources are never changed.
 
 mod bpf_linker;
 mod bpftool;
 pub(crate) mod debian;
-pub(crate) mod foreign;
 mod rust_src;
+pub(crate) mod third_party;
 
 use std::{fs, process::Command, thread};
 
@@ -20,13 +20,14 @@ pub(crate) fn run() -> anyhow::Result<()> {
     }
     let is_new = process::find("bpf-linker").is_none();
     thread::scope(|scope| {
-        // Set-up waits for downloads. Meanwhile the processors compile the libraries that every program needs.
+        // Set-up waits for downloads. Meanwhile the CPUs compile the libraries that every binary
+        // needs.
         let libraries = is_new.then(|| scope.spawn(compile_libraries));
         let linker = scope.spawn(bpf_linker::ensure);
         let others = system_packages()
             .and_then(|()| rust_src::ensure())
             .and_then(|()| bpftool::ensure())
-            .and_then(|()| foreign::ensure());
+            .and_then(|()| third_party::ensure());
         let libraries = libraries.map_or(Ok(()), process::joined);
         others.and_then(|()| process::joined(linker)).and(libraries)
     })

@@ -1,4 +1,5 @@
-//! How values become what the user sees: tables, JSON, ages and sizes. No function here has effects.
+//! How values become what the user sees: tables, JSON, ages and sizes. No function here has
+//! effects.
 
 use std::fmt::{Arguments, Write as _};
 
@@ -7,6 +8,7 @@ pub(crate) mod human;
 pub(crate) mod json;
 pub(crate) mod natural;
 pub(crate) mod table;
+pub(crate) mod template;
 pub(crate) mod text;
 pub(crate) mod time;
 

@@ -1,5 +1,6 @@
-//! A stack from Compose files on real hosts, deployed by our command line and by Docker's client, with two programs beside it that live on
-//! the Engine API: Traefik, which routes requests to services by their labels, and Prometheus, which finds what it is to measure.
+//! A stack from Compose files on real hosts, deployed by our command line and by Docker's client,
+//! with two tools that use the Engine API: Traefik, which routes requests to services by their
+//! labels, and Prometheus, which finds what to scrape.
 
 mod refusals;
 
@@ -11,7 +12,7 @@ use std::{
 
 use anyhow::{Context as _, ensure};
 use swarm_testkit::{http, lab::Host, netns::run, wait};
-use swarm_tests_netns::{CONVERGED_AT_MOST, Swarm};
+use swarm_tests_netns::{CONVERGE_TIMEOUT, Swarm};
 
 const FILES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/stacks");
 /// Where Traefik is published.
@@ -122,7 +123,7 @@ fn a_stack_of_compose_files_serves_through_traefik_and_is_found_by_prometheus() 
     ] {
         assert!(said.contains(&format!("Creating {object}\n")), "{said}");
     }
-    let serving = wait::until("Traefik to route to both tasks", CONVERGED_AT_MOST, || {
+    let serving = wait::until("Traefik to route to both tasks", CONVERGE_TIMEOUT, || {
         let serving = containers(&swarm)?;
         ensure!(serving.len() == 2, "{serving:?}");
         Ok(serving)
@@ -135,7 +136,7 @@ fn a_stack_of_compose_files_serves_through_traefik_and_is_found_by_prometheus() 
     ] {
         assert_eq!(ours(&swarm, words), dockers(&swarm, words), "{words:?}");
     }
-    wait::until("Prometheus to find everything", CONVERGED_AT_MOST, || {
+    wait::until("Prometheus to find everything", CONVERGE_TIMEOUT, || {
         let targets = prometheus.targets()?;
         for (label, value) in [
             ("node_hostname", "host2"),
@@ -162,7 +163,7 @@ fn a_stack_of_compose_files_serves_through_traefik_and_is_found_by_prometheus() 
 
 /// A stack that Docker's client deploys and ours changes.
 fn classic(swarm: &Swarm) {
-    let merged = swarm.lab.folder().join("merged.yml");
+    let merged = swarm.lab.directory().join("merged.yml");
     fs::write(&merged, ours(swarm, &["config", "-c", "classic.yml"])).unwrap();
     assert_eq!(
         dockers(swarm, &["config", "-c", "classic.yml"]),
@@ -217,8 +218,8 @@ struct Prometheus<'a> {
 
 impl<'a> Prometheus<'a> {
     fn start(host: &'a Host) -> anyhow::Result<Self> {
-        let folder = host.state_dir().with_file_name("prometheus");
-        fs::create_dir_all(&folder)?;
+        let directory = host.state_dir().with_file_name("prometheus");
+        fs::create_dir_all(&directory)?;
         let socket = host.socket();
         let jobs = ["nodes", "services", "tasks"].map(|role| {
             format!(
@@ -227,13 +228,13 @@ impl<'a> Prometheus<'a> {
             )
         });
         let text = format!("scrape_configs:\n{}", jobs.concat());
-        let configuration = folder.join("prometheus.yml");
+        let configuration = directory.join("prometheus.yml");
         fs::write(&configuration, text)?;
-        let log = fs::File::create(folder.join("log"))?;
+        let log = fs::File::create(directory.join("log"))?;
         let mut prometheus = host.netns().command("prometheus");
         prometheus
             .arg(format!("--config.file={}", configuration.display()))
-            .arg(format!("--storage.tsdb.path={}", folder.display()))
+            .arg(format!("--storage.tsdb.path={}", directory.display()))
             .arg(format!("--web.listen-address={PROMETHEUS}"));
         let process = prometheus
             .stdin(Stdio::null())

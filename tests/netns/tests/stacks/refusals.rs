@@ -3,14 +3,14 @@
 use std::fs;
 
 use swarm_testkit::{netns::run, wait};
-use swarm_tests_netns::{CONVERGED_AT_MOST, Swarm};
+use swarm_tests_netns::{CONVERGE_TIMEOUT, Swarm};
 
 /// Deploys the stack `st` from a file with these services, which have no tasks, and these other lines.
 fn deploy(swarm: &Swarm, services: &[(&str, &str)], rest: &str) -> anyhow::Result<String> {
     let service = |(name, fields): &(&str, &str)| format!("  {name}: {{<<: *idle, {fields}}}\n");
     let services = services.iter().map(service).collect::<Vec<_>>().concat();
     let idle = "x-idle: &idle {image: never-pulled, deploy: {replicas: 0}}";
-    let file = swarm.lab.folder().join("st.yml");
+    let file = swarm.lab.directory().join("st.yml");
     fs::write(&file, format!("{idle}\nservices:\n{services}{rest}\n"))?;
     let mut client = swarm.manager().swarm_command();
     client.args(["stack", "deploy", "-d", "--prune", "--resolve-image=never"]);
@@ -19,11 +19,11 @@ fn deploy(swarm: &Swarm, services: &[(&str, &str)], rest: &str) -> anyhow::Resul
 
 /// The names of all objects, and the versions of the services' specifications.
 fn objects(swarm: &Swarm) -> String {
-    let ask = |words: &[&str]| swarm.manager().swarm(words).unwrap();
+    let round_trip = |words: &[&str]| swarm.manager().swarm(words).unwrap();
     let kinds = ["service", "network", "secret", "config"];
-    let names = kinds.map(|kind| ask(&[kind, "ls", "--format={{.Name}}"]));
+    let names = kinds.map(|kind| round_trip(&[kind, "ls", "--format={{.Name}}"]));
     names.concat()
-        + &ask(&[
+        + &round_trip(&[
             "service",
             "inspect",
             "--format={{json .Spec}}",
@@ -127,7 +127,7 @@ fn a_stack_that_the_swarm_would_refuse_changes_nothing() {
 
 fn until_published(swarm: &Swarm, wanted: &str) {
     let list = ["stack", "services", "--format={{.Name}} {{.Ports}}", "st"];
-    let published = wait::until("the ports", CONVERGED_AT_MOST, || {
+    let published = wait::until("the ports", CONVERGE_TIMEOUT, || {
         let ports = swarm.manager().swarm(&list)?;
         anyhow::ensure!(ports.contains(wanted), "{ports}");
         Ok(())

@@ -1,12 +1,12 @@
-//! In a cluster at rest every live task and endpoint has its addresses, nothing else holds an address, and the allocator's indexes
-//! equal those that a restart would build.
+//! In a cluster at rest every live task and endpoint has its addresses, nothing else holds an
+//! address, and the allocator's indexes equal those that a restart would build.
 
 use std::collections::BTreeSet;
 
 use swarm_core::{model::TaskState, store::Store};
 
 use super::addresses_are_unique::holders;
-use crate::raft::snapshot::SnapshotData;
+use crate::storage::snapshot::SnapshotData;
 
 /// Checks a state at rest.
 pub(crate) fn check(store: &Store) -> Result<(), String> {

@@ -1,9 +1,10 @@
-//! One leader per term. openraft lets candidates of one term be ordered by their number, so Raft's term is here the pair
-//! of both: nobody else, and no second life of the same member, may lead under it; and committed entries are in its order.
+//! One leader per term. openraft lets candidates of one term be ordered by their number, so Raft's
+//! term is here the pair of both: nobody else, and no second life of the same member, may lead
+//! under it; and committed entries are in its order.
 
 use std::collections::BTreeMap;
 
-use crate::{history::History, raft::types::RaftId};
+use crate::{invariants::history::History, raft_types::RaftId};
 
 /// Who led when.
 #[derive(Debug, Default)]

@@ -1,11 +1,11 @@
-//! Members that have applied the same index have applied the same entries and hold the same state (`docs/internals/consensus.md`,
-//! rules 3, 4 and 5).
+//! Members that have applied the same index have applied the same entries and hold the same state
+//! (`docs/internals/consensus.md`, rules 3, 4 and 5).
 
 use swarm_core::store::Store;
 
 use crate::{
-    history::{Applied, History},
-    raft::types::{Command, LogId, RaftId},
+    invariants::history::{Applied, History},
+    raft_types::{Command, LogId, RaftId},
 };
 
 /// At every entry: it is the one that everybody else applied at this index.

@@ -1,8 +1,9 @@
-//! What the flags of `service create` and `service update` do when it is more than writing one value: how
-//! an update merges its `--X-add` and `--X-rm` flags into a list, and flags that depend on each other.
+//! What the flags of `service create` and `service update` do when it is more than writing one
+//! value: how an update merges its `--X-add` and `--X-rm` flags into a list, and flags that depend
+//! on each other.
 //!
-//! Lists whose order means nothing are sorted, so that the same set of values is the same specification
-//! and replaces no task.
+//! Lists whose order means nothing are sorted, so that the same set of values is the same
+//! specification and replaces no task.
 #![expect(
     clippy::unnecessary_wraps,
     reason = "the rows of the table call all of these functions in the same way"
@@ -17,8 +18,8 @@ use swarm_api::service_spec::{Global, Replicated, ReplicatedJob, ServiceMode, Se
 use swarm_api::task_spec::Preference;
 use swarm_core::model::{FileKind, GenericResource};
 
-use super::places::{container, reservations};
 use super::row::{Edit, Given, read_all};
+use super::spec_fields::{container, reservations};
 use crate::error::{CliError, Outcome};
 use crate::flags::Matches;
 use crate::values::{attachment, capabilities_of, env_file, file, key, ulimit};

@@ -1,4 +1,5 @@
-//! What the flags of health checks and log drivers do. Each belongs to a group, of which a service has all or nothing.
+//! What the flags of health checks and log drivers do. Each belongs to a group, of which a service
+//! has all or nothing.
 
 use std::collections::BTreeMap;
 
@@ -6,8 +7,8 @@ use swarm_api::container_spec::Healthcheck;
 use swarm_api::service_spec::ServiceSpec;
 use swarm_api::task_spec::LogDriver;
 
-use super::places::container;
 use super::row::Given;
+use super::spec_fields::container;
 use crate::error::{CliError, Outcome};
 use crate::values::pairs;
 

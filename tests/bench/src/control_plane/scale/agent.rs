@@ -1,0 +1,317 @@
+//! A simulated agent: a node with a certificate of its own and the real agent's session, over gRPC
+//! and TLS. Its containers start and stop at once, and its data path takes everything; it reports
+//! and acknowledges what a real agent does.
+
+use std::{
+    collections::BTreeMap,
+    net::{IpAddr, Ipv4Addr, SocketAddr},
+    sync::{Arc, PoisonError, RwLock},
+};
+
+use swarm_agent_session::{KnownManager, Session, WorkerCommand};
+use swarm_core::{
+    dispatch::{Assignment, AssignmentKey, Delta},
+    id::{NodeId, TaskId},
+    model::{ContainerStatus, NodeDescription, Resources, Task, TaskState, TaskStatus},
+    worker::{Outcome, conclude, task_step},
+};
+use swarm_proto::{
+    client::{AgentEvent, Hello},
+    now,
+    tls::Identity,
+};
+use tokio::{
+    sync::{mpsc, oneshot, watch},
+    task::JoinHandle,
+};
+
+/// What all agents together have seen.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Counts {
+    /// Sessions that were opened since the start.
+    pub(super) sessions: usize,
+    /// Tasks that were assigned since the start.
+    pub(super) assigned: usize,
+    /// Tasks that began to run since the start.
+    pub(super) started: usize,
+    /// Tasks that were stopped since the start.
+    pub(super) stopped: usize,
+    /// Agents that have acknowledged the change that is [watched](Board::watch).
+    pub(super) acknowledged: usize,
+}
+
+/// Where the agents note what the benchmark waits for.
+#[derive(Debug, Default)]
+pub(super) struct Board {
+    pub(super) counts: watch::Sender<Counts>,
+    /// A task and whether it is to be seen as draining.
+    watched: RwLock<Option<(TaskId, bool)>>,
+}
+
+impl Board {
+    /// Counts the agents that acknowledge this state of an endpoint from now on.
+    pub(super) fn watch(&self, task: TaskId, draining: bool) {
+        let mut watched = self.watched.write().unwrap_or_else(PoisonError::into_inner);
+        self.counts.send_modify(|counts| counts.acknowledged = 0);
+        *watched = Some((task, draining));
+    }
+
+    fn is_watched(&self, delta: &Delta) -> bool {
+        let watched = self.watched.read().unwrap_or_else(PoisonError::into_inner);
+        let Some((task, draining)) = &*watched else {
+            return false;
+        };
+        delta.upserts.iter().any(|item| match item {
+            Assignment::Endpoint(endpoint) => {
+                endpoint.task.as_ref() == Some(task) && endpoint.draining == *draining
+            }
+            Assignment::Task(_)
+            | Assignment::Network(_)
+            | Assignment::Service(_)
+            | Assignment::Peer(_)
+            | Assignment::IngressAddress(_)
+            | Assignment::File(_) => false,
+        })
+    }
+}
+
+/// What the benchmark makes an agent do.
+#[derive(Debug)]
+enum Instruction {
+    /// Report a changed health of the container of its task on the ingress network.
+    Health { unhealthy: bool },
+    /// Fall silent, with the connection open: a host without power. Answers how many tasks have to run elsewhere.
+    Die(oneshot::Sender<usize>),
+}
+
+/// A running agent. It ends when it is dropped.
+#[derive(Debug)]
+pub(super) struct Agent {
+    instructions: mpsc::UnboundedSender<Instruction>,
+    life: JoinHandle<()>,
+}
+
+impl Drop for Agent {
+    fn drop(&mut self) {
+        self.life.abort();
+    }
+}
+
+impl Agent {
+    /// The agent of a new node. `number` chooses its names and addresses.
+    pub(super) fn start(
+        identity: Arc<Identity>,
+        manager: SocketAddr,
+        number: usize,
+        board: Arc<Board>,
+    ) -> Self {
+        let (instructions, inbox) = mpsc::unbounded_channel();
+        let (worker, commands) = mpsc::unbounded_channel();
+        let session = session(identity, manager, number, worker);
+        let life = Worker {
+            reports: None,
+            number,
+            board,
+            instructions: inbox,
+            tasks: BTreeMap::new(),
+        };
+        Self {
+            instructions,
+            life: tokio::spawn(life.live(session, commands)),
+        }
+    }
+
+    pub(super) fn report_health(&self, unhealthy: bool) -> anyhow::Result<()> {
+        Ok(self.instructions.send(Instruction::Health { unhealthy })?)
+    }
+
+    /// Returns how many tasks have to run elsewhere.
+    pub(super) async fn die(&self) -> anyhow::Result<usize> {
+        let (reply, lost) = oneshot::channel();
+        self.instructions.send(Instruction::Die(reply))?;
+        Ok(lost.await?)
+    }
+}
+
+/// Takes the place of the agent's worker.
+struct Worker {
+    /// Leads to the last session.
+    reports: Option<mpsc::UnboundedSender<AgentEvent>>,
+    number: usize,
+    board: Arc<Board>,
+    instructions: mpsc::UnboundedReceiver<Instruction>,
+    tasks: BTreeMap<TaskId, Running>,
+}
+
+/// A task as its node knows it.
+struct Running {
+    status: TaskStatus,
+    /// Whether other nodes know its address.
+    has_endpoint: bool,
+}
+
+fn hello(identity: &Identity, number: usize) -> Hello {
+    let host = u32::try_from(number).unwrap_or(u32::MAX);
+    let address = Ipv4Addr::from(u32::from(Ipv4Addr::new(172, 20, 0, 0)).saturating_add(host));
+    Hello {
+        description: NodeDescription {
+            hostname: format!("node-{number}"),
+            resources: Resources {
+                nano_cpus: 64_000_000_000,
+                memory_bytes: 256 << 30,
+            },
+            engine_version: env!("CARGO_PKG_VERSION").to_owned(),
+            feature_level: swarm_core::level::CURRENT,
+            tls: identity.facts(),
+            ..NodeDescription::default()
+        },
+        data_path_addr: Some(IpAddr::V4(address)),
+    }
+}
+
+/// The session of a host on which nothing changes but its tasks.
+fn session(
+    identity: Arc<Identity>,
+    addr: SocketAddr,
+    number: usize,
+    worker: mpsc::UnboundedSender<WorkerCommand>,
+) -> Session {
+    let node_id = NodeId::default();
+    Session {
+        hello: hello(&identity, number),
+        facts: watch::channel(identity.facts()).1,
+        identity,
+        managers: watch::Sender::new(vec![KnownManager { node_id, addr }]),
+        worker,
+        held_ports: watch::channel(Vec::new()).1,
+        warnings: watch::channel(Vec::new()).1,
+        tunnel_keys: watch::channel(Vec::new()).1,
+        shutting_down: watch::channel(false).1,
+        trust: watch::Sender::default(),
+        roles: mpsc::unbounded_channel().0,
+        sessions: watch::Sender::default(),
+        stop: watch::channel(false).1,
+    }
+}
+
+impl Worker {
+    async fn live(
+        mut self,
+        session: Session,
+        mut commands: mpsc::UnboundedReceiver<WorkerCommand>,
+    ) {
+        let mut open = Box::pin(session.keep_open());
+        loop {
+            tokio::select! {
+                () = &mut open => return,
+                Some(order) = self.instructions.recv() => match order {
+                    Instruction::Health { unhealthy } => self.report_health(unhealthy),
+                    Instruction::Die(reply) => {
+                        // The task of the global service, the only one with an endpoint, belongs to this node alone.
+                        let runs = |task: &&Running| !task.has_endpoint && task.status.state == TaskState::Running;
+                        let _waits = reply.send(self.tasks.values().filter(runs).count());
+                        std::future::pending::<()>().await;
+                    }
+                },
+                Some(command) = commands.recv() => match command {
+                    WorkerCommand::Connected(reports) => self.connect(reports),
+                    WorkerCommand::Assignments(delta) => self.follow(delta),
+                    WorkerCommand::Clear(_done) | WorkerCommand::ShutDown(_done) => return,
+                },
+            }
+        }
+    }
+
+    fn connect(&mut self, reports: mpsc::UnboundedSender<AgentEvent>) {
+        self.reports = Some(reports);
+        self.count(|counts| counts.sessions += 1);
+        let known = self.tasks.iter();
+        let known = known.map(|(id, task)| (id.clone(), task.status.clone()));
+        self.report(AgentEvent::TaskStatuses(known.collect()));
+    }
+
+    fn report(&self, report: AgentEvent) {
+        if let Some(reports) = &self.reports {
+            drop(reports.send(report)); // the next session begins with all states
+        }
+    }
+
+    fn count(&self, change: impl FnOnce(&mut Counts)) {
+        self.board.counts.send_modify(change);
+    }
+
+    fn follow(&mut self, delta: Delta) {
+        let is_watched = self.board.is_watched(&delta);
+        self.report(AgentEvent::Programmed(delta.index));
+        if is_watched {
+            self.count(|counts| counts.acknowledged += 1);
+        }
+        for key in delta.removals {
+            if let AssignmentKey::Task(id) = key {
+                self.tasks.remove(&id);
+            }
+        }
+        for item in delta.upserts {
+            if let Assignment::Task(task) = item {
+                self.run(&task);
+            }
+        }
+    }
+
+    /// Takes a task to the state that the managers want. Each state on the way is a report of its
+    /// own, as it is of a real agent.
+    fn run(&mut self, task: &Task) {
+        let known = self.tasks.get(&task.id).map(|known| known.status.clone());
+        if known.is_none() {
+            self.count(|counts| counts.assigned += 1);
+        }
+        let mut status = known.unwrap_or_else(|| task.status.clone());
+        loop {
+            let action = task_step(status.state, task.desired_state);
+            if status.state == TaskState::Running && task.desired_state == TaskState::Running {
+                break;
+            }
+            let Some((state, message, err)) = conclude(action, Outcome::Done) else {
+                break;
+            };
+            status.timestamp = now();
+            status.state = state;
+            message.clone_into(&mut status.message);
+            status.err = err;
+            if state == TaskState::Running {
+                self.count(|counts| counts.started += 1);
+            } else if state == TaskState::Shutdown {
+                self.count(|counts| counts.stopped += 1);
+            }
+            let report = vec![(task.id.clone(), status.clone())];
+            self.report(AgentEvent::TaskStatuses(report));
+        }
+        let running = Running {
+            status,
+            has_endpoint: !task.attachments.is_empty(),
+        };
+        self.tasks.insert(task.id.clone(), running);
+    }
+
+    fn report_health(&mut self, unhealthy: bool) {
+        let serves =
+            |task: &&mut Running| task.has_endpoint && task.status.state == TaskState::Running;
+        let mut tasks = self.tasks.iter_mut();
+        let Some((id, task)) = tasks.find(|(_, task)| serves(task)) else {
+            note(self.number, &"no task with an endpoint runs here");
+            return;
+        };
+        task.status.container = Some(ContainerStatus {
+            unhealthy,
+            ..ContainerStatus::default()
+        });
+        self.board.watch(id.clone(), unhealthy);
+        let report = vec![(id.clone(), task.status.clone())];
+        self.report(AgentEvent::TaskStatuses(report));
+    }
+}
+
+#[expect(clippy::print_stderr, reason = "explains a benchmark that fails")]
+fn note(number: usize, what: &dyn std::fmt::Display) {
+    eprintln!("node {number}: {what}");
+}

@@ -1,0 +1,196 @@
+//! The paths that ours is compared with: a bare cable, and the kernel's VXLAN device on a bridge
+//! with a veth per container, as Docker builds its overlay.
+
+use std::net::Ipv4Addr;
+
+use swarm_testkit::{
+    lab::Lab,
+    netns::{Netns, ip, run, shorten_frames},
+    traffic::{Endpoint, Frontend},
+};
+
+/// Makes namespaces and removes them at its end.
+pub(crate) trait Namespaces {
+    /// A new one, with its name.
+    fn namespace(&self, role: &str) -> anyhow::Result<(String, Netns)>;
+}
+
+impl Namespaces for Lab {
+    fn namespace(&self, role: &str) -> anyhow::Result<(String, Netns)> {
+        Self::namespace(self, role)
+    }
+}
+
+/// Two endpoints and the link between them.
+#[derive(Debug)]
+pub(crate) struct Path {
+    pub(crate) from: Endpoint,
+    pub(crate) to: Endpoint,
+    /// The namespaces at the ends of the cable, which is called `eth0` in both.
+    pub(crate) cable: [Netns; 2],
+}
+
+impl Path {
+    /// Has both ends send frames of 1,500 bytes.
+    pub(crate) fn shorten_frames(&self) -> anyhow::Result<()> {
+        let mut ends = self.cable.iter();
+        ends.try_for_each(|end| shorten_frames(end, "eth0"))
+    }
+}
+
+/// A client, the address that it connects to, and the backend behind it.
+#[derive(Debug)]
+pub(crate) struct Route {
+    pub(crate) from: Netns,
+    pub(crate) frontend: Frontend,
+    pub(crate) to: Endpoint,
+}
+
+/// Two namespaces on one cable, MTU 1500.
+pub(crate) fn cable(lab: &Lab) -> anyhow::Result<Path> {
+    let addresses = [Ipv4Addr::new(10, 78, 1, 1), Ipv4Addr::new(10, 78, 1, 2)];
+    let [from, to] = joined(lab, ["cable-a", "cable-b"], addresses)?.map(|(_, place)| place);
+    let cable = [from.netns.clone(), to.netns.clone()];
+    Ok(Path { from, to, cable })
+}
+
+/// Two hosts on a cable, each with bridge and VXLAN device, each with a container, MTU 1450.
+pub(crate) fn vxlan_on_bridge(lab: &impl Namespaces) -> anyhow::Result<Path> {
+    let underlay = [Ipv4Addr::new(10, 78, 2, 1), Ipv4Addr::new(10, 78, 2, 2)];
+    let hosts = joined(lab, ["vxlan-a", "vxlan-b"], underlay)?;
+    let mut places = Vec::new();
+    for (index, (host, _)) in hosts.iter().enumerate() {
+        let (own, other) = (underlay[index], underlay[1 - index]);
+        let address = Ipv4Addr::new(10, 78, 3, u8::try_from(index + 1)?);
+        let role = ["vxlan-task-a", "vxlan-task-b"][index];
+        let (task, netns) = lab.namespace(role)?;
+        for words in [
+            "link add br0 type bridge forward_delay 0".to_owned(),
+            "link set br0 mtu 1450 up".to_owned(),
+            format!("link add vx0 type vxlan id 4097 dstport 4789 local {own} remote {other}"),
+            "link set vx0 mtu 1450 master br0 up".to_owned(),
+            format!("link add port0 mtu 1450 type veth peer name eth0 mtu 1450 netns {task}"),
+            "link set port0 master br0 up".to_owned(),
+        ] {
+            ip(host, &words)?;
+        }
+        ip(&task, &format!("addr add {address}/24 dev eth0"))?;
+        ip(&task, "link set eth0 up")?;
+        places.push(Endpoint { netns, address });
+    }
+    let [from, to] =
+        <[Endpoint; 2]>::try_from(places).map_err(|_| anyhow::anyhow!("two endpoints"))?;
+    let cable = hosts.map(|(_, host)| host.netns);
+    Ok(Path { from, to, cable })
+}
+
+/// A client of a host that translates two of its ports with nftables: one to a container of its own, one to a container of another host, as
+/// Docker's routing mesh does with IPVS.
+pub(crate) fn translated(lab: &Lab) -> anyhow::Result<[Route; 2]> {
+    const PORTS: [u16; 2] = [9001, 9002];
+    let inside = vxlan_on_bridge(lab)?;
+    let (outside, client) = lab.namespace("vxlan-client")?;
+    let places = [inside.from, inside.to];
+    let [here, elsewhere] = places.each_ref().map(|place| place.address);
+    let rules = format!(
+        "add table ip nat; \
+         add chain ip nat in {{ type nat hook prerouting priority -100; }}; \
+         add rule ip nat in tcp dport {} dnat to {here}; \
+         add rule ip nat in tcp dport {} dnat to {elsewhere}",
+        PORTS[0], PORTS[1]
+    );
+    let [host, _] = &inside.cable;
+    for words in [
+        &format!("ip link add eth1 type veth peer name eth0 netns {outside}"),
+        "ip addr add 10.78.4.1/24 dev eth1",
+        "ip link set eth1 up",
+        "ip addr add 10.78.3.254/24 dev br0",
+        "sysctl -qw net.ipv4.ip_forward=1",
+    ] {
+        execute(host, words)?;
+    }
+    run(host.command("nft").arg(rules))?;
+    ip(&outside, "addr add 10.78.4.2/24 dev eth0")?;
+    ip(&outside, "link set eth0 up")?;
+    for place in &places {
+        execute(&place.netns, "ip route add default via 10.78.3.254")?;
+    }
+    let [here, elsewhere] = places;
+    let route = |port, to| Route {
+        from: client.clone(),
+        frontend: Frontend {
+            port,
+            address: (Ipv4Addr::new(10, 78, 4, 1), port).into(),
+        },
+        to,
+    };
+    Ok([route(PORTS[0], here), route(PORTS[1], elsewhere)])
+}
+
+pub(crate) fn execute(netns: &Netns, words: &str) -> anyhow::Result<String> {
+    let mut words = words.split(' ');
+    run(netns.command(words.next().unwrap_or_default()).args(words))
+}
+
+/// Two namespaces with a cable between them.
+fn joined(
+    lab: &impl Namespaces,
+    roles: [&str; 2],
+    addresses: [Ipv4Addr; 2],
+) -> anyhow::Result<[(String, Endpoint); 2]> {
+    let (one, one_netns) = lab.namespace(roles[0])?;
+    let (two, two_netns) = lab.namespace(roles[1])?;
+    ip(
+        &one,
+        &format!("link add eth0 type veth peer name eth0 netns {two}"),
+    )?;
+    for (name, address) in [(&one, addresses[0]), (&two, addresses[1])] {
+        ip(name, &format!("addr add {address}/24 dev eth0"))?;
+        ip(name, "link set eth0 up")?;
+    }
+    Ok([
+        (
+            one,
+            Endpoint {
+                netns: one_netns,
+                address: addresses[0],
+            },
+        ),
+        (
+            two,
+            Endpoint {
+                netns: two_netns,
+                address: addresses[1],
+            },
+        ),
+    ])
+}
+
+#[cfg(test)]
+mod tests {
+    use std::path::PathBuf;
+
+    use swarm_testkit::{
+        lab::{Plan, Underlay},
+        traffic::{bulk, exchange_tcp},
+    };
+
+    use super::*;
+
+    #[test]
+    fn both_peers_carry_small_and_large_packets() {
+        let none = PathBuf::from("/nonexistent");
+        let plan = Plan {
+            hosts: 2,
+            underlay: Underlay::Cable,
+            agent: none.clone(),
+            manager: none,
+        };
+        let lab = Lab::start(&plan).unwrap();
+        for path in [cable(&lab).unwrap(), vxlan_on_bridge(&lab).unwrap()] {
+            let rounds = exchange_tcp(&path.from.netns, &path.to, 100).unwrap();
+            assert_eq!(rounds.times.len(), 100);
+            bulk(&path.from.netns, &path.to, 10_000_000).unwrap();
+        }
+    }
+}

@@ -1,0 +1,50 @@
+//! A node that can reach the leader is never marked down, whichever manager its session went
+//! through before.
+
+use std::{collections::BTreeMap, time::Duration};
+
+use swarm_core::{
+    id::NodeId,
+    model::NodeState,
+    store::{Change, Object, Store},
+};
+
+use crate::{env::elapsed, raft_types::Command};
+
+/// A node that could reach the same leader for so long has a session with it. An agent needs a second to notice that its manager is gone,
+/// and some time to find another one.
+const ENOUGH: Duration = Duration::from_secs(4);
+
+/// Which nodes can reach the leader.
+#[derive(Debug, Default)]
+pub(crate) struct Reach {
+    pub(crate) leader: Option<(u64, u64)>,
+    /// Since when they have, without a break.
+    pub(crate) since: BTreeMap<NodeId, Duration>,
+}
+
+/// Checks an entry before it is applied to `store`.
+pub(crate) fn check(reach: &Reach, store: &Store, command: &Command) -> Result<(), String> {
+    for change in &command.0.changes {
+        let Change::Put {
+            object: Object::Node(node),
+            ..
+        } = change
+        else {
+            continue;
+        };
+        let before = store.node(&node.id).map(|node| node.status.state);
+        if node.status.state != NodeState::Down || before == Some(NodeState::Down) {
+            continue;
+        }
+        let since = reach.since.get(&node.id);
+        let reached = since.map_or(Duration::ZERO, |since| elapsed().saturating_sub(*since));
+        if reached >= ENOUGH {
+            return Err(format!(
+                "node {} is marked down ({}), and could reach the leader for {reached:?}",
+                node.id, node.status.message
+            ));
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,30 @@
+//! `cargo xtask release-files`: what this version writes to disk, kept in `releases/` for the tests
+//! of all later ones.
+
+use std::fs;
+
+use crate::{ebpf, process, setup, workspace};
+
+/// The crates that have such files. Each writes its own in the test that reads those of every release.
+const PACKAGES: [&str; 6] = [
+    "--package",
+    "swarm-manager-replica",
+    "--package",
+    "swarm-manager",
+    "--package",
+    "swarm-agent",
+];
+
+pub(crate) fn run() -> anyhow::Result<()> {
+    setup::run()?;
+    ebpf::build()?;
+    let tree = process::output(process::command("git").args(["rev-parse", "HEAD^{tree}"]))?;
+    let directory = workspace::root()
+        .join("releases")
+        .join(env!("CARGO_PKG_VERSION"));
+    fs::create_dir_all(&directory)?;
+    fs::write(directory.join("source"), tree)?;
+    let mut tests = process::cargo();
+    tests.arg("test").args(PACKAGES).arg("every_release");
+    process::run(tests.env("SWARM_WRITE_RELEASE_FILES", "yes"))
+}

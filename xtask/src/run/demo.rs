@@ -1,0 +1,44 @@
+//! `cargo xtask demo`: sets up, builds, then replaces itself by the demonstration (`swarm-demo` of
+//! `swarm-testkit`), so that Ctrl-C reaches the process that cleans up.
+
+use std::ffi::OsString;
+
+use clap::Args;
+
+use crate::{
+    build::{self, Compiler},
+    phase::phase,
+    process, setup, workspace,
+};
+
+/// The crate with the demonstration.
+pub(crate) const PACKAGE: &str = "swarm-testkit";
+
+#[derive(Debug, Args)]
+pub(crate) struct Options {
+    /// Leave the swarm running and say how to play with it
+    #[arg(long)]
+    keep: bool,
+    /// Take down a swarm that an earlier --keep left running
+    #[arg(long, conflicts_with = "keep")]
+    stop: bool,
+}
+
+pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
+    setup::require_root()?;
+    phase("set-up", setup::run)?;
+    let mut arguments = Vec::<OsString>::new();
+    if options.stop {
+        process::run(process::cargo().args(["build", "--package", PACKAGE]))?;
+        arguments.push("--stop".into());
+    } else {
+        let binaries = build::build(Compiler::Plain, &[PACKAGE])?;
+        arguments.extend(["--agent".into(), binaries.agent.into()]);
+        arguments.extend(["--manager".into(), binaries.manager.into()]);
+    }
+    if options.keep {
+        arguments.push("--keep".into());
+    }
+    let demo = workspace::target().join("debug").join("swarm-demo");
+    Err(process::exec(process::command(demo).args(arguments)))
+}

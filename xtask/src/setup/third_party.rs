@@ -1,0 +1,95 @@
+//! Third-party binaries that tests use: Docker's own client, etcd, Prometheus and Traefik. They are
+//! taken out of their packages and kept below `target/`; nothing of them is installed on the
+//! machine.
+
+use std::{
+    fs,
+    path::{Path, PathBuf},
+};
+
+use crate::{
+    process::{self, command},
+    workspace,
+};
+
+/// Debian's packages, with the binaries that are taken out of them.
+const DEBIAN: [(&str, &[&str]); 3] = [
+    ("docker.io", &["docker"]),
+    ("etcd-server", &["etcd"]),
+    ("prometheus", &["prometheus", "promtool"]),
+];
+
+/// What dockerd needs of the machine: packages, and a file of each.
+const NEEDED_BY_DOCKERD: [(&str, &str); 2] = [
+    ("iptables", "/usr/sbin/iptables"),
+    ("libdevmapper1.02.1", "/usr/share/doc/libdevmapper1.02.1"),
+];
+
+pub(super) fn ensure() -> anyhow::Result<()> {
+    if super::require_debian().is_err() {
+        return Ok(());
+    }
+    let missing = |program: &str| process::find(program).is_none();
+    let lacks = |programs: &[&str]| programs.iter().any(|program| missing(program));
+    let debian: Vec<_> = DEBIAN.iter().filter(|row| lacks(row.1)).collect();
+    if !debian.is_empty() {
+        super::debian::update()?;
+    }
+    for (package, programs) in debian {
+        take(programs, "usr/bin", |directory| {
+            super::debian::unpack(package, directory)
+        })?;
+    }
+    if !missing("traefik") {
+        return Ok(());
+    }
+    if missing("micromamba") {
+        println!(
+            "traefik is not here, and Debian has no package of it: one test needs it. With micromamba here, set-up fetches it."
+        );
+        return Ok(());
+    }
+    take(&["traefik"], "bin", |directory| {
+        let mut create = command("micromamba");
+        create.args(["create", "--yes", "--quiet", "--channel", "conda-forge"]);
+        process::output(create.arg("--prefix").arg(directory).arg("traefik")).map(drop)
+    })
+}
+
+/// The directory with `dockerd`, a peer in benchmarks.
+pub(crate) fn ensure_dockerd() -> anyhow::Result<PathBuf> {
+    let kept = workspace::tools().join("bin");
+    if kept.join("dockerd").exists() {
+        return Ok(kept);
+    }
+    super::require_debian()?;
+    for (package, path) in NEEDED_BY_DOCKERD {
+        if !Path::new(path).exists() {
+            println!("installing {package}, which dockerd needs");
+            super::debian::install_plain(package)?;
+        }
+    }
+    super::debian::update()?;
+    take(&["dockerd"], "usr/sbin", |directory| {
+        super::debian::unpack("docker.io", directory)
+    })?;
+    Ok(kept)
+}
+
+/// Keeps binaries. `unpack` puts their package into a directory, and they are in `place` below it.
+fn take(
+    programs: &[&str],
+    place: &str,
+    unpack: impl FnOnce(&Path) -> anyhow::Result<()>,
+) -> anyhow::Result<()> {
+    let names = programs.join("-");
+    println!("fetching {names} (for tests; kept under target/tools)");
+    let directory = workspace::tools().join(format!("unpacked-{names}"));
+    let kept = workspace::tools().join("bin");
+    fs::create_dir_all(&kept)?;
+    unpack(&directory)?;
+    for program in programs {
+        fs::rename(directory.join(place).join(program), kept.join(program))?;
+    }
+    Ok(fs::remove_dir_all(&directory)?)
+}
