@@ -9,46 +9,18 @@
 //! Nothing that a user requested is ignored silently.
 #![forbid(unsafe_code)]
 
-pub mod absent;
-pub mod address;
-pub mod archive;
-pub mod backup;
 pub mod container;
-pub mod container_spec;
-pub mod container_view;
-pub mod endpoint;
 pub mod error;
-pub mod events;
-pub mod exec;
-mod fields;
-pub mod file;
 pub mod filters;
 pub mod image;
-pub mod info;
 pub mod json;
-pub mod login;
 pub mod logs;
-pub mod metrics;
-pub mod mount;
 pub mod network;
-pub mod node;
-pub mod node_network;
-pub mod pull;
-mod read;
-pub mod service;
-pub mod service_spec;
-pub mod stats;
 pub mod swarm;
-pub mod swarm_network;
 pub mod system;
-pub mod task;
-pub mod task_spec;
 pub mod traffic;
-pub mod ulimit;
-mod unsupported;
-pub mod usage;
+pub mod unsupported_routes;
 pub mod version;
 pub mod volume;
-pub mod words;
 
 pub use error::Refusal;

@@ -8,13 +8,15 @@
 use serde::{Serialize, de::DeserializeOwned};
 use serde_json::{Value, json};
 use swarm_api::{
-    container_view::ContainerSummary,
+    container::view::ContainerSummary,
     network::{NetworkCreate, NetworkResource},
-    node::Node,
-    service::Service,
-    service_spec::{ResolvedNetworks, ServiceSpec},
-    swarm::{InitRequest, Swarm},
-    task::Task,
+    swarm::{
+        cluster::{InitRequest, Swarm},
+        node::Node,
+        service::Service,
+        service_spec::{ResolvedNetworks, ServiceSpec},
+        task::Task,
+    },
 };
 
 /// An exchange.

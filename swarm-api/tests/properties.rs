@@ -6,9 +6,11 @@ use std::time::Duration;
 use serde_json::{Value, json};
 use swarm_api::{
     json::parse,
-    node::{Node, NodeSpec},
-    service_spec::ServiceSpec,
-    swarm::{ClusterInfo, ClusterSpec, ClusterView, JoinTokens},
+    swarm::{
+        cluster::{ClusterInfo, ClusterSpec, ClusterView, JoinTokens},
+        node::{Node, NodeSpec},
+        service_spec::ServiceSpec,
+    },
 };
 use swarm_core::model::{self, MountKind, Protocol};
 use swarm_samples::distinct_samples;

@@ -1,5 +1,5 @@
 //! `#[docker]` makes a struct part of Docker's JSON. Serde then uses Go's names for its fields, and the macro generates the
-//! conversions from and to a core type, field by field. `swarm-api/src/fields.rs` contains the rules for converting between two
+//! conversions from and to a core type, field by field. `swarm-api/src/json/convert.rs` contains the rules for converting between two
 //! types.
 //!
 //! ```text
@@ -74,7 +74,7 @@ fn expand(arguments: &Punctuated<Path, Token![,]>, mut item: DeriveInput) -> syn
     let name = &item.ident;
     let shown = core.map(|core| {
         quote! {
-            impl crate::fields::Show<#name, crate::fields::Struct> for #core {
+            impl crate::json::convert::Show<#name, crate::json::convert::Struct> for #core {
                 fn show(&self) -> #name {
                     #name { #show }
                 }
@@ -83,7 +83,7 @@ fn expand(arguments: &Punctuated<Path, Token![,]>, mut item: DeriveInput) -> syn
     });
     let taken = core.filter(|_| !has("show")).map(|core| {
         quote! {
-            impl crate::fields::Take<#name, crate::fields::Struct> for #core {
+            impl crate::json::convert::Take<#name, crate::json::convert::Struct> for #core {
                 fn take(&mut self, json: #name) -> Result<(), crate::Refusal> {
                     #take
                     Ok(())
@@ -137,7 +137,7 @@ impl Rules {
             place = Some(quote!(none));
             field
                 .attrs
-                .push(parse_quote!(#[serde(deserialize_with = "crate::read::later")]));
+                .push(parse_quote!(#[serde(deserialize_with = "crate::json::decode::later")]));
         }
         let ident = &field.ident;
         Ok(Self {
@@ -158,21 +158,23 @@ impl Rules {
             (Some(other), _) => quote!(#other),
             (None, "none") => quote!(Default::default()),
             (None, "self") if self.unless_empty => {
-                quote!(crate::fields::unless_empty(crate::fields::show(self)))
+                quote!(crate::json::convert::unless_empty(
+                    crate::json::convert::show(self)
+                ))
             }
-            (None, "self") => quote!(crate::fields::show(self)),
+            (None, "self") => quote!(crate::json::convert::show(self)),
             (None, _) if self.or_default => {
-                quote!(self.#place.as_ref().map(crate::fields::show).unwrap_or_default())
+                quote!(self.#place.as_ref().map(crate::json::convert::show).unwrap_or_default())
             }
             (None, _) if self.unless_empty && self.left_out.is_none() => {
-                quote!(crate::fields::unless_empty(crate::fields::show(&self.#place)))
+                quote!(crate::json::convert::unless_empty(crate::json::convert::show(&self.#place)))
             }
-            (None, _) => quote!(crate::fields::show(&self.#place)),
+            (None, _) => quote!(crate::json::convert::show(&self.#place)),
         };
         let value = match &self.left_out {
             None => value,
             Some(flag) if self.unless_empty => {
-                quote!(if self.#flag { crate::fields::unless_empty(#value) } else { #value })
+                quote!(if self.#flag { crate::json::convert::unless_empty(#value) } else { #value })
             }
             Some(flag) => quote!(if self.#flag { Default::default() } else { #value }),
         };
@@ -190,12 +192,12 @@ impl Rules {
         let check = self
             .range
             .as_ref()
-            .map(|range| quote!(crate::fields::check(json.#name, #range)?;));
+            .map(|range| quote!(crate::json::convert::check(json.#name, #range)?;));
         let flag = self
             .left_out
             .as_ref()
             .map(|flag| quote!(self.#flag = crate::json::is_default(&json.#name);));
-        let take = quote!(#check crate::fields::take(#core, json.#name)?;);
+        let take = quote!(#check crate::json::convert::take(#core, json.#name)?;);
         if self.optional {
             quote!(#flag if !crate::json::is_default(&json.#name) { #take })
         } else {

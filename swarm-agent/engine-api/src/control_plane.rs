@@ -6,10 +6,12 @@ use std::collections::BTreeMap;
 use async_trait::async_trait;
 use futures::stream::BoxStream;
 use swarm_api::{
-    events::Event,
     logs::{LogLine, LogQuery},
-    service::ServiceStatus,
-    swarm::{ClusterView, SigningRoot},
+    swarm::{
+        cluster::{ClusterView, SigningRoot},
+        service::ServiceStatus,
+    },
+    system::events::Event,
 };
 pub use swarm_core::control::TokenRotation;
 use swarm_core::{

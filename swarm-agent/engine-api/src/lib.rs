@@ -10,31 +10,13 @@
 //! there or in [`gate`]. Nothing here knows containerd, gRPC or Raft.
 #![forbid(unsafe_code)]
 
-mod archive;
-mod backup;
-mod containers;
 mod control_plane;
-mod error;
-mod events;
-mod exec;
-mod files;
-pub mod gate;
 mod host;
-mod images;
-mod logs;
+mod http;
 mod metrics;
-mod networks;
-mod nodes;
-mod references;
-mod request;
+pub mod preconditions;
+mod routes;
 mod server;
-mod services;
-mod swarm;
-mod system;
-mod tasks;
-mod traffic;
-mod usage;
-mod volumes;
 
 pub use control_plane::{ControlPlane, LogSelector, LogStream, TaskScope, TokenRotation};
 pub use host::{

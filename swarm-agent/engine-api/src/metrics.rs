@@ -10,13 +10,15 @@ use std::{
 use axum::{Router, extract::State, http::header, response::IntoResponse, routing::get};
 use swarm_api::{
     container::{Container, ContainerState},
-    info::Membership,
-    metrics::{Kind, Metrics},
+    system::{
+        facts::Membership,
+        metrics::{Kind, Metrics},
+    },
 };
 use swarm_core::model::FileKind;
 use tokio::{net::TcpListener, sync::Mutex};
 
-use crate::{Api, HostError, TaskScope, error::ApiError};
+use crate::{Api, HostError, TaskScope, http::error::ApiError};
 
 /// The label by which Docker's containers name their service.
 const SERVICE_LABEL: &str = "com.docker.swarm.service.name";

@@ -16,9 +16,12 @@ use axum::{
     routing::{delete, get, post},
 };
 use swarm_api::{
-    Refusal, absent,
-    backup::{BACKUP_PATH, RESTORE_PATH},
-    file, service, traffic as api_traffic,
+    Refusal,
+    swarm::{
+        backup::{BACKUP_PATH, RESTORE_PATH},
+        secret_config, service,
+    },
+    traffic as api_traffic, unsupported_routes,
     version::{self, BadVersion},
 };
 use swarm_core::model::FileKind;
@@ -27,13 +30,19 @@ use tokio_util::sync::CancellationToken;
 use tower::Layer as _;
 
 use crate::{
-    ControlPlane, Host, archive, backup, containers,
-    error::ApiError,
-    events::{self, Events},
-    exec::{self, Commands},
-    files, images, networks, nodes,
-    request::discard_body,
-    services, swarm, system, tasks, traffic, usage, volumes,
+    ControlPlane, Host,
+    http::{error::ApiError, request::discard_body},
+    routes::{
+        containers::{
+            self, archive,
+            exec::{self, Commands},
+            stats,
+        },
+        events::{self, Events},
+        images, networks,
+        swarm::{backup, cluster, nodes, secrets_configs, services, tasks, traffic},
+        system, volumes,
+    },
 };
 
 /// What handlers work with.
@@ -203,7 +212,7 @@ fn refuse_version(error: &BadVersion) -> Response {
 }
 
 async fn page_not_found(request: Request) -> ApiError {
-    let refusal = absent::refusal(request.uri().path());
+    let refusal = unsupported_routes::refusal(request.uri().path());
     discard_body(request).await;
     refusal.into()
 }
@@ -239,13 +248,13 @@ fn system_routes() -> Router<Api> {
 
 fn swarm_routes() -> Router<Api> {
     Router::new()
-        .route("/swarm", get(swarm::inspect))
-        .route("/swarm/init", post(swarm::init))
-        .route("/swarm/join", post(swarm::join))
-        .route("/swarm/leave", post(swarm::leave))
-        .route("/swarm/update", post(swarm::update))
-        .route("/swarm/unlockkey", get(swarm::unlock_key))
-        .route("/swarm/unlock", post(swarm::unlock))
+        .route("/swarm", get(cluster::inspect))
+        .route("/swarm/init", post(cluster::init))
+        .route("/swarm/join", post(cluster::join))
+        .route("/swarm/leave", post(cluster::leave))
+        .route("/swarm/update", post(cluster::update))
+        .route("/swarm/unlockkey", get(cluster::unlock_key))
+        .route("/swarm/unlock", post(cluster::unlock))
         .route(BACKUP_PATH, post(backup::backup))
         .route(RESTORE_PATH, post(backup::restore))
 }
@@ -277,15 +286,18 @@ fn object_routes() -> Router<Api> {
 }
 
 fn file_routes(kind: FileKind) -> Router<Api> {
-    let path = file::path(kind);
+    let path = secret_config::path(kind);
     Router::new()
-        .route(path, get(files::list))
-        .route(&format!("{path}/create"), post(files::create))
+        .route(path, get(secrets_configs::list))
+        .route(&format!("{path}/create"), post(secrets_configs::create))
         .route(
             &format!("{path}/{{id}}"),
-            get(files::inspect).delete(files::remove),
+            get(secrets_configs::inspect).delete(secrets_configs::remove),
         )
-        .route(&format!("{path}/{{id}}/update"), post(files::update))
+        .route(
+            &format!("{path}/{{id}}/update"),
+            post(secrets_configs::update),
+        )
         .route_layer(Extension(kind))
 }
 
@@ -296,8 +308,8 @@ fn container_routes() -> Router<Api> {
         .route("/containers/{id}", delete(containers::remove))
         .route("/containers/{id}/json", get(containers::inspect))
         .route("/containers/{id}/logs", get(containers::logs))
-        .route("/containers/{id}/stats", get(usage::stats))
-        .route("/containers/{id}/top", get(usage::top))
+        .route("/containers/{id}/stats", get(stats::stats))
+        .route("/containers/{id}/top", get(stats::top))
         .route("/containers/{id}/stop", post(containers::stop))
         .route("/containers/{id}/kill", post(containers::kill))
         .route("/containers/{id}/wait", post(containers::wait))

@@ -5,6 +5,8 @@
 //! in memory, [`FailingExecutor`] fails every call; one contract suite (`tests/contract.rs`) runs over
 //! the first two.
 
+mod archive;
+mod container_dir;
 mod containerd;
 mod error;
 mod executor;
@@ -12,24 +14,17 @@ mod failing;
 mod fake;
 mod host;
 mod image;
-mod images;
-mod init;
-mod keyed_lock;
 pub mod logs;
-mod memory;
 mod oci;
 mod registry;
+mod secrets_tmpfs;
 mod signal;
 mod spec;
-mod state;
-mod sync;
-mod time;
+mod sys;
 mod tls;
-mod transfer;
-mod tree;
-mod user;
 mod volumes;
 
+pub use archive::{ContainerFiles, FileFacts};
 pub use containerd::{ContainerdConfig, ContainerdExecutor};
 pub use error::{Error, PullFailure, UserError};
 pub use executor::{
@@ -39,8 +34,8 @@ pub use executor::{
 pub use failing::{FailingExecutor, Health};
 pub use fake::{Behaviour, FakeExecutor, Reaction};
 pub use host::Limit;
+pub use image::retention::ImageRetention;
 pub use image::{Image, PullOutcome, PullProgress, PullStep};
-pub use images::ImageRetention;
 pub use logs::shim::{LOG_SHIM_COMMAND, log_shim_main};
 pub use logs::{LogLine, LogQuery, LogSource, LogStream};
 pub use oci::linux::{MASKED_PATHS, READONLY_PATHS};
@@ -54,5 +49,4 @@ pub use spec::{
     RegistryCredentials,
 };
 pub use swarm_core::{image::ImageReference, time::Timestamp};
-pub use transfer::{ContainerFiles, FileFacts};
 pub use volumes::Volume;

@@ -9,10 +9,12 @@ use futures::{
 };
 use swarm_agent_engine_api::{ControlPlane, LogSelector, LogStream, TaskScope, TokenRotation};
 use swarm_api::{
-    events::Event,
     logs::{LogLine, LogOrigin, LogQuery},
-    service::ServiceStatus,
-    swarm::{ClusterView, JoinTokens, SigningRoot},
+    swarm::{
+        cluster::{ClusterView, JoinTokens, SigningRoot},
+        service::ServiceStatus,
+    },
+    system::events::Event,
 };
 use swarm_core::{
     ca::join_token,

@@ -14,19 +14,22 @@ use swarm_agent_executor::{
 };
 use swarm_api::{
     Refusal,
-    address::InterfaceAddress,
-    archive::{PathChange, PathStat},
-    container::Container,
-    events::Event,
-    exec::ExecCreate,
-    image::{Image, ImageDigest},
-    info::{HostFacts, Membership, MembershipState},
-    login::Login,
+    container::{
+        Container,
+        archive::{PathChange, PathStat},
+        exec::ExecCreate,
+        stats::{Top, Usage},
+    },
+    image::{Image, ImageDigest, login::Login},
     logs::{LogLine, LogQuery},
-    metrics::Metrics,
-    node_network::LocalNetwork,
-    stats::{Top, Usage},
-    usage::Sizes,
+    network::local::LocalNetwork,
+    swarm::address::InterfaceAddress,
+    system::{
+        disk_usage::Sizes,
+        events::Event,
+        facts::{HostFacts, Membership, MembershipState},
+        metrics::Metrics,
+    },
     volume::{NodeVolume, VolumeCreate},
 };
 use swarm_core::{
@@ -40,8 +43,12 @@ use swarm_proto::client::Phase;
 use tokio::sync::mpsc;
 
 use super::{
-    containers::{container, on_bridge},
-    events, exec, files, manager_error, measures, store, usage,
+    containers::{
+        archive,
+        convert::{container, on_bridge},
+        events, exec, stats,
+    },
+    images, manager_error, metrics,
 };
 use crate::{
     cluster::membership::{Member, failed},
@@ -139,7 +146,7 @@ impl Host for LocalHost {
     async fn facts(&self) -> HostFacts {
         let mut facts = self.member.parts().facts.engine.clone();
         if let Ok(runtime) = self.executor().runtime().await {
-            super::containers::add_runtime(&mut facts, runtime);
+            super::containers::convert::add_runtime(&mut facts, runtime);
         }
         facts
     }
@@ -301,12 +308,12 @@ impl Host for LocalHost {
 
     async fn container_usage(&self, id: &str) -> Result<Usage, HostError> {
         let pid = self.first_process(id).await?;
-        Ok(pid.map_or_else(Usage::default, usage::measure))
+        Ok(pid.map_or_else(Usage::default, stats::measure))
     }
 
     async fn processes(&self, id: &str, arguments: &str) -> Result<Top, HostError> {
         let first = self.first_process(id).await?;
-        let processes = first.map_or_else(Vec::new, usage::processes);
+        let processes = first.map_or_else(Vec::new, stats::processes);
         let mut ps = tokio::process::Command::new("ps");
         let printed = ps.args(arguments.split_whitespace()).output().await;
         let printed = printed.map_err(|error| failed("running ps", &error))?;
@@ -323,7 +330,7 @@ impl Host for LocalHost {
     }
 
     async fn path_stat(&self, container: &Container, path: &str) -> Result<PathStat, HostError> {
-        files::stat(self.executor(), container, path).await
+        archive::stat(self.executor(), container, path).await
     }
 
     async fn read_files(
@@ -331,7 +338,7 @@ impl Host for LocalHost {
         container: &Container,
         path: &str,
     ) -> Result<(PathStat, FileStream), HostError> {
-        files::read(self.executor(), container, path).await
+        archive::read(self.executor(), container, path).await
     }
 
     async fn write_files(
@@ -340,11 +347,11 @@ impl Host for LocalHost {
         folder: &str,
         archive: mpsc::Receiver<Bytes>,
     ) -> Result<(), HostError> {
-        files::write(self.executor(), container, folder, archive).await
+        archive::write(self.executor(), container, folder, archive).await
     }
 
     async fn changes(&self, container: &Container) -> Result<Vec<PathChange>, HostError> {
-        files::changes(self.executor(), container).await
+        archive::changes(self.executor(), container).await
     }
 
     fn events(&self) -> BoxStream<'static, Event> {
@@ -352,7 +359,7 @@ impl Host for LocalHost {
     }
 
     async fn images(&self) -> Result<Vec<Image>, HostError> {
-        store::images(self.executor()).await
+        images::images(self.executor()).await
     }
 
     fn pull_image(&self, reference: &str, auth: &str) -> BoxStream<'static, PullEvent> {
@@ -360,7 +367,7 @@ impl Host for LocalHost {
             image: reference.to_owned(),
             auth: credentials(auth),
         };
-        store::pull(Arc::clone(&self.member.parts().executor), request)
+        images::pull(Arc::clone(&self.member.parts().executor), request)
     }
 
     async fn remove_image(&self, name: &str) -> Result<(), HostError> {
@@ -373,7 +380,7 @@ impl Host for LocalHost {
     async fn volumes(&self) -> Result<Vec<NodeVolume>, HostError> {
         let found = self.executor().volumes().await;
         let found = found.map_err(|error| failed("listing volumes", &error))?;
-        Ok(found.into_iter().map(store::volume).collect())
+        Ok(found.into_iter().map(images::volume).collect())
     }
 
     async fn create_volume(&self, request: VolumeCreate) -> Result<NodeVolume, HostError> {
@@ -387,13 +394,13 @@ impl Host for LocalHost {
             .executor()
             .create_volume(&name, &labels, &driver_opts)
             .await;
-        made.map(store::volume)
-            .map_err(|error| store::volume_error(&error))
+        made.map(images::volume)
+            .map_err(|error| images::volume_error(&error))
     }
 
     async fn remove_volume(&self, name: &str) -> Result<(), HostError> {
         let removed = self.executor().remove_volume(name).await;
-        removed.map_err(|error| store::volume_error(&error))
+        removed.map_err(|error| images::volume_error(&error))
     }
 
     async fn disk_usage(&self) -> Result<Sizes, HostError> {
@@ -447,7 +454,7 @@ impl Host for LocalHost {
     }
 
     async fn measure(&self, metrics: &mut Metrics) -> Result<(), HostError> {
-        measures::add(&self.member, metrics).await
+        metrics::add(&self.member, metrics).await
     }
 
     async fn assigned_networks(&self) -> Result<Vec<Network>, HostError> {

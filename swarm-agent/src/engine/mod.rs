@@ -2,15 +2,11 @@
 
 pub(crate) mod admin;
 mod cluster;
-mod containers;
-mod events;
-mod exec;
-mod files;
+pub(crate) mod containers;
 mod host;
+mod images;
 pub(crate) mod manager_error;
-mod measures;
-mod store;
-mod usage;
+mod metrics;
 
 use std::{future::pending, io, sync::Arc};
 

@@ -311,7 +311,7 @@ async fn managers_are_unlocked_with_the_key_and_nothing_else() {
     }
     {
         let membership = &mut engine.world.lock().membership;
-        membership.state = swarm_api::info::MembershipState::Locked;
+        membership.state = swarm_api::system::facts::MembershipState::Locked;
         membership.control_available = false;
     }
     let locked = "Swarm is encrypted and needs to be unlocked before it can be used. Please use \"docker swarm unlock\" to unlock it.";

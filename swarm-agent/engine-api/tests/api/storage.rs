@@ -1,7 +1,7 @@
 //! The stock `docker` client with images, volumes, events and commands in containers.
 
 use serde_json::{Value, json};
-use swarm_api::events::Event;
+use swarm_api::system::events::Event;
 
 use crate::support::{
     Engine, with_web,

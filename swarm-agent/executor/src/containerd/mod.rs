@@ -17,27 +17,13 @@
 //! | `supervise`, `sweep` | what happened while nobody looked |
 
 mod cgroup;
-mod changes;
+mod cleanup;
 mod client;
-mod collect;
-mod content;
-mod create;
-mod disk;
-mod exec;
-mod health;
-mod local;
-mod mount;
-mod prepare;
-mod pull;
-mod query;
-mod record;
-mod rootfs;
-mod run;
+pub(crate) mod container;
+mod events;
+pub(crate) mod image;
 mod runtime;
 mod shims;
-mod supervise;
-mod sweep;
-mod unpack;
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -55,24 +41,26 @@ use tokio::task::JoinHandle;
 use tokio_stream::wrappers::BroadcastStream;
 
 use self::client::Api;
-use self::health::Monitors;
-use self::pull::{Fallback, Pulls};
+use self::container::health::Monitors;
+use self::image::pull::{Fallback, Pulls};
+use crate::container_dir::ContainerFolders;
 use crate::executor::{
     Change, Container, DiskUsage, Event, EventStream, ExecOutput, ExecStream, Executor, Exit,
     Runtime,
 };
 use crate::host::HostFeatures;
 use crate::host::apparmor::AppArmor;
-use crate::images::ImageRetention;
-use crate::keyed_lock::KeyedLock;
+use crate::image::retention::ImageRetention;
 use crate::logs::{LogQuery, LogStream, reader};
-use crate::memory::MemoryFiles;
 use crate::registry::Registries;
+use crate::secrets_tmpfs::MemoryFiles;
 use crate::spec::{ContainerId, ContainerSetup, ExecSpec, LogRotation, PullRequest, uses_volume};
-use crate::state::ContainerFolders;
-use crate::sync::blocking;
+use crate::sys::blocking::blocking;
+use crate::sys::keyed_lock::KeyedLock;
 use crate::volumes::VolumeStore;
-use crate::{ContainerFiles, Error, Image, PullOutcome, PullProgress, Volume, init, time};
+use crate::{
+    ContainerFiles, Error, Image, PullOutcome, PullProgress, Volume, oci::init, sys::time,
+};
 
 /// Events a slow listener may be behind before it is told to list instead.
 const EVENT_BACKLOG: usize = 1024;
@@ -298,7 +286,7 @@ impl Executor for ContainerdExecutor {
     }
 
     async fn exec(&self, id: &ContainerId, spec: &ExecSpec) -> Result<ExecOutput, Error> {
-        exec::collect(self.exec_stream(id, spec).await?, id).await
+        container::exec::collect(self.exec_stream(id, spec).await?, id).await
     }
 
     async fn exec_stream(&self, id: &ContainerId, spec: &ExecSpec) -> Result<ExecStream, Error> {

@@ -14,7 +14,7 @@ use tokio::net::UnixStream;
 use super::client::Api;
 use super::{ContainerdConfig, Engine};
 use crate::executor::Runtime;
-use crate::sync::blocking;
+use crate::sys::blocking::blocking;
 use crate::{Error, host};
 
 pub(crate) const RUNC: &str = "runc";

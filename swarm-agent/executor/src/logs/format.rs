@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use super::{LogLine, LogSource};
-use crate::time;
+use crate::sys::time;
 
 #[derive(Serialize, Deserialize)]
 struct Record<'a> {

@@ -12,7 +12,7 @@ use swarm_core::model::LogDriver;
 
 use super::connection::{Connection, PATIENCE};
 use super::{LogSource, tls};
-use crate::{Error, Timestamp, time};
+use crate::{Error, Timestamp, sys::time};
 
 const JOURNAL: &str = "/run/systemd/journal/socket";
 const SYSLOG: &str = "/dev/log";

@@ -8,7 +8,7 @@ use std::thread::{self, JoinHandle};
 
 use super::LogSource;
 use super::shim::Output;
-use crate::{Timestamp, time};
+use crate::{Timestamp, sys::time};
 
 enum Item {
     Line(LogSource, Timestamp, Vec<u8>),

@@ -22,7 +22,7 @@ use super::framing::LineSplitter;
 use super::queue::Queue;
 use super::writer::LogWriter;
 use crate::spec::LogRotation;
-use crate::{Timestamp, time};
+use crate::{Timestamp, sys::time};
 
 /// First argument that makes a program the log shim.
 pub const LOG_SHIM_COMMAND: &str = "log-shim";

@@ -12,7 +12,7 @@ use super::LogSource;
 use super::files;
 use super::format::encode;
 use crate::spec::LogRotation;
-use crate::{Timestamp, time};
+use crate::{Timestamp, sys::time};
 
 #[derive(Debug)]
 pub(crate) struct LogWriter {

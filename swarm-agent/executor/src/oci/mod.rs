@@ -12,12 +12,14 @@
 
 #[cfg(test)]
 #[cfg(target_arch = "x86_64")]
-mod dockerd_test;
+mod dockerd_tests;
+pub(crate) mod init;
 pub(crate) mod linux;
 pub(crate) mod mounts;
 pub(crate) mod process;
 pub(crate) mod seccomp;
 mod seccomp_profile;
+pub(crate) mod user;
 
 use std::path::PathBuf;
 
@@ -26,9 +28,9 @@ use swarm_core::model::{ContainerSpec, Ulimit};
 
 use crate::host::HostFeatures;
 use crate::image::ImageDefaults;
+use crate::oci::user::ResolvedUser;
 use crate::spec::{ContainerId, ContainerSetup};
-use crate::user::ResolvedUser;
-use crate::{Error, init};
+use crate::{Error, oci::init};
 
 /// What a specification needs from the host, looked up by the caller.
 #[derive(Clone, Debug)]

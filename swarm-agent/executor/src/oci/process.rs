@@ -9,8 +9,8 @@ use swarm_core::model::{ContainerSpec, ULIMITS, Ulimit};
 use super::Prepared;
 use crate::Error;
 use crate::image::ImageDefaults;
+use crate::oci::user::ResolvedUser;
 use crate::spec::ContainerId;
-use crate::user::ResolvedUser;
 
 const DEFAULT_PATH: &str = "PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 

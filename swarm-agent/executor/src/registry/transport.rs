@@ -22,7 +22,7 @@ use super::settings::{Endpoint, Registries};
 use super::tls;
 use crate::PullFailure;
 use crate::error::root_cause;
-use crate::sync::blocking;
+use crate::sys::blocking::blocking;
 
 const MAX_REDIRECTS: usize = 10;
 /// Registries write parts of the reasons, and managers store them with the task.

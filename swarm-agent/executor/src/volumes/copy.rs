@@ -15,7 +15,7 @@ use nix::fcntl::OFlag;
 use rustix::fs::{AtFlags, CWD, FileType, Mode, Timespec, Timestamps, XattrFlags};
 use rustix::io::Errno;
 
-use crate::tree::{descriptor_path, subfolder};
+use crate::sys::dir_tree::{descriptor_path, subfolder};
 
 /// The longest list of attribute names, and the longest value (xattr(7)).
 const XATTR_BYTES: usize = 64 * 1024;

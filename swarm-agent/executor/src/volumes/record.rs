@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 use swarm_disk::Survives;
 
 use crate::host::mount_table::is_mount_point;
-use crate::{Error, Timestamp, time};
+use crate::{Error, Timestamp, sys::time};
 
 const FILE: &str = "volume.json";
 const COPY: &str = "options.json";
@@ -90,7 +90,7 @@ pub(super) fn repair(directory: &Path) -> Result<(), Error> {
         Some(_) => "it is rebuilt from options.json",
         None => "the volume keeps its data, but has lost its labels and options",
     };
-    crate::state::report_damage(&file, &problem, consequence);
+    crate::container_dir::report_damage(&file, &problem, consequence);
     copied.map_or(Ok(()), |record| record.write(directory))
 }
 

@@ -7,9 +7,11 @@ use std::{
 
 use swarm_api::{
     container::{Container, ContainerNetwork, ContainerState, TASK_ID_LABEL},
-    events::Event,
-    info::{Membership, MembershipState},
     logs::LogLine,
+    system::{
+        events::Event,
+        facts::{Membership, MembershipState},
+    },
     volume::NodeVolume,
 };
 use swarm_core::{

@@ -1,0 +1,32 @@
+//! Turns errors of handlers into responses.
+
+use axum::{
+    http::StatusCode,
+    response::{IntoResponse, Response},
+};
+use swarm_api::{Refusal, error::ErrorResponse};
+
+use crate::http::request::json_body;
+
+/// Why a request failed. Handlers return every kind of error with `?`.
+#[derive(Debug)]
+pub(crate) struct ApiError(Refusal);
+
+impl<E: Into<Refusal>> From<E> for ApiError {
+    fn from(error: E) -> Self {
+        Self(error.into())
+    }
+}
+
+impl IntoResponse for ApiError {
+    fn into_response(self) -> Response {
+        let status =
+            StatusCode::from_u16(self.0.status()).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
+        let mut message = self.0.to_string();
+        swarm_core::limits::shorten(&mut message);
+        if status.is_server_error() {
+            tracing::warn!(%status, %message, "request failed");
+        }
+        json_body(status, &ErrorResponse { message })
+    }
+}

@@ -1,0 +1,5 @@
+//! TODO
+
+pub(crate) mod error;
+pub(crate) mod log_stream;
+pub(crate) mod request;

@@ -1,0 +1,245 @@
+//! Which requests this node may answer, depending on its membership: Docker's errors on nodes that are not managers, and its warnings
+//! before a manager leaves.
+
+use swarm_api::{
+    Refusal,
+    system::facts::{Membership, MembershipState},
+};
+use swarm_core::model::{Node, Reachability};
+
+use crate::{HostError, http::error::ApiError};
+
+/// Why this node cannot answer questions about the cluster.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum NotManager {
+    /// It is in no swarm.
+    #[error(
+        "This node is not a swarm manager. Use \"docker swarm init\" or \"docker swarm join\" to connect this node to swarm and try again."
+    )]
+    NoSwarm,
+    /// It is a worker.
+    #[error(
+        "This node is not a swarm manager. Worker nodes can't be used to view or modify cluster state. Please run this command on a manager node or promote the current node to a manager."
+    )]
+    Worker,
+    /// Its manager does not answer. The reason is empty if none is known.
+    #[error(
+        "This node is not a swarm manager. Manager is being prepared or has trouble connecting to the cluster.{}{reason}",
+        if reason.is_empty() { "" } else { " Reason: " }
+    )]
+    NotReady {
+        /// What `info` shows as the swarm's error.
+        reason: String,
+    },
+    /// Its manager has not been unlocked.
+    #[error(
+        "Swarm is encrypted and needs to be unlocked before it can be used. Please use \"docker swarm unlock\" to unlock it."
+    )]
+    Locked,
+    /// Its certificate has expired.
+    #[error("Swarm certificates have expired. To replace them, leave the swarm and join again.")]
+    Expired,
+}
+
+impl From<NotManager> for Refusal {
+    fn from(error: NotManager) -> Self {
+        Self::new(503, error.to_string())
+    }
+}
+
+/// Fails if this node cannot answer questions about the cluster.
+pub fn check_manager(membership: &Membership) -> Result<(), NotManager> {
+    match membership.state {
+        _ if membership.certificate_expired => Err(NotManager::Expired),
+        MembershipState::Inactive => Err(NotManager::NoSwarm),
+        MembershipState::Locked => Err(NotManager::Locked),
+        MembershipState::Pending | MembershipState::Active | MembershipState::Error => {
+            match (membership.control_available, membership.manager) {
+                (true, _) => Ok(()),
+                (false, true) => Err(NotManager::NotReady {
+                    reason: membership.error.clone(),
+                }),
+                (false, false) if membership.state == MembershipState::Active => {
+                    Err(NotManager::Worker)
+                }
+                (false, false) => Err(NotManager::NoSwarm),
+            }
+        }
+    }
+}
+
+/// Fails unless this node may make or join a cluster.
+pub fn check_outside(membership: &Membership) -> Result<(), HostError> {
+    match membership.state {
+        MembershipState::Inactive => Ok(()),
+        MembershipState::Pending
+        | MembershipState::Active
+        | MembershipState::Locked
+        | MembershipState::Error => Err(HostError::AlreadyMember),
+    }
+}
+
+/// Fails unless this node may make a cluster. With `--force-new-cluster` it makes one from its own Raft state; it must then be a manager,
+/// or a node that could not be started.
+pub(crate) fn check_init(membership: &Membership, force_new_cluster: bool) -> Result<(), ApiError> {
+    match membership.state {
+        MembershipState::Active if force_new_cluster && !membership.manager => {
+            Err(NotManager::Worker.into())
+        }
+        MembershipState::Locked if force_new_cluster => Err(NotManager::Locked.into()),
+        MembershipState::Active | MembershipState::Error if force_new_cluster => Ok(()),
+        MembershipState::Inactive
+        | MembershipState::Pending
+        | MembershipState::Active
+        | MembershipState::Locked
+        | MembershipState::Error => Ok(check_outside(membership)?),
+    }
+}
+
+/// Fails if this node must not leave without `force`. `nodes` are the cluster's nodes, if the manager answered.
+pub fn check_leave(
+    membership: &Membership,
+    nodes: Option<&[Node]>,
+    force: bool,
+) -> Result<(), Refusal> {
+    match membership.state {
+        MembershipState::Inactive => return Err(HostError::NotMember.into()),
+        MembershipState::Locked if !force => {
+            return Err(Refusal::new(
+                503,
+                "Swarm is encrypted and locked. Please unlock it first or use `--force` to ignore this message.",
+            ));
+        }
+        MembershipState::Pending
+        | MembershipState::Active
+        | MembershipState::Locked
+        | MembershipState::Error => {}
+    }
+    if force || !membership.manager {
+        return Ok(());
+    }
+    let Some(nodes) = nodes else {
+        return Err(would_harm(
+            "Doing so may lose the consensus of your cluster. ",
+        ));
+    };
+    let managers = nodes.iter().filter_map(|node| node.manager.as_ref());
+    let (reachable, unreachable): (Vec<_>, Vec<_>) =
+        managers.partition(|manager| manager.reachability == Reachability::Reachable);
+    let (reachable, unreachable) = (reachable.len(), unreachable.len());
+    if reachable <= 1 && unreachable == 0 {
+        return Err(may_not_leave(
+            "Removing the last manager erases all current state of the swarm. Use `--force` to ignore this message.",
+        ));
+    }
+    // Docker's arithmetic: the quorum is lost if the managers that remain reachable are no majority.
+    let consequence = if reachable <= unreachable + 2 {
+        format!(
+            "Removing this node leaves {} managers out of {}. Without a Raft quorum your swarm will be inaccessible. ",
+            reachable.saturating_sub(1),
+            reachable + unreachable
+        )
+    } else {
+        String::new()
+    };
+    Err(would_harm(&consequence))
+}
+
+fn would_harm(consequence: &str) -> Refusal {
+    may_not_leave(&format!(
+        "{consequence}The only way to restore a swarm that has lost consensus is to reinitialize it with `--force-new-cluster`. Use `--force` to suppress this message."
+    ))
+}
+
+fn may_not_leave(reason: &str) -> Refusal {
+    let text =
+        "You are attempting to leave the swarm on a node that is participating as a manager.";
+    Refusal::new(503, format!("{text} {reason}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use swarm_core::model::{ManagerStatus, Meta, NodeSpec, NodeStatus};
+
+    use super::*;
+
+    fn at(state: MembershipState, manager: bool, control_available: bool) -> Membership {
+        Membership {
+            state,
+            manager,
+            control_available,
+            ..Membership::default()
+        }
+    }
+
+    fn manager(reachability: Reachability) -> Node {
+        Node {
+            id: "aaaaaaaaaaaaaaaaaaaaaaaaa".parse().unwrap(),
+            meta: Meta::default(),
+            spec: NodeSpec::default(),
+            description: None,
+            status: NodeStatus::default(),
+            manager: Some(ManagerStatus {
+                raft_id: 1,
+                addr: "10.0.0.1:2377".parse().unwrap(),
+                leader: false,
+                reachability,
+            }),
+            attachment: None,
+        }
+    }
+
+    #[test]
+    fn who_answers_for_the_cluster() {
+        use MembershipState::{Active, Error, Inactive, Locked, Pending};
+        let not_ready = || NotManager::NotReady {
+            reason: String::new(),
+        };
+        for (membership, expected) in [
+            (at(Inactive, false, false), Err(NotManager::NoSwarm)),
+            (at(Pending, false, false), Err(NotManager::NoSwarm)),
+            (at(Active, false, false), Err(NotManager::Worker)),
+            (at(Active, true, false), Err(not_ready())),
+            (at(Active, true, true), Ok(())),
+            (at(Locked, true, false), Err(NotManager::Locked)),
+            (at(Error, true, false), Err(not_ready())),
+        ] {
+            assert_eq!(check_manager(&membership), expected, "{membership:?}");
+        }
+        let expired = Membership {
+            certificate_expired: true,
+            ..at(Active, true, true)
+        };
+        assert_eq!(check_manager(&expired), Err(NotManager::Expired));
+    }
+
+    #[test]
+    fn who_may_leave() {
+        use MembershipState::{Active, Inactive, Locked};
+        let one = [manager(Reachability::Reachable)];
+        let two = [
+            manager(Reachability::Reachable),
+            manager(Reachability::Reachable),
+        ];
+        let leave = |membership: Membership, nodes: Option<&[Node]>, force| {
+            check_leave(&membership, nodes, force).map_err(|refusal| refusal.to_string())
+        };
+        assert_eq!(leave(at(Active, false, false), None, false), Ok(()));
+        assert_eq!(leave(at(Active, true, true), Some(&one), true), Ok(()));
+        assert_eq!(leave(at(Locked, true, false), None, true), Ok(()));
+        assert!(leave(at(Inactive, false, false), None, true).is_err());
+        assert!(leave(at(Locked, true, false), None, false).is_err());
+        let last = leave(at(Active, true, true), Some(&one), false).unwrap_err();
+        assert!(last.ends_with("Removing the last manager erases all current state of the swarm. Use `--force` to ignore this message."), "{last}");
+        let of_two = leave(at(Active, true, true), Some(&two), false).unwrap_err();
+        assert!(
+            of_two.contains("Removing this node leaves 1 managers out of 2. Without a Raft quorum"),
+            "{of_two}"
+        );
+        let unknown = leave(at(Active, true, false), None, false).unwrap_err();
+        assert!(
+            unknown.contains("Doing so may lose the consensus of your cluster."),
+            "{unknown}"
+        );
+    }
+}

@@ -1,0 +1,86 @@
+//! Files in containers: `docker cp` in both directions, `docker export` and `docker diff`.
+
+use axum::{
+    body::{Body, Bytes},
+    extract::{Path, Request, State},
+    http::{StatusCode, header},
+    response::IntoResponse as _,
+};
+use futures::StreamExt as _;
+use swarm_api::{Refusal, container::archive};
+use tokio::sync::mpsc;
+
+use crate::{
+    Api,
+    http::request::{Answer, Query, done, ok},
+    routes::containers::find,
+};
+
+/// Pieces of an archive that wait until the earlier ones are unpacked.
+const PIECES: usize = 16;
+
+fn path(query: &Query) -> Result<&str, Refusal> {
+    let path = query.get("path").filter(|path| !path.is_empty());
+    path.map(String::as_str)
+        .ok_or_else(|| Refusal::invalid("bad parameter: path cannot be empty"))
+}
+
+/// What is at a path.
+pub(crate) async fn stat(State(api): State<Api>, Path(id): Path<String>, query: Query) -> Answer {
+    let (container, path) = (find(&api, &id).await?, path(&query)?);
+    archive::check_readable(&container, path)?;
+    let stat = api.host.path_stat(&container, path).await?;
+    Ok([(archive::STAT_HEADER, stat.header())].into_response())
+}
+
+/// Copies out of a container.
+pub(crate) async fn read(State(api): State<Api>, Path(id): Path<String>, query: Query) -> Answer {
+    let (container, path) = (find(&api, &id).await?, path(&query)?);
+    archive::check_readable(&container, path)?;
+    let (stat, files) = api.host.read_files(&container, path).await?;
+    let headers = [
+        (
+            header::CONTENT_TYPE.as_str(),
+            "application/x-tar".to_owned(),
+        ),
+        (archive::STAT_HEADER, stat.header()),
+    ];
+    Ok((headers, Body::from_stream(files)).into_response())
+}
+
+/// Copies the whole file system out of a container.
+pub(crate) async fn export(State(api): State<Api>, Path(id): Path<String>) -> Answer {
+    let container = find(&api, &id).await?;
+    let (_, files) = api.host.read_files(&container, "/").await?;
+    let headers = [(header::CONTENT_TYPE, "application/octet-stream")];
+    Ok((headers, Body::from_stream(files)).into_response())
+}
+
+/// What a container has changed in the files of its image.
+pub(crate) async fn changes(State(api): State<Api>, Path(id): Path<String>) -> Answer {
+    let container = find(&api, &id).await?;
+    ok(&api.host.changes(&container).await?)
+}
+
+/// Copies into a container.
+pub(crate) async fn write(
+    State(api): State<Api>,
+    Path(id): Path<String>,
+    query: Query,
+    request: Request,
+) -> Answer {
+    let (container, path) = (find(&api, &id).await?, path(&query)?);
+    archive::check_writable(&container)?;
+    let (sender, receiver) = mpsc::channel::<Bytes>(PIECES);
+    let mut pieces = request.into_body().into_data_stream();
+    let sending = async {
+        // After a failure the rest is read and dropped: a client that cannot write its whole request does not read the answer.
+        while let Some(Ok(piece)) = pieces.next().await {
+            drop(sender.send(piece).await);
+        }
+        drop(sender);
+    };
+    let (written, ()) = tokio::join!(api.host.write_files(&container, path, receiver), sending);
+    written?;
+    done(StatusCode::OK)
+}

@@ -1,0 +1,181 @@
+//! `/events`: what happens in the cluster and on this node, from a moment of the client's choice on.
+
+use std::{
+    collections::VecDeque,
+    sync::{Arc, Mutex, PoisonError},
+    time::Duration,
+};
+
+use axum::{
+    Extension,
+    body::Body,
+    extract::State,
+    http::{HeaderMap, header},
+    response::IntoResponse as _,
+};
+use futures::{
+    StreamExt as _,
+    stream::{self, BoxStream},
+};
+use swarm_api::{
+    Refusal, filters,
+    json::parse_moment,
+    system::events::{Event, EventFilters},
+    version::{ApiVersion, V1_52},
+};
+use tokio::sync::{Notify, broadcast};
+use tokio_stream::wrappers::BroadcastStream;
+
+use crate::{
+    Api,
+    http::request::{Answer, Query, now},
+    preconditions,
+    routes::{images::parse, lookup::manager},
+};
+
+/// Events that are kept for clients that ask for the past, as many as Docker keeps.
+const REMEMBERED: usize = 256;
+/// Events that a slow client may be behind before it misses some.
+const BACKLOG: usize = 1024;
+
+/// How long to wait before this node's manager is asked again. It may be starting, or there may be none.
+const MANAGER_PAUSE: Duration = Duration::from_secs(1);
+
+/// The events of this node and of the cluster. Cheap to clone.
+#[derive(Clone, Debug)]
+pub(crate) struct Events {
+    past: Arc<Mutex<VecDeque<Event>>>,
+    sender: broadcast::Sender<Event>,
+    /// Notified when this node may have got a manager, so that the first changes of the cluster are not missed.
+    pub(crate) new_manager: Arc<Notify>,
+}
+
+impl Default for Events {
+    fn default() -> Self {
+        Self {
+            past: Arc::default(),
+            sender: broadcast::Sender::new(BACKLOG),
+            new_manager: Arc::default(),
+        }
+    }
+}
+
+impl Events {
+    /// Tells all clients that listen.
+    pub(crate) fn tell(&self, event: Event) {
+        let mut past = self.past.lock().unwrap_or_else(PoisonError::into_inner);
+        if past.len() == REMEMBERED {
+            past.pop_front();
+        }
+        past.push_back(event.clone());
+        // There may be no client.
+        drop(self.sender.send(event));
+    }
+
+    /// The remembered events, those that follow, or both.
+    fn listen(&self, with_past: bool, with_future: bool) -> BoxStream<'static, Event> {
+        // Under the lock, so that no event is lost between the two, and none comes twice.
+        let past = self.past.lock().unwrap_or_else(PoisonError::into_inner);
+        let remembered: Vec<Event> = past.iter().filter(|_| with_past).cloned().collect();
+        let remembered = stream::iter(remembered);
+        if !with_future {
+            return remembered.boxed();
+        }
+        // A client that is too slow misses some.
+        let news = BroadcastStream::new(self.sender.subscribe())
+            .filter_map(|event| std::future::ready(event.ok()));
+        remembered.chain(news).boxed()
+    }
+}
+
+pub(crate) async fn events(
+    State(api): State<Api>,
+    Extension(version): Extension<ApiVersion>,
+    headers: HeaderMap,
+    query: Query,
+) -> Answer {
+    let given = |name: &str| query.get(name).filter(|text| !text.is_empty());
+    let moment = |name: &'static str| {
+        let read =
+            |text: &String| parse_moment(text).ok_or_else(|| Refusal::invalid_value(name, text));
+        given(name).map(read).transpose()
+    };
+    let (since, until) = (moment("since")?, moment("until")?);
+    if until.is_some() && until < since {
+        let (since, until) = (&query["since"], &query["until"]);
+        let text = format!("`since` time ({since}) cannot be after `until` time ({until})");
+        return Err(Refusal::invalid(text).into());
+    }
+    let filters = parse(&query, filters::EVENTS)?;
+    let wanted = EventFilters::new(filters, since.unwrap_or_default(), until);
+    let left = until.map(|until| until.since(now()));
+    let goes_on = left != Some(Duration::ZERO);
+    let tasks = if goes_on && wanted.wants_tasks() {
+        manager(&api).await?;
+        api.control.events(true).await?
+    } else {
+        stream::empty().boxed()
+    };
+    let own = api.events.listen(since.or(until).is_some(), goes_on);
+    let (content_type, separator) = format(&headers, version);
+    let lines = stream::select(own, tasks)
+        .filter(move |event| std::future::ready(wanted.accept(event)))
+        .map(move |event| {
+            serde_json::to_string(&event.message(version))
+                .map(|json| format!("{separator}{json}\n"))
+        });
+    let body = Body::from_stream(lines.take_until(end(left.filter(|_| goes_on))));
+    Ok(([(header::CONTENT_TYPE, content_type)], body).into_response())
+}
+
+/// The media type that the client accepts, and what comes before each event in it (RFC 7464).
+fn format(headers: &HeaderMap, version: ApiVersion) -> (&'static str, &'static str) {
+    const FORMATS: [(&str, &str); 3] = [
+        ("application/x-ndjson", ""),
+        ("application/jsonl", ""),
+        ("application/json-seq", "\x1e"),
+    ];
+    if version < V1_52 {
+        return ("application/json", "");
+    }
+    let accepted = headers.get_all(header::ACCEPT).iter();
+    let mut accepted =
+        accepted.flat_map(|value| value.to_str().unwrap_or_default().split([',', ';']));
+    let known =
+        accepted.find_map(|name| FORMATS.into_iter().find(|format| format.0 == name.trim()));
+    known.unwrap_or(FORMATS[0])
+}
+
+/// Returns when the time that the client asked for is over.
+async fn end(left: Option<Duration>) {
+    match left {
+        Some(left) => tokio::time::sleep(left).await,
+        None => std::future::pending().await,
+    }
+}
+
+/// Tells clients what happens to this node's containers.
+pub(crate) async fn tell_of_containers(api: Api) {
+    let mut happening = api.host.events();
+    while let Some(event) = happening.next().await {
+        api.events.tell(event);
+    }
+}
+
+/// Tells clients what changes in the cluster, while this node is a manager. Clients that listen for long do not notice when the
+/// manager is restarted.
+pub(crate) async fn tell_of_cluster(api: Api) {
+    loop {
+        if preconditions::check_manager(&api.host.membership().await).is_ok()
+            && let Ok(mut changes) = api.control.events(false).await
+        {
+            while let Some(event) = changes.next().await {
+                api.events.tell(event);
+            }
+        }
+        tokio::select! {
+            () = tokio::time::sleep(MANAGER_PAUSE) => {}
+            () = api.events.new_manager.notified() => {}
+        }
+    }
+}

@@ -1,0 +1,96 @@
+//! Finds the identifiers of what users name, and fails with Docker's errors.
+
+use std::collections::BTreeMap;
+
+use swarm_api::{
+    Refusal,
+    network::local::LocalNetwork,
+    swarm::service_spec::{ResolvedNetworks, ServiceSpec},
+};
+use swarm_core::{
+    control::Code,
+    id::NetworkId,
+    model::{Network, Node},
+};
+
+use crate::{Api, http::error::ApiError, preconditions};
+
+/// Fails on nodes that cannot answer questions about the cluster.
+pub(crate) async fn manager(api: &Api) -> Result<(), ApiError> {
+    Ok(preconditions::check_manager(&api.host.membership().await)?)
+}
+
+/// The node that a path names; `self` is this one.
+pub(crate) async fn node(api: &Api, reference: &str) -> Result<Node, ApiError> {
+    if reference == "self" {
+        let membership = api.host.membership().await;
+        return Ok(api.control.node(membership.node_id.as_str()).await?);
+    }
+    Ok(api.control.node(reference).await?)
+}
+
+/// All networks by identifier, for printing tasks.
+pub(crate) async fn networks_by_id(api: &Api) -> Result<BTreeMap<NetworkId, Network>, ApiError> {
+    let networks = api.control.networks().await?;
+    let entry = |network: Network| (network.id.clone(), network);
+    Ok(networks.into_iter().map(entry).collect())
+}
+
+/// The networks that a specification names. Fails with Docker's text if one exists on this node only.
+pub(crate) async fn service_networks(
+    api: &Api,
+    spec: &ServiceSpec,
+) -> Result<ResolvedNetworks, ApiError> {
+    let mut resolved = ResolvedNetworks::new();
+    for target in spec.network_targets() {
+        if resolved.contains_key(target) {
+            continue;
+        }
+        match api.control.network(target).await {
+            Ok(network) => {
+                resolved.insert(target.to_owned(), network.id);
+            }
+            Err(error) if error.code == Code::NotFound => {
+                let local = api.host.local_networks().await?;
+                return Err(match find_local(&local, target) {
+                    Ok(network) => Refusal::new(
+                        403,
+                        format!(
+                            "The network {} cannot be used with services. Only networks scoped to the swarm can be used, such as those created with the overlay driver.",
+                            network.name
+                        ),
+                    ),
+                    Err(_) => Refusal::from(error),
+                }
+                .into());
+            }
+            Err(error) => return Err(error.into()),
+        }
+    }
+    Ok(resolved)
+}
+
+/// The node-local network of that identifier, name, or identifier prefix.
+pub(crate) fn find_local<'a>(
+    networks: &'a [LocalNetwork],
+    reference: &str,
+) -> Result<&'a LocalNetwork, Refusal> {
+    let exact = networks
+        .iter()
+        .find(|network| network.id == reference || network.name == reference);
+    if let Some(network) = exact {
+        return Ok(network);
+    }
+    let matches: Vec<_> = networks
+        .iter()
+        .filter(|network| !reference.is_empty() && network.id.starts_with(reference))
+        .collect();
+    match matches.as_slice() {
+        [network] => Ok(network),
+        [] => Err(Refusal::no_such_network(reference)),
+        several => Err(Refusal::invalid(format!(
+            "network {reference} is ambiguous ({} matches found on name)",
+            several.len()
+        ))),
+    }
+}

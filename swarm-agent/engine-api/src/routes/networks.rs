@@ -1,0 +1,261 @@
+//! `/networks`: the cluster's networks, followed by this node's own.
+
+use axum::{
+    Extension,
+    extract::{Path, Request, State},
+    http::StatusCode,
+};
+use swarm_api::{
+    Refusal,
+    container::Container,
+    filters::{self, Filters},
+    logs::flag,
+    network::{self, NetworkCreate, NetworkCreated, NetworkResource, local},
+    system::disk_usage::NetworksPruned,
+    version::{ApiVersion, V1_52},
+};
+use swarm_core::{
+    control::{Code, find_network_among},
+    model::Network,
+};
+
+use crate::{
+    Api, TaskScope,
+    http::{
+        error::ApiError,
+        request::{Answer, Query, created, done, json_request, now, ok},
+    },
+    preconditions::{self, NotManager},
+    routes::{images::parse, lookup::find_local},
+};
+
+/// The cluster's networks. A worker shows those that it was assigned.
+async fn swarm_networks(api: &Api) -> Result<Vec<Network>, ApiError> {
+    match preconditions::check_manager(&api.host.membership().await) {
+        Err(refusal) => assigned(api, &refusal).await,
+        Ok(()) => Ok(api.control.networks().await?),
+    }
+}
+
+/// The networks that were assigned to this worker. A manager that is not ready shows none, because the client would take a part of the
+/// cluster's networks for all of them.
+async fn assigned(api: &Api, refusal: &NotManager) -> Result<Vec<Network>, ApiError> {
+    match refusal {
+        NotManager::Worker => Ok(api.host.assigned_networks().await?),
+        NotManager::NoSwarm
+        | NotManager::NotReady { .. }
+        | NotManager::Locked
+        | NotManager::Expired => Ok(Vec::new()),
+    }
+}
+
+/// The network that a user names, among those that were assigned to this worker.
+async fn find_assigned(
+    api: &Api,
+    refusal: &NotManager,
+    reference: &str,
+) -> Result<Option<Network>, ApiError> {
+    let networks = assigned(api, refusal).await?;
+    let networks: Vec<&Network> = networks.iter().collect();
+    match find_network_among(&networks, reference) {
+        Ok(network) => Ok(Some(network.clone())),
+        Err(error) if error.code == Code::NotFound => Ok(None),
+        Err(error) => Err(error.into()),
+    }
+}
+
+pub(crate) async fn list(State(api): State<Api>, query: Query) -> Answer {
+    let text = query.get("filters").map(String::as_str);
+    let filters = Filters::parse(text, filters::NETWORKS)?;
+    let containers = api.host.containers().await?;
+    let swarm = swarm_networks(&api).await?;
+    let used_by_services = match filters.values("dangling") {
+        Some(_) if !swarm.is_empty() => used_networks(&api).await?,
+        Some(_) | None => Vec::new(),
+    };
+    let local = api.host.local_networks().await?;
+    let entries = swarm
+        .iter()
+        .map(|network| NetworkResource::from_core(network, &containers))
+        .chain(
+            local
+                .iter()
+                .map(|network| NetworkResource::from_local(network, &containers)),
+        );
+    let mut listed = Vec::new();
+    for mut entry in entries {
+        let attached = entry
+            .containers
+            .as_ref()
+            .is_some_and(|containers| !containers.is_empty());
+        let in_use = attached || entry.ingress || used_by_services.contains(&entry.id);
+        if filters::network(&filters, &entry, in_use) {
+            // Docker lists containers only when a network is inspected.
+            entry.containers = entry.containers.map(|_| std::collections::BTreeMap::new());
+            if entry.scope == "swarm" {
+                entry.containers = None;
+            }
+            listed.push(entry);
+        }
+    }
+    ok(&listed)
+}
+
+/// Removes the cluster's networks that no service uses. The networks of the node itself always stay.
+pub(crate) async fn prune(State(api): State<Api>, query: Query) -> Answer {
+    let filters = parse(&query, filters::PRUNE)?;
+    let mut pruned = NetworksPruned::default();
+    if preconditions::check_manager(&api.host.membership().await).is_err() {
+        return ok(&pruned);
+    }
+    let used = used_networks(&api).await?;
+    for network in api.control.networks().await? {
+        let annotations = &network.spec.annotations;
+        let wanted = !network.spec.ingress
+            && !used.contains(&network.id.to_string())
+            && filters::prunable(
+                &filters,
+                &annotations.labels,
+                network.meta.created_at,
+                now(),
+            )?;
+        // A service may have got it in the meantime.
+        if wanted && api.control.remove_network(&network.id).await.is_ok() {
+            let removed = pruned.networks_deleted.get_or_insert_default();
+            removed.push(annotations.name.clone());
+        }
+    }
+    ok(&pruned)
+}
+
+/// Identifiers of networks that services are attached to.
+async fn used_networks(api: &Api) -> Result<Vec<String>, ApiError> {
+    let services = api.control.services().await?;
+    let networks = services
+        .iter()
+        .flat_map(|service| &service.spec.task.networks)
+        .map(|attachment| attachment.network.to_string());
+    Ok(networks.collect())
+}
+
+pub(crate) async fn inspect(
+    State(api): State<Api>,
+    Extension(version): Extension<ApiVersion>,
+    Path(id): Path<String>,
+    query: Query,
+) -> Answer {
+    let scope = query.get("scope").map_or("", String::as_str);
+    let verbose = flag(&query, "verbose");
+    let containers = api.host.containers().await?;
+    if scope != "local" {
+        match preconditions::check_manager(&api.host.membership().await) {
+            Ok(()) => match api.control.network(&id).await {
+                Ok(network) => {
+                    return inspect_swarm(&api, &network, &containers, verbose, version).await;
+                }
+                Err(error) if error.code == Code::NotFound => {}
+                Err(error) => return Err(error.into()),
+            },
+            Err(refusal) => {
+                if let Some(network) = find_assigned(&api, &refusal, &id).await? {
+                    return ok(&NetworkResource::from_core(&network, &containers));
+                }
+            }
+        }
+    }
+    let local = api.host.local_networks().await?;
+    let found = match scope {
+        "swarm" => Err(Refusal::no_such_network(&id)),
+        _ => find_local(&local, &id),
+    };
+    match (found, local::find(&id)) {
+        (Ok(network), _) => ok(&NetworkResource::from_local(network, &containers)),
+        (Err(_), Some(network)) if scope != "local" => ok(&local::entry(network)),
+        (Err(refusal), _) => Err(refusal.into()),
+    }
+}
+
+async fn inspect_swarm(
+    api: &Api,
+    network: &Network,
+    containers: &[Container],
+    verbose: bool,
+    version: ApiVersion,
+) -> Answer {
+    let mut entry = NetworkResource::from_core(network, containers);
+    let is_here = network.spec.ingress || entry.containers.is_some();
+    let has_status = version >= V1_52;
+    if is_here || verbose || has_status {
+        let tasks = api.control.tasks(TaskScope::All).await?;
+        let nodes = api.control.nodes().await?;
+        if is_here {
+            entry.add_peers(&tasks, &nodes);
+        }
+        let services = api.control.services().await?;
+        if verbose {
+            entry.describe_use(&services, &tasks, &nodes);
+        }
+        if has_status {
+            entry.add_status(network, &services, &tasks, &nodes);
+        }
+    }
+    ok(&entry)
+}
+
+pub(crate) async fn create(State(api): State<Api>, request: Request) -> Answer {
+    let (_, body) = json_request(request).await?;
+    let request = NetworkCreate::from_json(&body)?;
+    preconditions::check_manager(&api.host.membership().await).map_err(refuse_creation)?;
+    let name = request.name.clone();
+    let taken = || Refusal::new(409, format!("network with name {name} already exists"));
+    let local = api.host.local_networks().await?;
+    if local.iter().any(|network| network.name == request.name) {
+        return Err(taken().into());
+    }
+    network::check_name(&request.name)?;
+    let created_id = api.control.create_network(request.into_core()?).await;
+    let id = created_id.map_err(|error| {
+        match (error.code, error.reason) {
+            (Code::AlreadyExists, None) => taken(),
+            (_, _) => error.into(), // a second ingress network has another text
+        }
+    })?;
+    created(&NetworkCreated {
+        id: id.to_string(),
+        warning: String::new(),
+    })
+}
+
+/// For networks Docker uses other status codes than for the rest, because its network library answers.
+fn refuse_creation(refusal: NotManager) -> Refusal {
+    match refusal {
+        NotManager::NoSwarm => Refusal::new(403, refusal.to_string()),
+        NotManager::Worker => Refusal::new(
+            403,
+            "Cannot create a multi-host network from a worker node. Please create the network from a manager node.",
+        ),
+        NotManager::NotReady { .. } | NotManager::Locked | NotManager::Expired => refusal.into(),
+    }
+}
+
+pub(crate) async fn remove(State(api): State<Api>, Path(id): Path<String>) -> Answer {
+    match preconditions::check_manager(&api.host.membership().await) {
+        Ok(()) => match api.control.network(&id).await {
+            Ok(network) => {
+                api.control.remove_network(&network.id).await?;
+                return done(StatusCode::NO_CONTENT);
+            }
+            Err(error) if error.code == Code::NotFound => {}
+            Err(error) => return Err(error.into()),
+        },
+        Err(refusal) if find_assigned(&api, &refusal, &id).await?.is_some() => {
+            return Err(refusal.into());
+        }
+        Err(_) => {}
+    }
+    let local = api.host.local_networks().await?;
+    let network = find_local(&local, &id)?;
+    let name = &network.name;
+    let text = format!("{name} is a pre-defined network and cannot be removed");
+    Err(Refusal::new(403, text).into())
+}

@@ -1,0 +1,82 @@
+//! Backup and restore. Both only copy sealed bytes between the client and the manager.
+
+use axum::{
+    body::{Body, Bytes},
+    extract::{Request, State},
+    http::{HeaderMap, header},
+    response::IntoResponse as _,
+};
+use futures::StreamExt as _;
+use swarm_api::{
+    Refusal,
+    swarm::{address, backup as names},
+};
+use swarm_core::lock::SecretKey;
+use tokio::sync::mpsc;
+
+use crate::{
+    Api, HostRestore,
+    http::request::{Answer, Query, ok},
+    preconditions,
+    routes::swarm::cluster::availability,
+};
+
+/// Pieces of a backup that wait until the manager has read the earlier ones.
+const PIECES: usize = 4;
+
+fn key(headers: &HeaderMap) -> Result<SecretKey, Refusal> {
+    let text = headers.get(names::KEY_HEADER);
+    let key = text.and_then(|text| text.to_str().ok()?.parse().ok());
+    key.ok_or_else(|| {
+        let name = names::KEY_HEADER;
+        Refusal::invalid(format!("the header {name} must have a key: SWMKEY-1-..."))
+    })
+}
+
+pub(crate) async fn backup(State(api): State<Api>, headers: HeaderMap) -> Answer {
+    // A backup needs no certificate, and is what saves an only manager whose own has expired.
+    let mut membership = api.host.membership().await;
+    membership.certificate_expired &= !membership.control_available;
+    preconditions::check_manager(&membership)?;
+    let pieces = api.host.backup(&key(&headers)?).await?;
+    let headers = [(header::CONTENT_TYPE, "application/octet-stream")];
+    Ok((headers, Body::from_stream(pieces)).into_response())
+}
+
+pub(crate) async fn restore(State(api): State<Api>, query: Query, request: Request) -> Answer {
+    let (parts, body) = request.into_parts();
+    let (sender, receiver) = mpsc::channel(PIECES);
+    let mut pieces = body.into_data_stream();
+    let sending = async {
+        // After a refusal the rest is read and dropped: a client that cannot write its whole
+        // request does not read the response.
+        while let Some(Ok(piece)) = pieces.next().await {
+            drop(sender.send(piece).await);
+        }
+        drop(sender);
+    };
+    let (restored, ()) = tokio::join!(make(&api, &query, &parts.headers, receiver), sending);
+    restored
+}
+
+async fn make(
+    api: &Api,
+    query: &Query,
+    headers: &HeaderMap,
+    backup: mpsc::Receiver<Bytes>,
+) -> Answer {
+    preconditions::check_outside(&api.host.membership().await)?;
+    let given = |name: &str| query.get(name).map_or("", String::as_str);
+    let addresses = api.host.addresses().await?;
+    let listen = address::listen_address(given(names::LISTEN_ADDR), &addresses)?;
+    let request = HostRestore {
+        key: key(headers)?,
+        listen,
+        advertise: address::advertise_address(given(names::ADVERTISE_ADDR), listen, &addresses)?,
+        data_path: address::data_path_address(given(names::DATA_PATH_ADDR), &addresses)?,
+        availability: availability(given(names::AVAILABILITY))?,
+    };
+    let node = api.host.restore(request, backup).await?;
+    api.events.new_manager.notify_one();
+    ok(&node)
+}

@@ -1,0 +1,179 @@
+//! `/swarm` and below: making, joining, leaving and changing the cluster.
+
+use axum::{
+    extract::{Request, State},
+    http::StatusCode,
+};
+use swarm_api::{
+    Refusal,
+    json::{self, enum_names::Word as _},
+    logs::flag,
+    swarm::{
+        address,
+        cluster::{ClusterSpec, InitRequest, JoinRequest, Swarm, UnlockKey},
+    },
+    system::facts::MembershipState,
+};
+use swarm_core::{
+    control::{Code, ControlError},
+    lock::{InvalidUnlockKey, NOT_LOCKED, SecretKey},
+    model::{self, Availability},
+};
+
+use crate::{
+    Api, HostError, HostInit, HostJoin, TokenRotation,
+    http::{
+        error::ApiError,
+        request::{Answer, Query, done, json_request, object_version, ok},
+    },
+    preconditions,
+    routes::lookup::manager,
+};
+
+pub(crate) async fn inspect(State(api): State<Api>) -> Answer {
+    manager(&api).await?;
+    ok(&Swarm::from_core(&api.control.cluster().await?))
+}
+
+/// Reads an availability; without one a node is active.
+pub(crate) fn availability(text: &str) -> Result<Availability, ApiError> {
+    match text {
+        "" => Ok(Availability::Active),
+        text => Ok(Availability::from_word(text)?),
+    }
+}
+
+pub(crate) async fn init(State(api): State<Api>, request: Request) -> Answer {
+    let (_, body) = json_request(request).await?;
+    let request = InitRequest::from_json(&body)?;
+    preconditions::check_init(&api.host.membership().await, request.force_new_cluster)?;
+    let addresses = api.host.addresses().await?;
+    let listen = address::listen_address(&request.listen_addr, &addresses)?;
+    let init = HostInit {
+        listen,
+        advertise: address::advertise_address(&request.advertise_addr, listen, &addresses)?,
+        data_path: address::data_path_address(&request.data_path_addr, &addresses)?,
+        data_path_port: request.port()?,
+        availability: availability(&request.availability)?,
+        address_pools: request.pools()?,
+        subnet_size: request.subnet_size(),
+        spec: request.spec.into_core(&model::ClusterSpec::default())?,
+        force_new_cluster: request.force_new_cluster,
+    };
+    let node = api.host.init(init).await?;
+    api.events.new_manager.notify_one();
+    ok(&node)
+}
+
+/// A manager's error for a token without a secret.
+const NO_TOKEN: &str = "A valid join token is necessary to join this cluster";
+
+pub(crate) async fn join(State(api): State<Api>, request: Request) -> Answer {
+    let (_, body) = json_request(request).await?;
+    let membership = api.host.membership().await;
+    if membership.state == MembershipState::Active {
+        let join = read_join(&api, &body, true).await;
+        let join = join.map_err(|_| HostError::AlreadyMember)?;
+        api.host.rejoin(join).await?;
+    } else {
+        preconditions::check_outside(&membership)?;
+        let join = read_join(&api, &body, false).await?;
+        api.host.join(join).await?;
+    }
+    api.events.new_manager.notify_one();
+    done(StatusCode::OK)
+}
+
+async fn read_join(api: &Api, body: &[u8], is_member: bool) -> Result<HostJoin, ApiError> {
+    let request: JoinRequest = json::parse(body)?;
+    if request.remote_addrs.is_empty() {
+        return Err(Refusal::invalid("at least 1 RemoteAddr is required to join").into());
+    }
+    if request.join_token.is_empty() {
+        // A manager would answer the same, so it is not asked.
+        return Err(ControlError::new(Code::InvalidArgument, NO_TOKEN).into());
+    }
+    let addresses = api.host.addresses().await?;
+    let listen = address::listen_address(&request.listen_addr, &addresses)?;
+    // Without a given address, the one from which this host reaches the remote manager is advertised.
+    let advertise = match address::advertise_address(&request.advertise_addr, listen, &addresses) {
+        Ok(_) if is_member && request.advertise_addr.is_empty() => None, // it keeps its own
+        Ok(address) => Some(address),
+        Err(_) if request.advertise_addr.is_empty() => None,
+        Err(refusal) => return Err(refusal.into()),
+    };
+    Ok(HostJoin {
+        listen,
+        advertise,
+        data_path: address::data_path_address(&request.data_path_addr, &addresses)?,
+        remotes: request
+            .remote_addrs
+            .iter()
+            .map(|remote| address::remote_address(remote))
+            .collect::<Result<_, _>>()?,
+        token: request.join_token,
+        availability: availability(&request.availability)?,
+    })
+}
+
+pub(crate) async fn leave(State(api): State<Api>, query: Query) -> Answer {
+    let membership = api.host.membership().await;
+    let force = flag(&query, "force");
+    let nodes = if membership.manager && !force {
+        api.control.nodes().await.ok()
+    } else {
+        None
+    };
+    preconditions::check_leave(&membership, nodes.as_deref(), force)?;
+    api.host.leave().await?;
+    done(StatusCode::OK)
+}
+
+pub(crate) async fn update(State(api): State<Api>, query: Query, request: Request) -> Answer {
+    let (_, body) = json_request(request).await?;
+    let version = object_version(&query, "swarm")?;
+    let spec: ClusterSpec = json::parse(&body)?;
+    manager(&api).await?;
+    let current = api.control.cluster().await?.cluster;
+    let rotation = TokenRotation {
+        worker: flag(&query, "rotateWorkerToken"),
+        manager: flag(&query, "rotateManagerToken"),
+        unlock_key: flag(&query, "rotateManagerUnlockKey"),
+    };
+    let root = spec.signing_root();
+    let spec = spec.into_core(&current.spec)?;
+    api.control
+        .update_cluster(version, spec, rotation, root)
+        .await?;
+    done(StatusCode::OK)
+}
+
+/// The key that unlocks a restarted manager; empty while managers are not locked.
+pub(crate) async fn unlock_key(State(api): State<Api>) -> Answer {
+    manager(&api).await?;
+    let key = api.control.unlock_key().await?;
+    ok(&UnlockKey {
+        unlock_key: key.map(|key| key.to_human()).unwrap_or_default(),
+    })
+}
+
+/// Gives a locked manager its key. Like Docker, it first checks whether the manager is locked, then the key.
+pub(crate) async fn unlock(State(api): State<Api>, request: Request) -> Answer {
+    let (_, body) = json_request(request).await?;
+    let given: UnlockKey = json::parse(&body)?;
+    match preconditions::check_manager(&api.host.membership().await) {
+        Err(preconditions::NotManager::Locked) => {}
+        Err(refusal) => return Err(refusal.into()),
+        Ok(()) => return Err(Refusal::new(409, NOT_LOCKED).into()),
+    }
+    let key: SecretKey = given.unlock_key.parse().map_err(|invalid| {
+        let status = match invalid {
+            InvalidUnlockKey::Form => 400,
+            InvalidUnlockKey::Length => 401,
+        };
+        Refusal::new(status, invalid.to_string())
+    })?;
+    api.host.unlock(&key).await?;
+    api.events.new_manager.notify_one();
+    done(StatusCode::OK)
+}

@@ -1,0 +1,78 @@
+//! `/secrets` and `/configs`. Both have the same handlers; the routes say which of the two is meant.
+
+use axum::{
+    Extension,
+    extract::{Path, Request, State},
+    http::StatusCode,
+};
+use swarm_api::{
+    filters::{self, Filters},
+    swarm::secret_config::{File, FileCreated, FileSpec},
+};
+use swarm_core::model::FileKind;
+
+use crate::{
+    Api,
+    http::request::{Answer, Query, created, done, json_request, object_version, ok},
+    routes::lookup::manager,
+};
+
+type Kind = Extension<FileKind>;
+
+pub(crate) async fn list(State(api): State<Api>, Extension(kind): Kind, query: Query) -> Answer {
+    let text = query.get("filters").map(String::as_str);
+    let filters = Filters::parse(text, filters::FILES)?;
+    manager(&api).await?;
+    let files = api.control.files(kind).await?;
+    let matching = files.iter().filter(|file| filters::file(&filters, file));
+    ok(&matching.map(File::from_core).collect::<Vec<File>>())
+}
+
+pub(crate) async fn inspect(
+    State(api): State<Api>,
+    Extension(kind): Kind,
+    Path(id): Path<String>,
+) -> Answer {
+    manager(&api).await?;
+    ok(&File::from_core(&api.control.file(kind, &id).await?))
+}
+
+pub(crate) async fn create(
+    State(api): State<Api>,
+    Extension(kind): Kind,
+    request: Request,
+) -> Answer {
+    let (_, body) = json_request(request).await?;
+    manager(&api).await?;
+    let id = api.control.create_file(kind, FileSpec::from_json(&body)?);
+    created(&FileCreated {
+        id: id.await?.to_string(),
+    })
+}
+
+pub(crate) async fn update(
+    State(api): State<Api>,
+    Extension(kind): Kind,
+    Path(id): Path<String>,
+    query: Query,
+    request: Request,
+) -> Answer {
+    let (_, body) = json_request(request).await?;
+    let version = object_version(&query, kind.name())?;
+    manager(&api).await?;
+    let spec = FileSpec::from_json(&body)?;
+    let id = api.control.file(kind, &id).await?.id;
+    api.control.update_file(kind, &id, version, spec).await?;
+    done(StatusCode::OK)
+}
+
+pub(crate) async fn remove(
+    State(api): State<Api>,
+    Extension(kind): Kind,
+    Path(id): Path<String>,
+) -> Answer {
+    manager(&api).await?;
+    let id = api.control.file(kind, &id).await?.id;
+    api.control.remove_file(kind, &id).await?;
+    done(StatusCode::NO_CONTENT)
+}

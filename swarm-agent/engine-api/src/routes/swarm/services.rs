@@ -1,0 +1,184 @@
+//! `/services`.
+
+use axum::{
+    extract::{Path, Request, State},
+    http::StatusCode,
+};
+use swarm_api::{
+    filters::{self, Filters},
+    logs::{LogOptions, flag},
+    swarm::{
+        service::{Service, ServiceCreated, ServicePreview, ServiceUpdated},
+        service_spec::ServiceSpec,
+    },
+};
+use swarm_core::{control::port_warnings, model};
+
+use crate::{
+    Api, LogSelector,
+    http::{
+        error::ApiError,
+        log_stream::stream,
+        request::{Answer, Query, created, done, json_request, object_version, ok, registry_auth},
+    },
+    routes::lookup::{manager, service_networks},
+};
+
+pub(crate) async fn list(State(api): State<Api>, query: Query) -> Answer {
+    let text = query.get("filters").map(String::as_str);
+    let filters = Filters::parse(text, filters::SERVICES)?;
+    manager(&api).await?;
+    let services = api.control.services().await?;
+    let counts = if flag(&query, "status") {
+        Some(api.control.service_counts().await?)
+    } else {
+        None
+    };
+    let listed: Vec<Service> = services
+        .iter()
+        .filter(|service| filters::service(&filters, service))
+        .map(|service| Service {
+            service_status: counts
+                .as_ref()
+                .map(|counts| counts.get(&service.id).copied().unwrap_or_default()),
+            ..Service::from_core(service, flag(&query, "insertDefaults"))
+        })
+        .collect();
+    ok(&listed)
+}
+
+pub(crate) async fn inspect(
+    State(api): State<Api>,
+    Path(id): Path<String>,
+    query: Query,
+) -> Answer {
+    manager(&api).await?;
+    let service = api.control.service(&id).await?;
+    ok(&Service::from_core(
+        &service,
+        flag(&query, "insertDefaults"),
+    ))
+}
+
+/// A name for a service without one: like Docker's, two words with an underscore between them.
+fn random_name() -> String {
+    petname::petname(2, "_").unwrap_or_default()
+}
+
+/// The specification in a request for a new service.
+async fn new_spec(api: &Api, request: Request) -> Result<model::ServiceSpec, ApiError> {
+    let (headers, body) = json_request(request).await?;
+    manager(api).await?;
+    let mut spec = ServiceSpec::from_json(&body)?;
+    if spec.name.is_empty() {
+        spec.name = random_name();
+    }
+    let networks = service_networks(api, &spec).await?;
+    let mut spec = spec.into_core(&networks)?;
+    spec.task.container.registry_auth = registry_auth(&headers);
+    Ok(spec)
+}
+
+/// Where the tasks of a service would run. The body is that of a request to create it.
+pub(crate) async fn preview(State(api): State<Api>, request: Request) -> Answer {
+    let spec = new_spec(&api, request).await?;
+    let preview = api.control.preview_service(spec).await?;
+    ok(&ServicePreview::from_core(&preview))
+}
+
+pub(crate) async fn create(State(api): State<Api>, request: Request) -> Answer {
+    let spec = new_spec(&api, request).await?;
+    let warnings = warnings(&api, &spec).await?;
+    let id = api.control.create_service(spec).await?;
+    created(&ServiceCreated {
+        id: id.to_string(),
+        warnings,
+    })
+}
+
+/// What the user should know about the ports that a service publishes.
+async fn warnings(api: &Api, spec: &model::ServiceSpec) -> Result<Option<Vec<String>>, ApiError> {
+    let mut ports = spec.endpoint.iter().flat_map(|spec| &spec.ports);
+    if ports.next().is_none() {
+        return Ok(None);
+    }
+    let warnings = port_warnings(spec, &api.control.nodes().await?);
+    Ok(Some(warnings).filter(|warnings| !warnings.is_empty()))
+}
+
+pub(crate) async fn update(
+    State(api): State<Api>,
+    Path(id): Path<String>,
+    query: Query,
+    request: Request,
+) -> Answer {
+    let (headers, body) = json_request(request).await?;
+    let version = object_version(&query, "service")?;
+    manager(&api).await?;
+    let current = api.control.service(&id).await?;
+    let rollback = query.get("rollback").map(String::as_str) == Some("previous");
+    if rollback {
+        // With a rollback, clients send the present specification, but ask for the previous one.
+        let restored = current.previous_spec.as_ref().unwrap_or(&current.spec);
+        let warnings = warnings(&api, restored).await?;
+        let spec = current.spec;
+        api.control
+            .update_service(&current.id, version, spec, true)
+            .await?;
+        return ok(&ServiceUpdated { warnings });
+    }
+    let spec = ServiceSpec::from_json(&body)?;
+    let networks = service_networks(&api, &spec).await?;
+    let mut spec = spec.into_core(&networks)?;
+    // Registry credentials are never shown, so a client that changes something else cannot send them back.
+    let kept = match query.get("registryAuthFrom").map(String::as_str) {
+        Some("previous-spec") => current.previous_spec.as_ref().unwrap_or(&current.spec),
+        Some(_) | None => &current.spec,
+    };
+    spec.task.container.registry_auth = match registry_auth(&headers) {
+        given if given.is_empty() => kept.task.container.registry_auth.clone(),
+        given => given,
+    };
+    let warnings = warnings(&api, &spec).await?;
+    api.control
+        .update_service(&current.id, version, spec, false)
+        .await?;
+    ok(&ServiceUpdated { warnings })
+}
+
+pub(crate) async fn remove(State(api): State<Api>, Path(id): Path<String>) -> Answer {
+    manager(&api).await?;
+    let service = api.control.service(&id).await?;
+    api.control.remove_service(&service.id).await?;
+    done(StatusCode::OK)
+}
+
+pub(crate) async fn logs(State(api): State<Api>, Path(id): Path<String>, query: Query) -> Answer {
+    let options = LogOptions::from_query(&query, true)?;
+    manager(&api).await?;
+    let service = api.control.service(&id).await?;
+    let lines = api
+        .control
+        .logs(LogSelector::Service(service.id), options.query.clone())
+        .await?;
+    Ok(stream(lines, options, service.spec.task.container.tty))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_random_name_is_a_valid_service_name() {
+        for _ in 0..10_000 {
+            let name = random_name();
+            let (first, second) = name.split_once('_').unwrap();
+            let is_word =
+                |word: &str| !word.is_empty() && word.bytes().all(|b| b.is_ascii_lowercase());
+            assert!(
+                is_word(first) && is_word(second) && name.len() <= 63,
+                "{name}"
+            );
+        }
+    }
+}

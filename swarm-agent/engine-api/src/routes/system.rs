@@ -1,0 +1,118 @@
+//! `/_ping`, `/version`, `/info`, `/events`.
+
+use axum::{
+    Extension,
+    extract::State,
+    http::{HeaderName, StatusCode, header},
+    response::{IntoResponse, Response},
+};
+use swarm_api::{
+    Refusal,
+    logs::flag,
+    swarm::cluster::ClusterInfo,
+    system::{
+        disk_usage::{BuildPruned, DiskUsage},
+        facts::{self, ClusterFacts, Membership, SwarmInfo},
+        info::{Info, VersionInfo},
+    },
+    version::ApiVersion,
+};
+use swarm_core::control::ControlError;
+
+use crate::{
+    Api, HostError,
+    http::request::{Answer, Query, now, ok},
+    preconditions,
+};
+
+/// The headers of a ping, in addition to those of every response.
+fn ping_headers(membership: &Membership) -> [(HeaderName, &'static str); 4] {
+    [
+        (header::CONTENT_TYPE, "text/plain; charset=utf-8"),
+        (header::CACHE_CONTROL, "no-cache, no-store, must-revalidate"),
+        (header::PRAGMA, "no-cache"),
+        (HeaderName::from_static("swarm"), membership.header()),
+    ]
+}
+
+pub(crate) async fn ping(State(api): State<Api>) -> Response {
+    (ping_headers(&api.host.membership().await), "OK").into_response()
+}
+
+pub(crate) async fn ping_head(State(api): State<Api>) -> Response {
+    let no_length = [(header::CONTENT_LENGTH, "0")];
+    let headers = ping_headers(&api.host.membership().await);
+    (StatusCode::OK, headers, no_length).into_response()
+}
+
+pub(crate) async fn version(State(api): State<Api>) -> Answer {
+    ok(&VersionInfo::new(&api.host.facts().await))
+}
+
+pub(crate) async fn info(State(api): State<Api>) -> Answer {
+    let facts = api.host.facts().await;
+    let membership = api.host.membership().await;
+    let cluster = match preconditions::check_manager(&membership) {
+        // Docker shows here why a locked manager does not answer.
+        Err(refusal @ preconditions::NotManager::Locked) => Some(Err(refusal.to_string())),
+        Err(_) => None,
+        Ok(()) => Some(
+            cluster_facts(&api)
+                .await
+                .map_err(|error| Refusal::from(error).to_string()),
+        ),
+    };
+    let swarm = SwarmInfo::new(&membership, cluster);
+    // Clients ask for this before they list nodes or join, so it must work while containerd is down.
+    let mut warnings = facts::warnings(&swarm);
+    let mut warn = |what: &str, error: HostError| {
+        warnings.push(format!("WARNING: {what} cannot be counted: {error}"));
+    };
+    let containers = api.host.containers().await.unwrap_or_else(|error| {
+        warn("containers", error);
+        Vec::new()
+    });
+    let images = api.host.images().await.unwrap_or_else(|error| {
+        warn("images", error);
+        Vec::new()
+    });
+    let counts = facts::Counts::new(&containers, &images);
+    ok(&Info::new(&facts, swarm, counts, warnings, now()))
+}
+
+async fn cluster_facts(api: &Api) -> Result<ClusterFacts, ControlError> {
+    let view = api.control.cluster().await?;
+    let nodes = api.control.nodes().await?;
+    Ok(ClusterFacts {
+        cluster: ClusterInfo::from_core(&view),
+        nodes: nodes.len(),
+        managers: nodes.iter().filter(|node| node.manager.is_some()).count(),
+    })
+}
+
+/// What images, containers and volumes use of the disk.
+pub(crate) async fn disk_usage(
+    State(api): State<Api>,
+    Extension(version): Extension<ApiVersion>,
+    query: Query,
+    repeated: axum::extract::Query<Vec<(String, String)>>,
+) -> Answer {
+    let kinds = repeated.iter().filter(|(name, _)| name == "type");
+    let kinds: Vec<&str> = kinds.map(|(_, kind)| kind.as_str()).collect();
+    let images = api.host.images().await?;
+    let containers = api.host.containers().await?;
+    let volumes = api.host.volumes().await?;
+    let sizes = api.host.disk_usage().await?;
+    let usage = DiskUsage::new(&images, &containers, &volumes, &sizes, now());
+    ok(&usage.reply(&kinds, version, flag(&query, "verbose"))?)
+}
+
+/// The agent builds no images, so there is never anything to remove. `docker system prune` fails without this answer.
+pub(crate) async fn build_prune() -> Answer {
+    ok(&BuildPruned::default())
+}
+
+/// There are no plugins.
+pub(crate) async fn plugins() -> Answer {
+    ok(&[(); 0])
+}

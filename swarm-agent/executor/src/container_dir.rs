@@ -1,0 +1,288 @@
+//! The folder of each container below the state directory: the files that are mounted into it, its log,
+//! and what happened to it (`state.json`), which containerd does not remember beyond the task.
+
+use std::collections::BTreeMap;
+use std::fs::{self, File};
+use std::io;
+use std::os::unix::fs::PermissionsExt;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::SystemTime;
+
+use nix::errno::Errno;
+use nix::mount::{MntFlags, umount2};
+use serde::{Deserialize, Serialize};
+use swarm_disk::Survives;
+
+use crate::spec::ContainerId;
+use crate::sys::blocking::blocking;
+use crate::{
+    Error, Exit, Timestamp,
+    sys::{dir_tree, time},
+};
+
+/// What happened to a container so far.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct History {
+    pub(crate) started_at: Option<Timestamp>,
+    pub(crate) exit: Option<Exit>,
+    /// The container's task has been deleted, and the last line of its log is written.
+    pub(crate) closed: bool,
+    /// A health check has succeeded once.
+    #[serde(default)]
+    pub(crate) was_healthy: bool,
+}
+
+impl History {
+    /// Stands for a history that cannot be read. The container may have run, so it is never started
+    /// again; unless containerd still has its task, it has ended with an unknown exit code.
+    fn lost(file: &Path) -> Self {
+        Self {
+            started_at: Some(time::modified(file)),
+            ..Self::default()
+        }
+    }
+}
+
+/// Histories that the disk had no room for, by the directory of their container.
+type Unsaved = Arc<Mutex<BTreeMap<PathBuf, History>>>;
+
+/// Folders of containers, `<state>/containers/<id>`.
+#[derive(Clone, Debug)]
+pub(crate) struct ContainerFolders {
+    root: PathBuf,
+    unsaved: Unsaved,
+}
+
+/// The folder of one container.
+#[derive(Clone, Debug)]
+pub(crate) struct ContainerFolder {
+    path: PathBuf,
+    unsaved: Unsaved,
+}
+
+impl ContainerFolders {
+    pub(crate) fn open(state_dir: &Path) -> Result<Self, Error> {
+        let root = state_dir.join("containers");
+        fs::create_dir_all(&root).map_err(Error::file("create", &root))?;
+        // A container may leave set-user-ID programs in a volume. Users of the host must not reach them.
+        let private = fs::Permissions::from_mode(0o700);
+        fs::set_permissions(state_dir, private).map_err(Error::file("protect", state_dir))?;
+        let unsaved = Unsaved::default();
+        Ok(Self { root, unsaved })
+    }
+
+    pub(crate) fn folder(&self, id: &ContainerId) -> ContainerFolder {
+        ContainerFolder {
+            path: self.root.join(id.as_str()),
+            unsaved: Arc::clone(&self.unsaved),
+        }
+    }
+
+    /// Fails if the container has one already.
+    pub(crate) fn create(&self, id: &ContainerId) -> Result<ContainerFolder, Error> {
+        let folder = self.folder(id);
+        match fs::create_dir(&folder.path) {
+            Ok(()) => Ok(folder),
+            Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {
+                Err(Error::ContainerExists { id: id.clone() })
+            }
+            Err(error) => Err(Error::file("create", &folder.path)(error)),
+        }
+    }
+
+    /// The identifiers of all folders.
+    pub(crate) fn ids(&self) -> Result<Vec<ContainerId>, Error> {
+        let fail = || Error::file("list", &self.root);
+        let mut ids = Vec::new();
+        for entry in fs::read_dir(&self.root).map_err(fail())? {
+            let name = entry.map_err(fail())?.file_name();
+            ids.extend(name.to_str().and_then(|name| ContainerId::new(name).ok()));
+        }
+        Ok(ids)
+    }
+}
+
+impl ContainerFolder {
+    pub(crate) fn hostname(&self) -> PathBuf {
+        self.path.join("hostname")
+    }
+
+    pub(crate) fn hosts(&self) -> PathBuf {
+        self.path.join("hosts")
+    }
+
+    pub(crate) fn resolv_conf(&self) -> PathBuf {
+        self.path.join("resolv.conf")
+    }
+
+    pub(crate) fn log(&self) -> PathBuf {
+        self.path.join("json.log")
+    }
+
+    /// Settings that the container was started without, one on each line.
+    pub(crate) fn warnings(&self) -> PathBuf {
+        self.path.join("warnings")
+    }
+
+    pub(crate) fn log_shim_config(&self) -> PathBuf {
+        self.path.join("log-shim.json")
+    }
+
+    /// Data of the container's anonymous volumes.
+    pub(crate) fn anonymous_volume(&self, index: usize) -> PathBuf {
+        self.path.join("volumes").join(index.to_string())
+    }
+
+    /// Mount point that exists only while the container is made, or its files are opened after its end.
+    pub(crate) fn scratch(&self) -> PathBuf {
+        self.path.join("scratch")
+    }
+
+    fn history_file(&self) -> PathBuf {
+        self.path.join("state.json")
+    }
+
+    fn unsaved(&self) -> MutexGuard<'_, BTreeMap<PathBuf, History>> {
+        self.unsaved.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(crate) fn exists(&self) -> bool {
+        self.path.exists()
+    }
+
+    /// Empty for a container that has not been started yet.
+    pub(crate) fn history(&self) -> History {
+        if let Some(history) = self.unsaved().get(&self.path) {
+            return history.clone();
+        }
+        match self.read_history() {
+            Ok(history) => history,
+            Err(error) if error.kind() == io::ErrorKind::NotFound => History::default(),
+            Err(_) => History::lost(&self.history_file()),
+        }
+    }
+
+    fn read_history(&self) -> io::Result<History> {
+        Ok(serde_json::from_slice(&fs::read(self.history_file())?)?)
+    }
+
+    /// At the agent's start: replaces a history that is damaged or missing.
+    pub(crate) fn repair(&self) {
+        let Err(problem) = self.read_history() else {
+            return;
+        };
+        // A start writes a history before it writes the logger's configuration.
+        let is_new = self.exists() && !self.log_shim_config().exists();
+        if problem.kind() == io::ErrorKind::NotFound && is_new {
+            return;
+        }
+        let file = self.history_file();
+        let history = History::lost(&file);
+        let consequence = "unless the container still runs, it has ended with an unknown exit code";
+        report_damage(&file, &problem, consequence);
+        // If this fails, so does the next step, which reports it.
+        drop(fs::create_dir_all(&self.path));
+        self.note_history(history);
+    }
+
+    /// Replaces the file in one step, so that a reader sees the old or the new history.
+    pub(crate) fn save_history(&self, history: &History, survives: Survives) -> Result<(), Error> {
+        let path = self.history_file();
+        let saved =
+            blocking(|| swarm_disk::replace(&path, &serde_json::to_vec(history)?, 0o644, survives));
+        saved.map_err(Error::file("write", path))?;
+        if self.unsaved().remove(&self.path).is_some() {
+            self.wake_log_readers();
+        }
+        Ok(())
+    }
+
+    /// Saves what has happened and cannot be refused. On a full disk it is kept in memory, so that
+    /// containers can still be stopped and removed, which makes room.
+    pub(crate) fn note_history(&self, history: History) {
+        if let Err(error) = self.save_history(&history, Survives::PowerCut) {
+            tracing::warn!(%error, "a container's state is kept only until the agent ends");
+            self.unsaved().insert(self.path.clone(), history);
+            self.wake_log_readers();
+        }
+    }
+
+    /// They look at the history when the directory changes.
+    fn wake_log_readers(&self) {
+        drop(File::open(&self.path).and_then(|opened| opened.set_modified(SystemTime::now())));
+    }
+
+    /// With the log and the anonymous volumes. An agent that was killed may have left an image mounted here.
+    pub(crate) fn remove(&self) -> Result<(), Error> {
+        match umount2(&self.scratch(), MntFlags::MNT_DETACH) {
+            Ok(()) | Err(Errno::ENOENT | Errno::EINVAL) => {}
+            Err(errno) => return Err(Error::file("unmount", self.scratch())(errno.into())),
+        }
+        dir_tree::remove(&self.path).map_err(Error::file("remove", &self.path))?;
+        self.unsaved().remove(&self.path);
+        Ok(())
+    }
+}
+
+/// Warns of a file that cannot be read, and sets it aside if there is one.
+pub(crate) fn report_damage(file: &Path, problem: &io::Error, consequence: &str) {
+    if problem.kind() == io::ErrorKind::NotFound {
+        tracing::warn!("{} is missing: {consequence}", file.display());
+    } else {
+        swarm_disk::set_aside(file, problem, consequence);
+    }
+}
+
+/// Writes a file in a container's folder.
+pub(crate) fn write_file(path: &Path, content: &[u8]) -> Result<(), Error> {
+    fs::write(path, content).map_err(Error::file("write", path))
+}
+
+/// 16 random bytes as text, for names that must not meet.
+pub(crate) fn random_hex() -> Result<String, Error> {
+    let mut bytes = [0; 16];
+    getrandom::fill(&mut bytes).map_err(|error| {
+        Error::file("read", "/dev/urandom")(io::Error::other(error.to_string()))
+    })?;
+    Ok(hex::encode(bytes))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn history_is_saved_and_a_folder_is_created_once() {
+        let directory = tempfile::tempdir().unwrap();
+        let state = directory.path().join("state");
+        let folders = ContainerFolders::open(&state).unwrap();
+        let mode = fs::metadata(state).unwrap().permissions().mode();
+        assert_eq!(mode & 0o777, 0o700, "closed to the host's users");
+        let id = ContainerId::new("c1").unwrap();
+        let folder = folders.create(&id).unwrap();
+        assert_eq!(folder.history(), History::default());
+        let exit = Exit {
+            code: 7,
+            at: Timestamp(5),
+            oom_killed: true,
+            error: None,
+        };
+        let history = History {
+            started_at: Some(Timestamp(3)),
+            exit: Some(exit),
+            closed: false,
+            was_healthy: true,
+        };
+        folder.note_history(history.clone());
+        assert_eq!(folder.history(), history);
+        assert!(matches!(
+            folders.create(&id),
+            Err(Error::ContainerExists { .. })
+        ));
+        assert_eq!(folders.ids().unwrap(), [id]);
+        folder.remove().unwrap();
+        folder.remove().unwrap();
+        assert!(folders.ids().unwrap().is_empty());
+    }
+}

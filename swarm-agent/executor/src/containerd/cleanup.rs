@@ -1,0 +1,110 @@
+//! Removes, at start, what an earlier run of the agent left half-made: snapshots, folders and tasks
+//! without a container, leases of interrupted pulls, pipes of commands. Nobody else uses our namespace.
+
+use std::collections::BTreeSet;
+
+use containerd_client::services::v1::snapshots::{Kind, ListSnapshotsRequest};
+
+use super::container::record::Record;
+use super::{Engine, cgroup, shims, tolerate};
+use crate::Error;
+use crate::spec::ContainerId;
+
+impl Engine {
+    /// Replaces the histories that a power cut has damaged, and reports damaged records.
+    pub(crate) async fn repair(&self) -> Result<(), Error> {
+        for stored in self.stored_containers().await? {
+            if let Some(error) = Record::damage(&stored) {
+                tracing::warn!(
+                    container = %stored.id, %error,
+                    "cannot read the container's record in containerd: it has no health check and is stopped with SIGTERM"
+                );
+            }
+            if Record::from_stored(&stored).is_some()
+                && let Ok(id) = ContainerId::new(stored.id)
+            {
+                self.folders.folder(&id).repair();
+            }
+        }
+        Ok(())
+    }
+
+    /// What cannot be removed now stays until the next start.
+    pub(crate) async fn sweep(&self) -> Result<(), Error> {
+        tolerate("remove a lease", self.api.sweep_leases().await)?;
+        let containers = self.stored_containers().await?;
+        let known: BTreeSet<&str> = containers.iter().map(|stored| stored.id.as_str()).collect();
+        tolerate("remove a task", self.sweep_tasks(&known).await)?;
+        let used: BTreeSet<&str> = containers
+            .iter()
+            .map(|stored| stored.snapshot_key.as_str())
+            .collect();
+        tolerate("list snapshots", self.sweep_snapshots(&used).await)?;
+        for id in self.folders.ids()? {
+            if !known.contains(id.as_str()) {
+                tracing::info!(container = %id, "removing the folder of a container that is gone");
+                tolerate("remove a directory", self.folders.folder(&id).remove())?;
+            }
+        }
+        for id in self.memory.ids()? {
+            if !known.contains(id.as_str()) {
+                tolerate("remove secrets", self.memory.remove(&id))?;
+            }
+        }
+        tolerate("remove pipes", self.sweep_pipes())
+    }
+
+    async fn sweep_tasks(&self, known: &BTreeSet<&str>) -> Result<(), Error> {
+        let tasks = self.tasks_by_id().await?;
+        shims::end_idle(&self.config.socket, &self.config.namespace, |id| {
+            tasks.contains_key(id)
+        });
+        for name in tasks.into_keys() {
+            if known.contains(name.as_str()) {
+                continue;
+            }
+            let id = ContainerId::new(name)?;
+            tracing::info!(container = %id, "ending a task whose container is gone");
+            // containerd passes no signal on to a task without a container.
+            cgroup::end_processes(&id, &self.cgroups_path(&id)).await?;
+            self.delete_task(&id).await?;
+        }
+        Ok(())
+    }
+
+    async fn sweep_snapshots(&self, used: &BTreeSet<&str>) -> Result<(), Error> {
+        let request = ListSnapshotsRequest {
+            snapshotter: self.config.snapshotter.clone(),
+            ..ListSnapshotsRequest::default()
+        };
+        let failed = || self.api.failed("list snapshots");
+        let response = self.api.snapshots().list(self.api.request(request)).await;
+        let mut stream = response.map_err(failed())?.into_inner();
+        let mut unused = Vec::new();
+        while let Some(message) = stream.message().await.map_err(failed())? {
+            for info in message.info {
+                // Committed snapshots belong to images; containerd removes them itself.
+                if info.kind() != Kind::Committed && !used.contains(info.name.as_str()) {
+                    unused.push(info.name);
+                }
+            }
+        }
+        for key in unused {
+            tracing::info!(snapshot = %key, "removing a snapshot nobody uses");
+            let removed = self.remove_snapshot(&self.config.snapshotter, &key).await;
+            tolerate("remove a snapshot", removed)?;
+        }
+        Ok(())
+    }
+
+    fn sweep_pipes(&self) -> Result<(), Error> {
+        let path = self.pipes_dir();
+        match std::fs::remove_dir_all(&path) {
+            Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
+                return Err(Error::file("remove", path)(error));
+            }
+            Ok(()) | Err(_) => {}
+        }
+        std::fs::create_dir_all(&path).map_err(Error::file("create", path))
+    }
+}

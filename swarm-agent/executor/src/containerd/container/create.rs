@@ -1,0 +1,425 @@
+//! Makes a container: folder, snapshot, files, volumes, runtime specification, containerd's object. What fails in between
+//! leaves nothing but named volumes, and those only when they are complete; Docker keeps them as well.
+
+use std::fs::{self, File};
+use std::path::{Path, PathBuf};
+
+use containerd_client::services::v1::snapshots::PrepareSnapshotRequest;
+use containerd_client::services::v1::{Container as Stored, CreateContainerRequest};
+use containerd_client::types;
+use prost_types::Any;
+use serde_json::Value;
+use swarm_core::model::{BindMount, Mount, MountKind, Ulimit};
+use swarm_core::worker::HealthPlan;
+use tokio::sync::broadcast;
+use tonic::Code;
+
+use super::record::{Record, visible_labels};
+use super::rootfs::{Mounted, Root};
+use crate::container_dir::ContainerFolder;
+use crate::containerd::image::store::LocalImage;
+use crate::containerd::runtime::stored_runtime;
+use crate::containerd::{Engine, joined};
+use crate::executor::{EffectiveConfig, Event, Isolation};
+use crate::host::{HostFeatures, mount_table};
+use crate::logs::forward::check_logger;
+use crate::oci::mounts::{normalise, of_user, validate};
+use crate::oci::{self, Prepared};
+use crate::secrets_tmpfs::MemoryFiles;
+use crate::spec::{ContainerId, ContainerSetup, stop_signal};
+use crate::volumes::{VolumeStore, copy::copy_tree};
+use crate::{Error, ImageReference, oci::user, sys::time};
+
+const SPEC_TYPE: &str = "types.containerd.io/opencontainers/runtime-spec/1/Spec";
+
+impl Engine {
+    pub(crate) async fn create(
+        &self,
+        id: &ContainerId,
+        setup: ContainerSetup,
+    ) -> Result<(), Error> {
+        let reference = ImageReference::parse(&setup.spec.image)?;
+        let image = self.local_image(&reference).await?;
+        let image = image.ok_or_else(|| Error::NoSuchImage {
+            image: setup.spec.image.clone(),
+            failure: None,
+        })?;
+        let _creating = self.containers.lock(id.as_str()).await;
+        let foreign = self.foreign_volumes(&setup.spec)?;
+        let _mounting = self.lock_volumes(&foreign).await;
+        // What cannot be changed now is tried again, and reported, at the start.
+        self.update_volumes(None, &setup.spec).await?;
+        let folder = self.new_folder(id).await?;
+        let rootfs = match self.prepare_snapshot(id, &image.top_snapshot).await {
+            Ok(rootfs) => rootfs,
+            Err(error) => {
+                folder.remove()?;
+                return Err(error);
+            }
+        };
+        let creation = self.creation(id, setup, image, folder);
+        let prepared = joined(tokio::task::spawn_blocking(move || {
+            creation.prepare(&rootfs)
+        }));
+        let made = match prepared.await {
+            Ok((document, record)) => self.create_object(id, &document, &record).await,
+            Err(error) => Err(error),
+        };
+        if made.is_err() {
+            self.remove_files(id, &self.config.snapshotter).await?;
+            self.unmount_unused(&foreign).await;
+        } else {
+            self.announce(Event::Created { id: id.clone() });
+        }
+        made
+    }
+
+    fn creation(
+        &self,
+        id: &ContainerId,
+        setup: ContainerSetup,
+        image: LocalImage,
+        folder: ContainerFolder,
+    ) -> Creation {
+        let privileges = &setup.spec.privileges;
+        Creation {
+            id: id.clone(),
+            apparmor_profile: self.apparmor.profile(privileges.apparmor_disabled),
+            setup,
+            image,
+            folder,
+            volumes: self.volumes.clone(),
+            events: self.events.clone(),
+            memory: self.memory.clone(),
+            cgroups_path: self.cgroups_path(id),
+            init_binary: self.init_binary.clone(),
+            host: self.host.clone(),
+            runtime: self.config.runtime.clone(),
+            default_ulimits: self.default_ulimits.clone(),
+        }
+    }
+
+    /// The container's folder. A folder without a container is what an interrupted creation left.
+    async fn new_folder(&self, id: &ContainerId) -> Result<ContainerFolder, Error> {
+        let created = self.folders.create(id);
+        if !matches!(created, Err(Error::ContainerExists { .. })) {
+            return created;
+        }
+        match self.stored(id).await {
+            Ok(_) => created,
+            Err(Error::NoSuchContainer { .. }) => {
+                self.remove_files(id, &self.config.snapshotter).await?;
+                self.folders.create(id)
+            }
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Everything of a container that is not containerd's object. The folder goes last, because it tells that there is
+    /// something to remove.
+    pub(crate) async fn remove_files(
+        &self,
+        id: &ContainerId,
+        snapshotter: &str,
+    ) -> Result<(), Error> {
+        self.remove_snapshot(snapshotter, id.as_str()).await?;
+        self.memory.remove(id)?;
+        let folder = self.folders.folder(id);
+        // The container decided how much there is to remove.
+        joined(tokio::task::spawn_blocking(move || folder.remove())).await
+    }
+
+    async fn prepare_snapshot(
+        &self,
+        id: &ContainerId,
+        parent: &str,
+    ) -> Result<Vec<types::Mount>, Error> {
+        let request = PrepareSnapshotRequest {
+            snapshotter: self.config.snapshotter.clone(),
+            key: id.to_string(),
+            parent: parent.to_owned(),
+            // Nothing refers to it until the container object exists.
+            labels: [(
+                "containerd.io/gc.root".to_owned(),
+                time::rfc3339(time::now()),
+            )]
+            .into(),
+        };
+        let prepared = self
+            .api
+            .snapshots()
+            .prepare(self.api.request(request))
+            .await;
+        let response = prepared.map_err(|status| {
+            if status.code() == Code::AlreadyExists {
+                Error::ContainerExists { id: id.clone() }
+            } else {
+                self.api.failed("prepare snapshot")(status)
+            }
+        })?;
+        Ok(response.into_inner().mounts)
+    }
+
+    async fn create_object(
+        &self,
+        id: &ContainerId,
+        document: &Value,
+        record: &Record,
+    ) -> Result<(), Error> {
+        let object = Stored {
+            id: id.to_string(),
+            labels: visible_labels(&record.setup.spec.labels),
+            image: record.setup.spec.image.clone(),
+            runtime: Some(stored_runtime(&self.config.runtime)),
+            spec: Some(Any {
+                type_url: SPEC_TYPE.to_owned(),
+                value: document.to_string().into_bytes(),
+            }),
+            snapshotter: self.config.snapshotter.clone(),
+            snapshot_key: id.to_string(),
+            extensions: record.to_extensions()?,
+            ..Stored::default()
+        };
+        let request = CreateContainerRequest {
+            container: Some(object),
+        };
+        match self
+            .api
+            .containers()
+            .create(self.api.request(request))
+            .await
+        {
+            Ok(_) => Ok(()),
+            Err(status) if status.code() == Code::AlreadyExists => {
+                Err(Error::ContainerExists { id: id.clone() })
+            }
+            Err(status) => Err(self.api.failed("create container")(status)),
+        }
+    }
+}
+
+/// What is to be made, and with what.
+struct Creation {
+    id: ContainerId,
+    setup: ContainerSetup,
+    image: LocalImage,
+    folder: ContainerFolder,
+    volumes: VolumeStore,
+    events: broadcast::Sender<Event>,
+    memory: MemoryFiles,
+    cgroups_path: String,
+    init_binary: PathBuf,
+    host: HostFeatures,
+    runtime: String,
+    apparmor_profile: &'static str,
+    default_ulimits: Vec<Ulimit>,
+}
+
+impl Creation {
+    /// Everything that needs files: blocks while it reads and copies. Volumes are made last, when nothing else can be
+    /// refused any more.
+    fn prepare(mut self, rootfs: &[types::Mount]) -> Result<(Value, Record), Error> {
+        let mounted = Mounted::new(rootfs, &self.folder.scratch())?;
+        let root = mounted.root()?;
+        let (spec, defaults) = (&self.setup.spec, &self.image.defaults);
+        let mounts = self.mounts()?;
+        let prepared = self.resolve(&root, &mounts)?;
+        let document = oci::build(&self.id, &self.setup, defaults, &prepared)?;
+        let command = oci::process::arguments(spec, defaults)?;
+        let stop_signal = stop_signal(spec, defaults.stop_signal.as_ref())?;
+        let (own, of_image) = (spec.healthcheck.as_ref(), defaults.healthcheck.as_ref());
+        let health = HealthPlan::of(own, of_image, &defaults.shell);
+        let effective = EffectiveConfig::new(spec, defaults);
+        check_logger(self.setup.log_driver.as_ref())?;
+        self.make_mounts(&root, &mounts)?;
+        // Whoever may list containers must not find credentials and secrets.
+        self.setup.spec.registry_auth.clear();
+        self.setup.files.clear();
+        let record = Record {
+            version: Record::VERSION,
+            setup: self.setup,
+            image_id: self.image.image.config_digest,
+            command,
+            created_at: time::now(),
+            stop_signal,
+            cgroups_path: self.cgroups_path,
+            health,
+            effective,
+            isolation: Isolation {
+                runtime: self.runtime,
+                apparmor_profile: self.apparmor_profile.to_owned(),
+                cgroup_namespace: self.host.cgroup_v2,
+            },
+        };
+        Ok((document, record))
+    }
+
+    /// Looks up what the runtime specification needs of the image and the host.
+    fn resolve(&self, root: &Root, mounts: &[(Mount, PathBuf)]) -> Result<Prepared, Error> {
+        let spec = &self.setup.spec;
+        let user_name = [&spec.user, &self.image.defaults.user]
+            .into_iter()
+            .find(|name| !name.is_empty());
+        let user_name = user_name.map_or("", String::as_str);
+        let users = mounts.iter().enumerate();
+        let users = users.map(|(number, (mount, data))| match part_of_volume(mount) {
+            Some(_) => of_user(mount, &self.memory.part(&self.id, number)),
+            None => of_user(mount, data),
+        });
+        let files = self.memory.mounts(&self.id, &self.setup.files);
+        Ok(Prepared {
+            user: user::resolve(&root.accounts()?, user_name, &spec.groups)?,
+            mounts: users.chain(files).collect(),
+            hostname_file: self.folder.hostname(),
+            hosts_file: self.folder.hosts(),
+            resolv_conf_file: self.folder.resolv_conf(),
+            cgroups_path: self.cgroups_path.clone(),
+            host: self.host.clone(),
+            apparmor_profile: self.apparmor_profile,
+            default_ulimits: self.default_ulimits.clone(),
+            init_binary: self.init_binary.clone(),
+        })
+    }
+
+    /// Makes what is mounted: secrets, configs and volumes.
+    fn make_mounts(&self, root: &Root, mounts: &[(Mount, PathBuf)]) -> Result<(), Error> {
+        let has_parts = mounts
+            .iter()
+            .any(|(mount, _)| part_of_volume(mount).is_some());
+        if has_parts || !self.setup.files.is_empty() {
+            self.memory.make(&self.id)?;
+            self.memory.write(&self.id, &self.setup.files)?;
+        }
+        for (number, (mount, path)) in mounts.iter().enumerate() {
+            self.make_volume(mount, path, root)?;
+            if let Some(part) = part_of_volume(mount) {
+                let found = Root::open(path)?.part(part)?;
+                self.memory.hold(&self.id, number, &found)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// The user's mounts, and an anonymous volume wherever the image declares one and nothing is mounted. Each with the
+    /// place of its data on the host.
+    fn mounts(&self) -> Result<Vec<(Mount, PathBuf)>, Error> {
+        let mut mounts = self.setup.spec.mounts.clone();
+        for target in self
+            .image
+            .defaults
+            .volumes
+            .iter()
+            .map(|path| normalise(path))
+        {
+            let taken = |mount: &Mount| normalise(&mount.target) == target;
+            if !mounts.iter().any(taken) {
+                mounts.push(Mount {
+                    target,
+                    ..Mount::default()
+                });
+            }
+        }
+        let located = mounts.into_iter().enumerate().map(|(index, mount)| {
+            validate(&mount)?;
+            let source = self.source(&mount, index)?;
+            Ok((mount, source))
+        });
+        located.collect()
+    }
+
+    fn source(&self, mount: &Mount, index: usize) -> Result<PathBuf, Error> {
+        match &mount.kind {
+            MountKind::Bind(bind) => bind_source(bind),
+            MountKind::Volume(volume) if volume.source.is_empty() => {
+                Ok(self.folder.anonymous_volume(index))
+            }
+            MountKind::Volume(volume) => self.volumes.data(&volume.source),
+            MountKind::Tmpfs(_) => Ok(PathBuf::new()),
+        }
+    }
+
+    /// An empty volume gets what the image has at its place, as in Docker.
+    fn make_volume(&self, mount: &Mount, path: &Path, root: &Root) -> Result<(), Error> {
+        const COPY: &str = "copy the image's content to";
+        let MountKind::Volume(wanted) = &mount.kind else {
+            return Ok(());
+        };
+        let source = (!wanted.no_copy).then(|| root.directory(&mount.target));
+        let source = source
+            .transpose()
+            .map_err(Error::file(COPY, path))?
+            .flatten();
+        let copy = |data: &Path, source: Option<&File>| {
+            let copied = source.map_or(Ok(()), |source| copy_tree(source, &File::open(data)?));
+            copied.map_err(Error::file(COPY, path))
+        };
+        let (name, labels, options) = (&wanted.source, &wanted.labels, &wanted.options);
+        if name.is_empty() {
+            fs::create_dir_all(path).map_err(Error::file("create volume", path))?;
+            return copy(path, source.as_ref());
+        }
+        let now = time::now();
+        let fill_new = |data: &Path| copy(data, source.as_ref().filter(|_| options.is_empty()));
+        let volume = self.volumes.ensure(name, labels, options, now, fill_new)?;
+        let is_new = volume.created_at == now;
+        if is_new {
+            drop(
+                self.events
+                    .send(Event::VolumeCreated { name: name.clone() }),
+            );
+        }
+        if volume.is_foreign() {
+            volume.mount()?;
+        }
+        let seen = Root::open(path)?.directory(part_of_volume(mount).unwrap_or("."));
+        let filled =
+            seen.and_then(|seen| seen.map_or(Ok(()), |seen| volume.fill(&seen, source.as_ref())));
+        filled.map_err(Error::file(COPY, path))
+    }
+}
+
+/// The part of a volume that the container sees, if it is not the whole volume.
+fn part_of_volume(mount: &Mount) -> Option<&str> {
+    match &mount.kind {
+        MountKind::Volume(volume) => Some(volume.subpath.as_str()).filter(|part| !part.is_empty()),
+        MountKind::Bind(_) | MountKind::Tmpfs(_) => None,
+    }
+}
+
+/// The user has to make the source of a bind, or to ask for it: Docker's rule for services.
+fn bind_source(bind: &BindMount) -> Result<PathBuf, Error> {
+    let source = &bind.source;
+    let path = PathBuf::from(source);
+    if !path.exists() && bind.create_source {
+        fs::create_dir_all(&path).map_err(Error::file("create", &path))?;
+    }
+    if path.exists() {
+        return check_propagation(bind, &path).map(|()| path);
+    }
+    Err(Error::InvalidMount {
+        kind: "bind",
+        reason: format!("bind source path does not exist: {source}"),
+    })
+}
+
+/// Refuses a propagation that the host's mount cannot give, in Docker's words.
+fn check_propagation(bind: &BindMount, path: &Path) -> Result<(), Error> {
+    let is_slave = bind.propagation.ends_with("slave");
+    if !is_slave && !bind.propagation.ends_with("shared") {
+        return Ok(());
+    }
+    let mount = mount_table::containing(path).map_err(Error::file("find the mount of", path))?;
+    if mount.shared || (is_slave && mount.slave) {
+        return Ok(());
+    }
+    let (source, point) = (&bind.source, mount.point.display());
+    let needed = if is_slave {
+        "shared or slave"
+    } else {
+        "shared"
+    };
+    Err(Error::InvalidMount {
+        kind: "bind",
+        reason: format!("path {source} is mounted on {point} but it is not a {needed} mount"),
+    })
+}

@@ -1,0 +1,91 @@
+//! What a container has changed in the files of its image: the upper folder of its overlay file system.
+
+use std::fs::{self, File, Metadata};
+use std::io;
+use std::os::unix::fs::{FileTypeExt, MetadataExt};
+use std::path::{Path, PathBuf};
+
+use crate::Error;
+use crate::containerd::{Engine, joined};
+use crate::executor::{Change, ChangeKind};
+use crate::spec::ContainerId;
+use crate::sys::dir_tree::{descriptor_path, subfolder};
+
+/// Files that the runtime makes so that the container's own ones can be mounted there.
+const OF_THE_RUNTIME: [&str; 3] = ["/etc/hostname", "/etc/hosts", "/etc/resolv.conf"];
+
+impl Engine {
+    pub(crate) async fn changes(&self, id: &ContainerId) -> Result<Vec<Change>, Error> {
+        // Says which container is missing.
+        self.record(id).await?;
+        let mounts = self.snapshot_mounts(id).await?;
+        let folders = |name: &str| -> Vec<PathBuf> {
+            let mut options = mounts.iter().flat_map(|mount| &mount.options);
+            let found = options.find_map(|option| option.strip_prefix(name));
+            let found = found.into_iter().flat_map(|found| found.split(':'));
+            found.map(PathBuf::from).collect()
+        };
+        let (upper, lower) = (folders("upperdir="), folders("lowerdir="));
+        let Some(upper) = upper.into_iter().next() else {
+            return Err(Error::Answer {
+                call: "snapshot mounts",
+                reason: "only snapshots of overlayfs tell what has changed".to_owned(),
+            });
+        };
+        joined(tokio::task::spawn_blocking(move || {
+            let changes = changes(&upper, &lower);
+            changes.map_err(Error::file("read the changes in", upper))
+        }))
+        .await
+    }
+}
+
+/// Compares the upper folder with what lies below it. The container may change it meanwhile, so no link is followed.
+fn changes(upper: &Path, lower: &[PathBuf]) -> io::Result<Vec<Change>> {
+    let top = File::open(upper)?;
+    let mut changes = Vec::new();
+    let mut folders = vec![PathBuf::from(".")];
+    while let Some(folder) = folders.pop() {
+        let opened = subfolder(&top, &folder)?;
+        for entry in fs::read_dir(descriptor_path(&opened))? {
+            let entry = entry?;
+            let path = folder.join(entry.file_name());
+            let metadata = entry.metadata()?;
+            let kind = if is_whiteout(&metadata) {
+                ChangeKind::Deleted
+            } else if exists(lower, &path) {
+                ChangeKind::Modified
+            } else {
+                ChangeKind::Added
+            };
+            if metadata.is_dir() {
+                folders.push(path.clone());
+            }
+            let shown = path.strip_prefix(".").unwrap_or(&path);
+            changes.push(Change {
+                path: Path::new("/").join(shown),
+                kind,
+            });
+        }
+    }
+    changes.retain(|change| {
+        !OF_THE_RUNTIME
+            .iter()
+            .any(|own| change.path == Path::new(own))
+    });
+    changes.sort_by(|a, b| a.path.cmp(&b.path));
+    Ok(changes)
+}
+
+/// Overlay file systems mark a deleted file by a character device without a number.
+fn is_whiteout(metadata: &Metadata) -> bool {
+    metadata.file_type().is_char_device() && metadata.rdev() == 0
+}
+
+/// Whether the image has the file. The highest layer that knows it decides.
+fn exists(layers: &[PathBuf], path: &Path) -> bool {
+    let mut found = layers
+        .iter()
+        .filter_map(|layer| fs::symlink_metadata(layer.join(path)).ok());
+    found.next().is_some_and(|metadata| !is_whiteout(&metadata))
+}

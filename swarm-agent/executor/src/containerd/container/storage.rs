@@ -1,0 +1,197 @@
+//! The files of containers, volumes that are mounted while a container has them, and what containers and volumes use of the disk.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
+
+use containerd_client::services::v1::snapshots::UsageRequest;
+use swarm_core::model::{ContainerSpec, MountKind};
+use tokio::sync::OwnedMutexGuard;
+
+use super::rootfs::{Mounted, Root};
+use crate::containerd::client::unless_missing;
+use crate::containerd::{Engine, joined};
+use crate::executor::{Container, DiskUsage, Status};
+use crate::spec::{ContainerId, uses_volume};
+use crate::sys::blocking::blocking;
+use crate::volumes::Kept;
+use crate::{ContainerFiles, Error, sys::time};
+
+impl Engine {
+    /// The file system of a container as its process sees it, or as the process left it.
+    pub(crate) async fn files(&self, id: &ContainerId) -> Result<ContainerFiles, Error> {
+        if let Status::Running { pid, .. } = self.inspect(id).await?.status {
+            let root = Root::open(Path::new(&format!("/proc/{pid}/root")))?;
+            return Ok(ContainerFiles::new(root.into_file()));
+        }
+        let _mounting = self.containers.lock(id.as_str()).await;
+        let mut mounts = self.snapshot_mounts(id).await?;
+        for mount in &mut mounts {
+            mount.options.push("ro".to_owned());
+        }
+        // It stays mounted for as long as its root folder is open.
+        let mounted = Mounted::new(&mounts, &self.folders.folder(id).scratch())?;
+        Ok(ContainerFiles::new(mounted.root()?.into_file()))
+    }
+
+    /// The named volumes of a container that are other file systems, or will be once they are made.
+    pub(crate) fn foreign_volumes(&self, spec: &ContainerSpec) -> Result<BTreeSet<String>, Error> {
+        let mut foreign = BTreeSet::new();
+        for mount in &spec.mounts {
+            let MountKind::Volume(wanted) = &mount.kind else {
+                continue;
+            };
+            if wanted.source.is_empty() {
+                continue;
+            }
+            let is_foreign = match self.volumes.get(&wanted.source)? {
+                // Options of the task replace those that a volume has lost.
+                Some(volume) => volume.is_foreign() || !wanted.options.is_empty(),
+                None => !wanted.options.is_empty(),
+            };
+            if is_foreign {
+                foreign.insert(wanted.source.clone());
+            }
+        }
+        Ok(foreign)
+    }
+
+    /// Nobody else mounts or unmounts these volumes while the guards exist. They are taken in one order everywhere.
+    pub(crate) async fn lock_volumes(&self, names: &BTreeSet<String>) -> Vec<OwnedMutexGuard<()>> {
+        let mut guards = Vec::new();
+        for name in names {
+            guards.push(self.mounting.lock(name).await);
+        }
+        guards
+    }
+
+    /// Mounts a container's volumes again if the host was rebooted since its creation, so that it
+    /// never writes into an empty mount point. Returns warnings about options without effect.
+    pub(crate) async fn remount_volumes(
+        &self,
+        id: &ContainerId,
+        spec: &ContainerSpec,
+    ) -> Result<Vec<String>, Error> {
+        let _mounting = self.lock_volumes(&self.foreign_volumes(spec)?).await;
+        // In an update, the old task has usually ended only now.
+        let warnings = self.update_volumes(Some(id), spec).await?;
+        for mount in &spec.mounts {
+            if let MountKind::Volume(wanted) = &mount.kind
+                && !wanted.source.is_empty()
+            {
+                let (name, labels, options) = (&wanted.source, &wanted.labels, &wanted.options);
+                blocking(|| {
+                    let volume = self
+                        .volumes
+                        .ensure(name, labels, options, time::now(), |_| Ok(()))?;
+                    if volume.is_foreign() {
+                        volume.mount()?;
+                    }
+                    Ok::<_, Error>(())
+                })?;
+            }
+        }
+        Ok(warnings)
+    }
+
+    /// Gives existing volumes the options that a container names, and returns a warning for each
+    /// that keeps its own. `id` is the container's, once it exists. The caller holds the locks.
+    pub(crate) async fn update_volumes(
+        &self,
+        id: Option<&ContainerId>,
+        spec: &ContainerSpec,
+    ) -> Result<Vec<String>, Error> {
+        let mut warnings = Vec::new();
+        for mount in &spec.mounts {
+            let MountKind::Volume(wanted) = &mount.kind else {
+                continue;
+            };
+            let name = &wanted.source;
+            let found = (!name.is_empty())
+                .then(|| self.volumes.get(name))
+                .transpose()?;
+            let Some(volume) = found
+                .flatten()
+                .filter(|it| it.differs_from(&wanted.options))
+            else {
+                continue;
+            };
+            let holds = |user: &Container| {
+                let is_live = matches!(user.status, Status::Created | Status::Running { .. });
+                // A subpath is mounted when its container is created.
+                let is_free = Some(&user.id) == id && wanted.subpath.is_empty();
+                is_live && !is_free && uses_volume(&user.spec, name)
+            };
+            let changed = if self.list().await?.iter().any(holds) {
+                Err(Kept::InUse)
+            } else {
+                blocking(|| volume.change_options(&wanted.options))
+            };
+            warnings.extend(changed.err().map(|reason| {
+                format!("volume {name} keeps its old options: {reason}; remove the volume on this node, or use another name")
+            }));
+        }
+        Ok(warnings)
+    }
+
+    /// Unmounts those of these volumes that no container has. The caller holds their locks. A failure is only logged: the
+    /// volume stays mounted, and the next container finds it so.
+    pub(crate) async fn unmount_unused(&self, names: &BTreeSet<String>) {
+        if names.is_empty() {
+            return;
+        }
+        let containers = match self.list().await {
+            Ok(containers) => containers,
+            Err(error) => {
+                tracing::warn!(%error, "cannot see which volumes are in use");
+                return;
+            }
+        };
+        for name in names {
+            let mut users = containers.iter();
+            if users.any(|user| uses_volume(&user.spec, name)) {
+                continue;
+            }
+            let unmounted = match self.volumes.get(name) {
+                Ok(Some(volume)) if volume.is_foreign() => {
+                    joined(tokio::task::spawn_blocking(move || volume.unmount())).await
+                }
+                Ok(_) => Ok(()),
+                Err(error) => Err(error),
+            };
+            if let Err(error) = unmounted {
+                tracing::warn!(volume = %name, %error, "a volume stays mounted");
+            }
+        }
+    }
+
+    pub(crate) async fn disk_usage(&self) -> Result<DiskUsage, Error> {
+        let mut containers = BTreeMap::new();
+        for stored in self.stored_containers().await? {
+            let Ok(id) = ContainerId::new(stored.id) else {
+                continue;
+            };
+            let request = UsageRequest {
+                snapshotter: stored.snapshotter,
+                key: stored.snapshot_key,
+            };
+            let usage = self.api.snapshots().usage(self.api.request(request)).await;
+            let usage = unless_missing(usage).map_err(self.api.failed("snapshot usage"))?;
+            if let Some(usage) = usage {
+                let size = u64::try_from(usage.into_inner().size).unwrap_or(0);
+                containers.insert(id, size);
+            }
+        }
+        let volumes = self.volumes.clone();
+        let measured = tokio::task::spawn_blocking(move || {
+            let all = volumes.list()?.into_iter();
+            let own = all.filter(|volume| !volume.is_foreign());
+            Ok(own
+                .map(|volume| (volume.name.clone(), volume.size()))
+                .collect())
+        });
+        Ok(DiskUsage {
+            containers,
+            volumes: joined(measured).await?,
+        })
+    }
+}

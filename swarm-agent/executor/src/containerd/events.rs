@@ -1,0 +1,217 @@
+//! Watches containerd's events, so that the end of every container is recorded and its task deleted, whether anybody waits
+//! for the container or not. After a gap (the agent or containerd was down) it compares the lists of both.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use containerd_client::events::TaskExit;
+use containerd_client::services::v1::{PublishRequest, SubscribeRequest};
+use containerd_client::types::Envelope;
+use containerd_client::types::v1::{Process, Status as TaskStatus};
+use prost::Message;
+use prost_types::Any;
+use tokio::sync::Notify;
+
+use super::container::lifecycle::timestamp;
+use super::{Engine, cgroup, tolerate};
+use crate::executor::Event;
+use crate::spec::ContainerId;
+use crate::{Error, sys::time};
+
+const EXIT_TOPIC: &str = "/tasks/exit";
+const MARKER_TOPIC: &str = "/swarm/marker";
+const MARKER_TYPE: &str = "swarm.marker";
+/// Until the subscription is known to be live.
+const MARKER_INTERVAL: Duration = Duration::from_millis(50);
+const FIRST_DELAY: Duration = Duration::from_millis(100);
+const LAST_DELAY: Duration = Duration::from_secs(3);
+
+impl Engine {
+    /// Watches containerd until the task is aborted.
+    pub(crate) async fn supervise(self: Arc<Self>) {
+        let mut delay = FIRST_DELAY;
+        loop {
+            match Self::watch(&self, &mut delay).await {
+                Ok(()) => tracing::debug!("containerd ended the event stream"),
+                Err(error) => tracing::warn!(%error, "no events from containerd"),
+            }
+            tokio::time::sleep(delay).await;
+            delay = (delay * 2).min(LAST_DELAY);
+        }
+    }
+
+    /// Keeps one subscription. containerd sends nothing, not even headers, before the first event. So the agent
+    /// publishes a marker until it receives the marker itself: from then on no event can be missed.
+    async fn watch(engine: &Arc<Self>, delay: &mut Duration) -> Result<(), Error> {
+        let marker = crate::container_dir::random_hex()?;
+        let live = Notify::new();
+        tokio::select! {
+            ended = Self::listen(engine, &marker, &live, delay) => ended,
+            failed = engine.publish_until(&marker, &live) => failed,
+        }
+    }
+
+    async fn listen(
+        engine: &Arc<Self>,
+        marker: &str,
+        live: &Notify,
+        delay: &mut Duration,
+    ) -> Result<(), Error> {
+        let namespace = &engine.config.namespace;
+        let filters = [EXIT_TOPIC, MARKER_TOPIC]
+            .map(|topic| format!("namespace=={namespace},topic==\"{topic}\""))
+            .into();
+        let request = engine.api.request(SubscribeRequest { filters });
+        let failed = || engine.api.failed("subscribe to events");
+        let response = engine
+            .api
+            .events()
+            .subscribe(request)
+            .await
+            .map_err(failed())?;
+        let mut stream = response.into_inner();
+        let mut is_live = false;
+        while let Some(envelope) = stream.message().await.map_err(failed())? {
+            if envelope.topic == MARKER_TOPIC {
+                let ours = envelope
+                    .event
+                    .is_some_and(|event| event.value == marker.as_bytes());
+                if ours && !is_live {
+                    is_live = true;
+                    live.notify_one();
+                    *delay = FIRST_DELAY;
+                    engine.resync().await?;
+                    Self::monitor_running(engine).await?;
+                    engine.announce(Event::Resynced);
+                }
+            } else {
+                Self::on_exit(engine, &envelope);
+            }
+        }
+        Ok(())
+    }
+
+    async fn publish_until(&self, marker: &str, live: &Notify) -> Result<(), Error> {
+        let live = live.notified();
+        tokio::pin!(live);
+        loop {
+            let event = Any {
+                type_url: MARKER_TYPE.to_owned(),
+                value: marker.into(),
+            };
+            let publish = PublishRequest {
+                topic: MARKER_TOPIC.to_owned(),
+                event: Some(event),
+            };
+            self.api
+                .events()
+                .publish(self.api.request(publish))
+                .await
+                .map_err(self.api.failed("publish event"))?;
+            if tokio::time::timeout(MARKER_INTERVAL, live.as_mut())
+                .await
+                .is_ok()
+            {
+                // The subscription works. From here on only the listener decides when it ends.
+                std::future::pending::<()>().await;
+            }
+        }
+    }
+
+    /// Records the end of a container's own process. Processes started with `exec` have another identifier.
+    fn on_exit(engine: &Arc<Self>, envelope: &Envelope) {
+        let Some(event) = &envelope.event else { return };
+        let Ok(exit) = TaskExit::decode(event.value.as_slice()) else {
+            return;
+        };
+        if exit.id != exit.container_id {
+            return;
+        }
+        let Ok(id) = ContainerId::new(exit.container_id) else {
+            return;
+        };
+        let engine = Arc::clone(engine);
+        tokio::spawn(async move {
+            let at = timestamp(exit.exited_at);
+            match engine.settle(&id, exit.exit_status, at).await {
+                // The container was deleted in the meantime, or its task was never started.
+                Ok(_) | Err(Error::NoSuchContainer { .. } | Error::NotRunning { .. }) => {}
+                Err(error) => tracing::warn!(container = %id, %error, "cannot record an exit"),
+            }
+        });
+    }
+
+    /// Compares containerd's tasks with the recorded history of each container, and records what is missing.
+    pub(crate) async fn resync(&self) -> Result<(), Error> {
+        let mut tasks = self.tasks_by_id().await?;
+        for stored in self.stored_containers().await? {
+            let Ok(id) = ContainerId::new(stored.id) else {
+                continue;
+            };
+            let resynced = self.resync_one(&id, tasks.remove(id.as_str())).await;
+            tolerate(&format!("update the state of container {id}"), resynced)?;
+        }
+        Ok(())
+    }
+
+    async fn resync_one(&self, id: &ContainerId, task: Option<Process>) -> Result<(), Error> {
+        match task {
+            Some(task) if task.status() == TaskStatus::Stopped => {
+                let at = timestamp(task.exited_at);
+                match self.settle(id, task.exit_status, at).await {
+                    Err(Error::NotRunning { .. }) => {
+                        let _undoing = self.containers.lock(id.as_str()).await;
+                        self.discard_task(id).await
+                    }
+                    settled => settled.map(drop),
+                }
+            }
+            Some(task) if task.status() == TaskStatus::Created => self.undo_start(id).await,
+            Some(_) => {
+                self.adopt(id).await;
+                Ok(())
+            }
+            None => self.close(id).await,
+        }
+    }
+
+    /// Records the start of a running container if the agent died before it could do so.
+    async fn adopt(&self, id: &ContainerId) {
+        let _adopting = self.containers.lock(id.as_str()).await;
+        let folder = self.folders.folder(id);
+        let mut history = folder.history();
+        if history.started_at.is_none() && folder.exists() {
+            history.started_at = Some(time::now());
+            folder.note_history(history);
+        }
+    }
+
+    /// Removes a task that was made but never started, because the agent died in between. The container can be started
+    /// again. A start that is under way holds the lock, so its task is not touched.
+    async fn undo_start(&self, id: &ContainerId) -> Result<(), Error> {
+        let _undoing = self.containers.lock(id.as_str()).await;
+        let created = self
+            .task(id)
+            .await?
+            .is_some_and(|t| t.status() == TaskStatus::Created);
+        if !created {
+            return Ok(());
+        }
+        self.discard_task(id).await
+    }
+
+    /// Marks a started container without a task as ended. Its processes are ended first, because containerd may only have
+    /// forgotten the task. Nothing more will be logged.
+    pub(crate) async fn close(&self, id: &ContainerId) -> Result<(), Error> {
+        let _closing = self.containers.lock(id.as_str()).await;
+        let folder = self.folders.folder(id);
+        let mut history = folder.history();
+        if history.started_at.is_some() && !history.closed && self.task(id).await?.is_none() {
+            cgroup::end_processes(id, &self.record(id).await?.cgroups_path).await?;
+            self.memory.remove(id)?;
+            history.closed = true;
+            folder.note_history(history);
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,143 @@
+//! Leases keep what a pull has stored from containerd's garbage collection until the image has a
+//! name (containerd, "Garbage Collection").
+//!
+//! The lease of a running pull does not expire, however long the pull takes. If the pull fails, is
+//! cancelled or dies with the agent, its layers move to a lease that expires. The next pull of the
+//! image takes them over from there.
+
+use std::collections::HashMap;
+use std::time::Duration;
+
+use containerd_client::services::v1::{
+    CreateRequest, DeleteRequest, ListRequest, ListResourcesRequest,
+};
+use tonic::Code;
+
+use crate::containerd::client::{Api, unless_missing};
+use crate::containerd::image::unpack::EXTRACT_PREFIX;
+use crate::image::sha256_digest;
+use crate::{Error, sys::time};
+
+/// Marks the lease of a running pull.
+const PULL_LABEL: &str = "swarm.pull";
+/// On such a lease: the identifier of the lease that takes over if the pull does not finish.
+const HEIR_LABEL: &str = "swarm.heir";
+/// How long the layers of an unfinished pull wait for the next one.
+const UNFINISHED_LIFETIME: Duration = Duration::from_hours(6);
+
+/// The lease of a running pull.
+#[derive(Debug)]
+pub(super) struct Lease {
+    api: Api,
+    id: String,
+    /// `None` once the lease has ended.
+    heir: Option<String>,
+}
+
+impl Lease {
+    pub(super) async fn begin(api: &Api, image: &str) -> Result<Self, Error> {
+        let heir = sha256_digest(image.as_bytes()).replace("sha256:", "unfinished-");
+        let lease = Self {
+            api: api.clone(),
+            id: format!("swarm-{}", crate::container_dir::random_hex()?),
+            heir: Some(heir.clone()),
+        };
+        let labels = [(PULL_LABEL, "true"), (HEIR_LABEL, &heir)];
+        api.create_lease(&lease.id, &labels).await?;
+        api.move_lease(&heir, &lease.id).await?;
+        Ok(lease)
+    }
+
+    pub(super) fn id(&self) -> &str {
+        &self.id
+    }
+
+    /// With `keep`, what the pull has stored stays for the next one.
+    pub(super) async fn end(mut self, keep: bool) {
+        let heir = self.heir.clone().filter(|_| keep);
+        release(self.api.clone(), self.id.clone(), heir).await;
+        self.heir = None;
+    }
+}
+
+impl Drop for Lease {
+    fn drop(&mut self) {
+        if let (Some(heir), Ok(runtime)) = (self.heir.take(), tokio::runtime::Handle::try_current())
+        {
+            runtime.spawn(release(self.api.clone(), self.id.clone(), Some(heir)));
+        }
+    }
+}
+
+async fn release(api: Api, lease: String, heir: Option<String>) {
+    if let Err(error) = api.end_lease(&lease, heir.as_deref()).await {
+        tracing::warn!(%lease, %error, "cannot end a lease; it stays until the agent restarts");
+    }
+}
+
+impl Api {
+    /// Ends the leases of an earlier agent's pulls.
+    pub(crate) async fn sweep_leases(&self) -> Result<(), Error> {
+        let filters = vec![format!("labels.\"{PULL_LABEL}\"==true")];
+        let request = self.request(ListRequest { filters });
+        let listed = self.leases().list(request).await;
+        let listed = listed.map_err(self.failed("list leases"))?;
+        for lease in listed.into_inner().leases {
+            let heir = lease.labels.get(HEIR_LABEL).map(String::as_str);
+            self.end_lease(&lease.id, heir).await?;
+        }
+        Ok(())
+    }
+
+    async fn end_lease(&self, id: &str, heir: Option<&str>) -> Result<(), Error> {
+        let Some(heir) = heir else {
+            return self.delete_lease(id).await;
+        };
+        let expires = time::rfc3339(time::now() + UNFINISHED_LIFETIME);
+        let labels = [("containerd.io/gc.expire", expires.as_str())];
+        self.create_lease(heir, &labels).await?;
+        self.move_lease(id, heir).await
+    }
+
+    /// Succeeds as well if it exists.
+    async fn create_lease(&self, id: &str, labels: &[(&str, &str)]) -> Result<(), Error> {
+        let labels = labels
+            .iter()
+            .map(|&(key, value)| (key.into(), value.into()));
+        let request = self.request(CreateRequest {
+            id: id.to_owned(),
+            labels: labels.collect::<HashMap<_, _>>(),
+        });
+        match self.leases().create(request).await {
+            Err(status) if status.code() != Code::AlreadyExists => {
+                Err(self.failed("create lease")(status))
+            }
+            Ok(_) | Err(_) => Ok(()),
+        }
+    }
+
+    /// Moves all but half-unpacked layers to another lease, and deletes the first if it exists.
+    async fn move_lease(&self, from: &str, to: &str) -> Result<(), Error> {
+        let id = from.to_owned();
+        let request = self.request(ListResourcesRequest { id });
+        let listed = unless_missing(self.leases().list_resources(request).await);
+        let Some(listed) = listed.map_err(self.failed("list a lease"))? else {
+            return Ok(());
+        };
+        for resource in listed.into_inner().resources {
+            if !resource.id.starts_with(EXTRACT_PREFIX) {
+                self.keep(to, &resource.id, &resource.r#type).await?;
+            }
+        }
+        self.delete_lease(from).await
+    }
+
+    async fn delete_lease(&self, id: &str) -> Result<(), Error> {
+        let request = self.request(DeleteRequest {
+            id: id.to_owned(),
+            sync: false,
+        });
+        let deleted = unless_missing(self.leases().delete(request).await);
+        deleted.map(drop).map_err(self.failed("delete lease"))
+    }
+}

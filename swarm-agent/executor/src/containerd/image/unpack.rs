@@ -1,0 +1,179 @@
+//! Unpacks layers into snapshots, one on top of the other. A state is named by its chain ID, so images
+//! share what they have in common, and a state that exists is never unpacked again.
+
+use std::path::PathBuf;
+
+use containerd_client::services::v1::ApplyRequest;
+use containerd_client::services::v1::snapshots::{
+    CommitSnapshotRequest, PrepareSnapshotRequest, RemoveSnapshotRequest, StatSnapshotRequest,
+};
+use containerd_client::types::{self, Mount};
+use tonic::Code;
+
+use crate::containerd::client::unless_missing;
+use crate::containerd::{Engine, joined};
+use crate::registry::Descriptor;
+use crate::sys::blocking::sync_tree;
+use crate::{Error, ImageReference, PullStep};
+
+pub(crate) const EXTRACT_PREFIX: &str = "extract-";
+
+impl Engine {
+    pub(crate) async fn unpack(
+        &self,
+        layers: &[Descriptor],
+        diff_ids: &[String],
+        chain: &[String],
+        lease: &str,
+        image: &ImageReference,
+    ) -> Result<(), Error> {
+        let mut parent = "";
+        for ((layer, diff_id), name) in layers.iter().zip(diff_ids).zip(chain) {
+            let _unpacking = self.images.lock(name).await;
+            if self.has_snapshot(name).await? {
+                let kind = format!("snapshots/{}", self.config.snapshotter);
+                self.api.keep(lease, name, &kind).await?;
+            } else {
+                self.unpack_layer(layer, diff_id, parent, name, lease)
+                    .await?;
+            }
+            self.report(image, &layer.digest, PullStep::Complete);
+            parent = name;
+        }
+        Ok(())
+    }
+
+    pub(crate) async fn has_snapshot(&self, key: &str) -> Result<bool, Error> {
+        let snapshotter = self.config.snapshotter.clone();
+        let request = StatSnapshotRequest {
+            snapshotter,
+            key: key.to_owned(),
+        };
+        let stat = unless_missing(self.api.snapshots().stat(self.api.request(request)).await)
+            .map_err(self.api.failed("snapshot stat"))?;
+        Ok(stat.is_some())
+    }
+
+    async fn unpack_layer(
+        &self,
+        layer: &Descriptor,
+        diff_id: &str,
+        parent: &str,
+        name: &str,
+        lease: &str,
+    ) -> Result<(), Error> {
+        let key = format!("{EXTRACT_PREFIX}{lease}-{name}");
+        let applied = self.apply(layer, diff_id, parent, &key, lease).await;
+        let committed = match applied {
+            Ok(()) => self.commit(&key, name, lease).await,
+            Err(error) => Err(error),
+        };
+        if committed.is_err() {
+            self.remove_snapshot(&self.config.snapshotter, &key).await?;
+        }
+        committed
+    }
+
+    async fn apply(
+        &self,
+        layer: &Descriptor,
+        diff_id: &str,
+        parent: &str,
+        key: &str,
+        lease: &str,
+    ) -> Result<(), Error> {
+        let mounts = self.prepare(parent, key, lease).await?;
+        let directory = writable_directory(&mounts);
+        let descriptor = types::Descriptor {
+            media_type: layer.media_type.clone(),
+            digest: layer.digest.clone(),
+            size: i64::try_from(layer.size).unwrap_or(i64::MAX),
+            ..types::Descriptor::default()
+        };
+        let apply = ApplyRequest {
+            diff: Some(descriptor),
+            mounts,
+            sync_fs: true,
+            ..ApplyRequest::default()
+        };
+        let applied = self.api.diff().apply(self.api.leased(apply, lease)).await;
+        let applied = applied.map_err(self.api.failed("unpack layer"))?;
+        let applied = applied.into_inner().applied.unwrap_or_default();
+        if applied.digest == diff_id {
+            return sync_layer(directory).await;
+        }
+        let (layer, found) = (&layer.digest, applied.digest);
+        Err(Error::Answer {
+            call: "unpack layer",
+            reason: format!("layer {layer} has content {found}, not {diff_id}"),
+        })
+    }
+
+    /// A writable snapshot on top of `parent`.
+    async fn prepare(&self, parent: &str, key: &str, lease: &str) -> Result<Vec<Mount>, Error> {
+        let prepare = PrepareSnapshotRequest {
+            snapshotter: self.config.snapshotter.clone(),
+            key: key.to_owned(),
+            parent: parent.to_owned(),
+            ..PrepareSnapshotRequest::default()
+        };
+        let prepared = self
+            .api
+            .snapshots()
+            .prepare(self.api.leased(prepare, lease))
+            .await
+            .map_err(self.api.failed("prepare snapshot"))?;
+        Ok(prepared.into_inner().mounts)
+    }
+
+    async fn commit(&self, key: &str, name: &str, lease: &str) -> Result<(), Error> {
+        let commit = CommitSnapshotRequest {
+            snapshotter: self.config.snapshotter.clone(),
+            name: name.to_owned(),
+            key: key.to_owned(),
+            ..CommitSnapshotRequest::default()
+        };
+        match self
+            .api
+            .snapshots()
+            .commit(self.api.leased(commit, lease))
+            .await
+        {
+            Ok(_) => Ok(()),
+            Err(status) if status.code() == Code::AlreadyExists => {
+                self.remove_snapshot(&self.config.snapshotter, key).await
+            }
+            Err(status) => Err(self.api.failed("commit snapshot")(status)),
+        }
+    }
+
+    /// Succeeds as well if there is no such snapshot.
+    pub(crate) async fn remove_snapshot(&self, snapshotter: &str, key: &str) -> Result<(), Error> {
+        let request = RemoveSnapshotRequest {
+            snapshotter: snapshotter.to_owned(),
+            key: key.to_owned(),
+        };
+        unless_missing(self.api.snapshots().remove(self.api.request(request)).await)
+            .map_err(self.api.failed("remove snapshot"))?;
+        Ok(())
+    }
+}
+
+/// Where the files of a snapshot go, if that is a directory which this process can see.
+fn writable_directory(mounts: &[Mount]) -> Option<PathBuf> {
+    let mount = mounts.first()?;
+    let mut options = mount.options.iter();
+    let upper = options.find_map(|option| option.strip_prefix("upperdir="));
+    Some(PathBuf::from(upper.unwrap_or(&mount.source)))
+        .filter(|path| path.is_absolute() && path.is_dir())
+}
+
+/// containerd records a layer as complete while its files are only in the page cache, and after a
+/// power cut they are empty for good. Early releases of 1.6 and 1.7 ignore `sync_fs`.
+async fn sync_layer(directory: Option<PathBuf>) -> Result<(), Error> {
+    let Some(directory) = directory else {
+        return Ok(());
+    };
+    let sync = move || sync_tree(&directory).map_err(Error::file("sync", &directory));
+    joined(tokio::task::spawn_blocking(sync)).await
+}

@@ -1,0 +1,163 @@
+//! Removes folders whose content a container controlled.
+
+use std::ffi::OsStr;
+use std::fs::{self, File};
+use std::io;
+use std::os::fd::AsRawFd;
+use std::path::{Path, PathBuf};
+
+use nix::fcntl::{OFlag, OpenHow, ResolveFlag, openat, openat2};
+use nix::sys::stat::Mode;
+
+use crate::container_dir::random_hex;
+
+/// Folders in folders that are removed where they are. Each level takes two descriptors and a piece of the stack.
+const MAX_DEPTH: usize = 32;
+
+/// Removes a folder with everything in it; succeeds as well if there is none. Never follows a link.
+///
+/// The standard library's `remove_dir_all` calls itself for every folder in a folder, and holds each of them open. A
+/// container can nest folders so deep that the agent's stack overflows or its descriptors run out, again after every
+/// restart. Here a folder deeper than [`MAX_DEPTH`] is moved to the top, and its content is removed from there.
+pub(crate) fn remove(path: &Path) -> io::Result<()> {
+    let top = match File::open(path) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
+        opened => opened?,
+    };
+    empty(&top)?;
+    fs::remove_dir(path)
+}
+
+/// Removes everything in a directory, as [`remove`] does.
+pub(crate) fn empty(top: &File) -> io::Result<()> {
+    let mut removal = Removal {
+        top: descriptor_path(top),
+        prefix: random_hex().map_err(io::Error::other)?,
+        moved: 0,
+    };
+    removal.empty(top, 0)?;
+    let mut next = 0;
+    while next < removal.moved {
+        removal.remove_folder(top, removal.name(next).as_ref(), 0)?;
+        next += 1;
+    }
+    Ok(())
+}
+
+struct Removal {
+    top: PathBuf,
+    /// Start of the names of moved folders. It is random, so that nothing else has such a name.
+    prefix: String,
+    /// Number of folders that were moved to the top.
+    moved: u64,
+}
+
+impl Removal {
+    fn name(&self, number: u64) -> String {
+        format!("{}-{number}", self.prefix)
+    }
+
+    /// Removes what is in a folder, except for moved folders: `remove` comes to them later.
+    fn empty(&mut self, folder: &File, depth: usize) -> io::Result<()> {
+        for entry in fs::read_dir(descriptor_path(folder))? {
+            let entry = entry?;
+            let name = entry.file_name();
+            if !entry.file_type()?.is_dir() {
+                fs::remove_file(entry.path())?;
+            } else if !name.as_encoded_bytes().starts_with(self.prefix.as_bytes()) {
+                self.remove_folder(folder, &name, depth)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn remove_folder(&mut self, parent: &File, name: &OsStr, depth: usize) -> io::Result<()> {
+        let path = descriptor_path(parent).join(name);
+        if depth == MAX_DEPTH {
+            fs::rename(path, self.top.join(self.name(self.moved)))?;
+            self.moved += 1;
+            return Ok(());
+        }
+        let flags = OFlag::O_RDONLY | OFlag::O_DIRECTORY | OFlag::O_NOFOLLOW | OFlag::O_CLOEXEC;
+        let folder = openat(parent, name, flags, Mode::empty())?;
+        self.empty(&File::from(folder), depth + 1)?;
+        fs::remove_dir(path)
+    }
+}
+
+/// Bytes in the files of a folder. What disappears meanwhile, or cannot be read, does not count.
+pub(crate) fn size(path: &Path) -> u64 {
+    let (mut bytes, mut folders) = (0, vec![path.to_owned()]);
+    while let Some(folder) = folders.pop() {
+        let Ok(entries) = fs::read_dir(folder) else {
+            continue;
+        };
+        for entry in entries.flatten() {
+            match entry.metadata() {
+                Ok(metadata) if metadata.is_dir() => folders.push(entry.path()),
+                Ok(metadata) => bytes += metadata.len(),
+                Err(_) => {}
+            }
+        }
+    }
+    bytes
+}
+
+/// Opens a folder below `root`. There may be no link on the way.
+pub(crate) fn subfolder(root: &File, path: &Path) -> io::Result<File> {
+    let how = OpenHow::new()
+        .flags(OFlag::O_RDONLY | OFlag::O_DIRECTORY | OFlag::O_CLOEXEC)
+        .resolve(ResolveFlag::RESOLVE_BENEATH | ResolveFlag::RESOLVE_NO_SYMLINKS);
+    Ok(File::from(openat2(root, path, how)?))
+}
+
+/// A path that leads to the open file itself, whatever happens to its name.
+pub(crate) fn descriptor_path(file: &File) -> PathBuf {
+    PathBuf::from(format!("/proc/self/fd/{}", file.as_raw_fd()))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::os::unix::fs::symlink;
+
+    use nix::sys::stat::mkdirat;
+
+    use super::*;
+
+    /// A hundred bytes of stack for each folder, which is less than a recursive removal needs.
+    #[test]
+    fn the_stack_does_not_limit_how_deep_folders_may_be_nested() {
+        const FOLDERS: usize = 5_000;
+        let directory = tempfile::tempdir().unwrap();
+        let top = directory.path().join("top");
+        fs::create_dir(&top).unwrap();
+        let mut folder = File::open(&top).unwrap();
+        for _ in 0..FOLDERS {
+            mkdirat(&folder, "a", Mode::S_IRWXU).unwrap();
+            let inner = openat(&folder, "a", OFlag::O_DIRECTORY, Mode::empty()).unwrap();
+            folder = File::from(inner);
+        }
+        let thread = std::thread::Builder::new().stack_size(100 * FOLDERS);
+        let removing = top.clone();
+        let removed = thread.spawn(move || remove(&removing)).unwrap().join();
+        removed.unwrap().unwrap();
+        assert!(!top.exists());
+        remove(&top).unwrap();
+    }
+
+    #[test]
+    fn links_are_removed_and_not_followed() {
+        let directory = tempfile::tempdir().unwrap();
+        let (top, kept) = (directory.path().join("top"), directory.path().join("kept"));
+        for folder in ["top/a/b", "top/c", "kept"] {
+            fs::create_dir_all(directory.path().join(folder)).unwrap();
+        }
+        fs::write(kept.join("file"), "").unwrap();
+        fs::write(top.join("a/b/file"), "").unwrap();
+        symlink(&kept, top.join("a/b/link")).unwrap();
+        symlink(&kept, top.join("link")).unwrap();
+        remove(&top).unwrap();
+        assert!(!top.exists());
+        assert!(kept.join("file").exists());
+    }
+}

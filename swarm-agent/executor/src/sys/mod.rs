@@ -1,0 +1,6 @@
+//! TODO
+
+pub(crate) mod blocking;
+pub(crate) mod dir_tree;
+pub(crate) mod keyed_lock;
+pub(crate) mod time;

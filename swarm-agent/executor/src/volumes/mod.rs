@@ -1,0 +1,352 @@
+//! Named volumes of Docker's `local` driver: a folder each, below the state directory.
+//!
+//! A volume gets its name when it is complete. Until then it is made in a folder beside the volumes that no container can
+//! mount: of two containers that need a new volume at once, neither sees the other's half-copied files, and none can
+//! plant a link where the agent is about to write. Removal goes the same way back.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, PoisonError};
+
+use self::record::Record;
+use crate::container_dir::random_hex;
+use crate::sys::blocking::sync_tree;
+use crate::{Error, Timestamp, sys::dir_tree};
+
+mod change_options;
+pub(crate) mod copy;
+mod mount;
+mod populate;
+mod record;
+
+pub(crate) use change_options::Kept;
+pub(crate) use mount::check_options;
+
+/// A named volume.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Volume {
+    pub name: String,
+    /// Where its data is on the host.
+    pub mountpoint: PathBuf,
+    pub labels: BTreeMap<String, String>,
+    /// What is mounted as the volume: `type`, `device` and `o`. Empty for a folder.
+    pub options: BTreeMap<String, String>,
+    pub created_at: Timestamp,
+}
+
+/// `<state>/volumes/<name>/{_data,volume.json}`.
+#[derive(Clone, Debug)]
+pub(crate) struct VolumeStore {
+    root: PathBuf,
+    /// Held while a lost record is replaced.
+    restoring: Arc<Mutex<()>>,
+}
+
+/// Folders with this begin are not volumes (yet, or any more); no volume can be called so.
+const ASIDE: &str = ".aside-";
+
+impl VolumeStore {
+    /// Removes what an earlier agent left half-made or half-removed, and repairs damaged records.
+    pub(crate) fn open(state_dir: &Path) -> Result<Self, Error> {
+        let root = state_dir.join("volumes");
+        fs::create_dir_all(&root).map_err(Error::file("create", &root))?;
+        let restoring = Arc::default();
+        let store = Self { root, restoring };
+        for name in store.names()? {
+            let path = store.root.join(&name);
+            let done = if name.starts_with(ASIDE) {
+                discard(&path)
+            } else if check_name(&name).is_ok() && is_volume(&path) {
+                record::repair(&path)
+            } else {
+                Ok(())
+            };
+            if let Err(error) = done {
+                tracing::warn!(%error, "cannot clean up a volume; the next start tries again");
+            }
+        }
+        Ok(store)
+    }
+
+    /// Where the data of a volume is, whether it exists or not.
+    pub(crate) fn data(&self, name: &str) -> Result<PathBuf, Error> {
+        check_name(name)?;
+        Ok(self.root.join(name).join("_data"))
+    }
+
+    /// Makes the volume with what `fill` puts into its folder. One that exists stays as it is, labels included.
+    pub(crate) fn ensure(
+        &self,
+        name: &str,
+        labels: &BTreeMap<String, String>,
+        options: &BTreeMap<String, String>,
+        now: Timestamp,
+        fill: impl FnOnce(&Path) -> Result<(), Error>,
+    ) -> Result<Volume, Error> {
+        let record = Record {
+            labels: labels.clone(),
+            options: options.clone(),
+            created_at: now,
+        };
+        if self.get(name)?.is_some() {
+            return self.existing(name, record);
+        }
+        check_options(name, options)?;
+        let aside = self.root.join(format!("{ASIDE}{}", random_hex()?));
+        let path = self.root.join(name);
+        let made = make(&aside, &record, fill)
+            .and_then(|()| fs::rename(&aside, &path).map_err(Error::file("create volume", &path)));
+        let volume = match made {
+            Ok(()) => self.volume(name, record),
+            Err(error) => {
+                discard(&aside)?;
+                // Somebody else was faster: theirs is as good.
+                self.get(name)?.ok_or(error)?
+            }
+        };
+        swarm_disk::sync_parent(&path).map_err(Error::file("create volume", &path))?;
+        Ok(volume)
+    }
+
+    /// Makes a volume ready for use. If its record is lost, `wanted` takes its place.
+    fn existing(&self, name: &str, wanted: Record) -> Result<Volume, Error> {
+        let _restoring = self
+            .restoring
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
+        let path = self.root.join(name);
+        let record = if let Some(record) = Record::read(&path) {
+            record
+        } else {
+            check_options(name, &wanted.options)?;
+            wanted.restore(name, &path)?
+        };
+        let volume = self.volume(name, record);
+        // Without a stat, which would wait for the server of a mounted share.
+        match fs::create_dir(&volume.mountpoint) {
+            Err(error) if error.kind() != std::io::ErrorKind::AlreadyExists => {
+                Err(Error::file("create", &volume.mountpoint)(error))
+            }
+            Ok(()) | Err(_) => Ok(volume),
+        }
+    }
+
+    /// A volume whose record is lost has no labels and no options.
+    pub(crate) fn get(&self, name: &str) -> Result<Option<Volume>, Error> {
+        check_name(name)?;
+        let path = self.root.join(name);
+        let record = Record::read(&path).or_else(|| {
+            // It may have been created since the first attempt.
+            let lost = || Record::placeholder(&path);
+            is_volume(&path).then(|| Record::read(&path).unwrap_or_else(lost))
+        });
+        Ok(record.map(|record| self.volume(name, record)))
+    }
+
+    /// By name.
+    pub(crate) fn list(&self) -> Result<Vec<Volume>, Error> {
+        let mut volumes = Vec::new();
+        for name in self.names()?.iter().filter(|name| check_name(name).is_ok()) {
+            volumes.extend(self.get(name)?);
+        }
+        Ok(volumes)
+    }
+
+    fn names(&self) -> Result<Vec<String>, Error> {
+        let fail = || Error::file("list", &self.root);
+        let mut names = Vec::new();
+        for entry in fs::read_dir(&self.root).map_err(fail())? {
+            names.extend(entry.map_err(fail())?.file_name().into_string().ok());
+        }
+        names.sort_unstable();
+        Ok(names)
+    }
+
+    /// `users` are the containers that have it.
+    pub(crate) fn remove(&self, name: &str, users: Vec<String>) -> Result<(), Error> {
+        if self.get(name)?.is_none() {
+            return Err(Error::NoSuchVolume {
+                name: name.to_owned(),
+            });
+        }
+        if !users.is_empty() {
+            return Err(Error::VolumeInUse {
+                name: name.to_owned(),
+                users,
+            });
+        }
+        let path = self.root.join(name);
+        // Otherwise the removal of the folder would remove what is mounted on it.
+        mount::unmount(&path.join("_data"))?;
+        let aside = self.root.join(format!("{ASIDE}{}", random_hex()?));
+        fs::rename(&path, &aside).map_err(Error::file("remove volume", &path))?;
+        // Or a power cut could bring the volume back with a part of its files.
+        swarm_disk::sync_parent(&path).map_err(Error::file("remove volume", path))?;
+        discard(&aside)
+    }
+
+    fn volume(&self, name: &str, record: Record) -> Volume {
+        Volume {
+            name: name.to_owned(),
+            mountpoint: self.root.join(name).join("_data"),
+            labels: record.labels,
+            options: record.options,
+            created_at: record.created_at,
+        }
+    }
+}
+
+impl Volume {
+    /// Whether the volume is another file system, which is mounted while a container has it.
+    pub(crate) fn is_foreign(&self) -> bool {
+        !self.options.is_empty()
+    }
+
+    /// Mounts what the options name, unless it is mounted already.
+    pub(crate) fn mount(&self) -> Result<(), Error> {
+        mount::mount(&self.options, &self.mountpoint)
+    }
+
+    /// Undoes [`Self::mount`].
+    pub(crate) fn unmount(&self) -> Result<(), Error> {
+        mount::unmount(&self.mountpoint)
+    }
+
+    /// Copies `source` into `directory`, the volume's data or a part of it, if that is empty. Also
+    /// without a source, a copy that a crash has interrupted is finished.
+    pub(crate) fn fill(
+        &self,
+        directory: &fs::File,
+        source: Option<&fs::File>,
+    ) -> std::io::Result<()> {
+        // Containers that are created together wait here until the content is whole.
+        let lock = fs::File::open(self.directory())?;
+        lock.lock()?;
+        populate::fill(directory, source, self.created_at.0)
+    }
+
+    /// Holds the data and the record.
+    fn directory(&self) -> &Path {
+        self.mountpoint.parent().unwrap_or(&self.mountpoint)
+    }
+
+    /// Bytes in the volume.
+    pub(crate) fn size(&self) -> u64 {
+        dir_tree::size(&self.mountpoint)
+    }
+}
+
+/// The whole folder of a volume.
+fn make(
+    path: &Path,
+    record: &Record,
+    fill: impl FnOnce(&Path) -> Result<(), Error>,
+) -> Result<(), Error> {
+    let data = path.join("_data");
+    fs::create_dir_all(&data).map_err(Error::file("create volume", &data))?;
+    fill(&data)?;
+    let synced = fs::read_dir(&data).and_then(|mut content| match content.next() {
+        Some(_) => sync_tree(&data),
+        None => fs::File::open(&data)?.sync_all(),
+    });
+    synced.map_err(Error::file("sync", &data))?;
+    record.write(path)
+}
+
+/// Other directories, which the operator has put here, are left alone.
+fn is_volume(path: &Path) -> bool {
+    let entries = fs::read_dir(path).into_iter().flatten().flatten();
+    let mut names = entries.filter_map(|entry| entry.file_name().into_string().ok());
+    names.any(|name| name == "_data" || name.starts_with("volume.json"))
+}
+
+fn discard(aside: &Path) -> Result<(), Error> {
+    dir_tree::remove(aside).map_err(Error::file("remove volume", aside))
+}
+
+/// Docker's rule; also what keeps a name inside the volumes' folder.
+pub(crate) fn check_name(name: &str) -> Result<(), Error> {
+    let mut bytes = name.bytes();
+    let first = bytes.next().is_some_and(|b| b.is_ascii_alphanumeric());
+    let length = (2..=255).contains(&name.len());
+    if first && length && bytes.all(|b| b.is_ascii_alphanumeric() || b"_.-".contains(&b)) {
+        Ok(())
+    } else {
+        Err(Error::InvalidVolumeName {
+            name: name.to_owned(),
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn volumes_are_made_once_and_removed_when_unused() {
+        let directory = tempfile::tempdir().unwrap();
+        let store = VolumeStore::open(directory.path()).unwrap();
+        let labels: BTreeMap<_, _> = [("a".to_owned(), "1".to_owned())].into();
+        let none = BTreeMap::new();
+        let volume = store.ensure("data", &labels, &none, Timestamp(9), |_| Ok(()));
+        let volume = volume.unwrap();
+        assert_eq!(volume.mountpoint, store.data("data").unwrap());
+        let again = store.ensure("data", &none, &none, Timestamp(10), |_| {
+            panic!("it has its content")
+        });
+        assert_eq!(again.unwrap(), volume);
+        assert_eq!(store.list().unwrap(), [volume]);
+        let error = store.remove("data", vec!["c1".into()]).unwrap_err();
+        assert_eq!(error.to_string(), "remove data: volume is in use - [c1]");
+        store.remove("data", vec![]).unwrap();
+        let error = store.remove("data", vec![]).unwrap_err();
+        assert_eq!(error.to_string(), "get data: no such volume");
+    }
+
+    #[test]
+    fn concurrent_creations_of_a_volume_end_in_one_complete_volume() {
+        let directory = tempfile::tempdir().unwrap();
+        let store = VolumeStore::open(directory.path()).unwrap();
+        let fill = |text: &'static str| {
+            move |data: &Path| {
+                fs::write(data.join("file"), text).map_err(Error::file("write", data))
+            }
+        };
+        let none = BTreeMap::new();
+        let slow = store.ensure("data", &none, &none, Timestamp(1), |data| {
+            assert_eq!(store.list().unwrap(), [], "nobody sees it half-made");
+            let fast = store.ensure("data", &none, &none, Timestamp(2), fill("fast"));
+            assert_eq!(fast.unwrap().created_at, Timestamp(2));
+            fill("slow")(data)
+        });
+        let volume = slow.unwrap();
+        assert_eq!(volume.created_at, Timestamp(2));
+        let text = fs::read_to_string(volume.mountpoint.join("file")).unwrap();
+        assert_eq!(text, "fast");
+        assert_eq!(store.names().unwrap(), ["data"], "the loser left nothing");
+    }
+
+    #[test]
+    fn a_volume_that_was_not_finished_does_not_exist() {
+        let directory = tempfile::tempdir().unwrap();
+        let store = VolumeStore::open(directory.path()).unwrap();
+        let none = BTreeMap::new();
+        let failed = store.ensure("data", &none, &none, Timestamp(1), |_| {
+            Err(Error::NoCommand)
+        });
+        assert!(matches!(failed, Err(Error::NoCommand)));
+        assert!(store.names().unwrap().is_empty());
+        fs::create_dir_all(store.root.join(".aside-1/_data")).unwrap();
+        let store = VolumeStore::open(directory.path()).unwrap();
+        assert!(store.names().unwrap().is_empty(), "a crash leaves nothing");
+    }
+
+    #[test]
+    fn names_cannot_leave_the_folder() {
+        for name in ["", "a", ".x", "../x", "a/b", "a b", "-a"] {
+            assert!(check_name(name).is_err(), "{name:?}");
+        }
+        assert!(check_name("my_vol-1.x").is_ok());
+    }
+}

@@ -1,0 +1,114 @@
+//! Files in containers of this host, for `docker cp`, `export` and `diff`.
+
+use std::{io, os::unix::fs::MetadataExt as _, time::UNIX_EPOCH};
+
+use bytes::Bytes;
+use futures::StreamExt as _;
+use swarm_agent_engine_api::{FileStream, HostError};
+use swarm_agent_executor::{ChangeKind, ContainerFiles, Executor, FileFacts};
+use swarm_api::{
+    Refusal,
+    container::{
+        Container,
+        archive::{self, PathChange, PathStat},
+    },
+};
+use swarm_core::time::Timestamp;
+use tokio::sync::mpsc;
+use tokio_stream::wrappers::ReceiverStream;
+
+use crate::engine::host::{container_error, container_id};
+
+async fn open(executor: &dyn Executor, container: &Container) -> Result<ContainerFiles, HostError> {
+    let files = executor.files(&container_id(&container.id)?).await;
+    files.map_err(container_error)
+}
+
+pub(super) async fn stat(
+    executor: &dyn Executor,
+    container: &Container,
+    path: &str,
+) -> Result<PathStat, HostError> {
+    look(&open(executor, container).await?, container, path).await
+}
+
+async fn look(
+    files: &ContainerFiles,
+    container: &Container,
+    path: &str,
+) -> Result<PathStat, HostError> {
+    let facts = files.facts(path).await;
+    let FileFacts { metadata, target } = facts.map_err(|error| failure(&error, container, path))?;
+    let changed = metadata.modified().unwrap_or(UNIX_EPOCH);
+    let since_epoch = changed.duration_since(UNIX_EPOCH).unwrap_or_default();
+    let target = target.map_or_else(String::new, |target| target.display().to_string());
+    let changed_at = Timestamp::default() + since_epoch;
+    Ok(PathStat::new(
+        path,
+        metadata.len(),
+        metadata.mode(),
+        changed_at,
+        target,
+    ))
+}
+
+pub(super) async fn read(
+    executor: &dyn Executor,
+    container: &Container,
+    path: &str,
+) -> Result<(PathStat, FileStream), HostError> {
+    let files = open(executor, container).await?;
+    let stat = look(&files, container, path).await?;
+    // An archive has no absolute names.
+    let name = stat.name.trim_start_matches('/');
+    let name = if name.is_empty() { "." } else { name };
+    let archive = ReceiverStream::new(files.read(path, name));
+    Ok((stat, archive.boxed()))
+}
+
+pub(super) async fn write(
+    executor: &dyn Executor,
+    container: &Container,
+    folder: &str,
+    archive: mpsc::Receiver<Bytes>,
+) -> Result<(), HostError> {
+    let files = open(executor, container).await?;
+    let written = files.write(folder, archive).await;
+    written.map_err(|error| failure(&error, container, folder))
+}
+
+pub(super) async fn changes(
+    executor: &dyn Executor,
+    container: &Container,
+) -> Result<Vec<PathChange>, HostError> {
+    let changes = executor.changes(&container_id(&container.id)?).await;
+    let shown = changes
+        .map_err(container_error)?
+        .into_iter()
+        .map(|change| PathChange {
+            path: change.path.display().to_string(),
+            kind: match change.kind {
+                ChangeKind::Modified => 0,
+                ChangeKind::Added => 1,
+                ChangeKind::Deleted => 2,
+            },
+        });
+    Ok(shown.collect())
+}
+
+#[expect(
+    clippy::wildcard_enum_match_arm,
+    reason = "Docker has no texts for other errors"
+)]
+fn failure(error: &io::Error, container: &Container, path: &str) -> HostError {
+    match error.kind() {
+        io::ErrorKind::NotFound => archive::no_such_path(path, container).into(),
+        io::ErrorKind::NotADirectory => {
+            Refusal::invalid("extraction point is not a directory").into()
+        }
+        io::ErrorKind::ReadOnlyFilesystem => {
+            Refusal::new(403, "container rootfs is marked read-only").into()
+        }
+        _ => crate::cluster::membership::failed(path, error),
+    }
+}

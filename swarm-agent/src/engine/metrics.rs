@@ -1,0 +1,203 @@
+//! Measures what only the agent of this node knows: its data path, and the log of its manager.
+
+use std::{path::Path, time::Duration};
+
+use swarm_agent_datapath::{Counters, DataPath, DataPathError, fill::Fills};
+use swarm_agent_engine_api::HostError;
+use swarm_api::system::metrics::{Kind, Metrics};
+use swarm_common::{maps::ServiceStats, verdict::DropReason};
+
+use crate::{
+    cluster::membership::{Member, failed},
+    inspect::names::Directory,
+};
+
+/// The labels of each backend, and what was counted for it.
+type Backends = Vec<([(&'static str, String); 4], ServiceStats)>;
+
+/// Name, description and value of a counter.
+type OfBackend = (&'static str, &'static str, fn(&ServiceStats) -> u64);
+
+const OF_BACKENDS: [OfBackend; 6] = [
+    (
+        "swarm_service_packets_total",
+        "Packets of clients that this node has balanced",
+        |stats| stats.packets,
+    ),
+    (
+        "swarm_service_bytes_total",
+        "Bytes of these packets",
+        |stats| stats.bytes,
+    ),
+    (
+        "swarm_service_connections_total",
+        "New connections, and first datagrams, that this node has balanced",
+        |stats| stats.new_flows,
+    ),
+    (
+        "swarm_service_requests_total",
+        "Datagrams, and writes of clients to their connections",
+        |stats| stats.requests,
+    ),
+    (
+        "swarm_service_refused_total",
+        "Packets to the service while no task could take them",
+        |stats| stats.no_backend,
+    ),
+    (
+        "swarm_service_handshakes_total",
+        "Connections whose beginning was timed",
+        |stats| stats.handshakes,
+    ),
+];
+
+/// Adds all of it. A host that is in no swarm has neither.
+pub(super) async fn add(member: &Member, metrics: &mut Metrics) -> Result<(), HostError> {
+    let membership = member.membership();
+    if membership.node_id.is_empty() {
+        return Ok(());
+    }
+    let parts = member.parts();
+    let assigned = parts.state.assignments().ok().flatten().unwrap_or_default();
+    let (bpffs, directory) = (parts.options.bpffs.clone(), Directory::of(&assigned));
+    let read = tokio::task::spawn_blocking(move || read(&bpffs, &directory)).await;
+    let read = read.map_err(|error| failed("measuring the data path", &error))?;
+    let (counters, fills, backends) =
+        read.map_err(|error| failed("measuring the data path", &error))?;
+    add_packets(&counters, metrics);
+    add_services(&backends, metrics);
+    add_fill(&fills, metrics);
+    if membership.manager {
+        add_log(member, metrics).await?;
+    }
+    Ok(())
+}
+
+fn read(bpffs: &Path, directory: &Directory) -> Result<(Counters, Fills, Backends), DataPathError> {
+    let observer = DataPath::attach_existing(bpffs)?;
+    let counted = directory.counted(&observer)?.into_iter();
+    let backends = counted.map(|((on, backend_be), stats)| {
+        let [task, address] = directory.backend(&on, backend_be);
+        let labels = [
+            ("service", on.service),
+            ("network", on.network),
+            ("task", task),
+            ("address", address),
+        ];
+        (labels, stats)
+    });
+    Ok((observer.counters()?, observer.fills()?, backends.collect()))
+}
+
+fn add_packets(counters: &Counters, metrics: &mut Metrics) {
+    let verdicts = counters
+        .verdicts
+        .iter()
+        .map(|((program, verdict), counter)| {
+            let labels = [
+                ("program", program.text().to_owned()),
+                ("verdict", format!("{verdict:?}")),
+            ];
+            (labels, counter)
+        });
+    metrics.add(
+        Kind::Counter,
+        "swarm_datapath_packets_total",
+        "Packets by program, and what it did with them",
+        verdicts
+            .clone()
+            .map(|(labels, counter)| (labels, counter.packets)),
+    );
+    metrics.add(
+        Kind::Counter,
+        "swarm_datapath_bytes_total",
+        "Bytes of these packets",
+        verdicts.map(|(labels, counter)| (labels, counter.bytes)),
+    );
+    metrics.add(
+        Kind::Counter,
+        "swarm_datapath_dropped_packets_total",
+        "Dropped packets by reason; swarm-agent datapath watch shows them",
+        // Also those that never happened: a rate needs a value before the first one.
+        DropReason::ALL.iter().map(|reason| {
+            (
+                [("reason", format!("{reason:?}"))],
+                counters.dropped(*reason),
+            )
+        }),
+    );
+}
+
+fn add_services(backends: &Backends, metrics: &mut Metrics) {
+    let all = || backends.iter().cloned();
+    for (name, help, value) in OF_BACKENDS {
+        metrics.add(
+            Kind::Counter,
+            name,
+            help,
+            all().map(|(labels, stats)| (labels, value(&stats))),
+        );
+    }
+    let seconds = |stats: ServiceStats| Duration::from_nanos(stats.handshake_ns).as_secs_f64();
+    metrics.add(
+        Kind::Counter,
+        "swarm_service_handshake_seconds_total",
+        "Sum of the times from SYN to SYN+ACK of those connections",
+        all().map(|(labels, stats)| (labels, seconds(stats))),
+    );
+}
+
+fn add_fill(fills: &Fills, metrics: &mut Metrics) {
+    let label = |map: &str| [("map", map.to_owned())];
+    metrics.add(
+        Kind::Gauge,
+        "swarm_datapath_map_entries",
+        "Entries of the eBPF maps",
+        fills.0.iter().map(|fill| (label(fill.map), fill.entries)),
+    );
+    metrics.add(
+        Kind::Gauge,
+        "swarm_datapath_map_capacity",
+        "Entries that the eBPF maps have room for",
+        fills.0.iter().map(|fill| (label(fill.map), fill.capacity)),
+    );
+    // A gauge, because the number is measured while flows come and go, and a counter must never decrease.
+    metrics.add(
+        Kind::Gauge,
+        "swarm_datapath_map_evicted",
+        "Flows that gave way to newer ones so far; established connections never do",
+        fills
+            .0
+            .iter()
+            .filter_map(|fill| Some((label(fill.map), fill.evicted?))),
+    );
+}
+
+async fn add_log(member: &Member, metrics: &mut Metrics) -> Result<(), HostError> {
+    let state = member.local().status().await?;
+    for (name, help, value) in [
+        (
+            "swarm_raft_term",
+            "The election that the present leader won, or that is under way",
+            state.raft_term,
+        ),
+        (
+            "swarm_raft_last_index",
+            "The last entry of this manager's log",
+            state.last_index,
+        ),
+        (
+            "swarm_raft_applied_index",
+            "The last entry that this manager has applied",
+            state.applied_index,
+        ),
+        (
+            "swarm_raft_snapshot_index",
+            "The last entry in this manager's snapshot",
+            state.snapshot_index,
+        ),
+    ] {
+        metrics.one(Kind::Gauge, name, help, value);
+    }
+    Ok(())
+}

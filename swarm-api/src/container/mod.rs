@@ -1,0 +1,347 @@
+//! Containers of this node: what the executor knows about them, and how a reference selects one.
+
+pub mod archive;
+pub mod exec;
+pub mod mount;
+pub mod spec;
+pub mod stats;
+pub mod ulimit;
+pub mod view;
+
+use core::{net::Ipv4Addr, time::Duration};
+
+use sha2::{Digest as _, Sha256};
+use swarm_core::{
+    model::{ContainerSpec, Labels, LogDriver, NodeNetwork, PortConfig, ResourceRequirements},
+    time::Timestamp,
+    worker::{Health, HealthPlan, HealthStatus},
+};
+use swarm_derive::docker;
+
+use crate::Refusal;
+
+/// Label with the task's identifier.
+pub const TASK_ID_LABEL: &str = "com.docker.swarm.task.id";
+
+/// What is known about a container.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Container {
+    /// Identifier: 64 hexadecimal digits.
+    pub id: String,
+    /// Name without a slash: `service.slot.task`.
+    pub name: String,
+    /// The image reference that it was made from.
+    pub image: String,
+    /// Identifier of the image: `sha256:...`.
+    pub image_id: String,
+    /// The program and its arguments.
+    pub command: Vec<String>,
+    /// The user's wishes.
+    pub spec: ContainerSpec,
+    /// Limits and reservations.
+    pub resources: ResourceRequirements,
+    /// When it was created.
+    pub created_at: Timestamp,
+    /// Its state.
+    pub state: ContainerState,
+    /// Why it failed to start. Empty otherwise.
+    pub error: String,
+    /// How its health is checked. `None` if it is not.
+    pub health_plan: Option<HealthPlan>,
+    /// What the health check has found since the container was started.
+    pub health: Option<Health>,
+    /// Labels.
+    pub labels: Labels,
+    /// Networks, in the order of attachment.
+    pub networks: Vec<ContainerNetwork>,
+    /// The network of the node that it uses if it has no others.
+    pub node_network: NodeNetwork,
+    /// Mounts.
+    pub mounts: Vec<ContainerMount>,
+    /// Ports published only on this node.
+    pub host_ports: Vec<PortConfig>,
+    /// The log driver.
+    pub log_driver: LogDriver,
+    /// Where the log is on the host. Empty if the driver writes no files.
+    pub log_path: String,
+    /// The OCI runtime. Empty stands for runc.
+    pub runtime: String,
+    /// The AppArmor profile. Empty if it has none.
+    pub apparmor_profile: String,
+    /// Whether it has its own cgroup namespace.
+    pub cgroup_namespace: bool,
+    /// How many words of the command are its entrypoint.
+    pub entrypoint_words: usize,
+    /// The ports that its image exposes, as `80/tcp`.
+    pub exposed_ports: Vec<String>,
+    /// Where its image declares volumes.
+    pub image_volumes: Vec<String>,
+    /// Whether the kernel killed one of its processes for lack of memory.
+    pub oom_killed: bool,
+    /// Files that belong to it.
+    pub paths: ContainerPaths,
+}
+
+/// Paths that the inspection of a container shows.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct ContainerPaths {
+    /// Where its `/etc/hostname`, `/etc/hosts` and `/etc/resolv.conf` are on the host.
+    pub name_files: [String; 3],
+    /// Its network namespace on the host.
+    pub netns: String,
+    /// What is hidden in the container.
+    pub masked: &'static [&'static str],
+    /// What is read-only in the container.
+    pub read_only: &'static [&'static str],
+}
+
+/// The identifier of a container's attachment to a network. Every node can compute it.
+pub(crate) fn endpoint_id(container_name: &str, network_id: &str) -> String {
+    hex::encode(Sha256::digest(format!("{container_name} {network_id}")))
+}
+
+/// The state of a container.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub enum ContainerState {
+    /// It was created but not started.
+    #[default]
+    Created,
+    /// It runs.
+    Running {
+        /// Process identifier of its first process.
+        pid: u32,
+        /// When it was started.
+        started_at: Timestamp,
+    },
+    /// It has ended.
+    Exited {
+        /// Exit code of the process.
+        code: i32,
+        /// When it was started.
+        started_at: Timestamp,
+        /// When it ended.
+        finished_at: Timestamp,
+    },
+}
+
+/// A container's attachment to a network.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ContainerNetwork {
+    /// Name of the network.
+    pub network: String,
+    /// Its identifier.
+    pub network_id: String,
+    /// Address on the network.
+    pub address: Ipv4Addr,
+    /// Prefix length of the subnet.
+    pub prefix_len: u8,
+    /// Gateway. `None` if the default route does not use this network.
+    pub gateway: Option<Ipv4Addr>,
+    /// MAC address: `02:42:...`.
+    pub mac_address: String,
+    /// Additional DNS names on the network.
+    pub aliases: Vec<String>,
+}
+
+/// A mount.
+#[docker]
+#[derive(Eq)]
+pub struct ContainerMount {
+    /// `bind`, `volume` or `tmpfs`.
+    #[serde(rename = "Type")]
+    pub kind: String,
+    /// Name of a volume.
+    #[omitempty]
+    pub name: String,
+    /// Path on the host.
+    pub source: String,
+    /// Path in the container.
+    pub destination: String,
+    /// Driver of a volume.
+    #[omitempty]
+    pub driver: String,
+    /// Options in Docker's short form.
+    pub mode: String,
+    /// Whether it is writable.
+    #[serde(rename = "RW")]
+    pub rw: bool,
+    /// Propagation of a bind mount.
+    pub propagation: String,
+}
+
+/// The answer to `/containers/{id}/wait`.
+#[docker]
+pub struct Waited {
+    /// Exit code of the container.
+    pub status_code: i64,
+}
+
+impl Container {
+    /// Whether the container runs.
+    pub fn is_running(&self) -> bool {
+        matches!(self.state, ContainerState::Running { .. })
+    }
+
+    /// Docker's name for the state.
+    pub fn state_name(&self) -> &'static str {
+        match self.state {
+            ContainerState::Created => "created",
+            ContainerState::Running { .. } => "running",
+            ContainerState::Exited { .. } => "exited",
+        }
+    }
+
+    /// Docker's name for the health. `none` if it is not checked.
+    pub fn health_name(&self) -> &'static str {
+        match self.health.as_ref().map(|health| health.status) {
+            None => "none",
+            Some(HealthStatus::Starting) => "starting",
+            Some(HealthStatus::Healthy) => "healthy",
+            Some(HealthStatus::Unhealthy) => "unhealthy",
+        }
+    }
+
+    /// Docker's description of the state.
+    pub(crate) fn status_text(&self, now: Timestamp) -> String {
+        match self.state {
+            ContainerState::Created => String::from("Created"),
+            ContainerState::Running { started_at, .. } => {
+                let up = human_duration(now.since(started_at));
+                let health = self.health.as_ref().map(|health| match health.status {
+                    HealthStatus::Starting => " (health: starting)",
+                    HealthStatus::Healthy => " (healthy)",
+                    HealthStatus::Unhealthy => " (unhealthy)",
+                });
+                format!("Up {up}{}", health.unwrap_or_default())
+            }
+            ContainerState::Exited {
+                code, finished_at, ..
+            } => format!(
+                "Exited ({code}) {} ago",
+                human_duration(now.since(finished_at))
+            ),
+        }
+    }
+}
+
+/// Finds a container by its identifier, its name (with or without a slash), or a prefix that only one identifier has.
+pub fn find<'a>(containers: &'a [Container], reference: &str) -> Result<&'a Container, Refusal> {
+    let name = reference.strip_prefix('/').unwrap_or(reference);
+    let exact = containers
+        .iter()
+        .find(|container| container.id == reference || container.name == name);
+    if let Some(container) = exact {
+        return Ok(container);
+    }
+    let mut matches = containers
+        .iter()
+        .filter(|container| !reference.is_empty() && container.id.starts_with(reference));
+    match (matches.next(), matches.next()) {
+        (Some(container), None) => Ok(container),
+        (Some(_), Some(_)) => Err(Refusal::invalid(format!(
+            "Multiple IDs found with provided prefix: {reference}"
+        ))),
+        (None, _) => Err(Refusal::new(404, format!("No such container: {reference}"))),
+    }
+}
+
+/// Formats a duration like Go's `units.HumanDuration`.
+pub fn human_duration(span: Duration) -> String {
+    let seconds = span.as_secs();
+    let minutes = seconds / 60;
+    // Docker rounds to the nearest hour.
+    let hours = (span.as_secs() + 1800) / 3600;
+    match (seconds, minutes, hours) {
+        (0, _, _) => String::from("Less than a second"),
+        (1, _, _) => String::from("1 second"),
+        (2..=59, _, _) => format!("{seconds} seconds"),
+        (_, 1, _) => String::from("About a minute"),
+        (_, 2..=59, _) => format!("{minutes} minutes"),
+        (_, _, 1) => String::from("About an hour"),
+        (_, _, 2..=47) => format!("{hours} hours"),
+        (_, _, 48..=335) => format!("{} days", hours / 24),
+        (_, _, 336..=1439) => format!("{} weeks", hours / 24 / 7),
+        (_, _, 1440..=17519) => format!("{} months", hours / 24 / 30),
+        (_, _, _) => format!("{} years", hours / 24 / 365),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn named(id: &str, name: &str) -> Container {
+        Container {
+            id: id.to_owned(),
+            name: name.to_owned(),
+            ..Container::default()
+        }
+    }
+
+    #[test]
+    fn a_container_is_found_by_identifier_name_or_unique_prefix() {
+        let containers = [named("aa11", "web.1.x"), named("aa22", "web.2.y")];
+        let found = |reference| find(&containers, reference).map(|container| container.id.as_str());
+        assert_eq!(found("aa11"), Ok("aa11"));
+        assert_eq!(found("web.2.y"), Ok("aa22"));
+        assert_eq!(found("/web.2.y"), Ok("aa22"));
+        assert_eq!(found("aa2"), Ok("aa22"));
+        let refusal = |reference| found(reference).unwrap_err().to_string();
+        assert_eq!(refusal("aa"), "Multiple IDs found with provided prefix: aa");
+        assert_eq!(refusal("zz"), "No such container: zz");
+        assert_eq!(refusal(""), "No such container: ");
+    }
+
+    #[test]
+    fn the_status_of_a_running_container_ends_with_its_health() {
+        let with = |status| {
+            let container = Container {
+                state: ContainerState::Running {
+                    pid: 1,
+                    started_at: Timestamp(0),
+                },
+                health: Some(Health {
+                    status,
+                    ..Health::default()
+                }),
+                ..Container::default()
+            };
+            container.status_text(Timestamp(5_000_000_000))
+        };
+        assert_eq!(
+            with(HealthStatus::Starting),
+            "Up 5 seconds (health: starting)"
+        );
+        assert_eq!(with(HealthStatus::Healthy), "Up 5 seconds (healthy)");
+        assert_eq!(with(HealthStatus::Unhealthy), "Up 5 seconds (unhealthy)");
+    }
+
+    /// The unit changes at the same durations as in Docker 28.5.
+    #[test]
+    fn durations_are_formatted_like_dockers() {
+        for (seconds, text) in [
+            (0, "Less than a second"),
+            (1, "1 second"),
+            (59, "59 seconds"),
+            (60, "About a minute"),
+            (119, "About a minute"),
+            (120, "2 minutes"),
+            (3599, "59 minutes"),
+            (3600, "About an hour"),
+            (5399, "About an hour"),
+            (5400, "2 hours"),
+            (3600 * 47, "47 hours"),
+            (3600 * 48, "2 days"),
+            (86400 * 13, "13 days"),
+            (86400 * 14, "2 weeks"),
+            (86400 * 59, "8 weeks"),
+            (86400 * 60, "2 months"),
+            (86400 * 90, "3 months"),
+            (86400 * 729, "24 months"),
+            (86400 * 730, "2 years"),
+        ] {
+            let span = Duration::from_secs(seconds);
+            assert_eq!(human_duration(span), text, "{seconds}");
+        }
+    }
+}

@@ -1,0 +1,326 @@
+//! The specification of a task's container, as users write it.
+
+use std::collections::BTreeMap;
+
+use serde_json::Value;
+use swarm_core::model::{self, Labels, SeccompMode};
+use swarm_derive::docker;
+
+use crate::{
+    Refusal,
+    container::mount::Mount,
+    json::convert::{Show, Struct, Take, show, take},
+};
+
+/// The specification of a task's container. It does not include registry credentials.
+#[docker(omitempty, model::ContainerSpec)]
+pub struct ContainerSpec {
+    /// Image reference.
+    pub image: String,
+    /// Container labels.
+    pub labels: Labels,
+    /// Replaces the image's ENTRYPOINT.
+    pub command: Vec<String>,
+    /// Replaces the image's CMD.
+    pub args: Vec<String>,
+    /// Hostname.
+    pub hostname: String,
+    /// `NAME=value` pairs.
+    pub env: Vec<String>,
+    /// Working directory.
+    pub dir: String,
+    /// `user[:group]`.
+    pub user: String,
+    /// Additional groups.
+    pub groups: Vec<String>,
+    /// Security settings.
+    #[unless_empty]
+    pub privileges: Option<Privileges>,
+    /// Whether an init process runs as PID 1.
+    pub init: Option<bool>,
+    /// Signal that asks the process to stop.
+    pub stop_signal: String,
+    /// Whether the process gets a terminal.
+    #[serde(rename = "TTY")]
+    pub tty: bool,
+    /// Whether standard input stays open.
+    pub open_stdin: bool,
+    /// Whether the root filesystem is read-only.
+    pub read_only: bool,
+    /// Mounts.
+    pub mounts: Vec<Mount>,
+    /// Time between the stop signal and SIGKILL, in nanoseconds.
+    #[range(0.., "ContainerSpec: stop-grace-period cannot be negative")]
+    pub stop_grace_period: Option<i64>,
+    /// The health check.
+    pub healthcheck: Option<Healthcheck>,
+    /// Additional lines of `/etc/hosts` in the form `address name...`.
+    pub hosts: Vec<String>,
+    /// Resolver settings.
+    #[serde(rename = "DNSConfig")]
+    #[core(dns)]
+    pub dns_config: Option<DnsConfig>,
+    /// Secrets that the container sees as files.
+    pub secrets: Vec<SecretReference>,
+    /// Configurations that the container sees as files.
+    pub configs: Vec<ConfigReference>,
+    /// Isolation of containers on Windows.
+    #[always("default")]
+    pub isolation: String,
+    /// Kernel parameters.
+    pub sysctls: BTreeMap<String, String>,
+    /// Capabilities added to the default set.
+    pub capability_add: Vec<String>,
+    /// Capabilities removed from the default set.
+    pub capability_drop: Vec<String>,
+    /// Resource limits.
+    pub ulimits: Vec<Ulimit>,
+    /// Adjusts how likely the kernel is to kill the container when memory runs out, from -1000 (never) to 1000.
+    #[range(-1000..=1000, "Invalid value {}, range for oom score adj is [-1000, 1000]")]
+    pub oom_score_adj: i64,
+}
+
+/// Security settings of a container.
+#[docker(model::Privileges)]
+pub struct Privileges {
+    /// Credentials on Windows.
+    #[later]
+    pub credential_spec: Option<BTreeMap<String, Value>>,
+    /// Labels of SELinux.
+    #[serde(rename = "SELinuxContext")]
+    #[core(self)]
+    #[unless_empty]
+    pub selinux_context: Option<SelinuxContext>,
+    /// Which system calls are allowed.
+    #[core(self)]
+    #[unless_empty]
+    #[omitempty]
+    pub seccomp: Option<Seccomp>,
+    /// Whether AppArmor restricts the container.
+    #[core(self)]
+    #[unless_empty]
+    #[omitempty]
+    pub app_armor: Option<AppArmor>,
+    /// Whether no program can give its process further rights.
+    pub no_new_privileges: bool,
+}
+
+/// Labels of SELinux. Containers have none, so they can only be turned off.
+#[docker]
+pub struct SelinuxContext {
+    /// Whether there are none.
+    pub disable: bool,
+    /// User of the label.
+    #[later]
+    pub user: String,
+    /// Its role.
+    #[later]
+    pub role: String,
+    /// Its type.
+    #[later]
+    #[serde(rename = "Type")]
+    pub kind: String,
+    /// Its level.
+    #[later]
+    pub level: String,
+}
+
+/// Which system calls are allowed.
+#[docker(omitempty)]
+pub struct Seccomp {
+    /// `default`, `unconfined` or `custom`.
+    pub mode: String,
+    /// The profile of the mode `custom`, in base64.
+    pub profile: String,
+}
+
+/// Whether AppArmor restricts the container.
+#[docker(omitempty)]
+pub struct AppArmor {
+    /// `default` or `disabled`.
+    pub mode: String,
+}
+
+impl Show<Seccomp, Struct> for model::Privileges {
+    fn show(&self) -> Seccomp {
+        if self.seccomp == SeccompMode::Default && self.seccomp_profile.bytes().is_empty() {
+            return Seccomp::default();
+        }
+        Seccomp {
+            mode: show(&self.seccomp),
+            profile: show(&self.seccomp_profile),
+        }
+    }
+}
+
+impl Take<Seccomp, Struct> for model::Privileges {
+    fn take(&mut self, json: Seccomp) -> Result<(), Refusal> {
+        if !json.mode.is_empty() {
+            take(&mut self.seccomp, json.mode)?;
+        }
+        take(&mut self.seccomp_profile, json.profile)
+    }
+}
+
+impl Show<SelinuxContext, Struct> for model::Privileges {
+    fn show(&self) -> SelinuxContext {
+        SelinuxContext {
+            disable: self.selinux_disabled,
+            ..SelinuxContext::default()
+        }
+    }
+}
+
+impl Take<SelinuxContext, Struct> for model::Privileges {
+    fn take(&mut self, json: SelinuxContext) -> Result<(), Refusal> {
+        self.selinux_disabled = json.disable;
+        Ok(())
+    }
+}
+
+impl Show<AppArmor, Struct> for model::Privileges {
+    fn show(&self) -> AppArmor {
+        let mode = if self.apparmor_disabled {
+            "disabled"
+        } else {
+            ""
+        };
+        AppArmor {
+            mode: String::from(mode),
+        }
+    }
+}
+
+impl Take<AppArmor, Struct> for model::Privileges {
+    fn take(&mut self, json: AppArmor) -> Result<(), Refusal> {
+        self.apparmor_disabled = match json.mode.as_str() {
+            "" | "default" => false,
+            "disabled" => true,
+            mode => return Err(Refusal::unknown_word("AppArmorMode", mode)),
+        };
+        Ok(())
+    }
+}
+
+/// A health check. Durations are in nanoseconds; 0 means the image's value.
+#[docker(omitempty, model::Healthcheck)]
+pub struct Healthcheck {
+    /// `NONE`, or `CMD` or `CMD-SHELL` followed by the command. Empty means the image's command.
+    pub test: Vec<String>,
+    /// Time between two checks.
+    #[range(0.., "ContainerSpec: Interval in HealthConfig cannot be less than 1ms")]
+    pub interval: i64,
+    /// Time limit for one check.
+    #[range(0.., "ContainerSpec: Timeout in HealthConfig cannot be less than 1ms")]
+    pub timeout: i64,
+    /// Time after the start in which failures do not count.
+    #[range(0.., "ContainerSpec: StartPeriod in HealthConfig cannot be less than 1ms")]
+    pub start_period: i64,
+    /// Time between two checks in that period.
+    #[range(0.., "ContainerSpec: StartInterval in HealthConfig cannot be less than 1ms")]
+    pub start_interval: i64,
+    /// Number of consecutive failures after which the container is unhealthy.
+    pub retries: i64,
+}
+
+/// A secret that the container can read as a file.
+#[docker(model::FileReference)]
+pub struct SecretReference {
+    /// The file.
+    #[core(self)]
+    pub file: Option<ReferenceFile>,
+    /// Identifier of the secret.
+    #[serde(rename = "SecretID")]
+    #[core(file)]
+    pub secret_id: String,
+    /// Name of the secret.
+    #[core(name)]
+    pub secret_name: String,
+}
+
+/// A configuration that the container can read as a file, or that the container's runtime reads.
+#[docker(model::FileReference)]
+pub struct ConfigReference {
+    /// The file.
+    #[omitempty]
+    #[core(self)]
+    pub file: Option<ReferenceFile>,
+    /// Present if the runtime reads the configuration, which is only for credentials on Windows.
+    #[omitempty]
+    #[later]
+    pub runtime: Option<BTreeMap<String, String>>,
+    /// Identifier of the configuration.
+    #[serde(rename = "ConfigID")]
+    #[core(file)]
+    pub config_id: String,
+    /// Name of the configuration.
+    #[core(name)]
+    pub config_name: String,
+}
+
+/// The file of a secret or configuration.
+#[docker]
+pub struct ReferenceFile {
+    /// Name or path of the file.
+    pub name: String,
+    /// Owner of the file.
+    #[serde(rename = "UID")]
+    pub uid: String,
+    /// Group of the file.
+    #[serde(rename = "GID")]
+    pub gid: String,
+    /// Permission bits of the file.
+    pub mode: u32,
+}
+
+impl Show<ReferenceFile, Struct> for model::FileReference {
+    fn show(&self) -> ReferenceFile {
+        ReferenceFile {
+            name: self.target.clone(),
+            uid: self.uid.to_string(),
+            gid: self.gid.to_string(),
+            mode: self.mode,
+        }
+    }
+}
+
+impl Take<ReferenceFile, Struct> for model::FileReference {
+    fn take(&mut self, json: ReferenceFile) -> Result<(), Refusal> {
+        self.target = json.name;
+        self.uid = user_number("UID", &json.uid)?;
+        self.gid = user_number("GID", &json.gid)?;
+        self.mode = json.mode;
+        Ok(())
+    }
+}
+
+/// Reads the number of a user or group. Nothing means root.
+fn user_number(kind: &str, value: &str) -> Result<u32, Refusal> {
+    if value.is_empty() {
+        return Ok(0);
+    }
+    let number = value.parse();
+    number.map_err(|_| Refusal::unknown_word(kind, value))
+}
+
+/// Resolver settings.
+#[docker(omitempty, model::DnsConfig)]
+pub struct DnsConfig {
+    /// DNS servers.
+    pub nameservers: Vec<String>,
+    /// Search domains.
+    pub search: Vec<String>,
+    /// Options of resolv.conf.
+    pub options: Vec<String>,
+}
+
+/// A limit of setrlimit(2).
+#[docker(model::Ulimit)]
+pub struct Ulimit {
+    /// Name.
+    pub name: String,
+    /// Hard limit.
+    pub hard: i64,
+    /// Soft limit.
+    pub soft: i64,
+}

@@ -1,0 +1,562 @@
+//! Filters of lists: their two JSON forms, the filters that each list supports, and the matching.
+//!
+//! An object must match every given filter. Of several values of one filter, one must match; of several labels, all must match.
+//! Names and identifiers of swarm objects match by prefix.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::Deserialize;
+use swarm_core::{
+    id::{NodeId, ServiceId},
+    model::{self, Labels, Role, ServiceMode, TaskState},
+    orchestrator::is_task_dirty,
+    time::Timestamp,
+};
+
+use crate::{
+    Refusal,
+    container::{self, Container, TASK_ID_LABEL},
+    json::enum_names::Word as _,
+    network::NetworkResource,
+};
+
+mod host;
+
+pub use host::{IMAGES, PRUNE, VOLUMES, image, prunable, volume};
+
+/// The values of one filter in both JSON forms.
+#[derive(Deserialize)]
+#[serde(untagged)]
+enum Values {
+    Set(BTreeMap<String, bool>),
+    List(BTreeSet<String>),
+}
+
+/// The filters of a request.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Filters(BTreeMap<String, BTreeSet<String>>);
+
+impl Filters {
+    /// Parses the `filters` parameter: `{"k":{"v":true}}`, or the older form `{"k":["v"]}`. `known` contains the permitted
+    /// filters.
+    pub fn parse(text: Option<&str>, known: &[&str]) -> Result<Self, Refusal> {
+        let text = text.unwrap_or_default();
+        if text.is_empty() {
+            return Ok(Self::default());
+        }
+        let kinds: BTreeMap<String, Values> =
+            serde_json::from_str(text).map_err(|_| Refusal::invalid("invalid filter"))?;
+        let mut filters = BTreeMap::new();
+        for (kind, values) in kinds {
+            if !known.contains(&kind.as_str()) {
+                return Err(Refusal::invalid(format!("invalid filter '{kind}'")));
+            }
+            let values = match values {
+                Values::Set(values) => values.into_keys().collect(),
+                Values::List(values) => values,
+            };
+            // Only lists of networks have types that are checked. Nothing happens to a kind of object that does not exist.
+            let is_event_type = kind == "type" && known == EVENTS;
+            for value in values.iter().filter(|_| !is_event_type) {
+                check_value(&kind, value)?;
+            }
+            filters.insert(kind, values);
+        }
+        Ok(Self(filters))
+    }
+
+    /// The values of a filter. `None` if it has none.
+    pub fn values(&self, kind: &str) -> Option<impl Iterator<Item = &str>> {
+        let values = self.0.get(kind).filter(|values| !values.is_empty())?;
+        Some(values.iter().map(String::as_str))
+    }
+
+    /// Whether a value of the filter satisfies `test`. Also true if the filter has no values.
+    pub(crate) fn any(&self, kind: &str, test: impl FnMut(&str) -> bool) -> bool {
+        self.values(kind).is_none_or(|mut values| values.any(test))
+    }
+
+    /// Whether the text begins with a value of the filter.
+    fn prefix(&self, kind: &str, text: &str) -> bool {
+        self.any(kind, |value| text.starts_with(value))
+    }
+
+    /// Whether the text equals a value of the filter.
+    pub(crate) fn exact(&self, kind: &str, text: &str) -> bool {
+        self.any(kind, |value| value == text)
+    }
+
+    /// Whether the text contains a value of the filter. The anchors `^` and `$` work as in Docker's regular expressions.
+    fn pattern(&self, kind: &str, text: &str) -> bool {
+        self.any(kind, |value| matches_pattern(value, text))
+    }
+
+    /// Whether the labels match all values of the filter, which have the form `k` or `k=v`.
+    pub(crate) fn labels(&self, kind: &str, labels: &Labels) -> bool {
+        self.values(kind).is_none_or(|mut values| {
+            values.all(|value| match value.split_once('=') {
+                None => labels.contains_key(value),
+                Some((key, wanted)) => labels.get(key).is_some_and(|found| found == wanted),
+            })
+        })
+    }
+}
+
+fn matches_pattern(pattern: &str, text: &str) -> bool {
+    let (rest, at_start) = pattern
+        .strip_prefix('^')
+        .map_or((pattern, false), |rest| (rest, true));
+    let (body, at_end) = rest
+        .strip_suffix('$')
+        .map_or((rest, false), |body| (body, true));
+    match (at_start, at_end) {
+        (true, true) => text == body,
+        (true, false) => text.starts_with(body),
+        (false, true) => text.ends_with(body),
+        (false, false) => text.contains(body),
+    }
+}
+
+/// Filters of `/nodes`.
+pub const NODES: &[&str] = &["id", "label", "node.label", "membership", "name", "role"];
+
+/// Whether a node matches. Every node in the store is a member, so `membership=pending` matches none.
+pub fn node(filters: &Filters, node: &model::Node) -> bool {
+    let description = node.description.as_ref();
+    let hostname = description.map_or("", |description| description.hostname.as_str());
+    let name = match node.spec.annotations.name.as_str() {
+        "" => hostname,
+        name => name,
+    };
+    let no_labels = Labels::new();
+    let engine = description.map_or(&no_labels, |description| &description.engine_labels);
+    let role: Role = node.spec.role;
+    filters.prefix("id", node.id.as_str())
+        && filters.prefix("name", name)
+        && filters.labels("label", engine)
+        && filters.labels("node.label", &node.spec.annotations.labels)
+        && filters.exact("role", role.word())
+        && filters.exact("membership", "accepted")
+}
+
+/// Filters of `/services`.
+pub const SERVICES: &[&str] = &["id", "label", "mode", "name", "runtime"];
+
+/// Whether a service matches.
+pub fn service(filters: &Filters, service: &model::Service) -> bool {
+    let mode = match service.spec.mode {
+        ServiceMode::Replicated { .. } => "replicated",
+        ServiceMode::Global => "global",
+        ServiceMode::ReplicatedJob { .. } => "replicated-job",
+        ServiceMode::GlobalJob => "global-job",
+    };
+    filters.prefix("id", service.id.as_str())
+        && filters.prefix("name", &service.spec.annotations.name)
+        && filters.labels("label", &service.spec.annotations.labels)
+        && filters.exact("mode", mode)
+        && filters.exact("runtime", "container")
+}
+
+/// Filters of `/tasks`.
+pub const TASKS: &[&str] = &[
+    "_up-to-date",
+    "desired-state",
+    "id",
+    "label",
+    "name",
+    "node",
+    "runtime",
+    "service",
+];
+
+/// Filters of tasks. References to services and nodes have been resolved.
+#[derive(Clone, Debug, Default)]
+pub struct TaskFilters {
+    filters: Filters,
+    services: Option<BTreeSet<ServiceId>>,
+    nodes: Option<BTreeSet<NodeId>>,
+    desired: Option<Vec<TaskState>>,
+    up_to_date: bool,
+}
+
+impl TaskFilters {
+    /// Checks the values. `services` and `nodes` are the objects that the filters of that name refer to.
+    pub fn new(
+        filters: Filters,
+        services: Option<BTreeSet<ServiceId>>,
+        nodes: Option<BTreeSet<NodeId>>,
+    ) -> Result<Self, Refusal> {
+        let state = |value: &str| {
+            let name = value.to_ascii_lowercase();
+            let mut states = TaskState::ALL.into_iter();
+            states.find(|state| state.name() == name).ok_or_else(|| {
+                Refusal::new(500, format!("Invalid desired-state filter: '{value}'"))
+            })
+        };
+        let desired = filters
+            .values("desired-state")
+            .map(|values| values.map(state).collect::<Result<Vec<_>, _>>())
+            .transpose()?;
+        let up_to_date = filters
+            .values("_up-to-date")
+            .is_some_and(|mut values| values.any(|value| matches!(value, "true" | "1")));
+        Ok(Self {
+            filters,
+            services,
+            nodes,
+            desired,
+            up_to_date,
+        })
+    }
+
+    /// Whether [`Self::matches`] needs the tasks' services and nodes.
+    pub fn needs_services(&self) -> bool {
+        self.up_to_date
+    }
+
+    /// Whether a task matches. `service` is the task's service, if it still exists. A task that was made from an older
+    /// specification is not up to date, unless only the placement differs and its `node` still fits.
+    pub fn matches(
+        &self,
+        task: &model::Task,
+        service: Option<&model::Service>,
+        node: Option<&model::Node>,
+    ) -> bool {
+        let current = service.is_some_and(|service| !is_task_dirty(service, task, node));
+        self.filters.prefix("id", task.id.as_str())
+            && self.filters.prefix("name", &task.container_name())
+            && self
+                .filters
+                .labels("label", &task.service_annotations.labels)
+            && self.filters.exact("runtime", "container")
+            && self
+                .services
+                .as_ref()
+                .is_none_or(|services| services.contains(&task.service))
+            && self
+                .nodes
+                .as_ref()
+                .is_none_or(|nodes| nodes.contains(&task.node))
+            && self
+                .desired
+                .as_ref()
+                .is_none_or(|states| states.contains(&task.desired_state))
+            && (!self.up_to_date || current)
+    }
+}
+
+/// Filters of `/secrets` and `/configs`.
+pub const FILES: &[&str] = &["id", "label", "name", "names"];
+
+/// Whether a secret or config matches.
+pub fn file(filters: &Filters, file: &model::StoredFile) -> bool {
+    let annotations = &file.spec.annotations;
+    filters.prefix("id", file.id.as_str())
+        && filters.prefix("name", &annotations.name)
+        && filters.exact("names", &annotations.name)
+        && filters.labels("label", &annotations.labels)
+}
+
+/// Filters of `/networks`.
+pub const NETWORKS: &[&str] = &["dangling", "driver", "id", "label", "name", "scope", "type"];
+
+/// Whether a network matches. `in_use` says whether anything is attached to it.
+pub fn network(filters: &Filters, network: &NetworkResource, in_use: bool) -> bool {
+    let builtin = matches!(network.name.as_str(), "bridge" | "host" | "none");
+    let no_labels = Labels::new();
+    filters.exact("driver", &network.driver)
+        && filters.pattern("id", &network.id)
+        && filters.pattern("name", &network.name)
+        && filters.exact("scope", &network.scope)
+        && filters.labels("label", network.labels.as_ref().unwrap_or(&no_labels))
+        && filters.any("type", |value| (value == "builtin") == builtin)
+        && filters.any("dangling", |value| {
+            matches!(value, "true" | "1") != (in_use || builtin)
+        })
+}
+
+/// Filters of `/events`. Docker has no events of tasks.
+pub const EVENTS: &[&str] = &[
+    "config",
+    "container",
+    "daemon",
+    "event",
+    "image",
+    "label",
+    "network",
+    "node",
+    "plugin",
+    "scope",
+    "secret",
+    "service",
+    "task",
+    "type",
+    "volume",
+];
+
+/// Filters of `/containers/json`.
+pub const CONTAINERS: &[&str] = &[
+    "ancestor", "before", "exited", "health", "id", "is-task", "label", "name", "network", "since",
+    "status", "volume",
+];
+
+/// Filters of containers. References to other containers have been resolved.
+#[derive(Clone, Debug)]
+pub struct ContainerFilters {
+    filters: Filters,
+    before: Option<Timestamp>,
+    since: Option<Timestamp>,
+}
+
+impl ContainerFilters {
+    /// Resolves the references of the filters `before` and `since` with the containers in `known`.
+    pub fn new(filters: Filters, known: &[Container]) -> Result<Self, Refusal> {
+        let created = |kind: &str| -> Result<Option<Timestamp>, Refusal> {
+            let reference = filters.values(kind).and_then(|mut values| values.next());
+            let found = reference.map(|reference| container::find(known, reference));
+            Ok(found.transpose()?.map(|container| container.created_at))
+        };
+        Ok(Self {
+            before: created("before")?,
+            since: created("since")?,
+            filters,
+        })
+    }
+
+    /// Whether a container matches. With `all`, containers that do not run are included.
+    pub fn matches(&self, container: &Container, all: bool) -> bool {
+        self.before.is_none_or(|at| container.created_at < at)
+            && self.since.is_none_or(|at| container.created_at > at)
+            && is_listed(&self.filters, container, all)
+    }
+}
+
+fn is_listed(filters: &Filters, container: &Container, all: bool) -> bool {
+    let exit_code = match container.state {
+        container::ContainerState::Exited { code, .. } => Some(code.to_string()),
+        container::ContainerState::Created | container::ContainerState::Running { .. } => None,
+    };
+    let is_task = container.labels.contains_key(TASK_ID_LABEL);
+    let every_state =
+        all || filters.values("status").is_some() || filters.values("exited").is_some();
+    (every_state || container.is_running())
+        && filters.prefix("id", &container.id)
+        && filters.any("name", |value| {
+            matches_pattern(value, &container.name)
+                || matches_pattern(value, &format!("/{}", container.name))
+        })
+        && filters.labels("label", &container.labels)
+        && filters.exact("status", container.state_name())
+        && filters.any("exited", |value| exit_code.as_deref() == Some(value))
+        && filters.any("ancestor", |value| {
+            container.image == value || container.image_id == value
+        })
+        && filters.any("network", |value| {
+            container
+                .networks
+                .iter()
+                .any(|network| network.network == value || network.network_id.starts_with(value))
+        })
+        && filters.any("volume", |value| {
+            container
+                .mounts
+                .iter()
+                .any(|mount| mount.name == value || mount.destination == value)
+        })
+        && filters.exact("health", container.health_name())
+        && filters.any("is-task", |value| matches!(value, "true" | "1") == is_task)
+}
+
+/// Fails if the filter does not permit the value. The check does not depend on the listed objects. Docker has a different message
+/// for each filter.
+fn check_value(kind: &str, value: &str) -> Result<(), Refusal> {
+    let is_flag = matches!(value, "true" | "false" | "1" | "0");
+    let one_of = |what: &str, permitted: &str| {
+        let text = format!(
+            "invalid filter '{kind}={value}': invalid value for {what} ({value}): must be one of {permitted}"
+        );
+        (permitted.split(", ").any(|word| word == value), text)
+    };
+    let (is_permitted, message) = match kind {
+        "role" | "membership" => (
+            matches!(
+                (kind, value),
+                ("role", "worker" | "manager") | ("membership", "accepted" | "pending")
+            ),
+            format!("Invalid {kind} filter: '{value}'"),
+        ),
+        "type" => (
+            matches!(value, "custom" | "builtin"),
+            format!("invalid filter: '{kind}'='{value}'"),
+        ),
+        "dangling" => (
+            is_flag,
+            format!(
+                "invalid value for filter '{kind}', must be \"true\" (or \"1\"), or \"false\" (or \"0\")"
+            ),
+        ),
+        "is-task" => (is_flag, format!("invalid filter '{kind}=[{value}]'")),
+        "status" => one_of(
+            "state",
+            "created, running, paused, restarting, removing, exited, dead",
+        ),
+        "health" => one_of("health", "none, starting, healthy, unhealthy"),
+        "exited" => (
+            value.parse::<i64>().is_ok(),
+            format!(
+                "invalid filter '{kind}={value}': strconv.Atoi: parsing \"{value}\": invalid syntax"
+            ),
+        ),
+        _ => return Ok(()),
+    };
+    if is_permitted {
+        Ok(())
+    } else {
+        Err(Refusal::invalid(message))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn filters(text: &str) -> Filters {
+        Filters::parse(Some(text), CONTAINERS).unwrap()
+    }
+
+    #[test]
+    fn both_json_forms_are_read_and_invalid_filters_refused() {
+        assert_eq!(
+            filters(r#"{"id":{"a":true,"b":true}}"#),
+            filters(r#"{"id":["a","b"]}"#)
+        );
+        assert_eq!(Filters::parse(None, &[]), Ok(Filters::default()));
+        assert_eq!(Filters::parse(Some(""), &[]), Ok(Filters::default()));
+        let refusal = |text| Filters::parse(Some(text), NODES).unwrap_err().to_string();
+        assert_eq!(refusal(r#"{"foo":{"bar":true}}"#), "invalid filter 'foo'");
+        for text in [
+            "x",
+            "[]",
+            r#"{"id":"a"}"#,
+            r#"{"id":{"a":1}}"#,
+            r#"{"id":[1]}"#,
+        ] {
+            assert_eq!(refusal(text), "invalid filter", "{text}");
+        }
+    }
+
+    #[test]
+    fn containers_match_filters() {
+        let subject = Container {
+            id: "abc123".to_owned(),
+            name: "web.1.x".to_owned(),
+            labels: Labels::from([
+                (TASK_ID_LABEL.to_owned(), "x".to_owned()),
+                ("a".to_owned(), "b".to_owned()),
+            ]),
+            ..Container::default()
+        };
+        for (text, all, expected) in [
+            ("{}", false, false),
+            ("{}", true, true),
+            (r#"{"status":["created"]}"#, false, true),
+            (r#"{"status":["running"]}"#, true, false),
+            (r#"{"id":["zz","abc"]}"#, true, true),
+            (r#"{"name":["web"]}"#, true, true),
+            (r#"{"name":["^/web.1.x$"]}"#, true, true),
+            (r#"{"name":["^eb"]}"#, true, false),
+            (r#"{"label":["a","c"]}"#, true, false),
+            (r#"{"label":["a=b"]}"#, true, true),
+            (r#"{"label":["a=c"]}"#, true, false),
+            (r#"{"is-task":["true"]}"#, true, true),
+            (r#"{"is-task":["false"]}"#, true, false),
+            (r#"{"network":["n"]}"#, true, false),
+            (r#"{"health":["none"]}"#, true, true),
+            (r#"{"health":["healthy"]}"#, true, false),
+        ] {
+            let filters = ContainerFilters::new(filters(text), &[]).unwrap();
+            assert_eq!(filters.matches(&subject, all), expected, "{text} {all}");
+        }
+    }
+
+    #[test]
+    fn before_and_since_compare_the_time_of_creation() {
+        let at = |id: &str, moment| Container {
+            id: id.to_owned(),
+            created_at: Timestamp(moment),
+            ..Container::default()
+        };
+        let known = [at("aaa", 3), at("bbb", 2), at("ccc", 1)];
+        for (text, expected) in [
+            (r#"{"before":["bbb"]}"#, vec!["ccc"]),
+            (r#"{"since":["ccc"]}"#, vec!["aaa", "bbb"]),
+            (r#"{"since":["ccc"],"before":["aaa"]}"#, vec!["bbb"]),
+        ] {
+            let filters = ContainerFilters::new(filters(text), &known).unwrap();
+            let listed = known.iter().filter(|it| filters.matches(it, true));
+            let ids: Vec<&str> = listed.map(|it| it.id.as_str()).collect();
+            assert_eq!(ids, expected, "{text}");
+        }
+        let missing = ContainerFilters::new(filters(r#"{"since":["zzz"]}"#), &known).unwrap_err();
+        assert_eq!(missing.to_string(), "No such container: zzz");
+    }
+
+    /// The messages are those of Docker 28.5. They do not depend on whether there is anything to list.
+    #[test]
+    fn invalid_filter_values_have_dockers_messages() {
+        for (known, text, refusal) in [
+            (NODES, r#"{"role":["foo"]}"#, "Invalid role filter: 'foo'"),
+            (
+                NODES,
+                r#"{"membership":["foo"]}"#,
+                "Invalid membership filter: 'foo'",
+            ),
+            (
+                NETWORKS,
+                r#"{"type":["foo"]}"#,
+                "invalid filter: 'type'='foo'",
+            ),
+            (
+                NETWORKS,
+                r#"{"dangling":["foo"]}"#,
+                "invalid value for filter 'dangling', must be \"true\" (or \"1\"), or \"false\" (or \"0\")",
+            ),
+            (
+                CONTAINERS,
+                r#"{"status":["foo"]}"#,
+                "invalid filter 'status=foo': invalid value for state (foo): must be one of created, running, paused, restarting, removing, exited, dead",
+            ),
+            (
+                CONTAINERS,
+                r#"{"health":["foo"]}"#,
+                "invalid filter 'health=foo': invalid value for health (foo): must be one of none, starting, healthy, unhealthy",
+            ),
+            (
+                CONTAINERS,
+                r#"{"is-task":["foo"]}"#,
+                "invalid filter 'is-task=[foo]'",
+            ),
+            (
+                CONTAINERS,
+                r#"{"exited":["foo"]}"#,
+                "invalid filter 'exited=foo': strconv.Atoi: parsing \"foo\": invalid syntax",
+            ),
+        ] {
+            let found = Filters::parse(Some(text), known).unwrap_err();
+            assert_eq!(
+                (found.status(), found.to_string()),
+                (400, refusal.to_owned())
+            );
+        }
+    }
+
+    #[test]
+    fn unknown_task_states_are_refused() {
+        let filters = Filters::parse(Some(r#"{"desired-state":["foo"]}"#), TASKS).unwrap();
+        let refusal = TaskFilters::new(filters, None, None).unwrap_err();
+        assert_eq!(
+            (refusal.status(), refusal.to_string()),
+            (500, "Invalid desired-state filter: 'foo'".to_owned())
+        );
+    }
+}

@@ -1,0 +1,83 @@
+//! The networks `bridge`, `host` and `none` of the nodes. They have other identifiers for services than for their node.
+
+use core::net::Ipv4Addr;
+use std::collections::BTreeMap;
+
+use swarm_core::{
+    id::ID_LEN,
+    model::{NodeNetwork, Subnet},
+    time::Timestamp,
+};
+
+use crate::{
+    json::{enum_names::Word as _, rfc3339},
+    network::NetworkResource,
+};
+
+/// A network that exists only on this node.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct LocalNetwork {
+    /// Identifier: 64 hexadecimal digits.
+    pub id: String,
+    /// `bridge`, `host` or `none`.
+    pub name: String,
+    /// `bridge`, `host` or `null`.
+    pub driver: String,
+    /// Subnet and gateway, if the network has them.
+    pub subnet: Option<(Subnet, Ipv4Addr)>,
+    /// When the agent created it.
+    pub created_at: Timestamp,
+    /// Driver options.
+    pub options: BTreeMap<String, String>,
+}
+
+/// The label by which Docker marks these networks.
+const PREDEFINED_LABEL: &str = "com.docker.swarm.predefined";
+
+/// The identifier for services. It is the same in every swarm, because every node has the network.
+pub fn id(network: NodeNetwork) -> String {
+    format!("{:0>ID_LEN$}", network.word())
+}
+
+/// The network that a service names, by its name or identifier.
+pub fn find(reference: &str) -> Option<NodeNetwork> {
+    let is_id = reference.len() == ID_LEN;
+    let name = if is_id {
+        reference.trim_start_matches('0')
+    } else {
+        reference
+    };
+    NodeNetwork::from_word(name).ok()
+}
+
+/// Makes the entry of the network.
+pub fn entry(network: NodeNetwork) -> NetworkResource {
+    NetworkResource {
+        name: String::from(network.word()),
+        id: id(network),
+        created: rfc3339(Timestamp::default()),
+        scope: String::from("swarm"),
+        driver: String::from(match network {
+            NodeNetwork::None => "null",
+            NodeNetwork::Bridge | NodeNetwork::Host => network.word(),
+        }),
+        enable_ipv4: true,
+        labels: Some([(PREDEFINED_LABEL.to_owned(), String::from("true"))].into()),
+        ..NetworkResource::default()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn networks_of_nodes_are_found_by_name_and_identifier() {
+        for network in [NodeNetwork::Bridge, NodeNetwork::Host, NodeNetwork::None] {
+            let id = id(network);
+            assert_eq!(id.len(), ID_LEN);
+            assert_eq!([find(&id), find(network.word())], [Some(network); 2]);
+        }
+        assert_eq!(find("0host"), None);
+    }
+}

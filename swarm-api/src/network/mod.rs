@@ -1,0 +1,536 @@
+//! Networks: the request to create one, the entries of `/networks` for networks of the swarm and of the node, and the form that
+//! tasks contain.
+
+use core::net::{Ipv4Addr, Ipv6Addr};
+use std::collections::{BTreeMap, BTreeSet};
+
+use swarm_core::{
+    id::NodeId,
+    model::{self, Labels, Subnet},
+    network_options,
+};
+use swarm_derive::docker;
+
+use crate::{
+    Refusal,
+    container::{Container, endpoint_id},
+    json::{
+        self,
+        convert::{self, show},
+        rfc3339,
+    },
+    network::local::LocalNetwork,
+    swarm::task_network::config,
+};
+
+/// The option in which Docker shows an overlay network's VNI.
+pub(crate) const VNI_OPTION: &str = "com.docker.network.driver.overlay.vxlanid_list";
+
+/// Request to create a network.
+#[docker(model::NetworkSpec)]
+pub struct NetworkCreate {
+    /// Name.
+    #[core(annotations.name)]
+    pub name: String,
+    /// Driver. If it is missing, Docker uses `bridge`; here it is `overlay`, the only one.
+    pub driver: String,
+    /// `swarm` or missing.
+    #[core(none)]
+    pub scope: String,
+    /// Requested subnets.
+    #[serde(rename = "IPAM")]
+    #[core(none)]
+    pub ipam: Ipam,
+    /// Whether the network has no route to the outside.
+    pub internal: bool,
+    /// Whether containers that belong to no service may attach.
+    pub attachable: bool,
+    /// Whether this is the network of the routing mesh.
+    pub ingress: bool,
+    /// Labels.
+    #[core(annotations.labels)]
+    pub labels: Labels,
+    /// Driver options, see [`swarm_core::network_options`].
+    pub options: BTreeMap<String, String>,
+    /// Whether this is only a configuration that other networks copy.
+    #[later]
+    pub config_only: bool,
+    /// The network to copy the configuration from.
+    #[later]
+    pub config_from: Option<ConfigReference>,
+    /// Whether to use IPv4. If it is missing, the engine decides.
+    #[serde(rename = "EnableIPv4")]
+    #[core(none)]
+    #[omitempty]
+    pub enable_ipv4: Option<bool>,
+    /// Whether to use IPv6. If it is missing, the engine decides.
+    #[serde(rename = "EnableIPv6")]
+    #[core(none)]
+    #[omitempty]
+    pub enable_ipv6: Option<bool>,
+}
+
+/// IP address management.
+#[docker]
+pub struct Ipam {
+    /// Driver: `default`.
+    pub driver: String,
+    /// Driver options. `null` if there are none.
+    #[later]
+    pub options: Option<BTreeMap<String, String>>,
+    /// Subnets. `null` if there are none.
+    pub config: Option<Vec<IpamConfig>>,
+}
+
+/// A subnet.
+#[docker(omitempty)]
+pub struct IpamConfig {
+    /// The subnet in CIDR notation.
+    pub subnet: String,
+    /// The part of the subnet from which tasks get their addresses, in CIDR notation.
+    #[serde(rename = "IPRange")]
+    pub ip_range: String,
+    /// Address of the gateway.
+    pub gateway: String,
+    /// Reserved addresses by the name of their user.
+    pub auxiliary_addresses: BTreeMap<String, String>,
+}
+
+/// The answer to a request to create a network.
+#[docker]
+pub struct NetworkCreated {
+    /// Identifier of the new network.
+    pub id: String,
+    /// A warning that clients print.
+    pub warning: String,
+}
+
+impl NetworkCreate {
+    /// Parses a request, and refuses settings that are not supported.
+    pub fn from_json(body: &[u8]) -> Result<Self, Refusal> {
+        let request: Self = json::parse(body)?;
+        check_driver(&request.driver)?;
+        let mut options = request.options.keys();
+        let known = [network_options::MTU, network_options::ENCRYPTED];
+        if let Some(option) = options.find(|option| !known.contains(&option.as_str())) {
+            return Err(Refusal::unsupported(format!("Options.{option}")));
+        }
+        if request.name.trim().is_empty() {
+            return Err(Refusal::invalid("invalid name: name is empty"));
+        }
+        if request.scope == "local" {
+            let text = "cannot downgrade network scope for overlay networks";
+            return Err(Refusal::new(403, text));
+        }
+        Ok(request)
+    }
+
+    /// Converts the request to a core specification.
+    pub fn into_core(mut self) -> Result<model::NetworkSpec, Refusal> {
+        let wanted = self.ipam.config.take().unwrap_or_default().into_iter();
+        let ipam = wanted
+            .map(IpamConfig::into_core)
+            .collect::<Result<_, _>>()?;
+        Ok(model::NetworkSpec {
+            driver: String::from("overlay"),
+            ipam,
+            ..fields::new(self)?
+        })
+    }
+}
+
+/// Docker takes every other name for that of a plugin.
+fn check_driver(driver: &str) -> Result<(), Refusal> {
+    const OF_DOCKER: [&str; 6] = ["bridge", "host", "ipvlan", "macvlan", "none", "null"];
+    match driver {
+        "" | "overlay" => Ok(()),
+        known if OF_DOCKER.contains(&known) => {
+            let text = format!(
+                "Driver \"{known}\" is not supported: the networks of a swarm have the driver overlay"
+            );
+            Err(Refusal::new(501, text))
+        }
+        plugin => {
+            let text = format!("plugin \"{plugin}\" not found");
+            Err(Refusal::new(404, text))
+        }
+    }
+}
+
+impl IpamConfig {
+    fn into_core(self) -> Result<model::IpamConfig, Refusal> {
+        let subnet = exact_subnet(&self.subnet)?;
+        let gateway = match self.gateway.as_str() {
+            "" => None,
+            text => Some(gateway_in(subnet, text)?),
+        };
+        let range = match self.ip_range.as_str() {
+            "" => None,
+            text => Some(exact_subnet(text)?),
+        };
+        let reserved = self.auxiliary_addresses.into_iter();
+        let reserved = reserved.map(|(name, text)| {
+            let invalid = |_| invalid_config(&format!("invalid auxiliary address {text}"));
+            Ok((name, text.parse().map_err(invalid)?))
+        });
+        Ok(model::IpamConfig {
+            subnet,
+            gateway,
+            range,
+            reserved: reserved.collect::<Result<_, Refusal>>()?,
+        })
+    }
+}
+
+fn invalid_config(reason: &str) -> Refusal {
+    Refusal::invalid(format!("invalid network config:\n{reason}"))
+}
+
+/// Parses a gateway, which must be an address of its subnet.
+fn gateway_in(subnet: Subnet, text: &str) -> Result<Ipv4Addr, Refusal> {
+    let invalid = |what: &str| invalid_config(&format!("invalid gateway {text}: {what}"));
+    let gateway: Ipv4Addr = text.parse().map_err(|_| invalid("invalid address"))?;
+    if gateway.to_bits() & subnet.mask() == subnet.address.to_bits() {
+        Ok(gateway)
+    } else {
+        Err(invalid(&format!(
+            "parent subnet {subnet} doesn't contain this address"
+        )))
+    }
+}
+
+/// Parses a network's subnet. If host bits are set, this is an error and they are not cleared.
+fn exact_subnet(text: &str) -> Result<Subnet, Refusal> {
+    let invalid = |what: &str| invalid_config(&format!("invalid subnet {text}: {what}"));
+    let is_ipv6 = text
+        .split_once('/')
+        .is_some_and(|(address, _)| address.parse::<Ipv6Addr>().is_ok());
+    let subnet = parse_subnet(text).map_err(|refusal| {
+        // Docker would accept an IPv6 subnet, so the message must not call it invalid.
+        if is_ipv6 {
+            refusal
+        } else {
+            invalid("invalid CIDR block notation")
+        }
+    })?;
+    let network = subnet.to_string();
+    if network == text {
+        Ok(subnet)
+    } else {
+        Err(invalid(&format!("it should be {network}")))
+    }
+}
+
+/// Names that Docker reserves for networks of the host. They are refused even if the host has no such network.
+const PREDEFINED: &[&str] = &["bridge", "host", "none", "default"];
+
+/// Fails if a network of the cluster cannot have this name.
+pub fn check_name(name: &str) -> Result<(), Refusal> {
+    if PREDEFINED.contains(&name) {
+        let text = format!("operation is not permitted on predefined {name} network");
+        return Err(Refusal::new(403, text));
+    }
+    Ok(())
+}
+
+/// Parses an IPv4 subnet in CIDR notation. Host bits are cleared, as in Docker.
+pub fn parse_subnet(text: &str) -> Result<Subnet, Refusal> {
+    text.parse().map_err(|_| {
+        Refusal::invalid(format!(
+            "invalid subnet or address \"{text}\": an IPv4 subnet such as 10.1.0.0/24 is expected"
+        ))
+    })
+}
+
+/// An entry of `/networks`.
+#[docker(show, model::Network)]
+pub struct NetworkResource {
+    /// Name.
+    #[core(spec.annotations.name)]
+    pub name: String,
+    /// Identifier. It has 25 characters for networks of the swarm, and 64 hexadecimal digits for those of the node.
+    pub id: String,
+    /// When it was created.
+    #[core(meta.created_at)]
+    pub created: String,
+    /// `swarm` or `local`.
+    #[always("swarm")]
+    pub scope: String,
+    /// Driver.
+    #[core(none)]
+    pub driver: String,
+    /// Always true.
+    #[serde(rename = "EnableIPv4")]
+    #[always(true)]
+    pub enable_ipv4: bool,
+    /// Always false.
+    #[serde(rename = "EnableIPv6")]
+    #[core(none)]
+    pub enable_ipv6: bool,
+    /// Subnets.
+    #[serde(rename = "IPAM")]
+    #[core(none)]
+    pub ipam: Ipam,
+    /// Whether the network has no route to the outside.
+    #[core(spec.internal)]
+    pub internal: bool,
+    /// Whether containers that belong to no service may attach.
+    #[core(spec.attachable)]
+    pub attachable: bool,
+    /// Whether this is the network of the routing mesh.
+    #[core(spec.ingress)]
+    pub ingress: bool,
+    /// Always empty, because networks that are only a configuration are not supported.
+    #[core(none)]
+    pub config_from: ConfigReference,
+    /// Always false.
+    #[core(none)]
+    pub config_only: bool,
+    /// This node's containers on the network, by identifier. `null` for a network of the swarm without containers.
+    #[core(none)]
+    pub containers: Option<BTreeMap<String, NetworkContainer>>,
+    /// Driver options and the VNI.
+    #[core(none)]
+    pub options: Option<BTreeMap<String, String>>,
+    /// Labels. `null` for a network of the swarm without labels.
+    #[core(spec.annotations.labels)]
+    #[unless_empty]
+    pub labels: Option<Labels>,
+    /// Nodes on the network, if this node is one of them.
+    #[omitempty]
+    #[core(none)]
+    pub peers: Vec<NetworkPeer>,
+    /// Services on the network, by name. Only on request.
+    #[omitempty]
+    #[core(none)]
+    pub services: BTreeMap<String, NetworkService>,
+    /// How many addresses are used. Only in an inspection, from version 1.52 on.
+    #[omitempty]
+    #[core(none)]
+    pub status: Option<serde_json::Value>,
+}
+
+/// The network that a configuration is copied from.
+#[docker]
+pub struct ConfigReference {
+    /// Always empty.
+    pub network: String,
+}
+
+/// A container of this node on a network.
+#[docker]
+pub struct NetworkContainer {
+    /// Name of the container.
+    pub name: String,
+    /// Identifier of the attachment.
+    #[serde(rename = "EndpointID")]
+    pub endpoint_id: String,
+    /// MAC address.
+    pub mac_address: String,
+    /// `address/prefix`.
+    #[serde(rename = "IPv4Address")]
+    pub ipv4_address: String,
+    /// Always empty.
+    #[serde(rename = "IPv6Address")]
+    pub ipv6_address: String,
+}
+
+/// A node with tasks on a network.
+#[docker]
+pub struct NetworkPeer {
+    /// Short identifier of the node.
+    pub name: String,
+    /// Address of the node on the underlay network.
+    #[serde(rename = "IP")]
+    pub ip: String,
+}
+
+/// A service on a network.
+#[docker]
+pub struct NetworkService {
+    /// Virtual IP on this network.
+    #[serde(rename = "VIP")]
+    pub vip: String,
+    /// Published ports in Docker's text format.
+    pub ports: Vec<String>,
+    /// The number of Docker's load balancer. There is none here.
+    #[serde(rename = "LocalLBIndex")]
+    pub local_lb_index: i64,
+    /// The service's tasks on this network.
+    pub tasks: Vec<NetworkTask>,
+}
+
+/// A task on a network.
+#[docker]
+pub struct NetworkTask {
+    /// Full name of the task.
+    pub name: String,
+    /// Identifier of the attachment.
+    #[serde(rename = "EndpointID")]
+    pub endpoint_id: String,
+    /// Address of the task.
+    #[serde(rename = "EndpointIP")]
+    pub endpoint_ip: String,
+    /// Additional facts. `Host IP` is the node's address.
+    pub info: BTreeMap<String, String>,
+}
+
+impl NetworkResource {
+    /// Makes the entry of a network of the swarm. `containers` are this node's containers.
+    pub fn from_core(network: &model::Network, containers: &[Container]) -> Self {
+        let mut shown: Self = show(network);
+        let mut options = network.spec.options.clone();
+        // Docker shows no driver until the network has been allocated.
+        if let Some(allocation) = network.allocation {
+            options.insert(VNI_OPTION.to_owned(), allocation.vni.to_string());
+            shown.driver.clone_from(&network.spec.driver);
+            let mut pool = config(allocation.subnet, Some(allocation.gateway));
+            if let Some(wanted) = network.spec.ipam.first() {
+                pool.ip_range = wanted
+                    .range
+                    .map(|range| range.to_string())
+                    .unwrap_or_default();
+                let reserved = wanted.reserved.iter();
+                pool.auxiliary_addresses = reserved
+                    .map(|(name, address)| (name.clone(), address.to_string()))
+                    .collect();
+            }
+            shown.ipam.config = Some(vec![pool]);
+        }
+        shown.ipam.driver = String::from("default");
+        shown.options = Some(options).filter(|options| !options.is_empty());
+        let attached = attached(network.id.as_str(), containers);
+        shown.containers = Some(attached).filter(|attached| !attached.is_empty());
+        shown
+    }
+
+    /// Makes the entry of a network of this node.
+    pub fn from_local(network: &LocalNetwork, containers: &[Container]) -> Self {
+        Self {
+            name: network.name.clone(),
+            id: network.id.clone(),
+            created: rfc3339(network.created_at),
+            scope: String::from("local"),
+            driver: network.driver.clone(),
+            enable_ipv4: true,
+            ipam: Ipam {
+                driver: String::from("default"),
+                options: None,
+                config: network
+                    .subnet
+                    .map(|(subnet, gateway)| vec![config(subnet, Some(gateway))]),
+            },
+            containers: Some(attached(&network.id, containers)),
+            options: Some(network.options.clone()),
+            labels: Some(Labels::new()),
+            ..Self::default()
+        }
+    }
+
+    /// Adds the nodes with a running task on the network; the ingress network reaches every node.
+    pub fn add_peers(&mut self, tasks: &[model::Task], nodes: &[model::Node]) {
+        let running = tasks.iter().filter(|task| {
+            task.status.state == model::TaskState::Running
+                && self.attachment(&task.attachments).is_some()
+        });
+        let mut peers: BTreeSet<&NodeId> = running.map(|task| &task.node).collect();
+        let own = nodes.iter().filter(|node| {
+            let attachment = node.attachment.as_ref();
+            attachment.is_some_and(|attachment| attachment.network.as_str() == self.id)
+        });
+        peers.extend(own.map(|node| &node.id));
+        let described = peers.into_iter().map(|id| NetworkPeer {
+            name: id.short().to_owned(),
+            ip: underlay(nodes, id).unwrap_or_default(),
+        });
+        self.peers = described.collect();
+    }
+
+    /// Adds services, for an inspection with `verbose`.
+    pub fn describe_use(
+        &mut self,
+        services: &[model::Service],
+        tasks: &[model::Task],
+        nodes: &[model::Node],
+    ) {
+        for service in services {
+            let live = tasks.iter().filter(|task| {
+                task.service == service.id && task.status.state == model::TaskState::Running
+            });
+            let vip = self.virtual_ip(service);
+            let tasks: Vec<NetworkTask> = live
+                .filter_map(|task| self.describe_task(task, nodes))
+                .collect();
+            if vip.is_none() && tasks.is_empty() {
+                continue;
+            }
+            let entry = NetworkService {
+                vip: vip.unwrap_or_default(),
+                tasks,
+                ..NetworkService::default()
+            };
+            self.services
+                .insert(service.spec.annotations.name.clone(), entry);
+        }
+    }
+
+    /// The virtual IP of a service on this network.
+    fn virtual_ip(&self, service: &model::Service) -> Option<String> {
+        let endpoint = service.endpoint.as_ref()?;
+        self.attachment(&endpoint.virtual_ips)
+            .map(|attachment| attachment.address.to_string())
+    }
+
+    /// Describes a task on this network.
+    fn describe_task(&self, task: &model::Task, nodes: &[model::Node]) -> Option<NetworkTask> {
+        let endpoint_ip = self.attachment(&task.attachments)?.address.to_string();
+        let host = underlay(nodes, &task.node).unwrap_or_default();
+        Some(NetworkTask {
+            name: task.container_name(),
+            endpoint_id: endpoint_id(&task.container_name(), &self.id),
+            endpoint_ip,
+            info: BTreeMap::from([(String::from("Host IP"), host)]),
+        })
+    }
+
+    fn attachment<'a>(&self, all: &'a [model::Attachment]) -> Option<&'a model::Attachment> {
+        all.iter()
+            .find(|attachment| attachment.network.as_str() == self.id)
+    }
+}
+
+/// The address of a node on the underlay network.
+fn underlay(nodes: &[model::Node], id: &NodeId) -> Option<String> {
+    let node = nodes.iter().find(|candidate| candidate.id == *id)?;
+    let address = node.status.data_path_addr.or(node.status.addr)?;
+    Some(address.to_string())
+}
+
+/// The containers that are attached to a network.
+fn attached(network: &str, containers: &[Container]) -> BTreeMap<String, NetworkContainer> {
+    let on_network = |container: &Container| {
+        let attachment = container
+            .networks
+            .iter()
+            .find(|attachment| attachment.network_id == network)?;
+        let entry = NetworkContainer {
+            name: container.name.clone(),
+            endpoint_id: endpoint_id(&container.name, network),
+            mac_address: attachment.mac_address.clone(),
+            ipv4_address: format!("{}/{}", attachment.address, attachment.prefix_len),
+            ipv6_address: String::new(),
+        };
+        Some((container.id.clone(), entry))
+    };
+    containers
+        .iter()
+        .filter(|container| container.is_running())
+        .filter_map(on_network)
+        .collect()
+}
+
+mod status;
+
+pub mod local;
+#[cfg(test)]
+mod tests;

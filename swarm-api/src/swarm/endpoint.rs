@@ -1,0 +1,63 @@
+//! How clients reach a service: DNS mode, published ports and virtual IPs.
+
+use swarm_core::model;
+use swarm_derive::docker;
+
+use crate::json::convert::{Show, Struct};
+
+/// The user's specification of how clients reach a service.
+#[docker(omitempty, model::EndpointSpec)]
+pub struct EndpointSpec {
+    /// `vip` or `dnsrr`.
+    pub mode: String,
+    /// Published ports.
+    pub ports: Vec<PortConfig>,
+}
+
+/// A published port.
+#[docker(omitempty, model::PortConfig)]
+pub struct PortConfig {
+    /// Optional name.
+    pub name: String,
+    /// `tcp`, `udp` or `sctp`.
+    pub protocol: String,
+    /// Port inside the task.
+    pub target_port: u32,
+    /// Port on the nodes. If it is missing, the allocator chooses one.
+    pub published_port: u32,
+    /// `ingress` or `host`.
+    pub publish_mode: String,
+}
+
+/// The virtual IPs and published ports of a service.
+#[docker(show, model::Endpoint)]
+pub struct Endpoint {
+    /// The specification that they were assigned for.
+    pub spec: EndpointSpec,
+    /// Published ports, with the numbers that the allocator chose.
+    #[omitempty]
+    pub ports: Vec<PortConfig>,
+    /// Virtual IPs.
+    #[serde(rename = "VirtualIPs")]
+    #[omitempty]
+    pub virtual_ips: Vec<VirtualIp>,
+}
+
+/// A service's address on one network.
+#[docker]
+pub struct VirtualIp {
+    /// The network.
+    #[serde(rename = "NetworkID")]
+    pub network_id: String,
+    /// `address/prefix`.
+    pub addr: String,
+}
+
+impl Show<VirtualIp, Struct> for model::Attachment {
+    fn show(&self) -> VirtualIp {
+        VirtualIp {
+            network_id: self.network.to_string(),
+            addr: format!("{}/{}", self.address, self.prefix_len),
+        }
+    }
+}

@@ -1,0 +1,13 @@
+//! TODO
+
+pub mod address;
+pub mod backup;
+pub mod cluster;
+pub mod endpoint;
+pub mod node;
+pub mod secret_config;
+pub mod service;
+pub mod service_spec;
+pub mod task;
+pub mod task_network;
+pub mod task_spec;

@@ -1,0 +1,185 @@
+//! Nodes: the API's representation, and the specification that operators change.
+
+use swarm_core::model::{self, Labels};
+use swarm_derive::docker;
+
+use crate::{
+    Refusal,
+    json::convert::{self, Show, Struct, show},
+    swarm::{
+        service::Version,
+        task_spec::{Platform, Resources, resources},
+    },
+};
+
+/// A node.
+#[docker(show, model::Node)]
+pub struct Node {
+    /// Identifier.
+    #[serde(rename = "ID")]
+    pub id: String,
+    /// Version.
+    #[core(meta.version)]
+    pub version: Version,
+    /// When it was created.
+    #[core(meta.created_at)]
+    pub created_at: String,
+    /// When it was last changed.
+    #[core(meta.updated_at)]
+    pub updated_at: String,
+    /// The operator's specification.
+    pub spec: NodeSpec,
+    /// The agent's report about its host.
+    #[or_default]
+    pub description: NodeDescription,
+    /// The observed state.
+    pub status: NodeStatus,
+    /// Only for managers.
+    #[omitempty]
+    #[core(manager)]
+    pub manager_status: Option<ManagerStatus>,
+}
+
+/// The operator's specification.
+#[docker(omitempty, model::NodeSpec)]
+pub struct NodeSpec {
+    /// Name. It is usually empty.
+    #[core(annotations.name)]
+    pub name: String,
+    /// Labels.
+    #[full]
+    #[core(annotations.labels)]
+    pub labels: Labels,
+    /// `worker` or `manager`.
+    #[must]
+    pub role: String,
+    /// `active`, `pause` or `drain`.
+    #[must]
+    pub availability: String,
+}
+
+/// The agent's report about its host.
+#[docker(show, model::NodeDescription)]
+pub struct NodeDescription {
+    /// Hostname.
+    #[omitempty]
+    pub hostname: String,
+    /// Operating system and processor.
+    pub platform: Platform,
+    /// Processors, memory, and what the operator has named.
+    #[core(self)]
+    pub resources: Resources,
+    /// Version and labels of the agent.
+    #[core(self)]
+    pub engine: Engine,
+    /// Facts about the node's certificate.
+    #[serde(rename = "TLSInfo")]
+    #[core(tls)]
+    pub tls_info: TlsInfo,
+}
+
+/// Version and labels of an agent.
+#[docker(omitempty, show, model::NodeDescription)]
+pub struct Engine {
+    /// Version.
+    pub engine_version: String,
+    /// Labels.
+    #[core(engine_labels)]
+    pub labels: Labels,
+    /// Plugins. Agents do not report any.
+    #[core(none)]
+    pub plugins: Vec<Plugin>,
+}
+
+/// A plugin.
+#[docker]
+pub struct Plugin {
+    /// Type: `Log`, `Network` or `Volume`.
+    #[serde(rename = "Type")]
+    pub kind: String,
+    /// Name.
+    pub name: String,
+}
+
+/// The trusted root and the issuer of the certificate.
+#[docker(omitempty, show, model::NodeTls)]
+pub struct TlsInfo {
+    /// The trusted root certificate, PEM.
+    pub trust_root: String,
+    /// Subject of the issuer, DER in base64.
+    #[core(issuer_subject)]
+    pub cert_issuer_subject: String,
+    /// Public key of the issuer, DER in base64.
+    #[core(issuer_public_key)]
+    pub cert_issuer_public_key: String,
+}
+
+/// Observed state.
+#[docker(omitempty, show, model::NodeStatus)]
+pub struct NodeStatus {
+    /// State: `ready`, `down`, ...
+    pub state: String,
+    /// Reason for the state.
+    pub message: String,
+    /// Address.
+    #[or_default]
+    pub addr: String,
+}
+
+/// Status of a manager.
+#[docker(omitempty, show, model::ManagerStatus)]
+pub struct ManagerStatus {
+    /// Whether it is the leader.
+    pub leader: bool,
+    /// Reachability: `reachable`, ...
+    pub reachability: String,
+    /// Address at which other nodes reach it.
+    pub addr: String,
+}
+
+impl Show<Resources, Struct> for model::NodeDescription {
+    fn show(&self) -> Resources {
+        resources(self.resources, &self.generic_resources)
+    }
+}
+
+impl Node {
+    /// Makes the API's representation of a node.
+    pub fn from_core(node: &model::Node) -> Self {
+        show(node)
+    }
+}
+
+impl NodeSpec {
+    /// Converts the request to a core specification.
+    pub fn into_core(self) -> Result<model::NodeSpec, Refusal> {
+        convert::new(self)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use swarm_core::model::{Availability, Role};
+
+    use super::*;
+
+    #[test]
+    fn invalid_roles_and_availabilities_have_dockers_messages() {
+        let spec = |role: &str, availability: &str| NodeSpec {
+            role: role.to_owned(),
+            availability: availability.to_owned(),
+            ..NodeSpec::default()
+        };
+        let good = spec("Manager", "drain").into_core().unwrap();
+        assert_eq!(
+            (good.role, good.availability),
+            (Role::Manager, Availability::Drain)
+        );
+        let refusal = |spec: NodeSpec| spec.into_core().unwrap_err().to_string();
+        assert_eq!(refusal(spec("foo", "active")), "invalid Role: \"foo\"");
+        assert_eq!(
+            refusal(spec("worker", "foo")),
+            "invalid Availability: \"foo\""
+        );
+    }
+}

@@ -1,0 +1,174 @@
+//! Secrets and configs.
+
+use std::collections::BTreeMap;
+
+use swarm_core::model::{self, FileKind, Labels};
+use swarm_derive::docker;
+
+use crate::{
+    Refusal,
+    json::{
+        self,
+        convert::{self, Show, Struct, Take, show},
+    },
+    swarm::{service::Version, task_network::Driver},
+};
+
+/// The path of the list of a kind. The paths of single objects begin with it.
+pub fn path(kind: FileKind) -> &'static str {
+    match kind {
+        FileKind::Secret => "/secrets",
+        FileKind::Config => "/configs",
+    }
+}
+
+/// A secret or config.
+#[docker(show, model::StoredFile)]
+pub struct File {
+    /// Identifier.
+    #[serde(rename = "ID")]
+    pub id: String,
+    /// Version.
+    #[core(meta.version)]
+    pub version: Version,
+    /// When it was created.
+    #[core(meta.created_at)]
+    pub created_at: String,
+    /// When it was last changed.
+    #[core(meta.updated_at)]
+    pub updated_at: String,
+    /// Specification.
+    pub spec: FileSpec,
+}
+
+/// The specification of a secret or config.
+#[docker(model::FileSpec)]
+pub struct FileSpec {
+    /// Name.
+    #[core(annotations.name)]
+    pub name: String,
+    /// Labels.
+    #[core(annotations.labels)]
+    pub labels: Labels,
+    /// The content. The engine never shows that of a secret.
+    #[omitempty]
+    #[debug(skip)]
+    pub data: String,
+    /// Driver that gets the content of a secret from another place.
+    #[omitempty]
+    #[later]
+    pub driver: Option<Driver>,
+    /// How each task expands the content.
+    #[omitempty]
+    #[core(is_template)]
+    pub templating: Option<Templating>,
+}
+
+/// How each task expands the content. Only `golang` is supported.
+#[docker(omitempty)]
+pub struct Templating {
+    /// The language of the template.
+    pub name: String,
+    /// Options.
+    #[later]
+    pub options: BTreeMap<String, String>,
+}
+
+impl Templating {
+    /// The only language.
+    const GO: &str = "golang";
+}
+
+impl Show<Option<Templating>, Struct> for bool {
+    fn show(&self) -> Option<Templating> {
+        self.then(|| Templating {
+            name: String::from(Templating::GO),
+            ..Templating::default()
+        })
+    }
+}
+
+impl Take<Option<Templating>, Struct> for bool {
+    fn take(&mut self, json: Option<Templating>) -> Result<(), Refusal> {
+        *self = json.is_some_and(|templating| templating.name == Templating::GO);
+        Ok(())
+    }
+}
+
+impl File {
+    /// Makes the API's representation.
+    pub fn from_core(file: &model::StoredFile) -> Self {
+        show(&file.public())
+    }
+}
+
+impl FileSpec {
+    /// Parses the specification in a request.
+    pub fn from_json(body: &[u8]) -> Result<model::FileSpec, Refusal> {
+        convert::new(json::parse::<Self>(body)?)
+    }
+}
+
+/// The answer to a request to create a secret or config.
+#[docker]
+pub struct FileCreated {
+    /// Identifier of the new object.
+    #[serde(rename = "ID")]
+    pub id: String,
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use super::*;
+
+    fn read(spec: &Value) -> Result<model::FileSpec, String> {
+        let read = FileSpec::from_json(spec.to_string().as_bytes());
+        read.map_err(|refusal| refusal.to_string())
+    }
+
+    #[test]
+    fn the_content_of_a_secret_is_read_and_never_shown() {
+        let request = json!({
+            "Name": "key", "Labels": {"a": "b"}, "Data": "dG9wc2VjcmV0", "Templating": {"Name": "golang"}
+        });
+        let spec = read(&request).unwrap();
+        assert_eq!(spec.data.bytes(), b"topsecret");
+        assert!(spec.is_template);
+        let shown = |kind| {
+            let file = model::StoredFile {
+                kind,
+                spec: spec.clone(),
+                ..model::StoredFile::default()
+            };
+            let shown = File::from_core(&file);
+            assert!(!format!("{shown:?}").contains("dG9w"));
+            serde_json::to_value(shown).unwrap()["Spec"].take()
+        };
+        assert_eq!(shown(FileKind::Config), request);
+        let mut hidden = request;
+        hidden.as_object_mut().unwrap().remove("Data");
+        assert_eq!(shown(FileKind::Secret), hidden);
+    }
+
+    #[test]
+    fn what_cannot_be_stored_is_refused_by_name() {
+        for (spec, text) in [
+            (
+                json!({"Name": "x", "Driver": {"Name": "vault"}}),
+                "Driver is not supported: there are no plugins",
+            ),
+            (
+                json!({"Name": "x", "Templating": {"Name": "jinja"}}),
+                "Templating.Name \"jinja\" is not supported yet",
+            ),
+            (
+                json!({"Name": "x", "Data": "=="}),
+                "invalid JSON: illegal base64 data",
+            ),
+        ] {
+            assert_eq!(read(&spec).unwrap_err(), text);
+        }
+    }
+}

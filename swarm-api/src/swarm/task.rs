@@ -1,0 +1,157 @@
+//! The API's representation of a task.
+
+use std::collections::BTreeMap;
+
+use serde_json::Value;
+use swarm_core::{
+    id::NetworkId,
+    model::{self, Labels},
+};
+use swarm_derive::docker;
+
+use crate::{
+    json::convert::show,
+    swarm::{
+        endpoint::PortConfig, service::Version, task_network::SwarmNetwork, task_spec::TaskSpec,
+    },
+};
+
+/// A task.
+#[docker(show, model::Task)]
+pub struct Task {
+    /// Identifier.
+    #[serde(rename = "ID")]
+    pub id: String,
+    /// Version.
+    #[core(meta.version)]
+    pub version: Version,
+    /// When it was created.
+    #[core(meta.created_at)]
+    pub created_at: String,
+    /// When it was last changed.
+    #[core(meta.updated_at)]
+    pub updated_at: String,
+    /// Always empty, because only services and containers have labels.
+    #[core(none)]
+    pub labels: Labels,
+    /// The specification that was copied from the service.
+    pub spec: TaskSpec,
+    /// The service.
+    #[serde(rename = "ServiceID")]
+    #[omitempty]
+    #[core(service)]
+    pub service_id: String,
+    /// Slot of a replicated service. Missing for a global one.
+    #[omitempty]
+    pub slot: u64,
+    /// The node, once the scheduler has chosen one.
+    #[serde(rename = "NodeID")]
+    #[omitempty]
+    #[core(node)]
+    pub node_id: String,
+    /// The observed state.
+    pub status: TaskStatus,
+    /// The state that the task should reach.
+    #[omitempty]
+    pub desired_state: String,
+    /// Addresses on networks.
+    #[omitempty]
+    #[core(none)]
+    pub networks_attachments: Vec<NetworkAttachment>,
+    /// Number of the job's run that the task belongs to.
+    #[omitempty]
+    pub job_iteration: Option<Version>,
+    /// Always `null`, because cluster volumes are not supported.
+    #[core(none)]
+    pub volumes: Option<Value>,
+}
+
+/// What is known about a task.
+#[docker(omitempty, show, model::TaskStatus)]
+pub struct TaskStatus {
+    /// When the state was observed.
+    #[full]
+    pub timestamp: String,
+    /// The state.
+    pub state: String,
+    /// Explanation for users.
+    pub message: String,
+    /// Why the task failed or waits.
+    pub err: String,
+    /// The task's container.
+    #[core(container)]
+    pub container_status: Option<ContainerStatus>,
+    /// Ports that are published only on the task's node.
+    #[full]
+    #[core(self)]
+    pub port_status: PortStatus,
+}
+
+/// The container of a task.
+#[docker(show, model::ContainerStatus)]
+pub struct ContainerStatus {
+    /// Identifier.
+    #[serde(rename = "ContainerID")]
+    pub container_id: String,
+    /// Process identifier.
+    #[serde(rename = "PID")]
+    pub pid: u32,
+    /// Exit code.
+    pub exit_code: i32,
+}
+
+/// Ports that are published only on the task's node.
+#[docker(omitempty, show, model::TaskStatus)]
+pub struct PortStatus {
+    /// The ports.
+    #[core(host_ports)]
+    pub ports: Vec<PortConfig>,
+}
+
+/// A task's address on one network.
+#[docker]
+pub struct NetworkAttachment {
+    /// The network.
+    pub network: SwarmNetwork,
+    /// `address/prefix`.
+    pub addresses: Vec<String>,
+}
+
+impl Task {
+    /// Makes the API's representation of a task. Networks that no longer exist are shown only by their identifier.
+    pub fn from_core(task: &model::Task, networks: &BTreeMap<NetworkId, model::Network>) -> Self {
+        let removed = |id: &NetworkId| model::Network {
+            id: id.clone(),
+            ..model::Network::default()
+        };
+        let attachment = |attachment: &model::Attachment| NetworkAttachment {
+            network: networks.get(&attachment.network).map_or_else(
+                || SwarmNetwork::from_core(&removed(&attachment.network)),
+                SwarmNetwork::from_core,
+            ),
+            addresses: vec![format!("{}/{}", attachment.address, attachment.prefix_len)],
+        };
+        Self {
+            networks_attachments: task.attachments.iter().map(attachment).collect(),
+            ..show(task)
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::json::ZERO_TIME;
+
+    /// Clients in Go refuse the whole list if a single time is no time.
+    #[test]
+    fn a_task_on_a_removed_network_has_valid_times() {
+        let task = model::Task {
+            attachments: vec![model::Attachment::default()],
+            ..model::Task::default()
+        };
+        let shown = Task::from_core(&task, &BTreeMap::new());
+        let network = &shown.networks_attachments[0].network;
+        assert_eq!([&network.created_at, &network.updated_at], [ZERO_TIME; 2]);
+    }
+}

@@ -1,0 +1,150 @@
+//! The network that a task contains. It has SwarmKit's format, which differs from that of `/networks`.
+
+use core::net::Ipv4Addr;
+use std::collections::BTreeMap;
+
+use swarm_core::model::{self, Labels, Subnet};
+use swarm_derive::docker;
+
+use crate::{
+    json::convert::show,
+    network::{IpamConfig, VNI_OPTION},
+    swarm::service::Version,
+};
+
+/// The network that a task contains, in SwarmKit's format.
+#[docker(show, model::Network)]
+pub struct SwarmNetwork {
+    /// Identifier.
+    #[serde(rename = "ID")]
+    pub id: String,
+    /// Version.
+    #[core(meta.version)]
+    pub version: Version,
+    /// When it was created.
+    #[core(meta.created_at)]
+    pub created_at: String,
+    /// When it was last changed.
+    #[core(meta.updated_at)]
+    pub updated_at: String,
+    /// The user's specification.
+    pub spec: SwarmNetworkSpec,
+    /// Driver and VNI.
+    #[core(none)]
+    pub driver_state: Driver,
+    /// Subnets.
+    #[serde(rename = "IPAMOptions")]
+    #[omitempty]
+    #[core(none)]
+    pub ipam_options: Option<SwarmIpam>,
+}
+
+/// The user's specification in SwarmKit's format.
+#[docker(show, model::NetworkSpec)]
+pub struct SwarmNetworkSpec {
+    /// Name.
+    #[omitempty]
+    #[core(annotations.name)]
+    pub name: String,
+    /// Labels.
+    #[core(annotations.labels)]
+    pub labels: Labels,
+    /// Driver.
+    #[core(none)]
+    pub driver_configuration: Driver,
+    /// Whether the network has no route to the outside.
+    #[omitempty]
+    pub internal: bool,
+    /// Whether containers that belong to no service may attach.
+    #[omitempty]
+    pub attachable: bool,
+    /// Whether this is the network of the routing mesh.
+    #[omitempty]
+    pub ingress: bool,
+    /// Requested subnets.
+    #[serde(rename = "IPAMOptions")]
+    #[omitempty]
+    #[core(none)]
+    pub ipam_options: Option<SwarmIpam>,
+    /// `swarm`.
+    #[always("swarm")]
+    pub scope: String,
+}
+
+/// A driver and its options.
+#[docker(omitempty)]
+pub struct Driver {
+    /// Name.
+    pub name: String,
+    /// Options.
+    #[later]
+    pub options: BTreeMap<String, String>,
+}
+
+/// Subnets in SwarmKit's format.
+#[docker]
+pub struct SwarmIpam {
+    /// Driver.
+    pub driver: Driver,
+    /// Subnets.
+    #[omitempty]
+    pub configs: Vec<IpamConfig>,
+}
+
+impl SwarmNetwork {
+    /// Converts the network to SwarmKit's format.
+    pub fn from_core(network: &model::Network) -> Self {
+        let mut shown: Self = show(network);
+        shown.spec.set_drivers(&network.spec);
+        if let Some(allocation) = network.allocation {
+            shown.driver_state = Driver {
+                name: network.spec.driver.clone(),
+                options: BTreeMap::from([(VNI_OPTION.to_owned(), allocation.vni.to_string())]),
+            };
+            shown.ipam_options = Some(SwarmIpam {
+                driver: Driver::plain("default"),
+                configs: vec![config(allocation.subnet, Some(allocation.gateway))],
+            });
+        }
+        shown
+    }
+}
+
+impl SwarmNetworkSpec {
+    /// Sets the drivers. The network of the routing mesh has none, because the cluster creates it without naming them.
+    fn set_drivers(&mut self, spec: &model::NetworkSpec) {
+        let driver = |name: &str| Driver::plain(if spec.ingress { "" } else { name });
+        self.driver_configuration = Driver {
+            options: spec.options.clone(),
+            ..driver(&spec.driver)
+        };
+        let wanted = spec.ipam.iter();
+        self.ipam_options = Some(SwarmIpam {
+            driver: driver("default"),
+            configs: wanted
+                .map(|ipam| config(ipam.subnet, ipam.gateway))
+                .collect(),
+        });
+    }
+}
+
+impl Driver {
+    /// A driver without options.
+    fn plain(name: &str) -> Self {
+        Self {
+            name: name.to_owned(),
+            options: BTreeMap::new(),
+        }
+    }
+}
+
+/// Makes the entry of a subnet and its gateway.
+pub(crate) fn config(subnet: Subnet, gateway: Option<Ipv4Addr>) -> IpamConfig {
+    IpamConfig {
+        subnet: subnet.to_string(),
+        gateway: gateway
+            .map(|gateway| gateway.to_string())
+            .unwrap_or_default(),
+        ..IpamConfig::default()
+    }
+}

@@ -1,0 +1,469 @@
+//! Events: what `/events` tells, and which of them a client wants.
+
+use std::collections::BTreeMap;
+
+use serde::Serialize;
+use swarm_core::{
+    model::{Endpoint, Labels, Network, ServiceMode},
+    store::{self, Object},
+    time::Timestamp,
+};
+
+use crate::{
+    container::Container,
+    filters::Filters,
+    json::{enum_names::Word as _, unix_seconds},
+    version::{ApiVersion, V1_52},
+};
+
+/// Something that happened.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Event {
+    /// Kind of the object: `service`, `container`, ...
+    pub kind: String,
+    /// What happened to it: `create`, `update`, `remove`, ...
+    pub action: String,
+    /// Identifier of the object.
+    pub id: String,
+    /// Its name, and what has changed.
+    pub attributes: BTreeMap<String, String>,
+    /// Whether it happened in the cluster, and not only on this node.
+    pub swarm: bool,
+    /// When.
+    pub at: Timestamp,
+}
+
+/// An event as clients read it.
+#[derive(Clone, Debug, Serialize)]
+pub struct EventMessage<'a> {
+    /// The action again, for clients before version 1.52 of the API.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    status: Option<&'a str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    id: Option<&'a str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    from: Option<&'a str>,
+    #[serde(rename = "Type")]
+    kind: &'a str,
+    #[serde(rename = "Action")]
+    action: &'a str,
+    #[serde(rename = "Actor")]
+    actor: Actor<'a>,
+    scope: &'static str,
+    time: i64,
+    #[serde(rename = "timeNano")]
+    time_nano: u64,
+}
+
+/// The object of an event.
+#[derive(Clone, Debug, Serialize)]
+#[serde(rename_all = "PascalCase")]
+struct Actor<'a> {
+    #[serde(rename = "ID")]
+    id: &'a str,
+    attributes: &'a BTreeMap<String, String>,
+}
+
+impl Event {
+    /// The form that clients read.
+    pub fn message(&self, version: ApiVersion) -> EventMessage<'_> {
+        let old = version < V1_52 && matches!(self.kind.as_str(), "container" | "image");
+        let image = self.attributes.get("image").map(String::as_str);
+        EventMessage {
+            status: old.then_some(self.action.as_str()),
+            id: old.then_some(self.id.as_str()),
+            from: image.filter(|_| old && self.kind == "container"),
+            kind: &self.kind,
+            action: &self.action,
+            actor: Actor {
+                id: &self.id,
+                attributes: &self.attributes,
+            },
+            scope: if self.swarm { "swarm" } else { "local" },
+            time: unix_seconds(self.at),
+            time_nano: self.at.0,
+        }
+    }
+
+    /// An event of a container, with its labels.
+    pub fn of_container(
+        container: &Container,
+        action: &str,
+        exit_code: Option<u32>,
+        at: Timestamp,
+    ) -> Self {
+        let mut attributes = container.labels.clone();
+        attributes.insert("image".to_owned(), container.image.clone());
+        attributes.insert("name".to_owned(), container.name.clone());
+        attributes.extend(exit_code.map(|code| ("exitCode".to_owned(), code.to_string())));
+        Self {
+            kind: "container".to_owned(),
+            action: action.to_owned(),
+            id: container.id.clone(),
+            attributes,
+            swarm: false,
+            at,
+        }
+    }
+
+    /// The same with one more attribute.
+    pub fn with(mut self, name: &str, value: impl Into<String>) -> Self {
+        self.attributes.insert(name.to_owned(), value.into());
+        self
+    }
+
+    /// An event of a volume of this node.
+    pub fn of_volume(action: &str, name: &str, at: Timestamp) -> Self {
+        Self {
+            attributes: [("driver".to_owned(), "local".to_owned())].into(),
+            ..Self::of_host("volume", action, name, at)
+        }
+    }
+
+    /// What happens to a container's volumes and networks when it starts, or when it ends. A
+    /// network is given by its identifier and its name.
+    pub fn of_attachments(
+        container: &Container,
+        networks: &[(String, String)],
+        starts: bool,
+        at: Timestamp,
+    ) -> Vec<Self> {
+        let volumes = container
+            .mounts
+            .iter()
+            .filter(|mount| !mount.name.is_empty());
+        let volumes = volumes.map(|mount| {
+            if !starts {
+                return Self::of_volume("unmount", &mount.name, at);
+            }
+            Self::of_volume("mount", &mount.name, at)
+                .with("destination", &mount.destination)
+                .with("propagation", &mount.propagation)
+                .with("read/write", mount.rw.to_string())
+        });
+        let networks = networks.iter().map(|(id, name)| {
+            let driver = match name.as_str() {
+                "bridge" | "host" => name,
+                "none" => "null",
+                _ => "overlay",
+            };
+            let action = if starts { "connect" } else { "disconnect" };
+            Self::of_host("network", action, id, at)
+                .with("name", name)
+                .with("type", driver)
+        });
+        let all = volumes.chain(networks);
+        all.map(|event| event.with("container", &container.id))
+            .collect()
+    }
+
+    /// An event of an image, volume or network of this node, which is identified by its name.
+    pub fn of_host(kind: &str, action: &str, name: &str, at: Timestamp) -> Self {
+        Self {
+            kind: kind.to_owned(),
+            action: action.to_owned(),
+            id: name.to_owned(),
+            attributes: [("name".to_owned(), name.to_owned())].into(),
+            swarm: false,
+            at,
+        }
+    }
+
+    /// The event of a change that the managers applied `at` some time. `None` for the cluster's own settings, of which Docker
+    /// tells nothing.
+    pub fn of_cluster(change: &store::Event, at: Timestamp) -> Option<Self> {
+        let (action, old, new) = match change {
+            store::Event::Created(new) => ("create", None, new),
+            store::Event::Updated { old, new } if is_bookkeeping(old, new) => return None,
+            store::Event::Updated { old, new } => ("update", Some(old), new),
+            store::Event::Removed(old) => ("remove", None, old),
+        };
+        let (kind, id, name) = subject(new)?;
+        let mut attributes = Labels::from([("name".to_owned(), name)]);
+        for (key, value) in facts(new)
+            .into_iter()
+            .filter(|(_, value)| !value.is_empty())
+        {
+            let before = old.map(facts).and_then(|mut facts| facts.remove(key));
+            if let Some(before) = before.filter(|before| *before != value) {
+                if !before.is_empty() {
+                    attributes.insert(format!("{key}.old"), before);
+                }
+                attributes.insert(format!("{key}.new"), value);
+            }
+        }
+        if let Object::Task(task) = new {
+            let owners = [
+                ("service", task.service.as_str()),
+                ("node", task.node.as_str()),
+            ];
+            attributes.extend(
+                owners.map(|(kind, id)| (format!("com.docker.swarm.{kind}.id"), id.to_owned())),
+            );
+        }
+        Some(Self {
+            kind: kind.to_owned(),
+            action: action.to_owned(),
+            id,
+            attributes,
+            swarm: true,
+            at,
+        })
+    }
+}
+
+/// Whether the allocator has only noted something that no client sees.
+fn is_bookkeeping(old: &Object, new: &Object) -> bool {
+    match (old, new) {
+        (Object::Network(old), Object::Network(new)) => {
+            let shown =
+                |network: &Network| network.allocation.map(|it| (it.vni, it.subnet, it.gateway));
+            old.spec == new.spec && shown(old) == shown(new)
+        }
+        (Object::Service(old), Object::Service(new)) => {
+            let is_empty = |it: &Endpoint| it.ports.is_empty() && it.virtual_ips.is_empty();
+            old.endpoint.is_none()
+                && new.endpoint.as_ref().is_some_and(is_empty)
+                && (&old.spec, &old.update_status) == (&new.spec, &new.update_status)
+        }
+        (_, _) => false,
+    }
+}
+
+/// Kind, identifier and name of an object.
+fn subject(object: &Object) -> Option<(&'static str, String, String)> {
+    let named = |kind, id: &str, name: &str| Some((kind, id.to_owned(), name.to_owned()));
+    match object {
+        Object::Cluster(_) => None,
+        Object::Node(node) => {
+            let hostname = node.description.as_ref().map(|found| &found.hostname);
+            let name = Some(&node.spec.annotations.name).filter(|name| !name.is_empty());
+            let name = name.or(hostname).map_or("", String::as_str);
+            named("node", node.id.as_str(), name)
+        }
+        Object::Service(service) => {
+            let name = &service.spec.annotations.name;
+            named("service", service.id.as_str(), name)
+        }
+        Object::Task(task) => named("task", task.id.as_str(), &task.name()),
+        Object::Network(network) => {
+            let name = &network.spec.annotations.name;
+            named("network", network.id.as_str(), name)
+        }
+        Object::File(file) => {
+            let name = &file.spec.annotations.name;
+            named(file.kind.name(), file.id.as_str(), name)
+        }
+    }
+}
+
+/// What an update tells, by Docker's name for it.
+fn facts(object: &Object) -> BTreeMap<&'static str, String> {
+    let word = |word: &str| word.to_owned();
+    match object {
+        Object::Node(node) => [
+            ("availability", word(node.spec.availability.word())),
+            ("role", word(node.spec.role.word())),
+            ("state", word(node.status.state.word())),
+        ]
+        .into(),
+        Object::Service(service) => {
+            let update = service.update_status.as_ref();
+            let replicas = if let ServiceMode::Replicated { replicas } = service.spec.mode {
+                replicas.to_string()
+            } else {
+                String::new()
+            };
+            let state = update.map_or("", |update| update.state.word());
+            [
+                ("image", service.spec.task.container.image.clone()),
+                ("replicas", replicas),
+                ("updatestate", word(state)),
+            ]
+            .into()
+        }
+        Object::Task(task) => [
+            ("desiredstate", word(task.desired_state.word())),
+            ("state", word(task.status.state.word())),
+        ]
+        .into(),
+        Object::Cluster(_) | Object::Network(_) | Object::File(_) => BTreeMap::new(),
+    }
+}
+
+/// Which events a client wants.
+#[derive(Clone, Debug, Default)]
+pub struct EventFilters {
+    filters: Filters,
+    /// Only events from this time on. Zero means no limit.
+    pub since: Timestamp,
+    /// Only events until this time. `None` means that the stream has no end.
+    pub until: Option<Timestamp>,
+}
+
+/// Filters that name an object.
+const OBJECTS: [&str; 9] = [
+    "config",
+    "container",
+    "image",
+    "network",
+    "node",
+    "secret",
+    "service",
+    "task",
+    "volume",
+];
+
+impl EventFilters {
+    /// The filters of a request, and the time that it asks for.
+    pub fn new(filters: Filters, since: Timestamp, until: Option<Timestamp>) -> Self {
+        Self {
+            filters,
+            since,
+            until,
+        }
+    }
+
+    /// Whether the client asked for events of tasks. Docker has none, and they are many, so others do not get them.
+    pub fn wants_tasks(&self) -> bool {
+        let asked = |kind: &str| self.filters.values(kind).is_some();
+        let mut kinds = self.filters.values("type").into_iter().flatten();
+        asked("task") || kinds.any(|kind| kind == "task")
+    }
+
+    /// Whether the client wants an event. An event of a task's container also belongs to its service, node and task.
+    pub fn accept(&self, event: &Event) -> bool {
+        let names = |kind: &str, wanted: &str| {
+            let name = event.attributes.get("name");
+            let own = event.kind == kind
+                && (event.id.starts_with(wanted)
+                    || name.is_some_and(|name| name.starts_with(wanted)));
+            let owner = |part: &str| {
+                let label = format!("com.docker.swarm.{kind}.{part}");
+                let value = event.attributes.get(&label);
+                value.is_some_and(|value| value.starts_with(wanted))
+            };
+            own || owner("id") || owner("name") || (kind == "image" && event.image_is(wanted))
+        };
+        let scope = if event.swarm { "swarm" } else { "local" };
+        event.at >= self.since
+            && self.until.is_none_or(|until| event.at <= until)
+            && (event.kind != "task" || self.wants_tasks())
+            && self.filters.exact("type", &event.kind)
+            && self.filters.exact("scope", scope)
+            && self.filters.any("event", |wanted| {
+                event.action == wanted || event.action.starts_with(&format!("{wanted}:"))
+            })
+            && self.filters.labels("label", &event.attributes)
+            && OBJECTS
+                .into_iter()
+                .all(|kind| self.filters.any(kind, |wanted| names(kind, wanted)))
+    }
+}
+
+impl Event {
+    /// Whether a container was made of an image, given with or without its tag.
+    fn image_is(&self, wanted: &str) -> bool {
+        let image = self.attributes.get("image").map_or("", String::as_str);
+        let tagged = image.split('@').next().unwrap_or_default();
+        let tag = tagged
+            .rsplit_once(':')
+            .filter(|(_, tag)| !tag.contains('/'));
+        [image, tagged, tag.map_or(tagged, |(name, _)| name)].contains(&wanted)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+    use swarm_core::model::{Availability, Node, Service, ServiceSpec, Task};
+
+    use super::*;
+    use crate::filters;
+
+    fn service(replicas: u64) -> Object {
+        Object::Service(Box::new(Service {
+            id: "bbbbbbbbbbbbbbbbbbbbbbbbb".parse().unwrap(),
+            spec: ServiceSpec::replicated("web", "web:1", replicas),
+            ..Service::default()
+        }))
+    }
+
+    #[test]
+    fn changes_of_the_cluster_are_told_as_by_docker() {
+        let at = Timestamp(1_795_359_157_500_000_000);
+        let scaled = store::Event::Updated {
+            old: service(1),
+            new: service(3),
+        };
+        let event = Event::of_cluster(&scaled, at).unwrap();
+        assert_eq!(
+            json!(event.message(V1_52)),
+            json!({
+                "Type": "service",
+                "Action": "update",
+                "Actor": {
+                    "ID": "bbbbbbbbbbbbbbbbbbbbbbbbb",
+                    "Attributes": {"name": "web", "replicas.new": "3", "replicas.old": "1"},
+                },
+                "scope": "swarm",
+                "time": 1_795_359_157,
+                "timeNano": 1_795_359_157_500_000_000_u64,
+            })
+        );
+        let mut drained = Node::default();
+        drained.spec.availability = Availability::Drain;
+        let drained = store::Event::Updated {
+            old: Object::Node(Node::default()),
+            new: Object::Node(drained),
+        };
+        let event = Event::of_cluster(&drained, at).unwrap();
+        assert_eq!(event.attributes["availability.new"], "drain");
+    }
+
+    #[test]
+    fn filters_choose_events_by_object_action_and_type() {
+        let mut labels = Labels::new();
+        labels.insert("com.docker.swarm.service.name".to_owned(), "web".to_owned());
+        let container = Container {
+            id: "0123".to_owned(),
+            name: "web.1.x".to_owned(),
+            image: "web:1".to_owned(),
+            labels,
+            ..Container::default()
+        };
+        let died = Event::of_container(&container, "die", Some(137), Timestamp(5));
+        let made = Event::of_cluster(&store::Event::Created(service(1)), Timestamp(5)).unwrap();
+        let task = store::Event::Created(Object::Task(Task::default()));
+        let task = Event::of_cluster(&task, Timestamp(5)).unwrap();
+        let accepted = |text: &str| {
+            let filters = Filters::parse(Some(text), filters::EVENTS).unwrap();
+            let filters = EventFilters::new(filters, Timestamp(1), Some(Timestamp(9)));
+            [&died, &made, &task].map(|event| filters.accept(event))
+        };
+        for (text, expected) in [
+            ("{}", [true, true, false]),
+            (r#"{"type":["container"]}"#, [true, false, false]),
+            (r#"{"type":["task"]}"#, [false, false, true]),
+            (r#"{"service":["web"]}"#, [true, true, false]),
+            (r#"{"container":["web.1"]}"#, [true, false, false]),
+            (r#"{"image":["web"]}"#, [true, false, false]),
+            (r#"{"event":["create"]}"#, [false, true, false]),
+            (r#"{"scope":["swarm"]}"#, [false, true, false]),
+            (r#"{"node":["x"]}"#, [false, false, false]),
+            (
+                r#"{"label":["com.docker.swarm.service.name=web"]}"#,
+                [true, false, false],
+            ),
+        ] {
+            assert_eq!(accepted(text), expected, "{text}");
+        }
+        let late = EventFilters::new(Filters::default(), Timestamp(6), None);
+        assert!(!late.accept(&died));
+        let from = |version| json!(died.message(version)).get("from").cloned();
+        assert_eq!(
+            [from(crate::version::DEFAULT), from(V1_52)],
+            [Some(json!("web:1")), None]
+        );
+    }
+}

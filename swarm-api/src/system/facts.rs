@@ -1,0 +1,273 @@
+//! Facts about a host and its membership in a swarm, for `/info` and `/_ping`.
+
+use core::net::{IpAddr, SocketAddr};
+
+use swarm_core::{
+    id::NodeId,
+    model::{GenericResource, Labels},
+};
+use swarm_derive::docker;
+
+use crate::{container::Container, image::Image, swarm::cluster::ClusterInfo};
+
+/// Facts about a host that do not change while its agent runs.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct HostFacts {
+    /// Identifier of this installation. It is kept across restarts.
+    pub id: String,
+    /// Hostname.
+    pub hostname: String,
+    /// Version of the agent.
+    pub agent_version: String,
+    /// Kernel version, as printed by `uname -r`.
+    pub kernel_version: String,
+    /// Name of the distribution.
+    pub operating_system: String,
+    /// Version of the distribution.
+    pub os_version: String,
+    /// Processor, as printed by `uname -m`, for example `x86_64`.
+    pub architecture: String,
+    /// Number of processors.
+    pub cpus: u32,
+    /// Memory in bytes.
+    pub memory_bytes: i64,
+    /// User-defined resources, as the operator says.
+    pub generic_resources: Vec<GenericResource>,
+    /// Directory of the agent's state.
+    pub state_dir: String,
+    /// Snapshotter of containerd.
+    pub storage_driver: String,
+    /// Path of containerd's socket.
+    pub containerd_address: String,
+    /// Namespace that the agent uses in containerd.
+    pub containerd_namespace: String,
+    /// Version of containerd. Empty while it cannot be reached.
+    pub containerd_version: String,
+    /// Version of runc. Empty if unknown.
+    pub runc_version: String,
+    /// The program that runs as PID 1 in containers with `--init`.
+    pub init_binary: String,
+    /// Version of the cgroup hierarchy: `1` or `2`.
+    pub cgroup_version: String,
+    /// Registries that are used without verified TLS, by name or by subnet.
+    pub insecure_registries: Vec<String>,
+    /// Mirrors of Docker's own registry.
+    pub registry_mirrors: Vec<String>,
+    /// Labels from the agent's configuration.
+    pub labels: Labels,
+    /// The OCI runtime of new containers. Empty stands for runc.
+    pub default_runtime: String,
+    /// Whether new containers get an AppArmor profile.
+    pub apparmor: bool,
+    /// Whether new containers get a cgroup namespace.
+    pub cgroup_namespace: bool,
+    /// What the kernel cannot limit.
+    pub missing_limits: MissingLimits,
+    /// What containers lack on this host.
+    pub warnings: Vec<String>,
+}
+
+impl HostFacts {
+    /// What isolates containers, in Docker's order.
+    pub(crate) fn security_options(&self) -> Vec<String> {
+        let options = [
+            self.apparmor.then_some("name=apparmor"),
+            Some("name=seccomp,profile=builtin"),
+            self.cgroup_namespace.then_some("name=cgroupns"),
+        ];
+        options.into_iter().flatten().map(String::from).collect()
+    }
+}
+
+/// The limits whose cgroup controller the kernel lacks.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct MissingLimits {
+    /// Memory.
+    pub memory: bool,
+    /// Swap.
+    pub swap: bool,
+    /// CPU time.
+    pub cpu: bool,
+    /// The number of processes.
+    pub pids: bool,
+}
+
+pub(crate) fn runtime_name(runtime: &str) -> &str {
+    if runtime.is_empty() { "runc" } else { runtime }
+}
+
+/// Whether a host is a member of a swarm.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum MembershipState {
+    /// The host is not in a swarm.
+    #[default]
+    Inactive,
+    /// The host is joining.
+    Pending,
+    /// The host is a member.
+    Active,
+    /// The host's manager is locked and waits for its key.
+    Locked,
+    /// The host is a member, but cannot work. See [`Membership::error`].
+    Error,
+}
+
+/// A host's membership in a swarm.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Membership {
+    /// State of the membership.
+    pub state: MembershipState,
+    /// Identifier of the node. Empty outside a swarm.
+    pub node_id: NodeId,
+    /// Advertised address.
+    pub node_addr: Option<IpAddr>,
+    /// Whether the host's manager answers requests.
+    pub control_available: bool,
+    /// Whether the node has the role of a manager, even if its manager does not answer.
+    pub manager: bool,
+    /// Whether the node's certificate has expired.
+    pub certificate_expired: bool,
+    /// The last error. Empty if there is none.
+    pub error: String,
+    /// The managers that the host knows.
+    pub managers: Vec<(NodeId, SocketAddr)>,
+}
+
+impl Membership {
+    /// Value of the header `Swarm` in the answer to `/_ping`.
+    pub fn header(&self) -> &'static str {
+        match (self.state, self.manager) {
+            (MembershipState::Active, true) => "active/manager",
+            (MembershipState::Active, false) => "active/worker",
+            (state, _) => state_name(state),
+        }
+    }
+}
+
+/// Docker's name for a state.
+pub fn state_name(state: MembershipState) -> &'static str {
+    match state {
+        MembershipState::Inactive => "inactive",
+        MembershipState::Pending => "pending",
+        MembershipState::Active => "active",
+        MembershipState::Locked => "locked",
+        MembershipState::Error => "error",
+    }
+}
+
+/// The field `Swarm` of `/info`.
+#[docker]
+pub struct SwarmInfo {
+    /// Identifier of this node.
+    #[serde(rename = "NodeID")]
+    pub node_id: String,
+    /// Address of this node.
+    pub node_addr: String,
+    /// State of the membership.
+    pub local_node_state: String,
+    /// Whether the node's manager answers requests.
+    pub control_available: bool,
+    /// The last error.
+    pub error: String,
+    /// Known managers. `null` if there are none.
+    pub remote_managers: Option<Vec<RemoteManager>>,
+    /// Number of nodes in the cluster.
+    #[omitempty]
+    pub nodes: usize,
+    /// Number of managers in the cluster.
+    #[omitempty]
+    pub managers: usize,
+    /// The cluster.
+    #[omitempty]
+    pub cluster: Option<ClusterInfo>,
+}
+
+/// A manager's node and address.
+#[docker]
+pub struct RemoteManager {
+    /// Identifier.
+    #[serde(rename = "NodeID")]
+    pub node_id: String,
+    /// Address.
+    pub addr: String,
+}
+
+/// Facts that only a manager can add to `/info`.
+#[derive(Clone, Debug, PartialEq)]
+pub struct ClusterFacts {
+    /// The cluster.
+    pub cluster: ClusterInfo,
+    /// Number of nodes.
+    pub nodes: usize,
+    /// Number of managers.
+    pub managers: usize,
+}
+
+impl SwarmInfo {
+    /// The swarm information of this node. `cluster` is its manager's answer, or the reason why there is none.
+    pub fn new(membership: &Membership, cluster: Option<Result<ClusterFacts, String>>) -> Self {
+        let manager = |(id, addr): &(NodeId, SocketAddr)| RemoteManager {
+            node_id: id.to_string(),
+            addr: addr.to_string(),
+        };
+        let managers: Vec<_> = membership.managers.iter().map(manager).collect();
+        let mut info = Self {
+            node_id: membership.node_id.to_string(),
+            node_addr: membership
+                .node_addr
+                .map(|addr| addr.to_string())
+                .unwrap_or_default(),
+            local_node_state: state_name(membership.state).to_owned(),
+            control_available: membership.control_available,
+            error: membership.error.clone(),
+            remote_managers: Some(managers).filter(|managers| !managers.is_empty()),
+            ..Self::default()
+        };
+        match cluster {
+            None => {}
+            Some(Ok(facts)) => {
+                info.nodes = facts.nodes;
+                info.managers = facts.managers;
+                info.cluster = Some(facts.cluster);
+            }
+            Some(Err(reason)) => info.error = reason,
+        }
+        info
+    }
+}
+
+/// Docker's warnings about the number of managers. `docker info` prints them.
+pub fn warnings(swarm: &SwarmInfo) -> Vec<String> {
+    if swarm.managers != 2 {
+        return Vec::new();
+    }
+    vec![String::from(
+        "WARNING: Running Swarm in a two-manager configuration. This configuration provides\n         no fault tolerance, and poses a high risk to lose control over the cluster.\n         Refer to https://docs.docker.com/engine/swarm/admin_guide/ to configure the\n         Swarm for fault-tolerance.",
+    )]
+}
+
+/// Numbers of containers and images on this node.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Counts {
+    /// Running containers.
+    pub running: usize,
+    /// Containers that do not run.
+    pub stopped: usize,
+    /// Images.
+    pub images: usize,
+}
+
+impl Counts {
+    /// Counts containers and images.
+    pub fn new(containers: &[Container], images: &[Image]) -> Self {
+        let running = containers
+            .iter()
+            .filter(|container| container.is_running())
+            .count();
+        Self {
+            running,
+            stopped: containers.len() - running,
+            images: images.len(),
+        }
+    }
+}
