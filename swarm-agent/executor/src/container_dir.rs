@@ -16,6 +16,7 @@ use swarm_disk::Survives;
 
 use crate::spec::ContainerId;
 use crate::sys::blocking::blocking;
+use crate::sys::damaged_file::report_damage;
 use crate::{
     Error, Exit, Timestamp,
     sys::{dir_tree, time},
@@ -225,27 +226,9 @@ impl ContainerFolder {
     }
 }
 
-/// Warns of a file that cannot be read, and sets it aside if there is one.
-pub(crate) fn report_damage(file: &Path, problem: &io::Error, consequence: &str) {
-    if problem.kind() == io::ErrorKind::NotFound {
-        tracing::warn!("{} is missing: {consequence}", file.display());
-    } else {
-        swarm_disk::set_aside(file, problem, consequence);
-    }
-}
-
 /// Writes a file in a container's folder.
 pub(crate) fn write_file(path: &Path, content: &[u8]) -> Result<(), Error> {
     fs::write(path, content).map_err(Error::file("write", path))
-}
-
-/// 16 random bytes as text, for names that must not meet.
-pub(crate) fn random_hex() -> Result<String, Error> {
-    let mut bytes = [0; 16];
-    getrandom::fill(&mut bytes).map_err(|error| {
-        Error::file("read", "/dev/urandom")(io::Error::other(error.to_string()))
-    })?;
-    Ok(hex::encode(bytes))
 }
 
 #[cfg(test)]

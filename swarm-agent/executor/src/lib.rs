@@ -10,8 +10,6 @@ mod container_dir;
 mod containerd;
 mod error;
 mod executor;
-mod failing;
-mod fake;
 mod host;
 mod image;
 pub mod logs;
@@ -31,8 +29,6 @@ pub use executor::{
     Change, ChangeKind, Container, DiskUsage, EffectiveConfig, Event, EventStream, ExecOutput,
     ExecStream, Executor, Exit, Isolation, Runtime, Status,
 };
-pub use failing::{FailingExecutor, Health};
-pub use fake::{Behaviour, FakeExecutor, Reaction};
 pub use host::Limit;
 pub use image::retention::ImageRetention;
 pub use image::{Image, PullOutcome, PullProgress, PullStep};
@@ -50,3 +46,13 @@ pub use spec::{
 };
 pub use swarm_core::{image::ImageReference, time::Timestamp};
 pub use volumes::Volume;
+
+/// The checks and defaults that every [`Executor`] applies, for implementations in other crates.
+pub mod rules {
+    pub use crate::{
+        image::sha256_digest,
+        oci::mounts::validate as check_mount,
+        spec::{stop_grace_period, stop_signal, uses_volume},
+        volumes::{check_name, check_options},
+    };
+}

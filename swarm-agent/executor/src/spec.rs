@@ -98,17 +98,17 @@ pub struct ContainerFile {
     pub mode: u32,
 }
 
-pub(crate) fn stop_grace_period(spec: &ContainerSpec) -> Duration {
+pub fn stop_grace_period(spec: &ContainerSpec) -> Duration {
     spec.stop_grace_period.unwrap_or(DEFAULT_STOP_GRACE_PERIOD)
 }
 
-pub(crate) fn stop_signal(spec: &ContainerSpec, of_image: Option<&String>) -> Result<u32, Error> {
+pub fn stop_signal(spec: &ContainerSpec, of_image: Option<&String>) -> Result<u32, Error> {
     let own = Some(&spec.stop_signal).filter(|name| !name.is_empty());
     own.or(of_image)
         .map_or(Ok(SIGTERM), |name| parse_signal(name))
 }
 
-pub(crate) fn uses_volume(spec: &ContainerSpec, name: &str) -> bool {
+pub fn uses_volume(spec: &ContainerSpec, name: &str) -> bool {
     let mut kinds = spec.mounts.iter().map(|mount| &mount.kind);
     kinds.any(|kind| matches!(kind, MountKind::Volume(volume) if volume.source == name))
 }

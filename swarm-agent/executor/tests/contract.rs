@@ -16,11 +16,11 @@ use std::time::Duration;
 use futures::StreamExt;
 use support::{World, id, output, within};
 use swarm_agent_executor::{
-    Behaviour, ContainerId, ContainerSetup, Error, Event, ExecOutput, ExecSpec, Executor,
-    FailingExecutor, FakeExecutor, LogLine, LogQuery, LogSource, PullFailure, PullOutcome,
-    PullRequest, Reaction, SIGKILL, SIGTERM, Status,
+    ContainerId, ContainerSetup, Error, Event, ExecOutput, ExecSpec, Executor, LogLine, LogQuery,
+    LogSource, PullFailure, PullOutcome, PullRequest, SIGKILL, SIGTERM, Status,
 };
 use swarm_core::model::{Mount, MountKind, TmpfsMount, VolumeMount};
+use swarm_fake_executor::{Behaviour, FailingExecutor, FakeExecutor, Reaction};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn real_executor_keeps_the_contract() {

@@ -327,7 +327,7 @@ async fn without_containerd_the_error_names_the_socket() {
         socket.display()
     );
     assert_eq!(error.to_string(), expected);
-    let fake = swarm_agent_executor::FakeExecutor::default();
+    let fake = swarm_fake_executor::FakeExecutor::default();
     let request = PullRequest {
         image: "nosuch:1".into(),
         auth: None,

@@ -8,19 +8,17 @@ use std::time::Duration;
 use async_trait::async_trait;
 use futures::StreamExt;
 use futures::stream::BoxStream;
-use swarm_core::worker::Health as ContainerHealth;
-use tokio::sync::watch;
-
-use crate::executor::{
-    Change, Container, DiskUsage, EventStream, ExecOutput, ExecStream, Executor, Exit, Runtime,
+use swarm_agent_executor::{
+    Change, Container, ContainerFiles, ContainerId, ContainerSetup, DiskUsage, Error, EventStream,
+    ExecOutput, ExecSpec, ExecStream, Executor, Exit, Image, LogQuery, LogStream, PullOutcome,
+    PullProgress, PullRequest, Runtime, Volume,
 };
-use crate::logs::{LogQuery, LogStream};
-use crate::spec::{ContainerId, ContainerSetup, ExecSpec, PullRequest};
-use crate::{ContainerFiles, Error, Image, PullOutcome, PullProgress, Volume};
+use swarm_core::worker::Health;
+use tokio::sync::watch;
 
 /// How the pretended containerd answers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Health {
+pub enum Availability {
     /// It passes calls on to the executor behind.
     Up,
     /// It refuses connections.
@@ -34,7 +32,7 @@ pub enum Health {
 pub struct FailingExecutor {
     socket: PathBuf,
     behind: Option<Arc<dyn Executor>>,
-    health: Arc<watch::Sender<Health>>,
+    availability: Arc<watch::Sender<Availability>>,
 }
 
 impl FailingExecutor {
@@ -43,28 +41,30 @@ impl FailingExecutor {
         Self {
             socket: socket.into(),
             behind: None,
-            health: Arc::new(watch::Sender::new(Health::Down)),
+            availability: Arc::new(watch::Sender::new(Availability::Down)),
         }
     }
 
-    /// A containerd that is up until [`FailingExecutor::set_health`] says otherwise.
+    /// A containerd that is up until [`FailingExecutor::set_availability`] says otherwise.
     pub fn in_front_of(executor: Arc<dyn Executor>) -> Self {
         Self {
             socket: PathBuf::from("/nonexistent/containerd.sock"),
             behind: Some(executor),
-            health: Arc::new(watch::Sender::new(Health::Up)),
+            availability: Arc::new(watch::Sender::new(Availability::Up)),
         }
     }
 
     /// Changes how calls are answered from now on.
-    pub fn set_health(&self, health: Health) {
-        self.health.send_replace(health);
+    pub fn set_availability(&self, availability: Availability) {
+        self.availability.send_replace(availability);
     }
 
     async fn reach(&self) -> Result<&dyn Executor, Error> {
-        let mut health = self.health.subscribe();
-        let awake = health.wait_for(|health| *health != Health::Frozen).await;
-        let up = awake.is_ok_and(|health| *health == Health::Up);
+        let mut availability = self.availability.subscribe();
+        let awake = availability
+            .wait_for(|availability| *availability != Availability::Frozen)
+            .await;
+        let up = awake.is_ok_and(|availability| *availability == Availability::Up);
         let behind = self.behind.as_deref().filter(|_| up);
         behind.ok_or_else(|| Error::Unreachable {
             socket: self.socket.clone(),
@@ -104,7 +104,7 @@ impl Executor for FailingExecutor {
     }
 
     /// Is known without containerd.
-    fn health(&self, id: &ContainerId) -> Option<watch::Receiver<ContainerHealth>> {
+    fn health(&self, id: &ContainerId) -> Option<watch::Receiver<Health>> {
         self.behind.as_ref()?.health(id)
     }
 

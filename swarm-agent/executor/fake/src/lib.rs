@@ -15,24 +15,19 @@ use swarm_core::worker::{Health, HealthPlan, HealthStatus};
 use tokio::sync::{broadcast, oneshot, watch};
 use tokio_stream::wrappers::{BroadcastStream, WatchStream};
 
-use crate::executor::{
-    Change, Container, DiskUsage, Event, EventStream, ExecOutput, ExecStream, Executor, Exit,
-    Runtime, Status,
-};
-use crate::image::sha256_digest;
-use crate::logs::{LogLine, LogQuery, LogSource, LogStream};
-use crate::signal::SIGKILL;
-use crate::spec::{
-    ContainerId, ContainerSetup, ExecSpec, PullRequest, stop_grace_period, stop_signal, uses_volume,
-};
-use crate::volumes::{check_name, check_options};
-use crate::{
-    ContainerFiles, Error, Image, ImageReference, PullFailure, PullOutcome, PullProgress, Volume,
-};
-
+mod failing;
 mod state;
 
+pub use failing::{Availability, FailingExecutor};
+
 use state::{Running, State, check_mounts};
+use swarm_agent_executor::{
+    Change, Container, ContainerFiles, ContainerId, ContainerSetup, DiskUsage, Error, Event,
+    EventStream, ExecOutput, ExecSpec, ExecStream, Executor, Exit, Image, ImageReference, LogLine,
+    LogQuery, LogSource, LogStream, PullFailure, PullOutcome, PullProgress, PullRequest, Runtime,
+    SIGKILL, Status, Volume, rules::check_name, rules::check_options, rules::sha256_digest,
+    rules::stop_grace_period, rules::stop_signal, rules::uses_volume,
+};
 
 const EVENT_BACKLOG: usize = 1024;
 
@@ -280,8 +275,8 @@ impl Executor for FakeExecutor {
             host_network: setup.host_network,
             netns: setup.netns.clone(),
             netns_sysctls: setup.netns_sysctls.clone(),
-            isolation: crate::Isolation::default(),
-            effective: crate::EffectiveConfig::default(),
+            isolation: swarm_agent_executor::Isolation::default(),
+            effective: swarm_agent_executor::EffectiveConfig::default(),
             image_id: image(&name).config_digest,
             command: spec.args.clone(),
             created_at: state.tick(),

@@ -9,12 +9,10 @@ use swarm_core::worker::Health;
 use tokio::sync::watch;
 
 use super::Behaviour;
-use crate::executor::{Container, Exit, Status};
-use crate::logs::LogLine;
-use crate::oci::mounts::validate;
-use crate::spec::ContainerId;
-use crate::volumes::{check_name, check_options};
-use crate::{Error, PullFailure, Timestamp, Volume};
+use swarm_agent_executor::{
+    Container, ContainerId, Error, Exit, LogLine, PullFailure, Status, Timestamp, Volume,
+    rules::check_mount, rules::check_name, rules::check_options,
+};
 
 #[derive(Debug, Default)]
 pub(super) struct State {
@@ -118,7 +116,7 @@ impl Running {
 pub(super) fn check_mounts(mounts: &[Mount]) -> Result<(), Error> {
     let mut targets = BTreeSet::new();
     for mount in mounts {
-        validate(mount)?;
+        check_mount(mount)?;
         if !targets.insert(&mount.target) {
             return Err(Error::DuplicateMount {
                 target: mount.target.clone(),

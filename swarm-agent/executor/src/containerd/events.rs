@@ -43,7 +43,7 @@ impl Engine {
     /// Keeps one subscription. containerd sends nothing, not even headers, before the first event. So the agent
     /// publishes a marker until it receives the marker itself: from then on no event can be missed.
     async fn watch(engine: &Arc<Self>, delay: &mut Duration) -> Result<(), Error> {
-        let marker = crate::container_dir::random_hex()?;
+        let marker = crate::sys::random::random_hex()?;
         let live = Notify::new();
         tokio::select! {
             ended = Self::listen(engine, &marker, &live, delay) => ended,

@@ -179,7 +179,7 @@ impl ImageConfig {
 }
 
 /// `sha256:` and the hexadecimal digest of `bytes`.
-pub(crate) fn sha256_digest(bytes: &[u8]) -> String {
+pub fn sha256_digest(bytes: &[u8]) -> String {
     format!("sha256:{}", hex::encode(Sha256::digest(bytes)))
 }
 

@@ -195,7 +195,7 @@ pub(crate) fn normalise(path: &str) -> String {
 }
 
 /// Docker's checks that need no look at the host.
-pub(crate) fn validate(mount: &Mount) -> Result<(), Error> {
+pub fn validate(mount: &Mount) -> Result<(), Error> {
     let kind = kind_name(&mount.kind);
     let fail = |reason: String| Err(Error::InvalidMount { kind, reason });
     if mount.target.is_empty() {

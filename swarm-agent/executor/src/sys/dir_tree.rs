@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use nix::fcntl::{OFlag, OpenHow, ResolveFlag, openat, openat2};
 use nix::sys::stat::Mode;
 
-use crate::container_dir::random_hex;
+use crate::sys::random::random_hex;
 
 /// Folders in folders that are removed where they are. Each level takes two descriptors and a piece of the stack.
 const MAX_DEPTH: usize = 32;

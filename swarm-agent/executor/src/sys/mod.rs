@@ -1,6 +1,8 @@
 //! TODO
 
 pub(crate) mod blocking;
+pub(crate) mod damaged_file;
 pub(crate) mod dir_tree;
 pub(crate) mod keyed_lock;
+pub(crate) mod random;
 pub(crate) mod time;

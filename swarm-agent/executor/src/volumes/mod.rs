@@ -10,8 +10,8 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use self::record::Record;
-use crate::container_dir::random_hex;
 use crate::sys::blocking::sync_tree;
+use crate::sys::random::random_hex;
 use crate::{Error, Timestamp, sys::dir_tree};
 
 mod change_options;
@@ -21,7 +21,7 @@ mod populate;
 mod record;
 
 pub(crate) use change_options::Kept;
-pub(crate) use mount::check_options;
+pub use mount::check_options;
 
 /// A named volume.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -266,7 +266,7 @@ fn discard(aside: &Path) -> Result<(), Error> {
 }
 
 /// Docker's rule; also what keeps a name inside the volumes' folder.
-pub(crate) fn check_name(name: &str) -> Result<(), Error> {
+pub fn check_name(name: &str) -> Result<(), Error> {
     let mut bytes = name.bytes();
     let first = bytes.next().is_some_and(|b| b.is_ascii_alphanumeric());
     let length = (2..=255).contains(&name.len());

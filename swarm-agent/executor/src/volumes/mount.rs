@@ -14,7 +14,7 @@ use crate::Error;
 use crate::host::mount_table::is_mount_point;
 
 /// Fails if the driver cannot use these options. Each of them needs the ones that stand behind it.
-pub(crate) fn check_options(volume: &str, options: &BTreeMap<String, String>) -> Result<(), Error> {
+pub fn check_options(volume: &str, options: &BTreeMap<String, String>) -> Result<(), Error> {
     const NEEDS: [(&str, &[&str]); 3] = [
         ("device", &["type"]),
         ("o", &["device", "type"]),

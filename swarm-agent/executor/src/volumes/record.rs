@@ -90,7 +90,7 @@ pub(super) fn repair(directory: &Path) -> Result<(), Error> {
         Some(_) => "it is rebuilt from options.json",
         None => "the volume keeps its data, but has lost its labels and options",
     };
-    crate::container_dir::report_damage(&file, &problem, consequence);
+    crate::sys::damaged_file::report_damage(&file, &problem, consequence);
     copied.map_or(Ok(()), |record| record.write(directory))
 }
 

@@ -52,7 +52,7 @@ impl Engine {
         let process = engine.exec_process(id, spec).await?;
         let profile = process["apparmorProfile"].as_str().unwrap_or_default();
         engine.ensure_profile(profile)?;
-        let exec_id = format!("exec-{}", crate::container_dir::random_hex()?);
+        let exec_id = format!("exec-{}", crate::sys::random::random_hex()?);
         let pipes = Pipes::create(&engine.pipes_dir().join(&exec_id), spec)?;
         let request = ExecProcessRequest {
             container_id: id.to_string(),

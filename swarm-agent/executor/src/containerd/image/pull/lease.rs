@@ -39,7 +39,7 @@ impl Lease {
         let heir = sha256_digest(image.as_bytes()).replace("sha256:", "unfinished-");
         let lease = Self {
             api: api.clone(),
-            id: format!("swarm-{}", crate::container_dir::random_hex()?),
+            id: format!("swarm-{}", crate::sys::random::random_hex()?),
             heir: Some(heir.clone()),
         };
         let labels = [(PULL_LABEL, "true"), (HEIR_LABEL, &heir)];

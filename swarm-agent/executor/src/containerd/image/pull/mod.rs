@@ -15,7 +15,7 @@ use futures::FutureExt;
 use tokio::time::timeout;
 
 use self::download::Download;
-pub(super) use self::in_flight::Pulls;
+pub(crate) use self::in_flight::Pulls;
 use self::lease::Lease;
 use super::store::store_name;
 use crate::containerd::Engine;
@@ -25,13 +25,13 @@ use crate::{Error, Image, ImageReference, PullFailure, PullOutcome, PullProgress
 
 /// What a pull does if the registry cannot provide the image.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Fallback {
+pub(crate) enum Fallback {
     LocalImage,
     Fail,
 }
 
 impl Engine {
-    pub(super) async fn pull(
+    pub(crate) async fn pull(
         self: &Arc<Self>,
         request: &PullRequest,
         fallback: Fallback,
@@ -155,7 +155,7 @@ impl Engine {
         }
     }
 
-    pub(super) fn report(&self, image: &ImageReference, layer: &str, step: PullStep) {
+    pub(crate) fn report(&self, image: &ImageReference, layer: &str, step: PullStep) {
         // There may be no listener.
         drop(self.pulling.send(PullProgress {
             image: image.to_string(),
