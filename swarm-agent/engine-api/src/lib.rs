@@ -17,10 +17,13 @@ mod metrics;
 pub mod preconditions;
 mod routes;
 mod server;
+mod state;
 
 pub use control_plane::{ControlPlane, LogSelector, LogStream, TaskScope, TokenRotation};
 pub use host::{
-    ExecSession, FileStream, Host, HostError, HostInit, HostJoin, HostRestore, PullEvent,
+    Containers, ExecSession, FileStream, Host, HostError, HostInit, HostJoin, HostRestore, Images,
+    Networks, PullEvent, Swarm, System, Volumes,
 };
 pub use metrics::serve_metrics;
-pub use server::{Api, ServeError, bind, serve};
+pub use server::{ServeError, bind, serve};
+pub use state::Api;

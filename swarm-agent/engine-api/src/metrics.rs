@@ -54,12 +54,12 @@ async fn answer(State((api, last)): State<(Api, Last)>) -> impl IntoResponse {
 /// Everything that can be measured now. A part that cannot is left out and named.
 async fn measure(api: &Api) -> String {
     let mut metrics = Metrics::default();
-    metrics.add_host(&api.host.facts().await);
-    let membership = api.host.membership().await;
+    metrics.add_host(&api.system.facts().await);
+    let membership = api.swarm.membership().await;
     add_node(api, &membership, &mut metrics).await;
     let mut parts = vec![
         ("containers", is_added(&containers(api, &mut metrics).await)),
-        ("node", is_added(&api.host.measure(&mut metrics).await)),
+        ("node", is_added(&api.system.measure(&mut metrics).await)),
     ];
     if membership.control_available {
         parts.push((
@@ -115,13 +115,13 @@ async fn add_node(api: &Api, membership: &Membership, metrics: &mut Metrics) {
 
 /// The containers of this node, and what those of tasks use.
 async fn containers(api: &Api, metrics: &mut Metrics) -> Result<(), HostError> {
-    let containers = api.host.containers().await?;
+    let containers = api.containers.containers().await?;
     metrics.add_containers(&containers);
     let mut used = Vec::new();
     for container in &containers {
         if matches!(container.state, ContainerState::Running { .. }) {
             // It may have ended meanwhile.
-            if let Ok(usage) = api.host.container_usage(&container.id).await {
+            if let Ok(usage) = api.containers.container_usage(&container.id).await {
                 used.push((labels(container), usage));
             }
         }

@@ -4,75 +4,28 @@ use std::{
     io,
     os::unix::fs::PermissionsExt as _,
     path::{Path, PathBuf},
-    sync::Arc,
 };
 
 use axum::{
-    Extension, Router, ServiceExt,
+    ServiceExt,
     extract::Request,
     http::{HeaderName, HeaderValue, StatusCode, Uri, header, uri::PathAndQuery},
     middleware::{self, Next},
     response::{IntoResponse, Response},
-    routing::{delete, get, post},
 };
 use swarm_api::{
     Refusal,
-    swarm::{
-        backup::{BACKUP_PATH, RESTORE_PATH},
-        secret_config, service,
-    },
-    traffic as api_traffic, unsupported_routes,
     version::{self, BadVersion},
 };
-use swarm_core::model::FileKind;
 use tokio::net::UnixListener;
 use tokio_util::sync::CancellationToken;
 use tower::Layer as _;
 
 use crate::{
-    ControlPlane, Host,
+    Api,
     http::{error::ApiError, request::discard_body},
-    routes::{
-        containers::{
-            self, archive,
-            exec::{self, Commands},
-            stats,
-        },
-        events::{self, Events},
-        images, networks,
-        swarm::{backup, cluster, nodes, secrets_configs, services, tasks, traffic},
-        system, volumes,
-    },
+    routes::{self, events},
 };
-
-/// What handlers work with.
-#[derive(Clone)]
-pub struct Api {
-    /// The cluster.
-    pub control: Arc<dyn ControlPlane>,
-    /// This node.
-    pub host: Arc<dyn Host>,
-    pub(crate) events: Events,
-    pub(crate) commands: Commands,
-}
-
-impl Api {
-    /// An API without clients.
-    pub fn new(control: Arc<dyn ControlPlane>, host: Arc<dyn Host>) -> Self {
-        Self {
-            control,
-            host,
-            events: Events::default(),
-            commands: Commands::default(),
-        }
-    }
-}
-
-impl core::fmt::Debug for Api {
-    fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
-        f.debug_struct("Api").finish_non_exhaustive()
-    }
-}
 
 /// Why the API cannot be served.
 #[derive(Debug, thiserror::Error)]
@@ -135,7 +88,8 @@ pub async fn serve(
         tokio::spawn(events::tell_of_containers(api.clone())),
         tokio::spawn(events::tell_of_cluster(api.clone())),
     ];
-    let router = middleware::map_request(negotiate).layer(router(api));
+    let router = routes::router(api).layer(middleware::from_fn(envelope));
+    let router = middleware::map_request(negotiate).layer(router);
     let served = tokio::select! {
         result = axum::serve(listener, ServiceExt::<Request>::into_make_service(router)) => {
             result.map_err(|source| ServeError::Serve { source })
@@ -209,137 +163,4 @@ fn refuse_version(error: &BadVersion) -> Response {
             (StatusCode::BAD_REQUEST, content_type, format!("{error}\n")).into_response()
         }
     }
-}
-
-async fn page_not_found(request: Request) -> ApiError {
-    let refusal = unsupported_routes::refusal(request.uri().path());
-    discard_body(request).await;
-    refusal.into()
-}
-
-fn router(api: Api) -> Router {
-    Router::new()
-        .merge(system_routes())
-        .merge(swarm_routes())
-        .merge(object_routes())
-        .merge(file_routes(FileKind::Secret))
-        .merge(file_routes(FileKind::Config))
-        .merge(container_routes())
-        .merge(storage_routes())
-        .fallback(page_not_found)
-        .method_not_allowed_fallback(page_not_found)
-        .with_state(api)
-        .layer(middleware::from_fn(envelope))
-}
-
-fn system_routes() -> Router<Api> {
-    Router::new()
-        .route("/_ping", get(system::ping).head(system::ping_head))
-        .route("/version", get(system::version))
-        .route("/info", get(system::info))
-        .route("/events", get(events::events))
-        .route("/auth", post(images::log_in))
-        .route("/system/df", get(system::disk_usage))
-        .route("/build/prune", post(system::build_prune))
-        .route("/plugins", get(system::plugins))
-        .route(api_traffic::CONNECTIONS, get(traffic::connections))
-        .route(api_traffic::SERVICES, get(traffic::services))
-}
-
-fn swarm_routes() -> Router<Api> {
-    Router::new()
-        .route("/swarm", get(cluster::inspect))
-        .route("/swarm/init", post(cluster::init))
-        .route("/swarm/join", post(cluster::join))
-        .route("/swarm/leave", post(cluster::leave))
-        .route("/swarm/update", post(cluster::update))
-        .route("/swarm/unlockkey", get(cluster::unlock_key))
-        .route("/swarm/unlock", post(cluster::unlock))
-        .route(BACKUP_PATH, post(backup::backup))
-        .route(RESTORE_PATH, post(backup::restore))
-}
-
-fn object_routes() -> Router<Api> {
-    Router::new()
-        .route("/nodes", get(nodes::list))
-        .route("/nodes/{id}", get(nodes::inspect).delete(nodes::remove))
-        .route("/nodes/{id}/update", post(nodes::update))
-        .route("/services", get(services::list))
-        .route("/services/create", post(services::create))
-        .route(service::PREVIEW_PATH, post(services::preview))
-        .route(
-            "/services/{id}",
-            get(services::inspect).delete(services::remove),
-        )
-        .route("/services/{id}/update", post(services::update))
-        .route("/services/{id}/logs", get(services::logs))
-        .route("/tasks", get(tasks::list))
-        .route("/tasks/{id}", get(tasks::inspect))
-        .route("/tasks/{id}/logs", get(tasks::logs))
-        .route("/networks", get(networks::list))
-        .route("/networks/create", post(networks::create))
-        .route("/networks/prune", post(networks::prune))
-        .route(
-            "/networks/{id}",
-            get(networks::inspect).delete(networks::remove),
-        )
-}
-
-fn file_routes(kind: FileKind) -> Router<Api> {
-    let path = secret_config::path(kind);
-    Router::new()
-        .route(path, get(secrets_configs::list))
-        .route(&format!("{path}/create"), post(secrets_configs::create))
-        .route(
-            &format!("{path}/{{id}}"),
-            get(secrets_configs::inspect).delete(secrets_configs::remove),
-        )
-        .route(
-            &format!("{path}/{{id}}/update"),
-            post(secrets_configs::update),
-        )
-        .route_layer(Extension(kind))
-}
-
-fn container_routes() -> Router<Api> {
-    Router::new()
-        .route("/containers/json", get(containers::list))
-        .route("/containers/prune", post(containers::prune))
-        .route("/containers/{id}", delete(containers::remove))
-        .route("/containers/{id}/json", get(containers::inspect))
-        .route("/containers/{id}/logs", get(containers::logs))
-        .route("/containers/{id}/stats", get(stats::stats))
-        .route("/containers/{id}/top", get(stats::top))
-        .route("/containers/{id}/stop", post(containers::stop))
-        .route("/containers/{id}/kill", post(containers::kill))
-        .route("/containers/{id}/wait", post(containers::wait))
-        .route(
-            "/containers/{id}/archive",
-            get(archive::read).head(archive::stat).put(archive::write),
-        )
-        .route("/containers/{id}/export", get(archive::export))
-        .route("/containers/{id}/changes", get(archive::changes))
-        .route("/containers/{id}/exec", post(exec::create))
-        .route("/exec/{id}/start", post(exec::start))
-        .route("/exec/{id}/resize", post(exec::resize))
-        .route("/exec/{id}/json", get(exec::inspect))
-}
-
-fn storage_routes() -> Router<Api> {
-    Router::new()
-        .route("/images/json", get(images::list))
-        .route("/images/create", post(images::pull))
-        .route("/images/prune", post(images::prune))
-        .route(
-            "/images/{*rest}",
-            get(images::inspect).delete(images::remove),
-        )
-        .route("/distribution/{*rest}", get(images::distribution))
-        .route("/volumes", get(volumes::list))
-        .route("/volumes/create", post(volumes::create))
-        .route("/volumes/prune", post(volumes::prune))
-        .route(
-            "/volumes/{name}",
-            get(volumes::inspect).delete(volumes::remove),
-        )
 }

@@ -1,41 +1,102 @@
-//! Images and volumes of this host, as the Engine API shows them.
+//! [`Images`]: the executor's images as the Engine API shows them, pulls, and requests to
+//! registries.
 
 use std::{pin::pin, sync::Arc};
 
+use async_trait::async_trait;
 use futures::{
     FutureExt as _, StreamExt as _,
     future::{Either, select},
     stream::BoxStream,
 };
-use swarm_agent_engine_api::{HostError, PullEvent};
+use serde_json::Value;
+use swarm_agent_engine_api::{HostError, Images, PullEvent};
 use swarm_agent_executor::{
-    self as executor, Executor, ImageReference, PullProgress, PullRequest, PullStep,
+    self as executor, Executor, ImageReference, PullFailure, PullProgress, PullRequest, PullStep,
+    RegistryCredentials, resolve_image,
 };
 use swarm_api::{
     Refusal,
-    image::{self, Image, pull::LayerStep},
-    volume::NodeVolume,
+    image::{self, Image, ImageDigest, login::Login, pull::LayerStep},
+    json::parse_rfc3339,
+};
+use swarm_core::{
+    model::{Labels, Platform},
+    time::Timestamp,
 };
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 
-use super::{containers::convert, host::registry_error};
-use crate::cluster::membership::failed;
+use super::LocalHost;
+use crate::{cluster::membership::failed, worker::spec::credentials};
 
 /// Messages about a pull that a slow client may be behind. Further ones wait.
 const BACKLOG: usize = 64;
 
-pub(super) async fn images(executor: &dyn Executor) -> Result<Vec<Image>, HostError> {
-    let found = executor.images().await;
-    let found = found.map_err(|error| failed("listing images", &error))?;
-    Ok(image::merge(found.into_iter().map(convert::image)))
+#[async_trait]
+impl Images for LocalHost {
+    async fn images(&self) -> Result<Vec<Image>, HostError> {
+        let found = self.executor().images().await;
+        let found = found.map_err(|error| failed("listing images", &error))?;
+        Ok(image::merge(found.into_iter().map(image)))
+    }
+
+    fn pull_image(&self, reference: &str, auth: &str) -> BoxStream<'static, PullEvent> {
+        let request = PullRequest {
+            image: reference.to_owned(),
+            auth: credentials(auth),
+        };
+        pull(Arc::clone(&self.member.parts().executor), request)
+    }
+
+    async fn remove_image(&self, name: &str) -> Result<(), HostError> {
+        match self.executor().remove_image(name).await {
+            Ok(()) | Err(executor::Error::NoSuchImage { .. }) => Ok(()),
+            Err(error) => Err(failed("removing an image", &error)),
+        }
+    }
+
+    async fn image_digest(&self, reference: &str, auth: &str) -> Result<ImageDigest, HostError> {
+        let request = PullRequest {
+            image: reference.to_owned(),
+            auth: credentials(auth),
+        };
+        let registries = self.member.parts().options.registries();
+        let found = resolve_image(&request, &registries)
+            .await
+            .map_err(|error| registry_error(reference, &error))?;
+        Ok(ImageDigest {
+            media_type: found.media_type,
+            digest: found.digest,
+            size: found.size_bytes,
+            platforms: found
+                .platforms
+                .into_iter()
+                .map(|(os, architecture)| Platform { architecture, os })
+                .collect(),
+        })
+    }
+
+    async fn log_in(&self, login: &Login) -> Result<(), HostError> {
+        let credentials =
+            RegistryCredentials::of_user(login.username.clone(), login.password.clone());
+        let registry = login.registry();
+        let registries = self.member.parts().options.registries();
+        let known = executor::log_in(registry, &credentials, &registries).await;
+        known.map_err(|failure| {
+            let refusal = if matches!(failure, PullFailure::Unauthorized { .. }) {
+                let text = format!("{registry}: unauthorized: incorrect username or password");
+                Refusal::new(401, text)
+            } else {
+                Refusal::new(500, format!("login failed: {failure}"))
+            };
+            refusal.into()
+        })
+    }
 }
 
 /// Pulls an image while somebody reads the stream.
-pub(super) fn pull(
-    executor: Arc<dyn Executor>,
-    request: PullRequest,
-) -> BoxStream<'static, PullEvent> {
+fn pull(executor: Arc<dyn Executor>, request: PullRequest) -> BoxStream<'static, PullEvent> {
     let (sender, receiver) = mpsc::channel(BACKLOG);
     tokio::spawn(async move {
         let gone = sender.clone();
@@ -107,26 +168,74 @@ fn layer(progress: PullProgress) -> PullEvent {
     PullEvent::Layer(progress.layer, step)
 }
 
-pub(super) fn volume(found: executor::Volume) -> NodeVolume {
-    NodeVolume {
-        name: found.name,
-        mountpoint: found.mountpoint.display().to_string(),
-        labels: found.labels,
-        options: found.options,
-        created_at: found.created_at,
+fn registry_error(reference: &str, error: &executor::Error) -> HostError {
+    if let executor::Error::NoSuchImage {
+        failure: Some(failure),
+        ..
+    } = error
+    {
+        if *failure == PullFailure::NotFound {
+            return Refusal::new(404, error.to_string()).into();
+        }
+        if matches!(failure, PullFailure::Unauthorized { .. }) {
+            return Refusal::new(401, failure.to_string()).into();
+        }
+    }
+    if matches!(error, executor::Error::InvalidReference { .. }) {
+        return Refusal::invalid(format!("invalid reference format: {reference}")).into();
+    }
+    failed("asking the registry", error)
+}
+
+/// An image of this node.
+fn image(found: executor::Image) -> Image {
+    let reference = ImageReference::parse(&found.reference).ok();
+    let tagged = reference.iter().filter(|name| name.digest().is_none());
+    Image {
+        tags: tagged.map(ImageReference::familiar).collect(),
+        digests: reference
+            .iter()
+            .map(|name| format!("{}@{}", name.familiar_name(), found.manifest_digest))
+            .collect(),
+        id: found.config_digest,
+        created_at: built_at(&found.document),
+        size: found.size_bytes,
+        labels: Labels::from_iter(found.labels),
+        layers: found.layers,
+        configuration: found.document,
     }
 }
 
-#[expect(
-    clippy::wildcard_enum_match_arm,
-    reason = "every other error has no status of its own"
-)]
-pub(super) fn volume_error(error: &executor::Error) -> HostError {
-    match error {
-        executor::Error::VolumeInUse { .. } => Refusal::new(409, error.to_string()).into(),
-        executor::Error::InvalidVolumeName { .. } | executor::Error::VolumeOptions { .. } => {
-            Refusal::invalid(error.to_string()).into()
-        }
-        _ => failed("volume", error),
+/// When an image was built. Some builders leave it out, so that equal content gives equal images.
+fn built_at(configuration: &Value) -> Timestamp {
+    let text = configuration.get("created").and_then(Value::as_str);
+    text.and_then(parse_rfc3339).unwrap_or_default()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn images_have_the_names_that_docker_shows() {
+        let digest = format!("sha256:{}", "a".repeat(64));
+        let image = |reference: String| {
+            image(executor::Image {
+                reference,
+                manifest_digest: digest.clone(),
+                config_digest: String::new(),
+                size_bytes: 0,
+                labels: BTreeMap::new(),
+                exposed_ports: Vec::new(),
+                layers: Vec::new(),
+                document: Value::Null,
+            })
+        };
+        let tagged = image(String::from("docker.io/library/web:1"));
+        assert_eq!(tagged.tags, ["web:1"]);
+        assert_eq!(tagged.digests, [format!("web@{digest}")]);
+        let pinned = image(format!("host:5000/a/web@{digest}"));
+        assert_eq!(pinned.tags, [""; 0]);
+        assert_eq!(pinned.digests, [format!("host:5000/a/web@{digest}")]);
     }
 }

@@ -2,16 +2,20 @@
 
 pub(crate) mod admin;
 mod cluster;
-pub(crate) mod containers;
-mod host;
+mod containers;
 mod images;
+mod local_host;
 pub(crate) mod manager_error;
 mod metrics;
+mod networks;
+mod swarm;
+mod system;
+mod volumes;
 
 use std::{future::pending, io, sync::Arc};
 
 use cluster::Cluster;
-pub(crate) use host::LocalHost;
+pub(crate) use local_host::LocalHost;
 use swarm_agent_engine_api::{Api, ServeError};
 use tokio::net::{TcpListener, UnixListener};
 use tokio_util::sync::CancellationToken;

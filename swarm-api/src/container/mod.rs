@@ -100,6 +100,10 @@ pub(crate) fn endpoint_id(container_name: &str, network_id: &str) -> String {
     hex::encode(Sha256::digest(format!("{container_name} {network_id}")))
 }
 
+pub(crate) fn runtime_name(runtime: &str) -> &str {
+    if runtime.is_empty() { "runc" } else { runtime }
+}
+
 /// The state of a container.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum ContainerState {

@@ -20,7 +20,6 @@ use crate::{
         rfc3339,
     },
     network::local::LocalNetwork,
-    swarm::task_network::config,
 };
 
 /// The option in which Docker shows an overlay network's VNI.
@@ -179,6 +178,17 @@ impl IpamConfig {
             range,
             reserved: reserved.collect::<Result<_, Refusal>>()?,
         })
+    }
+}
+
+/// Makes the entry of a subnet and its gateway.
+pub(crate) fn config(subnet: Subnet, gateway: Option<Ipv4Addr>) -> IpamConfig {
+    IpamConfig {
+        subnet: subnet.to_string(),
+        gateway: gateway
+            .map(|gateway| gateway.to_string())
+            .unwrap_or_default(),
+        ..IpamConfig::default()
     }
 }
 

@@ -1,14 +1,13 @@
 //! The network that a task contains. It has SwarmKit's format, which differs from that of `/networks`.
 
-use core::net::Ipv4Addr;
 use std::collections::BTreeMap;
 
-use swarm_core::model::{self, Labels, Subnet};
+use swarm_core::model::{self, Labels};
 use swarm_derive::docker;
 
 use crate::{
     json::convert::show,
-    network::{IpamConfig, VNI_OPTION},
+    network::{IpamConfig, VNI_OPTION, config},
     swarm::service::Version,
 };
 
@@ -135,16 +134,5 @@ impl Driver {
             name: name.to_owned(),
             options: BTreeMap::new(),
         }
-    }
-}
-
-/// Makes the entry of a subnet and its gateway.
-pub(crate) fn config(subnet: Subnet, gateway: Option<Ipv4Addr>) -> IpamConfig {
-    IpamConfig {
-        subnet: subnet.to_string(),
-        gateway: gateway
-            .map(|gateway| gateway.to_string())
-            .unwrap_or_default(),
-        ..IpamConfig::default()
     }
 }

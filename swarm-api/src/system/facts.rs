@@ -92,10 +92,6 @@ pub struct MissingLimits {
     pub pids: bool,
 }
 
-pub(crate) fn runtime_name(runtime: &str) -> &str {
-    if runtime.is_empty() { "runc" } else { runtime }
-}
-
 /// Whether a host is a member of a swarm.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum MembershipState {

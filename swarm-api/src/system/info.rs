@@ -6,10 +6,11 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use swarm_core::{logs::drivers, time::Timestamp};
 
+use crate::container::runtime_name;
 use crate::{
     json::{convert::show, rfc3339},
     swarm::task_spec::GenericResource,
-    system::facts::{Counts, HostFacts, SwarmInfo, runtime_name},
+    system::facts::{Counts, HostFacts, SwarmInfo},
     version::{CURRENT, MINIMUM},
 };
 

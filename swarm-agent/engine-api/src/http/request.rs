@@ -21,6 +21,9 @@ use swarm_core::{
 };
 
 use crate::{HostError, http::error::ApiError};
+use axum::body::Bytes;
+use futures::StreamExt as _;
+use swarm_api::filters::Filters;
 
 /// Query parameters; the last of equal names wins.
 pub(crate) type Query = axum::extract::Query<BTreeMap<String, String>>;
@@ -183,4 +186,24 @@ fn random<const LEN: usize>() -> Result<[u8; LEN], HostError> {
 /// A new identifier of Docker's form: 64 hexadecimal digits.
 pub(crate) fn random_hex() -> Result<String, HostError> {
     Ok(hex::encode(random::<32>()?))
+}
+
+/// The filters of a request.
+pub(crate) fn parse_filters(query: &Query, known: &[&str]) -> Result<Filters, Refusal> {
+    Filters::parse(query.get("filters").map(String::as_str), known)
+}
+
+/// A response of one JSON value per line.
+pub(crate) fn json_lines<T: serde::Serialize>(
+    values: impl futures::Stream<Item = T> + Send + 'static,
+) -> Response {
+    let lines = values.map(|value| {
+        let line = serde_json::to_vec(&value);
+        line.map(|mut line| {
+            line.extend_from_slice(b"\r\n");
+            Bytes::from(line)
+        })
+    });
+    let headers = [(header::CONTENT_TYPE, "application/json")];
+    (headers, Body::from_stream(lines)).into_response()
 }

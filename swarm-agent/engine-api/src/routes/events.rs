@@ -1,10 +1,6 @@
 //! `/events`: what happens in the cluster and on this node, from a moment of the client's choice on.
 
-use std::{
-    collections::VecDeque,
-    sync::{Arc, Mutex, PoisonError},
-    time::Duration,
-};
+use std::time::Duration;
 
 use axum::{
     Extension,
@@ -13,80 +9,24 @@ use axum::{
     http::{HeaderMap, header},
     response::IntoResponse as _,
 };
-use futures::{
-    StreamExt as _,
-    stream::{self, BoxStream},
-};
+use futures::{StreamExt as _, stream};
 use swarm_api::{
     Refusal, filters,
     json::parse_moment,
-    system::events::{Event, EventFilters},
+    system::events::EventFilters,
     version::{ApiVersion, V1_52},
 };
-use tokio::sync::{Notify, broadcast};
-use tokio_stream::wrappers::BroadcastStream;
 
+use crate::http::request::parse_filters;
 use crate::{
     Api,
     http::request::{Answer, Query, now},
     preconditions,
-    routes::{images::parse, lookup::manager},
+    routes::lookup::manager,
 };
-
-/// Events that are kept for clients that ask for the past, as many as Docker keeps.
-const REMEMBERED: usize = 256;
-/// Events that a slow client may be behind before it misses some.
-const BACKLOG: usize = 1024;
 
 /// How long to wait before this node's manager is asked again. It may be starting, or there may be none.
 const MANAGER_PAUSE: Duration = Duration::from_secs(1);
-
-/// The events of this node and of the cluster. Cheap to clone.
-#[derive(Clone, Debug)]
-pub(crate) struct Events {
-    past: Arc<Mutex<VecDeque<Event>>>,
-    sender: broadcast::Sender<Event>,
-    /// Notified when this node may have got a manager, so that the first changes of the cluster are not missed.
-    pub(crate) new_manager: Arc<Notify>,
-}
-
-impl Default for Events {
-    fn default() -> Self {
-        Self {
-            past: Arc::default(),
-            sender: broadcast::Sender::new(BACKLOG),
-            new_manager: Arc::default(),
-        }
-    }
-}
-
-impl Events {
-    /// Tells all clients that listen.
-    pub(crate) fn tell(&self, event: Event) {
-        let mut past = self.past.lock().unwrap_or_else(PoisonError::into_inner);
-        if past.len() == REMEMBERED {
-            past.pop_front();
-        }
-        past.push_back(event.clone());
-        // There may be no client.
-        drop(self.sender.send(event));
-    }
-
-    /// The remembered events, those that follow, or both.
-    fn listen(&self, with_past: bool, with_future: bool) -> BoxStream<'static, Event> {
-        // Under the lock, so that no event is lost between the two, and none comes twice.
-        let past = self.past.lock().unwrap_or_else(PoisonError::into_inner);
-        let remembered: Vec<Event> = past.iter().filter(|_| with_past).cloned().collect();
-        let remembered = stream::iter(remembered);
-        if !with_future {
-            return remembered.boxed();
-        }
-        // A client that is too slow misses some.
-        let news = BroadcastStream::new(self.sender.subscribe())
-            .filter_map(|event| std::future::ready(event.ok()));
-        remembered.chain(news).boxed()
-    }
-}
 
 pub(crate) async fn events(
     State(api): State<Api>,
@@ -106,7 +46,7 @@ pub(crate) async fn events(
         let text = format!("`since` time ({since}) cannot be after `until` time ({until})");
         return Err(Refusal::invalid(text).into());
     }
-    let filters = parse(&query, filters::EVENTS)?;
+    let filters = parse_filters(&query, filters::EVENTS)?;
     let wanted = EventFilters::new(filters, since.unwrap_or_default(), until);
     let left = until.map(|until| until.since(now()));
     let goes_on = left != Some(Duration::ZERO);
@@ -156,7 +96,7 @@ async fn end(left: Option<Duration>) {
 
 /// Tells clients what happens to this node's containers.
 pub(crate) async fn tell_of_containers(api: Api) {
-    let mut happening = api.host.events();
+    let mut happening = api.containers.events();
     while let Some(event) = happening.next().await {
         api.events.tell(event);
     }
@@ -166,7 +106,7 @@ pub(crate) async fn tell_of_containers(api: Api) {
 /// manager is restarted.
 pub(crate) async fn tell_of_cluster(api: Api) {
     loop {
-        if preconditions::check_manager(&api.host.membership().await).is_ok()
+        if preconditions::check_manager(&api.swarm.membership().await).is_ok()
             && let Ok(mut changes) = api.control.events(false).await
         {
             while let Some(event) = changes.next().await {

@@ -1,15 +1,12 @@
 //! `/images` and `/distribution/{name}/json`. Names of images contain slashes, so their routes take the whole rest of the path.
 
 use axum::{
-    body::{Body, Bytes},
     extract::{Path, Request, State},
-    http::{HeaderMap, header},
-    response::{IntoResponse, Response},
+    http::HeaderMap,
 };
 use futures::{StreamExt as _, stream};
 use swarm_api::{
-    Refusal,
-    filters::{self, Filters},
+    Refusal, filters,
     image::{
         self, DistributionInspect, Image, ImageSummary, ImagesPruned, Removal, is_prunable,
         login::LoggedIn, pull::PullMessage,
@@ -21,6 +18,7 @@ use swarm_api::{
 };
 use swarm_core::image::ImageReference;
 
+use crate::http::request::{json_lines, parse_filters};
 use crate::{
     Api, PullEvent,
     http::{
@@ -28,10 +26,26 @@ use crate::{
         request::{Answer, Query, json_request, now, ok, registry_auth},
     },
 };
+use crate::{Containers, Images, state::event_bus::Events};
+use axum::{
+    Router,
+    routing::{get, post},
+};
+use std::sync::Arc;
 
-pub(crate) async fn list(State(api): State<Api>, query: Query) -> Answer {
-    let filters = parse(&query, filters::IMAGES)?;
-    let images = api.host.images().await?;
+pub(super) fn routes() -> Router<Api> {
+    Router::new()
+        .route("/auth", post(log_in))
+        .route("/images/json", get(list))
+        .route("/images/create", post(pull))
+        .route("/images/prune", post(prune))
+        .route("/images/{*rest}", get(inspect).delete(remove))
+        .route("/distribution/{*rest}", get(distribution))
+}
+
+async fn list(State(image_host): State<Arc<dyn Images>>, query: Query) -> Answer {
+    let filters = parse_filters(&query, filters::IMAGES)?;
+    let images = image_host.images().await?;
     let built = |kind: &str| {
         let reference = filters.values(kind).and_then(|mut values| values.next());
         let found = reference.map(|reference| image::find(&images, reference));
@@ -50,19 +64,14 @@ pub(crate) async fn list(State(api): State<Api>, query: Query) -> Answer {
     ok(&listed)
 }
 
-/// The filters of a request.
-pub(crate) fn parse(query: &Query, known: &[&str]) -> Result<Filters, Refusal> {
-    Filters::parse(query.get("filters").map(String::as_str), known)
-}
-
-pub(crate) async fn inspect(State(api): State<Api>, Path(rest): Path<String>) -> Answer {
+async fn inspect(State(image_host): State<Arc<dyn Images>>, Path(rest): Path<String>) -> Answer {
     // Paths without a handler of their own arrive here, too.
     let absent = || unsupported_routes::refusal(&format!("/images/{rest}"));
     let (name, wanted) = rest.rsplit_once('/').ok_or_else(absent)?;
     if !matches!(wanted, "json" | "history") {
         return Err(absent().into());
     }
-    let images = api.host.images().await?;
+    let images = image_host.images().await?;
     let image = image::find(&images, name)?;
     match wanted {
         "history" => ok(&image::history(image)),
@@ -71,28 +80,32 @@ pub(crate) async fn inspect(State(api): State<Api>, Path(rest): Path<String>) ->
 }
 
 /// Clients ask for an image's digest before they create a service, and put it into the specification.
-pub(crate) async fn distribution(
-    State(api): State<Api>,
+async fn distribution(
+    State(image_host): State<Arc<dyn Images>>,
     Path(rest): Path<String>,
     headers: HeaderMap,
 ) -> Answer {
     let name = rest.strip_suffix("/json").ok_or_else(Refusal::no_route)?;
-    let image = api
-        .host
+    let image = image_host
         .image_digest(name, &registry_auth(&headers))
         .await?;
     ok(&DistributionInspect::from_digest(&image))
 }
 
-pub(crate) async fn log_in(State(api): State<Api>, request: Request) -> Answer {
+async fn log_in(State(image_host): State<Arc<dyn Images>>, request: Request) -> Answer {
     let (_, body) = json_request(request).await?;
-    api.host.log_in(&json::parse(&body)?).await?;
+    image_host.log_in(&json::parse(&body)?).await?;
     ok(&LoggedIn::new())
 }
 
 /// Pulls an image. A pull that fails before anything has arrived has an HTTP status of its own; later failures are part of the
 /// stream.
-pub(crate) async fn pull(State(api): State<Api>, query: Query, headers: HeaderMap) -> Answer {
+async fn pull(
+    State(image_host): State<Arc<dyn Images>>,
+    State(events): State<Events>,
+    query: Query,
+    headers: HeaderMap,
+) -> Answer {
     let text = |name: &str| query.get(name).map_or("", String::as_str);
     if !text("fromSrc").is_empty() {
         return Err(Refusal::unsupported("fromSrc (importing an archive)").into());
@@ -102,17 +115,17 @@ pub(crate) async fn pull(State(api): State<Api>, query: Query, headers: HeaderMa
     }
     let reference = reference(text("fromImage"), text("tag"))?;
     let auth = registry_auth(&headers);
-    let mut events = api.host.pull_image(&reference.to_string(), &auth);
-    let first = match events.next().await {
+    let mut progress = image_host.pull_image(&reference.to_string(), &auth);
+    let first = match progress.next().await {
         Some(PullEvent::Failed(error)) => return Err(error.into()),
         first => first,
     };
     let begin = PullMessage::begin(&reference);
-    let messages = stream::iter(first).chain(events).flat_map(move |event| {
+    let messages = stream::iter(first).chain(progress).flat_map(move |event| {
         stream::iter(match event {
             PullEvent::Layer(digest, step) => vec![PullMessage::layer(&digest, step)],
             PullEvent::Done { digest, is_new } => {
-                api.events.tell(Event::of_host(
+                events.tell(Event::of_host(
                     "image",
                     "pull",
                     &reference.familiar(),
@@ -126,21 +139,6 @@ pub(crate) async fn pull(State(api): State<Api>, query: Query, headers: HeaderMa
     Ok(json_lines(stream::iter([begin]).chain(messages)))
 }
 
-/// A response of one JSON value per line.
-pub(crate) fn json_lines<T: serde::Serialize>(
-    values: impl futures::Stream<Item = T> + Send + 'static,
-) -> Response {
-    let lines = values.map(|value| {
-        let line = serde_json::to_vec(&value);
-        line.map(|mut line| {
-            line.extend_from_slice(b"\r\n");
-            Bytes::from(line)
-        })
-    });
-    let headers = [(header::CONTENT_TYPE, "application/json")];
-    (headers, Body::from_stream(lines)).into_response()
-}
-
 /// The image that `fromImage` and `tag` name together. The tag may be a digest.
 fn reference(image: &str, tag: &str) -> Result<ImageReference, Refusal> {
     let text = match tag {
@@ -152,39 +150,48 @@ fn reference(image: &str, tag: &str) -> Result<ImageReference, Refusal> {
     ImageReference::parse(&text).map_err(invalid)
 }
 
-pub(crate) async fn remove(
-    State(api): State<Api>,
+async fn remove(
+    State(container_host): State<Arc<dyn Containers>>,
+    State(image_host): State<Arc<dyn Images>>,
+    State(events): State<Events>,
     Path(name): Path<String>,
     query: Query,
 ) -> Answer {
-    let images = api.host.images().await?;
-    let containers = api.host.containers().await?;
+    let images = image_host.images().await?;
+    let containers = container_host.containers().await?;
     let image = image::find(&images, &name)?;
     let removal = Removal::new(image, &name, &containers, flag(&query, "force"))?;
-    carry_out(&api, &removal).await?;
+    carry_out(&*image_host, &events, &removal).await?;
     ok(&removal.report())
 }
 
-async fn carry_out(api: &Api, removal: &Removal) -> Result<(), ApiError> {
+async fn carry_out(
+    image_host: &dyn Images,
+    events: &Events,
+    removal: &Removal,
+) -> Result<(), ApiError> {
     for name in &removal.names {
-        api.host.remove_image(name).await?;
-        api.events
-            .tell(Event::of_host("image", "untag", name, now()));
+        image_host.remove_image(name).await?;
+        events.tell(Event::of_host("image", "untag", name, now()));
     }
     if let Some(id) = &removal.id {
-        api.events
-            .tell(Event::of_host("image", "delete", id, now()));
+        events.tell(Event::of_host("image", "delete", id, now()));
     }
     Ok(())
 }
 
-pub(crate) async fn prune(State(api): State<Api>, query: Query) -> Answer {
-    let filters = parse(&query, filters::PRUNE)?;
+async fn prune(
+    State(container_host): State<Arc<dyn Containers>>,
+    State(image_host): State<Arc<dyn Images>>,
+    State(events): State<Events>,
+    query: Query,
+) -> Answer {
+    let filters = parse_filters(&query, filters::PRUNE)?;
     let all = filters
         .values("dangling")
         .is_some_and(|mut values| values.any(|value| matches!(value, "false" | "0")));
-    let images = api.host.images().await?;
-    let containers = api.host.containers().await?;
+    let images = image_host.images().await?;
+    let containers = container_host.containers().await?;
     let mut pruned = ImagesPruned::default();
     let mut kept: Vec<&Image> = images.iter().collect();
     for image in &images {
@@ -194,7 +201,7 @@ pub(crate) async fn prune(State(api): State<Api>, query: Query) -> Answer {
             continue;
         }
         let removal = Removal::new(image, &image.id, &containers, true)?;
-        carry_out(&api, &removal).await?;
+        carry_out(&*image_host, &events, &removal).await?;
         pruned
             .images_deleted
             .get_or_insert_default()

@@ -17,13 +17,13 @@ use crate::{Api, http::error::ApiError, preconditions};
 
 /// Fails on nodes that cannot answer questions about the cluster.
 pub(crate) async fn manager(api: &Api) -> Result<(), ApiError> {
-    Ok(preconditions::check_manager(&api.host.membership().await)?)
+    Ok(preconditions::check_manager(&api.swarm.membership().await)?)
 }
 
 /// The node that a path names; `self` is this one.
 pub(crate) async fn node(api: &Api, reference: &str) -> Result<Node, ApiError> {
     if reference == "self" {
-        let membership = api.host.membership().await;
+        let membership = api.swarm.membership().await;
         return Ok(api.control.node(membership.node_id.as_str()).await?);
     }
     Ok(api.control.node(reference).await?)
@@ -51,7 +51,7 @@ pub(crate) async fn service_networks(
                 resolved.insert(target.to_owned(), network.id);
             }
             Err(error) if error.code == Code::NotFound => {
-                let local = api.host.local_networks().await?;
+                let local = api.networks.local_networks().await?;
                 return Err(match find_local(&local, target) {
                     Ok(network) => Refusal::new(
                         403,

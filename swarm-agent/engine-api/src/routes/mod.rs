@@ -1,10 +1,41 @@
-//! TODO
+//! The handlers, by the first segment of their path. Each subject lists its own routes.
+//!
+//! A new route is a handler and a line in the subject's `routes()`. If it needs something new of
+//! this node, add a method to the subject's trait in `host/`, and implement it in the files of the
+//! same name in `swarm-agent/src/engine/` and `tests/api/support/fake_host/`.
 
-pub(crate) mod containers;
+mod containers;
 pub(crate) mod events;
-pub(crate) mod images;
-pub(crate) mod lookup;
-pub(crate) mod networks;
-pub(crate) mod swarm;
-pub(crate) mod system;
-pub(crate) mod volumes;
+mod images;
+mod lookup;
+mod networks;
+mod swarm;
+mod system;
+mod volumes;
+
+use axum::{Router, extract::Request};
+use swarm_api::unsupported_routes;
+
+use crate::{
+    Api,
+    http::{error::ApiError, request::discard_body},
+};
+
+pub(crate) fn router(api: Api) -> Router {
+    Router::new()
+        .merge(system::routes())
+        .merge(swarm::routes())
+        .merge(networks::routes())
+        .merge(containers::routes())
+        .merge(images::routes())
+        .merge(volumes::routes())
+        .fallback(page_not_found)
+        .method_not_allowed_fallback(page_not_found)
+        .with_state(api)
+}
+
+async fn page_not_found(request: Request) -> ApiError {
+    let refusal = unsupported_routes::refusal(request.uri().path());
+    discard_body(request).await;
+    refusal.into()
+}

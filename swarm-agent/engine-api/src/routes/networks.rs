@@ -8,7 +8,7 @@ use axum::{
 use swarm_api::{
     Refusal,
     container::Container,
-    filters::{self, Filters},
+    filters,
     logs::flag,
     network::{self, NetworkCreate, NetworkCreated, NetworkResource, local},
     system::disk_usage::NetworksPruned,
@@ -19,6 +19,7 @@ use swarm_core::{
     model::Network,
 };
 
+use crate::http::request::parse_filters;
 use crate::{
     Api, TaskScope,
     http::{
@@ -26,12 +27,24 @@ use crate::{
         request::{Answer, Query, created, done, json_request, now, ok},
     },
     preconditions::{self, NotManager},
-    routes::{images::parse, lookup::find_local},
+    routes::lookup::find_local,
 };
+use axum::{
+    Router,
+    routing::{get, post},
+};
+
+pub(super) fn routes() -> Router<Api> {
+    Router::new()
+        .route("/networks", get(list))
+        .route("/networks/create", post(create))
+        .route("/networks/prune", post(prune))
+        .route("/networks/{id}", get(inspect).delete(remove))
+}
 
 /// The cluster's networks. A worker shows those that it was assigned.
 async fn swarm_networks(api: &Api) -> Result<Vec<Network>, ApiError> {
-    match preconditions::check_manager(&api.host.membership().await) {
+    match preconditions::check_manager(&api.swarm.membership().await) {
         Err(refusal) => assigned(api, &refusal).await,
         Ok(()) => Ok(api.control.networks().await?),
     }
@@ -41,7 +54,7 @@ async fn swarm_networks(api: &Api) -> Result<Vec<Network>, ApiError> {
 /// cluster's networks for all of them.
 async fn assigned(api: &Api, refusal: &NotManager) -> Result<Vec<Network>, ApiError> {
     match refusal {
-        NotManager::Worker => Ok(api.host.assigned_networks().await?),
+        NotManager::Worker => Ok(api.networks.assigned_networks().await?),
         NotManager::NoSwarm
         | NotManager::NotReady { .. }
         | NotManager::Locked
@@ -64,16 +77,15 @@ async fn find_assigned(
     }
 }
 
-pub(crate) async fn list(State(api): State<Api>, query: Query) -> Answer {
-    let text = query.get("filters").map(String::as_str);
-    let filters = Filters::parse(text, filters::NETWORKS)?;
-    let containers = api.host.containers().await?;
+async fn list(State(api): State<Api>, query: Query) -> Answer {
+    let filters = parse_filters(&query, filters::NETWORKS)?;
+    let containers = api.containers.containers().await?;
     let swarm = swarm_networks(&api).await?;
     let used_by_services = match filters.values("dangling") {
         Some(_) if !swarm.is_empty() => used_networks(&api).await?,
         Some(_) | None => Vec::new(),
     };
-    let local = api.host.local_networks().await?;
+    let local = api.networks.local_networks().await?;
     let entries = swarm
         .iter()
         .map(|network| NetworkResource::from_core(network, &containers))
@@ -102,10 +114,10 @@ pub(crate) async fn list(State(api): State<Api>, query: Query) -> Answer {
 }
 
 /// Removes the cluster's networks that no service uses. The networks of the node itself always stay.
-pub(crate) async fn prune(State(api): State<Api>, query: Query) -> Answer {
-    let filters = parse(&query, filters::PRUNE)?;
+async fn prune(State(api): State<Api>, query: Query) -> Answer {
+    let filters = parse_filters(&query, filters::PRUNE)?;
     let mut pruned = NetworksPruned::default();
-    if preconditions::check_manager(&api.host.membership().await).is_err() {
+    if preconditions::check_manager(&api.swarm.membership().await).is_err() {
         return ok(&pruned);
     }
     let used = used_networks(&api).await?;
@@ -138,7 +150,7 @@ async fn used_networks(api: &Api) -> Result<Vec<String>, ApiError> {
     Ok(networks.collect())
 }
 
-pub(crate) async fn inspect(
+async fn inspect(
     State(api): State<Api>,
     Extension(version): Extension<ApiVersion>,
     Path(id): Path<String>,
@@ -146,9 +158,9 @@ pub(crate) async fn inspect(
 ) -> Answer {
     let scope = query.get("scope").map_or("", String::as_str);
     let verbose = flag(&query, "verbose");
-    let containers = api.host.containers().await?;
+    let containers = api.containers.containers().await?;
     if scope != "local" {
-        match preconditions::check_manager(&api.host.membership().await) {
+        match preconditions::check_manager(&api.swarm.membership().await) {
             Ok(()) => match api.control.network(&id).await {
                 Ok(network) => {
                     return inspect_swarm(&api, &network, &containers, verbose, version).await;
@@ -163,7 +175,7 @@ pub(crate) async fn inspect(
             }
         }
     }
-    let local = api.host.local_networks().await?;
+    let local = api.networks.local_networks().await?;
     let found = match scope {
         "swarm" => Err(Refusal::no_such_network(&id)),
         _ => find_local(&local, &id),
@@ -202,13 +214,13 @@ async fn inspect_swarm(
     ok(&entry)
 }
 
-pub(crate) async fn create(State(api): State<Api>, request: Request) -> Answer {
+async fn create(State(api): State<Api>, request: Request) -> Answer {
     let (_, body) = json_request(request).await?;
     let request = NetworkCreate::from_json(&body)?;
-    preconditions::check_manager(&api.host.membership().await).map_err(refuse_creation)?;
+    preconditions::check_manager(&api.swarm.membership().await).map_err(refuse_creation)?;
     let name = request.name.clone();
     let taken = || Refusal::new(409, format!("network with name {name} already exists"));
-    let local = api.host.local_networks().await?;
+    let local = api.networks.local_networks().await?;
     if local.iter().any(|network| network.name == request.name) {
         return Err(taken().into());
     }
@@ -238,8 +250,8 @@ fn refuse_creation(refusal: NotManager) -> Refusal {
     }
 }
 
-pub(crate) async fn remove(State(api): State<Api>, Path(id): Path<String>) -> Answer {
-    match preconditions::check_manager(&api.host.membership().await) {
+async fn remove(State(api): State<Api>, Path(id): Path<String>) -> Answer {
+    match preconditions::check_manager(&api.swarm.membership().await) {
         Ok(()) => match api.control.network(&id).await {
             Ok(network) => {
                 api.control.remove_network(&network.id).await?;
@@ -253,7 +265,7 @@ pub(crate) async fn remove(State(api): State<Api>, Path(id): Path<String>) -> An
         }
         Err(_) => {}
     }
-    let local = api.host.local_networks().await?;
+    let local = api.networks.local_networks().await?;
     let network = find_local(&local, &id)?;
     let name = &network.name;
     let text = format!("{name} is a pre-defined network and cannot be removed");

@@ -19,11 +19,27 @@ use swarm_api::{
 };
 use swarm_core::control::ControlError;
 
+use super::events;
 use crate::{
     Api, HostError,
     http::request::{Answer, Query, now, ok},
     preconditions,
 };
+use axum::{
+    Router,
+    routing::{get, post},
+};
+
+pub(super) fn routes() -> Router<Api> {
+    Router::new()
+        .route("/_ping", get(ping).head(ping_head))
+        .route("/version", get(version))
+        .route("/info", get(info))
+        .route("/events", get(events::events))
+        .route("/system/df", get(disk_usage))
+        .route("/build/prune", post(build_prune))
+        .route("/plugins", get(plugins))
+}
 
 /// The headers of a ping, in addition to those of every response.
 fn ping_headers(membership: &Membership) -> [(HeaderName, &'static str); 4] {
@@ -35,23 +51,23 @@ fn ping_headers(membership: &Membership) -> [(HeaderName, &'static str); 4] {
     ]
 }
 
-pub(crate) async fn ping(State(api): State<Api>) -> Response {
-    (ping_headers(&api.host.membership().await), "OK").into_response()
+async fn ping(State(api): State<Api>) -> Response {
+    (ping_headers(&api.swarm.membership().await), "OK").into_response()
 }
 
-pub(crate) async fn ping_head(State(api): State<Api>) -> Response {
+async fn ping_head(State(api): State<Api>) -> Response {
     let no_length = [(header::CONTENT_LENGTH, "0")];
-    let headers = ping_headers(&api.host.membership().await);
+    let headers = ping_headers(&api.swarm.membership().await);
     (StatusCode::OK, headers, no_length).into_response()
 }
 
-pub(crate) async fn version(State(api): State<Api>) -> Answer {
-    ok(&VersionInfo::new(&api.host.facts().await))
+async fn version(State(api): State<Api>) -> Answer {
+    ok(&VersionInfo::new(&api.system.facts().await))
 }
 
-pub(crate) async fn info(State(api): State<Api>) -> Answer {
-    let facts = api.host.facts().await;
-    let membership = api.host.membership().await;
+async fn info(State(api): State<Api>) -> Answer {
+    let facts = api.system.facts().await;
+    let membership = api.swarm.membership().await;
     let cluster = match preconditions::check_manager(&membership) {
         // Docker shows here why a locked manager does not answer.
         Err(refusal @ preconditions::NotManager::Locked) => Some(Err(refusal.to_string())),
@@ -68,11 +84,11 @@ pub(crate) async fn info(State(api): State<Api>) -> Answer {
     let mut warn = |what: &str, error: HostError| {
         warnings.push(format!("WARNING: {what} cannot be counted: {error}"));
     };
-    let containers = api.host.containers().await.unwrap_or_else(|error| {
+    let containers = api.containers.containers().await.unwrap_or_else(|error| {
         warn("containers", error);
         Vec::new()
     });
-    let images = api.host.images().await.unwrap_or_else(|error| {
+    let images = api.images.images().await.unwrap_or_else(|error| {
         warn("images", error);
         Vec::new()
     });
@@ -91,7 +107,7 @@ async fn cluster_facts(api: &Api) -> Result<ClusterFacts, ControlError> {
 }
 
 /// What images, containers and volumes use of the disk.
-pub(crate) async fn disk_usage(
+async fn disk_usage(
     State(api): State<Api>,
     Extension(version): Extension<ApiVersion>,
     query: Query,
@@ -99,20 +115,20 @@ pub(crate) async fn disk_usage(
 ) -> Answer {
     let kinds = repeated.iter().filter(|(name, _)| name == "type");
     let kinds: Vec<&str> = kinds.map(|(_, kind)| kind.as_str()).collect();
-    let images = api.host.images().await?;
-    let containers = api.host.containers().await?;
-    let volumes = api.host.volumes().await?;
-    let sizes = api.host.disk_usage().await?;
+    let images = api.images.images().await?;
+    let containers = api.containers.containers().await?;
+    let volumes = api.volumes.volumes().await?;
+    let sizes = api.system.disk_usage().await?;
     let usage = DiskUsage::new(&images, &containers, &volumes, &sizes, now());
     ok(&usage.reply(&kinds, version, flag(&query, "verbose"))?)
 }
 
 /// The agent builds no images, so there is never anything to remove. `docker system prune` fails without this answer.
-pub(crate) async fn build_prune() -> Answer {
+async fn build_prune() -> Answer {
     ok(&BuildPruned::default())
 }
 
 /// There are no plugins.
-pub(crate) async fn plugins() -> Answer {
+async fn plugins() -> Answer {
     ok(&[(); 0])
 }

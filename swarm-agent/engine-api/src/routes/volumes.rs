@@ -11,16 +11,34 @@ use swarm_api::{
     volume::{ANONYMOUS, NodeVolume, Volume, VolumeCreate, VolumeList, VolumesPruned, users},
 };
 
+use crate::http::request::parse_filters;
 use crate::{
     Api, HostError,
     http::request::{Answer, Query, created, done, json_request, now, ok, random_hex},
-    routes::images::parse,
 };
+use crate::{Containers, System, Volumes, state::event_bus::Events};
+use axum::{
+    Router,
+    routing::{get, post},
+};
+use std::sync::Arc;
 
-pub(crate) async fn list(State(api): State<Api>, query: Query) -> Answer {
-    let filters = parse(&query, filters::VOLUMES)?;
-    let volumes = api.host.volumes().await?;
-    let containers = api.host.containers().await?;
+pub(super) fn routes() -> Router<Api> {
+    Router::new()
+        .route("/volumes", get(list))
+        .route("/volumes/create", post(create))
+        .route("/volumes/prune", post(prune))
+        .route("/volumes/{name}", get(inspect).delete(remove))
+}
+
+async fn list(
+    State(container_host): State<Arc<dyn Containers>>,
+    State(volume_host): State<Arc<dyn Volumes>>,
+    query: Query,
+) -> Answer {
+    let filters = parse_filters(&query, filters::VOLUMES)?;
+    let volumes = volume_host.volumes().await?;
+    let containers = container_host.containers().await?;
     let in_use = |volume: &NodeVolume| users(&volume.name, &containers).next().is_some();
     let wanted = volumes
         .iter()
@@ -31,8 +49,8 @@ pub(crate) async fn list(State(api): State<Api>, query: Query) -> Answer {
     })
 }
 
-async fn find(api: &Api, name: &str) -> Result<Option<NodeVolume>, HostError> {
-    let volumes = api.host.volumes().await?;
+async fn find(volume_host: &dyn Volumes, name: &str) -> Result<Option<NodeVolume>, HostError> {
+    let volumes = volume_host.volumes().await?;
     Ok(volumes.into_iter().find(|volume| volume.name == name))
 }
 
@@ -40,65 +58,78 @@ fn missing(name: &str) -> Refusal {
     Refusal::new(404, format!("get {name}: no such volume"))
 }
 
-pub(crate) async fn inspect(State(api): State<Api>, Path(name): Path<String>) -> Answer {
-    let found = find(&api, &name).await?;
+async fn inspect(State(volume_host): State<Arc<dyn Volumes>>, Path(name): Path<String>) -> Answer {
+    let found = find(&*volume_host, &name).await?;
     let volume = found.ok_or_else(|| missing(&name))?;
     ok(&Volume::from_volume(&volume))
 }
 
-pub(crate) async fn create(State(api): State<Api>, request: Request) -> Answer {
+async fn create(
+    State(volume_host): State<Arc<dyn Volumes>>,
+    State(events): State<Events>,
+    request: Request,
+) -> Answer {
     let (_, body) = json_request(request).await?;
     let mut request = VolumeCreate::from_json(&body)?;
     if request.name.is_empty() {
         request.name = random_hex()?;
         request.labels.insert(ANONYMOUS.to_owned(), String::new());
     }
-    let is_new = find(&api, &request.name).await?.is_none();
-    let volume = api.host.create_volume(request).await?;
+    let is_new = find(&*volume_host, &request.name).await?.is_none();
+    let volume = volume_host.create_volume(request).await?;
     if is_new {
-        api.events
-            .tell(Event::of_volume("create", &volume.name, now()));
+        events.tell(Event::of_volume("create", &volume.name, now()));
     }
     created(&Volume::from_volume(&volume))
 }
 
-pub(crate) async fn remove(
-    State(api): State<Api>,
+async fn remove(
+    State(volume_host): State<Arc<dyn Volumes>>,
+    State(events): State<Events>,
     Path(name): Path<String>,
     query: Query,
 ) -> Answer {
-    match find(&api, &name).await? {
-        Some(volume) => remove_volume(&api, &volume).await?,
+    match find(&*volume_host, &name).await? {
+        Some(volume) => remove_volume(&*volume_host, &events, &volume).await?,
         None if flag(&query, "force") => {}
         None => return Err(missing(&name).into()),
     }
     done(StatusCode::NO_CONTENT)
 }
 
-async fn remove_volume(api: &Api, volume: &NodeVolume) -> Result<(), HostError> {
-    api.host.remove_volume(&volume.name).await?;
-    api.events
-        .tell(Event::of_volume("destroy", &volume.name, now()));
+async fn remove_volume(
+    volume_host: &dyn Volumes,
+    events: &Events,
+    volume: &NodeVolume,
+) -> Result<(), HostError> {
+    volume_host.remove_volume(&volume.name).await?;
+    events.tell(Event::of_volume("destroy", &volume.name, now()));
     Ok(())
 }
 
 /// Removes volumes that no container has: those without a name, and with the filter `all` the others as well.
-pub(crate) async fn prune(State(api): State<Api>, query: Query) -> Answer {
-    let filters = parse(&query, filters::PRUNE)?;
+async fn prune(
+    State(container_host): State<Arc<dyn Containers>>,
+    State(volume_host): State<Arc<dyn Volumes>>,
+    State(system): State<Arc<dyn System>>,
+    State(events): State<Events>,
+    query: Query,
+) -> Answer {
+    let filters = parse_filters(&query, filters::PRUNE)?;
     let all = filters
         .values("all")
         .is_some_and(|mut values| values.any(|value| matches!(value, "true" | "1")));
-    let containers = api.host.containers().await?;
-    let sizes = api.host.disk_usage().await?;
+    let containers = container_host.containers().await?;
+    let sizes = system.disk_usage().await?;
     let mut pruned = VolumesPruned::default();
-    for volume in api.host.volumes().await? {
+    for volume in volume_host.volumes().await? {
         let wanted = (all || volume.labels.contains_key(ANONYMOUS))
             && users(&volume.name, &containers).next().is_none()
             && filters::prunable(&filters, &volume.labels, volume.created_at, now())?;
         if !wanted {
             continue;
         }
-        match remove_volume(&api, &volume).await {
+        match remove_volume(&*volume_host, &events, &volume).await {
             Ok(()) => {}
             // A container got it in the meantime.
             Err(HostError::Refused(refusal)) if refusal.status() == 409 => continue,

@@ -17,7 +17,7 @@ use swarm_core::time::Timestamp;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 
-use crate::engine::host::{container_error, container_id};
+use super::{container_error, container_id};
 
 async fn open(executor: &dyn Executor, container: &Container) -> Result<ContainerFiles, HostError> {
     let files = executor.files(&container_id(&container.id)?).await;

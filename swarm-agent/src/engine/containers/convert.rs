@@ -1,39 +1,15 @@
 //! The executor's containers as the Engine API shows them.
 
-use std::{collections::BTreeMap, fs, net::Ipv4Addr, path::PathBuf};
+use std::{collections::BTreeMap, path::PathBuf};
 
-use serde_json::Value;
-use swarm_agent_executor::{self as executor, Limit, Status};
+use swarm_agent_executor::{self as executor, Status};
 use swarm_agent_net::Mac;
-use swarm_api::{
-    container::{Container, ContainerMount, ContainerNetwork, ContainerPaths, ContainerState},
-    image::Image,
-    json::parse_rfc3339,
-    system::facts::{HostFacts, MissingLimits},
+use swarm_api::container::{
+    Container, ContainerMount, ContainerNetwork, ContainerPaths, ContainerState,
 };
-use swarm_core::{
-    image::ImageReference,
-    model::{Labels, Mount, MountKind, Network, NodeNetwork, PortConfig, Task},
-    time::Timestamp,
-};
+use swarm_core::model::{Mount, MountKind, Network, NodeNetwork, PortConfig, Task};
 
-use crate::worker::spec::{LOCAL_GATEWAY, LOCAL_PREFIX_LEN, uses_host_network};
-
-/// Adds what the executor knows about the host.
-pub(super) fn add_runtime(facts: &mut HostFacts, runtime: executor::Runtime) {
-    let lacks = |limit| runtime.missing_limits.contains(&limit);
-    facts.missing_limits = MissingLimits {
-        memory: lacks(Limit::Memory),
-        swap: lacks(Limit::Swap),
-        cpu: lacks(Limit::Cpu),
-        pids: lacks(Limit::Pids),
-    };
-    facts.containerd_version = runtime.version;
-    facts.init_binary = runtime.init_binary.display().to_string();
-    facts.apparmor = runtime.apparmor;
-    facts.cgroup_namespace = runtime.cgroup_namespace;
-    facts.warnings = runtime.warnings;
-}
+use crate::worker::spec::uses_host_network;
 
 /// The ports of this node that lead to a container. On the node's own network there are none.
 fn host_ports(task: Option<&Task>, state: &ContainerState) -> Vec<PortConfig> {
@@ -100,42 +76,6 @@ fn paths(name_files: [PathBuf; 3], netns: Option<PathBuf>) -> ContainerPaths {
         masked: &executor::MASKED_PATHS,
         read_only: &executor::READONLY_PATHS,
     }
-}
-
-/// The attachment of a running container that has an address of this node alone. Only the kernel can tell the address.
-pub(super) fn on_bridge(container: &Container, network_id: String) -> Option<ContainerNetwork> {
-    let ContainerState::Running { pid, .. } = container.state else {
-        return None;
-    };
-    if !container.networks.is_empty() || container.node_network != NodeNetwork::Bridge {
-        return None;
-    }
-    let routes = fs::read_to_string(format!("/proc/{pid}/net/fib_trie")).ok()?;
-    let address = own_address(&routes)?;
-    Some(ContainerNetwork {
-        network: String::from("bridge"),
-        network_id,
-        address,
-        prefix_len: LOCAL_PREFIX_LEN,
-        gateway: Some(LOCAL_GATEWAY),
-        mac_address: Mac::of(address).to_string(),
-        aliases: Vec::new(),
-    })
-}
-
-/// The first address in the kernel's routing table that belongs to an interface other than the loopback.
-fn own_address(routes: &str) -> Option<Ipv4Addr> {
-    let mut last = None;
-    for line in routes.lines().map(str::trim) {
-        if let Some(address) = line.strip_prefix("|-- ") {
-            last = address.parse().ok();
-        } else if line == "/32 host LOCAL"
-            && let Some(address) = last.filter(|address: &Ipv4Addr| !address.is_loopback())
-        {
-            return Some(address);
-        }
-    }
-    None
 }
 
 fn state(status: &Status) -> (ContainerState, String) {
@@ -222,96 +162,4 @@ fn mount(mount: &Mount) -> ContainerMount {
         MountKind::Tmpfs(_) => "tmpfs".clone_into(&mut shown.kind),
     }
     shown
-}
-
-/// An image of this node.
-pub(super) fn image(found: executor::Image) -> Image {
-    let reference = ImageReference::parse(&found.reference).ok();
-    let tagged = reference.iter().filter(|name| name.digest().is_none());
-    Image {
-        tags: tagged.map(ImageReference::familiar).collect(),
-        digests: reference
-            .iter()
-            .map(|name| format!("{}@{}", name.familiar_name(), found.manifest_digest))
-            .collect(),
-        id: found.config_digest,
-        created_at: built_at(&found.document),
-        size: found.size_bytes,
-        labels: Labels::from_iter(found.labels),
-        layers: found.layers,
-        configuration: found.document,
-    }
-}
-
-/// When an image was built. Some builders leave it out, so that equal content gives equal images.
-fn built_at(configuration: &Value) -> Timestamp {
-    let text = configuration.get("created").and_then(Value::as_str);
-    text.and_then(parse_rfc3339).unwrap_or_default()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn info_shows_what_isolates_containers_and_what_the_kernel_lacks() {
-        use swarm_api::system::{
-            facts::{Counts, SwarmInfo},
-            info::Info,
-        };
-
-        let mut facts = HostFacts {
-            default_runtime: String::from("crun"),
-            ..HostFacts::default()
-        };
-        let runtime = executor::Runtime {
-            apparmor: true,
-            cgroup_namespace: true,
-            missing_limits: [Limit::Swap].into(),
-            warnings: vec![String::from("No swap limit support")],
-            ..executor::Runtime::default()
-        };
-        add_runtime(&mut facts, runtime);
-        let (swarm, counts) = (SwarmInfo::default(), Counts::new(&[], &[]));
-        let info = Info::new(&facts, swarm, counts, Vec::new(), Timestamp::default());
-        let options = "name=apparmor name=seccomp,profile=builtin name=cgroupns";
-        assert_eq!(info.security_options.join(" "), options);
-        assert_eq!((info.memory_limit, info.swap_limit), (true, false));
-        assert_eq!(info.warnings.unwrap(), ["WARNING: No swap limit support"]);
-        assert_eq!(info.default_runtime, "crun");
-    }
-
-    #[test]
-    fn the_address_of_a_container_is_in_its_routing_table() {
-        let routes = "Main:\n  +-- 0.0.0.0/0 3 0 5\n     |-- 127.0.0.1\n        /32 host LOCAL\n     |-- 172.17.0.0\n        \
-                      /16 link UNICAST\n     |-- 172.17.0.5\n        /32 host LOCAL\n";
-        assert_eq!(own_address(routes), Some([172, 17, 0, 5].into()));
-        assert_eq!(
-            own_address("Main:\n     |-- 127.0.0.1\n        /32 host LOCAL\n"),
-            None
-        );
-    }
-
-    #[test]
-    fn images_have_the_names_that_docker_shows() {
-        let digest = format!("sha256:{}", "a".repeat(64));
-        let image = |reference: String| {
-            image(executor::Image {
-                reference,
-                manifest_digest: digest.clone(),
-                config_digest: String::new(),
-                size_bytes: 0,
-                labels: BTreeMap::new(),
-                exposed_ports: Vec::new(),
-                layers: Vec::new(),
-                document: Value::Null,
-            })
-        };
-        let tagged = image(String::from("docker.io/library/web:1"));
-        assert_eq!(tagged.tags, ["web:1"]);
-        assert_eq!(tagged.digests, [format!("web@{digest}")]);
-        let pinned = image(format!("host:5000/a/web@{digest}"));
-        assert_eq!(pinned.tags, [""; 0]);
-        assert_eq!(pinned.digests, [format!("host:5000/a/web@{digest}")]);
-    }
 }

@@ -5,7 +5,7 @@ use swarm_agent_engine_api::{ExecSession, HostError};
 use swarm_agent_executor::{self as executor, ContainerId, ExecSpec, Executor};
 use swarm_api::container::exec::ExecCreate;
 
-use crate::engine::host::container_error;
+use super::container_error;
 
 /// Runs a command in a running container.
 pub(super) async fn run(

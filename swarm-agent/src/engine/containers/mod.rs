@@ -1,7 +1,209 @@
-//! TODO
+//! [`Containers`]: passes the API's requests on to the executor.
 
-pub(crate) mod archive;
-pub(crate) mod convert;
-pub(crate) mod events;
-pub(crate) mod exec;
-pub(crate) mod stats;
+mod archive;
+mod convert;
+mod events;
+mod exec;
+mod stats;
+
+use self::convert::container;
+use super::{LocalHost, networks::on_bridge};
+use crate::cluster::membership::failed;
+use async_trait::async_trait;
+use bytes::Bytes;
+use futures::{StreamExt, stream::BoxStream};
+use std::time::Duration;
+use swarm_agent_engine_api::{
+    Containers, ExecSession, FileStream, HostError, LogStream, Volumes as _,
+};
+use swarm_agent_executor::{self as executor, ContainerId, SIGKILL, parse_signal};
+use swarm_api::{
+    Refusal,
+    container::{
+        Container,
+        archive::{PathChange, PathStat},
+        exec::ExecCreate,
+        stats::{Top, Usage},
+    },
+    logs::{LogLine, LogQuery},
+    system::events::Event,
+};
+use swarm_core::control::{Code, ControlError};
+use tokio::sync::mpsc;
+
+impl LocalHost {
+    /// Number of a container's first process, if it runs.
+    async fn first_process(&self, id: &str) -> Result<Option<u32>, HostError> {
+        let found = self.executor().inspect(&container_id(id)?).await;
+        match found.map_err(container_error)?.status {
+            executor::Status::Running { pid, .. } => Ok(Some(pid)),
+            executor::Status::Created
+            | executor::Status::Exited { .. }
+            | executor::Status::Lost { .. } => Ok(None),
+        }
+    }
+
+    /// Containers with what their tasks say about them.
+    fn describe(&self, all: Vec<executor::Container>) -> Vec<Container> {
+        let (tasks, networks) = self.assigned();
+        let bridge = self.network_id("bridge");
+        let describe = |found: executor::Container| {
+            let label = found.spec.labels.get(crate::worker::spec::TASK_LABEL);
+            let task = label.and_then(|id| tasks.get(id));
+            let mut shown = container(found, task, &networks);
+            shown.networks.extend(on_bridge(&shown, bridge.clone()));
+            shown
+        };
+        all.into_iter().map(describe).collect()
+    }
+
+    /// Says where the volumes of containers are on this host.
+    async fn find_volumes(&self, containers: &mut [Container]) -> Result<(), HostError> {
+        let mounts = containers
+            .iter_mut()
+            .flat_map(|container| &mut container.mounts);
+        let mounts: Vec<_> = mounts.filter(|mount| mount.kind == "volume").collect();
+        if mounts.is_empty() {
+            return Ok(());
+        }
+        let volumes = self.volumes().await?;
+        for mount in mounts {
+            let volume = volumes.iter().find(|volume| volume.name == mount.name);
+            mount.source = volume.map_or_else(String::new, |volume| volume.mountpoint.clone());
+        }
+        Ok(())
+    }
+}
+
+#[async_trait]
+impl Containers for LocalHost {
+    async fn containers(&self) -> Result<Vec<Container>, HostError> {
+        let found = self
+            .executor()
+            .list()
+            .await
+            .map_err(|error| failed("listing containers", &error))?;
+        let mut all = self.describe(found);
+        all.sort_by_key(|container| std::cmp::Reverse(container.created_at));
+        self.find_volumes(&mut all).await?;
+        Ok(all)
+    }
+
+    async fn container_logs(&self, id: &str, query: LogQuery) -> Result<LogStream, HostError> {
+        let id = container_id(id)?;
+        let lines = self.executor().logs(&id, &query).await;
+        let lines = lines.map_err(container_error)?;
+        Ok(lines
+            .map(|line| match line {
+                Ok(line) => Ok(LogLine {
+                    timestamp: line.time,
+                    source: line.source,
+                    data: line.text.into_bytes(),
+                    origin: None,
+                    attributes: line.attributes,
+                }),
+                Err(error) => Err(ControlError::new(Code::Unknown, error.to_string())),
+            })
+            .boxed())
+    }
+
+    async fn stop_container(&self, id: &str, seconds: Option<u64>) -> Result<(), HostError> {
+        let id = container_id(id)?;
+        let grace = seconds.map(Duration::from_secs);
+        match self.executor().stop(&id, grace).await {
+            Ok(_) | Err(executor::Error::NotRunning { .. }) => Ok(()),
+            Err(error) => Err(container_error(error)),
+        }
+    }
+
+    async fn kill_container(&self, id: &str, signal: &str) -> Result<(), HostError> {
+        let id = container_id(id)?;
+        let signal = if signal.is_empty() {
+            Ok(SIGKILL)
+        } else {
+            parse_signal(signal)
+        };
+        let signal = signal.map_err(container_error)?;
+        let killed = self.executor().kill(&id, signal).await;
+        killed.map_err(container_error)
+    }
+
+    async fn wait_container(&self, id: &str) -> Result<i64, HostError> {
+        let ended = self.executor().wait(&container_id(id)?).await;
+        ended.map(|exit| exit.code.into()).map_err(container_error)
+    }
+
+    async fn remove_container(&self, id: &str, force: bool) -> Result<(), HostError> {
+        let id = container_id(id)?;
+        let deleted = self.executor().delete(&id, force).await;
+        deleted.map_err(container_error)
+    }
+
+    async fn container_usage(&self, id: &str) -> Result<Usage, HostError> {
+        let pid = self.first_process(id).await?;
+        Ok(pid.map_or_else(Usage::default, stats::measure))
+    }
+
+    async fn processes(&self, id: &str, arguments: &str) -> Result<Top, HostError> {
+        let first = self.first_process(id).await?;
+        let processes = first.map_or_else(Vec::new, stats::processes);
+        let mut ps = tokio::process::Command::new("ps");
+        let printed = ps.args(arguments.split_whitespace()).output().await;
+        let printed = printed.map_err(|error| failed("running ps", &error))?;
+        if !printed.status.success() {
+            let reason = String::from_utf8_lossy(&printed.stderr);
+            return Err(Refusal::new(500, format!("error running ps: {}", reason.trim())).into());
+        }
+        let top = Top::from_ps(&String::from_utf8_lossy(&printed.stdout), &processes);
+        top.ok_or_else(|| Refusal::new(500, "couldn't find PID field in ps output").into())
+    }
+
+    async fn exec(&self, id: &str, request: ExecCreate) -> Result<ExecSession, HostError> {
+        exec::run(self.executor(), &container_id(id)?, request).await
+    }
+
+    async fn path_stat(&self, container: &Container, path: &str) -> Result<PathStat, HostError> {
+        archive::stat(self.executor(), container, path).await
+    }
+
+    async fn read_files(
+        &self,
+        container: &Container,
+        path: &str,
+    ) -> Result<(PathStat, FileStream), HostError> {
+        archive::read(self.executor(), container, path).await
+    }
+
+    async fn write_files(
+        &self,
+        container: &Container,
+        folder: &str,
+        archive: mpsc::Receiver<Bytes>,
+    ) -> Result<(), HostError> {
+        archive::write(self.executor(), container, folder, archive).await
+    }
+
+    async fn changes(&self, container: &Container) -> Result<Vec<PathChange>, HostError> {
+        archive::changes(self.executor(), container).await
+    }
+
+    fn events(&self) -> BoxStream<'static, Event> {
+        events::events(self.clone())
+    }
+}
+
+fn container_id(id: &str) -> Result<ContainerId, HostError> {
+    ContainerId::new(id).map_err(|_| Refusal::new(404, format!("No such container: {id}")).into())
+}
+
+/// The executor's texts are Docker's.
+#[expect(clippy::needless_pass_by_value, reason = "for map_err")]
+fn container_error(error: executor::Error) -> HostError {
+    if matches!(error, executor::Error::NoSuchContainer { .. }) {
+        Refusal::new(404, error.to_string()).into()
+    } else if matches!(error, executor::Error::StillRunning { .. }) {
+        Refusal::new(409, error.to_string()).into()
+    } else {
+        Refusal::new(500, error.to_string()).into()
+    }
+}

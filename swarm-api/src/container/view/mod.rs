@@ -401,7 +401,7 @@ fn host_config(container: &Container) -> Value {
         "OomScoreAdj": spec.oom_score_adj,
         "ReadonlyRootfs": spec.read_only,
         "SecurityOpt": list(&security_options(&spec.privileges)),
-        "Runtime": crate::system::facts::runtime_name(&container.runtime),
+        "Runtime": super::runtime_name(&container.runtime),
         "CgroupnsMode": if container.cgroup_namespace { "private" } else { "host" },
         "Init": spec.init,
         "NanoCpus": resources.limits.nano_cpus,

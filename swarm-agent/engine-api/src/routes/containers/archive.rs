@@ -10,11 +10,12 @@ use futures::StreamExt as _;
 use swarm_api::{Refusal, container::archive};
 use tokio::sync::mpsc;
 
+use crate::Containers;
 use crate::{
-    Api,
     http::request::{Answer, Query, done, ok},
     routes::containers::find,
 };
+use std::sync::Arc;
 
 /// Pieces of an archive that wait until the earlier ones are unpacked.
 const PIECES: usize = 16;
@@ -26,18 +27,26 @@ fn path(query: &Query) -> Result<&str, Refusal> {
 }
 
 /// What is at a path.
-pub(crate) async fn stat(State(api): State<Api>, Path(id): Path<String>, query: Query) -> Answer {
-    let (container, path) = (find(&api, &id).await?, path(&query)?);
+pub(crate) async fn stat(
+    State(container_host): State<Arc<dyn Containers>>,
+    Path(id): Path<String>,
+    query: Query,
+) -> Answer {
+    let (container, path) = (find(&*container_host, &id).await?, path(&query)?);
     archive::check_readable(&container, path)?;
-    let stat = api.host.path_stat(&container, path).await?;
+    let stat = container_host.path_stat(&container, path).await?;
     Ok([(archive::STAT_HEADER, stat.header())].into_response())
 }
 
 /// Copies out of a container.
-pub(crate) async fn read(State(api): State<Api>, Path(id): Path<String>, query: Query) -> Answer {
-    let (container, path) = (find(&api, &id).await?, path(&query)?);
+pub(crate) async fn read(
+    State(container_host): State<Arc<dyn Containers>>,
+    Path(id): Path<String>,
+    query: Query,
+) -> Answer {
+    let (container, path) = (find(&*container_host, &id).await?, path(&query)?);
     archive::check_readable(&container, path)?;
-    let (stat, files) = api.host.read_files(&container, path).await?;
+    let (stat, files) = container_host.read_files(&container, path).await?;
     let headers = [
         (
             header::CONTENT_TYPE.as_str(),
@@ -49,27 +58,33 @@ pub(crate) async fn read(State(api): State<Api>, Path(id): Path<String>, query: 
 }
 
 /// Copies the whole file system out of a container.
-pub(crate) async fn export(State(api): State<Api>, Path(id): Path<String>) -> Answer {
-    let container = find(&api, &id).await?;
-    let (_, files) = api.host.read_files(&container, "/").await?;
+pub(crate) async fn export(
+    State(container_host): State<Arc<dyn Containers>>,
+    Path(id): Path<String>,
+) -> Answer {
+    let container = find(&*container_host, &id).await?;
+    let (_, files) = container_host.read_files(&container, "/").await?;
     let headers = [(header::CONTENT_TYPE, "application/octet-stream")];
     Ok((headers, Body::from_stream(files)).into_response())
 }
 
 /// What a container has changed in the files of its image.
-pub(crate) async fn changes(State(api): State<Api>, Path(id): Path<String>) -> Answer {
-    let container = find(&api, &id).await?;
-    ok(&api.host.changes(&container).await?)
+pub(crate) async fn changes(
+    State(container_host): State<Arc<dyn Containers>>,
+    Path(id): Path<String>,
+) -> Answer {
+    let container = find(&*container_host, &id).await?;
+    ok(&container_host.changes(&container).await?)
 }
 
 /// Copies into a container.
 pub(crate) async fn write(
-    State(api): State<Api>,
+    State(container_host): State<Arc<dyn Containers>>,
     Path(id): Path<String>,
     query: Query,
     request: Request,
 ) -> Answer {
-    let (container, path) = (find(&api, &id).await?, path(&query)?);
+    let (container, path) = (find(&*container_host, &id).await?, path(&query)?);
     archive::check_writable(&container)?;
     let (sender, receiver) = mpsc::channel::<Bytes>(PIECES);
     let mut pieces = request.into_body().into_data_stream();
@@ -80,7 +95,10 @@ pub(crate) async fn write(
         }
         drop(sender);
     };
-    let (written, ()) = tokio::join!(api.host.write_files(&container, path, receiver), sending);
+    let (written, ()) = tokio::join!(
+        container_host.write_files(&container, path, receiver),
+        sending
+    );
     written?;
     done(StatusCode::OK)
 }

@@ -1,11 +1,7 @@
 //! `/containers/{id}/exec` and `/exec`: commands in running containers. A client prepares a command, starts it, and takes the
 //! connection over for the command's input and output.
 
-use std::{
-    collections::VecDeque,
-    convert::Infallible,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-};
+use std::{convert::Infallible, sync::Arc};
 
 use axum::{
     body::{Body, Bytes},
@@ -28,88 +24,15 @@ use tokio::{
     sync::mpsc,
 };
 
+use crate::state::exec_store::Command;
 use crate::{
     Api, ExecSession, HostError,
     http::request::{Answer, Query, created, done, json_request, now, ok, random_hex},
     routes::containers::find,
 };
 
-/// Commands that are remembered. Beyond them, the oldest one that does not run is forgotten.
-const REMEMBERED: usize = 1024;
 /// Largest piece of input that is passed on at once.
 const INPUT_BYTES: usize = 32 * 1024;
-
-/// A command that a client has prepared.
-#[derive(Clone, Debug)]
-struct Command {
-    id: String,
-    container: String,
-    /// What all events of this command have in common.
-    event: Event,
-    request: ExecCreate,
-    state: ExecState,
-    /// Sets the size of its terminal while it runs.
-    resize: Option<mpsc::Sender<[u16; 2]>>,
-}
-
-impl Command {
-    fn event(&self, action: String) -> Event {
-        Event {
-            action,
-            at: now(),
-            ..self.event.clone()
-        }
-    }
-
-    /// An event whose action ends with the command line.
-    fn event_with_words(&self, action: &str) -> Event {
-        let (program, arguments) = self.request.cmd.split_at(1);
-        self.event(format!(
-            "{action}: {} {}",
-            program.concat(),
-            arguments.join(" ")
-        ))
-    }
-}
-
-/// The commands of this node. Cheap to clone.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct Commands(Arc<Mutex<VecDeque<Command>>>);
-
-impl Commands {
-    fn lock(&self) -> MutexGuard<'_, VecDeque<Command>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn add(&self, command: Command) {
-        let mut all = self.lock();
-        if all.len() >= REMEMBERED {
-            let idle = |command: &Command| !matches!(command.state, ExecState::Running(_));
-            if let Some(oldest) = all.iter().position(idle) {
-                all.remove(oldest);
-            }
-        }
-        all.push_back(command);
-    }
-
-    /// Looks at a command, or changes it.
-    fn with<T>(&self, id: &str, look: impl FnOnce(&mut Command) -> T) -> Result<T, Refusal> {
-        let mut all = self.lock();
-        let found = all.iter_mut().find(|command| command.id == id);
-        found
-            .map(look)
-            .ok_or_else(|| Refusal::new(404, format!("No such exec instance: {id}")))
-    }
-
-    /// Notes what became of a command. It may have been forgotten.
-    fn note(&self, id: &str, state: ExecState, resize: Option<mpsc::Sender<[u16; 2]>>) {
-        let noted = self.with(id, |command| {
-            command.state = state;
-            command.resize = resize;
-        });
-        drop(noted);
-    }
-}
 
 pub(crate) async fn create(
     State(api): State<Api>,
@@ -118,7 +41,7 @@ pub(crate) async fn create(
 ) -> Answer {
     let (_, body) = json_request(request).await?;
     let request: ExecCreate = json::parse(&body)?;
-    let container = find(&api, &id).await?;
+    let container = find(&*api.containers, &id).await?;
     if !container.is_running() {
         return Err(Refusal::new(409, format!("container {id} is not running")).into());
     }
@@ -229,7 +152,7 @@ impl Run {
         self.api
             .events
             .tell(self.command.event_with_words("exec_start"));
-        let begun = self.api.host.exec(container, request.clone()).await;
+        let begun = self.api.containers.exec(container, request.clone()).await;
         match &begun {
             Ok(session) => {
                 let state = ExecState::Running(session.pid);

@@ -1,8 +1,8 @@
 //! `/containers`: the containers of this node. All of them belong to tasks.
 
-pub(crate) mod archive;
-pub(crate) mod exec;
-pub(crate) mod stats;
+mod archive;
+mod exec;
+mod stats;
 
 use axum::{
     Extension,
@@ -15,12 +15,13 @@ use swarm_api::{
         self, Container, Waited,
         view::{self, ContainerSummary},
     },
-    filters::{self, ContainerFilters, Filters},
+    filters::{self, ContainerFilters},
     logs::{LogOptions, flag},
     system::disk_usage::ContainersPruned,
     version::{ApiVersion, V1_52},
 };
 
+use crate::http::request::parse_filters;
 use crate::{
     Api, HostError,
     http::{
@@ -28,16 +29,46 @@ use crate::{
         log_stream::stream,
         request::{Answer, Query, done, now, ok},
     },
-    routes::images::parse,
 };
+use crate::{Containers, Images, System};
+use axum::{
+    Router,
+    routing::{delete, get, post},
+};
+use std::sync::Arc;
 
-pub(crate) async fn list(
-    State(api): State<Api>,
+pub(super) fn routes() -> Router<Api> {
+    Router::new()
+        .route("/containers/json", get(list))
+        .route("/containers/prune", post(prune))
+        .route("/containers/{id}", delete(remove))
+        .route("/containers/{id}/json", get(inspect))
+        .route("/containers/{id}/logs", get(logs))
+        .route("/containers/{id}/stats", get(stats::stats))
+        .route("/containers/{id}/top", get(stats::top))
+        .route("/containers/{id}/stop", post(stop))
+        .route("/containers/{id}/kill", post(kill))
+        .route("/containers/{id}/wait", post(wait))
+        .route(
+            "/containers/{id}/archive",
+            get(archive::read).head(archive::stat).put(archive::write),
+        )
+        .route("/containers/{id}/export", get(archive::export))
+        .route("/containers/{id}/changes", get(archive::changes))
+        .route("/containers/{id}/exec", post(exec::create))
+        .route("/exec/{id}/start", post(exec::start))
+        .route("/exec/{id}/resize", post(exec::resize))
+        .route("/exec/{id}/json", get(exec::inspect))
+}
+
+async fn list(
+    State(container_host): State<Arc<dyn Containers>>,
+    State(image_host): State<Arc<dyn Images>>,
+    State(system): State<Arc<dyn System>>,
     Extension(version): Extension<ApiVersion>,
     query: Query,
 ) -> Answer {
-    let text = query.get("filters").map(String::as_str);
-    let filters = Filters::parse(text, filters::CONTAINERS)?;
+    let filters = parse_filters(&query, filters::CONTAINERS)?;
     let limit = match query.get("limit").map_or("", String::as_str) {
         "" | "0" | "-1" => None,
         text => {
@@ -47,14 +78,14 @@ pub(crate) async fn list(
     };
     // With a limit Docker lists the newest containers in any state.
     let all = flag(&query, "all") || limit.is_some();
-    let containers = api.host.containers().await?;
+    let containers = container_host.containers().await?;
     let filters = ContainerFilters::new(filters, &containers)?;
     let now = now();
     let wanted = containers
         .iter()
         .filter(|container| filters.matches(container, all));
     let measured = if flag(&query, "size") {
-        Some((api.host.images().await?, api.host.disk_usage().await?))
+        Some((image_host.images().await?, system.disk_usage().await?))
     } else {
         None
     };
@@ -72,21 +103,26 @@ pub(crate) async fn list(
 }
 
 /// The container that a path names.
-pub(crate) async fn find(api: &Api, reference: &str) -> Result<Container, ApiError> {
-    let containers = api.host.containers().await?;
+pub(crate) async fn find(
+    container_host: &dyn Containers,
+    reference: &str,
+) -> Result<Container, ApiError> {
+    let containers = container_host.containers().await?;
     Ok(container::find(&containers, reference)?.clone())
 }
 
-pub(crate) async fn inspect(
-    State(api): State<Api>,
+async fn inspect(
+    State(container_host): State<Arc<dyn Containers>>,
+    State(image_host): State<Arc<dyn Images>>,
+    State(system): State<Arc<dyn System>>,
     Extension(version): Extension<ApiVersion>,
     Path(id): Path<String>,
     query: Query,
 ) -> Answer {
-    let container = find(&api, &id).await?;
+    let container = find(&*container_host, &id).await?;
     let mut shown = view::inspect(&container, version);
     if flag(&query, "size") {
-        let (images, sizes) = (api.host.images().await?, api.host.disk_usage().await?);
+        let (images, sizes) = (image_host.images().await?, system.disk_usage().await?);
         let measured = ContainerSummary::measured(&container, &images, &sizes, now());
         shown["SizeRw"] = measured.size_rw.into();
         shown["SizeRootFs"] = measured.size_root_fs.into();
@@ -94,18 +130,25 @@ pub(crate) async fn inspect(
     ok(&shown)
 }
 
-pub(crate) async fn logs(State(api): State<Api>, Path(id): Path<String>, query: Query) -> Answer {
-    let container = find(&api, &id).await?;
+async fn logs(
+    State(container_host): State<Arc<dyn Containers>>,
+    Path(id): Path<String>,
+    query: Query,
+) -> Answer {
+    let container = find(&*container_host, &id).await?;
     let options = LogOptions::from_query(&query, false)?;
-    let lines = api
-        .host
+    let lines = container_host
         .container_logs(&container.id, options.query.clone())
         .await?;
     Ok(stream(lines, options, container.spec.tty))
 }
 
-pub(crate) async fn remove(State(api): State<Api>, Path(id): Path<String>, query: Query) -> Answer {
-    let container = find(&api, &id).await?;
+async fn remove(
+    State(container_host): State<Arc<dyn Containers>>,
+    Path(id): Path<String>,
+    query: Query,
+) -> Answer {
+    let container = find(&*container_host, &id).await?;
     let force = flag(&query, "force");
     if container.is_running() && !force {
         let text = format!(
@@ -113,22 +156,28 @@ pub(crate) async fn remove(State(api): State<Api>, Path(id): Path<String>, query
         );
         return Err(Refusal::new(409, text).into());
     }
-    api.host.remove_container(&container.id, force).await?;
+    container_host
+        .remove_container(&container.id, force)
+        .await?;
     done(StatusCode::NO_CONTENT)
 }
 
 /// Removes the containers that do not run.
-pub(crate) async fn prune(State(api): State<Api>, query: Query) -> Answer {
-    let filters = parse(&query, filters::PRUNE)?;
-    let sizes = api.host.disk_usage().await?;
+async fn prune(
+    State(container_host): State<Arc<dyn Containers>>,
+    State(system): State<Arc<dyn System>>,
+    query: Query,
+) -> Answer {
+    let filters = parse_filters(&query, filters::PRUNE)?;
+    let sizes = system.disk_usage().await?;
     let mut pruned = ContainersPruned::default();
-    for container in api.host.containers().await? {
+    for container in container_host.containers().await? {
         let wanted = !container.is_running()
             && filters::prunable(&filters, &container.labels, container.created_at, now())?;
         if !wanted {
             continue;
         }
-        match api.host.remove_container(&container.id, false).await {
+        match container_host.remove_container(&container.id, false).await {
             Ok(()) => {}
             // It was started or removed in the meantime.
             Err(HostError::Refused(refusal)) if matches!(refusal.status(), 404 | 409) => continue,
@@ -141,8 +190,12 @@ pub(crate) async fn prune(State(api): State<Api>, query: Query) -> Answer {
     ok(&pruned)
 }
 
-pub(crate) async fn stop(State(api): State<Api>, Path(id): Path<String>, query: Query) -> Answer {
-    let container = find(&api, &id).await?;
+async fn stop(
+    State(container_host): State<Arc<dyn Containers>>,
+    Path(id): Path<String>,
+    query: Query,
+) -> Answer {
+    let container = find(&*container_host, &id).await?;
     if !container.is_running() {
         return done(StatusCode::NOT_MODIFIED);
     }
@@ -153,12 +206,18 @@ pub(crate) async fn stop(State(api): State<Api>, Path(id): Path<String>, query: 
             Some(seconds.map_err(|_| Refusal::invalid_value("t", text))?)
         }
     };
-    api.host.stop_container(&container.id, seconds).await?;
+    container_host
+        .stop_container(&container.id, seconds)
+        .await?;
     done(StatusCode::NO_CONTENT)
 }
 
-pub(crate) async fn kill(State(api): State<Api>, Path(id): Path<String>, query: Query) -> Answer {
-    let containers = api.host.containers().await?;
+async fn kill(
+    State(container_host): State<Arc<dyn Containers>>,
+    Path(id): Path<String>,
+    query: Query,
+) -> Answer {
+    let containers = container_host.containers().await?;
     let container = container::find(&containers, &id).map_err(|refusal| {
         let text = format!("cannot kill container: {id}: {refusal}");
         Refusal::new(refusal.status(), text)
@@ -171,17 +230,21 @@ pub(crate) async fn kill(State(api): State<Api>, Path(id): Path<String>, query: 
         return Err(Refusal::new(409, text).into());
     }
     let signal = query.get("signal").map_or("", String::as_str);
-    api.host.kill_container(&container.id, signal).await?;
+    container_host.kill_container(&container.id, signal).await?;
     done(StatusCode::NO_CONTENT)
 }
 
 /// Answers with the exit code of a container as soon as it has ended.
-pub(crate) async fn wait(State(api): State<Api>, Path(id): Path<String>, query: Query) -> Answer {
+async fn wait(
+    State(container_host): State<Arc<dyn Containers>>,
+    Path(id): Path<String>,
+    query: Query,
+) -> Answer {
     let condition = query.get("condition").map_or("", String::as_str);
     if !matches!(condition, "" | "not-running" | "next-exit") {
         return Err(Refusal::unsupported(format!("condition {condition:?}")).into());
     }
-    let container = find(&api, &id).await?;
-    let status_code = api.host.wait_container(&container.id).await?;
+    let container = find(&*container_host, &id).await?;
+    let status_code = container_host.wait_container(&container.id).await?;
     ok(&Waited { status_code })
 }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use axum::extract::{Path, State};
-use futures::{StreamExt as _, stream};
+use futures::stream;
 use swarm_api::{
     Refusal,
     container::{
@@ -15,18 +15,20 @@ use swarm_api::{
 use swarm_core::time::Timestamp;
 use tokio::time::{Interval, interval};
 
+use crate::Containers;
+use crate::http::request::json_lines;
 use crate::{
-    Api,
     http::request::{Answer, Query, now, ok},
-    routes::{containers::find, images::json_lines},
+    routes::containers::find,
 };
+use std::sync::Arc;
 
 /// Time between two measurements.
 const PERIOD: Duration = Duration::from_secs(1);
 
 /// A container that is measured again and again.
 struct Watch {
-    api: Api,
+    container_host: Arc<dyn Containers>,
     container: Container,
     ticks: Interval,
     before: (Timestamp, CpuStats),
@@ -36,7 +38,10 @@ impl Watch {
     /// The next measurement. `None` when the container is gone.
     async fn next(mut self) -> Option<(Stats, Self)> {
         self.ticks.tick().await;
-        let usage = self.api.host.container_usage(&self.container.id).await;
+        let usage = self
+            .container_host
+            .container_usage(&self.container.id)
+            .await;
         let (moment, usage) = (now(), usage.ok()?);
         let before = std::mem::replace(&mut self.before, (moment, usage.cpu));
         let stats = Stats::new(&self.container, (moment, usage), before);
@@ -44,11 +49,15 @@ impl Watch {
     }
 }
 
-pub(crate) async fn stats(State(api): State<Api>, Path(id): Path<String>, query: Query) -> Answer {
+pub(crate) async fn stats(
+    State(container_host): State<Arc<dyn Containers>>,
+    Path(id): Path<String>,
+    query: Query,
+) -> Answer {
     let endless = !query.contains_key("stream") || flag(&query, "stream");
     let watch = Watch {
-        container: find(&api, &id).await?,
-        api,
+        container: find(&*container_host, &id).await?,
+        container_host,
         ticks: interval(PERIOD),
         before: Default::default(),
     };
@@ -61,12 +70,16 @@ pub(crate) async fn stats(State(api): State<Api>, Path(id): Path<String>, query:
     Ok(json_lines(measured.skip(first).take(1)))
 }
 
-pub(crate) async fn top(State(api): State<Api>, Path(id): Path<String>, query: Query) -> Answer {
-    let container = find(&api, &id).await?;
+pub(crate) async fn top(
+    State(container_host): State<Arc<dyn Containers>>,
+    Path(id): Path<String>,
+    query: Query,
+) -> Answer {
+    let container = find(&*container_host, &id).await?;
     if !container.is_running() {
         let text = format!("container {} is not running", container.id);
         return Err(Refusal::new(409, text).into());
     }
     let arguments = query.get("ps_args").map_or("-ef", String::as_str);
-    ok(&api.host.processes(&container.id, arguments).await?)
+    ok(&container_host.processes(&container.id, arguments).await?)
 }

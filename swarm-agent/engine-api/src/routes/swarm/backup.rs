@@ -35,10 +35,10 @@ fn key(headers: &HeaderMap) -> Result<SecretKey, Refusal> {
 
 pub(crate) async fn backup(State(api): State<Api>, headers: HeaderMap) -> Answer {
     // A backup needs no certificate, and is what saves an only manager whose own has expired.
-    let mut membership = api.host.membership().await;
+    let mut membership = api.swarm.membership().await;
     membership.certificate_expired &= !membership.control_available;
     preconditions::check_manager(&membership)?;
-    let pieces = api.host.backup(&key(&headers)?).await?;
+    let pieces = api.swarm.backup(&key(&headers)?).await?;
     let headers = [(header::CONTENT_TYPE, "application/octet-stream")];
     Ok((headers, Body::from_stream(pieces)).into_response())
 }
@@ -65,9 +65,9 @@ async fn make(
     headers: &HeaderMap,
     backup: mpsc::Receiver<Bytes>,
 ) -> Answer {
-    preconditions::check_outside(&api.host.membership().await)?;
+    preconditions::check_outside(&api.swarm.membership().await)?;
     let given = |name: &str| query.get(name).map_or("", String::as_str);
-    let addresses = api.host.addresses().await?;
+    let addresses = api.swarm.addresses().await?;
     let listen = address::listen_address(given(names::LISTEN_ADDR), &addresses)?;
     let request = HostRestore {
         key: key(headers)?,
@@ -76,7 +76,7 @@ async fn make(
         data_path: address::data_path_address(given(names::DATA_PATH_ADDR), &addresses)?,
         availability: availability(given(names::AVAILABILITY))?,
     };
-    let node = api.host.restore(request, backup).await?;
+    let node = api.swarm.restore(request, backup).await?;
     api.events.new_manager.notify_one();
     ok(&node)
 }

@@ -46,8 +46,8 @@ pub(crate) fn availability(text: &str) -> Result<Availability, ApiError> {
 pub(crate) async fn init(State(api): State<Api>, request: Request) -> Answer {
     let (_, body) = json_request(request).await?;
     let request = InitRequest::from_json(&body)?;
-    preconditions::check_init(&api.host.membership().await, request.force_new_cluster)?;
-    let addresses = api.host.addresses().await?;
+    preconditions::check_init(&api.swarm.membership().await, request.force_new_cluster)?;
+    let addresses = api.swarm.addresses().await?;
     let listen = address::listen_address(&request.listen_addr, &addresses)?;
     let init = HostInit {
         listen,
@@ -60,7 +60,7 @@ pub(crate) async fn init(State(api): State<Api>, request: Request) -> Answer {
         spec: request.spec.into_core(&model::ClusterSpec::default())?,
         force_new_cluster: request.force_new_cluster,
     };
-    let node = api.host.init(init).await?;
+    let node = api.swarm.init(init).await?;
     api.events.new_manager.notify_one();
     ok(&node)
 }
@@ -70,15 +70,15 @@ const NO_TOKEN: &str = "A valid join token is necessary to join this cluster";
 
 pub(crate) async fn join(State(api): State<Api>, request: Request) -> Answer {
     let (_, body) = json_request(request).await?;
-    let membership = api.host.membership().await;
+    let membership = api.swarm.membership().await;
     if membership.state == MembershipState::Active {
         let join = read_join(&api, &body, true).await;
         let join = join.map_err(|_| HostError::AlreadyMember)?;
-        api.host.rejoin(join).await?;
+        api.swarm.rejoin(join).await?;
     } else {
         preconditions::check_outside(&membership)?;
         let join = read_join(&api, &body, false).await?;
-        api.host.join(join).await?;
+        api.swarm.join(join).await?;
     }
     api.events.new_manager.notify_one();
     done(StatusCode::OK)
@@ -93,7 +93,7 @@ async fn read_join(api: &Api, body: &[u8], is_member: bool) -> Result<HostJoin, 
         // A manager would answer the same, so it is not asked.
         return Err(ControlError::new(Code::InvalidArgument, NO_TOKEN).into());
     }
-    let addresses = api.host.addresses().await?;
+    let addresses = api.swarm.addresses().await?;
     let listen = address::listen_address(&request.listen_addr, &addresses)?;
     // Without a given address, the one from which this host reaches the remote manager is advertised.
     let advertise = match address::advertise_address(&request.advertise_addr, listen, &addresses) {
@@ -117,7 +117,7 @@ async fn read_join(api: &Api, body: &[u8], is_member: bool) -> Result<HostJoin, 
 }
 
 pub(crate) async fn leave(State(api): State<Api>, query: Query) -> Answer {
-    let membership = api.host.membership().await;
+    let membership = api.swarm.membership().await;
     let force = flag(&query, "force");
     let nodes = if membership.manager && !force {
         api.control.nodes().await.ok()
@@ -125,7 +125,7 @@ pub(crate) async fn leave(State(api): State<Api>, query: Query) -> Answer {
         None
     };
     preconditions::check_leave(&membership, nodes.as_deref(), force)?;
-    api.host.leave().await?;
+    api.swarm.leave().await?;
     done(StatusCode::OK)
 }
 
@@ -161,7 +161,7 @@ pub(crate) async fn unlock_key(State(api): State<Api>) -> Answer {
 pub(crate) async fn unlock(State(api): State<Api>, request: Request) -> Answer {
     let (_, body) = json_request(request).await?;
     let given: UnlockKey = json::parse(&body)?;
-    match preconditions::check_manager(&api.host.membership().await) {
+    match preconditions::check_manager(&api.swarm.membership().await) {
         Err(preconditions::NotManager::Locked) => {}
         Err(refusal) => return Err(refusal.into()),
         Ok(()) => return Err(Refusal::new(409, NOT_LOCKED).into()),
@@ -173,7 +173,7 @@ pub(crate) async fn unlock(State(api): State<Api>, request: Request) -> Answer {
         };
         Refusal::new(status, invalid.to_string())
     })?;
-    api.host.unlock(&key).await?;
+    api.swarm.unlock(&key).await?;
     api.events.new_manager.notify_one();
     done(StatusCode::OK)
 }

@@ -1,9 +1,77 @@
 //! TODO
 
-pub(crate) mod backup;
-pub(crate) mod cluster;
-pub(crate) mod nodes;
-pub(crate) mod secrets_configs;
-pub(crate) mod services;
-pub(crate) mod tasks;
-pub(crate) mod traffic;
+mod backup;
+mod cluster;
+mod nodes;
+mod secrets_configs;
+mod services;
+mod tasks;
+mod traffic;
+
+use crate::Api;
+use axum::Extension;
+use axum::{
+    Router,
+    routing::{get, post},
+};
+use swarm_api::{
+    swarm::{
+        backup::{BACKUP_PATH, RESTORE_PATH},
+        secret_config, service,
+    },
+    traffic as api_traffic,
+};
+use swarm_core::model::FileKind;
+
+pub(super) fn routes() -> Router<Api> {
+    Router::new()
+        .route(api_traffic::CONNECTIONS, get(traffic::connections))
+        .route(api_traffic::SERVICES, get(traffic::services))
+        .route("/swarm", get(cluster::inspect))
+        .route("/swarm/init", post(cluster::init))
+        .route("/swarm/join", post(cluster::join))
+        .route("/swarm/leave", post(cluster::leave))
+        .route("/swarm/update", post(cluster::update))
+        .route("/swarm/unlockkey", get(cluster::unlock_key))
+        .route("/swarm/unlock", post(cluster::unlock))
+        .route(BACKUP_PATH, post(backup::backup))
+        .route(RESTORE_PATH, post(backup::restore))
+        .merge(object_routes())
+        .merge(file_routes(FileKind::Secret))
+        .merge(file_routes(FileKind::Config))
+}
+
+fn object_routes() -> Router<Api> {
+    Router::new()
+        .route("/nodes", get(nodes::list))
+        .route("/nodes/{id}", get(nodes::inspect).delete(nodes::remove))
+        .route("/nodes/{id}/update", post(nodes::update))
+        .route("/services", get(services::list))
+        .route("/services/create", post(services::create))
+        .route(service::PREVIEW_PATH, post(services::preview))
+        .route(
+            "/services/{id}",
+            get(services::inspect).delete(services::remove),
+        )
+        .route("/services/{id}/update", post(services::update))
+        .route("/services/{id}/logs", get(services::logs))
+        .route("/tasks", get(tasks::list))
+        .route("/tasks/{id}", get(tasks::inspect))
+        .route("/tasks/{id}/logs", get(tasks::logs))
+}
+
+fn file_routes(kind: FileKind) -> Router<Api> {
+    let path = secret_config::path(kind);
+    Router::new()
+        .route(path, get(secrets_configs::list))
+        .route(&format!("{path}/create"), post(secrets_configs::create))
+        .route(
+            &format!("{path}/{{id}}"),
+            get(secrets_configs::inspect).delete(secrets_configs::remove),
+        )
+        .route(
+            &format!("{path}/{{id}}/update"),
+            post(secrets_configs::update),
+        )
+        .route_layer(Extension(kind))
+}

@@ -5,12 +5,12 @@ use axum::{
     http::StatusCode,
 };
 use swarm_api::{
-    filters::{self, Filters},
-    json,
+    filters, json,
     logs::flag,
     swarm::node::{Node, NodeSpec},
 };
 
+use crate::http::request::parse_filters;
 use crate::{
     Api,
     http::request::{Answer, Query, done, json_request, object_version, ok},
@@ -18,8 +18,7 @@ use crate::{
 };
 
 pub(crate) async fn list(State(api): State<Api>, query: Query) -> Answer {
-    let text = query.get("filters").map(String::as_str);
-    let filters = Filters::parse(text, filters::NODES)?;
+    let filters = parse_filters(&query, filters::NODES)?;
     manager(&api).await?;
     let mut listed = Vec::new();
     for node in api.control.nodes().await? {

@@ -6,11 +6,12 @@ use axum::{
     http::StatusCode,
 };
 use swarm_api::{
-    filters::{self, Filters},
+    filters,
     swarm::secret_config::{File, FileCreated, FileSpec},
 };
 use swarm_core::model::FileKind;
 
+use crate::http::request::parse_filters;
 use crate::{
     Api,
     http::request::{Answer, Query, created, done, json_request, object_version, ok},
@@ -20,8 +21,7 @@ use crate::{
 type Kind = Extension<FileKind>;
 
 pub(crate) async fn list(State(api): State<Api>, Extension(kind): Kind, query: Query) -> Answer {
-    let text = query.get("filters").map(String::as_str);
-    let filters = Filters::parse(text, filters::FILES)?;
+    let filters = parse_filters(&query, filters::FILES)?;
     manager(&api).await?;
     let files = api.control.files(kind).await?;
     let matching = files.iter().filter(|file| filters::file(&filters, file));

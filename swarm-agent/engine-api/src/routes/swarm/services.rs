@@ -5,7 +5,7 @@ use axum::{
     http::StatusCode,
 };
 use swarm_api::{
-    filters::{self, Filters},
+    filters,
     logs::{LogOptions, flag},
     swarm::{
         service::{Service, ServiceCreated, ServicePreview, ServiceUpdated},
@@ -14,6 +14,7 @@ use swarm_api::{
 };
 use swarm_core::{control::port_warnings, model};
 
+use crate::http::request::parse_filters;
 use crate::{
     Api, LogSelector,
     http::{
@@ -25,8 +26,7 @@ use crate::{
 };
 
 pub(crate) async fn list(State(api): State<Api>, query: Query) -> Answer {
-    let text = query.get("filters").map(String::as_str);
-    let filters = Filters::parse(text, filters::SERVICES)?;
+    let filters = parse_filters(&query, filters::SERVICES)?;
     manager(&api).await?;
     let services = api.control.services().await?;
     let counts = if flag(&query, "status") {

@@ -10,6 +10,7 @@ use swarm_api::{
 };
 use swarm_core::id::{NodeId, ServiceId};
 
+use crate::http::request::parse_filters;
 use crate::{
     Api, LogSelector, TaskScope,
     http::{
@@ -21,8 +22,7 @@ use crate::{
 };
 
 pub(crate) async fn list(State(api): State<Api>, query: Query) -> Answer {
-    let text = query.get("filters").map(String::as_str);
-    let filters = Filters::parse(text, filters::TASKS)?;
+    let filters = parse_filters(&query, filters::TASKS)?;
     manager(&api).await?;
     let wanted_services = services(&api, &filters).await?;
     let wanted_nodes = nodes(&api, &filters).await?;

@@ -1,0 +1,95 @@
+//! This node's containers.
+
+use super::{FileStream, HostError};
+use crate::LogStream;
+use async_trait::async_trait;
+use axum::body::Bytes;
+use futures::{future::BoxFuture, stream::BoxStream};
+use swarm_api::{
+    container::{
+        Container,
+        archive::{PathChange, PathStat},
+        exec::ExecCreate,
+        stats::{Top, Usage},
+    },
+    logs::{LogQuery, LogSource},
+    system::events::Event,
+};
+use tokio::sync::mpsc;
+
+/// A command that runs in a container.
+pub struct ExecSession {
+    /// Process identifier on the host.
+    pub pid: u32,
+    /// What the command prints. The stream ends with the command.
+    pub output: BoxStream<'static, (LogSource, Bytes)>,
+    /// The exit code. `None` if it cannot be found out.
+    pub exit: BoxFuture<'static, Option<i64>>,
+    /// The command's input, if the client sends some. Ends when dropped.
+    pub input: Option<mpsc::Sender<Bytes>>,
+    /// Sets height and width of the command's terminal, if it has one.
+    pub resize: Option<mpsc::Sender<[u16; 2]>>,
+}
+
+impl std::fmt::Debug for ExecSession {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("ExecSession")
+            .field("pid", &self.pid)
+            .finish_non_exhaustive()
+    }
+}
+
+/// What the routes need of this node's containers.
+#[async_trait]
+pub trait Containers: Send + Sync + 'static {
+    /// All containers of this node, stopped ones too, newest first.
+    async fn containers(&self) -> Result<Vec<Container>, HostError>;
+
+    /// A container's own log. Streams, moments and the last lines are chosen by the implementation.
+    async fn container_logs(&self, id: &str, query: LogQuery) -> Result<LogStream, HostError>;
+
+    /// Asks a container to stop and kills it after `seconds`; `None` takes its own grace period.
+    async fn stop_container(&self, id: &str, seconds: Option<u64>) -> Result<(), HostError>;
+
+    /// Sends a signal (name or number; empty is SIGKILL) to a container's first process.
+    async fn kill_container(&self, id: &str, signal: &str) -> Result<(), HostError>;
+
+    /// Waits for the end of a container, and returns its exit code.
+    async fn wait_container(&self, id: &str) -> Result<i64, HostError>;
+
+    /// Removes a container; one that runs only with `force`.
+    async fn remove_container(&self, id: &str, force: bool) -> Result<(), HostError>;
+
+    /// Measures a container. One that does not run uses nothing.
+    async fn container_usage(&self, id: &str) -> Result<Usage, HostError>;
+
+    /// The processes of a running container, as `ps` prints them with these arguments.
+    async fn processes(&self, id: &str, arguments: &str) -> Result<Top, HostError>;
+
+    /// Runs a command in a running container.
+    async fn exec(&self, id: &str, request: ExecCreate) -> Result<ExecSession, HostError>;
+
+    /// Looks at a path in a container.
+    async fn path_stat(&self, container: &Container, path: &str) -> Result<PathStat, HostError>;
+
+    /// Streams what is at a path in a container as a tar archive.
+    async fn read_files(
+        &self,
+        container: &Container,
+        path: &str,
+    ) -> Result<(PathStat, FileStream), HostError>;
+
+    /// Unpacks a tar archive into a folder of a running container.
+    async fn write_files(
+        &self,
+        container: &Container,
+        folder: &str,
+        archive: mpsc::Receiver<Bytes>,
+    ) -> Result<(), HostError>;
+
+    /// What a container has changed in the files of its image.
+    async fn changes(&self, container: &Container) -> Result<Vec<PathChange>, HostError>;
+
+    /// What happens to this node's containers from now on.
+    fn events(&self) -> BoxStream<'static, Event>;
+}

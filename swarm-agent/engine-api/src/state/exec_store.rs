@@ -1,0 +1,92 @@
+//! The exec instances of this node, between their creation and their inspection.
+
+use crate::http::request::now;
+use std::{
+    collections::VecDeque,
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
+};
+use swarm_api::{
+    Refusal,
+    container::exec::{ExecCreate, ExecState},
+    system::events::Event,
+};
+use tokio::sync::mpsc;
+
+/// Commands that are remembered. Beyond them, the oldest one that does not run is forgotten.
+const REMEMBERED: usize = 1024;
+
+/// A command that a client has prepared.
+#[derive(Clone, Debug)]
+pub(crate) struct Command {
+    pub(crate) id: String,
+    pub(crate) container: String,
+    /// What all events of this command have in common.
+    pub(crate) event: Event,
+    pub(crate) request: ExecCreate,
+    pub(crate) state: ExecState,
+    /// Sets the size of its terminal while it runs.
+    pub(crate) resize: Option<mpsc::Sender<[u16; 2]>>,
+}
+
+impl Command {
+    pub(crate) fn event(&self, action: String) -> Event {
+        Event {
+            action,
+            at: now(),
+            ..self.event.clone()
+        }
+    }
+
+    /// An event whose action ends with the command line.
+    pub(crate) fn event_with_words(&self, action: &str) -> Event {
+        let (program, arguments) = self.request.cmd.split_at(1);
+        self.event(format!(
+            "{action}: {} {}",
+            program.concat(),
+            arguments.join(" ")
+        ))
+    }
+}
+
+/// The commands of this node. Cheap to clone.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Commands(Arc<Mutex<VecDeque<Command>>>);
+
+impl Commands {
+    fn lock(&self) -> MutexGuard<'_, VecDeque<Command>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(crate) fn add(&self, command: Command) {
+        let mut all = self.lock();
+        if all.len() >= REMEMBERED {
+            let idle = |command: &Command| !matches!(command.state, ExecState::Running(_));
+            if let Some(oldest) = all.iter().position(idle) {
+                all.remove(oldest);
+            }
+        }
+        all.push_back(command);
+    }
+
+    /// Looks at a command, or changes it.
+    pub(crate) fn with<T>(
+        &self,
+        id: &str,
+        look: impl FnOnce(&mut Command) -> T,
+    ) -> Result<T, Refusal> {
+        let mut all = self.lock();
+        let found = all.iter_mut().find(|command| command.id == id);
+        found
+            .map(look)
+            .ok_or_else(|| Refusal::new(404, format!("No such exec instance: {id}")))
+    }
+
+    /// Notes what became of a command. It may have been forgotten.
+    pub(crate) fn note(&self, id: &str, state: ExecState, resize: Option<mpsc::Sender<[u16; 2]>>) {
+        let noted = self.with(id, |command| {
+            command.state = state;
+            command.resize = resize;
+        });
+        drop(noted);
+    }
+}

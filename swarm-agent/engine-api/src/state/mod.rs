@@ -1,0 +1,70 @@
+//! The state that handlers extract: the cluster, the traits of the host, events and exec instances.
+
+pub(crate) mod event_bus;
+pub(crate) mod exec_store;
+
+use std::sync::Arc;
+
+use axum::extract::FromRef;
+
+use self::{event_bus::Events, exec_store::Commands};
+use crate::{Containers, ControlPlane, Host, Images, Networks, Swarm, System, Volumes};
+
+/// The state of the router. A handler extracts the parts that it uses, for example
+/// `State<Arc<dyn Images>>`, or all of it if it spans the cluster and this node.
+#[derive(Clone)]
+pub struct Api {
+    pub(crate) control: Arc<dyn ControlPlane>,
+    pub(crate) swarm: Arc<dyn Swarm>,
+    pub(crate) containers: Arc<dyn Containers>,
+    pub(crate) images: Arc<dyn Images>,
+    pub(crate) volumes: Arc<dyn Volumes>,
+    pub(crate) networks: Arc<dyn Networks>,
+    pub(crate) system: Arc<dyn System>,
+    pub(crate) events: Events,
+    pub(crate) commands: Commands,
+}
+
+impl Api {
+    /// An API without clients.
+    pub fn new(control: Arc<dyn ControlPlane>, host: Arc<dyn Host>) -> Self {
+        Self {
+            control,
+            swarm: host.clone(),
+            containers: host.clone(),
+            images: host.clone(),
+            volumes: host.clone(),
+            networks: host.clone(),
+            system: host,
+            events: Events::default(),
+            commands: Commands::default(),
+        }
+    }
+}
+
+/// Lets handlers extract a field of [`Api`] by its type.
+macro_rules! substates {
+    ($($field:ident: $type:ty),+ $(,)?) => {$(
+        impl FromRef<Api> for $type {
+            fn from_ref(api: &Api) -> Self {
+                api.$field.clone()
+            }
+        }
+    )+};
+}
+
+substates! {
+    swarm: Arc<dyn Swarm>,
+    containers: Arc<dyn Containers>,
+    images: Arc<dyn Images>,
+    volumes: Arc<dyn Volumes>,
+    networks: Arc<dyn Networks>,
+    system: Arc<dyn System>,
+    events: Events,
+}
+
+impl core::fmt::Debug for Api {
+    fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
+        f.debug_struct("Api").finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,173 @@
+//! A fake of [`Containers`].
+
+use super::{FakeHost, Result};
+use async_trait::async_trait;
+use axum::body::Bytes;
+use futures::{
+    FutureExt as _, StreamExt as _,
+    stream::{self, BoxStream},
+};
+use swarm_agent_engine_api::{Containers, ExecSession, FileStream, HostError, LogStream};
+use swarm_api::{
+    container::{
+        Container,
+        archive::{self, PathChange, PathStat},
+        exec::ExecCreate,
+        stats::{Top, Usage},
+    },
+    logs::{LogLine, LogQuery, LogSource},
+    system::events::Event,
+};
+use swarm_core::time::Timestamp;
+use tokio::sync::mpsc;
+use tokio_stream::wrappers::ReceiverStream;
+
+#[async_trait]
+impl Containers for FakeHost {
+    async fn containers(&self) -> Result<Vec<Container>> {
+        let state = self.0.lock();
+        if state.containers_fail {
+            return Err(HostError::Failed {
+                what: "cannot list containers".to_owned(),
+                reason: "connection refused".to_owned(),
+            });
+        }
+        Ok(state.containers())
+    }
+
+    async fn container_logs(&self, id: &str, query: LogQuery) -> Result<LogStream> {
+        self.asked(format!("logs of {} follow={}", &id[..12], query.follow));
+        let own = |line: &LogLine| LogLine {
+            origin: None,
+            ..line.clone()
+        };
+        let log = self.0.lock().log.clone();
+        let lines: Vec<_> = log
+            .iter()
+            .filter(|line| query.wants(line.source, line.timestamp))
+            .map(own)
+            .collect();
+        Ok(stream::iter(lines).map(Ok).boxed())
+    }
+
+    async fn stop_container(&self, id: &str, seconds: Option<u64>) -> Result<()> {
+        self.asked(format!("stop {} {seconds:?}", &id[..12]));
+        Ok(())
+    }
+
+    async fn kill_container(&self, id: &str, signal: &str) -> Result<()> {
+        self.asked(format!("kill {} {signal}", &id[..12]));
+        Ok(())
+    }
+
+    async fn wait_container(&self, _id: &str) -> Result<i64> {
+        Ok(3)
+    }
+
+    async fn remove_container(&self, id: &str, force: bool) -> Result<()> {
+        assert!(force, "all containers run");
+        let is_it = |status: &swarm_core::model::ContainerStatus| status.container_id == id;
+        self.0
+            .lock()
+            .tasks
+            .retain(|_, task| !task.status.container.as_ref().is_some_and(is_it));
+        Ok(())
+    }
+
+    /// Containers use a quarter of their memory, and one more second of processor time with every measurement.
+    async fn container_usage(&self, _id: &str) -> Result<Usage> {
+        let mut world = self.0.lock();
+        world.measured += 1;
+        let mut usage = Usage::default();
+        usage.cpu.cpu_usage.total_usage = world.measured * 1_000_000_000;
+        usage.cpu.system_cpu_usage = world.measured * 4_000_000_000;
+        usage.cpu.online_cpus = 2;
+        usage.memory.usage = 1 << 20;
+        usage.memory.limit = 4 << 20;
+        usage.pids.current = 7;
+        Ok(usage)
+    }
+
+    async fn processes(&self, _id: &str, arguments: &str) -> Result<Top> {
+        let printed = format!("PID COMMAND\n4711 ps {arguments}\n1 init\n");
+        Ok(Top::from_ps(&printed, &[4711]).unwrap())
+    }
+
+    /// Commands print themselves, then their input.
+    async fn exec(&self, _id: &str, request: ExecCreate) -> Result<ExecSession> {
+        if request.cmd[0] == "nosuch" {
+            return Err(HostError::CannotExecute {
+                code: 127,
+                reason:
+                    "OCI runtime exec failed: exec: \"nosuch\": executable file not found in $PATH"
+                        .to_owned(),
+            });
+        }
+        let (sender, receiver) = mpsc::channel::<Bytes>(8);
+        let words = Bytes::from(format!("{}\n", request.cmd.join(" ")));
+        let said = stream::iter([(LogSource::Stdout, words)]);
+        let input = request.attach_stdin.then_some(sender);
+        let echo = ReceiverStream::new(receiver).map(|bytes| (LogSource::Stderr, bytes));
+        Ok(ExecSession {
+            pid: 4712,
+            output: said.chain(echo).boxed(),
+            exit: std::future::ready(Some(3)).boxed(),
+            input,
+            resize: None,
+        })
+    }
+
+    /// Every container has one file.
+    async fn path_stat(&self, container: &Container, path: &str) -> Result<PathStat> {
+        match path {
+            "/etc/hosts" => Ok(PathStat::new(
+                path,
+                9,
+                0o100_644,
+                Timestamp(1),
+                String::new(),
+            )),
+            "/" | "/tmp" => Ok(PathStat::new(
+                path,
+                0,
+                0o040_755,
+                Timestamp(1),
+                String::new(),
+            )),
+            _ => Err(archive::no_such_path(path, container).into()),
+        }
+    }
+
+    async fn read_files(
+        &self,
+        container: &Container,
+        path: &str,
+    ) -> Result<(PathStat, FileStream)> {
+        let stat = self.path_stat(container, path).await?;
+        let content = stream::iter([Ok(Bytes::from("an archive"))]);
+        Ok((stat, content.boxed()))
+    }
+
+    async fn write_files(
+        &self,
+        _container: &Container,
+        folder: &str,
+        mut archive: mpsc::Receiver<Bytes>,
+    ) -> Result<()> {
+        let mut received = 0;
+        while let Some(piece) = archive.recv().await {
+            received += piece.len();
+        }
+        self.asked(format!("unpack {received} bytes into {folder}"));
+        Ok(())
+    }
+
+    async fn changes(&self, _container: &Container) -> Result<Vec<PathChange>> {
+        let path = "/tmp/new".to_owned();
+        Ok(vec![PathChange { path, kind: 1 }])
+    }
+
+    fn events(&self) -> BoxStream<'static, Event> {
+        stream::pending().boxed()
+    }
+}

@@ -1,0 +1,81 @@
+//! A fake of [`Swarm`].
+
+use super::{FakeHost, Result};
+use crate::support::world::{MANAGER, WORKER_TOKEN, World};
+use async_trait::async_trait;
+use axum::body::Bytes;
+use futures::{FutureExt as _, StreamExt as _, stream};
+use swarm_agent_engine_api::{FileStream, HostError, HostInit, HostJoin, HostRestore, Swarm};
+use swarm_api::{
+    Refusal,
+    swarm::address::InterfaceAddress,
+    system::facts::{Membership, MembershipState},
+};
+use swarm_core::{id::NodeId, lock::SecretKey};
+use tokio::sync::mpsc;
+
+#[async_trait]
+impl Swarm for FakeHost {
+    async fn membership(&self) -> Membership {
+        self.0.lock().membership.clone()
+    }
+
+    async fn addresses(&self) -> Result<Vec<InterfaceAddress>> {
+        Ok(vec![InterfaceAddress {
+            interface: "eth0".to_owned(),
+            address: "10.99.0.12".parse().unwrap(),
+        }])
+    }
+
+    async fn init(&self, request: HostInit) -> Result<NodeId> {
+        self.asked(format!("init {} on {}", request.advertise, request.listen));
+        self.0.lock().become_manager();
+        Ok(MANAGER.parse().unwrap())
+    }
+
+    async fn join(&self, request: HostJoin) -> Result<()> {
+        if request.token != WORKER_TOKEN {
+            return Err(Refusal::new(500, "invalid join token").into());
+        }
+        self.asked(format!("join {:?}", request.remotes));
+        let worker = World::worker();
+        self.0.lock().membership = worker.lock().membership.clone();
+        Ok(())
+    }
+
+    async fn rejoin(&self, _request: HostJoin) -> Result<()> {
+        Err(HostError::AlreadyMember)
+    }
+
+    async fn backup(&self, key: &SecretKey) -> Result<FileStream> {
+        Ok(stream::iter([Ok(Bytes::from(key.to_human()))]).boxed())
+    }
+
+    async fn restore(
+        &self,
+        request: HostRestore,
+        _backup: mpsc::Receiver<Bytes>,
+    ) -> Result<NodeId> {
+        self.asked(format!("restore {}", request.advertise));
+        self.0.lock().become_manager();
+        Ok(MANAGER.parse().unwrap())
+    }
+
+    async fn unlock(&self, key: &SecretKey) -> Result<()> {
+        self.asked("unlock".to_owned());
+        let mut state = self.0.lock();
+        if state.unlock_key.as_ref() != Some(key) {
+            let text = "swarm could not be unlocked: invalid key provided";
+            return Err(Refusal::new(401, text).into());
+        }
+        state.membership.state = MembershipState::Active;
+        state.membership.control_available = true;
+        Ok(())
+    }
+
+    async fn leave(&self) -> Result<()> {
+        self.asked("leave".to_owned());
+        self.0.lock().membership = Membership::default();
+        Ok(())
+    }
+}

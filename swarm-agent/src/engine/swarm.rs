@@ -1,0 +1,126 @@
+//! [`Swarm`]: passes init, join, leave, unlock, backup and restore on to the membership.
+
+use super::{LocalHost, manager_error};
+use crate::cluster::membership::failed;
+use async_trait::async_trait;
+use bytes::Bytes;
+use futures::StreamExt;
+use std::sync::Arc;
+use swarm_agent_engine_api::{FileStream, HostError, HostInit, HostJoin, HostRestore, Swarm};
+use swarm_api::{
+    Refusal,
+    swarm::address::InterfaceAddress,
+    system::facts::{Membership, MembershipState},
+};
+use swarm_core::{
+    control::Code,
+    id::NodeId,
+    lock::{InvalidUnlockKey, NOT_LOCKED, SecretKey},
+};
+use swarm_proto::client::Phase;
+use tokio::sync::mpsc;
+
+#[async_trait]
+impl Swarm for LocalHost {
+    async fn membership(&self) -> Membership {
+        let mut membership = self.member.membership();
+        if membership.manager {
+            let options = &self.member.parts().options;
+            match self.member.local().status().await {
+                Ok(manager) => {
+                    membership.control_available = manager.phase == Phase::Running;
+                    if manager.phase == Phase::Locked {
+                        membership.state = MembershipState::Locked;
+                    }
+                    membership.error = manager_error::of_running(options, manager);
+                }
+                Err(error) if membership.error.is_empty() => {
+                    let reported = manager_error::of_ended(options);
+                    membership.error = reported.unwrap_or_else(|| error.to_string());
+                }
+                // The supervisor knows why no manager runs.
+                Err(_) => {}
+            }
+        }
+        membership
+    }
+
+    async fn addresses(&self) -> Result<Vec<InterfaceAddress>, HostError> {
+        let netlink = &self.member.parts().netlink;
+        let links = netlink
+            .links()
+            .await
+            .map_err(|error| failed("listing interfaces", &error))?;
+        let found = netlink
+            .addresses()
+            .await
+            .map_err(|error| failed("listing addresses", &error))?;
+        Ok(found
+            .into_iter()
+            .filter_map(|address| {
+                let link = links.iter().find(|link| link.index == address.ifindex)?;
+                Some(InterfaceAddress {
+                    interface: link.name.clone(),
+                    address: address.address,
+                })
+            })
+            .filter(|address| !address.interface.starts_with("swhost"))
+            .collect())
+    }
+
+    async fn init(&self, request: HostInit) -> Result<NodeId, HostError> {
+        let member = Arc::clone(&self.member);
+        to_the_end(async move { member.init(request).await }).await
+    }
+
+    async fn join(&self, request: HostJoin) -> Result<(), HostError> {
+        let member = Arc::clone(&self.member);
+        to_the_end(async move { member.join(request).await }).await
+    }
+
+    async fn rejoin(&self, request: HostJoin) -> Result<(), HostError> {
+        self.member.rejoin(&request).await
+    }
+
+    async fn backup(&self, key: &SecretKey) -> Result<FileStream, HostError> {
+        let pieces = self.member.control().backup(key).await?;
+        let pieces = pieces.map(|piece| piece.map(Bytes::from).map_err(std::io::Error::other));
+        Ok(pieces.boxed())
+    }
+
+    async fn restore(
+        &self,
+        request: HostRestore,
+        backup: mpsc::Receiver<Bytes>,
+    ) -> Result<NodeId, HostError> {
+        let member = Arc::clone(&self.member);
+        to_the_end(async move { member.restore(request, backup).await }).await
+    }
+
+    async fn unlock(&self, key: &SecretKey) -> Result<(), HostError> {
+        let unlocked = self.member.unlock(key).await;
+        unlocked.map_err(|error| {
+            if error.code == Code::Unauthenticated {
+                return Refusal::new(401, InvalidUnlockKey::Length.to_string()).into();
+            }
+            if error.code == Code::FailedPrecondition {
+                return Refusal::new(409, NOT_LOCKED).into();
+            }
+            failed("unlocking", &error)
+        })
+    }
+
+    async fn leave(&self) -> Result<(), HostError> {
+        let member = Arc::clone(&self.member);
+        to_the_end(async move { member.leave().await }).await
+    }
+}
+
+/// Finishes a change of the membership also if the client that asked for it goes away meanwhile. The HTTP server then drops the
+/// request, and a change that is dropped half-way would leave half a node.
+async fn to_the_end<T: Send + 'static>(
+    change: impl Future<Output = Result<T, HostError>> + Send + 'static,
+) -> Result<T, HostError> {
+    let done = tokio::spawn(change).await;
+    done.unwrap_or_else(|error| Err(failed("changing the membership", &error)))
+}

@@ -1,0 +1,88 @@
+//! [`System`]: the host's properties, its disk usage and its metrics.
+
+use super::{LocalHost, metrics};
+use crate::cluster::membership::failed;
+use async_trait::async_trait;
+use swarm_agent_engine_api::{HostError, System};
+use swarm_agent_executor::{self as executor, Limit};
+use swarm_api::system::{
+    disk_usage::Sizes,
+    facts::{HostFacts, MissingLimits},
+    metrics::Metrics,
+};
+
+#[async_trait]
+impl System for LocalHost {
+    async fn facts(&self) -> HostFacts {
+        let mut facts = self.member.parts().facts.engine.clone();
+        if let Ok(runtime) = self.executor().runtime().await {
+            super::containers::convert::add_runtime(&mut facts, runtime);
+        }
+        facts
+    }
+
+    async fn disk_usage(&self) -> Result<Sizes, HostError> {
+        let measured = self.executor().disk_usage().await;
+        let measured = measured.map_err(|error| failed("measuring the disk", &error))?;
+        let containers = measured.containers.into_iter();
+        Ok(Sizes {
+            containers: containers
+                .map(|(id, size)| (id.to_string(), size))
+                .collect(),
+            volumes: measured.volumes,
+        })
+    }
+
+    async fn measure(&self, metrics: &mut Metrics) -> Result<(), HostError> {
+        metrics::add(&self.member, metrics).await
+    }
+}
+
+/// Adds what the executor knows about the host.
+fn add_runtime(facts: &mut HostFacts, runtime: executor::Runtime) {
+    let lacks = |limit| runtime.missing_limits.contains(&limit);
+    facts.missing_limits = MissingLimits {
+        memory: lacks(Limit::Memory),
+        swap: lacks(Limit::Swap),
+        cpu: lacks(Limit::Cpu),
+        pids: lacks(Limit::Pids),
+    };
+    facts.containerd_version = runtime.version;
+    facts.init_binary = runtime.init_binary.display().to_string();
+    facts.apparmor = runtime.apparmor;
+    facts.cgroup_namespace = runtime.cgroup_namespace;
+    facts.warnings = runtime.warnings;
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn info_shows_what_isolates_containers_and_what_the_kernel_lacks() {
+        use swarm_api::system::{
+            facts::{Counts, SwarmInfo},
+            info::Info,
+        };
+
+        let mut facts = HostFacts {
+            default_runtime: String::from("crun"),
+            ..HostFacts::default()
+        };
+        let runtime = executor::Runtime {
+            apparmor: true,
+            cgroup_namespace: true,
+            missing_limits: [Limit::Swap].into(),
+            warnings: vec![String::from("No swap limit support")],
+            ..executor::Runtime::default()
+        };
+        add_runtime(&mut facts, runtime);
+        let (swarm, counts) = (SwarmInfo::default(), Counts::new(&[], &[]));
+        let info = Info::new(&facts, swarm, counts, Vec::new(), Timestamp::default());
+        let options = "name=apparmor name=seccomp,profile=builtin name=cgroupns";
+        assert_eq!(info.security_options.join(" "), options);
+        assert_eq!((info.memory_limit, info.swap_limit), (true, false));
+        assert_eq!(info.warnings.unwrap(), ["WARNING: No swap limit support"]);
+        assert_eq!(info.default_runtime, "crun");
+    }
+}
