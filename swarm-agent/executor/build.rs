@@ -1,5 +1,5 @@
-//! Compiles the init process of containers (`init/main.rs`) into a program that needs no shared library. The crate
-//! carries it as bytes, see `src/init.rs`.
+//! Compiles the init process of containers (`init/main.rs`) into a binary that needs no shared
+//! library. The crate carries it as bytes, see `src/init.rs`.
 
 use std::{env, path::Path, process::Command};
 
@@ -8,7 +8,7 @@ const SOURCE: &str = "init/main.rs";
 fn main() -> Result<(), String> {
     println!("cargo::rerun-if-changed={SOURCE}");
     let variable = |name: &str| env::var(name).map_err(|error| format!("{name}: {error}"));
-    let program = Path::new(&variable("OUT_DIR")?).join("swarm-init");
+    let binary = Path::new(&variable("OUT_DIR")?).join("swarm-init");
     let mut rustc = Command::new(variable("RUSTC")?);
     rustc
         .args(["--edition=2024", "--crate-name=swarm_init"])
@@ -16,7 +16,7 @@ fn main() -> Result<(), String> {
         .arg("-Ctarget-feature=+crt-static")
         .arg(format!("--target={}", variable("TARGET")?))
         .arg("-o")
-        .arg(program)
+        .arg(binary)
         .arg(SOURCE);
     if let Ok(linker) = env::var("RUSTC_LINKER") {
         rustc.arg(format!("-Clinker={linker}"));

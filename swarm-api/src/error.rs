@@ -45,8 +45,9 @@ impl Refusal {
         Self::invalid(format!("invalid value for {name}: {value}"))
     }
 
-    /// The error for a text that is not one of the permitted words. `kind` is SwarmKit's name for them.
-    pub(crate) fn unknown_word(kind: &str, word: &str) -> Self {
+    /// The error for a text that is not one of the permitted variants. `kind` is SwarmKit's name
+    /// for them.
+    pub(crate) fn unknown_variant(kind: &str, word: &str) -> Self {
         Self::invalid(format!("invalid {kind}: \"{word}\""))
     }
 

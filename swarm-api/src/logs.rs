@@ -11,7 +11,7 @@ use swarm_core::{
 
 use crate::{
     Refusal,
-    json::{parse_moment, rfc3339_fixed},
+    json::{parse_timestamp, rfc3339_fixed},
 };
 
 /// Content type of a stream with frames.
@@ -77,16 +77,16 @@ pub fn flag(query: &BTreeMap<String, String>, name: &str) -> bool {
 impl LogOptions {
     /// Parses the query parameters. `swarm` is true for the log of a service or task, and false for a container's.
     pub fn from_query(query: &BTreeMap<String, String>, swarm: bool) -> Result<Self, Refusal> {
-        let moment = |name: &'static str| {
+        let time = |name: &'static str| {
             let text = query.get(name).map_or("", String::as_str);
-            parse_moment(text).ok_or_else(|| Refusal::invalid_value(name, text))
+            parse_timestamp(text).ok_or_else(|| Refusal::invalid_value(name, text))
         };
         let lines = LogQuery {
             stdout: flag(query, "stdout"),
             stderr: flag(query, "stderr"),
             follow: flag(query, "follow"),
-            since: moment("since")?,
-            until: moment("until")?,
+            since: time("since")?,
+            until: time("until")?,
             tail: tail(query.get("tail").map_or("", String::as_str), swarm)?,
         };
         if lines.stdout || lines.stderr {
@@ -160,7 +160,8 @@ fn escape(text: &str) -> String {
     escaped.replace("%20", "+")
 }
 
-/// Formats the error that ends a log, in Docker's words. It is no line of a task, and has a stream of its own.
+/// Formats the error that ends a log, with Docker's message. It is no line of a task, and has a
+/// stream of its own.
 pub fn encode_error(reason: &str, terminal: bool) -> Vec<u8> {
     let text = format!("Error grabbing logs: {reason}\n").into_bytes();
     if terminal {
@@ -200,7 +201,7 @@ pub enum BadStream {
     Failed(String),
 }
 
-/// Decodes a stream of frames that arrives in pieces of any size.
+/// Decodes a stream of frames that arrives in chunks of any size.
 #[derive(Clone, Debug, Default)]
 pub struct FrameDecoder {
     pending: Vec<u8>,
@@ -276,7 +277,7 @@ mod tests {
     }
 
     #[test]
-    fn frames_are_decoded_from_pieces_of_any_size() {
+    fn frames_are_decoded_from_chunks_of_any_size() {
         let mut wire = frame(LogSource::Stdout, b"one\n");
         wire.extend(frame(LogSource::Stderr, b""));
         wire.extend(frame(LogSource::Stderr, b"two\n"));

@@ -1,4 +1,5 @@
-//! Requests of Docker's API that only an engine for single containers could carry out. The error says what to do instead.
+//! Routes of Docker's API that only an engine for standalone containers could serve. The error says
+//! what to do instead.
 
 use crate::Refusal;
 
@@ -12,7 +13,7 @@ const OUTPUT: &str = "nothing can be attached to the processes of tasks: see \"d
 const SEARCH: &str = "registries are not searched here: name the image with its registry";
 
 /// Beginning and end of each path, and what is said about it.
-const ABSENT: [(&str, &str, &str); 18] = [
+const ROUTES: [(&str, &str, &str); 18] = [
     ("/containers/create", "", SINGLE),
     ("/containers/", "/start", TASKS),
     ("/containers/", "/restart", TASKS),
@@ -33,13 +34,13 @@ const ABSENT: [(&str, &str, &str); 18] = [
     ("/images/", "/push", IMAGES),
 ];
 
-/// The answer to a request for a path that does not exist here.
-pub fn refusal(path: &str) -> Refusal {
+/// The response to a request for a path that does not exist here.
+pub fn error_for(path: &str) -> Refusal {
     let names = |(begin, end, _): &&(&str, &str, &str)| match *end {
         "" => path == *begin,
         end => path.starts_with(begin) && path.ends_with(end),
     };
-    ABSENT
+    ROUTES
         .iter()
         .find(names)
         .map_or_else(Refusal::no_route, |(_, _, text)| Refusal::new(501, *text))
@@ -50,7 +51,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn requests_for_single_containers_are_answered_with_what_to_do_instead() {
+    fn requests_for_single_containers_are_refused_with_what_to_do_instead() {
         for (path, status, part) in [
             ("/containers/create", 501, "docker service create"),
             ("/containers/web.1.x/restart", 501, "--force"),
@@ -60,9 +61,9 @@ mod tests {
             ("/images/search", 501, "name the image"),
             ("/nowhere", 404, "page not found"),
         ] {
-            let refusal = refusal(path);
-            assert_eq!(refusal.status(), status, "{path}");
-            assert!(refusal.to_string().contains(part), "{refusal}");
+            let error_for = error_for(path);
+            assert_eq!(error_for.status(), status, "{path}");
+            assert!(error_for.to_string().contains(part), "{error_for}");
         }
     }
 }

@@ -41,7 +41,7 @@ pub struct VolumeCreate {
     /// Labels.
     pub labels: Labels,
     /// Specification of a volume that plugins provide to the whole cluster.
-    #[later]
+    #[unsupported]
     pub cluster_volume_spec: Option<serde_json::Value>,
 }
 
@@ -78,7 +78,7 @@ pub struct UsageData {
     pub size: i64,
 }
 
-/// The answer to `/volumes`.
+/// The response to `/volumes`.
 #[docker]
 pub struct VolumeList {
     /// The volumes.
@@ -87,7 +87,7 @@ pub struct VolumeList {
     pub warnings: Option<Vec<String>>,
 }
 
-/// The answer to `/volumes/prune`.
+/// The response to `/volumes/prune`.
 #[docker]
 pub struct VolumesPruned {
     /// Names of the removed volumes. `null` for none.

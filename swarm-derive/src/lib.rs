@@ -16,7 +16,7 @@
 //! | | |
 //! |---|---|
 //! | a path | the core type |
-//! | `show` | the struct is only written: there is no conversion to the core type |
+//! | `output_only` | the struct is only written: there is no conversion to the core type |
 //! | `omitempty` | fields with a zero value are not written; when they are read, they do not change the core value |
 //!
 //! Attributes of a field, besides those of serde and of `derive_more::Debug`:
@@ -25,13 +25,13 @@
 //! |---|---|
 //! | `#[core(spec.name)]` | the path in the core type, if it is not the field's own name; `self` means the whole value |
 //! | `#[core(none)]` | the core type has no such field: the default is written, and a value that is read is ignored |
-//! | `#[later]` | like `#[core(none)]`, but a request that sets the field is refused, because it is not supported yet |
+//! | `#[unsupported]` | like `#[core(none)]`, but a request that sets the field is refused, because it is not supported yet |
 //! | `#[always("text")]`, `#[always(1)]` | the core type has no such field: this value is always written |
 //! | `#[or_default]` | the core value is optional: if it is absent, the default is written |
 //! | `#[unless_empty]` | a zero value in the core type is written as `None` |
 //! | `#[left_out(flag)]` | a flag in the core type that records that the user omitted the field: it is then not written. With `#[unless_empty]` only a zero value is not written |
-//! | `#[omitempty]`, `#[full]` | turns `omitempty` on or off for this field |
-//! | `#[must]` | a zero value is converted, too, although it would otherwise count as omitted |
+//! | `#[omitempty]`, `#[no_omitempty]` | turns `omitempty` on or off for this field |
+//! | `#[required]` | a zero value is converted, too, although it would otherwise count as omitted |
 //! | `#[range(0..=9, "text")]` | the allowed numbers, and the error message for all others; `{}` in it is the number |
 #![forbid(unsafe_code)]
 
@@ -63,29 +63,29 @@ fn expand(arguments: &Punctuated<Path, Token![,]>, mut item: DeriveInput) -> syn
             "only structs have fields to convert",
         ));
     };
-    let (mut show, mut take) = (Tokens::new(), Tokens::new());
+    let (mut to_json, mut set_from_json) = (Tokens::new(), Tokens::new());
     if let Fields::Named(fields) = &mut data.fields {
         for field in &mut fields.named {
             let rules = Rules::of(field, has("omitempty"))?;
-            show.extend(rules.show(field));
-            take.extend(rules.take(field));
+            to_json.extend(rules.to_json(field));
+            set_from_json.extend(rules.set_from_json(field));
         }
     }
     let name = &item.ident;
-    let shown = core.map(|core| {
+    let to_impl = core.map(|core| {
         quote! {
-            impl crate::json::convert::Show<#name, crate::json::convert::Struct> for #core {
-                fn show(&self) -> #name {
-                    #name { #show }
+            impl crate::json::convert::ToJson<#name, crate::json::convert::Struct> for #core {
+                fn to_json(&self) -> #name {
+                    #name { #to_json }
                 }
             }
         }
     });
-    let taken = core.filter(|_| !has("show")).map(|core| {
+    let from_impl = core.filter(|_| !has("output_only")).map(|core| {
         quote! {
-            impl crate::json::convert::Take<#name, crate::json::convert::Struct> for #core {
-                fn take(&mut self, json: #name) -> Result<(), crate::Refusal> {
-                    #take
+            impl crate::json::convert::FromJson<#name, crate::json::convert::Struct> for #core {
+                fn set_from_json(&mut self, json: #name) -> Result<(), crate::Refusal> {
+                    #set_from_json
                     Ok(())
                 }
             }
@@ -95,15 +95,15 @@ fn expand(arguments: &Punctuated<Path, Token![,]>, mut item: DeriveInput) -> syn
         #[derive(Clone, derive_more::Debug, Default, PartialEq, serde::Serialize, serde::Deserialize)]
         #[serde(default, rename_all = "PascalCase")]
         #item
-        #shown
-        #taken
+        #to_impl
+        #from_impl
     })
 }
 
 /// The attributes of a field.
 struct Rules {
     /// The path in the core type: the argument of `#[core(...)]`, or the field's own name.
-    place: Tokens,
+    path: Tokens,
     always: Option<Lit>,
     /// The arguments of `#[range(...)]`.
     range: Option<Tokens>,
@@ -117,59 +117,62 @@ struct Rules {
 impl Rules {
     /// Reads this macro's attributes, removes them from the field, and adds serde's.
     fn of(field: &mut Field, omitempty: bool) -> syn::Result<Self> {
-        let mut off = |name: &str| {
+        let mut remove = |name: &str| {
             let at = field.attrs.iter().position(|a| a.path().is_ident(name))?;
             Some(field.attrs.remove(at))
         };
-        let (mut place, later) = (argument(off("core"))?, off("later").is_some());
-        let (always, range) = (argument(off("always"))?, argument(off("range"))?);
-        let (or_default, must) = (off("or_default").is_some(), off("must").is_some());
-        let left_out = argument(off("left_out"))?;
-        let unless_empty = off("unless_empty").is_some();
-        let (omit, full) = (off("omitempty").is_some(), off("full").is_some());
-        let omit = omit || (omitempty && !full);
+        let (mut path, unsupported) = (argument(remove("core"))?, remove("unsupported").is_some());
+        let (always, range) = (argument(remove("always"))?, argument(remove("range"))?);
+        let (or_default, required) = (remove("or_default").is_some(), remove("required").is_some());
+        let left_out = argument(remove("left_out"))?;
+        let unless_empty = remove("unless_empty").is_some();
+        let (omit, no_omitempty) = (
+            remove("omitempty").is_some(),
+            remove("no_omitempty").is_some(),
+        );
+        let omit = omit || (omitempty && !no_omitempty);
         if omit {
             field
                 .attrs
                 .push(parse_quote!(#[serde(skip_serializing_if = "crate::json::is_default")]));
         }
-        if later {
-            place = Some(quote!(none));
-            field
-                .attrs
-                .push(parse_quote!(#[serde(deserialize_with = "crate::json::decode::later")]));
+        if unsupported {
+            path = Some(quote!(none));
+            field.attrs.push(
+                parse_quote!(#[serde(deserialize_with = "crate::json::decode::unsupported")]),
+            );
         }
         let ident = &field.ident;
         Ok(Self {
-            place: place.unwrap_or_else(|| quote!(#ident)),
+            path: path.unwrap_or_else(|| quote!(#ident)),
             always,
             range,
             or_default,
             unless_empty,
             left_out,
-            optional: omit && !must,
+            optional: omit && !required,
         })
     }
 
-    fn show(&self, field: &Field) -> Tokens {
-        let (name, place) = (&field.ident, &self.place);
-        let value = match (&self.always, place.to_string().as_str()) {
+    fn to_json(&self, field: &Field) -> Tokens {
+        let (name, path) = (&field.ident, &self.path);
+        let value = match (&self.always, path.to_string().as_str()) {
             (Some(Lit::Str(text)), _) => quote!(String::from(#text)),
             (Some(other), _) => quote!(#other),
             (None, "none") => quote!(Default::default()),
             (None, "self") if self.unless_empty => {
                 quote!(crate::json::convert::unless_empty(
-                    crate::json::convert::show(self)
+                    crate::json::convert::to_json(self)
                 ))
             }
-            (None, "self") => quote!(crate::json::convert::show(self)),
+            (None, "self") => quote!(crate::json::convert::to_json(self)),
             (None, _) if self.or_default => {
-                quote!(self.#place.as_ref().map(crate::json::convert::show).unwrap_or_default())
+                quote!(self.#path.as_ref().map(crate::json::convert::to_json).unwrap_or_default())
             }
             (None, _) if self.unless_empty && self.left_out.is_none() => {
-                quote!(crate::json::convert::unless_empty(crate::json::convert::show(&self.#place)))
+                quote!(crate::json::convert::unless_empty(crate::json::convert::to_json(&self.#path)))
             }
-            (None, _) => quote!(crate::json::convert::show(&self.#place)),
+            (None, _) => quote!(crate::json::convert::to_json(&self.#path)),
         };
         let value = match &self.left_out {
             None => value,
@@ -181,13 +184,13 @@ impl Rules {
         quote!(#name: #value,)
     }
 
-    fn take(&self, field: &Field) -> Tokens {
-        let (name, place) = (&field.ident, &self.place);
-        let core = match place.to_string().as_str() {
+    fn set_from_json(&self, field: &Field) -> Tokens {
+        let (name, path) = (&field.ident, &self.path);
+        let core = match path.to_string().as_str() {
             _ if self.always.is_some() => return Tokens::new(),
             "none" => return Tokens::new(),
             "self" => quote!(self),
-            _ => quote!(&mut self.#place),
+            _ => quote!(&mut self.#path),
         };
         let check = self
             .range
@@ -197,11 +200,11 @@ impl Rules {
             .left_out
             .as_ref()
             .map(|flag| quote!(self.#flag = crate::json::is_default(&json.#name);));
-        let take = quote!(#check crate::json::convert::take(#core, json.#name)?;);
+        let set_from_json = quote!(#check crate::json::convert::set_from_json(#core, json.#name)?;);
         if self.optional {
-            quote!(#flag if !crate::json::is_default(&json.#name) { #take })
+            quote!(#flag if !crate::json::is_default(&json.#name) { #set_from_json })
         } else {
-            quote!(#flag #take)
+            quote!(#flag #set_from_json)
         }
     }
 }

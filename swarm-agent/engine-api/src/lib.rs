@@ -1,13 +1,21 @@
-//! The Docker Engine HTTP API on a unix socket: the one API for people, for our command line and for everybody else's
-//! clients.
+//! The Docker Engine HTTP API on a unix socket: the one API for our command line and for every
+//! other client.
 //!
-//! ```text
-//!   docker, swarm-manager, Portainer ─► unix socket ─► handlers ─► ControlPlane (the cluster, over a manager)
-//!                                                              └─► Host (this node: containers, images, membership)
-//! ```
+//! Handlers decode and encode with `swarm-api`, and call [`ControlPlane`] (the cluster, through a
+//! manager) or the traits of this node: [`Swarm`], [`Containers`], [`Images`], [`Volumes`],
+//! [`Networks`], [`System`]. Decisions are pure functions in `swarm-api` or in [`preconditions`].
+//! Nothing here knows containerd, gRPC or Raft.
 //!
-//! Handlers parse with `swarm-api`, ask one of the two traits and print with `swarm-api`; decisions are pure functions
-//! there or in [`gate`]. Nothing here knows containerd, gRPC or Raft.
+//! A module imports only from the rows below its own.
+//!
+//! | module | subject |
+//! |---|---|
+//! | `server`, `metrics` | the Engine API's socket; the Prometheus endpoint |
+//! | `routes` | the handlers, and how to add one |
+//! | `state`, `preconditions` | what handlers extract; checks of the membership |
+//! | `http` | requests, responses and errors |
+//! | `host` | the traits of this node |
+//! | `control_plane` | the trait of the cluster |
 #![forbid(unsafe_code)]
 
 mod control_plane;

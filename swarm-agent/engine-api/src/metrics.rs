@@ -1,5 +1,5 @@
-//! What this node measures, and on a manager the cluster: served to Prometheus on a TCP address of its own, because the Engine API gives
-//! whoever may open it the rights of root.
+//! The metrics of this node, and on a manager of the cluster. Prometheus scrapes them at a TCP
+//! address of their own, because access to the Engine API is equivalent to root.
 
 use std::{
     io,
@@ -23,27 +23,28 @@ use crate::{Api, HostError, TaskScope, http::error::ApiError};
 /// The label by which Docker's containers name their service.
 const SERVICE_LABEL: &str = "com.docker.swarm.service.name";
 
-/// For so long everybody gets the same measurements: whoever reaches the address could otherwise keep the node busy with them.
-const FRESH: Duration = Duration::from_secs(1);
+/// How long scrapes share one result: any client that reaches the address could otherwise keep the
+/// node busy.
+const CACHE_TTL: Duration = Duration::from_secs(1);
 
-/// The last measurements, and when they were made.
+/// The last metrics, and when they were collected.
 type Last = Arc<Mutex<Option<(Instant, String)>>>;
 
 /// Serves `/metrics` until dropped.
 pub async fn serve_metrics(listener: TcpListener, api: Api) -> io::Result<()> {
     let router = Router::new()
-        .route("/metrics", get(answer))
+        .route("/metrics", get(scrape))
         .with_state((api, Last::default()));
     axum::serve(listener, router).await
 }
 
-async fn answer(State((api, last)): State<(Api, Last)>) -> impl IntoResponse {
+async fn scrape(State((api, last)): State<(Api, Last)>) -> impl IntoResponse {
     let mut last = last.lock().await;
-    let fresh = last.as_ref().filter(|(made, _)| made.elapsed() < FRESH);
-    let text = if let Some((_, text)) = fresh {
+    let cached = last.as_ref().filter(|(made, _)| made.elapsed() < CACHE_TTL);
+    let text = if let Some((_, text)) = cached {
         text.clone()
     } else {
-        let text = measure(&api).await;
+        let text = collect(&api).await;
         *last = Some((Instant::now(), text.clone()));
         text
     };
@@ -51,15 +52,18 @@ async fn answer(State((api, last)): State<(Api, Last)>) -> impl IntoResponse {
     ([(header::CONTENT_TYPE, format)], text)
 }
 
-/// Everything that can be measured now. A part that cannot is left out and named.
-async fn measure(api: &Api) -> String {
+/// All metrics that can be collected. A part that cannot is left out and named.
+async fn collect(api: &Api) -> String {
     let mut metrics = Metrics::default();
     metrics.add_host(&api.system.facts().await);
     let membership = api.swarm.membership().await;
     add_node(api, &membership, &mut metrics).await;
     let mut parts = vec![
         ("containers", is_added(&containers(api, &mut metrics).await)),
-        ("node", is_added(&api.system.measure(&mut metrics).await)),
+        (
+            "node",
+            is_added(&api.system.collect_metrics(&mut metrics).await),
+        ),
     ];
     if membership.control_available {
         parts.push((
@@ -70,7 +74,7 @@ async fn measure(api: &Api) -> String {
     metrics.add(
         Kind::Gauge,
         "swarm_measured",
-        "Whether these measurements could be made",
+        "Whether this group of metrics could be collected",
         parts
             .into_iter()
             .map(|(part, added)| ([("part", part.to_owned())], u8::from(added))),
@@ -80,7 +84,7 @@ async fn measure(api: &Api) -> String {
 
 fn is_added<E: core::fmt::Debug>(added: &Result<(), E>) -> bool {
     if let Err(error) = added {
-        tracing::debug!(?error, "not measured");
+        tracing::debug!(?error, "cannot collect metrics");
     }
     added.is_ok()
 }
@@ -121,7 +125,7 @@ async fn containers(api: &Api, metrics: &mut Metrics) -> Result<(), HostError> {
     for container in &containers {
         if matches!(container.state, ContainerState::Running { .. }) {
             // It may have ended meanwhile.
-            if let Ok(usage) = api.containers.container_usage(&container.id).await {
+            if let Ok(usage) = api.containers.container_stats(&container.id).await {
                 used.push((labels(container), usage));
             }
         }
@@ -129,7 +133,7 @@ async fn containers(api: &Api, metrics: &mut Metrics) -> Result<(), HostError> {
     metrics.add(
         Kind::Counter,
         "swarm_task_cpu_seconds_total",
-        "Processor time that the task has used",
+        "CPU time that the task has used",
         used.iter().map(|(labels, usage)| {
             let nanos = usage.cpu.cpu_usage.total_usage;
             let seconds = Duration::from_nanos(nanos).as_secs_f64();
@@ -139,7 +143,7 @@ async fn containers(api: &Api, metrics: &mut Metrics) -> Result<(), HostError> {
     metrics.add(
         Kind::Gauge,
         "swarm_task_memory_bytes",
-        "Memory that the task uses, without files that can be dropped",
+        "Memory that the task uses, without the inactive page cache",
         used.iter().map(|(labels, usage)| {
             let files = ["total_inactive_file", "inactive_file"];
             let files = files.iter().find_map(|name| usage.memory.stats.get(*name));

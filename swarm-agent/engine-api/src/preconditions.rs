@@ -1,5 +1,5 @@
-//! Which requests this node may answer, depending on its membership: Docker's errors on nodes that are not managers, and its warnings
-//! before a manager leaves.
+//! Which requests this node may serve, depending on its membership: Docker's errors on nodes that
+//! are not managers, and its warnings before a manager leaves.
 
 use swarm_api::{
     Refusal,
@@ -9,7 +9,7 @@ use swarm_core::model::{Node, Reachability};
 
 use crate::{HostError, http::error::ApiError};
 
-/// Why this node cannot answer questions about the cluster.
+/// Why this node cannot serve requests about the cluster.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum NotManager {
     /// It is in no swarm.
@@ -22,7 +22,7 @@ pub enum NotManager {
         "This node is not a swarm manager. Worker nodes can't be used to view or modify cluster state. Please run this command on a manager node or promote the current node to a manager."
     )]
     Worker,
-    /// Its manager does not answer. The reason is empty if none is known.
+    /// Its manager does not respond. The reason is empty if none is known.
     #[error(
         "This node is not a swarm manager. Manager is being prepared or has trouble connecting to the cluster.{}{reason}",
         if reason.is_empty() { "" } else { " Reason: " }
@@ -47,7 +47,7 @@ impl From<NotManager> for Refusal {
     }
 }
 
-/// Fails if this node cannot answer questions about the cluster.
+/// Fails if this node cannot serve requests about the cluster.
 pub fn check_manager(membership: &Membership) -> Result<(), NotManager> {
     match membership.state {
         _ if membership.certificate_expired => Err(NotManager::Expired),
@@ -69,7 +69,7 @@ pub fn check_manager(membership: &Membership) -> Result<(), NotManager> {
 }
 
 /// Fails unless this node may make or join a cluster.
-pub fn check_outside(membership: &Membership) -> Result<(), HostError> {
+pub fn check_not_member(membership: &Membership) -> Result<(), HostError> {
     match membership.state {
         MembershipState::Inactive => Ok(()),
         MembershipState::Pending
@@ -92,11 +92,12 @@ pub(crate) fn check_init(membership: &Membership, force_new_cluster: bool) -> Re
         | MembershipState::Pending
         | MembershipState::Active
         | MembershipState::Locked
-        | MembershipState::Error => Ok(check_outside(membership)?),
+        | MembershipState::Error => Ok(check_not_member(membership)?),
     }
 }
 
-/// Fails if this node must not leave without `force`. `nodes` are the cluster's nodes, if the manager answered.
+/// Fails if this node must not leave without `force`. `nodes` are the cluster's nodes, if the
+/// manager responded.
 pub fn check_leave(
     membership: &Membership,
     nodes: Option<&[Node]>,
@@ -119,7 +120,7 @@ pub fn check_leave(
         return Ok(());
     }
     let Some(nodes) = nodes else {
-        return Err(would_harm(
+        return Err(quorum_warning(
             "Doing so may lose the consensus of your cluster. ",
         ));
     };
@@ -142,10 +143,10 @@ pub fn check_leave(
     } else {
         String::new()
     };
-    Err(would_harm(&consequence))
+    Err(quorum_warning(&consequence))
 }
 
-fn would_harm(consequence: &str) -> Refusal {
+fn quorum_warning(consequence: &str) -> Refusal {
     may_not_leave(&format!(
         "{consequence}The only way to restore a swarm that has lost consensus is to reinitialize it with `--force-new-cluster`. Use `--force` to suppress this message."
     ))
@@ -190,7 +191,7 @@ mod tests {
     }
 
     #[test]
-    fn who_answers_for_the_cluster() {
+    fn who_may_serve_the_cluster() {
         use MembershipState::{Active, Error, Inactive, Locked, Pending};
         let not_ready = || NotManager::NotReady {
             reason: String::new(),

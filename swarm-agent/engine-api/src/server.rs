@@ -1,4 +1,4 @@
-//! The socket, the routes, and what is common to all responses: version negotiation, headers, "page not found".
+//! The socket, and the middleware of all routes: version negotiation and common headers.
 
 use std::{
     io,
@@ -38,8 +38,8 @@ pub enum ServeError {
         /// Why.
         source: io::Error,
     },
-    /// Another process answers on the socket.
-    #[error("another engine answers on {}", .path.display())]
+    /// Another process listens on the socket.
+    #[error("another engine listens on {}", .path.display())]
     InUse {
         /// Where.
         path: PathBuf,
@@ -55,7 +55,7 @@ pub enum ServeError {
 /// Mode of the socket: its owner and group may talk to the engine, which is as good as being root.
 const SOCKET_MODE: u32 = 0o660;
 
-/// Makes the socket. Replaces one on which nobody answers, which a killed agent leaves behind.
+/// Makes the socket. Replaces one on which no process listens, which a killed agent leaves behind.
 pub async fn bind(path: &Path) -> Result<UnixListener, ServeError> {
     let fail = |source| ServeError::Bind {
         path: path.to_owned(),
@@ -84,11 +84,11 @@ pub async fn serve(
     api: Api,
     shutdown: CancellationToken,
 ) -> Result<(), ServeError> {
-    let telling = [
-        tokio::spawn(events::tell_of_containers(api.clone())),
-        tokio::spawn(events::tell_of_cluster(api.clone())),
+    let forwarders = [
+        tokio::spawn(events::forward_container_events(api.clone())),
+        tokio::spawn(events::forward_cluster_events(api.clone())),
     ];
-    let router = routes::router(api).layer(middleware::from_fn(envelope));
+    let router = routes::router(api).layer(middleware::from_fn(common_headers));
     let router = middleware::map_request(negotiate).layer(router);
     let served = tokio::select! {
         result = axum::serve(listener, ServiceExt::<Request>::into_make_service(router)) => {
@@ -96,7 +96,7 @@ pub async fn serve(
         }
         () = shutdown.cancelled() => Ok(()),
     };
-    for task in telling {
+    for task in forwarders {
         task.abort();
     }
     served
@@ -128,7 +128,7 @@ async fn negotiate(mut request: Request) -> Request {
 }
 
 /// Refuses unsupported versions and adds the headers that every response has.
-async fn envelope(request: Request, next: Next) -> Response {
+async fn common_headers(request: Request, next: Next) -> Response {
     let bad_version = request.extensions().get::<BadVersion>().cloned();
     let mut response = match bad_version {
         Some(error) => {

@@ -1,9 +1,10 @@
-//! The process with the number 1 in containers that are started with `--init`. It starts the container's command,
-//! passes every signal on to it, collects the exit status of orphaned processes, and ends with the exit code of the
-//! command.
+//! The process with the number 1 in containers that are started with `--init`. It starts the
+//! container's command, passes every signal on to it, reaps orphaned processes, and ends with the
+//! exit code of the command.
 //!
-//! `build.rs` compiles this file by itself into a program that needs no shared library, because an image may contain
-//! nothing but the command. The executor carries the program and mounts it into the container.
+//! `build.rs` compiles this file by itself into a binary that needs no shared library, because an
+//! image may contain nothing but the command. The executor embeds the binary and mounts it into the
+//! container.
 
 use std::{
     env,
@@ -89,7 +90,7 @@ fn main() {
         let reached_the_command =
             info.code == SI_KERNEL && [SIGINT, SIGQUIT, SIGTSTP, SIGWINCH].contains(&info.signal);
         if info.signal == SIGCHLD {
-            collect_ended(command);
+            reap_children(command);
         } else if !reached_the_command {
             // SAFETY: takes numbers only. A command that has just ended needs no signal.
             unsafe { kill(command, info.signal) };
@@ -123,8 +124,9 @@ fn next_signal(signals: &SignalSet) -> SignalInfo {
     info
 }
 
-/// Collects every process that has ended. Ends this process, and with it the container, if the command is among them.
-fn collect_ended(command: c_int) {
+/// Reaps every child that has exited. Ends this process, and with it the container, if the command
+/// is among them.
+fn reap_children(command: c_int) {
     let mut status = 0;
     loop {
         // SAFETY: the status is a valid place for a number.

@@ -1,7 +1,8 @@
 //! Copies files out of a container and into it.
 //!
-//! Whoever controls the container decides what is in its file system, and may change it meanwhile. So a thread does the work whose own
-//! root folder is the container's: no path and no link leads out of it.
+//! Whoever controls the container decides what is in its file system, and may change it meanwhile.
+//! So a thread does the work whose own root directory is the container's: no path and no link leads
+//! out of it.
 
 use std::fs::{self, File, Metadata, OpenOptions};
 use std::io::{self, Read, Write};
@@ -15,15 +16,15 @@ use nix::unistd::{chroot, fchdir};
 use tar::{Archive, Builder, EntryType, Header};
 use tokio::sync::{mpsc, oneshot};
 
-/// Folders that the runtime fills. An archive has them empty.
-const OF_THE_RUNTIME: [&str; 3] = ["/dev", "/proc", "/sys"];
-/// Pieces of an archive that wait for a slow client, of [`PIECE_BYTES`] at most.
-const PIECES: usize = 16;
-const PIECE_BYTES: usize = 64 * 1024;
+/// Directories that the runtime fills. An archive has them empty.
+const RUNTIME_PATHS: [&str; 3] = ["/dev", "/proc", "/sys"];
+/// Chunks of an archive that wait for a slow client, of [`CHUNK_BYTES`] at most.
+const CHUNKS: usize = 16;
+const CHUNK_BYTES: usize = 64 * 1024;
 
 /// What is at a path in a container.
 #[derive(Debug)]
-pub struct FileFacts {
+pub struct FileStat {
     pub metadata: Metadata,
     /// Where a link leads.
     pub target: Option<PathBuf>,
@@ -40,26 +41,26 @@ impl ContainerFiles {
         Self { root }
     }
 
-    /// Looks at a path. Does not follow a link at its end, unless a slash follows.
-    pub async fn facts(&self, path: &str) -> io::Result<FileFacts> {
+    /// Returns the metadata of a path. Does not follow a link at its end, unless a slash follows.
+    pub async fn stat(&self, path: &str) -> io::Result<FileStat> {
         let path = absolute(path);
         let root = self.root.try_clone()?;
-        let looked = inside(root, move || {
+        let stat = inside(root, move || {
             let metadata = fs::symlink_metadata(&path)?;
             let target = metadata.is_symlink().then(|| target(&path)).transpose()?;
-            Ok(FileFacts { metadata, target })
+            Ok(FileStat { metadata, target })
         });
-        looked.await
+        stat.await
     }
 
     /// Streams what is at a path as a tar archive, in which it has the given name.
     pub fn read(self, path: &str, name: &str) -> mpsc::Receiver<io::Result<Bytes>> {
-        let (sender, receiver) = mpsc::channel(PIECES);
+        let (sender, receiver) = mpsc::channel(CHUNKS);
         let (path, name) = (absolute(path), PathBuf::from(name));
         tokio::spawn(async move {
-            let pieces = Pieces(sender.clone());
+            let chunks = Chunks(sender.clone());
             let packed = inside(self.root, move || {
-                let mut out = io::BufWriter::with_capacity(PIECE_BYTES, pieces);
+                let mut out = io::BufWriter::with_capacity(CHUNK_BYTES, chunks);
                 pack(&path, &name, &mut out)?;
                 out.flush()
             });
@@ -71,18 +72,18 @@ impl ContainerFiles {
         receiver
     }
 
-    /// Unpacks a tar archive into a folder. Files that are there are replaced.
-    pub async fn write(self, folder: &str, archive: mpsc::Receiver<Bytes>) -> io::Result<()> {
-        let folder = absolute(folder);
+    /// Unpacks a tar archive into a directory. Files that are there are replaced.
+    pub async fn write(self, directory: &str, archive: mpsc::Receiver<Bytes>) -> io::Result<()> {
+        let directory = absolute(directory);
         let written = inside(self.root, move || {
             let mut archive = Archive::new(Received {
                 archive,
-                piece: Bytes::new(),
+                chunk: Bytes::new(),
             });
             archive.set_preserve_permissions(true);
             archive.set_preserve_ownerships(true);
             archive.set_preserve_mtime(true);
-            archive.unpack(folder.canonicalize()?)
+            archive.unpack(directory.canonicalize()?)
         });
         written.await
     }
@@ -96,12 +97,13 @@ fn absolute(path: &str) -> PathBuf {
 /// The place that a link leads to, which may not exist.
 fn target(link: &Path) -> io::Result<PathBuf> {
     link.canonicalize().or_else(|_| {
-        let folder = link.parent().unwrap_or(link);
-        Ok(folder.join(fs::read_link(link)?))
+        let directory = link.parent().unwrap_or(link);
+        Ok(directory.join(fs::read_link(link)?))
     })
 }
 
-/// Does something in a thread that has `root` as its root folder. Only a thread of its own can: the others keep the host's.
+/// Does something in a thread that has `root` as its root directory. Only a thread of its own can:
+/// the others keep the host's.
 async fn inside<T: Send + 'static>(
     root: File,
     work: impl FnOnce() -> io::Result<T> + Send + 'static,
@@ -137,7 +139,7 @@ fn pack(path: &Path, name: &Path, out: &mut impl Write) -> io::Result<()> {
     archive.finish()
 }
 
-/// Adds one entry. Returns what is in a folder, with its names in the archive.
+/// Adds one entry. Returns what is in a directory, with its names in the archive.
 fn add(
     archive: &mut Builder<impl Write>,
     path: &Path,
@@ -172,7 +174,7 @@ fn add(
         };
         archive.append_data(&mut header, shown, io::empty())?;
     }
-    if !kind.is_dir() || OF_THE_RUNTIME.iter().any(|own| path == Path::new(own)) {
+    if !kind.is_dir() || RUNTIME_PATHS.iter().any(|own| path == Path::new(own)) {
         return Ok(Vec::new());
     }
     let inner = fs::read_dir(path)?.map(|entry| {
@@ -182,10 +184,10 @@ fn add(
     inner.collect()
 }
 
-/// Hands an archive to the client piece by piece.
-struct Pieces(mpsc::Sender<io::Result<Bytes>>);
+/// Hands an archive to the client chunk by chunk.
+struct Chunks(mpsc::Sender<io::Result<Bytes>>);
 
-impl Write for Pieces {
+impl Write for Chunks {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         let sent = self.0.blocking_send(Ok(Bytes::copy_from_slice(bytes)));
         sent.map_err(|_| io::ErrorKind::BrokenPipe)?;
@@ -200,19 +202,19 @@ impl Write for Pieces {
 /// An archive that the client sends.
 struct Received {
     archive: mpsc::Receiver<Bytes>,
-    piece: Bytes,
+    chunk: Bytes,
 }
 
 impl Read for Received {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        while self.piece.is_empty() {
+        while self.chunk.is_empty() {
             match self.archive.blocking_recv() {
-                Some(piece) => self.piece = piece,
+                Some(chunk) => self.chunk = chunk,
                 None => return Ok(0),
             }
         }
-        let count = buffer.len().min(self.piece.len());
-        buffer[..count].copy_from_slice(&self.piece.split_to(count));
+        let count = buffer.len().min(self.chunk.len());
+        buffer[..count].copy_from_slice(&self.chunk.split_to(count));
         Ok(count)
     }
 }

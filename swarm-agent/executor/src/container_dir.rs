@@ -1,5 +1,6 @@
-//! The folder of each container below the state directory: the files that are mounted into it, its log,
-//! and what happened to it (`state.json`), which containerd does not remember beyond the task.
+//! The directory of each container below the state directory: the files that are mounted into it,
+//! its log, and what happened to it (`state.json`), which containerd does not remember beyond the
+//! task.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -48,21 +49,21 @@ impl History {
 /// Histories that the disk had no room for, by the directory of their container.
 type Unsaved = Arc<Mutex<BTreeMap<PathBuf, History>>>;
 
-/// Folders of containers, `<state>/containers/<id>`.
+/// Directories of containers, `<state>/containers/<id>`.
 #[derive(Clone, Debug)]
-pub(crate) struct ContainerFolders {
+pub(crate) struct ContainerDirs {
     root: PathBuf,
     unsaved: Unsaved,
 }
 
-/// The folder of one container.
+/// The directory of one container.
 #[derive(Clone, Debug)]
-pub(crate) struct ContainerFolder {
+pub(crate) struct ContainerDir {
     path: PathBuf,
     unsaved: Unsaved,
 }
 
-impl ContainerFolders {
+impl ContainerDirs {
     pub(crate) fn open(state_dir: &Path) -> Result<Self, Error> {
         let root = state_dir.join("containers");
         fs::create_dir_all(&root).map_err(Error::file("create", &root))?;
@@ -73,26 +74,26 @@ impl ContainerFolders {
         Ok(Self { root, unsaved })
     }
 
-    pub(crate) fn folder(&self, id: &ContainerId) -> ContainerFolder {
-        ContainerFolder {
+    pub(crate) fn directory(&self, id: &ContainerId) -> ContainerDir {
+        ContainerDir {
             path: self.root.join(id.as_str()),
             unsaved: Arc::clone(&self.unsaved),
         }
     }
 
     /// Fails if the container has one already.
-    pub(crate) fn create(&self, id: &ContainerId) -> Result<ContainerFolder, Error> {
-        let folder = self.folder(id);
-        match fs::create_dir(&folder.path) {
-            Ok(()) => Ok(folder),
+    pub(crate) fn create(&self, id: &ContainerId) -> Result<ContainerDir, Error> {
+        let directory = self.directory(id);
+        match fs::create_dir(&directory.path) {
+            Ok(()) => Ok(directory),
             Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {
                 Err(Error::ContainerExists { id: id.clone() })
             }
-            Err(error) => Err(Error::file("create", &folder.path)(error)),
+            Err(error) => Err(Error::file("create", &directory.path)(error)),
         }
     }
 
-    /// The identifiers of all folders.
+    /// The identifiers of all directories.
     pub(crate) fn ids(&self) -> Result<Vec<ContainerId>, Error> {
         let fail = || Error::file("list", &self.root);
         let mut ids = Vec::new();
@@ -104,7 +105,7 @@ impl ContainerFolders {
     }
 }
 
-impl ContainerFolder {
+impl ContainerDir {
     pub(crate) fn hostname(&self) -> PathBuf {
         self.path.join("hostname")
     }
@@ -184,7 +185,7 @@ impl ContainerFolder {
         report_damage(&file, &problem, consequence);
         // If this fails, so does the next step, which reports it.
         drop(fs::create_dir_all(&self.path));
-        self.note_history(history);
+        self.record_history(history);
     }
 
     /// Replaces the file in one step, so that a reader sees the old or the new history.
@@ -201,9 +202,9 @@ impl ContainerFolder {
 
     /// Saves what has happened and cannot be refused. On a full disk it is kept in memory, so that
     /// containers can still be stopped and removed, which makes room.
-    pub(crate) fn note_history(&self, history: History) {
+    pub(crate) fn record_history(&self, history: History) {
         if let Err(error) = self.save_history(&history, Survives::PowerCut) {
-            tracing::warn!(%error, "a container's state is kept only until the agent ends");
+            tracing::warn!(%error, "cannot save a container's state; it is kept only until the agent ends");
             self.unsaved().insert(self.path.clone(), history);
             self.wake_log_readers();
         }
@@ -226,7 +227,7 @@ impl ContainerFolder {
     }
 }
 
-/// Writes a file in a container's folder.
+/// Writes a file in a container's directory.
 pub(crate) fn write_file(path: &Path, content: &[u8]) -> Result<(), Error> {
     fs::write(path, content).map_err(Error::file("write", path))
 }
@@ -236,15 +237,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn history_is_saved_and_a_folder_is_created_once() {
+    fn history_is_saved_and_a_directory_is_created_once() {
         let directory = tempfile::tempdir().unwrap();
         let state = directory.path().join("state");
-        let folders = ContainerFolders::open(&state).unwrap();
+        let directories = ContainerDirs::open(&state).unwrap();
         let mode = fs::metadata(state).unwrap().permissions().mode();
         assert_eq!(mode & 0o777, 0o700, "closed to the host's users");
         let id = ContainerId::new("c1").unwrap();
-        let folder = folders.create(&id).unwrap();
-        assert_eq!(folder.history(), History::default());
+        let directory = directories.create(&id).unwrap();
+        assert_eq!(directory.history(), History::default());
         let exit = Exit {
             code: 7,
             at: Timestamp(5),
@@ -257,15 +258,15 @@ mod tests {
             closed: false,
             was_healthy: true,
         };
-        folder.note_history(history.clone());
-        assert_eq!(folder.history(), history);
+        directory.record_history(history.clone());
+        assert_eq!(directory.history(), history);
         assert!(matches!(
-            folders.create(&id),
+            directories.create(&id),
             Err(Error::ContainerExists { .. })
         ));
-        assert_eq!(folders.ids().unwrap(), [id]);
-        folder.remove().unwrap();
-        folder.remove().unwrap();
-        assert!(folders.ids().unwrap().is_empty());
+        assert_eq!(directories.ids().unwrap(), [id]);
+        directory.remove().unwrap();
+        directory.remove().unwrap();
+        assert!(directories.ids().unwrap().is_empty());
     }
 }

@@ -1,5 +1,5 @@
-//! What can go wrong between a caller and the containers, in Docker's words where Docker has some,
-//! because these texts end up in `service ps`. Facts are in the variants.
+//! What can go wrong between a caller and the containers, with Docker's message where Docker has
+//! some, because these texts end up in `service ps`. Facts are in the variants.
 
 use std::io;
 use std::path::PathBuf;
@@ -20,8 +20,8 @@ pub enum Error {
         code: tonic::Code,
         message: String,
     },
-    #[error("containerd: {call}: unusable answer: {reason}")]
-    Answer { call: &'static str, reason: String },
+    #[error("containerd: {call}: invalid response: {reason}")]
+    BadResponse { call: &'static str, reason: String },
     #[error(
         "cannot use the snapshotter {name}: {reason}; name one of these with --snapshotter: {}",
         usable.join(", ")
@@ -46,7 +46,7 @@ pub enum Error {
     )]
     StillRunning { id: ContainerId },
     #[error(
-        "processes of container {id} were killed and do not end: the kernel waits for a device or a file system that does not answer"
+        "processes of container {id} were killed and do not end: the kernel waits for a device or a file system that does not respond"
     )]
     Unkillable { id: ContainerId },
     #[error("Container {id} is not running")]
@@ -199,7 +199,7 @@ pub(crate) fn root_cause(error: &(dyn std::error::Error + 'static)) -> String {
     innermost.to_string()
 }
 
-/// `--user` and `--group` that the image cannot satisfy; runc's and Docker's words.
+/// `--user` and `--group` that the image cannot satisfy; runc's and Docker's message.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum UserError {
     #[error("unable to find user {name}: no matching entries in passwd file")]

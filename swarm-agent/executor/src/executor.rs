@@ -109,7 +109,7 @@ pub trait Executor: Send + Sync + fmt::Debug {
     async fn disk_usage(&self) -> Result<DiskUsage, Error>;
 }
 
-/// A file or folder that a container has changed.
+/// A file or directory that a container has changed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Change {
     pub path: PathBuf,
@@ -118,7 +118,7 @@ pub struct Change {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ChangeKind {
-    /// Also a folder in which something has changed.
+    /// Also a directory in which something has changed.
     Modified,
     Added,
     Deleted,

@@ -1,9 +1,22 @@
-//! Runs containers: images, containers, their logs and volumes. The crate knows nothing of services, tasks or networks;
-//! the caller prepares the network namespace that a container is started in.
+//! Runs containers: images, containers, their logs and volumes. The crate knows nothing of
+//! services, tasks or networks; the caller prepares the network namespace that a container is
+//! started in.
 //!
-//! [`Executor`] is the boundary. [`ContainerdExecutor`] is the real one, [`FakeExecutor`] runs scripts
-//! in memory, [`FailingExecutor`] fails every call; one contract suite (`tests/contract.rs`) runs over
-//! the first two.
+//! [`Executor`] is the boundary, and [`ContainerdExecutor`] implements it. The fakes are the crate
+//! `swarm-fake-executor` in `fake/`. One contract suite (`tests/contract.rs`) runs over both.
+//!
+//! A module imports only from the rows below its own.
+//!
+//! | module | subject |
+//! |---|---|
+//! | `containerd` | the implementation |
+//! | `container_dir`, `secrets_tmpfs` | a container's files on the host |
+//! | `executor` | the trait |
+//! | `oci`, `registry` | the runtime spec; the registry client |
+//! | `archive`, `logs`, `volumes` | `docker cp`; log drivers; the `local` driver |
+//! | `host`, `image`, `tls` | kernel features; image configs; certificates |
+//! | `sys` | files, locks, time and random names |
+//! | `error`, `signal`, `spec` | what callers pass in and get back |
 
 mod archive;
 mod container_dir;
@@ -22,7 +35,7 @@ mod sys;
 mod tls;
 mod volumes;
 
-pub use archive::{ContainerFiles, FileFacts};
+pub use archive::{ContainerFiles, FileStat};
 pub use containerd::{ContainerdConfig, ContainerdExecutor};
 pub use error::{Error, PullFailure, UserError};
 pub use executor::{

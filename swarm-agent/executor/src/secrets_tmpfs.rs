@@ -1,10 +1,12 @@
-//! Files of containers that must not touch a disk: secrets and configs. Each container has a file system in memory for them,
-//! and its files are mounted into the container one by one. The file system is removed when the container has ended.
+//! Secrets and configs, which must not touch a disk.
 //!
-//! Nothing is written into the container's own files, so a link in the image cannot lead a write elsewhere.
+//! Each container has a tmpfs for them, and its files are mounted into the container one by one.
+//! The tmpfs is removed when the container has exited. Nothing is written into the container's own
+//! files, so a symlink in the image cannot redirect a write.
 //!
-//! The same file system has the parts of volumes that the container sees. The runtime looks up the path of what it mounts, and
-//! other containers that have the volume could put a link to the host's files in its way.
+//! The same tmpfs has the bind mounts of volume subpaths. The runtime resolves the path of what it
+//! mounts, and other containers that have the volume could replace a component by a symlink to the
+//! host's files.
 
 use std::fs::{self, File, OpenOptions, Permissions};
 use std::io::{self, Write};
@@ -21,38 +23,43 @@ use crate::sys::dir_tree::descriptor_path;
 
 /// `<run>/files/<container>/<number>`.
 #[derive(Clone, Debug)]
-pub(crate) struct MemoryFiles {
+pub(crate) struct SecretsTmpfs {
     root: PathBuf,
 }
 
-impl MemoryFiles {
+impl SecretsTmpfs {
     pub(crate) fn new(run_dir: &Path) -> Self {
         Self {
             root: run_dir.join("files"),
         }
     }
 
-    fn folder(&self, id: &ContainerId) -> PathBuf {
+    fn directory(&self, id: &ContainerId) -> PathBuf {
         self.root.join(id.as_str())
     }
 
     /// Makes the file system of a new container.
     pub(crate) fn make(&self, id: &ContainerId) -> Result<(), Error> {
-        let folder = self.folder(id);
-        let made = fs::create_dir_all(&folder)
+        let directory = self.directory(id);
+        let made = fs::create_dir_all(&directory)
             .and_then(|()| fs::set_permissions(&self.root, Permissions::from_mode(0o700)))
-            .and_then(|()| mount_memory(&folder));
-        made.map_err(Error::file("make a file system in memory on", &folder))
+            .and_then(|()| mount_tmpfs(&directory));
+        made.map_err(Error::file("mount a tmpfs on", &directory))
     }
 
     /// Where [`Self::hold`] mounts what the container's mount of this number shows.
-    pub(crate) fn part(&self, id: &ContainerId, number: usize) -> PathBuf {
-        self.folder(id).join(format!("part{number}"))
+    pub(crate) fn subpath_mount(&self, id: &ContainerId, number: usize) -> PathBuf {
+        self.directory(id).join(format!("part{number}"))
     }
 
-    /// Mounts a part of a volume, which was found without following links out of the volume.
-    pub(crate) fn hold(&self, id: &ContainerId, number: usize, found: &File) -> Result<(), Error> {
-        let place = self.part(id, number);
+    /// Mounts a subpath of a volume, which was found without following links out of the volume.
+    pub(crate) fn mount_subpath(
+        &self,
+        id: &ContainerId,
+        number: usize,
+        found: &File,
+    ) -> Result<(), Error> {
+        let place = self.subpath_mount(id, number);
         let held = found.metadata().and_then(|metadata| {
             if metadata.is_dir() {
                 fs::create_dir(&place)?;
@@ -69,14 +76,14 @@ impl MemoryFiles {
                 None::<&str>,
             )?)
         });
-        held.map_err(Error::file("mount a part of a volume on", place))
+        held.map_err(Error::file("mount a volume's subpath on", place))
     }
 
     /// Writes the files of a new container.
     pub(crate) fn write(&self, id: &ContainerId, files: &[ContainerFile]) -> Result<(), Error> {
-        let folder = self.folder(id);
+        let directory = self.directory(id);
         for (number, file) in files.iter().enumerate() {
-            write(&folder.join(number.to_string()), file)
+            write(&directory.join(number.to_string()), file)
                 .map_err(Error::file("write", &file.target))?;
         }
         Ok(())
@@ -84,10 +91,10 @@ impl MemoryFiles {
 
     /// The mounts that show the files in the container.
     pub(crate) fn mounts(&self, id: &ContainerId, files: &[ContainerFile]) -> Vec<OciMount> {
-        let folder = self.folder(id);
+        let directory = self.directory(id);
         let files = files.iter().enumerate();
         let mounts = files.map(|(number, file)| {
-            let source = folder.join(number.to_string());
+            let source = directory.join(number.to_string());
             let options = ["bind", "ro", "nosuid", "nodev"];
             bind(&source, &normalise(&file.target), &options)
         });
@@ -96,13 +103,13 @@ impl MemoryFiles {
 
     /// Removes the files of a container. Succeeds as well if there are none.
     pub(crate) fn remove(&self, id: &ContainerId) -> Result<(), Error> {
-        let folder = self.folder(id);
-        let removed = match umount2(&folder, MntFlags::MNT_DETACH) {
-            Ok(()) | Err(Errno::EINVAL) => fs::remove_dir(&folder),
+        let directory = self.directory(id);
+        let removed = match umount2(&directory, MntFlags::MNT_DETACH) {
+            Ok(()) | Err(Errno::EINVAL) => fs::remove_dir(&directory),
             Err(Errno::ENOENT) => Ok(()),
             Err(errno) => Err(errno.into()),
         };
-        removed.map_err(Error::file("remove", folder))
+        removed.map_err(Error::file("remove", directory))
     }
 
     /// The containers that have files.
@@ -118,10 +125,16 @@ impl MemoryFiles {
 }
 
 /// Linux can keep a file system out of the swap space since version 6.4.
-fn mount_memory(folder: &Path) -> io::Result<()> {
+fn mount_tmpfs(directory: &Path) -> io::Result<()> {
     let with = |options: &str| {
         let flags = MsFlags::MS_NOSUID | MsFlags::MS_NODEV;
-        mount(Some("tmpfs"), folder, Some("tmpfs"), flags, Some(options))
+        mount(
+            Some("tmpfs"),
+            directory,
+            Some("tmpfs"),
+            flags,
+            Some(options),
+        )
     };
     match with("mode=700,noswap") {
         Err(Errno::EINVAL) => with("mode=700")?,

@@ -59,11 +59,11 @@ impl fmt::Display for ContainerId {
     }
 }
 
-/// A container to make: the user's wishes as managers hand them on, and what only this node knows.
+/// A container to make: the spec as managers send it, and what only this node knows.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct ContainerSetup {
-    /// The user's wishes. `labels` are all labels of the container, the caller's own among them.
+    /// The user's spec. `labels` are all labels of the container, the caller's own among them.
     pub spec: ContainerSpec,
     pub resources: ResourceRequirements,
     /// Docker's name (`web.1.<task id>`). It is only shown; containers are identified by their [`ContainerId`].

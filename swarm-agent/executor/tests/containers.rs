@@ -5,7 +5,7 @@
     clippy::unwrap_used,
     clippy::panic,
     clippy::too_many_lines,
-    reason = "a test fails by panicking and tells its story in one piece"
+    reason = "a test fails by panicking and tells its story in one chunk"
 )]
 
 #[path = "containers/drivers.rs"]
@@ -411,8 +411,8 @@ async fn a_failed_creation_leaves_nothing() {
         let created = executor.create(&id("bad"), &with(&setup, spec)).await;
         let error = created.unwrap_err();
         assert_eq!(error.to_string(), text);
-        let folders = std::fs::read_dir(world.config().state_dir.join("containers")).unwrap();
-        assert_eq!(folders.count(), 0, "{text}");
+        let directories = std::fs::read_dir(world.config().state_dir.join("containers")).unwrap();
+        assert_eq!(directories.count(), 0, "{text}");
         assert_eq!(executor.volumes().await.unwrap(), [], "{text}");
     }
     // The name is free: neither a snapshot nor a container is in the way.
@@ -496,16 +496,16 @@ async fn logs_are_complete_rotated_and_followed() {
     let (_, printed) = run_script(&executor, "complete", &roomy, script).await;
     let expected = support::numbered("line ", 20_000);
     assert!(printed == expected + "tail", "{} bytes", printed.len());
-    let folder = world.config().state_dir.join("containers/rotated");
+    let directory = world.config().state_dir.join("containers/rotated");
     let (_, printed) = run_script(&executor, "rotated", &setup, script).await;
     assert!(printed.ends_with("line 19999\ntail"), "the newest are kept");
     for file in ["json.log", "json.log.1", "json.log.2"] {
         assert!(
-            std::fs::metadata(folder.join(file)).unwrap().len() <= 20_000,
+            std::fs::metadata(directory.join(file)).unwrap().len() <= 20_000,
             "{file}"
         );
     }
-    assert!(!folder.join("json.log.3").exists());
+    assert!(!directory.join("json.log.3").exists());
     let mut on_terminal = setup;
     on_terminal.spec.tty = true;
     let (_, printed) = run_script(&executor, "tty", &on_terminal, "tty >&2 && echo $TERM").await;

@@ -4,7 +4,7 @@
     clippy::unwrap_used,
     clippy::panic,
     clippy::too_many_lines,
-    reason = "a test fails by panicking and tells its story in one piece"
+    reason = "a test fails by panicking and tells its story in one chunk"
 )]
 
 #[path = "restart/power_cut.rs"]
@@ -102,8 +102,8 @@ fn wait_gone(_directory: &std::fs::File, pid: u32) {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_shim_that_an_interrupted_start_left_behind_is_ended() {
     let world = World::new().await;
-    let folder = tempfile::tempdir().unwrap();
-    let (bundle, socket) = (folder.path(), world.socket().display().to_string());
+    let directory = tempfile::tempdir().unwrap();
+    let (bundle, socket) = (directory.path(), world.socket().display().to_string());
     std::fs::write(bundle.join("config.json"), "{}").unwrap();
     std::fs::write(bundle.join("log"), "").unwrap();
     let started = std::process::Command::new("containerd-shim-runc-v2")
@@ -127,7 +127,7 @@ async fn a_shim_that_an_interrupted_start_left_behind_is_ended() {
     let address = address.split(['"', '\n']).next().unwrap();
     let shim = tokio::net::UnixStream::connect(address).await.unwrap();
     std::fs::remove_file(address).unwrap();
-    drop(folder);
+    drop(directory);
     world.connect().await;
     within(shim.readable()).await.unwrap(); // its end closes the connection
 }
@@ -281,9 +281,9 @@ async fn leftovers_of_an_interrupted_agent_are_swept() {
     executor.create(&id("kept"), &setup).await.unwrap();
     drop(executor);
     let config = world.config();
-    let folder = config.state_dir.join("containers/leftover");
-    std::fs::create_dir_all(folder.join("volumes/0")).unwrap();
-    let scratch = folder.join("scratch");
+    let directory = config.state_dir.join("containers/leftover");
+    std::fs::create_dir_all(directory.join("volumes/0")).unwrap();
+    let scratch = directory.join("scratch");
     std::fs::create_dir(&scratch).unwrap();
     mount(
         Some("image"),
@@ -296,7 +296,7 @@ async fn leftovers_of_an_interrupted_agent_are_swept() {
     let pipes = config.run_dir.join("exec/exec-1");
     std::fs::create_dir_all(&pipes).unwrap();
     let executor = world.connect().await;
-    assert!(!folder.exists() && !pipes.exists());
+    assert!(!directory.exists() && !pipes.exists());
     assert_eq!(executor.list().await.unwrap().len(), 1);
     executor.start(&id("kept")).await.unwrap();
     // The same while the agent runs: containerd was restarted in the middle of a creation or a deletion.
@@ -304,11 +304,11 @@ async fn leftovers_of_an_interrupted_agent_are_swept() {
     std::fs::create_dir_all(config.state_dir.join("containers/half")).unwrap();
     executor.create(&half, &setup).await.unwrap();
     executor.delete(&half, false).await.unwrap();
-    let folder = config.state_dir.join("containers/half");
-    std::fs::create_dir_all(&folder).unwrap();
+    let directory = config.state_dir.join("containers/half");
+    std::fs::create_dir_all(&directory).unwrap();
     let again = executor.delete(&half, false).await;
     assert!(matches!(again, Err(Error::NoSuchContainer { .. })));
-    assert!(!folder.exists());
+    assert!(!directory.exists());
 }
 
 #[tokio::test]

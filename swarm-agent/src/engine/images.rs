@@ -95,7 +95,7 @@ impl Images for LocalHost {
     }
 }
 
-/// Pulls an image while somebody reads the stream.
+/// Pulls an image until the stream is dropped.
 fn pull(executor: Arc<dyn Executor>, request: PullRequest) -> BoxStream<'static, PullEvent> {
     let (sender, receiver) = mpsc::channel(BACKLOG);
     tokio::spawn(async move {
@@ -123,12 +123,12 @@ async fn report(executor: &dyn Executor, request: &PullRequest, client: &mpsc::S
             Either::Right((None, unfinished)) => break unfinished.await,
             Either::Right((Some(step), unfinished)) => {
                 pulling = unfinished;
-                tell(client, layer(step)).await;
+                send(client, layer(step)).await;
             }
         }
     };
     while let Some(Some(step)) = steps.next().now_or_never() {
-        tell(client, layer(step)).await;
+        send(client, layer(step)).await;
     }
     let end = match outcome {
         Ok(image) => PullEvent::Done {
@@ -137,10 +137,10 @@ async fn report(executor: &dyn Executor, request: &PullRequest, client: &mpsc::S
         },
         Err(error) => PullEvent::Failed(registry_error(&request.image, &error)),
     };
-    tell(client, end).await;
+    send(client, end).await;
 }
 
-async fn tell(client: &mpsc::Sender<PullEvent>, event: PullEvent) {
+async fn send(client: &mpsc::Sender<PullEvent>, event: PullEvent) {
     // The pull ends by itself when the client is gone.
     drop(client.send(event).await);
 }
@@ -184,7 +184,7 @@ fn registry_error(reference: &str, error: &executor::Error) -> HostError {
     if matches!(error, executor::Error::InvalidReference { .. }) {
         return Refusal::invalid(format!("invalid reference format: {reference}")).into();
     }
-    failed("asking the registry", error)
+    failed("querying the registry", error)
 }
 
 /// An image of this node.

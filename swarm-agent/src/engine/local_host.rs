@@ -30,7 +30,8 @@ impl LocalHost {
         self.member.parts().facts.network_id(name)
     }
 
-    /// The tasks and networks that this node was last assigned. They tell more about a container than containerd does.
+    /// The tasks and networks that this node was last assigned. They have more about a container
+    /// than containerd does.
     pub(super) fn assigned(&self) -> (BTreeMap<String, Task>, BTreeMap<String, Network>) {
         let mut tasks = BTreeMap::new();
         let mut networks = BTreeMap::new();

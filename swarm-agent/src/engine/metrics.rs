@@ -1,4 +1,4 @@
-//! Measures what only the agent of this node knows: its data path, and the log of its manager.
+//! The metrics that only this node's agent has: its data path, and the Raft log of its manager.
 
 use std::{path::Path, time::Duration};
 
@@ -16,9 +16,9 @@ use crate::{
 type Backends = Vec<([(&'static str, String); 4], ServiceStats)>;
 
 /// Name, description and value of a counter.
-type OfBackend = (&'static str, &'static str, fn(&ServiceStats) -> u64);
+type BackendCounter = (&'static str, &'static str, fn(&ServiceStats) -> u64);
 
-const OF_BACKENDS: [OfBackend; 6] = [
+const BACKEND_COUNTERS: [BackendCounter; 6] = [
     (
         "swarm_service_packets_total",
         "Packets of clients that this node has balanced",
@@ -46,7 +46,7 @@ const OF_BACKENDS: [OfBackend; 6] = [
     ),
     (
         "swarm_service_handshakes_total",
-        "Connections whose beginning was timed",
+        "Connections whose handshake was timed",
         |stats| stats.handshakes,
     ),
 ];
@@ -61,14 +61,14 @@ pub(super) async fn add(member: &Member, metrics: &mut Metrics) -> Result<(), Ho
     let assigned = parts.state.assignments().ok().flatten().unwrap_or_default();
     let (bpffs, directory) = (parts.options.bpffs.clone(), Directory::of(&assigned));
     let read = tokio::task::spawn_blocking(move || read(&bpffs, &directory)).await;
-    let read = read.map_err(|error| failed("measuring the data path", &error))?;
+    let read = read.map_err(|error| failed("reading the data path's metrics", &error))?;
     let (counters, fills, backends) =
-        read.map_err(|error| failed("measuring the data path", &error))?;
+        read.map_err(|error| failed("reading the data path's metrics", &error))?;
     add_packets(&counters, metrics);
     add_services(&backends, metrics);
-    add_fill(&fills, metrics);
+    add_map_usage(&fills, metrics);
     if membership.manager {
-        add_log(member, metrics).await?;
+        add_raft(member, metrics).await?;
     }
     Ok(())
 }
@@ -130,7 +130,7 @@ fn add_packets(counters: &Counters, metrics: &mut Metrics) {
 
 fn add_services(backends: &Backends, metrics: &mut Metrics) {
     let all = || backends.iter().cloned();
-    for (name, help, value) in OF_BACKENDS {
+    for (name, help, value) in BACKEND_COUNTERS {
         metrics.add(
             Kind::Counter,
             name,
@@ -147,7 +147,7 @@ fn add_services(backends: &Backends, metrics: &mut Metrics) {
     );
 }
 
-fn add_fill(fills: &Fills, metrics: &mut Metrics) {
+fn add_map_usage(fills: &Fills, metrics: &mut Metrics) {
     let label = |map: &str| [("map", map.to_owned())];
     metrics.add(
         Kind::Gauge,
@@ -158,14 +158,14 @@ fn add_fill(fills: &Fills, metrics: &mut Metrics) {
     metrics.add(
         Kind::Gauge,
         "swarm_datapath_map_capacity",
-        "Entries that the eBPF maps have room for",
+        "Maximum number of entries of the eBPF maps",
         fills.0.iter().map(|fill| (label(fill.map), fill.capacity)),
     );
     // A gauge, because the number is measured while flows come and go, and a counter must never decrease.
     metrics.add(
         Kind::Gauge,
         "swarm_datapath_map_evicted",
-        "Flows that gave way to newer ones so far; established connections never do",
+        "Conntrack entries evicted so far; established connections are never evicted",
         fills
             .0
             .iter()
@@ -173,14 +173,10 @@ fn add_fill(fills: &Fills, metrics: &mut Metrics) {
     );
 }
 
-async fn add_log(member: &Member, metrics: &mut Metrics) -> Result<(), HostError> {
+async fn add_raft(member: &Member, metrics: &mut Metrics) -> Result<(), HostError> {
     let state = member.local().status().await?;
     for (name, help, value) in [
-        (
-            "swarm_raft_term",
-            "The election that the present leader won, or that is under way",
-            state.raft_term,
-        ),
+        ("swarm_raft_term", "The current Raft term", state.raft_term),
         (
             "swarm_raft_last_index",
             "The last entry of this manager's log",

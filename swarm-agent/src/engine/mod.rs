@@ -1,4 +1,6 @@
-//! Serves the Engine API of this host: the HTTP server asks `cluster`, which asks this host's manager, and `host`.
+//! The agent's side of the Engine API. `cluster` implements `ControlPlane` through this host's
+//! manager. `swarm`, `containers`, `images`, `volumes`, `networks` and `system` each implement the
+//! trait of that name for [`LocalHost`]. `admin` serves root's commands on a socket of its own.
 
 pub(crate) mod admin;
 mod cluster;
@@ -31,7 +33,7 @@ pub(crate) async fn serve(
     swarm_agent_engine_api::serve(listener, api(member), shutdown).await
 }
 
-/// Serves measurements, if there is an address for them.
+/// Serves metrics, if there is an address for them.
 pub(crate) async fn serve_metrics(
     member: Arc<Member>,
     listener: Option<TcpListener>,

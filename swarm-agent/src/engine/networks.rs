@@ -41,7 +41,8 @@ impl Networks for LocalHost {
     }
 }
 
-/// The attachment of a running container that has an address of this node alone. Only the kernel can tell the address.
+/// The attachment of a running container that has an address of this node alone. Only the kernel
+/// knows the address.
 pub(super) fn on_bridge(container: &Container, network_id: String) -> Option<ContainerNetwork> {
     let ContainerState::Running { pid, .. } = container.state else {
         return None;

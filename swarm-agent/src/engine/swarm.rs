@@ -70,12 +70,12 @@ impl Swarm for LocalHost {
 
     async fn init(&self, request: HostInit) -> Result<NodeId, HostError> {
         let member = Arc::clone(&self.member);
-        to_the_end(async move { member.init(request).await }).await
+        run_to_completion(async move { member.init(request).await }).await
     }
 
     async fn join(&self, request: HostJoin) -> Result<(), HostError> {
         let member = Arc::clone(&self.member);
-        to_the_end(async move { member.join(request).await }).await
+        run_to_completion(async move { member.join(request).await }).await
     }
 
     async fn rejoin(&self, request: HostJoin) -> Result<(), HostError> {
@@ -83,9 +83,9 @@ impl Swarm for LocalHost {
     }
 
     async fn backup(&self, key: &SecretKey) -> Result<FileStream, HostError> {
-        let pieces = self.member.control().backup(key).await?;
-        let pieces = pieces.map(|piece| piece.map(Bytes::from).map_err(std::io::Error::other));
-        Ok(pieces.boxed())
+        let chunks = self.member.control().backup(key).await?;
+        let chunks = chunks.map(|chunk| chunk.map(Bytes::from).map_err(std::io::Error::other));
+        Ok(chunks.boxed())
     }
 
     async fn restore(
@@ -94,7 +94,7 @@ impl Swarm for LocalHost {
         backup: mpsc::Receiver<Bytes>,
     ) -> Result<NodeId, HostError> {
         let member = Arc::clone(&self.member);
-        to_the_end(async move { member.restore(request, backup).await }).await
+        run_to_completion(async move { member.restore(request, backup).await }).await
     }
 
     async fn unlock(&self, key: &SecretKey) -> Result<(), HostError> {
@@ -112,13 +112,13 @@ impl Swarm for LocalHost {
 
     async fn leave(&self) -> Result<(), HostError> {
         let member = Arc::clone(&self.member);
-        to_the_end(async move { member.leave().await }).await
+        run_to_completion(async move { member.leave().await }).await
     }
 }
 
 /// Finishes a change of the membership also if the client that asked for it goes away meanwhile. The HTTP server then drops the
 /// request, and a change that is dropped half-way would leave half a node.
-async fn to_the_end<T: Send + 'static>(
+async fn run_to_completion<T: Send + 'static>(
     change: impl Future<Output = Result<T, HostError>> + Send + 'static,
 ) -> Result<T, HostError> {
     let done = tokio::spawn(change).await;

@@ -6,7 +6,7 @@ use async_trait::async_trait;
 use swarm_agent_engine_api::{HostError, System};
 use swarm_agent_executor::{self as executor, Limit};
 use swarm_api::system::{
-    disk_usage::Sizes,
+    disk_usage::DiskSizes,
     facts::{HostFacts, MissingLimits},
     metrics::Metrics,
 };
@@ -21,11 +21,11 @@ impl System for LocalHost {
         facts
     }
 
-    async fn disk_usage(&self) -> Result<Sizes, HostError> {
+    async fn disk_usage(&self) -> Result<DiskSizes, HostError> {
         let measured = self.executor().disk_usage().await;
-        let measured = measured.map_err(|error| failed("measuring the disk", &error))?;
+        let measured = measured.map_err(|error| failed("computing the disk usage", &error))?;
         let containers = measured.containers.into_iter();
-        Ok(Sizes {
+        Ok(DiskSizes {
             containers: containers
                 .map(|(id, size)| (id.to_string(), size))
                 .collect(),
@@ -33,7 +33,7 @@ impl System for LocalHost {
         })
     }
 
-    async fn measure(&self, metrics: &mut Metrics) -> Result<(), HostError> {
+    async fn collect_metrics(&self, metrics: &mut Metrics) -> Result<(), HostError> {
         metrics::add(&self.member, metrics).await
     }
 }

@@ -16,7 +16,7 @@ pub const STAT_HEADER: &str = "x-docker-container-path-stat";
 
 /// The kinds of files in `st_mode`, with the bits that Go's `os.FileMode` has for them.
 const KINDS: [(u32, u32); 6] = [
-    (0o040_000, 1 << 31),             // folder
+    (0o040_000, 1 << 31),             // directory
     (0o120_000, 1 << 27),             // link
     (0o060_000, 1 << 26),             // block device
     (0o020_000, (1 << 26) | 1 << 21), // character device
@@ -69,7 +69,7 @@ impl PathStat {
 /// A file that a container has changed: an entry of `/containers/{id}/changes`.
 #[docker]
 pub struct PathChange {
-    /// The file or folder.
+    /// The file or directory.
     pub path: String,
     /// 0 for a change, 1 for a new file, 2 for one that was deleted.
     pub kind: u8,
@@ -88,7 +88,8 @@ pub fn no_such_path(path: &str, container: &Container) -> Refusal {
     Refusal::new(404, text)
 }
 
-/// Checks that the files at a path can be read. Volumes leave a container when it ends, and the folders below them appear.
+/// Checks that the files at a path can be read. Volumes leave a container when it ends, and the
+/// directories below them appear.
 pub fn check_readable(container: &Container, path: &str) -> Result<(), Refusal> {
     let path = ["/", path.trim_start_matches('/')].concat();
     let has = |mount: &&ContainerMount| {
@@ -112,7 +113,8 @@ pub fn check_readable(container: &Container, path: &str) -> Result<(), Refusal> 
     Err(Refusal::new(409, text))
 }
 
-/// Checks that files can be written. A container of a task is started once, so that nobody would read them later.
+/// Checks that files can be written. A container of a task is started once, so no process would
+/// read them later.
 pub fn check_writable(container: &Container) -> Result<(), Refusal> {
     if container.is_running() {
         return Ok(());

@@ -11,7 +11,7 @@ pub struct ExecCreate {
     /// User: `name` or `uid`, with an optional group.
     pub user: String,
     /// Whether to run the command with every right.
-    #[later]
+    #[unsupported]
     pub privileged: bool,
     /// Whether the command gets a terminal.
     pub tty: bool,
@@ -31,11 +31,11 @@ pub struct ExecCreate {
     pub env: Vec<String>,
     /// Working directory.
     pub working_dir: String,
-    /// The program and its arguments.
+    /// The executable and its arguments.
     pub cmd: Vec<String>,
 }
 
-/// The answer to the request.
+/// The response to the request.
 #[docker]
 pub struct ExecCreated {
     /// Identifier of the command.
@@ -65,7 +65,7 @@ pub enum ExecState {
     Ended(Option<i64>),
 }
 
-/// Makes the answer to `/exec/{id}/json`.
+/// Makes the response to `/exec/{id}/json`.
 pub fn inspect(id: &str, container: &str, request: &ExecCreate, state: ExecState) -> Value {
     let (program, arguments) = request
         .cmd

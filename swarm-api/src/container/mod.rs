@@ -1,4 +1,5 @@
 //! Containers of this node: what the executor knows about them, and how a reference selects one.
+//! The modules have the spec, the JSON views, and the types of exec, archive and stats.
 
 pub mod archive;
 pub mod exec;
@@ -34,9 +35,9 @@ pub struct Container {
     pub image: String,
     /// Identifier of the image: `sha256:...`.
     pub image_id: String,
-    /// The program and its arguments.
+    /// The executable and its arguments.
     pub command: Vec<String>,
-    /// The user's wishes.
+    /// The user's spec.
     pub spec: ContainerSpec,
     /// Limits and reservations.
     pub resources: ResourceRequirements,
@@ -173,9 +174,9 @@ pub struct ContainerMount {
     pub propagation: String,
 }
 
-/// The answer to `/containers/{id}/wait`.
+/// The response to `/containers/{id}/wait`.
 #[docker]
-pub struct Waited {
+pub struct WaitResponse {
     /// Exit code of the container.
     pub status_code: i64,
 }

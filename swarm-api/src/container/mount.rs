@@ -9,7 +9,7 @@ use swarm_derive::docker;
 
 use crate::{
     Refusal,
-    json::convert::{Show, Struct, Take},
+    json::convert::{FromJson, Struct, ToJson},
 };
 
 /// A mount.
@@ -31,7 +31,7 @@ pub struct Mount {
     /// Options of a volume.
     pub volume_options: Option<VolumeOptions>,
     /// Options of an image mount.
-    #[later]
+    #[unsupported]
     pub image_options: Option<ImageOptions>,
     /// Options of a memory mount.
     pub tmpfs_options: Option<TmpfsOptions>,
@@ -113,7 +113,7 @@ impl Mount {
                 let field = format!("ContainerSpec.Mounts.Type \"{}\"", self.kind);
                 return Err(Refusal::unsupported(field));
             }
-            _ => return Err(Refusal::unknown_word("MountType", &self.kind)),
+            _ => return Err(Refusal::unknown_variant("MountType", &self.kind)),
         };
         Ok(model::Mount {
             target: self.target,
@@ -176,12 +176,12 @@ fn known_propagation(value: String) -> Result<String, Refusal> {
     if known.contains(&value.as_str()) {
         Ok(value)
     } else {
-        Err(Refusal::unknown_word("MountPropagation", &value))
+        Err(Refusal::unknown_variant("MountPropagation", &value))
     }
 }
 
-impl Take<Vec<Mount>, Struct> for Vec<model::Mount> {
-    fn take(&mut self, json: Vec<Mount>) -> Result<(), Refusal> {
+impl FromJson<Vec<Mount>, Struct> for Vec<model::Mount> {
+    fn set_from_json(&mut self, json: Vec<Mount>) -> Result<(), Refusal> {
         *self = json
             .into_iter()
             .map(Mount::into_core)
@@ -190,8 +190,8 @@ impl Take<Vec<Mount>, Struct> for Vec<model::Mount> {
     }
 }
 
-impl Show<Mount, Struct> for model::Mount {
-    fn show(&self) -> Mount {
+impl ToJson<Mount, Struct> for model::Mount {
+    fn to_json(&self) -> Mount {
         let mut mount = Mount {
             target: self.target.clone(),
             read_only: self.read_only,

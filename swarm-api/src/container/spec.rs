@@ -9,7 +9,7 @@ use swarm_derive::docker;
 use crate::{
     Refusal,
     container::mount::Mount,
-    json::convert::{Show, Struct, Take, show, take},
+    json::convert::{FromJson, Struct, ToJson, set_from_json, to_json},
 };
 
 /// The specification of a task's container. It does not include registry credentials.
@@ -84,7 +84,7 @@ pub struct ContainerSpec {
 #[docker(model::Privileges)]
 pub struct Privileges {
     /// Credentials on Windows.
-    #[later]
+    #[unsupported]
     pub credential_spec: Option<BTreeMap<String, Value>>,
     /// Labels of SELinux.
     #[serde(rename = "SELinuxContext")]
@@ -111,17 +111,17 @@ pub struct SelinuxContext {
     /// Whether there are none.
     pub disable: bool,
     /// User of the label.
-    #[later]
+    #[unsupported]
     pub user: String,
     /// Its role.
-    #[later]
+    #[unsupported]
     pub role: String,
     /// Its type.
-    #[later]
+    #[unsupported]
     #[serde(rename = "Type")]
     pub kind: String,
     /// Its level.
-    #[later]
+    #[unsupported]
     pub level: String,
 }
 
@@ -141,29 +141,29 @@ pub struct AppArmor {
     pub mode: String,
 }
 
-impl Show<Seccomp, Struct> for model::Privileges {
-    fn show(&self) -> Seccomp {
+impl ToJson<Seccomp, Struct> for model::Privileges {
+    fn to_json(&self) -> Seccomp {
         if self.seccomp == SeccompMode::Default && self.seccomp_profile.bytes().is_empty() {
             return Seccomp::default();
         }
         Seccomp {
-            mode: show(&self.seccomp),
-            profile: show(&self.seccomp_profile),
+            mode: to_json(&self.seccomp),
+            profile: to_json(&self.seccomp_profile),
         }
     }
 }
 
-impl Take<Seccomp, Struct> for model::Privileges {
-    fn take(&mut self, json: Seccomp) -> Result<(), Refusal> {
+impl FromJson<Seccomp, Struct> for model::Privileges {
+    fn set_from_json(&mut self, json: Seccomp) -> Result<(), Refusal> {
         if !json.mode.is_empty() {
-            take(&mut self.seccomp, json.mode)?;
+            set_from_json(&mut self.seccomp, json.mode)?;
         }
-        take(&mut self.seccomp_profile, json.profile)
+        set_from_json(&mut self.seccomp_profile, json.profile)
     }
 }
 
-impl Show<SelinuxContext, Struct> for model::Privileges {
-    fn show(&self) -> SelinuxContext {
+impl ToJson<SelinuxContext, Struct> for model::Privileges {
+    fn to_json(&self) -> SelinuxContext {
         SelinuxContext {
             disable: self.selinux_disabled,
             ..SelinuxContext::default()
@@ -171,15 +171,15 @@ impl Show<SelinuxContext, Struct> for model::Privileges {
     }
 }
 
-impl Take<SelinuxContext, Struct> for model::Privileges {
-    fn take(&mut self, json: SelinuxContext) -> Result<(), Refusal> {
+impl FromJson<SelinuxContext, Struct> for model::Privileges {
+    fn set_from_json(&mut self, json: SelinuxContext) -> Result<(), Refusal> {
         self.selinux_disabled = json.disable;
         Ok(())
     }
 }
 
-impl Show<AppArmor, Struct> for model::Privileges {
-    fn show(&self) -> AppArmor {
+impl ToJson<AppArmor, Struct> for model::Privileges {
+    fn to_json(&self) -> AppArmor {
         let mode = if self.apparmor_disabled {
             "disabled"
         } else {
@@ -191,12 +191,12 @@ impl Show<AppArmor, Struct> for model::Privileges {
     }
 }
 
-impl Take<AppArmor, Struct> for model::Privileges {
-    fn take(&mut self, json: AppArmor) -> Result<(), Refusal> {
+impl FromJson<AppArmor, Struct> for model::Privileges {
+    fn set_from_json(&mut self, json: AppArmor) -> Result<(), Refusal> {
         self.apparmor_disabled = match json.mode.as_str() {
             "" | "default" => false,
             "disabled" => true,
-            mode => return Err(Refusal::unknown_word("AppArmorMode", mode)),
+            mode => return Err(Refusal::unknown_variant("AppArmorMode", mode)),
         };
         Ok(())
     }
@@ -247,7 +247,7 @@ pub struct ConfigReference {
     pub file: Option<ReferenceFile>,
     /// Present if the runtime reads the configuration, which is only for credentials on Windows.
     #[omitempty]
-    #[later]
+    #[unsupported]
     pub runtime: Option<BTreeMap<String, String>>,
     /// Identifier of the configuration.
     #[serde(rename = "ConfigID")]
@@ -273,8 +273,8 @@ pub struct ReferenceFile {
     pub mode: u32,
 }
 
-impl Show<ReferenceFile, Struct> for model::FileReference {
-    fn show(&self) -> ReferenceFile {
+impl ToJson<ReferenceFile, Struct> for model::FileReference {
+    fn to_json(&self) -> ReferenceFile {
         ReferenceFile {
             name: self.target.clone(),
             uid: self.uid.to_string(),
@@ -284,8 +284,8 @@ impl Show<ReferenceFile, Struct> for model::FileReference {
     }
 }
 
-impl Take<ReferenceFile, Struct> for model::FileReference {
-    fn take(&mut self, json: ReferenceFile) -> Result<(), Refusal> {
+impl FromJson<ReferenceFile, Struct> for model::FileReference {
+    fn set_from_json(&mut self, json: ReferenceFile) -> Result<(), Refusal> {
         self.target = json.name;
         self.uid = user_number("UID", &json.uid)?;
         self.gid = user_number("GID", &json.gid)?;
@@ -300,7 +300,7 @@ fn user_number(kind: &str, value: &str) -> Result<u32, Refusal> {
         return Ok(0);
     }
     let number = value.parse();
-    number.map_err(|_| Refusal::unknown_word(kind, value))
+    number.map_err(|_| Refusal::unknown_variant(kind, value))
 }
 
 /// Resolver settings.

@@ -1,4 +1,5 @@
-//! What a container uses of processor, memory, disk and network, as `docker stats` reads it. These answers have names in lower case.
+//! What a container uses of CPU, memory, disk and network, as `docker stats` reads it. These
+//! responses have names in lower case.
 
 use std::collections::BTreeMap;
 
@@ -8,10 +9,10 @@ use swarm_derive::docker;
 
 use crate::{container::Container, json::rfc3339};
 
-/// Measurements of one container at one moment. All zero if it does not run.
+/// The resource usage of one container at one moment. All zero if it does not run.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Usage {
-    /// Processor time.
+pub struct ResourceUsage {
+    /// CPU time.
     pub cpu: CpuStats,
     /// Memory.
     pub memory: MemoryStats,
@@ -23,18 +24,18 @@ pub struct Usage {
     pub networks: BTreeMap<String, InterfaceStats>,
 }
 
-/// Processor time of a container, and of the whole host as the measure.
+/// CPU time of a container, and of the whole host as the measure.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct CpuStats {
     /// Time of the container.
     pub cpu_usage: CpuUsage,
     /// Time of the host, idle time included, in nanoseconds.
     pub system_cpu_usage: u64,
-    /// Number of processors.
+    /// Number of CPUs.
     pub online_cpus: u32,
 }
 
-/// Processor time of a container in nanoseconds.
+/// CPU time of a container in nanoseconds.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct CpuUsage {
     /// All of it.
@@ -86,7 +87,7 @@ pub struct InterfaceStats {
     pub tx_dropped: u64,
 }
 
-/// One answer of `/containers/{id}/stats`.
+/// One response of `/containers/{id}/stats`.
 #[derive(Clone, Debug, Serialize)]
 #[expect(clippy::struct_field_names, reason = "the names are Docker's")]
 pub struct Stats {
@@ -109,10 +110,10 @@ struct BlkioStats {
 }
 
 impl Stats {
-    /// Describes a measurement. Clients compute percentages from the difference to the measurement before.
+    /// Describes a sample. Clients compute percentages from the difference to the previous sample.
     pub fn new(
         container: &Container,
-        (read, usage): (Timestamp, Usage),
+        (read, usage): (Timestamp, ResourceUsage),
         (preread, before): (Timestamp, CpuStats),
     ) -> Self {
         Self {

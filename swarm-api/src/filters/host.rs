@@ -1,9 +1,9 @@
-//! Filters of the lists of a host: images and volumes, and of the calls that remove what nobody uses.
+//! Filters of the lists of a host: images and volumes, and of the calls that remove unused objects.
 
 use swarm_core::{model::Labels, time::Timestamp};
 
 use super::Filters;
-use crate::{Refusal, image::Image, json::parse_moment, volume::NodeVolume};
+use crate::{Refusal, image::Image, json::parse_timestamp, volume::NodeVolume};
 
 /// Filters of `/images/json`.
 pub const IMAGES: &[&str] = &["before", "dangling", "label", "reference", "since", "until"];
@@ -48,7 +48,7 @@ pub fn volume(filters: &Filters, volume: &NodeVolume, in_use: bool) -> bool {
         && filters.any("dangling", |value| matches!(value, "true" | "1") != in_use)
 }
 
-/// Filters of the calls that remove what nobody uses.
+/// Filters of the calls that remove unused objects.
 pub const PRUNE: &[&str] = &["all", "dangling", "label", "label!", "until"];
 
 /// Whether an object is old enough and has the labels that a prune call asks for.
@@ -61,19 +61,19 @@ pub fn prunable(
     let excluded = filters.values("label!").is_some() && filters.labels("label!", labels);
     let mut old = true;
     for value in filters.values("until").into_iter().flatten() {
-        old &= created_at < moment(value, now)?;
+        old &= created_at < time(value, now)?;
     }
     Ok(old && !excluded && filters.labels("label", labels))
 }
 
 /// A time, or a duration before now such as `24h`.
-fn moment(text: &str, now: Timestamp) -> Result<Timestamp, Refusal> {
+fn time(text: &str, now: Timestamp) -> Result<Timestamp, Refusal> {
     let ago = || {
         let span: jiff::SignedDuration = text.parse().ok()?;
         let nanoseconds = u64::try_from(span.as_nanos()).ok()?;
         Some(Timestamp(now.0.saturating_sub(nanoseconds)))
     };
-    parse_moment(text)
+    parse_timestamp(text)
         .or_else(ago)
         .ok_or_else(|| Refusal::invalid(format!("invalid filter 'until={text}'")))
 }

@@ -1,4 +1,4 @@
-//! `docker login`: the client asks the engine whether a registry knows the user, and then stores the credentials itself.
+//! `docker login`: the engine checks credentials with a registry, and the client then stores them.
 
 use swarm_derive::docker;
 
@@ -13,11 +13,11 @@ pub struct Login {
     /// The registry, for Docker's own as a URL.
     pub server_address: String,
     /// A token that a registry has given instead of a password.
-    #[later]
+    #[unsupported]
     pub identity_token: String,
 }
 
-/// The answer if the registry knows the user.
+/// The response if the registry knows the user.
 #[docker]
 pub struct LoggedIn {
     /// A text that clients print.
@@ -27,7 +27,7 @@ pub struct LoggedIn {
 }
 
 impl LoggedIn {
-    /// The answer in Docker's words.
+    /// The response with Docker's message.
     pub fn new() -> Self {
         Self {
             status: String::from("Login Succeeded"),

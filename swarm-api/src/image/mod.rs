@@ -1,4 +1,5 @@
-//! Images: a registry's description of an image, and the images on the node.
+//! Images: a registry's description of an image, and the images on the node. The modules have the
+//! progress messages of a pull, and logins.
 
 pub mod login;
 pub mod pull;
@@ -18,7 +19,7 @@ use crate::{
     json::{parse_rfc3339, rfc3339, unix_seconds},
 };
 
-/// A registry's description of an image: the answer to `/distribution/{name}/json`.
+/// A registry's description of an image: the response to `/distribution/{name}/json`.
 #[docker]
 pub struct DistributionInspect {
     /// The manifest that the reference points to.
@@ -44,7 +45,7 @@ pub struct Descriptor {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct DistributionPlatform {
-    /// Go's name for the processor.
+    /// Go's name for the architecture.
     pub architecture: String,
     /// Operating system.
     pub os: String,
@@ -59,12 +60,13 @@ pub struct ImageDigest {
     pub digest: String,
     /// Size of the manifest in bytes.
     pub size: u64,
-    /// Platforms that the image supports. Processors have the names of the OCI image specification (`amd64`).
+    /// Platforms that the image supports. Architectures have the names of the OCI image
+    /// specification (`amd64`).
     pub platforms: Vec<Platform>,
 }
 
 impl DistributionInspect {
-    /// Makes the answer for an image.
+    /// Makes the response for an image.
     pub fn from_digest(image: &ImageDigest) -> Self {
         Self {
             descriptor: Descriptor {
@@ -236,7 +238,7 @@ impl Removal {
         })
     }
 
-    /// The answer of the API.
+    /// The response of the API.
     pub fn report(&self) -> Vec<ImageDeleted> {
         let names = self.names.iter().map(|name| ImageDeleted {
             untagged: name.clone(),
@@ -259,7 +261,7 @@ pub struct ImageDeleted {
     pub deleted: String,
 }
 
-/// The answer to `/images/prune`.
+/// The response to `/images/prune`.
 #[docker]
 pub struct ImagesPruned {
     /// What was removed. `null` for nothing.
@@ -273,7 +275,8 @@ pub fn is_prunable(image: &Image, containers: &[Container], all: bool) -> bool {
     (all || image.tags.is_empty()) && !containers.iter().any(|user| image.is_used_by(user))
 }
 
-/// Makes the answer to `/images/{name}/json`. The settings in the image's own file have Docker's names already.
+/// Makes the response to `/images/{name}/json`. The settings in the image's own file have Docker's
+/// names already.
 pub fn inspect(image: &Image) -> Value {
     let own = |name: &str| image.configuration.get(name).cloned().unwrap_or_default();
     let text = |name: &str| json!(own(name).as_str().unwrap_or_default());
@@ -381,7 +384,7 @@ impl ImageSummary {
     }
 
     /// Makes the entry of an image for `system df`, with the figures that need all images and containers.
-    pub fn measured(image: &Image, all: &[Image], containers: &[Container]) -> Self {
+    pub fn with_sizes(image: &Image, all: &[Image], containers: &[Container]) -> Self {
         let elsewhere = |digest: &str| {
             all.iter()
                 .any(|other| other.id != image.id && other.has_layer(digest))
@@ -534,7 +537,7 @@ mod tests {
         let mut own = image(&["a:1"]);
         own.layers = vec![("x".to_owned(), 5), ("z".to_owned(), 9)];
         let all = [own, other];
-        let measured = ImageSummary::measured(&all[0], &all, &[user(ContainerState::Created)]);
+        let measured = ImageSummary::with_sizes(&all[0], &all, &[user(ContainerState::Created)]);
         assert_eq!((measured.shared_size, measured.containers), (5, 1));
     }
 }

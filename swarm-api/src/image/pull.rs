@@ -21,7 +21,7 @@ pub enum LayerStep {
     Complete,
 }
 
-/// A message of the stream that answers `/images/create`.
+/// A message of the response to `/images/create`.
 #[docker(omitempty)]
 pub struct PullMessage {
     /// What happens.

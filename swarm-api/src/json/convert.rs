@@ -1,6 +1,7 @@
-//! The rules for converting core values to fields of Docker's JSON and back. The two types determine the rule. The last
-//! parameter of [`Show`] and [`Take`] names it, so that the compiler can tell the implementations apart. It is always inferred.
-//! `#[docker]` ([`swarm_derive`]) generates the calls for whole structs.
+//! The rules for converting core values to fields of Docker's JSON and back. The two types
+//! determine the rule. The last parameter of [`ToJson`] and [`FromJson`] names it, so that the
+//! compiler can tell the implementations apart. It is always inferred. `#[docker]`
+//! ([`swarm_derive`]) generates the calls for whole structs.
 
 use core::{
     net::{IpAddr, Ipv4Addr, SocketAddr},
@@ -22,23 +23,26 @@ use crate::{
 };
 
 /// A core value that is shown as `J` in Docker's JSON.
-pub(crate) trait Show<J, Rule> {
-    fn show(&self) -> J;
+pub(crate) trait ToJson<J, Rule> {
+    fn to_json(&self) -> J;
 }
 
 /// A core value that can be set from `J` in Docker's JSON.
-pub(crate) trait Take<J, Rule> {
-    fn take(&mut self, json: J) -> Result<(), Refusal>;
+pub(crate) trait FromJson<J, Rule> {
+    fn set_from_json(&mut self, json: J) -> Result<(), Refusal>;
 }
 
 /// Converts a core value to JSON.
-pub(crate) fn show<T: Show<J, Rule>, J, Rule>(core: &T) -> J {
-    core.show()
+pub(crate) fn to_json<T: ToJson<J, Rule>, J, Rule>(core: &T) -> J {
+    core.to_json()
 }
 
 /// Sets a core value from JSON.
-pub(crate) fn take<T: Take<J, Rule>, J, Rule>(core: &mut T, json: J) -> Result<(), Refusal> {
-    core.take(json)
+pub(crate) fn set_from_json<T: FromJson<J, Rule>, J, Rule>(
+    core: &mut T,
+    json: J,
+) -> Result<(), Refusal> {
+    core.set_from_json(json)
 }
 
 /// Refuses a number outside of its range. `{}` in the reason stands for the number. An omitted number is always accepted.
@@ -64,14 +68,14 @@ pub(crate) enum Same {}
 
 macro_rules! same {
     ($($type:ty),+) => {$(
-        impl Show<Self, Same> for $type {
-            fn show(&self) -> Self {
+        impl ToJson<Self, Same> for $type {
+            fn to_json(&self) -> Self {
                 self.clone()
             }
         }
 
-        impl Take<Self, Same> for $type {
-            fn take(&mut self, json: Self) -> Result<(), Refusal> {
+        impl FromJson<Self, Same> for $type {
+            fn set_from_json(&mut self, json: Self) -> Result<(), Refusal> {
                 *self = json;
                 Ok(())
             }
@@ -81,17 +85,17 @@ macro_rules! same {
 
 same!(bool, u8, u16, u32, u64, i32, i64, String, BTreeMap<String, String>);
 
-/// The rule for enums: Docker's word for the variant.
+/// The rule for enums: Docker's name for the variant.
 pub(crate) enum Named {}
 
-impl<T: Word> Show<String, Named> for T {
-    fn show(&self) -> String {
+impl<T: Word> ToJson<String, Named> for T {
+    fn to_json(&self) -> String {
         self.word().to_owned()
     }
 }
 
-impl<T: Word> Take<String, Named> for T {
-    fn take(&mut self, json: String) -> Result<(), Refusal> {
+impl<T: Word> FromJson<String, Named> for T {
+    fn set_from_json(&mut self, json: String) -> Result<(), Refusal> {
         *self = T::from_word(&json)?;
         Ok(())
     }
@@ -102,14 +106,14 @@ pub(crate) enum Text {}
 
 macro_rules! text {
     ($($type:ty),+) => {$(
-        impl Show<String, Text> for $type {
-            fn show(&self) -> String {
+        impl ToJson<String, Text> for $type {
+            fn to_json(&self) -> String {
                 self.to_string()
             }
         }
 
-        impl Take<String, Text> for $type {
-            fn take(&mut self, json: String) -> Result<(), Refusal> {
+        impl FromJson<String, Text> for $type {
+            fn set_from_json(&mut self, json: String) -> Result<(), Refusal> {
                 let invalid = |_| Refusal::invalid_value(stringify!($type), &json);
                 *self = json.parse().map_err(invalid)?;
                 Ok(())
@@ -122,15 +126,15 @@ text!(
     ClusterId, NetworkId, NodeId, ServiceId, TaskId, IpAddr, Ipv4Addr, SocketAddr, Subnet
 );
 
-impl Show<String, Text> for FileId {
-    fn show(&self) -> String {
+impl ToJson<String, Text> for FileId {
+    fn to_json(&self) -> String {
         self.to_string()
     }
 }
 
 /// No secret or config has an identifier of another form.
-impl Take<String, Text> for FileId {
-    fn take(&mut self, json: String) -> Result<(), Refusal> {
+impl FromJson<String, Text> for FileId {
+    fn set_from_json(&mut self, json: String) -> Result<(), Refusal> {
         let missing = |_| Refusal::invalid_argument(format!("secret or config not found: {json}"));
         *self = json.parse().map_err(missing)?;
         Ok(())
@@ -138,25 +142,25 @@ impl Take<String, Text> for FileId {
 }
 
 /// The rule for times: RFC 3339.
-pub(crate) enum Moment {}
+pub(crate) enum Time {}
 
-impl Show<String, Moment> for Timestamp {
-    fn show(&self) -> String {
+impl ToJson<String, Time> for Timestamp {
+    fn to_json(&self) -> String {
         rfc3339(*self)
     }
 }
 
 /// The rule for durations: nanoseconds.
-pub(crate) enum Span {}
+pub(crate) enum Nanoseconds {}
 
-impl Show<i64, Span> for Duration {
-    fn show(&self) -> i64 {
+impl ToJson<i64, Nanoseconds> for Duration {
+    fn to_json(&self) -> i64 {
         i64::try_from(self.as_nanos()).unwrap_or(i64::MAX)
     }
 }
 
-impl Take<i64, Span> for Duration {
-    fn take(&mut self, json: i64) -> Result<(), Refusal> {
+impl FromJson<i64, Nanoseconds> for Duration {
+    fn set_from_json(&mut self, json: i64) -> Result<(), Refusal> {
         let negative = |_| Refusal::invalid_argument("a duration cannot be negative");
         *self = Self::from_nanos(u64::try_from(json).map_err(negative)?);
         Ok(())
@@ -166,14 +170,14 @@ impl Take<i64, Span> for Duration {
 /// The rule for port numbers. Go stores them in 32 bits.
 pub(crate) enum Port {}
 
-impl Show<u32, Port> for u16 {
-    fn show(&self) -> u32 {
+impl ToJson<u32, Port> for u16 {
+    fn to_json(&self) -> u32 {
         (*self).into()
     }
 }
 
-impl Take<u32, Port> for u16 {
-    fn take(&mut self, json: u32) -> Result<(), Refusal> {
+impl FromJson<u32, Port> for u16 {
+    fn set_from_json(&mut self, json: u32) -> Result<(), Refusal> {
         let invalid = |_| Refusal::invalid_argument(format!("EndpointSpec: invalid port {json}"));
         *self = json.try_into().map_err(invalid)?;
         Ok(())
@@ -183,20 +187,20 @@ impl Take<u32, Port> for u16 {
 /// The rule for bytes: base64.
 pub(crate) enum Base64 {}
 
-impl Show<String, Base64> for Vec<u8> {
-    fn show(&self) -> String {
+impl ToJson<String, Base64> for Vec<u8> {
+    fn to_json(&self) -> String {
         STANDARD.encode(self)
     }
 }
 
-impl Show<String, Base64> for FileData {
-    fn show(&self) -> String {
+impl ToJson<String, Base64> for FileData {
+    fn to_json(&self) -> String {
         STANDARD.encode(self.bytes())
     }
 }
 
-impl Take<String, Base64> for FileData {
-    fn take(&mut self, json: String) -> Result<(), Refusal> {
+impl FromJson<String, Base64> for FileData {
+    fn set_from_json(&mut self, json: String) -> Result<(), Refusal> {
         // The decoder's own text quotes a part of the content.
         let bytes = STANDARD.decode(json);
         let bytes = bytes.map_err(|_| Refusal::invalid_json("illegal base64 data"))?;
@@ -206,19 +210,19 @@ impl Take<String, Base64> for FileData {
 }
 
 /// The rule for ratios: millionths in core, a fraction in JSON.
-pub(crate) enum Share {}
+pub(crate) enum Ratio {}
 
 /// Millionths per one.
 const PPM: f64 = 1_000_000.0;
 
-impl Show<f64, Share> for u32 {
-    fn show(&self) -> f64 {
+impl ToJson<f64, Ratio> for u32 {
+    fn to_json(&self) -> f64 {
         f64::from(*self) / PPM
     }
 }
 
-impl Take<f64, Share> for u32 {
-    fn take(&mut self, json: f64) -> Result<(), Refusal> {
+impl FromJson<f64, Ratio> for u32 {
+    fn set_from_json(&mut self, json: f64) -> Result<(), Refusal> {
         if !(0.0..=1.0).contains(&json) {
             return Err(Refusal::invalid_argument(
                 "TaskSpec: update-maxfailureratio cannot be less than 0 or bigger than 1",
@@ -238,29 +242,29 @@ impl Take<f64, Share> for u32 {
 /// The rule for a value that may be missing in JSON but not in core. If it is missing, the core value does not change.
 pub(crate) enum LeftOut {}
 
-impl<T: Show<J, Rule>, J, Rule> Show<Option<J>, (LeftOut, Rule)> for T {
-    fn show(&self) -> Option<J> {
-        Some(self.show())
+impl<T: ToJson<J, Rule>, J, Rule> ToJson<Option<J>, (LeftOut, Rule)> for T {
+    fn to_json(&self) -> Option<J> {
+        Some(self.to_json())
     }
 }
 
-impl<T: Take<J, Rule>, J, Rule> Take<Option<J>, (LeftOut, Rule)> for T {
-    fn take(&mut self, json: Option<J>) -> Result<(), Refusal> {
-        json.map_or(Ok(()), |json| self.take(json))
+impl<T: FromJson<J, Rule>, J, Rule> FromJson<Option<J>, (LeftOut, Rule)> for T {
+    fn set_from_json(&mut self, json: Option<J>) -> Result<(), Refusal> {
+        json.map_or(Ok(()), |json| self.set_from_json(json))
     }
 }
 
 /// The rule for a value that can be absent in both types.
 pub(crate) enum Optional {}
 
-impl<T: Show<J, Rule>, J, Rule> Show<Option<J>, (Optional, Rule)> for Option<T> {
-    fn show(&self) -> Option<J> {
-        self.as_ref().map(T::show)
+impl<T: ToJson<J, Rule>, J, Rule> ToJson<Option<J>, (Optional, Rule)> for Option<T> {
+    fn to_json(&self) -> Option<J> {
+        self.as_ref().map(T::to_json)
     }
 }
 
-impl<T: Take<J, Rule> + Default, J, Rule> Take<Option<J>, (Optional, Rule)> for Option<T> {
-    fn take(&mut self, json: Option<J>) -> Result<(), Refusal> {
+impl<T: FromJson<J, Rule> + Default, J, Rule> FromJson<Option<J>, (Optional, Rule)> for Option<T> {
+    fn set_from_json(&mut self, json: Option<J>) -> Result<(), Refusal> {
         *self = json.map(new).transpose()?;
         Ok(())
     }
@@ -274,22 +278,22 @@ pub(crate) fn unless_empty<J: Default + PartialEq>(json: Option<J>) -> Option<J>
 /// The rule for lists.
 pub(crate) enum List {}
 
-impl<T: Show<J, Rule>, J, Rule> Show<Vec<J>, (List, Rule)> for Vec<T> {
-    fn show(&self) -> Vec<J> {
-        self.iter().map(T::show).collect()
+impl<T: ToJson<J, Rule>, J, Rule> ToJson<Vec<J>, (List, Rule)> for Vec<T> {
+    fn to_json(&self) -> Vec<J> {
+        self.iter().map(T::to_json).collect()
     }
 }
 
-impl<T: Take<J, Rule> + Default, J, Rule> Take<Vec<J>, (List, Rule)> for Vec<T> {
-    fn take(&mut self, json: Vec<J>) -> Result<(), Refusal> {
+impl<T: FromJson<J, Rule> + Default, J, Rule> FromJson<Vec<J>, (List, Rule)> for Vec<T> {
+    fn set_from_json(&mut self, json: Vec<J>) -> Result<(), Refusal> {
         *self = json.into_iter().map(new).collect::<Result<_, _>>()?;
         Ok(())
     }
 }
 
 /// Makes a core value from JSON.
-pub(crate) fn new<T: Take<J, Rule> + Default, J, Rule>(json: J) -> Result<T, Refusal> {
+pub(crate) fn new<T: FromJson<J, Rule> + Default, J, Rule>(json: J) -> Result<T, Refusal> {
     let mut core = T::default();
-    core.take(json)?;
+    core.set_from_json(json)?;
     Ok(core)
 }

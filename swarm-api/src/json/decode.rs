@@ -16,7 +16,7 @@ use crate::{
     Refusal,
     json::{
         is_empty,
-        unsupported_fields::{self, Objection},
+        unsupported_fields::{self, Unsupported},
     },
 };
 
@@ -25,69 +25,69 @@ pub fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T, Refusal> {
     if body.iter().all(u8::is_ascii_whitespace) {
         return Err(Refusal::invalid_json("got EOF while reading request body"));
     }
-    let mut notes = Notes::default();
-    let read = read(body, &mut notes);
-    match notes.unsupported {
+    let mut context = Context::default();
+    let read = read(body, &mut context);
+    match context.unsupported {
         Some(refusal) => Err(refusal),
         None => read,
     }
 }
 
-/// Parses the answer of an engine. Unknown fields are ignored, because the engine may be newer.
+/// Parses the response of an engine. Unknown fields are ignored, because the engine may be newer.
 pub fn parse_answer<T: DeserializeOwned>(body: &[u8]) -> Result<T, Refusal> {
-    read(body, &mut Notes::default())
+    read(body, &mut Context::default())
 }
 
-fn read<T: DeserializeOwned>(body: &[u8], notes: &mut Notes) -> Result<T, Refusal> {
+fn read<T: DeserializeOwned>(body: &[u8], context: &mut Context) -> Result<T, Refusal> {
     let value = serde_json::from_slice(body).map_err(Refusal::invalid_json)?;
     let reader = Reader {
         value,
-        notes: &mut *notes,
+        context: &mut *context,
     };
-    T::deserialize(reader).map_err(|error| match notes.path.join(".").as_str() {
+    T::deserialize(reader).map_err(|error| match context.path.join(".").as_str() {
         "" => Refusal::invalid_json(error),
         path => Refusal::invalid_json(format!("{path}: {error}")),
     })
 }
 
-/// Reads a field that has `#[later]`. If the field is part of a request, the [`Reader`] notes that it is not supported.
-pub(crate) fn later<'de, T: Deserialize<'de>, D: Deserializer<'de>>(
+/// Reads a field that has `#[unsupported]`. If the field is part of a request, the [`Reader`] notes
+/// that it is not supported.
+pub(crate) fn unsupported<'de, T: Deserialize<'de>, D: Deserializer<'de>>(
     source: D,
 ) -> Result<T, D::Error> {
-    Later::deserialize(source).map(|Later(value)| value)
+    UnsupportedField::deserialize(source).map(|UnsupportedField(value)| value)
 }
 
-/// The name of this type tells a [`Reader`] that the field has `#[later]`. Other deserializers only read the value.
+/// The name of this type tells a [`Reader`] that the field has `#[unsupported]`. Other
+/// deserializers only read the value.
 #[derive(serde::Deserialize)]
-struct Later<T>(T);
+struct UnsupportedField<T>(T);
 
 /// The position in the JSON value that is being read, and the first unsupported field.
 #[derive(Debug, Default)]
-struct Notes {
+struct Context {
     /// Names of the fields that enclose the current value. After an error: the position of the error.
     path: Vec<String>,
     /// The error about the first field that is not supported.
     unsupported: Option<Refusal>,
 }
 
-impl Notes {
+impl Context {
     /// Checks a member of a struct. `field` is the struct's name for it, if it has such a field.
-    fn look_at(&mut self, structure: &str, field: Option<&str>, key: &str, value: &Value) {
+    fn check_member(&mut self, structure: &str, field: Option<&str>, key: &str, value: &Value) {
         let name = field.unwrap_or(key);
-        if let Some(objection) =
-            unsupported_fields::objection(structure, name, field.is_some(), value)
-        {
-            self.refuse(Some(name), objection);
+        if let Some(problem) = unsupported_fields::check(structure, name, field.is_some(), value) {
+            self.refuse(Some(name), problem);
         }
     }
 
     /// Notes that the current value is not supported, or the given member of it.
-    fn refuse(&mut self, member: Option<&str>, objection: Objection) {
+    fn refuse(&mut self, member: Option<&str>, problem: Unsupported) {
         let path = self.path.iter().map(String::as_str).chain(member);
         // The outermost names contain no information for the user.
         let path = path.skip_while(|part| matches!(*part, "TaskTemplate" | "Spec"));
         let field = path.collect::<Vec<_>>().join(".");
-        let refusal = || objection.of(&field);
+        let refusal = || problem.of(&field);
         self.unsupported.get_or_insert_with(refusal);
     }
 }
@@ -96,7 +96,7 @@ impl Notes {
 #[derive(Debug)]
 struct Reader<'a> {
     value: Value,
-    notes: &'a mut Notes,
+    context: &'a mut Context,
 }
 
 impl Reader<'_> {
@@ -130,12 +130,14 @@ impl<'de> Deserializer<'de> for Reader<'_> {
         for (key, value) in members {
             let mut fields = fields.iter();
             let field = fields.find(|field| field.eq_ignore_ascii_case(&key));
-            reader.notes.look_at(name, field.copied(), &key, &value);
+            reader
+                .context
+                .check_member(name, field.copied(), &key, &value);
             if let (Some(field), false) = (field, value.is_null()) {
                 known.insert((*field).to_owned(), value);
             }
         }
-        visitor.visit_map(Members::new(known, reader.notes))
+        visitor.visit_map(Members::new(known, reader.context))
     }
 
     fn deserialize_map<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
@@ -143,7 +145,7 @@ impl<'de> Deserializer<'de> for Reader<'_> {
         let Value::Object(members) = reader.value else {
             return reader.value.deserialize_any(visitor);
         };
-        visitor.visit_map(Members::new(members, reader.notes))
+        visitor.visit_map(Members::new(members, reader.context))
     }
 
     fn deserialize_seq<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
@@ -153,7 +155,7 @@ impl<'de> Deserializer<'de> for Reader<'_> {
         };
         visitor.visit_seq(Items {
             items: items.into_iter(),
-            notes: reader.notes,
+            context: reader.context,
         })
     }
 
@@ -174,8 +176,8 @@ impl<'de> Deserializer<'de> for Reader<'_> {
         name: &'static str,
         visitor: V,
     ) -> Result<V::Value, Error> {
-        if name == "Later" && !is_empty(&self.value) {
-            self.notes.refuse(None, Objection::default());
+        if name == "UnsupportedField" && !is_empty(&self.value) {
+            self.context.refuse(None, Unsupported::default());
         }
         visitor.visit_newtype_struct(self)
     }
@@ -196,15 +198,15 @@ struct Members<'a> {
     left: serde_json::map::IntoIter,
     /// The value of the member whose key was read last.
     value: Value,
-    notes: &'a mut Notes,
+    context: &'a mut Context,
 }
 
 impl<'a> Members<'a> {
-    fn new(members: Map<String, Value>, notes: &'a mut Notes) -> Self {
+    fn new(members: Map<String, Value>, context: &'a mut Context) -> Self {
         Self {
             left: members.into_iter(),
             value: Value::Null,
-            notes,
+            context,
         }
     }
 }
@@ -220,16 +222,16 @@ impl<'de> MapAccess<'de> for Members<'_> {
             return Ok(None);
         };
         self.value = value;
-        self.notes.path.push(key.clone());
+        self.context.path.push(key.clone());
         seed.deserialize(key.into_deserializer()).map(Some)
     }
 
     fn next_value_seed<V: DeserializeSeed<'de>>(&mut self, seed: V) -> Result<V::Value, Error> {
         let value = seed.deserialize(Reader {
             value: self.value.take(),
-            notes: self.notes,
+            context: self.context,
         })?;
-        self.notes.path.pop();
+        self.context.path.pop();
         Ok(value)
     }
 }
@@ -238,7 +240,7 @@ impl<'de> MapAccess<'de> for Members<'_> {
 #[derive(Debug)]
 struct Items<'a> {
     items: std::vec::IntoIter<Value>,
-    notes: &'a mut Notes,
+    context: &'a mut Context,
 }
 
 impl<'de> SeqAccess<'de> for Items<'_> {
@@ -251,8 +253,8 @@ impl<'de> SeqAccess<'de> for Items<'_> {
         let Some(value) = self.items.next() else {
             return Ok(None);
         };
-        let notes = &mut *self.notes;
-        seed.deserialize(Reader { value, notes }).map(Some)
+        let context = &mut *self.context;
+        seed.deserialize(Reader { value, context }).map(Some)
     }
 }
 
@@ -342,7 +344,7 @@ mod tests {
     }
 
     #[test]
-    fn answers_of_newer_engines_are_read() {
+    fn responses_of_newer_engines_are_read() {
         let answer =
             br#"{"Name":"web","SomethingNew":{"x":1},"TaskTemplate":{"LogDriver":{"Name":"x"}}}"#;
         assert_eq!(parse_answer::<ServiceSpec>(answer).unwrap().name, "web");

@@ -1,5 +1,6 @@
-//! Go's JSON encoding where it differs from serde's: empty optional fields are omitted, and times are RFC 3339 with
-//! nanoseconds. [`parse`] reads JSON as Go does.
+//! Go's JSON encoding where it differs from serde's: empty optional fields are omitted, and times
+//! are RFC 3339 with nanoseconds. [`parse`] decodes JSON as Go does. `convert` and [`enum_names`]
+//! map fields from and to core types.
 
 pub(crate) mod convert;
 pub(crate) mod decode;
@@ -45,19 +46,19 @@ pub(crate) fn ratio<S: Serializer>(value: &f64, serializer: S) -> Result<S::Ok, 
 }
 
 /// Formats a time as Go does: RFC 3339 in UTC, with only as many fractional digits as necessary.
-pub fn rfc3339(moment: Timestamp) -> String {
-    if moment.is_zero() {
+pub fn rfc3339(time: Timestamp) -> String {
+    if time.is_zero() {
         return String::from(ZERO_TIME);
     }
-    jiff::Timestamp::from_nanosecond(i128::from(moment.0))
-        .map_or_else(|_| String::from(ZERO_TIME), |moment| moment.to_string())
+    jiff::Timestamp::from_nanosecond(i128::from(time.0))
+        .map_or_else(|_| String::from(ZERO_TIME), |time| time.to_string())
 }
 
 /// Formats a time as Docker does in front of log lines: with nine fractional digits, so that lines are aligned and can be
 /// sorted.
-pub fn rfc3339_fixed(moment: Timestamp) -> String {
-    jiff::Timestamp::from_nanosecond(i128::from(moment.0))
-        .map_or_else(|_| String::from(ZERO_TIME), |moment| format!("{moment:.9}"))
+pub fn rfc3339_fixed(time: Timestamp) -> String {
+    jiff::Timestamp::from_nanosecond(i128::from(time.0))
+        .map_or_else(|_| String::from(ZERO_TIME), |time| format!("{time:.9}"))
 }
 
 /// Parses a time in RFC 3339. Go's zero time and times before 1970 mean "never".
@@ -65,19 +66,17 @@ pub fn parse_rfc3339(text: &str) -> Option<Timestamp> {
     if text == ZERO_TIME {
         return Some(Timestamp::default());
     }
-    let moment: jiff::Timestamp = text.parse().ok()?;
-    Some(Timestamp(
-        u64::try_from(moment.as_nanosecond()).unwrap_or(0),
-    ))
+    let time: jiff::Timestamp = text.parse().ok()?;
+    Some(Timestamp(u64::try_from(time.as_nanosecond()).unwrap_or(0)))
 }
 
 /// Converts a time to seconds since the epoch, for some fields of containers and images.
-pub fn unix_seconds(moment: Timestamp) -> i64 {
-    i64::try_from(moment.0 / 1_000_000_000).unwrap_or(i64::MAX)
+pub fn unix_seconds(time: Timestamp) -> i64 {
+    i64::try_from(time.0 / 1_000_000_000).unwrap_or(i64::MAX)
 }
 
 /// Parses the parameters `since` and `until`: seconds since the epoch with an optional fraction, or RFC 3339.
-pub fn parse_moment(text: &str) -> Option<Timestamp> {
+pub fn parse_timestamp(text: &str) -> Option<Timestamp> {
     if text.is_empty() {
         return Some(Timestamp::default());
     }
@@ -123,7 +122,7 @@ mod tests {
             ("yesterday", None),
             ("1.x", None),
         ] {
-            assert_eq!(parse_moment(text), expected.map(Timestamp), "{text}");
+            assert_eq!(parse_timestamp(text), expected.map(Timestamp), "{text}");
         }
     }
 }

@@ -1,12 +1,13 @@
-//! Decides which fields of a request are not supported. A field that is missing in our structs or has `#[later]` there is not
-//! supported, unless it has a zero value. The tables contain all other cases.
+//! Decides which fields of a request are not supported. A field that is missing in our structs or
+//! has `#[unsupported]` there is not supported, unless it has a zero value. The tables contain all
+//! other cases.
 
 use serde_json::Value;
 
 use crate::{Refusal, json::is_empty};
 
 /// Fields that support only one value besides their zero value. The engine always behaves as this value demands.
-const ONLY: [(&str, &str); 10] = [
+const ONLY_VALUES: [(&str, &str); 10] = [
     ("TaskSpec.Runtime", "container"),
     ("ContainerSpec.Isolation", "default"),
     ("Driver.Name", "local"),
@@ -21,7 +22,7 @@ const ONLY: [(&str, &str); 10] = [
 ];
 
 /// Values that are not supported although they look like zero values or like supported ones.
-const NEVER: [(&str, &str); 2] = [
+const REFUSED_VALUES: [(&str, &str); 2] = [
     ("PortConfig.Protocol", "sctp"),
     ("NetworkCreate.EnableIPv4", "false"),
 ];
@@ -33,7 +34,7 @@ const IPV4: &str = "tasks have IPv4 addresses";
 const SINGLE_NODES: &str = "it is for networks of single nodes";
 
 /// Why a field, or all its values but one, cannot have an effect. The errors about other fields say "yet".
-const WHY: [(&str, &str); 15] = [
+const REASONS: [(&str, &str); 15] = [
     (
         "CaConfig.ExternalCAs",
         "the managers sign all node certificates themselves",
@@ -62,14 +63,14 @@ const WHY: [(&str, &str); 15] = [
 
 /// What is wrong with a member of a request.
 #[derive(Debug, Default)]
-pub(crate) struct Objection {
+pub(crate) struct Unsupported {
     /// The value, if another one would be supported.
     value: String,
     /// Why it is not supported, or nothing if it may be one day.
     reason: &'static str,
 }
 
-impl Objection {
+impl Unsupported {
     /// The error for the member of this name.
     pub(crate) fn of(self, field: &str) -> Refusal {
         let field = [field, self.value.as_str()].concat();
@@ -81,12 +82,12 @@ impl Objection {
 }
 
 /// Checks a member of a struct in a request.
-pub(crate) fn objection(
+pub(crate) fn check(
     structure: &str,
     name: &str,
     is_field: bool,
     value: &Value,
-) -> Option<Objection> {
+) -> Option<Unsupported> {
     let here = |place: &str| {
         place
             .split_once('.')
@@ -95,12 +96,12 @@ pub(crate) fn objection(
     let text = value
         .as_str()
         .map_or_else(|| value.to_string(), str::to_owned);
-    let never = NEVER.iter().any(|(place, refused)| {
+    let never = REFUSED_VALUES.iter().any(|(place, refused)| {
         here(place) && !value.is_null() && refused.eq_ignore_ascii_case(&text)
     });
-    let only = ONLY.iter().find(|(place, _)| here(place));
-    let has_other_values = NEVER.iter().any(|(place, _)| here(place));
-    let reason = WHY.iter().find(|(place, _)| here(place));
+    let only = ONLY_VALUES.iter().find(|(place, _)| here(place));
+    let has_other_values = REFUSED_VALUES.iter().any(|(place, _)| here(place));
+    let reason = REASONS.iter().find(|(place, _)| here(place));
     let allowed = match only {
         Some((_, value)) => value.eq_ignore_ascii_case(&text),
         None => is_field && (reason.is_none() || has_other_values),
@@ -120,7 +121,7 @@ pub(crate) fn objection(
         | Value::Array(_)
         | Value::Object(_) => String::new(),
     };
-    Some(Objection {
+    Some(Unsupported {
         value: shown,
         reason: reason.map_or("", |(_, reason)| reason),
     })

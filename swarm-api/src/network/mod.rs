@@ -16,7 +16,7 @@ use crate::{
     container::{Container, endpoint_id},
     json::{
         self,
-        convert::{self, show},
+        convert::{self, to_json},
         rfc3339,
     },
     network::local::LocalNetwork,
@@ -52,10 +52,10 @@ pub struct NetworkCreate {
     /// Driver options, see [`swarm_core::network_options`].
     pub options: BTreeMap<String, String>,
     /// Whether this is only a configuration that other networks copy.
-    #[later]
+    #[unsupported]
     pub config_only: bool,
     /// The network to copy the configuration from.
-    #[later]
+    #[unsupported]
     pub config_from: Option<ConfigReference>,
     /// Whether to use IPv4. If it is missing, the engine decides.
     #[serde(rename = "EnableIPv4")]
@@ -75,7 +75,7 @@ pub struct Ipam {
     /// Driver: `default`.
     pub driver: String,
     /// Driver options. `null` if there are none.
-    #[later]
+    #[unsupported]
     pub options: Option<BTreeMap<String, String>>,
     /// Subnets. `null` if there are none.
     pub config: Option<Vec<IpamConfig>>,
@@ -95,7 +95,7 @@ pub struct IpamConfig {
     pub auxiliary_addresses: BTreeMap<String, String>,
 }
 
-/// The answer to a request to create a network.
+/// The response to a request to create a network.
 #[docker]
 pub struct NetworkCreated {
     /// Identifier of the new network.
@@ -253,7 +253,7 @@ pub fn parse_subnet(text: &str) -> Result<Subnet, Refusal> {
 }
 
 /// An entry of `/networks`.
-#[docker(show, model::Network)]
+#[docker(output_only, model::Network)]
 pub struct NetworkResource {
     /// Name.
     #[core(spec.annotations.name)]
@@ -388,7 +388,7 @@ pub struct NetworkTask {
 impl NetworkResource {
     /// Makes the entry of a network of the swarm. `containers` are this node's containers.
     pub fn from_core(network: &model::Network, containers: &[Container]) -> Self {
-        let mut shown: Self = show(network);
+        let mut shown: Self = to_json(network);
         let mut options = network.spec.options.clone();
         // Docker shows no driver until the network has been allocated.
         if let Some(allocation) = network.allocation {

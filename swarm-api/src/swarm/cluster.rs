@@ -10,7 +10,7 @@ use crate::{
     Refusal,
     json::{
         self,
-        convert::{show, take},
+        convert::{set_from_json, to_json},
     },
     network::parse_subnet,
     swarm::{node::TlsInfo, service::Version, task_spec::LogDriver},
@@ -64,11 +64,11 @@ pub struct Raft {
     /// Number of log entries that are kept after a snapshot.
     pub log_entries_for_slow_followers: u64,
     /// Docker's election timeout in ticks. It cannot be changed.
-    #[full]
+    #[no_omitempty]
     #[always(10)]
     pub election_tick: u64,
     /// Docker's heartbeat interval in ticks. It cannot be changed.
-    #[full]
+    #[no_omitempty]
     #[always(1)]
     pub heartbeat_tick: u64,
 }
@@ -152,7 +152,7 @@ impl ClusterSpec {
     pub fn into_core(mut self, base: &model::ClusterSpec) -> Result<model::ClusterSpec, Refusal> {
         self.labels = self.labels.filter(|labels| !labels.is_empty());
         let mut spec = base.clone();
-        take(&mut spec, self)?;
+        set_from_json(&mut spec, self)?;
         Ok(spec)
     }
 }
@@ -181,7 +181,7 @@ pub struct JoinTokens {
 }
 
 /// The cluster in the form of `/info`.
-#[docker(show, model::Cluster)]
+#[docker(output_only, model::Cluster)]
 pub struct ClusterInfo {
     /// Identifier.
     #[serde(rename = "ID")]
@@ -229,9 +229,9 @@ impl ClusterInfo {
     pub fn from_core(view: &ClusterView) -> Self {
         let cluster = &view.cluster;
         Self {
-            tls_info: show(&view.tls),
+            tls_info: to_json(&view.tls),
             root_rotation_in_progress: cluster.root_ca.rotation.is_some(),
-            ..show(cluster)
+            ..to_json(cluster)
         }
     }
 }

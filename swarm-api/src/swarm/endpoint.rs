@@ -3,7 +3,7 @@
 use swarm_core::model;
 use swarm_derive::docker;
 
-use crate::json::convert::{Show, Struct};
+use crate::json::convert::{Struct, ToJson};
 
 /// The user's specification of how clients reach a service.
 #[docker(omitempty, model::EndpointSpec)]
@@ -30,7 +30,7 @@ pub struct PortConfig {
 }
 
 /// The virtual IPs and published ports of a service.
-#[docker(show, model::Endpoint)]
+#[docker(output_only, model::Endpoint)]
 pub struct Endpoint {
     /// The specification that they were assigned for.
     pub spec: EndpointSpec,
@@ -53,8 +53,8 @@ pub struct VirtualIp {
     pub addr: String,
 }
 
-impl Show<VirtualIp, Struct> for model::Attachment {
-    fn show(&self) -> VirtualIp {
+impl ToJson<VirtualIp, Struct> for model::Attachment {
+    fn to_json(&self) -> VirtualIp {
         VirtualIp {
             network_id: self.network.to_string(),
             addr: format!("{}/{}", self.address, self.prefix_len),

@@ -1,4 +1,4 @@
-//! TODO
+//! The cluster and its objects: nodes, services, tasks, secrets and configs.
 
 pub mod address;
 pub mod backup;

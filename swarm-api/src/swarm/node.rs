@@ -5,7 +5,7 @@ use swarm_derive::docker;
 
 use crate::{
     Refusal,
-    json::convert::{self, Show, Struct, show},
+    json::convert::{self, Struct, ToJson, to_json},
     swarm::{
         service::Version,
         task_spec::{Platform, Resources, resources},
@@ -13,7 +13,7 @@ use crate::{
 };
 
 /// A node.
-#[docker(show, model::Node)]
+#[docker(output_only, model::Node)]
 pub struct Node {
     /// Identifier.
     #[serde(rename = "ID")]
@@ -47,26 +47,26 @@ pub struct NodeSpec {
     #[core(annotations.name)]
     pub name: String,
     /// Labels.
-    #[full]
+    #[no_omitempty]
     #[core(annotations.labels)]
     pub labels: Labels,
     /// `worker` or `manager`.
-    #[must]
+    #[required]
     pub role: String,
     /// `active`, `pause` or `drain`.
-    #[must]
+    #[required]
     pub availability: String,
 }
 
 /// The agent's report about its host.
-#[docker(show, model::NodeDescription)]
+#[docker(output_only, model::NodeDescription)]
 pub struct NodeDescription {
     /// Hostname.
     #[omitempty]
     pub hostname: String,
-    /// Operating system and processor.
+    /// Operating system and architecture.
     pub platform: Platform,
-    /// Processors, memory, and what the operator has named.
+    /// CPUs, memory, and what the operator has named.
     #[core(self)]
     pub resources: Resources,
     /// Version and labels of the agent.
@@ -79,7 +79,7 @@ pub struct NodeDescription {
 }
 
 /// Version and labels of an agent.
-#[docker(omitempty, show, model::NodeDescription)]
+#[docker(omitempty, output_only, model::NodeDescription)]
 pub struct Engine {
     /// Version.
     pub engine_version: String,
@@ -102,7 +102,7 @@ pub struct Plugin {
 }
 
 /// The trusted root and the issuer of the certificate.
-#[docker(omitempty, show, model::NodeTls)]
+#[docker(omitempty, output_only, model::NodeTls)]
 pub struct TlsInfo {
     /// The trusted root certificate, PEM.
     pub trust_root: String,
@@ -115,7 +115,7 @@ pub struct TlsInfo {
 }
 
 /// Observed state.
-#[docker(omitempty, show, model::NodeStatus)]
+#[docker(omitempty, output_only, model::NodeStatus)]
 pub struct NodeStatus {
     /// State: `ready`, `down`, ...
     pub state: String,
@@ -127,7 +127,7 @@ pub struct NodeStatus {
 }
 
 /// Status of a manager.
-#[docker(omitempty, show, model::ManagerStatus)]
+#[docker(omitempty, output_only, model::ManagerStatus)]
 pub struct ManagerStatus {
     /// Whether it is the leader.
     pub leader: bool,
@@ -137,8 +137,8 @@ pub struct ManagerStatus {
     pub addr: String,
 }
 
-impl Show<Resources, Struct> for model::NodeDescription {
-    fn show(&self) -> Resources {
+impl ToJson<Resources, Struct> for model::NodeDescription {
+    fn to_json(&self) -> Resources {
         resources(self.resources, &self.generic_resources)
     }
 }
@@ -146,7 +146,7 @@ impl Show<Resources, Struct> for model::NodeDescription {
 impl Node {
     /// Makes the API's representation of a node.
     pub fn from_core(node: &model::Node) -> Self {
-        show(node)
+        to_json(node)
     }
 }
 

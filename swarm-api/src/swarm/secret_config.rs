@@ -9,7 +9,7 @@ use crate::{
     Refusal,
     json::{
         self,
-        convert::{self, Show, Struct, Take, show},
+        convert::{self, FromJson, Struct, ToJson, to_json},
     },
     swarm::{service::Version, task_network::Driver},
 };
@@ -23,7 +23,7 @@ pub fn path(kind: FileKind) -> &'static str {
 }
 
 /// A secret or config.
-#[docker(show, model::StoredFile)]
+#[docker(output_only, model::StoredFile)]
 pub struct File {
     /// Identifier.
     #[serde(rename = "ID")]
@@ -56,7 +56,7 @@ pub struct FileSpec {
     pub data: String,
     /// Driver that gets the content of a secret from another place.
     #[omitempty]
-    #[later]
+    #[unsupported]
     pub driver: Option<Driver>,
     /// How each task expands the content.
     #[omitempty]
@@ -70,7 +70,7 @@ pub struct Templating {
     /// The language of the template.
     pub name: String,
     /// Options.
-    #[later]
+    #[unsupported]
     pub options: BTreeMap<String, String>,
 }
 
@@ -79,8 +79,8 @@ impl Templating {
     const GO: &str = "golang";
 }
 
-impl Show<Option<Templating>, Struct> for bool {
-    fn show(&self) -> Option<Templating> {
+impl ToJson<Option<Templating>, Struct> for bool {
+    fn to_json(&self) -> Option<Templating> {
         self.then(|| Templating {
             name: String::from(Templating::GO),
             ..Templating::default()
@@ -88,8 +88,8 @@ impl Show<Option<Templating>, Struct> for bool {
     }
 }
 
-impl Take<Option<Templating>, Struct> for bool {
-    fn take(&mut self, json: Option<Templating>) -> Result<(), Refusal> {
+impl FromJson<Option<Templating>, Struct> for bool {
+    fn set_from_json(&mut self, json: Option<Templating>) -> Result<(), Refusal> {
         *self = json.is_some_and(|templating| templating.name == Templating::GO);
         Ok(())
     }
@@ -98,7 +98,7 @@ impl Take<Option<Templating>, Struct> for bool {
 impl File {
     /// Makes the API's representation.
     pub fn from_core(file: &model::StoredFile) -> Self {
-        show(&file.public())
+        to_json(&file.public())
     }
 }
 
@@ -109,7 +109,7 @@ impl FileSpec {
     }
 }
 
-/// The answer to a request to create a secret or config.
+/// The response to a request to create a secret or config.
 #[docker]
 pub struct FileCreated {
     /// Identifier of the new object.

@@ -4,12 +4,12 @@ use swarm_core::{control, model};
 use swarm_derive::docker;
 
 use crate::{
-    json::convert::show,
+    json::convert::to_json,
     swarm::{endpoint::Endpoint, service_spec::ServiceSpec},
 };
 
 /// The version of an object: the Raft index of its last write.
-#[docker(omitempty, show, model::Version)]
+#[docker(omitempty, output_only, model::Version)]
 #[derive(Copy)]
 pub struct Version {
     /// The index.
@@ -18,7 +18,7 @@ pub struct Version {
 }
 
 /// A service.
-#[docker(show, model::Service)]
+#[docker(output_only, model::Service)]
 pub struct Service {
     /// Identifier.
     #[serde(rename = "ID")]
@@ -58,7 +58,7 @@ pub struct Service {
 pub const PREVIEW_PATH: &str = "/swarm.v1/services/preview";
 
 /// Where the tasks of a service would run.
-#[docker(show, control::Preview)]
+#[docker(output_only, control::Preview)]
 pub struct ServicePreview {
     /// The nodes that would get tasks.
     pub placed: Vec<PlacedTasks>,
@@ -71,7 +71,7 @@ pub struct ServicePreview {
 }
 
 /// Tasks on a node.
-#[docker(show, control::PlacedTasks)]
+#[docker(output_only, control::PlacedTasks)]
 pub struct PlacedTasks {
     /// Hostname of the node.
     pub node: String,
@@ -80,7 +80,7 @@ pub struct PlacedTasks {
 }
 
 /// Nodes that cannot take a task for the same reason.
-#[docker(show, control::RefusedNodes)]
+#[docker(output_only, control::RefusedNodes)]
 pub struct RefusedNodes {
     /// The reason.
     pub reason: String,
@@ -91,12 +91,12 @@ pub struct RefusedNodes {
 impl ServicePreview {
     /// Makes the API's representation.
     pub fn from_core(preview: &control::Preview) -> Self {
-        show(preview)
+        to_json(preview)
     }
 }
 
 /// Status of a job.
-#[docker(show, model::JobStatus)]
+#[docker(output_only, model::JobStatus)]
 pub struct JobStatus {
     /// Number of the job's run. The tasks of this run have the same number.
     #[core(iteration)]
@@ -107,7 +107,7 @@ pub struct JobStatus {
 }
 
 /// Progress of an update.
-#[docker(omitempty, show, model::UpdateStatus)]
+#[docker(omitempty, output_only, model::UpdateStatus)]
 pub struct UpdateStatus {
     /// State: `updating`, `paused`, ...
     pub state: String,
@@ -131,7 +131,7 @@ pub struct ServiceStatus {
     pub completed_tasks: u64,
 }
 
-/// The answer to a request to create a service.
+/// The response to a request to create a service.
 #[docker]
 pub struct ServiceCreated {
     /// Identifier of the new service.
@@ -141,7 +141,7 @@ pub struct ServiceCreated {
     pub warnings: Option<Vec<String>>,
 }
 
-/// The answer to an update.
+/// The response to an update.
 #[docker]
 pub struct ServiceUpdated {
     /// Warnings that clients print. `null` if there are none.
@@ -156,7 +156,7 @@ impl Service {
             spec: ServiceSpec::from_core(&service.spec, insert_defaults),
             // As it was sent, also in Docker.
             previous_spec: previous.map(|spec| ServiceSpec::from_core(spec, false)),
-            ..show(service)
+            ..to_json(service)
         }
     }
 }

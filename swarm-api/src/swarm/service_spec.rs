@@ -12,7 +12,7 @@ use crate::{
     Refusal,
     json::{
         self,
-        convert::{self, Show, Struct, Take, show},
+        convert::{self, FromJson, Struct, ToJson, to_json},
     },
     network::local,
     swarm::{
@@ -97,7 +97,7 @@ pub struct Global {}
 #[docker(omitempty, model::UpdateConfig)]
 pub struct UpdateConfig {
     /// Number of tasks that are replaced at the same time.
-    #[full]
+    #[no_omitempty]
     pub parallelism: u64,
     /// Pause between two replacements, in nanoseconds.
     #[range(0.., "TaskSpec: update-delay cannot be negative")]
@@ -109,7 +109,7 @@ pub struct UpdateConfig {
     #[left_out(monitor_left_out)]
     pub monitor: i64,
     /// Tolerated ratio of failed tasks.
-    #[full]
+    #[no_omitempty]
     #[serde(serialize_with = "json::ratio")]
     #[core(max_failure_ratio_ppm)]
     pub max_failure_ratio: f64,
@@ -179,7 +179,7 @@ impl ServiceSpec {
             let grace_period = &mut spec.task.container.stop_grace_period;
             grace_period.get_or_insert(model::DEFAULT_STOP_GRACE_PERIOD);
         }
-        let mut shown: Self = show(&spec);
+        let mut shown: Self = to_json(&spec);
         shown.task_template.runtime = String::from("container");
         if spec.task_networks_left_out {
             shown.networks = core::mem::take(&mut shown.task_template.networks);
@@ -188,8 +188,8 @@ impl ServiceSpec {
     }
 }
 
-impl Take<ServiceMode, Struct> for model::ServiceMode {
-    fn take(&mut self, json: ServiceMode) -> Result<(), Refusal> {
+impl FromJson<ServiceMode, Struct> for model::ServiceMode {
+    fn set_from_json(&mut self, json: ServiceMode) -> Result<(), Refusal> {
         let jobs = (json.replicated_job, json.global_job);
         *self = match (json.replicated, json.global, jobs) {
             (replicated, None, (None, None)) => Self::Replicated {
@@ -210,8 +210,8 @@ impl Take<ServiceMode, Struct> for model::ServiceMode {
     }
 }
 
-impl Show<ServiceMode, Struct> for model::ServiceMode {
-    fn show(&self) -> ServiceMode {
+impl ToJson<ServiceMode, Struct> for model::ServiceMode {
+    fn to_json(&self) -> ServiceMode {
         match *self {
             Self::Replicated { replicas } => ServiceMode {
                 replicated: Some(Replicated {
@@ -436,7 +436,7 @@ mod tests {
             assert_eq!(spec.task.networks.len(), 1);
             let network = spec.task.networks[0].network.as_str();
             assert!(network.ends_with(target));
-            // The answer has them where the request had them.
+            // The response has them where the request had them.
             let shown = serde_json::to_value(ServiceSpec::from_core(&spec, false)).unwrap();
             let (beside, inside) = (&shown["Networks"], &shown["TaskTemplate"]["Networks"]);
             let (there, empty) = match target {

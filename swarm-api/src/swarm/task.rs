@@ -10,14 +10,14 @@ use swarm_core::{
 use swarm_derive::docker;
 
 use crate::{
-    json::convert::show,
+    json::convert::to_json,
     swarm::{
         endpoint::PortConfig, service::Version, task_network::SwarmNetwork, task_spec::TaskSpec,
     },
 };
 
 /// A task.
-#[docker(show, model::Task)]
+#[docker(output_only, model::Task)]
 pub struct Task {
     /// Identifier.
     #[serde(rename = "ID")]
@@ -67,10 +67,10 @@ pub struct Task {
 }
 
 /// What is known about a task.
-#[docker(omitempty, show, model::TaskStatus)]
+#[docker(omitempty, output_only, model::TaskStatus)]
 pub struct TaskStatus {
     /// When the state was observed.
-    #[full]
+    #[no_omitempty]
     pub timestamp: String,
     /// The state.
     pub state: String,
@@ -82,13 +82,13 @@ pub struct TaskStatus {
     #[core(container)]
     pub container_status: Option<ContainerStatus>,
     /// Ports that are published only on the task's node.
-    #[full]
+    #[no_omitempty]
     #[core(self)]
     pub port_status: PortStatus,
 }
 
 /// The container of a task.
-#[docker(show, model::ContainerStatus)]
+#[docker(output_only, model::ContainerStatus)]
 pub struct ContainerStatus {
     /// Identifier.
     #[serde(rename = "ContainerID")]
@@ -101,7 +101,7 @@ pub struct ContainerStatus {
 }
 
 /// Ports that are published only on the task's node.
-#[docker(omitempty, show, model::TaskStatus)]
+#[docker(omitempty, output_only, model::TaskStatus)]
 pub struct PortStatus {
     /// The ports.
     #[core(host_ports)]
@@ -133,7 +133,7 @@ impl Task {
         };
         Self {
             networks_attachments: task.attachments.iter().map(attachment).collect(),
-            ..show(task)
+            ..to_json(task)
         }
     }
 }

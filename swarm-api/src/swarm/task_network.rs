@@ -6,13 +6,13 @@ use swarm_core::model::{self, Labels};
 use swarm_derive::docker;
 
 use crate::{
-    json::convert::show,
+    json::convert::to_json,
     network::{IpamConfig, VNI_OPTION, config},
     swarm::service::Version,
 };
 
 /// The network that a task contains, in SwarmKit's format.
-#[docker(show, model::Network)]
+#[docker(output_only, model::Network)]
 pub struct SwarmNetwork {
     /// Identifier.
     #[serde(rename = "ID")]
@@ -39,7 +39,7 @@ pub struct SwarmNetwork {
 }
 
 /// The user's specification in SwarmKit's format.
-#[docker(show, model::NetworkSpec)]
+#[docker(output_only, model::NetworkSpec)]
 pub struct SwarmNetworkSpec {
     /// Name.
     #[omitempty]
@@ -76,7 +76,7 @@ pub struct Driver {
     /// Name.
     pub name: String,
     /// Options.
-    #[later]
+    #[unsupported]
     pub options: BTreeMap<String, String>,
 }
 
@@ -93,7 +93,7 @@ pub struct SwarmIpam {
 impl SwarmNetwork {
     /// Converts the network to SwarmKit's format.
     pub fn from_core(network: &model::Network) -> Self {
-        let mut shown: Self = show(network);
+        let mut shown: Self = to_json(network);
         shown.spec.set_drivers(&network.spec);
         if let Some(allocation) = network.allocation {
             shown.driver_state = Driver {

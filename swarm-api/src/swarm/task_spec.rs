@@ -9,7 +9,7 @@ use crate::{
     Refusal,
     container::spec::ContainerSpec,
     json::{
-        convert::{self, Show, Struct, Take, show, take},
+        convert::{self, FromJson, Struct, ToJson, set_from_json, to_json},
         enum_names::Word as _,
     },
     network::local,
@@ -34,7 +34,7 @@ pub struct TaskSpec {
     /// Log driver of the tasks.
     pub log_driver: Option<LogDriver>,
     /// A counter. Changing it replaces all tasks.
-    #[full]
+    #[no_omitempty]
     pub force_update: u64,
     /// Runtime: `container`. It is shown for services and omitted for tasks.
     #[core(none)]
@@ -69,7 +69,7 @@ pub struct ResourceRequirements {
 #[docker(omitempty)]
 #[derive(Copy)]
 pub struct Limits {
-    /// Processor time in billionths of a core.
+    /// CPU time in billionths of a core.
     #[serde(rename = "NanoCPUs")]
     pub nano_cpus: i64,
     /// Memory in bytes.
@@ -81,7 +81,7 @@ pub struct Limits {
 /// What a node has, or what is reserved for a task.
 #[docker(omitempty)]
 pub struct Resources {
-    /// Processor time in billionths of a core.
+    /// CPU time in billionths of a core.
     #[serde(rename = "NanoCPUs")]
     pub nano_cpus: i64,
     /// Memory in bytes.
@@ -111,8 +111,8 @@ pub struct Quantity<T> {
 }
 
 /// Core stores the number of processes in a separate field.
-impl Show<Limits, Struct> for model::ResourceRequirements {
-    fn show(&self) -> Limits {
+impl ToJson<Limits, Struct> for model::ResourceRequirements {
+    fn to_json(&self) -> Limits {
         Limits {
             nano_cpus: self.limits.nano_cpus,
             memory_bytes: self.limits.memory_bytes,
@@ -121,8 +121,8 @@ impl Show<Limits, Struct> for model::ResourceRequirements {
     }
 }
 
-impl Take<Limits, Struct> for model::ResourceRequirements {
-    fn take(&mut self, json: Limits) -> Result<(), Refusal> {
+impl FromJson<Limits, Struct> for model::ResourceRequirements {
+    fn set_from_json(&mut self, json: Limits) -> Result<(), Refusal> {
         self.pids_limit = json.pids;
         self.limits = model::Resources {
             nano_cpus: json.nano_cpus,
@@ -133,19 +133,19 @@ impl Take<Limits, Struct> for model::ResourceRequirements {
 }
 
 /// Core stores user-defined resources in a separate field.
-impl Show<Resources, Struct> for model::ResourceRequirements {
-    fn show(&self) -> Resources {
+impl ToJson<Resources, Struct> for model::ResourceRequirements {
+    fn to_json(&self) -> Resources {
         resources(self.reservations, &self.generic_reservations)
     }
 }
 
-impl Take<Resources, Struct> for model::ResourceRequirements {
-    fn take(&mut self, json: Resources) -> Result<(), Refusal> {
+impl FromJson<Resources, Struct> for model::ResourceRequirements {
+    fn set_from_json(&mut self, json: Resources) -> Result<(), Refusal> {
         self.reservations = model::Resources {
             nano_cpus: json.nano_cpus,
             memory_bytes: json.memory_bytes,
         };
-        take(&mut self.generic_reservations, json.generic_resources)
+        set_from_json(&mut self.generic_reservations, json.generic_resources)
     }
 }
 
@@ -157,12 +157,12 @@ pub(crate) fn resources(
     Resources {
         nano_cpus: amounts.nano_cpus,
         memory_bytes: amounts.memory_bytes,
-        generic_resources: show(generic),
+        generic_resources: to_json(generic),
     }
 }
 
-impl Show<GenericResource, Struct> for model::GenericResource {
-    fn show(&self) -> GenericResource {
+impl ToJson<GenericResource, Struct> for model::GenericResource {
+    fn to_json(&self) -> GenericResource {
         match self.clone() {
             Self::Named { kind, name } => GenericResource {
                 named_resource_spec: Some(Quantity { kind, value: name }),
@@ -176,8 +176,8 @@ impl Show<GenericResource, Struct> for model::GenericResource {
     }
 }
 
-impl Take<GenericResource, Struct> for model::GenericResource {
-    fn take(&mut self, json: GenericResource) -> Result<(), Refusal> {
+impl FromJson<GenericResource, Struct> for model::GenericResource {
+    fn set_from_json(&mut self, json: GenericResource) -> Result<(), Refusal> {
         *self = match (json.named_resource_spec, json.discrete_resource_spec) {
             (Some(Quantity { kind, value }), None) => Self::Named { kind, name: value },
             (None, Some(Quantity { kind, value })) => Self::Counted { kind, count: value },
@@ -193,7 +193,7 @@ impl Take<GenericResource, Struct> for model::GenericResource {
 
 impl From<model::GenericResource> for GenericResource {
     fn from(core: model::GenericResource) -> Self {
-        show(&core)
+        to_json(&core)
     }
 }
 
@@ -254,8 +254,8 @@ pub struct SpreadOver {
     pub spread_descriptor: String,
 }
 
-impl Show<Preference, Struct> for String {
-    fn show(&self) -> Preference {
+impl ToJson<Preference, Struct> for String {
+    fn to_json(&self) -> Preference {
         Preference {
             spread: SpreadOver {
                 spread_descriptor: self.clone(),
@@ -264,17 +264,17 @@ impl Show<Preference, Struct> for String {
     }
 }
 
-impl Take<Preference, Struct> for String {
-    fn take(&mut self, json: Preference) -> Result<(), Refusal> {
+impl FromJson<Preference, Struct> for String {
+    fn set_from_json(&mut self, json: Preference) -> Result<(), Refusal> {
         *self = json.spread.spread_descriptor;
         Ok(())
     }
 }
 
-/// Operating system and processor.
+/// Operating system and architecture.
 #[docker(omitempty, model::Platform)]
 pub struct Platform {
-    /// Processor.
+    /// Architecture.
     pub architecture: String,
     /// Operating system.
     #[serde(rename = "OS")]
@@ -284,8 +284,8 @@ pub struct Platform {
 /// A requested attachment to a network.
 #[docker(omitempty, model::NetworkAttachmentConfig)]
 pub struct NetworkAttachmentConfig {
-    /// In requests the name or identifier of the network, in answers its identifier.
-    #[full]
+    /// In requests the name or identifier of the network, in responses its identifier.
+    #[no_omitempty]
     #[core(network)]
     pub target: String,
     /// Additional DNS names of the service on this network.
@@ -295,20 +295,20 @@ pub struct NetworkAttachmentConfig {
 }
 
 /// Core stores a network of the node itself apart from those of the swarm.
-impl Show<Vec<NetworkAttachmentConfig>, Struct> for model::TaskSpec {
-    fn show(&self) -> Vec<NetworkAttachmentConfig> {
+impl ToJson<Vec<NetworkAttachmentConfig>, Struct> for model::TaskSpec {
+    fn to_json(&self) -> Vec<NetworkAttachmentConfig> {
         let of_node = self.node_network.map(|network| NetworkAttachmentConfig {
             target: local::id(network),
             ..NetworkAttachmentConfig::default()
         });
-        let mut shown: Vec<NetworkAttachmentConfig> = show(&self.networks);
+        let mut shown: Vec<NetworkAttachmentConfig> = to_json(&self.networks);
         shown.extend(of_node);
         shown
     }
 }
 
-impl Take<Vec<NetworkAttachmentConfig>, Struct> for model::TaskSpec {
-    fn take(&mut self, json: Vec<NetworkAttachmentConfig>) -> Result<(), Refusal> {
+impl FromJson<Vec<NetworkAttachmentConfig>, Struct> for model::TaskSpec {
+    fn set_from_json(&mut self, json: Vec<NetworkAttachmentConfig>) -> Result<(), Refusal> {
         for attachment in json {
             let Some(network) = local::find(&attachment.target) else {
                 self.networks.push(convert::new(attachment)?);

@@ -1,4 +1,4 @@
-//! The disk space that images, containers and volumes use: the answer to `/system/df`.
+//! The disk space that images, containers and volumes use: the response to `/system/df`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,14 +16,14 @@ use crate::{
 
 /// Sizes in bytes that were measured on the node.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Sizes {
+pub struct DiskSizes {
     /// What each container has written, by its identifier.
     pub containers: BTreeMap<String, u64>,
     /// The content of each volume, by its name. Volumes on other file systems are missing.
     pub volumes: BTreeMap<String, u64>,
 }
 
-/// The answer to `/system/df`.
+/// The response to `/system/df`.
 #[docker]
 pub struct DiskUsage {
     /// Bytes of all layers. Each layer counts once.
@@ -38,7 +38,7 @@ pub struct DiskUsage {
     pub build_cache: Vec<Value>,
 }
 
-/// The answer to `/containers/prune`.
+/// The response to `/containers/prune`.
 #[docker]
 pub struct ContainersPruned {
     /// Identifiers of the removed containers. `null` for none.
@@ -47,14 +47,14 @@ pub struct ContainersPruned {
     pub space_reclaimed: u64,
 }
 
-/// The answer to `/networks/prune`.
+/// The response to `/networks/prune`.
 #[docker]
 pub struct NetworksPruned {
     /// Names of the removed networks. `null` for none.
     pub networks_deleted: Option<Vec<String>>,
 }
 
-/// The answer to `/build/prune`.
+/// The response to `/build/prune`.
 #[docker]
 pub struct BuildPruned {
     /// Always `null`, because the agent builds no images.
@@ -81,10 +81,10 @@ fn sums(objects: impl Iterator<Item = (bool, i64)>) -> Value {
 
 impl ContainerSummary {
     /// Makes the list entry of a container with what it uses of the disk.
-    pub fn measured(
+    pub fn with_sizes(
         container: &Container,
         images: &[Image],
-        sizes: &Sizes,
+        sizes: &DiskSizes,
         now: Timestamp,
     ) -> Self {
         let image = images.iter().find(|image| image.id == container.image_id);
@@ -98,17 +98,17 @@ impl ContainerSummary {
 }
 
 impl DiskUsage {
-    /// Makes the answer.
+    /// Makes the response.
     pub fn new(
         images: &[Image],
         containers: &[Container],
         volumes: &[NodeVolume],
-        sizes: &Sizes,
+        sizes: &DiskSizes,
         now: Timestamp,
     ) -> Self {
         let layers: BTreeSet<&(String, u64)> =
             images.iter().flat_map(|image| &image.layers).collect();
-        let container = |it: &Container| ContainerSummary::measured(it, images, sizes, now);
+        let container = |it: &Container| ContainerSummary::with_sizes(it, images, sizes, now);
         let volume = |volume: &NodeVolume| Volume {
             usage_data: Some(UsageData {
                 ref_count: i64::try_from(volume::users(&volume.name, containers).count())
@@ -124,7 +124,7 @@ impl DiskUsage {
             layers_size: layers.into_iter().map(|(_, size)| size).sum(),
             images: images
                 .iter()
-                .map(|image| ImageSummary::measured(image, images, containers))
+                .map(|image| ImageSummary::with_sizes(image, images, containers))
                 .collect(),
             containers: containers.iter().map(container).collect(),
             volumes: volumes.iter().map(volume).collect(),
@@ -232,7 +232,7 @@ mod tests {
             name: name.to_owned(),
             ..NodeVolume::default()
         };
-        let sizes = Sizes {
+        let sizes = DiskSizes {
             containers: [("c".to_owned(), 3)].into(),
             volumes: [("data".to_owned(), 8)].into(),
         };

@@ -1,4 +1,4 @@
-//! Events: what `/events` tells, and which of them a client wants.
+//! The messages of `/events`, and their filters.
 
 use std::collections::BTreeMap;
 
@@ -169,8 +169,8 @@ impl Event {
         }
     }
 
-    /// The event of a change that the managers applied `at` some time. `None` for the cluster's own settings, of which Docker
-    /// tells nothing.
+    /// The event of a change that the managers applied `at` some time. `None` for the cluster's own
+    /// settings, for which Docker has no events.
     pub fn of_cluster(change: &store::Event, at: Timestamp) -> Option<Self> {
         let (action, old, new) = match change {
             store::Event::Created(new) => ("create", None, new),
@@ -180,11 +180,13 @@ impl Event {
         };
         let (kind, id, name) = subject(new)?;
         let mut attributes = Labels::from([("name".to_owned(), name)]);
-        for (key, value) in facts(new)
+        for (key, value) in tracked_attributes(new)
             .into_iter()
             .filter(|(_, value)| !value.is_empty())
         {
-            let before = old.map(facts).and_then(|mut facts| facts.remove(key));
+            let before = old
+                .map(tracked_attributes)
+                .and_then(|mut tracked_attributes| tracked_attributes.remove(key));
             if let Some(before) = before.filter(|before| *before != value) {
                 if !before.is_empty() {
                     attributes.insert(format!("{key}.old"), before);
@@ -257,8 +259,8 @@ fn subject(object: &Object) -> Option<(&'static str, String, String)> {
     }
 }
 
-/// What an update tells, by Docker's name for it.
-fn facts(object: &Object) -> BTreeMap<&'static str, String> {
+/// The attributes whose changes an update reports, by Docker's name for it.
+fn tracked_attributes(object: &Object) -> BTreeMap<&'static str, String> {
     let word = |word: &str| word.to_owned();
     match object {
         Object::Node(node) => [
@@ -326,9 +328,9 @@ impl EventFilters {
 
     /// Whether the client asked for events of tasks. Docker has none, and they are many, so others do not get them.
     pub fn wants_tasks(&self) -> bool {
-        let asked = |kind: &str| self.filters.values(kind).is_some();
+        let is_given = |kind: &str| self.filters.values(kind).is_some();
         let mut kinds = self.filters.values("type").into_iter().flatten();
-        asked("task") || kinds.any(|kind| kind == "task")
+        is_given("task") || kinds.any(|kind| kind == "task")
     }
 
     /// Whether the client wants an event. An event of a task's container also belongs to its service, node and task.
@@ -390,7 +392,7 @@ mod tests {
     }
 
     #[test]
-    fn changes_of_the_cluster_are_told_as_by_docker() {
+    fn changes_of_the_cluster_are_reported_as_by_docker() {
         let at = Timestamp(1_795_359_157_500_000_000);
         let scaled = store::Event::Updated {
             old: service(1),

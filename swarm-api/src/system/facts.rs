@@ -25,9 +25,9 @@ pub struct HostFacts {
     pub operating_system: String,
     /// Version of the distribution.
     pub os_version: String,
-    /// Processor, as printed by `uname -m`, for example `x86_64`.
+    /// Architecture, as printed by `uname -m`, for example `x86_64`.
     pub architecture: String,
-    /// Number of processors.
+    /// Number of CPUs.
     pub cpus: u32,
     /// Memory in bytes.
     pub memory_bytes: i64,
@@ -45,7 +45,7 @@ pub struct HostFacts {
     pub containerd_version: String,
     /// Version of runc. Empty if unknown.
     pub runc_version: String,
-    /// The program that runs as PID 1 in containers with `--init`.
+    /// The binary that runs as PID 1 in containers with `--init`.
     pub init_binary: String,
     /// Version of the cgroup hierarchy: `1` or `2`.
     pub cgroup_version: String,
@@ -117,9 +117,9 @@ pub struct Membership {
     pub node_id: NodeId,
     /// Advertised address.
     pub node_addr: Option<IpAddr>,
-    /// Whether the host's manager answers requests.
+    /// Whether the host's manager serves requests.
     pub control_available: bool,
-    /// Whether the node has the role of a manager, even if its manager does not answer.
+    /// Whether the node has the role of a manager, even if its manager does not respond.
     pub manager: bool,
     /// Whether the node's certificate has expired.
     pub certificate_expired: bool,
@@ -130,7 +130,7 @@ pub struct Membership {
 }
 
 impl Membership {
-    /// Value of the header `Swarm` in the answer to `/_ping`.
+    /// Value of the header `Swarm` in the response to `/_ping`.
     pub fn header(&self) -> &'static str {
         match (self.state, self.manager) {
             (MembershipState::Active, true) => "active/manager",
@@ -161,7 +161,7 @@ pub struct SwarmInfo {
     pub node_addr: String,
     /// State of the membership.
     pub local_node_state: String,
-    /// Whether the node's manager answers requests.
+    /// Whether the node's manager serves requests.
     pub control_available: bool,
     /// The last error.
     pub error: String,
@@ -200,7 +200,8 @@ pub struct ClusterFacts {
 }
 
 impl SwarmInfo {
-    /// The swarm information of this node. `cluster` is its manager's answer, or the reason why there is none.
+    /// The swarm information of this node. `cluster` is its manager's response, or the reason why
+    /// there is none.
     pub fn new(membership: &Membership, cluster: Option<Result<ClusterFacts, String>>) -> Self {
         let manager = |(id, addr): &(NodeId, SocketAddr)| RemoteManager {
             node_id: id.to_string(),

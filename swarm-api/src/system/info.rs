@@ -8,7 +8,7 @@ use swarm_core::{logs::drivers, time::Timestamp};
 
 use crate::container::runtime_name;
 use crate::{
-    json::{convert::show, rfc3339},
+    json::{convert::to_json, rfc3339},
     swarm::task_spec::GenericResource,
     system::facts::{Counts, HostFacts, SwarmInfo},
     version::{CURRENT, MINIMUM},
@@ -48,7 +48,7 @@ pub struct Info {
     /// Whether the kernel supports CPU weights.
     #[serde(rename = "CPUShares")]
     pub cpu_shares: bool,
-    /// Whether the kernel can bind processes to processors.
+    /// Whether the kernel can bind processes to CPUs.
     #[serde(rename = "CPUSet")]
     pub cpu_set: bool,
     /// Whether the kernel can limit the number of processes.
@@ -85,13 +85,13 @@ pub struct Info {
     /// Operating system: `linux`.
     #[serde(rename = "OSType")]
     pub os_type: String,
-    /// Processor, as printed by `uname -m`.
+    /// Architecture, as printed by `uname -m`.
     pub architecture: String,
     /// URL of Docker's own registry.
     pub index_server_address: String,
     /// Settings of registries.
     pub registry_config: RegistryConfig,
-    /// Number of processors.
+    /// Number of CPUs.
     #[serde(rename = "NCPU")]
     pub n_cpu: u32,
     /// Memory in bytes.
@@ -124,13 +124,13 @@ pub struct Info {
     pub live_restore_enabled: bool,
     /// Only has a meaning on Windows.
     pub isolation: String,
-    /// The program that runs as PID 1 in containers with `--init`.
+    /// The binary that runs as PID 1 in containers with `--init`.
     pub init_binary: String,
     /// Version of containerd.
     pub containerd_commit: Commit,
     /// Version of runc.
     pub runc_commit: Commit,
-    /// Version of the init program.
+    /// Version of the init binary.
     pub init_commit: Commit,
     /// Security features, for example `name=seccomp,profile=builtin`.
     pub security_options: Vec<String>,
@@ -184,7 +184,7 @@ pub struct IndexConfig {
     pub official: bool,
 }
 
-/// The version of a program.
+/// The version of a component.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Commit {
@@ -204,7 +204,7 @@ impl Commit {
 }
 
 impl Info {
-    /// Makes the answer from the facts about this host and its swarm.
+    /// Makes the response from the facts about this host and its swarm.
     pub fn new(
         facts: &HostFacts,
         swarm: SwarmInfo,
@@ -250,7 +250,7 @@ impl Info {
             registry_config: RegistryConfig::new(facts),
             n_cpu: facts.cpus,
             mem_total: facts.memory_bytes,
-            generic_resources: Some(show(&facts.generic_resources))
+            generic_resources: Some(to_json(&facts.generic_resources))
                 .filter(|all: &Vec<_>| !all.is_empty()),
             docker_root_dir: facts.state_dir.clone(),
             name: facts.hostname.clone(),
@@ -297,7 +297,7 @@ impl RegistryConfig {
     }
 }
 
-/// Go's name for a processor.
+/// Go's name for an architecture.
 fn go_architecture(machine: &str) -> &str {
     match machine {
         "x86_64" => "amd64",
@@ -312,7 +312,7 @@ fn go_architecture(machine: &str) -> &str {
 pub struct VersionInfo {
     /// Name of the product.
     pub platform: PlatformName,
-    /// The engine and the programs it uses.
+    /// The engine and the components it uses.
     pub components: Vec<Component>,
     /// Version of the agent.
     pub version: String,
@@ -327,7 +327,7 @@ pub struct VersionInfo {
     pub go_version: String,
     /// `linux`.
     pub os: String,
-    /// Go's name for the processor.
+    /// Go's name for the architecture.
     pub arch: String,
     /// Kernel version, as printed by `uname -r`.
     pub kernel_version: String,
@@ -343,7 +343,7 @@ pub struct PlatformName {
     pub name: String,
 }
 
-/// The engine or a program it uses.
+/// The engine or a component it uses.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
 pub struct Component {
@@ -356,7 +356,7 @@ pub struct Component {
 }
 
 impl VersionInfo {
-    /// Makes the answer from the versions of this host's programs.
+    /// Makes the response from the versions of this host's components.
     pub fn new(facts: &HostFacts) -> Self {
         let version = Self {
             platform: PlatformName {

@@ -1,4 +1,5 @@
-//! Measurements in the text format of Prometheus. What Docker's daemon measures as well has its names, so that dashboards made for it work.
+//! Metrics in the text format of Prometheus. Those that Docker's daemon has too have its names, so
+//! that dashboards made for it work.
 
 use core::fmt::Display;
 
@@ -22,12 +23,12 @@ pub enum Kind {
     Gauge,
 }
 
-/// All measurements of one node at one moment.
+/// All metrics of one node at one moment.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Metrics(String);
 
 impl Metrics {
-    /// Adds the values of one measurement, each with its labels.
+    /// Adds the samples of one metric, each with its labels.
     pub fn add<V: Display, const N: usize>(
         &mut self,
         kind: Kind,
@@ -66,7 +67,7 @@ impl Metrics {
         self.0.push_str(&text.to_string());
     }
 
-    /// Adds what Docker's daemon says of its host.
+    /// Adds what Docker's daemon reports about its host.
     pub fn add_host(&mut self, facts: &HostFacts) {
         let labels = [
             ("architecture", &facts.architecture),
@@ -86,7 +87,7 @@ impl Metrics {
         self.one(
             Kind::Gauge,
             "engine_daemon_engine_cpus_cpus",
-            "The number of processors of the host",
+            "The number of CPUs of the host",
             facts.cpus,
         );
         self.one(
@@ -190,7 +191,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn measurements_have_the_format_of_prometheus() {
+    fn metrics_have_the_format_of_prometheus() {
         let mut metrics = Metrics::default();
         metrics.one(Kind::Gauge, "a", "How many", 1.5);
         metrics.add(

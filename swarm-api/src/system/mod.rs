@@ -1,4 +1,4 @@
-//! TODO
+//! The engine as a whole: `/info`, `/version`, `/system/df`, `/events` and Prometheus metrics.
 
 pub mod disk_usage;
 pub mod events;

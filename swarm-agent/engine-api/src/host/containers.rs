@@ -10,7 +10,7 @@ use swarm_api::{
         Container,
         archive::{PathChange, PathStat},
         exec::ExecCreate,
-        stats::{Top, Usage},
+        stats::{ResourceUsage, Top},
     },
     logs::{LogQuery, LogSource},
     system::events::Event,
@@ -60,30 +60,30 @@ pub trait Containers: Send + Sync + 'static {
     /// Removes a container; one that runs only with `force`.
     async fn remove_container(&self, id: &str, force: bool) -> Result<(), HostError>;
 
-    /// Measures a container. One that does not run uses nothing.
-    async fn container_usage(&self, id: &str) -> Result<Usage, HostError>;
+    /// Reads a container's resource usage. One that does not run uses nothing.
+    async fn container_stats(&self, id: &str) -> Result<ResourceUsage, HostError>;
 
     /// The processes of a running container, as `ps` prints them with these arguments.
-    async fn processes(&self, id: &str, arguments: &str) -> Result<Top, HostError>;
+    async fn top(&self, id: &str, arguments: &str) -> Result<Top, HostError>;
 
     /// Runs a command in a running container.
     async fn exec(&self, id: &str, request: ExecCreate) -> Result<ExecSession, HostError>;
 
-    /// Looks at a path in a container.
+    /// Returns the metadata of a path in a container.
     async fn path_stat(&self, container: &Container, path: &str) -> Result<PathStat, HostError>;
 
     /// Streams what is at a path in a container as a tar archive.
-    async fn read_files(
+    async fn read_archive(
         &self,
         container: &Container,
         path: &str,
     ) -> Result<(PathStat, FileStream), HostError>;
 
-    /// Unpacks a tar archive into a folder of a running container.
-    async fn write_files(
+    /// Unpacks a tar archive into a directory of a running container.
+    async fn write_archive(
         &self,
         container: &Container,
-        folder: &str,
+        directory: &str,
         archive: mpsc::Receiver<Bytes>,
     ) -> Result<(), HostError>;
 

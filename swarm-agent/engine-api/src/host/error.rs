@@ -27,7 +27,7 @@ pub enum HostError {
     CannotExecute {
         /// Docker's exit code for the reason.
         code: u32,
-        /// The runtime's words.
+        /// The runtime's message.
         reason: String,
     },
     /// Any other error, with its HTTP status.

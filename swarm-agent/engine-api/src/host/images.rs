@@ -27,15 +27,17 @@ pub trait Images: Send + Sync + 'static {
     /// Images on this node, one entry for each.
     async fn images(&self) -> Result<Vec<Image>, HostError>;
 
-    /// Pulls an image. `auth` is the client's `X-Registry-Auth`, empty for none. The pull ends when nobody reads the stream.
+    /// Pulls an image. `auth` is the client's `X-Registry-Auth`, empty for none. Dropping the
+    /// stream cancels the pull.
     fn pull_image(&self, reference: &str, auth: &str) -> BoxStream<'static, PullEvent>;
 
     /// Removes a name of an image. Does nothing if there is no such name.
     async fn remove_image(&self, name: &str) -> Result<(), HostError>;
 
-    /// What a registry says of a reference. `auth` is the client's `X-Registry-Auth`, empty for none.
+    /// Resolves a reference in its registry. `auth` is the client's `X-Registry-Auth`, empty for
+    /// none.
     async fn image_digest(&self, reference: &str, auth: &str) -> Result<ImageDigest, HostError>;
 
-    /// Asks a registry whether it knows a user.
+    /// Checks credentials with a registry.
     async fn log_in(&self, login: &Login) -> Result<(), HostError>;
 }

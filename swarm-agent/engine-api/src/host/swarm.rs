@@ -44,7 +44,7 @@ pub struct HostJoin {
     pub advertise: Option<SocketAddr>,
     /// Address of the data path; `None` takes the advertised one.
     pub data_path: Option<IpAddr>,
-    /// Managers to ask, `host:port`.
+    /// Managers to contact, `host:port`.
     pub remotes: Vec<String>,
     /// The token as given; it decides the role.
     #[debug(skip)]
@@ -71,7 +71,7 @@ pub struct HostRestore {
 /// What the routes need of this node's membership in a swarm.
 #[async_trait]
 pub trait Swarm: Send + Sync + 'static {
-    /// Place in a swarm, now.
+    /// The current membership.
     async fn membership(&self) -> Membership;
 
     /// Addresses of the host's interfaces, from which advertised addresses are chosen.

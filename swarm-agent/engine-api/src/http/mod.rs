@@ -1,4 +1,4 @@
-//! TODO
+//! What all handlers share: reading requests, and writing responses, errors and log streams.
 
 pub(crate) mod error;
 pub(crate) mod log_stream;

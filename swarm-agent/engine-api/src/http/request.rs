@@ -1,4 +1,4 @@
-//! Helpers of all handlers: parameters, bodies, JSON answers, identifiers in paths.
+//! Helpers of all handlers: parameters, bodies, JSON responses, identifiers in paths.
 
 use std::{
     collections::BTreeMap,
@@ -29,12 +29,12 @@ use swarm_api::filters::Filters;
 pub(crate) type Query = axum::extract::Query<BTreeMap<String, String>>;
 
 /// Result of a handler.
-pub(crate) type Answer = Result<Response, ApiError>;
+pub(crate) type HandlerResult = Result<Response, ApiError>;
 
 /// How much of a body that is too large is read before the reply is sent.
 const MAX_DISCARDED_BYTES: usize = 32 * MAX_BODY_BYTES;
 
-/// A JSON answer. It ends with a newline, as Go's encoder writes it.
+/// A JSON response. It ends with a newline, as Go's encoder writes it.
 pub(crate) fn json_body(status: StatusCode, value: &impl Serialize) -> Response {
     match serde_json::to_vec(value) {
         Ok(mut bytes) => {
@@ -43,27 +43,27 @@ pub(crate) fn json_body(status: StatusCode, value: &impl Serialize) -> Response 
             (status, content_type, bytes).into_response()
         }
         Err(error) => {
-            tracing::error!(%error, "an answer could not be encoded");
+            tracing::error!(%error, "cannot encode a response");
             StatusCode::INTERNAL_SERVER_ERROR.into_response()
         }
     }
 }
 
-/// A successful JSON answer.
+/// A successful JSON response.
 #[expect(clippy::unnecessary_wraps, reason = "the last expression of handlers")]
-pub(crate) fn ok(value: &impl Serialize) -> Answer {
+pub(crate) fn ok(value: &impl Serialize) -> HandlerResult {
     Ok(json_body(StatusCode::OK, value))
 }
 
-/// A successful JSON answer to a creation.
+/// A successful JSON response to a creation.
 #[expect(clippy::unnecessary_wraps, reason = "the last expression of handlers")]
-pub(crate) fn created(value: &impl Serialize) -> Answer {
+pub(crate) fn created(value: &impl Serialize) -> HandlerResult {
     Ok(json_body(StatusCode::CREATED, value))
 }
 
 /// Success without a body.
 #[expect(clippy::unnecessary_wraps, reason = "the last expression of handlers")]
-pub(crate) fn done(status: StatusCode) -> Answer {
+pub(crate) fn empty(status: StatusCode) -> HandlerResult {
     Ok(status.into_response())
 }
 
@@ -138,7 +138,8 @@ async fn read_body(mut body: Body) -> Result<Vec<u8>, ApiError> {
     Ok(bytes)
 }
 
-/// Reads the body of a request that is refused whatever it says. A client that cannot write its whole request does not read the answer.
+/// Reads the body of a request that is refused whatever it says. A client that cannot write its
+/// whole request does not read the response.
 pub(crate) async fn discard_body(request: Request) {
     if let Err(error) = read_body(request.into_body()).await {
         tracing::debug!(?error, "the rest of a refused request was not read");
@@ -177,7 +178,7 @@ pub(crate) fn now() -> Timestamp {
 fn random<const LEN: usize>() -> Result<[u8; LEN], HostError> {
     let mut bytes = [0; LEN];
     getrandom::fill(&mut bytes).map_err(|error| HostError::Failed {
-        what: String::from("cannot draw a name"),
+        what: String::from("cannot generate an identifier"),
         reason: error.to_string(),
     })?;
     Ok(bytes)

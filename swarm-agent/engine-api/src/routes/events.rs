@@ -1,4 +1,4 @@
-//! `/events`: what happens in the cluster and on this node, from a moment of the client's choice on.
+//! `/events`: the events of the cluster and of this node, and the tasks that publish them.
 
 use std::time::Duration;
 
@@ -12,7 +12,7 @@ use axum::{
 use futures::{StreamExt as _, stream};
 use swarm_api::{
     Refusal, filters,
-    json::parse_moment,
+    json::parse_timestamp,
     system::events::EventFilters,
     version::{ApiVersion, V1_52},
 };
@@ -20,27 +20,27 @@ use swarm_api::{
 use crate::http::request::parse_filters;
 use crate::{
     Api,
-    http::request::{Answer, Query, now},
+    http::request::{HandlerResult, Query, now},
     preconditions,
     routes::lookup::manager,
 };
 
 /// How long to wait before this node's manager is asked again. It may be starting, or there may be none.
-const MANAGER_PAUSE: Duration = Duration::from_secs(1);
+const MANAGER_RETRY_DELAY: Duration = Duration::from_secs(1);
 
 pub(crate) async fn events(
     State(api): State<Api>,
     Extension(version): Extension<ApiVersion>,
     headers: HeaderMap,
     query: Query,
-) -> Answer {
+) -> HandlerResult {
     let given = |name: &str| query.get(name).filter(|text| !text.is_empty());
-    let moment = |name: &'static str| {
+    let time = |name: &'static str| {
         let read =
-            |text: &String| parse_moment(text).ok_or_else(|| Refusal::invalid_value(name, text));
+            |text: &String| parse_timestamp(text).ok_or_else(|| Refusal::invalid_value(name, text));
         given(name).map(read).transpose()
     };
-    let (since, until) = (moment("since")?, moment("until")?);
+    let (since, until) = (time("since")?, time("until")?);
     if until.is_some() && until < since {
         let (since, until) = (&query["since"], &query["until"]);
         let text = format!("`since` time ({since}) cannot be after `until` time ({until})");
@@ -49,14 +49,16 @@ pub(crate) async fn events(
     let filters = parse_filters(&query, filters::EVENTS)?;
     let wanted = EventFilters::new(filters, since.unwrap_or_default(), until);
     let left = until.map(|until| until.since(now()));
-    let goes_on = left != Some(Duration::ZERO);
-    let tasks = if goes_on && wanted.wants_tasks() {
+    let is_open_ended = left != Some(Duration::ZERO);
+    let tasks = if is_open_ended && wanted.wants_tasks() {
         manager(&api).await?;
         api.control.events(true).await?
     } else {
         stream::empty().boxed()
     };
-    let own = api.events.listen(since.or(until).is_some(), goes_on);
+    let own = api
+        .events
+        .subscribe(since.or(until).is_some(), is_open_ended);
     let (content_type, separator) = format(&headers, version);
     let lines = stream::select(own, tasks)
         .filter(move |event| std::future::ready(wanted.accept(event)))
@@ -64,7 +66,7 @@ pub(crate) async fn events(
             serde_json::to_string(&event.message(version))
                 .map(|json| format!("{separator}{json}\n"))
         });
-    let body = Body::from_stream(lines.take_until(end(left.filter(|_| goes_on))));
+    let body = Body::from_stream(lines.take_until(end(left.filter(|_| is_open_ended))));
     Ok(([(header::CONTENT_TYPE, content_type)], body).into_response())
 }
 
@@ -94,27 +96,27 @@ async fn end(left: Option<Duration>) {
     }
 }
 
-/// Tells clients what happens to this node's containers.
-pub(crate) async fn tell_of_containers(api: Api) {
-    let mut happening = api.containers.events();
-    while let Some(event) = happening.next().await {
-        api.events.tell(event);
+/// Publishes the events of this node's containers.
+pub(crate) async fn forward_container_events(api: Api) {
+    let mut events = api.containers.events();
+    while let Some(event) = events.next().await {
+        api.events.publish(event);
     }
 }
 
-/// Tells clients what changes in the cluster, while this node is a manager. Clients that listen for long do not notice when the
-/// manager is restarted.
-pub(crate) async fn tell_of_cluster(api: Api) {
+/// Publishes the events of the cluster, while this node is a manager. Clients that listen for long
+/// do not notice when the manager is restarted.
+pub(crate) async fn forward_cluster_events(api: Api) {
     loop {
         if preconditions::check_manager(&api.swarm.membership().await).is_ok()
             && let Ok(mut changes) = api.control.events(false).await
         {
             while let Some(event) = changes.next().await {
-                api.events.tell(event);
+                api.events.publish(event);
             }
         }
         tokio::select! {
-            () = tokio::time::sleep(MANAGER_PAUSE) => {}
+            () = tokio::time::sleep(MANAGER_RETRY_DELAY) => {}
             () = api.events.new_manager.notified() => {}
         }
     }

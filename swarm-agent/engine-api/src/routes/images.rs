@@ -23,10 +23,10 @@ use crate::{
     Api, PullEvent,
     http::{
         error::ApiError,
-        request::{Answer, Query, json_request, now, ok, registry_auth},
+        request::{HandlerResult, Query, json_request, now, ok, registry_auth},
     },
 };
-use crate::{Containers, Images, state::event_bus::Events};
+use crate::{Containers, Images, state::event_bus::EventBus};
 use axum::{
     Router,
     routing::{get, post},
@@ -43,7 +43,7 @@ pub(super) fn routes() -> Router<Api> {
         .route("/distribution/{*rest}", get(distribution))
 }
 
-async fn list(State(image_host): State<Arc<dyn Images>>, query: Query) -> Answer {
+async fn list(State(image_host): State<Arc<dyn Images>>, query: Query) -> HandlerResult {
     let filters = parse_filters(&query, filters::IMAGES)?;
     let images = image_host.images().await?;
     let built = |kind: &str| {
@@ -64,12 +64,15 @@ async fn list(State(image_host): State<Arc<dyn Images>>, query: Query) -> Answer
     ok(&listed)
 }
 
-async fn inspect(State(image_host): State<Arc<dyn Images>>, Path(rest): Path<String>) -> Answer {
+async fn inspect(
+    State(image_host): State<Arc<dyn Images>>,
+    Path(rest): Path<String>,
+) -> HandlerResult {
     // Paths without a handler of their own arrive here, too.
-    let absent = || unsupported_routes::refusal(&format!("/images/{rest}"));
-    let (name, wanted) = rest.rsplit_once('/').ok_or_else(absent)?;
+    let unsupported = || unsupported_routes::error_for(&format!("/images/{rest}"));
+    let (name, wanted) = rest.rsplit_once('/').ok_or_else(unsupported)?;
     if !matches!(wanted, "json" | "history") {
-        return Err(absent().into());
+        return Err(unsupported().into());
     }
     let images = image_host.images().await?;
     let image = image::find(&images, name)?;
@@ -84,7 +87,7 @@ async fn distribution(
     State(image_host): State<Arc<dyn Images>>,
     Path(rest): Path<String>,
     headers: HeaderMap,
-) -> Answer {
+) -> HandlerResult {
     let name = rest.strip_suffix("/json").ok_or_else(Refusal::no_route)?;
     let image = image_host
         .image_digest(name, &registry_auth(&headers))
@@ -92,7 +95,7 @@ async fn distribution(
     ok(&DistributionInspect::from_digest(&image))
 }
 
-async fn log_in(State(image_host): State<Arc<dyn Images>>, request: Request) -> Answer {
+async fn log_in(State(image_host): State<Arc<dyn Images>>, request: Request) -> HandlerResult {
     let (_, body) = json_request(request).await?;
     image_host.log_in(&json::parse(&body)?).await?;
     ok(&LoggedIn::new())
@@ -102,10 +105,10 @@ async fn log_in(State(image_host): State<Arc<dyn Images>>, request: Request) -> 
 /// stream.
 async fn pull(
     State(image_host): State<Arc<dyn Images>>,
-    State(events): State<Events>,
+    State(events): State<EventBus>,
     query: Query,
     headers: HeaderMap,
-) -> Answer {
+) -> HandlerResult {
     let text = |name: &str| query.get(name).map_or("", String::as_str);
     if !text("fromSrc").is_empty() {
         return Err(Refusal::unsupported("fromSrc (importing an archive)").into());
@@ -125,7 +128,7 @@ async fn pull(
         stream::iter(match event {
             PullEvent::Layer(digest, step) => vec![PullMessage::layer(&digest, step)],
             PullEvent::Done { digest, is_new } => {
-                events.tell(Event::of_host(
+                events.publish(Event::of_host(
                     "image",
                     "pull",
                     &reference.familiar(),
@@ -153,29 +156,29 @@ fn reference(image: &str, tag: &str) -> Result<ImageReference, Refusal> {
 async fn remove(
     State(container_host): State<Arc<dyn Containers>>,
     State(image_host): State<Arc<dyn Images>>,
-    State(events): State<Events>,
+    State(events): State<EventBus>,
     Path(name): Path<String>,
     query: Query,
-) -> Answer {
+) -> HandlerResult {
     let images = image_host.images().await?;
     let containers = container_host.containers().await?;
     let image = image::find(&images, &name)?;
     let removal = Removal::new(image, &name, &containers, flag(&query, "force"))?;
-    carry_out(&*image_host, &events, &removal).await?;
+    remove_image(&*image_host, &events, &removal).await?;
     ok(&removal.report())
 }
 
-async fn carry_out(
+async fn remove_image(
     image_host: &dyn Images,
-    events: &Events,
+    events: &EventBus,
     removal: &Removal,
 ) -> Result<(), ApiError> {
     for name in &removal.names {
         image_host.remove_image(name).await?;
-        events.tell(Event::of_host("image", "untag", name, now()));
+        events.publish(Event::of_host("image", "untag", name, now()));
     }
     if let Some(id) = &removal.id {
-        events.tell(Event::of_host("image", "delete", id, now()));
+        events.publish(Event::of_host("image", "delete", id, now()));
     }
     Ok(())
 }
@@ -183,9 +186,9 @@ async fn carry_out(
 async fn prune(
     State(container_host): State<Arc<dyn Containers>>,
     State(image_host): State<Arc<dyn Images>>,
-    State(events): State<Events>,
+    State(events): State<EventBus>,
     query: Query,
-) -> Answer {
+) -> HandlerResult {
     let filters = parse_filters(&query, filters::PRUNE)?;
     let all = filters
         .values("dangling")
@@ -201,7 +204,7 @@ async fn prune(
             continue;
         }
         let removal = Removal::new(image, &image.id, &containers, true)?;
-        carry_out(&*image_host, &events, &removal).await?;
+        remove_image(&*image_host, &events, &removal).await?;
         pruned
             .images_deleted
             .get_or_insert_default()

@@ -15,7 +15,7 @@ use swarm_core::{
 
 use crate::{Api, http::error::ApiError, preconditions};
 
-/// Fails on nodes that cannot answer questions about the cluster.
+/// Fails on nodes that cannot serve requests about the cluster.
 pub(crate) async fn manager(api: &Api) -> Result<(), ApiError> {
     Ok(preconditions::check_manager(&api.swarm.membership().await)?)
 }

@@ -35,7 +35,7 @@ pub(crate) fn router(api: Api) -> Router {
 }
 
 async fn page_not_found(request: Request) -> ApiError {
-    let refusal = unsupported_routes::refusal(request.uri().path());
+    let refusal = unsupported_routes::error_for(request.uri().path());
     discard_body(request).await;
     refusal.into()
 }

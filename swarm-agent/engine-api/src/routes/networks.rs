@@ -24,7 +24,7 @@ use crate::{
     Api, TaskScope,
     http::{
         error::ApiError,
-        request::{Answer, Query, created, done, json_request, now, ok},
+        request::{HandlerResult, Query, created, empty, json_request, now, ok},
     },
     preconditions::{self, NotManager},
     routes::lookup::find_local,
@@ -77,7 +77,7 @@ async fn find_assigned(
     }
 }
 
-async fn list(State(api): State<Api>, query: Query) -> Answer {
+async fn list(State(api): State<Api>, query: Query) -> HandlerResult {
     let filters = parse_filters(&query, filters::NETWORKS)?;
     let containers = api.containers.containers().await?;
     let swarm = swarm_networks(&api).await?;
@@ -114,7 +114,7 @@ async fn list(State(api): State<Api>, query: Query) -> Answer {
 }
 
 /// Removes the cluster's networks that no service uses. The networks of the node itself always stay.
-async fn prune(State(api): State<Api>, query: Query) -> Answer {
+async fn prune(State(api): State<Api>, query: Query) -> HandlerResult {
     let filters = parse_filters(&query, filters::PRUNE)?;
     let mut pruned = NetworksPruned::default();
     if preconditions::check_manager(&api.swarm.membership().await).is_err() {
@@ -155,7 +155,7 @@ async fn inspect(
     Extension(version): Extension<ApiVersion>,
     Path(id): Path<String>,
     query: Query,
-) -> Answer {
+) -> HandlerResult {
     let scope = query.get("scope").map_or("", String::as_str);
     let verbose = flag(&query, "verbose");
     let containers = api.containers.containers().await?;
@@ -193,7 +193,7 @@ async fn inspect_swarm(
     containers: &[Container],
     verbose: bool,
     version: ApiVersion,
-) -> Answer {
+) -> HandlerResult {
     let mut entry = NetworkResource::from_core(network, containers);
     let is_here = network.spec.ingress || entry.containers.is_some();
     let has_status = version >= V1_52;
@@ -214,7 +214,7 @@ async fn inspect_swarm(
     ok(&entry)
 }
 
-async fn create(State(api): State<Api>, request: Request) -> Answer {
+async fn create(State(api): State<Api>, request: Request) -> HandlerResult {
     let (_, body) = json_request(request).await?;
     let request = NetworkCreate::from_json(&body)?;
     preconditions::check_manager(&api.swarm.membership().await).map_err(refuse_creation)?;
@@ -238,7 +238,8 @@ async fn create(State(api): State<Api>, request: Request) -> Answer {
     })
 }
 
-/// For networks Docker uses other status codes than for the rest, because its network library answers.
+/// For networks Docker uses other status codes than for the rest, because its network library
+/// handles them.
 fn refuse_creation(refusal: NotManager) -> Refusal {
     match refusal {
         NotManager::NoSwarm => Refusal::new(403, refusal.to_string()),
@@ -250,12 +251,12 @@ fn refuse_creation(refusal: NotManager) -> Refusal {
     }
 }
 
-async fn remove(State(api): State<Api>, Path(id): Path<String>) -> Answer {
+async fn remove(State(api): State<Api>, Path(id): Path<String>) -> HandlerResult {
     match preconditions::check_manager(&api.swarm.membership().await) {
         Ok(()) => match api.control.network(&id).await {
             Ok(network) => {
                 api.control.remove_network(&network.id).await?;
-                return done(StatusCode::NO_CONTENT);
+                return empty(StatusCode::NO_CONTENT);
             }
             Err(error) if error.code == Code::NotFound => {}
             Err(error) => return Err(error.into()),

@@ -1,4 +1,4 @@
-//! `/_ping`, `/version`, `/info`, `/events`.
+//! `/_ping`, `/version`, `/info`, `/system/df`, and the stubs of `/plugins` and `/build/prune`.
 
 use axum::{
     Extension,
@@ -22,7 +22,7 @@ use swarm_core::control::ControlError;
 use super::events;
 use crate::{
     Api, HostError,
-    http::request::{Answer, Query, now, ok},
+    http::request::{HandlerResult, Query, now, ok},
     preconditions,
 };
 use axum::{
@@ -61,15 +61,15 @@ async fn ping_head(State(api): State<Api>) -> Response {
     (StatusCode::OK, headers, no_length).into_response()
 }
 
-async fn version(State(api): State<Api>) -> Answer {
+async fn version(State(api): State<Api>) -> HandlerResult {
     ok(&VersionInfo::new(&api.system.facts().await))
 }
 
-async fn info(State(api): State<Api>) -> Answer {
+async fn info(State(api): State<Api>) -> HandlerResult {
     let facts = api.system.facts().await;
     let membership = api.swarm.membership().await;
     let cluster = match preconditions::check_manager(&membership) {
-        // Docker shows here why a locked manager does not answer.
+        // Docker shows here why a locked manager does not respond.
         Err(refusal @ preconditions::NotManager::Locked) => Some(Err(refusal.to_string())),
         Err(_) => None,
         Ok(()) => Some(
@@ -112,7 +112,7 @@ async fn disk_usage(
     Extension(version): Extension<ApiVersion>,
     query: Query,
     repeated: axum::extract::Query<Vec<(String, String)>>,
-) -> Answer {
+) -> HandlerResult {
     let kinds = repeated.iter().filter(|(name, _)| name == "type");
     let kinds: Vec<&str> = kinds.map(|(_, kind)| kind.as_str()).collect();
     let images = api.images.images().await?;
@@ -123,12 +123,13 @@ async fn disk_usage(
     ok(&usage.reply(&kinds, version, flag(&query, "verbose"))?)
 }
 
-/// The agent builds no images, so there is never anything to remove. `docker system prune` fails without this answer.
-async fn build_prune() -> Answer {
+/// The agent builds no images, so there is never anything to remove. `docker system prune` fails
+/// without this route.
+async fn build_prune() -> HandlerResult {
     ok(&BuildPruned::default())
 }
 
 /// There are no plugins.
-async fn plugins() -> Answer {
+async fn plugins() -> HandlerResult {
     ok(&[(); 0])
 }

@@ -14,9 +14,9 @@ use swarm_api::{
 use crate::http::request::parse_filters;
 use crate::{
     Api, HostError,
-    http::request::{Answer, Query, created, done, json_request, now, ok, random_hex},
+    http::request::{HandlerResult, Query, created, empty, json_request, now, ok, random_hex},
 };
-use crate::{Containers, System, Volumes, state::event_bus::Events};
+use crate::{Containers, System, Volumes, state::event_bus::EventBus};
 use axum::{
     Router,
     routing::{get, post},
@@ -35,7 +35,7 @@ async fn list(
     State(container_host): State<Arc<dyn Containers>>,
     State(volume_host): State<Arc<dyn Volumes>>,
     query: Query,
-) -> Answer {
+) -> HandlerResult {
     let filters = parse_filters(&query, filters::VOLUMES)?;
     let volumes = volume_host.volumes().await?;
     let containers = container_host.containers().await?;
@@ -58,7 +58,10 @@ fn missing(name: &str) -> Refusal {
     Refusal::new(404, format!("get {name}: no such volume"))
 }
 
-async fn inspect(State(volume_host): State<Arc<dyn Volumes>>, Path(name): Path<String>) -> Answer {
+async fn inspect(
+    State(volume_host): State<Arc<dyn Volumes>>,
+    Path(name): Path<String>,
+) -> HandlerResult {
     let found = find(&*volume_host, &name).await?;
     let volume = found.ok_or_else(|| missing(&name))?;
     ok(&Volume::from_volume(&volume))
@@ -66,9 +69,9 @@ async fn inspect(State(volume_host): State<Arc<dyn Volumes>>, Path(name): Path<S
 
 async fn create(
     State(volume_host): State<Arc<dyn Volumes>>,
-    State(events): State<Events>,
+    State(events): State<EventBus>,
     request: Request,
-) -> Answer {
+) -> HandlerResult {
     let (_, body) = json_request(request).await?;
     let mut request = VolumeCreate::from_json(&body)?;
     if request.name.is_empty() {
@@ -78,32 +81,32 @@ async fn create(
     let is_new = find(&*volume_host, &request.name).await?.is_none();
     let volume = volume_host.create_volume(request).await?;
     if is_new {
-        events.tell(Event::of_volume("create", &volume.name, now()));
+        events.publish(Event::of_volume("create", &volume.name, now()));
     }
     created(&Volume::from_volume(&volume))
 }
 
 async fn remove(
     State(volume_host): State<Arc<dyn Volumes>>,
-    State(events): State<Events>,
+    State(events): State<EventBus>,
     Path(name): Path<String>,
     query: Query,
-) -> Answer {
+) -> HandlerResult {
     match find(&*volume_host, &name).await? {
         Some(volume) => remove_volume(&*volume_host, &events, &volume).await?,
         None if flag(&query, "force") => {}
         None => return Err(missing(&name).into()),
     }
-    done(StatusCode::NO_CONTENT)
+    empty(StatusCode::NO_CONTENT)
 }
 
 async fn remove_volume(
     volume_host: &dyn Volumes,
-    events: &Events,
+    events: &EventBus,
     volume: &NodeVolume,
 ) -> Result<(), HostError> {
     volume_host.remove_volume(&volume.name).await?;
-    events.tell(Event::of_volume("destroy", &volume.name, now()));
+    events.publish(Event::of_volume("destroy", &volume.name, now()));
     Ok(())
 }
 
@@ -112,9 +115,9 @@ async fn prune(
     State(container_host): State<Arc<dyn Containers>>,
     State(volume_host): State<Arc<dyn Volumes>>,
     State(system): State<Arc<dyn System>>,
-    State(events): State<Events>,
+    State(events): State<EventBus>,
     query: Query,
-) -> Answer {
+) -> HandlerResult {
     let filters = parse_filters(&query, filters::PRUNE)?;
     let all = filters
         .values("all")

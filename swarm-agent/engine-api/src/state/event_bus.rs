@@ -13,21 +13,21 @@ use tokio::sync::{Notify, broadcast};
 use tokio_stream::wrappers::BroadcastStream;
 
 /// Events that are kept for clients that ask for the past, as many as Docker keeps.
-const REMEMBERED: usize = 256;
+const CAPACITY: usize = 256;
 
 /// Events that a slow client may be behind before it misses some.
 const BACKLOG: usize = 1024;
 
 /// The events of this node and of the cluster. Cheap to clone.
 #[derive(Clone, Debug)]
-pub(crate) struct Events {
+pub(crate) struct EventBus {
     past: Arc<Mutex<VecDeque<Event>>>,
     sender: broadcast::Sender<Event>,
     /// Notified when this node may have got a manager, so that the first changes of the cluster are not missed.
     pub(crate) new_manager: Arc<Notify>,
 }
 
-impl Default for Events {
+impl Default for EventBus {
     fn default() -> Self {
         Self {
             past: Arc::default(),
@@ -37,11 +37,11 @@ impl Default for Events {
     }
 }
 
-impl Events {
-    /// Tells all clients that listen.
-    pub(crate) fn tell(&self, event: Event) {
+impl EventBus {
+    /// Sends an event to all subscribers.
+    pub(crate) fn publish(&self, event: Event) {
         let mut past = self.past.lock().unwrap_or_else(PoisonError::into_inner);
-        if past.len() == REMEMBERED {
+        if past.len() == CAPACITY {
             past.pop_front();
         }
         past.push_back(event.clone());
@@ -49,18 +49,22 @@ impl Events {
         drop(self.sender.send(event));
     }
 
-    /// The remembered events, those that follow, or both.
-    pub(crate) fn listen(&self, with_past: bool, with_future: bool) -> BoxStream<'static, Event> {
+    /// The buffered events, those that follow, or both.
+    pub(crate) fn subscribe(
+        &self,
+        with_past: bool,
+        with_future: bool,
+    ) -> BoxStream<'static, Event> {
         // Under the lock, so that no event is lost between the two, and none comes twice.
         let past = self.past.lock().unwrap_or_else(PoisonError::into_inner);
-        let remembered: Vec<Event> = past.iter().filter(|_| with_past).cloned().collect();
-        let remembered = stream::iter(remembered);
+        let buffered: Vec<Event> = past.iter().filter(|_| with_past).cloned().collect();
+        let buffered = stream::iter(buffered);
         if !with_future {
-            return remembered.boxed();
+            return buffered.boxed();
         }
         // A client that is too slow misses some.
-        let news = BroadcastStream::new(self.sender.subscribe())
+        let live = BroadcastStream::new(self.sender.subscribe())
             .filter_map(|event| std::future::ready(event.ok()));
-        remembered.chain(news).boxed()
+        buffered.chain(live).boxed()
     }
 }

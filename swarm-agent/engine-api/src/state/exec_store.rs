@@ -12,12 +12,12 @@ use swarm_api::{
 };
 use tokio::sync::mpsc;
 
-/// Commands that are remembered. Beyond them, the oldest one that does not run is forgotten.
-const REMEMBERED: usize = 1024;
+/// Exec instances that are kept. Beyond them, the oldest one that does not run is forgotten.
+const CAPACITY: usize = 1024;
 
 /// A command that a client has prepared.
 #[derive(Clone, Debug)]
-pub(crate) struct Command {
+pub(crate) struct ExecInstance {
     pub(crate) id: String,
     pub(crate) container: String,
     /// What all events of this command have in common.
@@ -28,7 +28,7 @@ pub(crate) struct Command {
     pub(crate) resize: Option<mpsc::Sender<[u16; 2]>>,
 }
 
-impl Command {
+impl ExecInstance {
     pub(crate) fn event(&self, action: String) -> Event {
         Event {
             action,
@@ -38,7 +38,7 @@ impl Command {
     }
 
     /// An event whose action ends with the command line.
-    pub(crate) fn event_with_words(&self, action: &str) -> Event {
+    pub(crate) fn event_with_command_line(&self, action: &str) -> Event {
         let (program, arguments) = self.request.cmd.split_at(1);
         self.event(format!(
             "{action}: {} {}",
@@ -48,19 +48,19 @@ impl Command {
     }
 }
 
-/// The commands of this node. Cheap to clone.
+/// The exec instances of this node. Cheap to clone.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Commands(Arc<Mutex<VecDeque<Command>>>);
+pub(crate) struct ExecStore(Arc<Mutex<VecDeque<ExecInstance>>>);
 
-impl Commands {
-    fn lock(&self) -> MutexGuard<'_, VecDeque<Command>> {
+impl ExecStore {
+    fn lock(&self) -> MutexGuard<'_, VecDeque<ExecInstance>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub(crate) fn add(&self, command: Command) {
+    pub(crate) fn add(&self, command: ExecInstance) {
         let mut all = self.lock();
-        if all.len() >= REMEMBERED {
-            let idle = |command: &Command| !matches!(command.state, ExecState::Running(_));
+        if all.len() >= CAPACITY {
+            let idle = |command: &ExecInstance| !matches!(command.state, ExecState::Running(_));
             if let Some(oldest) = all.iter().position(idle) {
                 all.remove(oldest);
             }
@@ -68,25 +68,30 @@ impl Commands {
         all.push_back(command);
     }
 
-    /// Looks at a command, or changes it.
+    /// Reads or changes an exec instance.
     pub(crate) fn with<T>(
         &self,
         id: &str,
-        look: impl FnOnce(&mut Command) -> T,
+        access: impl FnOnce(&mut ExecInstance) -> T,
     ) -> Result<T, Refusal> {
         let mut all = self.lock();
         let found = all.iter_mut().find(|command| command.id == id);
         found
-            .map(look)
+            .map(access)
             .ok_or_else(|| Refusal::new(404, format!("No such exec instance: {id}")))
     }
 
-    /// Notes what became of a command. It may have been forgotten.
-    pub(crate) fn note(&self, id: &str, state: ExecState, resize: Option<mpsc::Sender<[u16; 2]>>) {
-        let noted = self.with(id, |command| {
+    /// Records the state of an exec instance. It may have been forgotten.
+    pub(crate) fn set_state(
+        &self,
+        id: &str,
+        state: ExecState,
+        resize: Option<mpsc::Sender<[u16; 2]>>,
+    ) {
+        let updated = self.with(id, |command| {
             command.state = state;
             command.resize = resize;
         });
-        drop(noted);
+        drop(updated);
     }
 }

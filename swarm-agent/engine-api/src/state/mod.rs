@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use axum::extract::FromRef;
 
-use self::{event_bus::Events, exec_store::Commands};
+use self::{event_bus::EventBus, exec_store::ExecStore};
 use crate::{Containers, ControlPlane, Host, Images, Networks, Swarm, System, Volumes};
 
 /// The state of the router. A handler extracts the parts that it uses, for example
@@ -21,8 +21,8 @@ pub struct Api {
     pub(crate) volumes: Arc<dyn Volumes>,
     pub(crate) networks: Arc<dyn Networks>,
     pub(crate) system: Arc<dyn System>,
-    pub(crate) events: Events,
-    pub(crate) commands: Commands,
+    pub(crate) events: EventBus,
+    pub(crate) execs: ExecStore,
 }
 
 impl Api {
@@ -36,8 +36,8 @@ impl Api {
             volumes: host.clone(),
             networks: host.clone(),
             system: host,
-            events: Events::default(),
-            commands: Commands::default(),
+            events: EventBus::default(),
+            execs: ExecStore::default(),
         }
     }
 }
@@ -60,7 +60,7 @@ substates! {
     volumes: Arc<dyn Volumes>,
     networks: Arc<dyn Networks>,
     system: Arc<dyn System>,
-    events: Events,
+    events: EventBus,
 }
 
 impl core::fmt::Debug for Api {

@@ -303,9 +303,9 @@ async fn managers_are_unlocked_with_the_key_and_nothing_else() {
         json!({"AutoLockManagers": true})
     );
     for path in ["/swarm", "/info", "/nodes"] {
-        let answer = engine.get(path).await;
+        let response = engine.get(path).await;
         assert!(
-            !String::from_utf8_lossy(&answer.body).contains("SWMKEY"),
+            !String::from_utf8_lossy(&response.body).contains("SWMKEY"),
             "{path}"
         );
     }
@@ -475,7 +475,7 @@ async fn the_socket_is_private_and_a_dead_one_is_replaced() {
         .await
         .unwrap_err();
     assert!(
-        second.to_string().starts_with("another engine answers on "),
+        second.to_string().starts_with("another engine listens on "),
         "{second}"
     );
     let directory = tempfile::tempdir().unwrap();

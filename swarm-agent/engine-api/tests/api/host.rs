@@ -127,15 +127,15 @@ async fn logs_are_framed_and_described() {
         engine.get("/services/nosuch/logs?stdout=1").await.refusal(),
         refused(404, "service nosuch not found")
     );
-    let answer = engine
+    let response = engine
         .get("/services/web/logs?stdout=1&stderr=1&details=1&tail=2")
         .await;
     assert_eq!(
-        answer.header("content-type"),
+        response.header("content-type"),
         "application/vnd.docker.multiplexed-stream"
     );
     let mut decoder = FrameDecoder::default();
-    decoder.push(&answer.body);
+    decoder.push(&response.body);
     let details = format!(
         "com.docker.swarm.node.id={MANAGER},com.docker.swarm.service.id={service},com.docker.swarm.task.id={task}"
     );

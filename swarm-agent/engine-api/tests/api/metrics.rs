@@ -12,14 +12,14 @@ use tokio::{
 
 use crate::support::{fake_control::FakeControl, fake_host::FakeHost, with_web};
 
-/// The first line of the answer, and its content.
+/// The first line of the response, and its content.
 async fn get(port: u16, path: &str) -> (String, String) {
     let mut stream = TcpStream::connect(("127.0.0.1", port)).await.unwrap();
     let request = format!("GET {path} HTTP/1.0\r\n\r\n");
     stream.write_all(request.as_bytes()).await.unwrap();
-    let mut answer = String::new();
-    stream.read_to_string(&mut answer).await.unwrap();
-    let (head, content) = answer.split_once("\r\n\r\n").unwrap();
+    let mut response = String::new();
+    stream.read_to_string(&mut response).await.unwrap();
+    let (head, content) = response.split_once("\r\n\r\n").unwrap();
     (head.lines().next().unwrap().to_owned(), content.to_owned())
 }
 
@@ -34,11 +34,11 @@ async fn a_flood_of_questions_is_measured_once_and_what_fails_is_named() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let port = listener.local_addr().unwrap().port();
     let serving = tokio::spawn(serve_metrics(listener, api));
-    let before = world.lock().measured;
+    let before = world.lock().samples;
     let answers = join_all((0..50).map(|_| get(port, "/metrics"))).await;
-    assert!(answers.iter().all(|answer| answer == &answers[0]));
+    assert!(answers.iter().all(|response| response == &answers[0]));
     assert_eq!(
-        world.lock().measured,
+        world.lock().samples,
         before + 2,
         "two containers, once each"
     );
@@ -57,9 +57,9 @@ async fn a_flood_of_questions_is_measured_once_and_what_fails_is_named() {
     world.lock().containers_fail = true;
     let changed = async {
         loop {
-            let (_, answer) = get(port, "/metrics").await;
-            if answer != *first {
-                return answer;
+            let (_, response) = get(port, "/metrics").await;
+            if response != *first {
+                return response;
             }
         }
     };

@@ -235,11 +235,11 @@ async fn tasks() {
             .replace('"', "%22")
             .replace('{', "%7B")
             .replace('}', "%7D");
-        let answer = engine.get(&format!("/tasks?filters={filters}")).await;
-        if answer.status == 200 {
-            Ok(answer.json().as_array().unwrap().len())
+        let response = engine.get(&format!("/tasks?filters={filters}")).await;
+        if response.status == 200 {
+            Ok(response.json().as_array().unwrap().len())
         } else {
-            Err(answer.refusal())
+            Err(response.refusal())
         }
     };
     assert_eq!(
@@ -309,8 +309,8 @@ async fn networks() {
         ),
     ] {
         let request = json!({"Name": name, "Driver": "overlay"});
-        let answer = engine.post("/networks/create", request).await;
-        assert_eq!(answer.refusal(), refused(status, text));
+        let response = engine.post("/networks/create", request).await;
+        assert_eq!(response.refusal(), refused(status, text));
     }
     let macvlan = engine
         .post(

@@ -16,18 +16,18 @@ use swarm_agent_executor::{
 use swarm_core::worker::Health;
 use tokio::sync::watch;
 
-/// How the pretended containerd answers.
+/// The state of the fake containerd.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Availability {
     /// It passes calls on to the executor behind.
     Up,
     /// It refuses connections.
     Down,
-    /// It accepts calls and answers them when it is no longer frozen.
+    /// It accepts calls and completes them when it is no longer frozen.
     Frozen,
 }
 
-/// Stands in front of another executor, and answers instead of it while containerd is not up.
+/// Wraps another executor, and fails or blocks its calls while containerd is not up.
 #[derive(Clone, Debug)]
 pub struct FailingExecutor {
     socket: PathBuf,
@@ -54,7 +54,7 @@ impl FailingExecutor {
         }
     }
 
-    /// Changes how calls are answered from now on.
+    /// Changes how calls are handled from now on.
     pub fn set_availability(&self, availability: Availability) {
         self.availability.send_replace(availability);
     }

@@ -1,6 +1,8 @@
-//! An executor in memory that plays scripts: what an image does when it is run is said per image. Keeps the
-//! real one's rules (the contract suite runs over both), needs no rights, and thousands of them fit in one
-//! process. Its clock is a counter, so the same calls give the same answers.
+//! Executors without containerd, for tests. [`FailingExecutor`] simulates its outages.
+//!
+//! [`FakeExecutor`] runs a script for each image, in memory. It keeps the real executor's rules
+//! (the contract suite runs over both), needs no privileges, and thousands of them fit in one
+//! process. Its clock is a counter, so the same calls give the same results.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -37,7 +39,7 @@ pub struct Behaviour {
     /// Printed at start.
     pub lines: Vec<(LogSource, String)>,
     pub reaction: Reaction,
-    /// Answers to commands in the container; others are not found.
+    /// Output of commands in the container; others are not found.
     pub commands: BTreeMap<Vec<String>, ExecOutput>,
 }
 
@@ -99,7 +101,7 @@ impl FakeExecutor {
         Ok(())
     }
 
-    /// From now on the registry answers pulls of the image with this.
+    /// From now on pulls of the image fail with this.
     pub fn fail_pull(&self, name: &str, failure: PullFailure) -> Result<(), Error> {
         let name = ImageReference::parse(name)?.to_string();
         self.state().failures.insert(name, failure);
@@ -206,7 +208,7 @@ impl Executor for FakeExecutor {
         if local && reference.digest().is_some() {
             return Ok(PullOutcome::Present(image(&name)));
         }
-        let answer = match state.failures.get(&name) {
+        let result = match state.failures.get(&name) {
             Some(failure) => Err(failure.clone()),
             None => state
                 .remote
@@ -214,7 +216,7 @@ impl Executor for FakeExecutor {
                 .cloned()
                 .ok_or(PullFailure::NotFound),
         };
-        match answer {
+        match result {
             Ok(behaviour) => {
                 state.local.insert(name.clone(), behaviour);
                 Ok(PullOutcome::Pulled(image(&name)))

@@ -1,5 +1,5 @@
-//! The cgroup of a container: the only place that still tells about its processes when containerd does not.
-//! `cgroups_path` is always the one in the runtime specification.
+//! The cgroup of a container: the only place that still lists its processes when containerd does
+//! not. `cgroups_path` is always the one in the runtime specification.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -11,14 +11,15 @@ use nix::unistd::Pid;
 use crate::Error;
 use crate::spec::ContainerId;
 
-/// Between looks at processes that were killed. They go in at most ten seconds, or hang in the kernel.
-const PAUSE: Duration = Duration::from_millis(20);
-const LOOKS: u32 = 500;
+/// Between polls of processes that were killed. They go in at most ten seconds, or hang in the
+/// kernel.
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
+const MAX_POLLS: u32 = 500;
 
 /// Whether the kernel killed a process of the container for its memory limit. To be asked between the end of the
 /// container and the deletion of its task, which removes the cgroup. False when the cgroup cannot be read.
-pub(crate) fn was_killed_for_memory(cgroups_path: &str) -> bool {
-    let [v1, v2] = folders(cgroups_path);
+pub(crate) fn was_oom_killed(cgroups_path: &str) -> bool {
+    let [v1, v2] = directories(cgroups_path);
     [v1.join("memory.oom_control"), v2.join("memory.events")]
         .iter()
         .any(|file| fs::read_to_string(file).is_ok_and(|text| kills(&text) > 0))
@@ -26,27 +27,27 @@ pub(crate) fn was_killed_for_memory(cgroups_path: &str) -> bool {
 
 /// Ends what still runs in the container's cgroup: processes that containerd has forgotten, for example because its own
 /// files were lost. Returns when none is left.
-pub(crate) async fn end_processes(id: &ContainerId, cgroups_path: &str) -> Result<(), Error> {
+pub(crate) async fn kill_processes(id: &ContainerId, cgroups_path: &str) -> Result<(), Error> {
     // A damaged record may have no path, and the root cgroup has the host's processes.
     if cgroups_path.trim_matches('/').is_empty() {
         return Ok(());
     }
-    for _ in 0..LOOKS {
+    for _ in 0..MAX_POLLS {
         let processes = processes(cgroups_path);
         if processes.is_empty() {
             return Ok(());
         }
-        tracing::warn!(container = %id, ?processes, "ending processes that containerd does not know");
-        let [_, v2] = folders(cgroups_path);
+        tracing::warn!(container = %id, ?processes, "killing processes that containerd has lost track of");
+        let [_, v2] = directories(cgroups_path);
         // Version 2 kills the whole cgroup at once; with version 1 new processes may appear in between.
         if fs::write(v2.join("cgroup.kill"), "1").is_err() {
             for process in processes {
                 if let Err(errno) = kill(process, Signal::SIGKILL) {
-                    tracing::debug!(%process, %errno, "not killed");
+                    tracing::debug!(%process, %errno, "cannot kill a process");
                 }
             }
         }
-        tokio::time::sleep(PAUSE).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
     Err(Error::Unkillable { id: id.clone() })
 }
@@ -56,11 +57,11 @@ pub(crate) fn is_empty(cgroups_path: &str) -> bool {
 }
 
 fn processes(cgroups_path: &str) -> Vec<Pid> {
-    let [memory, v2] = folders(cgroups_path);
+    let [memory, v2] = directories(cgroups_path);
     // With version 1 the memory controller is optional; the runtime insists on that of devices.
     let devices = Path::new("/sys/fs/cgroup/devices").join(cgroups_path.trim_start_matches('/'));
     let v1 = if memory.exists() { memory } else { devices };
-    let files = [v1, v2].map(|folder| folder.join("cgroup.procs"));
+    let files = [v1, v2].map(|directory| directory.join("cgroup.procs"));
     let texts = files
         .iter()
         .filter_map(|file| fs::read_to_string(file).ok());
@@ -76,7 +77,7 @@ fn processes(cgroups_path: &str) -> Vec<Pid> {
 }
 
 /// Where the cgroup is with version 1 and with version 2.
-fn folders(cgroups_path: &str) -> [PathBuf; 2] {
+fn directories(cgroups_path: &str) -> [PathBuf; 2] {
     let relative = cgroups_path.trim_start_matches('/');
     ["/sys/fs/cgroup/memory", "/sys/fs/cgroup"].map(|root| Path::new(root).join(relative))
 }

@@ -1,5 +1,6 @@
-//! Removes, at start, what an earlier run of the agent left half-made: snapshots, folders and tasks
-//! without a container, leases of interrupted pulls, pipes of commands. Nobody else uses our namespace.
+//! Removes, at start, the leftovers of an earlier agent: snapshots, directories and tasks without a
+//! container, leases of interrupted pulls, FIFOs of exec processes. No other client uses our
+//! namespace.
 
 use std::collections::BTreeSet;
 
@@ -23,40 +24,43 @@ impl Engine {
             if Record::from_stored(&stored).is_some()
                 && let Ok(id) = ContainerId::new(stored.id)
             {
-                self.folders.folder(&id).repair();
+                self.directories.directory(&id).repair();
             }
         }
         Ok(())
     }
 
     /// What cannot be removed now stays until the next start.
-    pub(crate) async fn sweep(&self) -> Result<(), Error> {
-        tolerate("remove a lease", self.api.sweep_leases().await)?;
+    pub(crate) async fn clean_up(&self) -> Result<(), Error> {
+        tolerate("remove a lease", self.api.clean_up_leases().await)?;
         let containers = self.stored_containers().await?;
         let known: BTreeSet<&str> = containers.iter().map(|stored| stored.id.as_str()).collect();
-        tolerate("remove a task", self.sweep_tasks(&known).await)?;
+        tolerate("remove a task", self.clean_up_tasks(&known).await)?;
         let used: BTreeSet<&str> = containers
             .iter()
             .map(|stored| stored.snapshot_key.as_str())
             .collect();
-        tolerate("list snapshots", self.sweep_snapshots(&used).await)?;
-        for id in self.folders.ids()? {
+        tolerate("list snapshots", self.clean_up_snapshots(&used).await)?;
+        for id in self.directories.ids()? {
             if !known.contains(id.as_str()) {
-                tracing::info!(container = %id, "removing the folder of a container that is gone");
-                tolerate("remove a directory", self.folders.folder(&id).remove())?;
+                tracing::info!(container = %id, "removing the directory of a container that is gone");
+                tolerate(
+                    "remove a directory",
+                    self.directories.directory(&id).remove(),
+                )?;
             }
         }
-        for id in self.memory.ids()? {
+        for id in self.secrets.ids()? {
             if !known.contains(id.as_str()) {
-                tolerate("remove secrets", self.memory.remove(&id))?;
+                tolerate("remove secrets", self.secrets.remove(&id))?;
             }
         }
-        tolerate("remove pipes", self.sweep_pipes())
+        tolerate("remove pipes", self.clean_up_pipes())
     }
 
-    async fn sweep_tasks(&self, known: &BTreeSet<&str>) -> Result<(), Error> {
+    async fn clean_up_tasks(&self, known: &BTreeSet<&str>) -> Result<(), Error> {
         let tasks = self.tasks_by_id().await?;
-        shims::end_idle(&self.config.socket, &self.config.namespace, |id| {
+        shims::kill_idle(&self.config.socket, &self.config.namespace, |id| {
             tasks.contains_key(id)
         });
         for name in tasks.into_keys() {
@@ -64,15 +68,15 @@ impl Engine {
                 continue;
             }
             let id = ContainerId::new(name)?;
-            tracing::info!(container = %id, "ending a task whose container is gone");
+            tracing::info!(container = %id, "killing a task whose container is gone");
             // containerd passes no signal on to a task without a container.
-            cgroup::end_processes(&id, &self.cgroups_path(&id)).await?;
+            cgroup::kill_processes(&id, &self.cgroups_path(&id)).await?;
             self.delete_task(&id).await?;
         }
         Ok(())
     }
 
-    async fn sweep_snapshots(&self, used: &BTreeSet<&str>) -> Result<(), Error> {
+    async fn clean_up_snapshots(&self, used: &BTreeSet<&str>) -> Result<(), Error> {
         let request = ListSnapshotsRequest {
             snapshotter: self.config.snapshotter.clone(),
             ..ListSnapshotsRequest::default()
@@ -90,14 +94,14 @@ impl Engine {
             }
         }
         for key in unused {
-            tracing::info!(snapshot = %key, "removing a snapshot nobody uses");
+            tracing::info!(snapshot = %key, "removing an unused snapshot");
             let removed = self.remove_snapshot(&self.config.snapshotter, &key).await;
             tolerate("remove a snapshot", removed)?;
         }
         Ok(())
     }
 
-    fn sweep_pipes(&self) -> Result<(), Error> {
+    fn clean_up_pipes(&self) -> Result<(), Error> {
         let path = self.pipes_dir();
         match std::fs::remove_dir_all(&path) {
             Err(error) if error.kind() != std::io::ErrorKind::NotFound => {

@@ -1,5 +1,6 @@
-//! Watches containerd's events, so that the end of every container is recorded and its task deleted, whether anybody waits
-//! for the container or not. After a gap (the agent or containerd was down) it compares the lists of both.
+//! Subscribes to containerd's events, so that every container's exit is recorded and its task
+//! deleted, even if no caller waits for it. After a gap (the agent or containerd was down) it
+//! resyncs from the lists of both.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -28,12 +29,14 @@ const LAST_DELAY: Duration = Duration::from_secs(3);
 
 impl Engine {
     /// Watches containerd until the task is aborted.
-    pub(crate) async fn supervise(self: Arc<Self>) {
+    pub(crate) async fn watch_events(self: Arc<Self>) {
         let mut delay = FIRST_DELAY;
         loop {
             match Self::watch(&self, &mut delay).await {
                 Ok(()) => tracing::debug!("containerd ended the event stream"),
-                Err(error) => tracing::warn!(%error, "no events from containerd"),
+                Err(error) => {
+                    tracing::warn!(%error, "cannot read containerd's events; resubscribing")
+                }
             }
             tokio::time::sleep(delay).await;
             delay = (delay * 2).min(LAST_DELAY);
@@ -82,7 +85,7 @@ impl Engine {
                     *delay = FIRST_DELAY;
                     engine.resync().await?;
                     Self::monitor_running(engine).await?;
-                    engine.announce(Event::Resynced);
+                    engine.publish(Event::Resynced);
                 }
             } else {
                 Self::on_exit(engine, &envelope);
@@ -133,7 +136,7 @@ impl Engine {
         let engine = Arc::clone(engine);
         tokio::spawn(async move {
             let at = timestamp(exit.exited_at);
-            match engine.settle(&id, exit.exit_status, at).await {
+            match engine.record_exit(&id, exit.exit_status, at).await {
                 // The container was deleted in the meantime, or its task was never started.
                 Ok(_) | Err(Error::NoSuchContainer { .. } | Error::NotRunning { .. }) => {}
                 Err(error) => tracing::warn!(container = %id, %error, "cannot record an exit"),
@@ -158,12 +161,12 @@ impl Engine {
         match task {
             Some(task) if task.status() == TaskStatus::Stopped => {
                 let at = timestamp(task.exited_at);
-                match self.settle(id, task.exit_status, at).await {
+                match self.record_exit(id, task.exit_status, at).await {
                     Err(Error::NotRunning { .. }) => {
                         let _undoing = self.containers.lock(id.as_str()).await;
                         self.discard_task(id).await
                     }
-                    settled => settled.map(drop),
+                    recorded => recorded.map(drop),
                 }
             }
             Some(task) if task.status() == TaskStatus::Created => self.undo_start(id).await,
@@ -178,11 +181,11 @@ impl Engine {
     /// Records the start of a running container if the agent died before it could do so.
     async fn adopt(&self, id: &ContainerId) {
         let _adopting = self.containers.lock(id.as_str()).await;
-        let folder = self.folders.folder(id);
-        let mut history = folder.history();
-        if history.started_at.is_none() && folder.exists() {
+        let directory = self.directories.directory(id);
+        let mut history = directory.history();
+        if history.started_at.is_none() && directory.exists() {
             history.started_at = Some(time::now());
-            folder.note_history(history);
+            directory.record_history(history);
         }
     }
 
@@ -204,13 +207,13 @@ impl Engine {
     /// forgotten the task. Nothing more will be logged.
     pub(crate) async fn close(&self, id: &ContainerId) -> Result<(), Error> {
         let _closing = self.containers.lock(id.as_str()).await;
-        let folder = self.folders.folder(id);
-        let mut history = folder.history();
+        let directory = self.directories.directory(id);
+        let mut history = directory.history();
         if history.started_at.is_some() && !history.closed && self.task(id).await?.is_none() {
-            cgroup::end_processes(id, &self.record(id).await?.cgroups_path).await?;
-            self.memory.remove(id)?;
+            cgroup::kill_processes(id, &self.record(id).await?.cgroups_path).await?;
+            self.secrets.remove(id)?;
             history.closed = true;
-            folder.note_history(history);
+            directory.record_history(history);
         }
         Ok(())
     }

@@ -1,20 +1,14 @@
-//! The executor over containerd's gRPC (1.6 and later), in a containerd namespace of its own. Only calls
-//! that every version from 1.6 on has are used: no transfer service, no CRI.
+//! The executor over containerd's gRPC (1.6 and later), in a containerd namespace of its own. Only
+//! calls that every version from 1.6 on has are used: no transfer service, no CRI.
 //!
-//! | file | what |
+//! A module imports only from the rows below its own.
+//!
+//! | module | subject |
 //! |---|---|
-//! | `client`, `content` | the connection, blobs |
-//! | `pull`, `unpack`, `local` | images |
-//! | `create`, `rootfs`, `mount` | from specification to container |
-//! | `prepare`, `run`, `cgroup` | start, wait, signals, delete |
-//! | `runtime` | the node's OCI runtime, snapshotter and ulimits |
-//! | `exec` | commands in a running container |
-//! | `health` | whether running containers are healthy |
-//! | `query` | what is there, in which state |
-//! | `disk` | files of containers, volumes on other file systems, use of the disk |
-//! | `changes` | what a container has changed in its image's files |
-//! | `collect` | removal of images that nobody used for long |
-//! | `supervise`, `sweep` | what happened while nobody looked |
+//! | `events`, `cleanup` | exit events and resync; leftovers of an earlier agent |
+//! | `container` | create, start, stop, delete, exec, health checks |
+//! | `image`, `runtime` | pull, store, garbage collection; the OCI runtime and snapshotter |
+//! | `client`, `cgroup`, `shims` | the connection; processes that containerd has lost |
 
 mod cgroup;
 mod cleanup;
@@ -43,7 +37,7 @@ use tokio_stream::wrappers::BroadcastStream;
 use self::client::Api;
 use self::container::health::Monitors;
 use self::image::pull::{Fallback, Pulls};
-use crate::container_dir::ContainerFolders;
+use crate::container_dir::ContainerDirs;
 use crate::executor::{
     Change, Container, DiskUsage, Event, EventStream, ExecOutput, ExecStream, Executor, Exit,
     Runtime,
@@ -53,7 +47,7 @@ use crate::host::apparmor::AppArmor;
 use crate::image::retention::ImageRetention;
 use crate::logs::{LogQuery, LogStream, reader};
 use crate::registry::Registries;
-use crate::secrets_tmpfs::MemoryFiles;
+use crate::secrets_tmpfs::SecretsTmpfs;
 use crate::spec::{ContainerId, ContainerSetup, ExecSpec, LogRotation, PullRequest, uses_volume};
 use crate::sys::blocking::blocking;
 use crate::sys::keyed_lock::KeyedLock;
@@ -62,7 +56,7 @@ use crate::{
     ContainerFiles, Error, Image, PullOutcome, PullProgress, Volume, oci::init, sys::time,
 };
 
-/// Events a slow listener may be behind before it is told to list instead.
+/// Events a slow listener may be behind before it gets [`Event::Resynced`].
 const EVENT_BACKLOG: usize = 1024;
 
 /// Where containerd is and where this executor keeps its own files.
@@ -71,7 +65,7 @@ pub struct ContainerdConfig {
     pub socket: PathBuf,
     /// containerd namespace. Only this executor may use it: it removes what it does not know.
     pub namespace: String,
-    /// Holds container folders, logs and volumes, and must survive a reboot.
+    /// Holds container directories, logs and volumes, and must survive a reboot.
     pub state_dir: PathBuf,
     /// Holds the pipes of running commands and the file systems with secrets and configs. May be empty after a reboot.
     pub run_dir: PathBuf,
@@ -86,7 +80,7 @@ pub struct ContainerdConfig {
     /// Below this cgroup every container gets its own.
     pub cgroup_parent: String,
     pub registries: Registries,
-    /// Program that is started as `<program> log-shim <file>` beside each container; must call
+    /// Binary that is started as `<binary> log-shim <file>` beside each container; must call
     /// [`crate::log_shim_main`].
     pub log_shim: PathBuf,
     /// Runs as process 1 of containers with `--init`; must need no shared library. `None`: the one in this crate.
@@ -97,7 +91,7 @@ pub struct ContainerdConfig {
 }
 
 impl ContainerdConfig {
-    /// The usual values; `log_shim` is this program.
+    /// The usual values; `log_shim` is this binary.
     pub fn new(
         socket: impl Into<PathBuf>,
         namespace: impl Into<String>,
@@ -141,10 +135,10 @@ struct Engine {
     apparmor: AppArmor,
     /// Those of the configuration, after the built-in ones.
     default_ulimits: Vec<Ulimit>,
-    folders: ContainerFolders,
+    directories: ContainerDirs,
     volumes: VolumeStore,
     /// Secrets and configs.
-    memory: MemoryFiles,
+    secrets: SecretsTmpfs,
     /// Path on the host.
     init_binary: PathBuf,
     pulls: Pulls,
@@ -167,17 +161,17 @@ impl ContainerdExecutor {
         for warning in engine.warnings() {
             tracing::warn!("{warning}");
         }
-        tracing::info!(program = %engine.init_binary.display(), "init process of containers with --init");
+        tracing::info!(binary = %engine.init_binary.display(), "init process of containers with --init");
         if let Err(error) = blocking(|| engine.install_init()) {
-            tracing::warn!(%error, "the next container with --init tries again");
+            tracing::warn!(%error, "cannot install the init binary; the next container with --init retries");
         }
         engine.repair().await?;
-        engine.sweep().await?;
+        engine.clean_up().await?;
         engine.resync().await?;
         Engine::monitor_running(&engine).await?;
         let watchers = [
-            tokio::spawn(Arc::clone(&engine).supervise()),
-            tokio::spawn(Arc::clone(&engine).keep_collecting()),
+            tokio::spawn(Arc::clone(&engine).watch_events()),
+            tokio::spawn(Arc::clone(&engine).run_image_gc()),
         ];
         Ok(Self { engine, watchers })
     }
@@ -185,7 +179,7 @@ impl ContainerdExecutor {
     /// Removes the images that [`ContainerdConfig::images`] gives up now, and returns their names. It happens by itself
     /// every ten minutes.
     pub async fn remove_unused_images(&self) -> Result<Vec<String>, Error> {
-        self.engine.collect_images(time::now()).await
+        self.engine.gc_images(time::now()).await
     }
 }
 
@@ -250,7 +244,7 @@ impl Executor for ContainerdExecutor {
     }
 
     fn warnings(&self, id: &ContainerId) -> Vec<String> {
-        let text = std::fs::read_to_string(self.engine.folders.folder(id).warnings());
+        let text = std::fs::read_to_string(self.engine.directories.directory(id).warnings());
         text.unwrap_or_default()
             .lines()
             .map(str::to_owned)
@@ -306,10 +300,10 @@ impl Executor for ContainerdExecutor {
         if LogPlan::of(record.setup.log_driver.as_ref())?.no_files {
             return Err(Error::LogsNotKept);
         }
-        let folder = self.engine.folders.folder(id);
-        let log = folder.log();
-        // A container whose folder is gone writes no more lines.
-        let ended = move || !folder.exists() || folder.history().closed;
+        let directory = self.engine.directories.directory(id);
+        let log = directory.log();
+        // A container whose directory is gone writes no more lines.
+        let ended = move || !directory.exists() || directory.history().closed;
         Ok(reader::read(log, query.clone(), ended))
     }
 
@@ -361,9 +355,9 @@ impl Engine {
             host: HostFeatures::read(Path::new("/")),
             apparmor: AppArmor::new(Path::new("/"), config.apparmor),
             default_ulimits: runtime::default_ulimits(&config).await,
-            folders: ContainerFolders::open(&config.state_dir)?,
+            directories: ContainerDirs::open(&config.state_dir)?,
             volumes: VolumeStore::open(&config.state_dir)?,
-            memory: MemoryFiles::new(&config.run_dir),
+            secrets: SecretsTmpfs::new(&config.run_dir),
             init_binary: config.init_binary.clone().unwrap_or_else(own_init),
             config,
             pulls: Pulls::default(),
@@ -388,8 +382,8 @@ impl Engine {
         format!("{}/{id}", self.config.cgroup_parent)
     }
 
-    /// Tells all listeners. There may be none.
-    fn announce(&self, event: Event) {
+    /// Sends an event to all subscribers. There may be none.
+    fn publish(&self, event: Event) {
         drop(self.events.send(event));
     }
 }
@@ -399,7 +393,7 @@ impl Engine {
 fn tolerate(step: &str, result: Result<(), Error>) -> Result<(), Error> {
     match result {
         Err(error) if !matches!(error, Error::Unreachable { .. }) => {
-            tracing::warn!(%error, "cannot {step}; going on without");
+            tracing::warn!(%error, "cannot {step}; skipping it");
             Ok(())
         }
         result => result,

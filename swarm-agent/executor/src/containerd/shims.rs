@@ -1,4 +1,5 @@
-//! Shims that serve nothing. When an agent ends while containerd starts a shim for it, containerd gives up and forgets the shim, which would run for ever.
+//! Kills orphaned and stuck shims. When an agent exits while containerd starts a shim for it,
+//! containerd gives up and forgets the shim, which would run for ever.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -17,7 +18,7 @@ impl Shim {
     fn end(&self, reason: &str) {
         let ended = kill(Pid::from_raw(self.pid), Signal::SIGKILL);
         let (container, pid) = (&self.container, self.pid);
-        tracing::info!(container, pid, ?ended, "ending a shim that {reason}");
+        tracing::info!(container, pid, ?ended, "killing a shim that {reason}");
     }
 }
 
@@ -42,11 +43,12 @@ fn all(socket: &Path, namespace: &str) -> Vec<Shim> {
 }
 
 /// Ends the shims that have neither a task nor a process.
-pub(super) fn end_idle(socket: &Path, namespace: &str, has_task: impl Fn(&str) -> bool) {
+pub(super) fn kill_idle(socket: &Path, namespace: &str, has_task: impl Fn(&str) -> bool) {
     for shim in all(socket, namespace) {
         if !has_task(&shim.container)
-            // containerd removes the folder when it has given up. Before that it would take the end for the container's.
-            && fs::read_link(shim.process.join("cwd")).is_ok_and(|folder| !folder.exists())
+            // containerd removes the directory when it has given up. Before that it would take the
+            // end for the container's.
+            && fs::read_link(shim.process.join("cwd")).is_ok_and(|directory| !directory.exists())
             && is_childless(&shim.process)
         {
             shim.end("containerd has forgotten");
@@ -55,14 +57,14 @@ pub(super) fn end_idle(socket: &Path, namespace: &str, has_task: impl Fn(&str) -
 }
 
 /// Ends the shim of a container without processes. containerd then reports the exit in its place.
-pub(super) fn end_stuck(socket: &Path, namespace: &str, container: &str) {
+pub(super) fn kill_stuck(socket: &Path, namespace: &str, container: &str) {
     let shims = all(socket, namespace);
     for shim in shims.iter().filter(|shim| shim.container == container) {
         shim.end("does not report the exit of its container");
     }
 }
 
-/// Whether no process has the one with this folder in `/proc` as its parent.
+/// Whether no process has the one with this directory in `/proc` as its parent.
 fn is_childless(process: &Path) -> bool {
     let line = format!(
         "\nPPid:\t{}\n",

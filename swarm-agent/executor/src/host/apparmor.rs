@@ -48,7 +48,7 @@ impl AppArmor {
         }
     }
 
-    /// Looks anew each time, so that installing the parser needs no restart of the agent.
+    /// Checks on every call, so that installing the parser needs no restart of the agent.
     fn support(&self) -> Support {
         let enabled = fs::read(self.root.join(ENABLED)).is_ok_and(|text| text.starts_with(b"Y"));
         if !enabled {
@@ -172,7 +172,7 @@ mod tests {
     }
 
     #[test]
-    fn tasks_are_confined_where_the_host_can_and_nobody_objects() {
+    fn tasks_are_confined_where_the_host_can_and_the_operator_allows() {
         let root = host("accepting-parser");
         let seen = |wanted| {
             let apparmor = AppArmor::new(root.path(), wanted);

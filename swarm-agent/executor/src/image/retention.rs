@@ -39,19 +39,19 @@ pub(crate) struct DiskUse {
 }
 
 impl ImageRetention {
-    pub(crate) fn needs_room(self, disk: DiskUse) -> bool {
+    pub(crate) fn is_above_threshold(self, disk: DiskUse) -> bool {
         let size = u128::from(disk.used) + u128::from(disk.available);
         u128::from(disk.used) * 100 > size * u128::from(self.disk_percent)
     }
 
     /// The images to remove, the longest unused first.
-    pub(crate) fn expendable(
+    pub(crate) fn removable(
         self,
         mut images: Vec<ImageUse>,
         disk: DiskUse,
         now: Timestamp,
     ) -> Vec<ImageUse> {
-        if !self.needs_room(disk) {
+        if !self.is_above_threshold(disk) {
             return Vec::new();
         }
         images.retain(|image| !image.in_use && now.since(image.last_used) > self.unused_for);
@@ -80,18 +80,18 @@ mod tests {
             last_used: Timestamp(day * DAY),
             in_use,
         });
-        let expendable = |used, available, disk_percent| {
+        let removable = |used, available, disk_percent| {
             let retention = ImageRetention {
                 disk_percent,
                 ..ImageRetention::default()
             };
             let disk = DiskUse { used, available };
-            let found = retention.expendable(images.to_vec(), disk, Timestamp(30 * DAY));
+            let found = retention.removable(images.to_vec(), disk, Timestamp(30 * DAY));
             let names = found.into_iter().map(|image| image.name);
             names.collect::<Vec<_>>().join(", ")
         };
-        assert_eq!(expendable(81, 19, 80), "long ago, last week");
-        assert_eq!(expendable(80, 20, 80), "");
-        assert_eq!(expendable(100, 0, 100), "", "switched off");
+        assert_eq!(removable(81, 19, 80), "long ago, last week");
+        assert_eq!(removable(80, 20, 80), "");
+        assert_eq!(removable(100, 0, 100), "", "switched off");
     }
 }

@@ -12,11 +12,11 @@ use swarm_core::logs::SyslogTls;
 use super::tls::Session;
 
 /// How long a server may take for a line before it is no longer waited for.
-pub(super) const PATIENCE: Duration = Duration::from_secs(1);
+pub(super) const IO_TIMEOUT: Duration = Duration::from_secs(1);
 /// A server is left alone this many times as long as its failure took. So it takes a small part of the container's time at most.
 const PAUSE_FACTOR: u32 = 20;
-/// The shortest time between two complaints in a container's log.
-const COMPLAINT_PAUSE: Duration = Duration::from_mins(10);
+/// The shortest time between two warnings in a container's log.
+const WARNING_INTERVAL: Duration = Duration::from_mins(10);
 
 #[derive(Debug)]
 pub(super) struct Connection {
@@ -25,7 +25,7 @@ pub(super) struct Connection {
     socket: Option<Socket>,
     /// Lines before this moment are not sent.
     paused_until: Instant,
-    complained: Option<Instant>,
+    warned: Option<Instant>,
 }
 
 #[derive(Debug)]
@@ -43,7 +43,7 @@ impl Connection {
             tls,
             socket: None,
             paused_until: Instant::now(),
-            complained: None,
+            warned: None,
         }
     }
 
@@ -67,18 +67,18 @@ impl Connection {
         let error = sent.map(|socket| self.socket = Some(socket)).err()?;
         // The handshake before a refusal has taken its time earlier.
         let least = if self.tls.is_some() {
-            PATIENCE
+            IO_TIMEOUT
         } else {
             Duration::ZERO
         };
         self.paused_until = Instant::now() + least.max(begin.elapsed() * PAUSE_FACTOR);
         if self
-            .complained
-            .is_some_and(|at| at.elapsed() < COMPLAINT_PAUSE)
+            .warned
+            .is_some_and(|at| at.elapsed() < WARNING_INTERVAL)
         {
             return None;
         }
-        self.complained = Some(begin);
+        self.warned = Some(begin);
         Some(format!(
             "log lines do not reach the syslog server {}: {error}\n",
             self.address
@@ -119,14 +119,14 @@ impl Socket {
         let (family, flags) = (AddressFamily::Unix, SockFlag::SOCK_CLOEXEC);
         let stream = UnixStream::from(socket::socket(family, SockType::Stream, flags, None)?);
         // This also limits the wait for a server that accepts no connection.
-        stream.set_write_timeout(Some(PATIENCE))?;
+        stream.set_write_timeout(Some(IO_TIMEOUT))?;
         socket::connect(stream.as_raw_fd(), &UnixAddr::new(path)?)?;
         Ok(Self::Unix(stream))
     }
 
     fn tcp(server: SocketAddr) -> io::Result<TcpStream> {
-        let stream = TcpStream::connect_timeout(&server, PATIENCE)?;
-        stream.set_write_timeout(Some(PATIENCE))?;
+        let stream = TcpStream::connect_timeout(&server, IO_TIMEOUT)?;
+        stream.set_write_timeout(Some(IO_TIMEOUT))?;
         Ok(stream)
     }
 
@@ -147,7 +147,8 @@ impl Socket {
             Self::Tcp(stream) => stream.write_all(entry)?,
             Self::Tls(session) => session.send(entry)?,
             Self::Unix(stream) => stream.write_all(entry)?,
-            // The first error may be the refusal of an earlier datagram, which a new socket would not mend.
+            // The first error may be the refusal of an earlier datagram, which a new socket would
+            // not fix.
             Self::Udp(socket) => drop(socket.send(entry).or_else(|_| socket.send(entry))?),
         }
         Ok(self)
@@ -178,8 +179,8 @@ mod tests {
             "one\ntwo\n"
         );
 
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("log");
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("log");
         let unix = UnixListener::bind(&path).unwrap();
         send_to(&format!("unix://{}", path.display()));
         assert_eq!(
@@ -188,7 +189,7 @@ mod tests {
         );
 
         let udp = UdpSocket::bind("localhost:0").unwrap();
-        udp.set_read_timeout(Some(30 * PATIENCE)).unwrap();
+        udp.set_read_timeout(Some(30 * IO_TIMEOUT)).unwrap();
         send_to(&format!(
             "udp://localhost:{}",
             udp.local_addr().unwrap().port()
@@ -200,8 +201,8 @@ mod tests {
 
     #[test]
     fn a_broken_connection_is_made_again_and_a_server_that_does_not_read_is_left_alone() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("log");
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("log");
         let server = UnixListener::bind(&path).unwrap();
         server.set_nonblocking(true).unwrap();
         let mut connection = Connection::to(&format!("unix://{}", path.display()), None);

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use swarm_core::logs::{LogPlan, LogTarget, SyslogFormat};
 use swarm_core::model::LogDriver;
 
-use super::connection::{Connection, PATIENCE};
+use super::connection::{Connection, IO_TIMEOUT};
 use super::{LogSource, tls};
 use crate::{Error, Timestamp, sys::time};
 
@@ -58,7 +58,7 @@ fn local_server(address: &str) -> Option<PathBuf> {
     address.strip_prefix("unixgram://").map(PathBuf::from)
 }
 
-/// What is told about the container with each of its lines.
+/// What is sent about the container with each of its lines.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Origin {
     pub(crate) id: String,
@@ -74,7 +74,7 @@ pub(crate) struct Forward {
     server: Server,
     form: Form,
     /// Whether the server took the last line in time.
-    patient: bool,
+    is_blocking: bool,
 }
 
 #[derive(Debug)]
@@ -139,11 +139,12 @@ impl Forward {
         Ok(Some(Self {
             server,
             form,
-            patient: true,
+            is_blocking: true,
         }))
     }
 
-    /// Sends a line, which may be lost. Returns a complaint for the container's own log, if there is one.
+    /// Sends a line, which may be lost. Returns a warning for the container's own log, if there is
+    /// one.
     pub(crate) fn send(
         &mut self,
         source: LogSource,
@@ -158,10 +159,10 @@ impl Forward {
         };
         let late = matches!(&taken, Err(error) if error.kind() == io::ErrorKind::WouldBlock);
         if let Server::Local(socket, _) = &self.server
-            && self.patient == late
+            && self.is_blocking == late
             && socket.set_nonblocking(late).is_ok()
         {
-            self.patient = !late;
+            self.is_blocking = !late;
         }
         None
     }
@@ -170,7 +171,7 @@ impl Forward {
 impl Server {
     fn local(path: &Path) -> io::Result<Self> {
         let socket = UnixDatagram::unbound()?;
-        socket.set_write_timeout(Some(PATIENCE))?;
+        socket.set_write_timeout(Some(IO_TIMEOUT))?;
         Ok(Self::Local(socket, path.to_owned()))
     }
 }
@@ -343,16 +344,16 @@ mod tests {
 
         // The socket's queue is bounded, and nobody reads any more.
         let begin = std::time::Instant::now();
-        while forward.patient {
+        while forward.is_blocking {
             forward.send(LogSource::Stdout, Timestamp(0), b"more\n");
         }
         for _ in 0..100 {
             forward.send(LogSource::Stdout, Timestamp(0), b"more\n");
         }
-        assert!(begin.elapsed() < 5 * PATIENCE);
+        assert!(begin.elapsed() < 5 * IO_TIMEOUT);
         server.recv(&mut buffer).unwrap();
         forward.send(LogSource::Stdout, Timestamp(0), b"again\n");
-        assert!(forward.patient, "it reads again");
+        assert!(forward.is_blocking, "it reads again");
     }
 
     #[test]
@@ -421,7 +422,7 @@ mod tests {
     }
 
     #[test]
-    fn a_server_that_refuses_the_client_is_complained_about_once() {
+    fn a_server_that_refuses_the_client_is_reported_once() {
         let (mut forward, server) = to_tls_server("127.0.0.1", "", &["ca-cert"]);
         let mut send = || forward.send(LogSource::Stdout, Timestamp(0), b"one\n");
         let first = send();

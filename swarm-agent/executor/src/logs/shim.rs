@@ -2,7 +2,7 @@
 //! container's pipes as descriptors 3 (stdout) and 4 (stderr) and waits until it closes 5
 //! (containerd `runtime/v2/README.md`, "Logging"). It ends when both pipes have ended.
 //!
-//! It is started as `<program> log-shim <configuration file>`.
+//! It is started as `<binary> log-shim <configuration file>`.
 
 use std::fs::File;
 use std::io::{self, Read};
@@ -24,7 +24,7 @@ use super::writer::LogWriter;
 use crate::spec::LogRotation;
 use crate::{Timestamp, sys::time};
 
-/// First argument that makes a program the log shim.
+/// First argument that makes a binary the log shim.
 pub const LOG_SHIM_COMMAND: &str = "log-shim";
 
 const STDOUT_DESCRIPTOR: i32 = 3;
@@ -78,14 +78,14 @@ impl Sink {
 
 impl Output for Sink {
     fn push(&mut self, source: LogSource, time: Timestamp, text: &[u8]) {
-        let complaint = self
+        let warning = self
             .server
             .as_mut()
             .and_then(|server| server.send(source, time, text));
         if let Some(files) = &mut self.files {
             files.push(source, time, text);
-            if let Some(complaint) = complaint {
-                files.push(LogSource::Stderr, time, complaint.as_bytes());
+            if let Some(warning) = warning {
+                files.push(LogSource::Stderr, time, warning.as_bytes());
             }
         }
     }
@@ -105,7 +105,7 @@ pub fn log_shim_main() -> Option<ExitCode> {
         return None;
     }
     let config = PathBuf::from(arguments.next()?);
-    // Nobody reads a message of this process: the shim has given it /dev/null.
+    // The output of this process is discarded: the shim has given it /dev/null.
     Some(if run(&config).is_ok() {
         ExitCode::SUCCESS
     } else {

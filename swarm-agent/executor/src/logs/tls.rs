@@ -10,7 +10,7 @@ use rustls::pki_types::{PrivateKeyDer, ServerName};
 use rustls::{ClientConfig, ClientConnection, RootCertStore};
 use swarm_core::logs::SyslogTls;
 
-use super::connection::PATIENCE;
+use super::connection::IO_TIMEOUT;
 use crate::tls::Verifier;
 use crate::tls::pem::{certificates, unusable};
 
@@ -70,9 +70,9 @@ impl Write for Timed {
     }
 
     /// rustls has one attempt to send an alert together with what waits before it.
-    fn write_vectored(&mut self, pieces: &[io::IoSlice<'_>]) -> io::Result<usize> {
+    fn write_vectored(&mut self, chunks: &[io::IoSlice<'_>]) -> io::Result<usize> {
         self.stream.set_write_timeout(self.rest()?)?;
-        self.stream.write_vectored(pieces)
+        self.stream.write_vectored(chunks)
     }
 
     fn flush(&mut self) -> io::Result<()> {
@@ -80,7 +80,8 @@ impl Write for Timed {
     }
 }
 
-/// A connection whose server has shown a valid certificate. Each of its methods returns within [`PATIENCE`].
+/// A connection whose server has shown a valid certificate. Each of its methods returns within
+/// [`IO_TIMEOUT`].
 #[derive(Debug)]
 pub(super) struct Session {
     tls: ClientConnection,
@@ -98,7 +99,7 @@ impl Session {
         // Each entry is written out before the next one is taken.
         tls.set_buffer_limit(None);
         let opened = Instant::now();
-        let deadline = opened + PATIENCE;
+        let deadline = opened + IO_TIMEOUT;
         let mut socket = Timed { stream, deadline };
         while tls.is_handshaking() {
             tls.complete_io(&mut socket)?;
@@ -113,19 +114,19 @@ impl Session {
     /// Fails with [`io::ErrorKind::InvalidData`] if the server does not want this client. In TLS 1.3 it checks the client's certificate
     /// after the handshake, and then sends an alert or just hangs up.
     pub(super) fn send(&mut self, bytes: &[u8]) -> io::Result<()> {
-        self.socket.deadline = Instant::now() + PATIENCE;
-        let sent = self.hear().and_then(|()| {
+        self.socket.deadline = Instant::now() + IO_TIMEOUT;
+        let sent = self.poll_server().and_then(|()| {
             self.tls.writer().write_all(bytes)?;
             self.write_out()
         });
         match sent {
-            Err(error) if self.opened.elapsed() < PATIENCE => Err(refusal(error)),
+            Err(error) if self.opened.elapsed() < IO_TIMEOUT => Err(refusal(error)),
             sent => sent,
         }
     }
 
     /// Takes what the server has sent meanwhile, without waiting.
-    fn hear(&mut self) -> io::Result<()> {
+    fn poll_server(&mut self) -> io::Result<()> {
         self.socket.stream.set_nonblocking(true)?;
         let read = self.tls.read_tls(&mut self.socket.stream);
         self.socket.stream.set_nonblocking(false)?;
@@ -152,7 +153,7 @@ impl Session {
     /// Waits until the server has read everything. A socket that is closed with unread data, such as the server's session tickets, sends
     /// a reset, and the server then loses the last lines.
     pub(super) fn close(mut self) -> io::Result<()> {
-        self.socket.deadline = Instant::now() + PATIENCE;
+        self.socket.deadline = Instant::now() + IO_TIMEOUT;
         self.tls.send_close_notify();
         self.write_out()?;
         self.socket.stream.shutdown(Shutdown::Write)?;
@@ -176,7 +177,7 @@ mod tests {
         let address = listener.local_addr().unwrap();
         let stream = TcpStream::connect(address).unwrap();
         let (mut server, _) = listener.accept().unwrap();
-        server.set_read_timeout(Some(PATIENCE / 10)).unwrap();
+        server.set_read_timeout(Some(IO_TIMEOUT / 10)).unwrap();
         std::thread::spawn(move || {
             // The header of a handshake record of 16 KiB, then a byte after each read that has waited in vain.
             let mut sent = server.write_all(&[22, 3, 3, 0x40, 0]);
@@ -187,6 +188,6 @@ mod tests {
         });
         let begin = Instant::now();
         Session::open(&SyslogTls::default(), &address.to_string(), stream).unwrap_err();
-        assert!(begin.elapsed() < 30 * PATIENCE, "{:?}", begin.elapsed());
+        assert!(begin.elapsed() < 30 * IO_TIMEOUT, "{:?}", begin.elapsed());
     }
 }

@@ -13,21 +13,21 @@ use crate::Error;
 /// Where a container sees the init process; Docker's place.
 pub(crate) const TARGET: &str = "/sbin/docker-init";
 
-const PROGRAM: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/swarm-init"));
+const BINARY: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/swarm-init"));
 
-/// Where the program is on the host. The run directory will not do: distributions mount `/run` so
+/// Where the binary is on the host. The run directory will not do: distributions mount `/run` so
 /// that nothing in it can be executed.
 pub(crate) fn path(state_dir: &Path) -> PathBuf {
     state_dir.join("swarm-init")
 }
 
-/// Writes the program, unless it is there and whole.
+/// Writes the binary, unless it is there and whole.
 pub(crate) fn install(path: &Path) -> Result<(), Error> {
     static INSTALLING: Mutex<()> = Mutex::new(());
     let _installing = INSTALLING.lock().unwrap_or_else(PoisonError::into_inner);
-    if !fs::read(path).is_ok_and(|present| present == PROGRAM) {
+    if !fs::read(path).is_ok_and(|present| present == BINARY) {
         // Running containers keep the file that they were started with.
-        swarm_disk::replace(path, PROGRAM, 0o755, Survives::PowerCut)
+        swarm_disk::replace(path, BINARY, 0o755, Survives::PowerCut)
             .map_err(Error::file("write", path))?;
     }
     let executable = Permissions::from_mode(0o755);

@@ -8,7 +8,7 @@
 //! |---|---|
 //! | the process: arguments, user, rights, limits, `oom_score_adj` | `process::process` |
 //! | namespaces, cgroup, devices, kernel parameters | `linux::linux` |
-//! | files and folders | `mounts::all` |
+//! | files and directories | `mounts::all` |
 
 #[cfg(test)]
 #[cfg(target_arch = "x86_64")]
@@ -48,7 +48,7 @@ pub(crate) struct Prepared {
     pub(crate) apparmor_profile: &'static str,
     /// The node's ulimits. Of two with one name, the later one counts.
     pub(crate) default_ulimits: Vec<Ulimit>,
-    /// The program that runs as process 1 of containers with `--init`.
+    /// The binary that runs as process 1 of containers with `--init`.
     pub(crate) init_binary: PathBuf,
 }
 

@@ -194,7 +194,7 @@ pub(crate) fn normalise(path: &str) -> String {
     format!("/{}", parts.join("/"))
 }
 
-/// Docker's checks that need no look at the host.
+/// Docker's checks that need no access to the host.
 pub fn validate(mount: &Mount) -> Result<(), Error> {
     let kind = kind_name(&mount.kind);
     let fail = |reason: String| Err(Error::InvalidMount { kind, reason });
@@ -323,7 +323,7 @@ mod tests {
     }
 
     #[test]
-    fn bad_mounts_are_refused_in_dockers_words() {
+    fn bad_mounts_are_refused_in_dockers_messages() {
         let bind = |target: &str, source: &str| Mount {
             target: target.into(),
             read_only: false,

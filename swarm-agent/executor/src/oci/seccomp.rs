@@ -55,11 +55,11 @@ const ALWAYS: &str = "
     writev
 ";
 
-/// Allowed in every container on this processor.
+/// Allowed in every container on this architecture.
 #[cfg(target_arch = "x86_64")]
-const OF_PROCESSOR: &str = "arch_prctl modify_ldt";
+const ARCH_SYSCALLS: &str = "arch_prctl modify_ldt";
 #[cfg(target_arch = "aarch64")]
-const OF_PROCESSOR: &str = "
+const ARCH_SYSCALLS: &str = "
     arm_fadvise64_64 arm_sync_file_range breakpoint cacheflush set_tls sync_file_range2
 ";
 
@@ -104,7 +104,7 @@ const WITH_ARGUMENT: [(&str, &str, u64); 8] = [
     ("socket", "SCMP_CMP_LT", 38),
     ("socket", "SCMP_CMP_EQ", 39),
     ("socket", "SCMP_CMP_GT", 40),
-    // PER_LINUX and PER_LINUX32, each also with UNAME26, and the question which one is set.
+    // PER_LINUX and PER_LINUX32, each also with UNAME26, and the query of the current one.
     ("personality", "SCMP_CMP_EQ", 0),
     ("personality", "SCMP_CMP_EQ", 0x8),
     ("personality", "SCMP_CMP_EQ", 0x2_0000),
@@ -119,7 +119,7 @@ const CLONE_NAMESPACES: u64 = 0x7e02_0000;
 pub(crate) fn profile(capabilities: &[&str]) -> Value {
     let has = |capability: &str| capabilities.contains(&capability);
     let with_capability = WITH_CAPABILITY.iter().filter(|(name, _)| has(name));
-    let allowed: Vec<&str> = [ALWAYS, OF_PROCESSOR]
+    let allowed: Vec<&str> = [ALWAYS, ARCH_SYSCALLS]
         .into_iter()
         .chain(with_capability.map(|(_, calls)| *calls))
         .flat_map(str::split_whitespace)

@@ -1,5 +1,6 @@
-//! Profiles of system calls that users bring, in Docker's format: rules with conditions about processor, kernel and capabilities.
-//! The runtime knows no conditions, so only the rules that hold for this container are handed on.
+//! Profiles of system calls that users bring, in Docker's format: rules with conditions about
+//! architecture, kernel and capabilities. The runtime knows no conditions, so only the rules that
+//! hold for this container are handed on.
 
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -19,7 +20,7 @@ struct Profile {
     syscalls: Vec<Rule>,
 }
 
-/// A processor and those whose programs it runs as well.
+/// An architecture and those whose binaries it runs as well.
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct Family {
@@ -52,20 +53,20 @@ struct Condition {
     min_kernel: String,
 }
 
-/// This processor's name in conditions, and in the filter.
+/// This architecture's name in conditions, and in the filter.
 #[cfg(target_arch = "x86_64")]
-const PROCESSOR: (&str, &str) = ("amd64", "SCMP_ARCH_X86_64");
+const ARCH: (&str, &str) = ("amd64", "SCMP_ARCH_X86_64");
 #[cfg(target_arch = "aarch64")]
-const PROCESSOR: (&str, &str) = ("arm64", "SCMP_ARCH_AARCH64");
+const ARCH: (&str, &str) = ("arm64", "SCMP_ARCH_AARCH64");
 
 /// The filter that a profile means for a container with these capabilities on a kernel of this release.
 pub(super) fn read(profile: &[u8], capabilities: &[&str], kernel: &str) -> Result<Value, Error> {
     let profile: Profile = serde_json::from_slice(profile).map_err(|error| Error::Seccomp {
         reason: error.to_string(),
     })?;
-    let of_processor = profile.arch_map.into_iter();
-    let mut of_processor = of_processor.filter(|family| family.architecture == PROCESSOR.1);
-    let architectures = match of_processor.next() {
+    let native = profile.arch_map.into_iter();
+    let mut native = native.filter(|family| family.architecture == ARCH.1);
+    let architectures = match native.next() {
         Some(family) => [vec![family.architecture], family.sub_architectures].concat(),
         None => profile.architectures,
     };
@@ -105,7 +106,7 @@ impl Condition {
     fn hold(&self, capabilities: &[&str], kernel: &str) -> bool {
         let has = |name: &String| capabilities.contains(&name.as_str());
         self.caps.iter().all(has)
-            && (self.arches.is_empty() || self.arches.iter().any(|arch| arch == PROCESSOR.0))
+            && (self.arches.is_empty() || self.arches.iter().any(|arch| arch == ARCH.0))
             && (self.min_kernel.is_empty() || is_at_least(kernel, &self.min_kernel))
     }
 
@@ -113,7 +114,7 @@ impl Condition {
     fn any(&self, capabilities: &[&str], kernel: &str) -> bool {
         let has = |name: &String| capabilities.contains(&name.as_str());
         self.caps.iter().any(has)
-            || self.arches.iter().any(|arch| arch == PROCESSOR.0)
+            || self.arches.iter().any(|arch| arch == ARCH.0)
             || (!self.min_kernel.is_empty() && is_at_least(kernel, &self.min_kernel))
     }
 }
@@ -137,7 +138,7 @@ mod tests {
         let profile = json!({
             "defaultAction": "SCMP_ACT_ERRNO",
             "defaultErrnoRet": 1,
-            "archMap": [{ "architecture": PROCESSOR.1, "subArchitectures": ["SCMP_ARCH_X86"] },
+            "archMap": [{ "architecture": ARCH.1, "subArchitectures": ["SCMP_ARCH_X86"] },
                         { "architecture": "SCMP_ARCH_S390X" }],
             "syscalls": [
                 { "names": ["read"], "action": "SCMP_ACT_ALLOW", "args": null, "comment": "" },
@@ -147,7 +148,7 @@ mod tests {
                 { "names": ["c"], "action": "SCMP_ACT_ALLOW", "includes": { "arches": ["s390x"] } },
                 { "names": ["d"], "action": "SCMP_ACT_ALLOW", "includes": { "minKernel": "6.2" } },
                 { "names": ["e"], "action": "SCMP_ACT_ERRNO", "errnoRet": 38,
-                  "includes": { "minKernel": "4.8", "arches": [PROCESSOR.0] } },
+                  "includes": { "minKernel": "4.8", "arches": [ARCH.0] } },
             ],
         });
         let profile = profile.to_string();
@@ -157,7 +158,7 @@ mod tests {
             json!({
                 "defaultAction": "SCMP_ACT_ERRNO",
                 "defaultErrnoRet": 1,
-                "architectures": [PROCESSOR.1, "SCMP_ARCH_X86"],
+                "architectures": [ARCH.1, "SCMP_ARCH_X86"],
                 "syscalls": [
                     { "names": ["read"], "action": "SCMP_ACT_ALLOW" },
                     { "names": ["write"], "action": "SCMP_ACT_ALLOW" },

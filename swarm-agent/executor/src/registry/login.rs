@@ -1,4 +1,4 @@
-//! Asks a registry whether it knows a user, as `docker login` does before it stores the credentials.
+//! Checks credentials with a registry, as `docker login` does before it stores them.
 
 use super::repository::Repository;
 use super::settings::{Endpoint, Registries};

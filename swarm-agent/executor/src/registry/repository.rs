@@ -61,7 +61,7 @@ impl Repository {
         self.retry(ATTEMPTS, Session::log_in).await
     }
 
-    /// The digest that a tag has now, if the server tells it without sending the manifest.
+    /// The digest that a tag has now, if the server reports it without sending the manifest.
     pub(crate) async fn digest(&self, tag: &str) -> Result<Option<String>, PullFailure> {
         self.retry(ATTEMPTS, |session| session.digest(tag)).await
     }

@@ -1,5 +1,5 @@
-//! Asks a registry what an image reference means now, without fetching the image: how a client pins a tag to a digest before it
-//! hands it to a cluster.
+//! Resolves an image reference in its registry, without fetching the image: how a client pins a tag
+//! to a digest before it sends it to a cluster.
 
 use super::manifest::{Content, Manifest, version};
 use super::platform::Platform;
@@ -16,7 +16,7 @@ pub struct ResolvedImage {
     pub digest: String,
     /// Size of the manifest itself, not of the image.
     pub size_bytes: u64,
-    /// Operating system and processor, in the image specification's spelling.
+    /// Operating system and architecture, in the image specification's spelling.
     pub platforms: Vec<(String, String)>,
 }
 

@@ -30,7 +30,7 @@ pub(crate) struct Session {
 }
 
 impl Session {
-    /// Finds out how the server is spoken to. `repository` is `None` for a login.
+    /// Finds out the server's scheme and authentication. `repository` is `None` for a login.
     pub(super) async fn open(
         settings: &Registries,
         endpoint: &Endpoint,
@@ -77,7 +77,7 @@ impl Session {
     }
 
     /// The digest of a tag, by HEAD, which Docker Hub does not count as a pull. `None` if the
-    /// server does not tell; a GET then brings the manifest or the reason.
+    /// server does not report it; a GET then brings the manifest or the reason.
     pub(super) async fn digest(&self, tag: &str) -> Result<Option<String>, Fault> {
         let mut response = self.request_manifest(Method::HEAD, tag).await?;
         if is_transient(response.status()) || response.status() == StatusCode::NOT_FOUND {
@@ -258,13 +258,13 @@ async fn ping_either(
     match (secure, plain) {
         // Servers that expect TLS on a port respond to plain HTTP with 400.
         (Err(_), Ok(found)) if found.1.status() != StatusCode::BAD_REQUEST => Ok(found),
-        (Err(secure), Err(plain)) => Err(more_telling(secure, plain)),
+        (Err(secure), Err(plain)) => Err(more_relevant(secure, plain)),
         (secure, _) => secure,
     }
 }
 
 /// Of the failures of both schemes, that of the scheme which the server seems to speak.
-fn more_telling(secure: Fault, plain: Fault) -> Fault {
+fn more_relevant(secure: Fault, plain: Fault) -> Fault {
     let has_no_tls = matches!(&secure.failure, PullFailure::Unreachable { .. })
         || matches!(&secure.failure, PullFailure::Registry { reason, .. } if reason.starts_with(NO_TLS));
     if has_no_tls { plain } else { secure }

@@ -1,4 +1,4 @@
-//! Which servers are asked for an image, and how.
+//! Mirrors, insecure registries and timeouts.
 
 use std::fmt;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};

@@ -28,7 +28,7 @@ const MAX_REDIRECTS: usize = 10;
 /// Registries write parts of the reasons, and managers store them with the task.
 const MAX_REASON_CHARS: usize = 500;
 
-/// Docker's words.
+/// Docker's message.
 pub(super) const NO_TLS: &str = "server gave HTTP response to HTTPS client";
 
 pub(crate) type Body = BoxStream<'static, Result<Bytes, PullFailure>>;

@@ -1,4 +1,4 @@
-//! Removes folders whose content a container controlled.
+//! Removes, measures and opens directories whose content a container controls.
 
 use std::ffi::OsStr;
 use std::fs::{self, File};
@@ -11,14 +11,17 @@ use nix::sys::stat::Mode;
 
 use crate::sys::random::random_hex;
 
-/// Folders in folders that are removed where they are. Each level takes two descriptors and a piece of the stack.
+/// Directories in directories that are removed where they are. Each level takes two descriptors and
+/// a stack frame.
 const MAX_DEPTH: usize = 32;
 
-/// Removes a folder with everything in it; succeeds as well if there is none. Never follows a link.
+/// Removes a directory with everything in it; succeeds as well if there is none. Never follows a
+/// link.
 ///
-/// The standard library's `remove_dir_all` calls itself for every folder in a folder, and holds each of them open. A
-/// container can nest folders so deep that the agent's stack overflows or its descriptors run out, again after every
-/// restart. Here a folder deeper than [`MAX_DEPTH`] is moved to the top, and its content is removed from there.
+/// The standard library's `remove_dir_all` calls itself for every directory in a directory, and
+/// holds each of them open. A container can nest directories so deep that the agent's stack
+/// overflows or its descriptors run out, again after every restart. Here a directory deeper than
+/// [`MAX_DEPTH`] is moved to the top, and its content is removed from there.
 pub(crate) fn remove(path: &Path) -> io::Result<()> {
     let top = match File::open(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
@@ -38,7 +41,7 @@ pub(crate) fn empty(top: &File) -> io::Result<()> {
     removal.empty(top, 0)?;
     let mut next = 0;
     while next < removal.moved {
-        removal.remove_folder(top, removal.name(next).as_ref(), 0)?;
+        removal.remove_directory(top, removal.name(next).as_ref(), 0)?;
         next += 1;
     }
     Ok(())
@@ -46,9 +49,9 @@ pub(crate) fn empty(top: &File) -> io::Result<()> {
 
 struct Removal {
     top: PathBuf,
-    /// Start of the names of moved folders. It is random, so that nothing else has such a name.
+    /// Start of the names of moved directories. It is random, so that nothing else has such a name.
     prefix: String,
-    /// Number of folders that were moved to the top.
+    /// Number of directories that were moved to the top.
     moved: u64,
 }
 
@@ -57,21 +60,21 @@ impl Removal {
         format!("{}-{number}", self.prefix)
     }
 
-    /// Removes what is in a folder, except for moved folders: `remove` comes to them later.
-    fn empty(&mut self, folder: &File, depth: usize) -> io::Result<()> {
-        for entry in fs::read_dir(descriptor_path(folder))? {
+    /// Removes what is in a directory, except for moved directories: `remove` comes to them later.
+    fn empty(&mut self, directory: &File, depth: usize) -> io::Result<()> {
+        for entry in fs::read_dir(descriptor_path(directory))? {
             let entry = entry?;
             let name = entry.file_name();
             if !entry.file_type()?.is_dir() {
                 fs::remove_file(entry.path())?;
             } else if !name.as_encoded_bytes().starts_with(self.prefix.as_bytes()) {
-                self.remove_folder(folder, &name, depth)?;
+                self.remove_directory(directory, &name, depth)?;
             }
         }
         Ok(())
     }
 
-    fn remove_folder(&mut self, parent: &File, name: &OsStr, depth: usize) -> io::Result<()> {
+    fn remove_directory(&mut self, parent: &File, name: &OsStr, depth: usize) -> io::Result<()> {
         let path = descriptor_path(parent).join(name);
         if depth == MAX_DEPTH {
             fs::rename(path, self.top.join(self.name(self.moved)))?;
@@ -79,22 +82,22 @@ impl Removal {
             return Ok(());
         }
         let flags = OFlag::O_RDONLY | OFlag::O_DIRECTORY | OFlag::O_NOFOLLOW | OFlag::O_CLOEXEC;
-        let folder = openat(parent, name, flags, Mode::empty())?;
-        self.empty(&File::from(folder), depth + 1)?;
+        let directory = openat(parent, name, flags, Mode::empty())?;
+        self.empty(&File::from(directory), depth + 1)?;
         fs::remove_dir(path)
     }
 }
 
-/// Bytes in the files of a folder. What disappears meanwhile, or cannot be read, does not count.
+/// Bytes in the files of a directory. What disappears meanwhile, or cannot be read, does not count.
 pub(crate) fn size(path: &Path) -> u64 {
-    let (mut bytes, mut folders) = (0, vec![path.to_owned()]);
-    while let Some(folder) = folders.pop() {
-        let Ok(entries) = fs::read_dir(folder) else {
+    let (mut bytes, mut directories) = (0, vec![path.to_owned()]);
+    while let Some(directory) = directories.pop() {
+        let Ok(entries) = fs::read_dir(directory) else {
             continue;
         };
         for entry in entries.flatten() {
             match entry.metadata() {
-                Ok(metadata) if metadata.is_dir() => folders.push(entry.path()),
+                Ok(metadata) if metadata.is_dir() => directories.push(entry.path()),
                 Ok(metadata) => bytes += metadata.len(),
                 Err(_) => {}
             }
@@ -103,8 +106,8 @@ pub(crate) fn size(path: &Path) -> u64 {
     bytes
 }
 
-/// Opens a folder below `root`. There may be no link on the way.
-pub(crate) fn subfolder(root: &File, path: &Path) -> io::Result<File> {
+/// Opens a directory below `root`. There may be no link on the way.
+pub(crate) fn subdirectory(root: &File, path: &Path) -> io::Result<File> {
     let how = OpenHow::new()
         .flags(OFlag::O_RDONLY | OFlag::O_DIRECTORY | OFlag::O_CLOEXEC)
         .resolve(ResolveFlag::RESOLVE_BENEATH | ResolveFlag::RESOLVE_NO_SYMLINKS);
@@ -124,20 +127,20 @@ mod tests {
 
     use super::*;
 
-    /// A hundred bytes of stack for each folder, which is less than a recursive removal needs.
+    /// A hundred bytes of stack for each directory, which is less than a recursive removal needs.
     #[test]
-    fn the_stack_does_not_limit_how_deep_folders_may_be_nested() {
-        const FOLDERS: usize = 5_000;
+    fn the_stack_does_not_limit_how_deep_directories_may_be_nested() {
+        const DIRECTORIES: usize = 5_000;
         let directory = tempfile::tempdir().unwrap();
         let top = directory.path().join("top");
         fs::create_dir(&top).unwrap();
-        let mut folder = File::open(&top).unwrap();
-        for _ in 0..FOLDERS {
-            mkdirat(&folder, "a", Mode::S_IRWXU).unwrap();
-            let inner = openat(&folder, "a", OFlag::O_DIRECTORY, Mode::empty()).unwrap();
-            folder = File::from(inner);
+        let mut directory = File::open(&top).unwrap();
+        for _ in 0..DIRECTORIES {
+            mkdirat(&directory, "a", Mode::S_IRWXU).unwrap();
+            let inner = openat(&directory, "a", OFlag::O_DIRECTORY, Mode::empty()).unwrap();
+            directory = File::from(inner);
         }
-        let thread = std::thread::Builder::new().stack_size(100 * FOLDERS);
+        let thread = std::thread::Builder::new().stack_size(100 * DIRECTORIES);
         let removing = top.clone();
         let removed = thread.spawn(move || remove(&removing)).unwrap().join();
         removed.unwrap().unwrap();
@@ -149,8 +152,8 @@ mod tests {
     fn links_are_removed_and_not_followed() {
         let directory = tempfile::tempdir().unwrap();
         let (top, kept) = (directory.path().join("top"), directory.path().join("kept"));
-        for folder in ["top/a/b", "top/c", "kept"] {
-            fs::create_dir_all(directory.path().join(folder)).unwrap();
+        for directory in ["top/a/b", "top/c", "kept"] {
+            fs::create_dir_all(directory.path().join(directory)).unwrap();
         }
         fs::write(kept.join("file"), "").unwrap();
         fs::write(top.join("a/b/file"), "").unwrap();

@@ -12,7 +12,7 @@ pub(crate) struct KeyedLock {
 }
 
 impl KeyedLock {
-    /// Waits until nobody else holds the key.
+    /// Waits until no other caller holds the key.
     pub(crate) async fn lock(&self, key: &str) -> OwnedMutexGuard<()> {
         let lock = {
             let mut locks = self.locks.lock().unwrap_or_else(PoisonError::into_inner);

@@ -1,4 +1,5 @@
-//! TODO
+//! Helpers without knowledge of containers: directory trees, blocking calls, locks, the clock and
+//! random names.
 
 pub(crate) mod blocking;
 pub(crate) mod damaged_file;

@@ -29,7 +29,7 @@ impl Trust {
     }
 
     /// Whether a server's certificate is trusted by the rules of Go that webpki lacks.
-    fn vouches_for(&self, der: &[u8], leaf: &X509Certificate<'_>) -> bool {
+    fn trusts(&self, der: &[u8], leaf: &X509Certificate<'_>) -> bool {
         let is_issuer = |ca: X509Certificate<'_>| {
             ca.is_ca()
                 && ca.subject() == leaf.issuer()
@@ -100,7 +100,7 @@ impl ServerCertVerifier for Verifier {
         if let Some(trust) = &self.trust {
             let parsed = ParsedCertificate::try_from(leaf)?;
             if let Ok((_, fields)) = parse_x509_certificate(leaf)
-                && trust.vouches_for(leaf, &fields)
+                && trust.trusts(leaf, &fields)
             {
                 check_validity(&fields, now)?;
             } else {

@@ -47,12 +47,12 @@ impl Volume {
             }
             mount::remount(wanted, data)?;
         } else {
-            if !self.is_foreign() && !self.is_empty()? {
+            if !self.needs_mount() && !self.is_empty()? {
                 return Err(Kept::HasData);
             }
             let may_be_empty =
-                !self.is_foreign() || in_memory || mount::is_same_device(&self.options, wanted);
-            if self.is_foreign() {
+                !self.needs_mount() || in_memory || mount::is_same_device(&self.options, wanted);
+            if self.needs_mount() {
                 self.unmount()?;
             }
             mount::mount(wanted, data)?;
@@ -129,7 +129,7 @@ mod tests {
                 let volume = store
                     .ensure(&name, &Options::new(), &old, Timestamp(1), |_| Ok(()))
                     .unwrap();
-                if volume.is_foreign() {
+                if volume.needs_mount() {
                     volume.mount().unwrap();
                 }
                 volume

@@ -15,7 +15,7 @@ use nix::fcntl::OFlag;
 use rustix::fs::{AtFlags, CWD, FileType, Mode, Timespec, Timestamps, XattrFlags};
 use rustix::io::Errno;
 
-use crate::sys::dir_tree::{descriptor_path, subfolder};
+use crate::sys::dir_tree::{descriptor_path, subdirectory};
 
 /// The longest list of attribute names, and the longest value (xattr(7)).
 const XATTR_BYTES: usize = 64 * 1024;
@@ -28,8 +28,8 @@ pub(crate) fn copy_tree(source: &File, destination: &File) -> io::Result<()> {
     };
     let mut directories = vec![PathBuf::from(".")];
     while let Some(directory) = directories.pop() {
-        let from = subfolder(source, &directory)?;
-        let to = subfolder(destination, &directory)?;
+        let from = subdirectory(source, &directory)?;
+        let to = subdirectory(destination, &directory)?;
         let attributes = from.metadata()?;
         for entry in fs::read_dir(descriptor_path(&from))? {
             let entry = entry?;
@@ -64,7 +64,7 @@ impl Copier<'_> {
         let metadata = source.metadata()?;
         let inode = (metadata.dev(), metadata.ino());
         if let Some((directory, name)) = self.linked.get(&inode) {
-            let parent = subfolder(self.destination, directory)?;
+            let parent = subdirectory(self.destination, directory)?;
             if optional(rustix::fs::linkat(
                 &parent,
                 name,

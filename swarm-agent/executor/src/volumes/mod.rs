@@ -1,8 +1,9 @@
-//! Named volumes of Docker's `local` driver: a folder each, below the state directory.
+//! Named volumes of Docker's `local` driver: a directory each, below the state directory.
 //!
-//! A volume gets its name when it is complete. Until then it is made in a folder beside the volumes that no container can
-//! mount: of two containers that need a new volume at once, neither sees the other's half-copied files, and none can
-//! plant a link where the agent is about to write. Removal goes the same way back.
+//! A volume gets its name when it is complete. Until then it is made in a directory beside the
+//! volumes that no container can mount: of two containers that need a new volume at once, neither
+//! sees the other's half-copied files, and none can plant a link where the agent is about to write.
+//! Removal goes the same way back.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -30,7 +31,7 @@ pub struct Volume {
     /// Where its data is on the host.
     pub mountpoint: PathBuf,
     pub labels: BTreeMap<String, String>,
-    /// What is mounted as the volume: `type`, `device` and `o`. Empty for a folder.
+    /// What is mounted as the volume: `type`, `device` and `o`. Empty for a directory.
     pub options: BTreeMap<String, String>,
     pub created_at: Timestamp,
 }
@@ -43,8 +44,8 @@ pub(crate) struct VolumeStore {
     restoring: Arc<Mutex<()>>,
 }
 
-/// Folders with this begin are not volumes (yet, or any more); no volume can be called so.
-const ASIDE: &str = ".aside-";
+/// Directories with this begin are not volumes (yet, or any more); no volume can be called so.
+const STAGING_PREFIX: &str = ".aside-";
 
 impl VolumeStore {
     /// Removes what an earlier agent left half-made or half-removed, and repairs damaged records.
@@ -55,7 +56,7 @@ impl VolumeStore {
         let store = Self { root, restoring };
         for name in store.names()? {
             let path = store.root.join(&name);
-            let done = if name.starts_with(ASIDE) {
+            let done = if name.starts_with(STAGING_PREFIX) {
                 discard(&path)
             } else if check_name(&name).is_ok() && is_volume(&path) {
                 record::repair(&path)
@@ -75,7 +76,8 @@ impl VolumeStore {
         Ok(self.root.join(name).join("_data"))
     }
 
-    /// Makes the volume with what `fill` puts into its folder. One that exists stays as it is, labels included.
+    /// Makes the volume with what `fill` puts into its directory. One that exists stays as it is,
+    /// labels included.
     pub(crate) fn ensure(
         &self,
         name: &str,
@@ -93,15 +95,16 @@ impl VolumeStore {
             return self.existing(name, record);
         }
         check_options(name, options)?;
-        let aside = self.root.join(format!("{ASIDE}{}", random_hex()?));
+        let staging = self.root.join(format!("{STAGING_PREFIX}{}", random_hex()?));
         let path = self.root.join(name);
-        let made = make(&aside, &record, fill)
-            .and_then(|()| fs::rename(&aside, &path).map_err(Error::file("create volume", &path)));
+        let made = make(&staging, &record, fill).and_then(|()| {
+            fs::rename(&staging, &path).map_err(Error::file("create volume", &path))
+        });
         let volume = match made {
             Ok(()) => self.volume(name, record),
             Err(error) => {
-                discard(&aside)?;
-                // Somebody else was faster: theirs is as good.
+                discard(&staging)?;
+                // A concurrent creation has won, and its volume is as good.
                 self.get(name)?.ok_or(error)?
             }
         };
@@ -177,13 +180,13 @@ impl VolumeStore {
             });
         }
         let path = self.root.join(name);
-        // Otherwise the removal of the folder would remove what is mounted on it.
+        // Otherwise the removal of the directory would remove what is mounted on it.
         mount::unmount(&path.join("_data"))?;
-        let aside = self.root.join(format!("{ASIDE}{}", random_hex()?));
-        fs::rename(&path, &aside).map_err(Error::file("remove volume", &path))?;
+        let staging = self.root.join(format!("{STAGING_PREFIX}{}", random_hex()?));
+        fs::rename(&path, &staging).map_err(Error::file("remove volume", &path))?;
         // Or a power cut could bring the volume back with a part of its files.
         swarm_disk::sync_parent(&path).map_err(Error::file("remove volume", path))?;
-        discard(&aside)
+        discard(&staging)
     }
 
     fn volume(&self, name: &str, record: Record) -> Volume {
@@ -199,7 +202,7 @@ impl VolumeStore {
 
 impl Volume {
     /// Whether the volume is another file system, which is mounted while a container has it.
-    pub(crate) fn is_foreign(&self) -> bool {
+    pub(crate) fn needs_mount(&self) -> bool {
         !self.options.is_empty()
     }
 
@@ -237,7 +240,7 @@ impl Volume {
     }
 }
 
-/// The whole folder of a volume.
+/// The whole directory of a volume.
 fn make(
     path: &Path,
     record: &Record,
@@ -261,11 +264,11 @@ fn is_volume(path: &Path) -> bool {
     names.any(|name| name == "_data" || name.starts_with("volume.json"))
 }
 
-fn discard(aside: &Path) -> Result<(), Error> {
-    dir_tree::remove(aside).map_err(Error::file("remove volume", aside))
+fn discard(staging: &Path) -> Result<(), Error> {
+    dir_tree::remove(staging).map_err(Error::file("remove volume", staging))
 }
 
-/// Docker's rule; also what keeps a name inside the volumes' folder.
+/// Docker's rule; also what keeps a name inside the volumes' directory.
 pub fn check_name(name: &str) -> Result<(), Error> {
     let mut bytes = name.bytes();
     let first = bytes.next().is_some_and(|b| b.is_ascii_alphanumeric());
@@ -343,7 +346,7 @@ mod tests {
     }
 
     #[test]
-    fn names_cannot_leave_the_folder() {
+    fn names_cannot_leave_the_directory() {
         for name in ["", "a", ".x", "../x", "a/b", "a b", "-a"] {
             assert!(check_name(name).is_err(), "{name:?}");
         }

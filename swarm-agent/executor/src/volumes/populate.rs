@@ -18,7 +18,7 @@ use rustix::io::Errno;
 
 use super::copy::{copy_attributes, copy_tree};
 use crate::sys::blocking::sync_tree;
-use crate::sys::dir_tree::{self, descriptor_path, subfolder};
+use crate::sys::dir_tree::{self, descriptor_path, subdirectory};
 
 const COMPLETE: &str = ".swarm-copy";
 /// The copy, inside either directory.
@@ -67,9 +67,9 @@ fn stage(volume: &File, source: &File, partial: &str) -> io::Result<()> {
     fs::DirBuilder::new()
         .mode(0o700)
         .create(top.join(partial))?;
-    let staging = subfolder(volume, partial.as_ref())?;
+    let staging = subdirectory(volume, partial.as_ref())?;
     fs::create_dir(descriptor_path(&staging).join(CONTENT))?;
-    copy_tree(source, &subfolder(&staging, CONTENT.as_ref())?)?;
+    copy_tree(source, &subdirectory(&staging, CONTENT.as_ref())?)?;
     sync_tree(&top)?;
     if !is_empty(volume)? {
         return Ok(());
@@ -86,7 +86,7 @@ fn publish(volume: &File) -> io::Result<()> {
     let Some(complete) = directory(volume, COMPLETE)? else {
         return Ok(());
     };
-    let moved = subfolder(&complete, CONTENT.as_ref()).and_then(|content| {
+    let moved = subdirectory(&complete, CONTENT.as_ref()).and_then(|content| {
         let attributes = content.metadata()?;
         for entry in fs::read_dir(descriptor_path(&content))? {
             move_up(&content, &entry?.file_name(), volume)?;
@@ -123,7 +123,7 @@ fn move_up(content: &File, name: &OsStr, volume: &File) -> io::Result<()> {
 
 /// `None` if there is nothing of this name that the agent can have made.
 fn directory(volume: &File, name: &str) -> io::Result<Option<File>> {
-    match subfolder(volume, Path::new(name)) {
+    match subdirectory(volume, Path::new(name)) {
         Ok(found) => Ok(Some(found)),
         Err(error) => match Errno::from_io_error(&error) {
             Some(Errno::NOENT | Errno::NOTDIR | Errno::LOOP | Errno::ACCESS) => Ok(None),

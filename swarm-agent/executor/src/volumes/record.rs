@@ -56,14 +56,14 @@ impl Record {
     /// Replaces a lost record by what a task or the operator now says about the volume.
     pub(super) fn restore(mut self, name: &str, directory: &Path) -> Result<Self, Error> {
         let data = directory.join("_data");
-        let was_foreign = directory.join(COPY).exists() || is_mount_point(&data).unwrap_or(false);
-        if was_foreign && self.options.is_empty() {
+        let needed_mount = directory.join(COPY).exists() || is_mount_point(&data).unwrap_or(false);
+        if needed_mount && self.options.is_empty() {
             return Err(Error::VolumeOptionsLost {
                 name: name.to_owned(),
                 path: directory.join(FILE),
             });
         }
-        if !was_foreign && fs::read_dir(&data).is_ok_and(|mut content| content.next().is_some()) {
+        if !needed_mount && fs::read_dir(&data).is_ok_and(|mut content| content.next().is_some()) {
             // A mount would hide the data.
             self.options.clear();
         }

@@ -17,9 +17,9 @@ fn file(target: &str, text: &str, mode: u32) -> ContainerFile {
     }
 }
 
-/// Mounts below a folder, by their type.
-fn mounts(folder: &std::path::Path) -> Vec<String> {
-    let below = format!("{}/", folder.display());
+/// Mounts below a directory, by their type.
+fn mounts(directory: &std::path::Path) -> Vec<String> {
+    let below = format!("{}/", directory.display());
     let table = read("/proc/self/mountinfo");
     let ours = table.lines().filter(|line| line.contains(&below));
     let kind = |line: &str| {
@@ -52,7 +52,7 @@ async fn a_container_reads_its_secrets_and_nothing_of_them_stays() {
     wait_for_line(&executor, &name, "ready").await;
     let files = world.config().run_dir.join("files");
     assert_eq!(mounts(&files), ["tmpfs"]);
-    // Neither containerd nor the agent's own folder has the content.
+    // Neither containerd nor the agent's own directory has the content.
     let known = format!("{:?}", executor.inspect(&name).await.unwrap());
     assert!(!known.contains("geheim"), "{known}");
     assert!(!holds(world.directory.path(), &files, b"geheim"));
@@ -64,10 +64,10 @@ async fn a_container_reads_its_secrets_and_nothing_of_them_stays() {
     assert_eq!(printed["stdout"], expected);
 }
 
-/// Whether a file below a folder has these bytes. Leaves out what is in memory, and the log, which has what the container
-/// printed.
-fn holds(folder: &std::path::Path, memory: &std::path::Path, bytes: &[u8]) -> bool {
-    let entries = std::fs::read_dir(folder).into_iter().flatten().flatten();
+/// Whether a file below a directory has these bytes. Leaves out what is in memory, and the log,
+/// which has what the container printed.
+fn holds(directory: &std::path::Path, memory: &std::path::Path, bytes: &[u8]) -> bool {
+    let entries = std::fs::read_dir(directory).into_iter().flatten().flatten();
     entries.into_iter().any(|entry| {
         let path = entry.path();
         let Ok(kind) = entry.file_type() else {

@@ -16,7 +16,7 @@ async fn privileges_limit_what_a_container_may_do() {
     let world = World::new().await;
     let executor = world.connect().await;
     let setup = world.setup(&executor, "app:server").await;
-    // Of all system calls, only those that make folders fail.
+    // Of all system calls, only those that make directories fail.
     let profile = json!({
         "defaultAction": "SCMP_ACT_ALLOW",
         "syscalls": [{ "names": ["mkdir", "mkdirat"], "action": "SCMP_ACT_ERRNO" }],
@@ -32,17 +32,17 @@ async fn privileges_limit_what_a_container_may_do() {
         ..Privileges::default()
     };
     let script = "grep -E 'NoNewPrivs|Seccomp:' /proc/self/status | tr -d '\\t\\n'; \
-                  mkdir /tmp/made 2>/dev/null && echo ' makes folders' || echo ' makes none'";
+                  mkdir /tmp/made 2>/dev/null && echo ' makes directories' || echo ' makes none'";
     for (name, privileges, expected) in [
         (
             "default",
             Privileges::default(),
-            "NoNewPrivs:0Seccomp:2 makes folders\n",
+            "NoNewPrivs:0Seccomp:2 makes directories\n",
         ),
         (
             "unconfined",
             unconfined,
-            "NoNewPrivs:1Seccomp:0 makes folders\n",
+            "NoNewPrivs:1Seccomp:0 makes directories\n",
         ),
         ("custom", custom, "NoNewPrivs:0Seccomp:2 makes none\n"),
     ] {
@@ -60,7 +60,7 @@ async fn mounts_have_the_parts_and_options_of_the_user() {
     let world = World::new().await;
     let executor = world.connect().await;
     let setup = world.setup(&executor, "app:server").await;
-    // A folder with another file system below it.
+    // A directory with another file system below it.
     let source = world.directory.path().join("source");
     let below = source.join("below");
     std::fs::create_dir_all(&below).unwrap();

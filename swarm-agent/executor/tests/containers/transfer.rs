@@ -18,10 +18,10 @@ async fn archive_of(
     id: &ContainerId,
     path: &str,
 ) -> io::Result<BTreeMap<String, String>> {
-    let mut pieces = executor.files(id).await.unwrap().read(path, "it");
+    let mut chunks = executor.files(id).await.unwrap().read(path, "it");
     let mut bytes = Vec::new();
-    while let Some(piece) = within(pieces.recv()).await {
-        bytes.extend_from_slice(&piece?);
+    while let Some(chunk) = within(chunks.recv()).await {
+        bytes.extend_from_slice(&chunk?);
     }
     let mut found = BTreeMap::new();
     for entry in tar::Archive::new(bytes.as_slice()).entries()? {
@@ -61,14 +61,14 @@ fn archive(entries: &[(&str, &str)]) -> Bytes {
 async fn unpack(
     executor: &dyn Executor,
     id: &ContainerId,
-    folder: &str,
+    directory: &str,
     archive: Bytes,
 ) -> io::Result<()> {
     let (sender, receiver) = mpsc::channel(1);
     sender.send(archive).await.unwrap();
     drop(sender);
     let files = executor.files(id).await.unwrap();
-    within(files.write(folder, receiver)).await
+    within(files.write(directory, receiver)).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -98,9 +98,9 @@ async fn files_are_copied_out_of_a_container_and_into_it() {
         (&*found["it/sub/b"], &*found["it/link"]),
         ("two\n", "-> /srv/a")
     );
-    let facts = executor.files(&id).await.unwrap().facts("srv/link").await;
+    let facts = executor.files(&id).await.unwrap().stat("srv/link").await;
     assert_eq!(facts.unwrap().target.unwrap().to_str(), Some("/srv/a"));
-    // A volume of a running container is there, and the folders of the runtime are empty.
+    // A volume of a running container is there, and the directories of the runtime are empty.
     unpack(&executor, &id, "/data", archive(&[("x", "in the volume")]))
         .await
         .unwrap();
@@ -169,10 +169,10 @@ async fn links_in_a_container_do_not_lead_a_copy_to_the_host() {
     )
     .await
     .unwrap();
-    for folder in ["/tmp/to", "/tmp/up"] {
-        let missing = archive_of(&executor, &id, &format!("{folder}/secret")).await;
+    for directory in ["/tmp/to", "/tmp/up"] {
+        let missing = archive_of(&executor, &id, &format!("{directory}/secret")).await;
         assert_eq!(missing.unwrap_err().kind(), io::ErrorKind::NotFound);
-        let written = unpack(&executor, &id, folder, archive(&[("secret", "changed")])).await;
+        let written = unpack(&executor, &id, directory, archive(&[("secret", "changed")])).await;
         assert_eq!(written.unwrap_err().kind(), io::ErrorKind::NotFound);
     }
     // The same by a link inside the archive.
@@ -185,7 +185,7 @@ async fn links_in_a_container_do_not_lead_a_copy_to_the_host() {
         .files(&id)
         .await
         .unwrap()
-        .facts("/tmp/mine")
+        .stat("/tmp/mine")
         .await
         .unwrap();
     let metadata = facts.metadata;

@@ -1,4 +1,5 @@
-//! A process that waits for a file system that does not answer. No signal ends it, as on a day when a file server is away.
+//! A process that waits for a file system that does not respond. No signal ends it, as on a day
+//! when a file server is away.
 
 use std::fs::{File, create_dir};
 use std::io::{Read, Write};
@@ -24,8 +25,9 @@ const INTERRUPT: u32 = 36;
 /// The kernel refuses to fill a shorter buffer.
 const BUFFER: usize = 1 << 17;
 
-/// Mounts an empty folder that answers no question about its files. The receiver gets a message for each question.
-fn mount_silent(folder: &Path) -> mpsc::Receiver<()> {
+/// Mounts an empty directory that answers no question about its files. The receiver gets a message
+/// for each question.
+fn mount_silent(directory: &Path) -> mpsc::Receiver<()> {
     let device = File::options().read(true).write(true).open("/dev/fuse");
     let mut device = device.unwrap();
     let options = format!(
@@ -33,7 +35,7 @@ fn mount_silent(folder: &Path) -> mpsc::Receiver<()> {
         device.as_raw_fd()
     );
     let (kind, options) = (Some("fuse"), Some(options.as_str()));
-    mount(kind, folder, kind, MsFlags::empty(), options).unwrap();
+    mount(kind, directory, kind, MsFlags::empty(), options).unwrap();
     let (asked, questions) = mpsc::channel();
     thread::spawn(move || {
         let mut request = vec![0; BUFFER];
@@ -50,11 +52,11 @@ fn mount_silent(folder: &Path) -> mpsc::Receiver<()> {
                 FORGET | INTERRUPT => continue,
                 _ => (-libc::ENOSYS, Vec::new()),
             };
-            let mut answer = Vec::from(u32::try_from(16 + body.len()).unwrap().to_ne_bytes());
-            answer.extend(error.to_ne_bytes());
-            answer.extend(&request[8..16]);
-            answer.extend(body);
-            device.write_all(&answer).unwrap();
+            let mut response = Vec::from(u32::try_from(16 + body.len()).unwrap().to_ne_bytes());
+            response.extend(error.to_ne_bytes());
+            response.extend(&request[8..16]);
+            response.extend(body);
+            device.write_all(&response).unwrap();
         }
     });
     questions
@@ -68,7 +70,7 @@ fn init() -> Vec<u8> {
     body
 }
 
-/// `fuse_attr_out` of the root, valid for ever: a folder that everybody may read.
+/// `fuse_attr_out` of the root, valid for ever: a directory that everybody may read.
 fn attributes() -> Vec<u8> {
     let mut body = vec![0; 104];
     body[..8].copy_from_slice(&u64::from(u32::MAX).to_ne_bytes());
@@ -82,11 +84,11 @@ fn attributes() -> Vec<u8> {
 async fn a_container_that_no_signal_ends_is_named_and_can_be_stopped_later() {
     let world = World::new().await;
     let executor = world.connect().await;
-    let folder = world.directory.path().join("silent");
-    create_dir(&folder).unwrap();
-    let questions = mount_silent(&folder);
+    let directory = world.directory.path().join("silent");
+    create_dir(&directory).unwrap();
+    let questions = mount_silent(&directory);
     let mut setup = world.setup(&executor, "app:server").await;
-    setup.spec.mounts = [bind(&folder, "/silent", false)].into();
+    setup.spec.mounts = [bind(&directory, "/silent", false)].into();
     setup.spec.args = shell("exec ls /silent/file");
     executor.create(&id("stuck"), &setup).await.unwrap();
     executor.start(&id("stuck")).await.unwrap();
@@ -97,7 +99,7 @@ async fn a_container_that_no_signal_ends_is_named_and_can_be_stopped_later() {
         matches!(stopped, Err(Error::Unkillable { .. })),
         "{stopped:?}"
     );
-    umount2(&folder, MntFlags::MNT_FORCE | MntFlags::MNT_DETACH).unwrap();
+    umount2(&directory, MntFlags::MNT_FORCE | MntFlags::MNT_DETACH).unwrap();
     let exit = within(executor.stop(&id("stuck"), None)).await.unwrap();
     assert_eq!(exit.code, 137);
 }

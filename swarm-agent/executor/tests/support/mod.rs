@@ -208,7 +208,7 @@ impl World {
         setup_of(&image)
     }
 
-    /// Pushes an image of busybox and some folders; returns the digest of its manifest.
+    /// Pushes an image of busybox and some directories; returns the digest of its manifest.
     pub(crate) async fn push(&self, name: &str, config: &serde_json::Value) -> String {
         self.push_changed(name, config, |_| {}).await
     }
@@ -268,17 +268,18 @@ impl Drop for World {
         self.containerd = None;
         let cgroups = CONTROLLERS.map(|name| format!("/sys/fs/cgroup/{name}/{}", self.name()));
         let runc = format!("/run/containerd/runc/{}", self.name());
-        for folder in cgroups.into_iter().chain([runc]) {
-            remove_folders(Path::new(&folder));
+        for directory in cgroups.into_iter().chain([runc]) {
+            remove_directories(Path::new(&directory));
         }
     }
 }
 
-/// Removes a folder and the folders in it, for those whose files are the kernel's (a cgroup) or small (runc's notes).
-fn remove_folders(path: &Path) {
+/// Removes a directory and the directories in it, for those whose files are the kernel's (a cgroup)
+/// or small (runc's notes).
+fn remove_directories(path: &Path) {
     for entry in std::fs::read_dir(path).into_iter().flatten().flatten() {
         if entry.path().is_dir() {
-            remove_folders(&entry.path());
+            remove_directories(&entry.path());
         } else if path.starts_with("/run") {
             drop(std::fs::remove_file(entry.path()));
         }
@@ -354,8 +355,8 @@ fn busybox_layer() -> (Vec<u8>, String) {
 
 fn files_layer(change: impl FnOnce(&Path)) -> (Vec<u8>, String) {
     layer(|root| {
-        for folder in ["etc", "tmp", "proc", "sys", "dev", "data/sub"] {
-            std::fs::create_dir_all(root.join(folder)).unwrap();
+        for directory in ["etc", "tmp", "proc", "sys", "dev", "data/sub"] {
+            std::fs::create_dir_all(root.join(directory)).unwrap();
         }
         std::fs::write(
             root.join("etc/passwd"),

@@ -5,7 +5,7 @@ use std::{io, os::unix::fs::MetadataExt as _, time::UNIX_EPOCH};
 use bytes::Bytes;
 use futures::StreamExt as _;
 use swarm_agent_engine_api::{FileStream, HostError};
-use swarm_agent_executor::{ChangeKind, ContainerFiles, Executor, FileFacts};
+use swarm_agent_executor::{ChangeKind, ContainerFiles, Executor, FileStat};
 use swarm_api::{
     Refusal,
     container::{
@@ -29,16 +29,16 @@ pub(super) async fn stat(
     container: &Container,
     path: &str,
 ) -> Result<PathStat, HostError> {
-    look(&open(executor, container).await?, container, path).await
+    stat_in(&open(executor, container).await?, container, path).await
 }
 
-async fn look(
+async fn stat_in(
     files: &ContainerFiles,
     container: &Container,
     path: &str,
 ) -> Result<PathStat, HostError> {
-    let facts = files.facts(path).await;
-    let FileFacts { metadata, target } = facts.map_err(|error| failure(&error, container, path))?;
+    let stat = files.stat(path).await;
+    let FileStat { metadata, target } = stat.map_err(|error| failure(&error, container, path))?;
     let changed = metadata.modified().unwrap_or(UNIX_EPOCH);
     let since_epoch = changed.duration_since(UNIX_EPOCH).unwrap_or_default();
     let target = target.map_or_else(String::new, |target| target.display().to_string());
@@ -58,7 +58,7 @@ pub(super) async fn read(
     path: &str,
 ) -> Result<(PathStat, FileStream), HostError> {
     let files = open(executor, container).await?;
-    let stat = look(&files, container, path).await?;
+    let stat = stat_in(&files, container, path).await?;
     // An archive has no absolute names.
     let name = stat.name.trim_start_matches('/');
     let name = if name.is_empty() { "." } else { name };
@@ -69,12 +69,12 @@ pub(super) async fn read(
 pub(super) async fn write(
     executor: &dyn Executor,
     container: &Container,
-    folder: &str,
+    directory: &str,
     archive: mpsc::Receiver<Bytes>,
 ) -> Result<(), HostError> {
     let files = open(executor, container).await?;
-    let written = files.write(folder, archive).await;
-    written.map_err(|error| failure(&error, container, folder))
+    let written = files.write(directory, archive).await;
+    written.map_err(|error| failure(&error, container, directory))
 }
 
 pub(super) async fn changes(

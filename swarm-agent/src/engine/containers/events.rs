@@ -20,21 +20,15 @@ use crate::engine::LocalHost;
 /// What happens to the containers from now on.
 pub(super) fn events(host: LocalHost) -> BoxStream<'static, Event> {
     let begin = async move {
-        let happening = host.executor().events();
+        let events = host.executor().events();
         let present = host.executor().list().await.unwrap_or_default();
         let ids: Vec<_> = present.iter().map(|found| found.id.clone()).collect();
         let known = ids.into_iter().zip(host.describe(present)).collect();
         let watcher = Watcher { host, known };
-        stream::unfold(
-            (happening, watcher),
-            |(mut happening, mut watcher)| async move {
-                let events = watcher.translate(happening.next().await?).await;
-                Some((
-                    stream::iter(events.unwrap_or_default()),
-                    (happening, watcher),
-                ))
-            },
-        )
+        stream::unfold((events, watcher), |(mut events, mut watcher)| async move {
+            let events = watcher.translate(events.next().await?).await;
+            Some((stream::iter(events.unwrap_or_default()), (events, watcher)))
+        })
     };
     begin.flatten_stream().flatten().boxed()
 }

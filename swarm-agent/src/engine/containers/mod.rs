@@ -23,7 +23,7 @@ use swarm_api::{
         Container,
         archive::{PathChange, PathStat},
         exec::ExecCreate,
-        stats::{Top, Usage},
+        stats::{ResourceUsage, Top},
     },
     logs::{LogLine, LogQuery},
     system::events::Event,
@@ -32,8 +32,8 @@ use swarm_core::control::{Code, ControlError};
 use tokio::sync::mpsc;
 
 impl LocalHost {
-    /// Number of a container's first process, if it runs.
-    async fn first_process(&self, id: &str) -> Result<Option<u32>, HostError> {
+    /// PID of a container's init process, if it runs.
+    async fn init_pid(&self, id: &str) -> Result<Option<u32>, HostError> {
         let found = self.executor().inspect(&container_id(id)?).await;
         match found.map_err(container_error)?.status {
             executor::Status::Running { pid, .. } => Ok(Some(pid)),
@@ -139,13 +139,13 @@ impl Containers for LocalHost {
         deleted.map_err(container_error)
     }
 
-    async fn container_usage(&self, id: &str) -> Result<Usage, HostError> {
-        let pid = self.first_process(id).await?;
-        Ok(pid.map_or_else(Usage::default, stats::measure))
+    async fn container_stats(&self, id: &str) -> Result<ResourceUsage, HostError> {
+        let pid = self.init_pid(id).await?;
+        Ok(pid.map_or_else(ResourceUsage::default, stats::read_usage))
     }
 
-    async fn processes(&self, id: &str, arguments: &str) -> Result<Top, HostError> {
-        let first = self.first_process(id).await?;
+    async fn top(&self, id: &str, arguments: &str) -> Result<Top, HostError> {
+        let first = self.init_pid(id).await?;
         let processes = first.map_or_else(Vec::new, stats::processes);
         let mut ps = tokio::process::Command::new("ps");
         let printed = ps.args(arguments.split_whitespace()).output().await;
@@ -166,7 +166,7 @@ impl Containers for LocalHost {
         archive::stat(self.executor(), container, path).await
     }
 
-    async fn read_files(
+    async fn read_archive(
         &self,
         container: &Container,
         path: &str,
@@ -174,13 +174,13 @@ impl Containers for LocalHost {
         archive::read(self.executor(), container, path).await
     }
 
-    async fn write_files(
+    async fn write_archive(
         &self,
         container: &Container,
-        folder: &str,
+        directory: &str,
         archive: mpsc::Receiver<Bytes>,
     ) -> Result<(), HostError> {
-        archive::write(self.executor(), container, folder, archive).await
+        archive::write(self.executor(), container, directory, archive).await
     }
 
     async fn changes(&self, container: &Container) -> Result<Vec<PathChange>, HostError> {

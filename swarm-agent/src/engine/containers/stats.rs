@@ -1,4 +1,4 @@
-//! What a container uses, as the kernel counts it for the control group and the network namespace of its first process.
+//! A container's resource usage, from the cgroup and the network namespace of its init process.
 
 use std::{
     collections::BTreeMap,
@@ -7,26 +7,28 @@ use std::{
 };
 
 use swarm_api::container::stats::{
-    CpuStats, CpuUsage, DiskBytes, InterfaceStats, MemoryStats, PidsStats, Usage,
+    CpuStats, CpuUsage, DiskBytes, InterfaceStats, MemoryStats, PidsStats, ResourceUsage,
 };
 
-/// Where control groups are mounted: all controllers with version 2, or a folder for each with version 1.
+/// Where control groups are mounted: all controllers with version 2, or a directory for each with
+/// version 1.
 const ROOT: &str = "/sys/fs/cgroup";
-/// Nanoseconds of a tick of `/proc/stat` (100 per second on all processors that Linux supports).
+/// Nanoseconds of a tick of `/proc/stat` (100 per second on all architectures that Linux supports).
 const TICK: u64 = 10_000_000;
 
 /// The control groups of a process.
-struct Groups(String);
+struct Cgroups(String);
 
-impl Groups {
+impl Cgroups {
     fn of(pid: u32) -> Option<Self> {
         fs::read_to_string(format!("/proc/{pid}/cgroup"))
             .ok()
             .map(Self)
     }
 
-    /// The folder of a controller with version 1, or the only one with version 2. Lines are `number:controllers:path`.
-    fn folder(&self, controller: &str) -> Option<PathBuf> {
+    /// The directory of a controller with version 1, or the only one with version 2. Lines are
+    /// `number:controllers:path`.
+    fn directory(&self, controller: &str) -> Option<PathBuf> {
         let mut lines = self.0.lines().filter_map(|line| {
             let (names, path) = line.split_once(':')?.1.split_once(':')?;
             Some((names, path.trim_start_matches('/')))
@@ -43,35 +45,35 @@ impl Groups {
 
     /// The content of the first of these files that exists.
     fn read(&self, controller: &str, files: &[&str]) -> String {
-        let folder = self.folder(controller).unwrap_or_default();
+        let directory = self.directory(controller).unwrap_or_default();
         let mut texts = files
             .iter()
-            .filter_map(|file| fs::read_to_string(folder.join(file)).ok());
+            .filter_map(|file| fs::read_to_string(directory.join(file)).ok());
         texts.next().unwrap_or_default()
     }
 }
 
 /// The processes in the control group of a container's first process.
 pub(super) fn processes(pid: u32) -> Vec<u32> {
-    let Some(groups) = Groups::of(pid) else {
+    let Some(cgroups) = Cgroups::of(pid) else {
         return Vec::new();
     };
-    let numbers = groups.read("memory", &["cgroup.procs"]);
+    let numbers = cgroups.read("memory", &["cgroup.procs"]);
     numbers
         .lines()
         .filter_map(|line| line.parse().ok())
         .collect()
 }
 
-/// Measures the container with this first process.
-pub(super) fn measure(pid: u32) -> Usage {
-    let Some(groups) = Groups::of(pid) else {
-        return Usage::default();
+/// Reads the resource usage of the container with this init process.
+pub(super) fn read_usage(pid: u32) -> ResourceUsage {
+    let Some(cgroups) = Cgroups::of(pid) else {
+        return ResourceUsage::default();
     };
     let read = |path: &str| fs::read_to_string(path).unwrap_or_default();
     let microseconds = |text: &str| pairs(text).get("usage_usec").map(|time| time * 1_000);
-    let time = groups.read("cpuacct", &["cpuacct.usage", "cpu.stat"]);
-    Usage {
+    let time = cgroups.read("cpuacct", &["cpuacct.usage", "cpu.stat"]);
+    ResourceUsage {
         cpu: CpuStats {
             cpu_usage: CpuUsage {
                 total_usage: microseconds(&time).unwrap_or_else(|| number(&time)),
@@ -79,17 +81,17 @@ pub(super) fn measure(pid: u32) -> Usage {
             ..host_time(&read("/proc/stat"))
         },
         memory: MemoryStats {
-            usage: number(&groups.read("memory", &["memory.usage_in_bytes", "memory.current"])),
+            usage: number(&cgroups.read("memory", &["memory.usage_in_bytes", "memory.current"])),
             limit: memory_limit(
-                &groups.read("memory", &["memory.limit_in_bytes", "memory.max"]),
+                &cgroups.read("memory", &["memory.limit_in_bytes", "memory.max"]),
                 &read("/proc/meminfo"),
             ),
-            stats: pairs(&groups.read("memory", &["memory.stat"])),
+            stats: pairs(&cgroups.read("memory", &["memory.stat"])),
         },
         pids: PidsStats {
-            current: number(&groups.read("pids", &["pids.current"])),
+            current: number(&cgroups.read("pids", &["pids.current"])),
         },
-        disks: disks(&groups.read(
+        disks: disks(&cgroups.read(
             "blkio",
             &["blkio.throttle.io_service_bytes_recursive", "io.stat"],
         )),
@@ -110,7 +112,8 @@ fn pairs(text: &str) -> BTreeMap<String, u64> {
     text.lines().filter_map(pair).collect()
 }
 
-/// The host's processor time from `/proc/stat`: its first line has the sum of all processors, then each has its own.
+/// The host's CPU time from `/proc/stat`: its first line has the sum of all CPUs, then each has its
+/// own.
 fn host_time(stat: &str) -> CpuStats {
     let mut lines = stat.lines().filter(|line| line.starts_with("cpu"));
     let sum = lines.next().unwrap_or_default().split_whitespace().skip(1);
@@ -208,14 +211,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_controller_has_a_folder_of_its_own_or_shares_one() {
-        let both = Groups(String::from("4:memory:/a/b\n3:cpu,cpuacct:/c\n0::/d\n"));
-        for (controller, folder) in [
+    fn a_controller_has_a_directory_of_its_own_or_shares_one() {
+        let both = Cgroups(String::from("4:memory:/a/b\n3:cpu,cpuacct:/c\n0::/d\n"));
+        for (controller, directory) in [
             ("memory", "/sys/fs/cgroup/memory/a/b"),
             ("cpuacct", "/sys/fs/cgroup/cpuacct/c"),
             ("pids", "/sys/fs/cgroup/d"),
         ] {
-            assert_eq!(both.folder(controller).unwrap(), Path::new(folder));
+            assert_eq!(both.directory(controller).unwrap(), Path::new(directory));
         }
     }
 

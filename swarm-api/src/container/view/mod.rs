@@ -16,7 +16,7 @@ use crate::{
         mount::Mount,
         spec::{Healthcheck, Ulimit},
     },
-    json::{convert::show, enum_names::Word as _, rfc3339, unix_seconds},
+    json::{convert::to_json, enum_names::Word as _, rfc3339, unix_seconds},
     version::{ApiVersion, V1_52},
 };
 
@@ -373,20 +373,20 @@ fn healthcheck(container: &Container) -> Option<Value> {
     let own = own.filter(|own| HealthPlan::of(Some(own), None, &[]).as_ref() == Some(plan));
     let resolved = || Healthcheck {
         test: plan.test.clone(),
-        interval: show(&plan.interval),
-        timeout: show(&plan.timeout),
-        start_period: show(&plan.start_period),
-        start_interval: show(&plan.start_interval),
+        interval: to_json(&plan.interval),
+        timeout: to_json(&plan.timeout),
+        start_period: to_json(&plan.start_period),
+        start_interval: to_json(&plan.start_interval),
         retries: plan.retries.into(),
     };
-    Some(json!(own.map_or_else(resolved, show)))
+    Some(json!(own.map_or_else(resolved, to_json)))
 }
 
 /// The settings that concern the host. Lists are `null` if they are empty.
 fn host_config(container: &Container) -> Value {
     let (spec, resources) = (&container.spec, &container.resources);
-    let ulimits: Vec<Ulimit> = show(&spec.ulimits);
-    let mounts: Vec<Mount> = show(&spec.mounts);
+    let ulimits: Vec<Ulimit> = to_json(&spec.ulimits);
+    let mounts: Vec<Mount> = to_json(&spec.mounts);
     let mut config = json!({
         "LogConfig": log_config(&container.log_driver),
         "NetworkMode": network_mode(container),

@@ -12,13 +12,13 @@ use tokio::sync::mpsc;
 
 use crate::Containers;
 use crate::{
-    http::request::{Answer, Query, done, ok},
+    http::request::{HandlerResult, Query, empty, ok},
     routes::containers::find,
 };
 use std::sync::Arc;
 
-/// Pieces of an archive that wait until the earlier ones are unpacked.
-const PIECES: usize = 16;
+/// Chunks of an archive that wait until the earlier ones are unpacked.
+const CHUNKS: usize = 16;
 
 fn path(query: &Query) -> Result<&str, Refusal> {
     let path = query.get("path").filter(|path| !path.is_empty());
@@ -31,7 +31,7 @@ pub(crate) async fn stat(
     State(container_host): State<Arc<dyn Containers>>,
     Path(id): Path<String>,
     query: Query,
-) -> Answer {
+) -> HandlerResult {
     let (container, path) = (find(&*container_host, &id).await?, path(&query)?);
     archive::check_readable(&container, path)?;
     let stat = container_host.path_stat(&container, path).await?;
@@ -43,10 +43,10 @@ pub(crate) async fn read(
     State(container_host): State<Arc<dyn Containers>>,
     Path(id): Path<String>,
     query: Query,
-) -> Answer {
+) -> HandlerResult {
     let (container, path) = (find(&*container_host, &id).await?, path(&query)?);
     archive::check_readable(&container, path)?;
-    let (stat, files) = container_host.read_files(&container, path).await?;
+    let (stat, files) = container_host.read_archive(&container, path).await?;
     let headers = [
         (
             header::CONTENT_TYPE.as_str(),
@@ -61,9 +61,9 @@ pub(crate) async fn read(
 pub(crate) async fn export(
     State(container_host): State<Arc<dyn Containers>>,
     Path(id): Path<String>,
-) -> Answer {
+) -> HandlerResult {
     let container = find(&*container_host, &id).await?;
-    let (_, files) = container_host.read_files(&container, "/").await?;
+    let (_, files) = container_host.read_archive(&container, "/").await?;
     let headers = [(header::CONTENT_TYPE, "application/octet-stream")];
     Ok((headers, Body::from_stream(files)).into_response())
 }
@@ -72,7 +72,7 @@ pub(crate) async fn export(
 pub(crate) async fn changes(
     State(container_host): State<Arc<dyn Containers>>,
     Path(id): Path<String>,
-) -> Answer {
+) -> HandlerResult {
     let container = find(&*container_host, &id).await?;
     ok(&container_host.changes(&container).await?)
 }
@@ -83,22 +83,23 @@ pub(crate) async fn write(
     Path(id): Path<String>,
     query: Query,
     request: Request,
-) -> Answer {
+) -> HandlerResult {
     let (container, path) = (find(&*container_host, &id).await?, path(&query)?);
     archive::check_writable(&container)?;
-    let (sender, receiver) = mpsc::channel::<Bytes>(PIECES);
-    let mut pieces = request.into_body().into_data_stream();
+    let (sender, receiver) = mpsc::channel::<Bytes>(CHUNKS);
+    let mut chunks = request.into_body().into_data_stream();
     let sending = async {
-        // After a failure the rest is read and dropped: a client that cannot write its whole request does not read the answer.
-        while let Some(Ok(piece)) = pieces.next().await {
-            drop(sender.send(piece).await);
+        // After a failure the rest is read and dropped: a client that cannot write its whole
+        // request does not read the response.
+        while let Some(Ok(chunk)) = chunks.next().await {
+            drop(sender.send(chunk).await);
         }
         drop(sender);
     };
     let (written, ()) = tokio::join!(
-        container_host.write_files(&container, path, receiver),
+        container_host.write_archive(&container, path, receiver),
         sending
     );
     written?;
-    done(StatusCode::OK)
+    empty(StatusCode::OK)
 }

@@ -1,5 +1,5 @@
-//! `/containers/{id}/exec` and `/exec`: commands in running containers. A client prepares a command, starts it, and takes the
-//! connection over for the command's input and output.
+//! `/containers/{id}/exec` and `/exec`: a client creates an exec instance, starts it, and hijacks
+//! the connection for the process's stdin and output.
 
 use std::{convert::Infallible, sync::Arc};
 
@@ -24,21 +24,21 @@ use tokio::{
     sync::mpsc,
 };
 
-use crate::state::exec_store::Command;
+use crate::state::exec_store::ExecInstance;
 use crate::{
     Api, ExecSession, HostError,
-    http::request::{Answer, Query, created, done, json_request, now, ok, random_hex},
+    http::request::{HandlerResult, Query, created, empty, json_request, now, ok, random_hex},
     routes::containers::find,
 };
 
-/// Largest piece of input that is passed on at once.
+/// Largest chunk of input that is forwarded at once.
 const INPUT_BYTES: usize = 32 * 1024;
 
 pub(crate) async fn create(
     State(api): State<Api>,
     Path(id): Path<String>,
     request: Request,
-) -> Answer {
+) -> HandlerResult {
     let (_, body) = json_request(request).await?;
     let request: ExecCreate = json::parse(&body)?;
     let container = find(&*api.containers, &id).await?;
@@ -49,7 +49,7 @@ pub(crate) async fn create(
         return Err(Refusal::invalid("No exec command specified").into());
     }
     let id = random_hex()?;
-    let command = Command {
+    let command = ExecInstance {
         id: id.clone(),
         event: Event::of_container(&container, "", None, now()).with("execID", &id),
         container: container.id,
@@ -57,51 +57,56 @@ pub(crate) async fn create(
         state: ExecState::Created,
         resize: None,
     };
-    api.events.tell(command.event_with_words("exec_create"));
-    api.commands.add(command);
+    api.events
+        .publish(command.event_with_command_line("exec_create"));
+    api.execs.add(command);
     created(&ExecCreated { id })
 }
 
-pub(crate) async fn inspect(State(api): State<Api>, Path(id): Path<String>) -> Answer {
-    let shown = api.commands.with(&id, |command| {
+pub(crate) async fn inspect(State(api): State<Api>, Path(id): Path<String>) -> HandlerResult {
+    let shown = api.execs.with(&id, |command| {
         exec::inspect(&id, &command.container, &command.request, command.state)
     })?;
     ok(&shown)
 }
 
-pub(crate) async fn resize(State(api): State<Api>, Path(id): Path<String>, query: Query) -> Answer {
+pub(crate) async fn resize(
+    State(api): State<Api>,
+    Path(id): Path<String>,
+    query: Query,
+) -> HandlerResult {
     let size = |name: &'static str| {
         let text = query.get(name).map_or("", String::as_str);
         text.parse::<u16>()
             .map_err(|_| Refusal::invalid_value(name, text))
     };
     let size = [size("h")?, size("w")?];
-    let terminal = api.commands.with(&id, |command| command.resize.clone())?;
+    let terminal = api.execs.with(&id, |command| command.resize.clone())?;
     if let Some(terminal) = terminal {
         // The command may end right now.
         terminal.send(size).await.unwrap_or_default();
     }
-    done(StatusCode::OK)
+    empty(StatusCode::OK)
 }
 
 pub(crate) async fn start(
     State(api): State<Api>,
     Path(id): Path<String>,
     mut request: Request,
-) -> Answer {
+) -> HandlerResult {
     let upgrade = request.extensions_mut().remove::<OnUpgrade>();
     let upgrade = upgrade.filter(|_| request.headers().contains_key(header::UPGRADE));
     let (_, body) = json_request(request).await?;
     let request: ExecStart = json::parse(&body)?;
     let needs_input = api
-        .commands
+        .execs
         .with(&id, |command| command.request.attach_stdin)?;
     if needs_input && upgrade.is_none() && !request.detach {
         let text =
             "a command with input needs the headers \"Connection: Upgrade\" and \"Upgrade: tcp\"";
         return Err(Refusal::invalid(text).into());
     }
-    let command = api.commands.with(&id, |command| {
+    let command = api.execs.with(&id, |command| {
         let first = command.state == ExecState::Created;
         if first {
             // From now on a second start is refused.
@@ -116,7 +121,7 @@ pub(crate) async fn start(
     if request.detach {
         let session = run.begin().await?;
         tokio::spawn(async move { run.end(session.exit).await });
-        return done(StatusCode::OK);
+        return empty(StatusCode::OK);
     }
     let content_type = if run.command.request.tty {
         logs::RAW
@@ -126,7 +131,7 @@ pub(crate) async fn start(
     let Some(upgrade) = upgrade else {
         return Ok(([(header::CONTENT_TYPE, content_type)], run.body().await?).into_response());
     };
-    tokio::spawn(run.over(upgrade));
+    tokio::spawn(run.hijacked(upgrade));
     let headers = [
         (header::CONTENT_TYPE, content_type),
         (header::CONNECTION, "Upgrade"),
@@ -138,12 +143,12 @@ pub(crate) async fn start(
 /// A command that is being started.
 struct Run {
     api: Api,
-    command: Command,
+    command: ExecInstance,
 }
 
 impl Run {
     async fn begin(&self) -> Result<ExecSession, HostError> {
-        let Command {
+        let ExecInstance {
             id,
             container,
             request,
@@ -151,12 +156,12 @@ impl Run {
         } = &self.command;
         self.api
             .events
-            .tell(self.command.event_with_words("exec_start"));
+            .publish(self.command.event_with_command_line("exec_start"));
         let begun = self.api.containers.exec(container, request.clone()).await;
         match &begun {
             Ok(session) => {
                 let state = ExecState::Running(session.pid);
-                self.api.commands.note(id, state, session.resize.clone());
+                self.api.execs.set_state(id, state, session.resize.clone());
                 if let (Some(size), Some(terminal)) = (request.console_size, &session.resize) {
                     // The command may have ended already.
                     terminal.send(size).await.unwrap_or_default();
@@ -169,7 +174,7 @@ impl Run {
                 } else {
                     126
                 };
-                self.note_end(Some(code));
+                self.record_exit(Some(code));
             }
         }
         begun
@@ -177,17 +182,17 @@ impl Run {
 
     /// Waits for the end of the command and notes its exit code.
     async fn end(&self, exit: BoxFuture<'static, Option<i64>>) {
-        self.note_end(exit.await);
+        self.record_exit(exit.await);
     }
 
-    fn note_end(&self, code: Option<i64>) {
+    fn record_exit(&self, code: Option<i64>) {
         self.api
-            .commands
-            .note(&self.command.id, ExecState::Ended(code), None);
+            .execs
+            .set_state(&self.command.id, ExecState::Ended(code), None);
         let event = self.command.event("exec_die".to_owned());
         self.api
             .events
-            .tell(event.with("exitCode", code.unwrap_or(-1).to_string()));
+            .publish(event.with("exitCode", code.unwrap_or(-1).to_string()));
     }
 
     /// The form in which the client expects output. Empty for a stream that it did not ask for.
@@ -220,12 +225,12 @@ impl Run {
         ))
     }
 
-    /// Starts the command on a connection that the client has taken over.
-    async fn over(self, upgrade: OnUpgrade) {
+    /// Starts the command on a hijacked connection.
+    async fn hijacked(self, upgrade: OnUpgrade) {
         let connection = match upgrade.await {
             Ok(connection) => TokioIo::new(connection),
             Err(error) => {
-                tracing::debug!(%error, "a client left before its command was started");
+                tracing::debug!(%error, "cannot upgrade the connection; the exec process is not started");
                 return self.end(std::future::ready(None).boxed()).await;
             }
         };

@@ -12,7 +12,7 @@ use axum::{
 use swarm_api::{
     Refusal,
     container::{
-        self, Container, Waited,
+        self, Container, WaitResponse,
         view::{self, ContainerSummary},
     },
     filters::{self, ContainerFilters},
@@ -27,7 +27,7 @@ use crate::{
     http::{
         error::ApiError,
         log_stream::stream,
-        request::{Answer, Query, done, now, ok},
+        request::{HandlerResult, Query, empty, now, ok},
     },
 };
 use crate::{Containers, Images, System};
@@ -67,7 +67,7 @@ async fn list(
     State(system): State<Arc<dyn System>>,
     Extension(version): Extension<ApiVersion>,
     query: Query,
-) -> Answer {
+) -> HandlerResult {
     let filters = parse_filters(&query, filters::CONTAINERS)?;
     let limit = match query.get("limit").map_or("", String::as_str) {
         "" | "0" | "-1" => None,
@@ -91,7 +91,7 @@ async fn list(
     };
     let listed = wanted.take(limit.unwrap_or(usize::MAX)).map(|container| {
         let mut entry = match &measured {
-            Some((images, sizes)) => ContainerSummary::measured(container, images, sizes, now),
+            Some((images, sizes)) => ContainerSummary::with_sizes(container, images, sizes, now),
             None => ContainerSummary::from_container(container, now),
         };
         if version >= V1_52 {
@@ -118,12 +118,12 @@ async fn inspect(
     Extension(version): Extension<ApiVersion>,
     Path(id): Path<String>,
     query: Query,
-) -> Answer {
+) -> HandlerResult {
     let container = find(&*container_host, &id).await?;
     let mut shown = view::inspect(&container, version);
     if flag(&query, "size") {
         let (images, sizes) = (image_host.images().await?, system.disk_usage().await?);
-        let measured = ContainerSummary::measured(&container, &images, &sizes, now());
+        let measured = ContainerSummary::with_sizes(&container, &images, &sizes, now());
         shown["SizeRw"] = measured.size_rw.into();
         shown["SizeRootFs"] = measured.size_root_fs.into();
     }
@@ -134,7 +134,7 @@ async fn logs(
     State(container_host): State<Arc<dyn Containers>>,
     Path(id): Path<String>,
     query: Query,
-) -> Answer {
+) -> HandlerResult {
     let container = find(&*container_host, &id).await?;
     let options = LogOptions::from_query(&query, false)?;
     let lines = container_host
@@ -147,7 +147,7 @@ async fn remove(
     State(container_host): State<Arc<dyn Containers>>,
     Path(id): Path<String>,
     query: Query,
-) -> Answer {
+) -> HandlerResult {
     let container = find(&*container_host, &id).await?;
     let force = flag(&query, "force");
     if container.is_running() && !force {
@@ -159,7 +159,7 @@ async fn remove(
     container_host
         .remove_container(&container.id, force)
         .await?;
-    done(StatusCode::NO_CONTENT)
+    empty(StatusCode::NO_CONTENT)
 }
 
 /// Removes the containers that do not run.
@@ -167,7 +167,7 @@ async fn prune(
     State(container_host): State<Arc<dyn Containers>>,
     State(system): State<Arc<dyn System>>,
     query: Query,
-) -> Answer {
+) -> HandlerResult {
     let filters = parse_filters(&query, filters::PRUNE)?;
     let sizes = system.disk_usage().await?;
     let mut pruned = ContainersPruned::default();
@@ -194,10 +194,10 @@ async fn stop(
     State(container_host): State<Arc<dyn Containers>>,
     Path(id): Path<String>,
     query: Query,
-) -> Answer {
+) -> HandlerResult {
     let container = find(&*container_host, &id).await?;
     if !container.is_running() {
-        return done(StatusCode::NOT_MODIFIED);
+        return empty(StatusCode::NOT_MODIFIED);
     }
     let seconds = match query.get("t").map_or("", String::as_str) {
         "" => None,
@@ -209,14 +209,14 @@ async fn stop(
     container_host
         .stop_container(&container.id, seconds)
         .await?;
-    done(StatusCode::NO_CONTENT)
+    empty(StatusCode::NO_CONTENT)
 }
 
 async fn kill(
     State(container_host): State<Arc<dyn Containers>>,
     Path(id): Path<String>,
     query: Query,
-) -> Answer {
+) -> HandlerResult {
     let containers = container_host.containers().await?;
     let container = container::find(&containers, &id).map_err(|refusal| {
         let text = format!("cannot kill container: {id}: {refusal}");
@@ -231,20 +231,20 @@ async fn kill(
     }
     let signal = query.get("signal").map_or("", String::as_str);
     container_host.kill_container(&container.id, signal).await?;
-    done(StatusCode::NO_CONTENT)
+    empty(StatusCode::NO_CONTENT)
 }
 
-/// Answers with the exit code of a container as soon as it has ended.
+/// Responds with the exit code of a container as soon as it has ended.
 async fn wait(
     State(container_host): State<Arc<dyn Containers>>,
     Path(id): Path<String>,
     query: Query,
-) -> Answer {
+) -> HandlerResult {
     let condition = query.get("condition").map_or("", String::as_str);
     if !matches!(condition, "" | "not-running" | "next-exit") {
         return Err(Refusal::unsupported(format!("condition {condition:?}")).into());
     }
     let container = find(&*container_host, &id).await?;
     let status_code = container_host.wait_container(&container.id).await?;
-    ok(&Waited { status_code })
+    ok(&WaitResponse { status_code })
 }

@@ -18,15 +18,15 @@ use tokio::time::{Interval, interval};
 use crate::Containers;
 use crate::http::request::json_lines;
 use crate::{
-    http::request::{Answer, Query, now, ok},
+    http::request::{HandlerResult, Query, now, ok},
     routes::containers::find,
 };
 use std::sync::Arc;
 
-/// Time between two measurements.
+/// Time between two samples.
 const PERIOD: Duration = Duration::from_secs(1);
 
-/// A container that is measured again and again.
+/// A container that is sampled periodically.
 struct Watch {
     container_host: Arc<dyn Containers>,
     container: Container,
@@ -35,16 +35,16 @@ struct Watch {
 }
 
 impl Watch {
-    /// The next measurement. `None` when the container is gone.
+    /// The next sample. `None` when the container is gone.
     async fn next(mut self) -> Option<(Stats, Self)> {
         self.ticks.tick().await;
         let usage = self
             .container_host
-            .container_usage(&self.container.id)
+            .container_stats(&self.container.id)
             .await;
-        let (moment, usage) = (now(), usage.ok()?);
-        let before = std::mem::replace(&mut self.before, (moment, usage.cpu));
-        let stats = Stats::new(&self.container, (moment, usage), before);
+        let (time, usage) = (now(), usage.ok()?);
+        let before = std::mem::replace(&mut self.before, (time, usage.cpu));
+        let stats = Stats::new(&self.container, (time, usage), before);
         Some((stats, self))
     }
 }
@@ -53,7 +53,7 @@ pub(crate) async fn stats(
     State(container_host): State<Arc<dyn Containers>>,
     Path(id): Path<String>,
     query: Query,
-) -> Answer {
+) -> HandlerResult {
     let endless = !query.contains_key("stream") || flag(&query, "stream");
     let watch = Watch {
         container: find(&*container_host, &id).await?,
@@ -65,7 +65,7 @@ pub(crate) async fn stats(
     if endless {
         return Ok(json_lines(measured));
     }
-    // A client that wants one answer gets the second, which has the processor time of the first, too.
+    // A client that wants one sample gets the second, which has the CPU time of the first, too.
     let first = usize::from(!flag(&query, "one-shot"));
     Ok(json_lines(measured.skip(first).take(1)))
 }
@@ -74,12 +74,12 @@ pub(crate) async fn top(
     State(container_host): State<Arc<dyn Containers>>,
     Path(id): Path<String>,
     query: Query,
-) -> Answer {
+) -> HandlerResult {
     let container = find(&*container_host, &id).await?;
     if !container.is_running() {
         let text = format!("container {} is not running", container.id);
         return Err(Refusal::new(409, text).into());
     }
     let arguments = query.get("ps_args").map_or("-ef", String::as_str);
-    ok(&container_host.processes(&container.id, arguments).await?)
+    ok(&container_host.top(&container.id, arguments).await?)
 }

@@ -16,13 +16,13 @@ use tokio::sync::mpsc;
 
 use crate::{
     Api, HostRestore,
-    http::request::{Answer, Query, ok},
+    http::request::{HandlerResult, Query, ok},
     preconditions,
     routes::swarm::cluster::availability,
 };
 
-/// Pieces of a backup that wait until the manager has read the earlier ones.
-const PIECES: usize = 4;
+/// Chunks of a backup that wait until the manager has read the earlier ones.
+const CHUNKS: usize = 4;
 
 fn key(headers: &HeaderMap) -> Result<SecretKey, Refusal> {
     let text = headers.get(names::KEY_HEADER);
@@ -33,39 +33,46 @@ fn key(headers: &HeaderMap) -> Result<SecretKey, Refusal> {
     })
 }
 
-pub(crate) async fn backup(State(api): State<Api>, headers: HeaderMap) -> Answer {
+pub(crate) async fn backup(State(api): State<Api>, headers: HeaderMap) -> HandlerResult {
     // A backup needs no certificate, and is what saves an only manager whose own has expired.
     let mut membership = api.swarm.membership().await;
     membership.certificate_expired &= !membership.control_available;
     preconditions::check_manager(&membership)?;
-    let pieces = api.swarm.backup(&key(&headers)?).await?;
+    let chunks = api.swarm.backup(&key(&headers)?).await?;
     let headers = [(header::CONTENT_TYPE, "application/octet-stream")];
-    Ok((headers, Body::from_stream(pieces)).into_response())
+    Ok((headers, Body::from_stream(chunks)).into_response())
 }
 
-pub(crate) async fn restore(State(api): State<Api>, query: Query, request: Request) -> Answer {
+pub(crate) async fn restore(
+    State(api): State<Api>,
+    query: Query,
+    request: Request,
+) -> HandlerResult {
     let (parts, body) = request.into_parts();
-    let (sender, receiver) = mpsc::channel(PIECES);
-    let mut pieces = body.into_data_stream();
+    let (sender, receiver) = mpsc::channel(CHUNKS);
+    let mut chunks = body.into_data_stream();
     let sending = async {
         // After a refusal the rest is read and dropped: a client that cannot write its whole
         // request does not read the response.
-        while let Some(Ok(piece)) = pieces.next().await {
-            drop(sender.send(piece).await);
+        while let Some(Ok(chunk)) = chunks.next().await {
+            drop(sender.send(chunk).await);
         }
         drop(sender);
     };
-    let (restored, ()) = tokio::join!(make(&api, &query, &parts.headers, receiver), sending);
+    let (restored, ()) = tokio::join!(
+        restore_cluster(&api, &query, &parts.headers, receiver),
+        sending
+    );
     restored
 }
 
-async fn make(
+async fn restore_cluster(
     api: &Api,
     query: &Query,
     headers: &HeaderMap,
     backup: mpsc::Receiver<Bytes>,
-) -> Answer {
-    preconditions::check_outside(&api.swarm.membership().await)?;
+) -> HandlerResult {
+    preconditions::check_not_member(&api.swarm.membership().await)?;
     let given = |name: &str| query.get(name).map_or("", String::as_str);
     let addresses = api.swarm.addresses().await?;
     let listen = address::listen_address(given(names::LISTEN_ADDR), &addresses)?;

@@ -24,13 +24,13 @@ use crate::{
     Api, HostError, HostInit, HostJoin, TokenRotation,
     http::{
         error::ApiError,
-        request::{Answer, Query, done, json_request, object_version, ok},
+        request::{HandlerResult, Query, empty, json_request, object_version, ok},
     },
     preconditions,
     routes::lookup::manager,
 };
 
-pub(crate) async fn inspect(State(api): State<Api>) -> Answer {
+pub(crate) async fn inspect(State(api): State<Api>) -> HandlerResult {
     manager(&api).await?;
     ok(&Swarm::from_core(&api.control.cluster().await?))
 }
@@ -43,7 +43,7 @@ pub(crate) fn availability(text: &str) -> Result<Availability, ApiError> {
     }
 }
 
-pub(crate) async fn init(State(api): State<Api>, request: Request) -> Answer {
+pub(crate) async fn init(State(api): State<Api>, request: Request) -> HandlerResult {
     let (_, body) = json_request(request).await?;
     let request = InitRequest::from_json(&body)?;
     preconditions::check_init(&api.swarm.membership().await, request.force_new_cluster)?;
@@ -68,7 +68,7 @@ pub(crate) async fn init(State(api): State<Api>, request: Request) -> Answer {
 /// A manager's error for a token without a secret.
 const NO_TOKEN: &str = "A valid join token is necessary to join this cluster";
 
-pub(crate) async fn join(State(api): State<Api>, request: Request) -> Answer {
+pub(crate) async fn join(State(api): State<Api>, request: Request) -> HandlerResult {
     let (_, body) = json_request(request).await?;
     let membership = api.swarm.membership().await;
     if membership.state == MembershipState::Active {
@@ -76,12 +76,12 @@ pub(crate) async fn join(State(api): State<Api>, request: Request) -> Answer {
         let join = join.map_err(|_| HostError::AlreadyMember)?;
         api.swarm.rejoin(join).await?;
     } else {
-        preconditions::check_outside(&membership)?;
+        preconditions::check_not_member(&membership)?;
         let join = read_join(&api, &body, false).await?;
         api.swarm.join(join).await?;
     }
     api.events.new_manager.notify_one();
-    done(StatusCode::OK)
+    empty(StatusCode::OK)
 }
 
 async fn read_join(api: &Api, body: &[u8], is_member: bool) -> Result<HostJoin, ApiError> {
@@ -90,7 +90,7 @@ async fn read_join(api: &Api, body: &[u8], is_member: bool) -> Result<HostJoin, 
         return Err(Refusal::invalid("at least 1 RemoteAddr is required to join").into());
     }
     if request.join_token.is_empty() {
-        // A manager would answer the same, so it is not asked.
+        // A manager would return the same error, so no request is sent.
         return Err(ControlError::new(Code::InvalidArgument, NO_TOKEN).into());
     }
     let addresses = api.swarm.addresses().await?;
@@ -116,7 +116,7 @@ async fn read_join(api: &Api, body: &[u8], is_member: bool) -> Result<HostJoin, 
     })
 }
 
-pub(crate) async fn leave(State(api): State<Api>, query: Query) -> Answer {
+pub(crate) async fn leave(State(api): State<Api>, query: Query) -> HandlerResult {
     let membership = api.swarm.membership().await;
     let force = flag(&query, "force");
     let nodes = if membership.manager && !force {
@@ -126,10 +126,14 @@ pub(crate) async fn leave(State(api): State<Api>, query: Query) -> Answer {
     };
     preconditions::check_leave(&membership, nodes.as_deref(), force)?;
     api.swarm.leave().await?;
-    done(StatusCode::OK)
+    empty(StatusCode::OK)
 }
 
-pub(crate) async fn update(State(api): State<Api>, query: Query, request: Request) -> Answer {
+pub(crate) async fn update(
+    State(api): State<Api>,
+    query: Query,
+    request: Request,
+) -> HandlerResult {
     let (_, body) = json_request(request).await?;
     let version = object_version(&query, "swarm")?;
     let spec: ClusterSpec = json::parse(&body)?;
@@ -145,11 +149,11 @@ pub(crate) async fn update(State(api): State<Api>, query: Query, request: Reques
     api.control
         .update_cluster(version, spec, rotation, root)
         .await?;
-    done(StatusCode::OK)
+    empty(StatusCode::OK)
 }
 
 /// The key that unlocks a restarted manager; empty while managers are not locked.
-pub(crate) async fn unlock_key(State(api): State<Api>) -> Answer {
+pub(crate) async fn unlock_key(State(api): State<Api>) -> HandlerResult {
     manager(&api).await?;
     let key = api.control.unlock_key().await?;
     ok(&UnlockKey {
@@ -158,7 +162,7 @@ pub(crate) async fn unlock_key(State(api): State<Api>) -> Answer {
 }
 
 /// Gives a locked manager its key. Like Docker, it first checks whether the manager is locked, then the key.
-pub(crate) async fn unlock(State(api): State<Api>, request: Request) -> Answer {
+pub(crate) async fn unlock(State(api): State<Api>, request: Request) -> HandlerResult {
     let (_, body) = json_request(request).await?;
     let given: UnlockKey = json::parse(&body)?;
     match preconditions::check_manager(&api.swarm.membership().await) {
@@ -175,5 +179,5 @@ pub(crate) async fn unlock(State(api): State<Api>, request: Request) -> Answer {
     })?;
     api.swarm.unlock(&key).await?;
     api.events.new_manager.notify_one();
-    done(StatusCode::OK)
+    empty(StatusCode::OK)
 }

@@ -1,4 +1,5 @@
-//! TODO
+//! The routes of the cluster: `/swarm`, `/nodes`, `/services`, `/tasks`, `/secrets`, `/configs` and
+//! `/traffic`.
 
 mod backup;
 mod cluster;

@@ -13,11 +13,11 @@ use swarm_api::{
 use crate::http::request::parse_filters;
 use crate::{
     Api,
-    http::request::{Answer, Query, done, json_request, object_version, ok},
+    http::request::{HandlerResult, Query, empty, json_request, object_version, ok},
     routes::lookup::{manager, node},
 };
 
-pub(crate) async fn list(State(api): State<Api>, query: Query) -> Answer {
+pub(crate) async fn list(State(api): State<Api>, query: Query) -> HandlerResult {
     let filters = parse_filters(&query, filters::NODES)?;
     manager(&api).await?;
     let mut listed = Vec::new();
@@ -29,7 +29,7 @@ pub(crate) async fn list(State(api): State<Api>, query: Query) -> Answer {
     ok(&listed)
 }
 
-pub(crate) async fn inspect(State(api): State<Api>, Path(id): Path<String>) -> Answer {
+pub(crate) async fn inspect(State(api): State<Api>, Path(id): Path<String>) -> HandlerResult {
     manager(&api).await?;
     ok(&Node::from_core(&node(&api, &id).await?))
 }
@@ -39,7 +39,7 @@ pub(crate) async fn update(
     Path(id): Path<String>,
     query: Query,
     request: Request,
-) -> Answer {
+) -> HandlerResult {
     let (_, body) = json_request(request).await?;
     let spec: NodeSpec = json::parse(&body)?;
     let version = object_version(&query, "node")?;
@@ -47,14 +47,18 @@ pub(crate) async fn update(
     let spec = spec.into_core()?;
     let node = node(&api, &id).await?;
     api.control.update_node(&node.id, version, spec).await?;
-    done(StatusCode::OK)
+    empty(StatusCode::OK)
 }
 
-pub(crate) async fn remove(State(api): State<Api>, Path(id): Path<String>, query: Query) -> Answer {
+pub(crate) async fn remove(
+    State(api): State<Api>,
+    Path(id): Path<String>,
+    query: Query,
+) -> HandlerResult {
     manager(&api).await?;
     let node = node(&api, &id).await?;
     api.control
         .remove_node(&node.id, flag(&query, "force"))
         .await?;
-    done(StatusCode::OK)
+    empty(StatusCode::OK)
 }

@@ -14,13 +14,17 @@ use swarm_core::model::FileKind;
 use crate::http::request::parse_filters;
 use crate::{
     Api,
-    http::request::{Answer, Query, created, done, json_request, object_version, ok},
+    http::request::{HandlerResult, Query, created, empty, json_request, object_version, ok},
     routes::lookup::manager,
 };
 
 type Kind = Extension<FileKind>;
 
-pub(crate) async fn list(State(api): State<Api>, Extension(kind): Kind, query: Query) -> Answer {
+pub(crate) async fn list(
+    State(api): State<Api>,
+    Extension(kind): Kind,
+    query: Query,
+) -> HandlerResult {
     let filters = parse_filters(&query, filters::FILES)?;
     manager(&api).await?;
     let files = api.control.files(kind).await?;
@@ -32,7 +36,7 @@ pub(crate) async fn inspect(
     State(api): State<Api>,
     Extension(kind): Kind,
     Path(id): Path<String>,
-) -> Answer {
+) -> HandlerResult {
     manager(&api).await?;
     ok(&File::from_core(&api.control.file(kind, &id).await?))
 }
@@ -41,7 +45,7 @@ pub(crate) async fn create(
     State(api): State<Api>,
     Extension(kind): Kind,
     request: Request,
-) -> Answer {
+) -> HandlerResult {
     let (_, body) = json_request(request).await?;
     manager(&api).await?;
     let id = api.control.create_file(kind, FileSpec::from_json(&body)?);
@@ -56,23 +60,23 @@ pub(crate) async fn update(
     Path(id): Path<String>,
     query: Query,
     request: Request,
-) -> Answer {
+) -> HandlerResult {
     let (_, body) = json_request(request).await?;
     let version = object_version(&query, kind.name())?;
     manager(&api).await?;
     let spec = FileSpec::from_json(&body)?;
     let id = api.control.file(kind, &id).await?.id;
     api.control.update_file(kind, &id, version, spec).await?;
-    done(StatusCode::OK)
+    empty(StatusCode::OK)
 }
 
 pub(crate) async fn remove(
     State(api): State<Api>,
     Extension(kind): Kind,
     Path(id): Path<String>,
-) -> Answer {
+) -> HandlerResult {
     manager(&api).await?;
     let id = api.control.file(kind, &id).await?.id;
     api.control.remove_file(kind, &id).await?;
-    done(StatusCode::NO_CONTENT)
+    empty(StatusCode::NO_CONTENT)
 }

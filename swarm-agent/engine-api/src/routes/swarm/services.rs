@@ -20,12 +20,14 @@ use crate::{
     http::{
         error::ApiError,
         log_stream::stream,
-        request::{Answer, Query, created, done, json_request, object_version, ok, registry_auth},
+        request::{
+            HandlerResult, Query, created, empty, json_request, object_version, ok, registry_auth,
+        },
     },
     routes::lookup::{manager, service_networks},
 };
 
-pub(crate) async fn list(State(api): State<Api>, query: Query) -> Answer {
+pub(crate) async fn list(State(api): State<Api>, query: Query) -> HandlerResult {
     let filters = parse_filters(&query, filters::SERVICES)?;
     manager(&api).await?;
     let services = api.control.services().await?;
@@ -51,7 +53,7 @@ pub(crate) async fn inspect(
     State(api): State<Api>,
     Path(id): Path<String>,
     query: Query,
-) -> Answer {
+) -> HandlerResult {
     manager(&api).await?;
     let service = api.control.service(&id).await?;
     ok(&Service::from_core(
@@ -80,13 +82,13 @@ async fn new_spec(api: &Api, request: Request) -> Result<model::ServiceSpec, Api
 }
 
 /// Where the tasks of a service would run. The body is that of a request to create it.
-pub(crate) async fn preview(State(api): State<Api>, request: Request) -> Answer {
+pub(crate) async fn preview(State(api): State<Api>, request: Request) -> HandlerResult {
     let spec = new_spec(&api, request).await?;
     let preview = api.control.preview_service(spec).await?;
     ok(&ServicePreview::from_core(&preview))
 }
 
-pub(crate) async fn create(State(api): State<Api>, request: Request) -> Answer {
+pub(crate) async fn create(State(api): State<Api>, request: Request) -> HandlerResult {
     let spec = new_spec(&api, request).await?;
     let warnings = warnings(&api, &spec).await?;
     let id = api.control.create_service(spec).await?;
@@ -111,7 +113,7 @@ pub(crate) async fn update(
     Path(id): Path<String>,
     query: Query,
     request: Request,
-) -> Answer {
+) -> HandlerResult {
     let (headers, body) = json_request(request).await?;
     let version = object_version(&query, "service")?;
     manager(&api).await?;
@@ -146,14 +148,18 @@ pub(crate) async fn update(
     ok(&ServiceUpdated { warnings })
 }
 
-pub(crate) async fn remove(State(api): State<Api>, Path(id): Path<String>) -> Answer {
+pub(crate) async fn remove(State(api): State<Api>, Path(id): Path<String>) -> HandlerResult {
     manager(&api).await?;
     let service = api.control.service(&id).await?;
     api.control.remove_service(&service.id).await?;
-    done(StatusCode::OK)
+    empty(StatusCode::OK)
 }
 
-pub(crate) async fn logs(State(api): State<Api>, Path(id): Path<String>, query: Query) -> Answer {
+pub(crate) async fn logs(
+    State(api): State<Api>,
+    Path(id): Path<String>,
+    query: Query,
+) -> HandlerResult {
     let options = LogOptions::from_query(&query, true)?;
     manager(&api).await?;
     let service = api.control.service(&id).await?;

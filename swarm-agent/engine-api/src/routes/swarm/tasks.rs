@@ -16,12 +16,12 @@ use crate::{
     http::{
         error::ApiError,
         log_stream::stream,
-        request::{Answer, Query, ok},
+        request::{HandlerResult, Query, ok},
     },
     routes::lookup::{manager, networks_by_id, node},
 };
 
-pub(crate) async fn list(State(api): State<Api>, query: Query) -> Answer {
+pub(crate) async fn list(State(api): State<Api>, query: Query) -> HandlerResult {
     let filters = parse_filters(&query, filters::TASKS)?;
     manager(&api).await?;
     let wanted_services = services(&api, &filters).await?;
@@ -29,7 +29,7 @@ pub(crate) async fn list(State(api): State<Api>, query: Query) -> Answer {
     let scope = scope(wanted_services.as_ref(), wanted_nodes.as_ref());
     let filters = TaskFilters::new(filters, wanted_services, wanted_nodes)?;
     let tasks = api.control.tasks(scope).await?;
-    // Clients that wait for an update poll this list, so only what the answer needs is fetched.
+    // Clients that wait for an update poll this list, so only what the response needs is fetched.
     let (all, nodes) = if filters.needs_services() {
         (api.control.services().await?, api.control.nodes().await?)
     } else {
@@ -77,7 +77,8 @@ async fn nodes(api: &Api, filters: &Filters) -> Result<Option<BTreeSet<NodeId>>,
     Ok(Some(found))
 }
 
-/// The smallest list that holds the answer. Clients poll the tasks of one service five times a second.
+/// The smallest list that holds the response. Clients poll the tasks of one service five times a
+/// second.
 fn scope(services: Option<&BTreeSet<ServiceId>>, nodes: Option<&BTreeSet<NodeId>>) -> TaskScope {
     let only = |ids: &BTreeSet<ServiceId>| (ids.len() == 1).then(|| ids.first().cloned())?;
     if let Some(service) = services.and_then(only) {
@@ -91,13 +92,17 @@ fn scope(services: Option<&BTreeSet<ServiceId>>, nodes: Option<&BTreeSet<NodeId>
     }
 }
 
-pub(crate) async fn inspect(State(api): State<Api>, Path(id): Path<String>) -> Answer {
+pub(crate) async fn inspect(State(api): State<Api>, Path(id): Path<String>) -> HandlerResult {
     manager(&api).await?;
     let task = api.control.task(&id).await?;
     ok(&Task::from_core(&task, &networks_by_id(&api).await?))
 }
 
-pub(crate) async fn logs(State(api): State<Api>, Path(id): Path<String>, query: Query) -> Answer {
+pub(crate) async fn logs(
+    State(api): State<Api>,
+    Path(id): Path<String>,
+    query: Query,
+) -> HandlerResult {
     let options = LogOptions::from_query(&query, true)?;
     manager(&api).await?;
     let task = api.control.task(&id).await?;

@@ -57,8 +57,8 @@ pub(crate) struct State {
     /// What the host was asked to do, for assertions.
     pub(crate) asked: Vec<String>,
     /// How often containers were measured.
-    pub(crate) measured: u64,
-    /// The container engine does not answer.
+    pub(crate) samples: u64,
+    /// The container engine does not respond.
     pub(crate) containers_fail: bool,
     made: u64,
 }
@@ -148,9 +148,9 @@ pub(crate) fn tls() -> NodeTls {
 }
 
 /// Random bytes for identifiers.
-pub(crate) struct Dice;
+pub(crate) struct OsRandom;
 
-impl Random for Dice {
+impl Random for OsRandom {
     fn fill(&mut self, bytes: &mut [u8]) {
         getrandom::fill(bytes).unwrap();
     }

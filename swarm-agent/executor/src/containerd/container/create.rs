@@ -1,5 +1,6 @@
-//! Makes a container: folder, snapshot, files, volumes, runtime specification, containerd's object. What fails in between
-//! leaves nothing but named volumes, and those only when they are complete; Docker keeps them as well.
+//! Makes a container: directory, snapshot, files, volumes, runtime specification, containerd's
+//! object. What fails in between leaves nothing but named volumes, and those only when they are
+//! complete; Docker keeps them as well.
 
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
@@ -16,7 +17,7 @@ use tonic::Code;
 
 use super::record::{Record, visible_labels};
 use super::rootfs::{Mounted, Root};
-use crate::container_dir::ContainerFolder;
+use crate::container_dir::ContainerDir;
 use crate::containerd::image::store::LocalImage;
 use crate::containerd::runtime::stored_runtime;
 use crate::containerd::{Engine, joined};
@@ -25,7 +26,7 @@ use crate::host::{HostFeatures, mount_table};
 use crate::logs::forward::check_logger;
 use crate::oci::mounts::{normalise, of_user, validate};
 use crate::oci::{self, Prepared};
-use crate::secrets_tmpfs::MemoryFiles;
+use crate::secrets_tmpfs::SecretsTmpfs;
 use crate::spec::{ContainerId, ContainerSetup, stop_signal};
 use crate::volumes::{VolumeStore, copy::copy_tree};
 use crate::{Error, ImageReference, oci::user, sys::time};
@@ -45,19 +46,19 @@ impl Engine {
             failure: None,
         })?;
         let _creating = self.containers.lock(id.as_str()).await;
-        let foreign = self.foreign_volumes(&setup.spec)?;
-        let _mounting = self.lock_volumes(&foreign).await;
+        let mounted = self.mounted_volumes(&setup.spec)?;
+        let _mounting = self.lock_volumes(&mounted).await;
         // What cannot be changed now is tried again, and reported, at the start.
         self.update_volumes(None, &setup.spec).await?;
-        let folder = self.new_folder(id).await?;
+        let directory = self.new_directory(id).await?;
         let rootfs = match self.prepare_snapshot(id, &image.top_snapshot).await {
             Ok(rootfs) => rootfs,
             Err(error) => {
-                folder.remove()?;
+                directory.remove()?;
                 return Err(error);
             }
         };
-        let creation = self.creation(id, setup, image, folder);
+        let creation = self.creation(id, setup, image, directory);
         let prepared = joined(tokio::task::spawn_blocking(move || {
             creation.prepare(&rootfs)
         }));
@@ -67,9 +68,9 @@ impl Engine {
         };
         if made.is_err() {
             self.remove_files(id, &self.config.snapshotter).await?;
-            self.unmount_unused(&foreign).await;
+            self.unmount_unused(&mounted).await;
         } else {
-            self.announce(Event::Created { id: id.clone() });
+            self.publish(Event::Created { id: id.clone() });
         }
         made
     }
@@ -79,7 +80,7 @@ impl Engine {
         id: &ContainerId,
         setup: ContainerSetup,
         image: LocalImage,
-        folder: ContainerFolder,
+        directory: ContainerDir,
     ) -> Creation {
         let privileges = &setup.spec.privileges;
         Creation {
@@ -87,10 +88,10 @@ impl Engine {
             apparmor_profile: self.apparmor.profile(privileges.apparmor_disabled),
             setup,
             image,
-            folder,
+            directory,
             volumes: self.volumes.clone(),
             events: self.events.clone(),
-            memory: self.memory.clone(),
+            secrets: self.secrets.clone(),
             cgroups_path: self.cgroups_path(id),
             init_binary: self.init_binary.clone(),
             host: self.host.clone(),
@@ -99,9 +100,10 @@ impl Engine {
         }
     }
 
-    /// The container's folder. A folder without a container is what an interrupted creation left.
-    async fn new_folder(&self, id: &ContainerId) -> Result<ContainerFolder, Error> {
-        let created = self.folders.create(id);
+    /// The container's directory. A directory without a container is what an interrupted creation
+    /// left.
+    async fn new_directory(&self, id: &ContainerId) -> Result<ContainerDir, Error> {
+        let created = self.directories.create(id);
         if !matches!(created, Err(Error::ContainerExists { .. })) {
             return created;
         }
@@ -109,24 +111,24 @@ impl Engine {
             Ok(_) => created,
             Err(Error::NoSuchContainer { .. }) => {
                 self.remove_files(id, &self.config.snapshotter).await?;
-                self.folders.create(id)
+                self.directories.create(id)
             }
             Err(error) => Err(error),
         }
     }
 
-    /// Everything of a container that is not containerd's object. The folder goes last, because it tells that there is
-    /// something to remove.
+    /// Everything of a container that is not containerd's object. The directory goes last, because
+    /// it tells that there is something to remove.
     pub(crate) async fn remove_files(
         &self,
         id: &ContainerId,
         snapshotter: &str,
     ) -> Result<(), Error> {
         self.remove_snapshot(snapshotter, id.as_str()).await?;
-        self.memory.remove(id)?;
-        let folder = self.folders.folder(id);
+        self.secrets.remove(id)?;
+        let directory = self.directories.directory(id);
         // The container decided how much there is to remove.
-        joined(tokio::task::spawn_blocking(move || folder.remove())).await
+        joined(tokio::task::spawn_blocking(move || directory.remove())).await
     }
 
     async fn prepare_snapshot(
@@ -203,10 +205,10 @@ struct Creation {
     id: ContainerId,
     setup: ContainerSetup,
     image: LocalImage,
-    folder: ContainerFolder,
+    directory: ContainerDir,
     volumes: VolumeStore,
     events: broadcast::Sender<Event>,
-    memory: MemoryFiles,
+    secrets: SecretsTmpfs,
     cgroups_path: String,
     init_binary: PathBuf,
     host: HostFeatures,
@@ -219,7 +221,7 @@ impl Creation {
     /// Everything that needs files: blocks while it reads and copies. Volumes are made last, when nothing else can be
     /// refused any more.
     fn prepare(mut self, rootfs: &[types::Mount]) -> Result<(Value, Record), Error> {
-        let mounted = Mounted::new(rootfs, &self.folder.scratch())?;
+        let mounted = Mounted::new(rootfs, &self.directory.scratch())?;
         let root = mounted.root()?;
         let (spec, defaults) = (&self.setup.spec, &self.image.defaults);
         let mounts = self.mounts()?;
@@ -232,7 +234,7 @@ impl Creation {
         let effective = EffectiveConfig::new(spec, defaults);
         check_logger(self.setup.log_driver.as_ref())?;
         self.make_mounts(&root, &mounts)?;
-        // Whoever may list containers must not find credentials and secrets.
+        // A user who may list containers must not find credentials and secrets.
         self.setup.spec.registry_auth.clear();
         self.setup.files.clear();
         let record = Record {
@@ -262,17 +264,17 @@ impl Creation {
             .find(|name| !name.is_empty());
         let user_name = user_name.map_or("", String::as_str);
         let users = mounts.iter().enumerate();
-        let users = users.map(|(number, (mount, data))| match part_of_volume(mount) {
-            Some(_) => of_user(mount, &self.memory.part(&self.id, number)),
+        let users = users.map(|(number, (mount, data))| match volume_subpath(mount) {
+            Some(_) => of_user(mount, &self.secrets.subpath_mount(&self.id, number)),
             None => of_user(mount, data),
         });
-        let files = self.memory.mounts(&self.id, &self.setup.files);
+        let files = self.secrets.mounts(&self.id, &self.setup.files);
         Ok(Prepared {
             user: user::resolve(&root.accounts()?, user_name, &spec.groups)?,
             mounts: users.chain(files).collect(),
-            hostname_file: self.folder.hostname(),
-            hosts_file: self.folder.hosts(),
-            resolv_conf_file: self.folder.resolv_conf(),
+            hostname_file: self.directory.hostname(),
+            hosts_file: self.directory.hosts(),
+            resolv_conf_file: self.directory.resolv_conf(),
             cgroups_path: self.cgroups_path.clone(),
             host: self.host.clone(),
             apparmor_profile: self.apparmor_profile,
@@ -283,18 +285,18 @@ impl Creation {
 
     /// Makes what is mounted: secrets, configs and volumes.
     fn make_mounts(&self, root: &Root, mounts: &[(Mount, PathBuf)]) -> Result<(), Error> {
-        let has_parts = mounts
+        let has_subpaths = mounts
             .iter()
-            .any(|(mount, _)| part_of_volume(mount).is_some());
-        if has_parts || !self.setup.files.is_empty() {
-            self.memory.make(&self.id)?;
-            self.memory.write(&self.id, &self.setup.files)?;
+            .any(|(mount, _)| volume_subpath(mount).is_some());
+        if has_subpaths || !self.setup.files.is_empty() {
+            self.secrets.make(&self.id)?;
+            self.secrets.write(&self.id, &self.setup.files)?;
         }
         for (number, (mount, path)) in mounts.iter().enumerate() {
             self.make_volume(mount, path, root)?;
-            if let Some(part) = part_of_volume(mount) {
-                let found = Root::open(path)?.part(part)?;
-                self.memory.hold(&self.id, number, &found)?;
+            if let Some(part) = volume_subpath(mount) {
+                let found = Root::open(path)?.subpath(part)?;
+                self.secrets.mount_subpath(&self.id, number, &found)?;
             }
         }
         Ok(())
@@ -331,7 +333,7 @@ impl Creation {
         match &mount.kind {
             MountKind::Bind(bind) => bind_source(bind),
             MountKind::Volume(volume) if volume.source.is_empty() => {
-                Ok(self.folder.anonymous_volume(index))
+                Ok(self.directory.anonymous_volume(index))
             }
             MountKind::Volume(volume) => self.volumes.data(&volume.source),
             MountKind::Tmpfs(_) => Ok(PathBuf::new()),
@@ -368,18 +370,18 @@ impl Creation {
                     .send(Event::VolumeCreated { name: name.clone() }),
             );
         }
-        if volume.is_foreign() {
+        if volume.needs_mount() {
             volume.mount()?;
         }
-        let seen = Root::open(path)?.directory(part_of_volume(mount).unwrap_or("."));
+        let seen = Root::open(path)?.directory(volume_subpath(mount).unwrap_or("."));
         let filled =
             seen.and_then(|seen| seen.map_or(Ok(()), |seen| volume.fill(&seen, source.as_ref())));
         filled.map_err(Error::file(COPY, path))
     }
 }
 
-/// The part of a volume that the container sees, if it is not the whole volume.
-fn part_of_volume(mount: &Mount) -> Option<&str> {
+/// The subpath of a volume that the container sees, if it is not the whole volume.
+fn volume_subpath(mount: &Mount) -> Option<&str> {
     match &mount.kind {
         MountKind::Volume(volume) => Some(volume.subpath.as_str()).filter(|part| !part.is_empty()),
         MountKind::Bind(_) | MountKind::Tmpfs(_) => None,
@@ -402,7 +404,7 @@ fn bind_source(bind: &BindMount) -> Result<PathBuf, Error> {
     })
 }
 
-/// Refuses a propagation that the host's mount cannot give, in Docker's words.
+/// Refuses a propagation that the host's mount cannot give, with Docker's message.
 fn check_propagation(bind: &BindMount, path: &Path) -> Result<(), Error> {
     let is_slave = bind.propagation.ends_with("slave");
     if !is_slave && !bind.propagation.ends_with("shared") {

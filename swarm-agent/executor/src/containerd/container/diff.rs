@@ -1,4 +1,5 @@
-//! What a container has changed in the files of its image: the upper folder of its overlay file system.
+//! What a container has changed in the files of its image: the upper directory of its overlay file
+//! system.
 
 use std::fs::{self, File, Metadata};
 use std::io;
@@ -9,27 +10,27 @@ use crate::Error;
 use crate::containerd::{Engine, joined};
 use crate::executor::{Change, ChangeKind};
 use crate::spec::ContainerId;
-use crate::sys::dir_tree::{descriptor_path, subfolder};
+use crate::sys::dir_tree::{descriptor_path, subdirectory};
 
 /// Files that the runtime makes so that the container's own ones can be mounted there.
-const OF_THE_RUNTIME: [&str; 3] = ["/etc/hostname", "/etc/hosts", "/etc/resolv.conf"];
+const RUNTIME_PATHS: [&str; 3] = ["/etc/hostname", "/etc/hosts", "/etc/resolv.conf"];
 
 impl Engine {
     pub(crate) async fn changes(&self, id: &ContainerId) -> Result<Vec<Change>, Error> {
         // Says which container is missing.
         self.record(id).await?;
         let mounts = self.snapshot_mounts(id).await?;
-        let folders = |name: &str| -> Vec<PathBuf> {
+        let directories = |name: &str| -> Vec<PathBuf> {
             let mut options = mounts.iter().flat_map(|mount| &mount.options);
             let found = options.find_map(|option| option.strip_prefix(name));
             let found = found.into_iter().flat_map(|found| found.split(':'));
             found.map(PathBuf::from).collect()
         };
-        let (upper, lower) = (folders("upperdir="), folders("lowerdir="));
+        let (upper, lower) = (directories("upperdir="), directories("lowerdir="));
         let Some(upper) = upper.into_iter().next() else {
-            return Err(Error::Answer {
+            return Err(Error::BadResponse {
                 call: "snapshot mounts",
-                reason: "only snapshots of overlayfs tell what has changed".to_owned(),
+                reason: "changes can be listed only with the overlayfs snapshotter".to_owned(),
             });
         };
         joined(tokio::task::spawn_blocking(move || {
@@ -40,16 +41,17 @@ impl Engine {
     }
 }
 
-/// Compares the upper folder with what lies below it. The container may change it meanwhile, so no link is followed.
+/// Compares the upper directory with what lies below it. The container may change it meanwhile, so
+/// no link is followed.
 fn changes(upper: &Path, lower: &[PathBuf]) -> io::Result<Vec<Change>> {
     let top = File::open(upper)?;
     let mut changes = Vec::new();
-    let mut folders = vec![PathBuf::from(".")];
-    while let Some(folder) = folders.pop() {
-        let opened = subfolder(&top, &folder)?;
+    let mut directories = vec![PathBuf::from(".")];
+    while let Some(directory) = directories.pop() {
+        let opened = subdirectory(&top, &directory)?;
         for entry in fs::read_dir(descriptor_path(&opened))? {
             let entry = entry?;
-            let path = folder.join(entry.file_name());
+            let path = directory.join(entry.file_name());
             let metadata = entry.metadata()?;
             let kind = if is_whiteout(&metadata) {
                 ChangeKind::Deleted
@@ -59,7 +61,7 @@ fn changes(upper: &Path, lower: &[PathBuf]) -> io::Result<Vec<Change>> {
                 ChangeKind::Added
             };
             if metadata.is_dir() {
-                folders.push(path.clone());
+                directories.push(path.clone());
             }
             let shown = path.strip_prefix(".").unwrap_or(&path);
             changes.push(Change {
@@ -69,7 +71,7 @@ fn changes(upper: &Path, lower: &[PathBuf]) -> io::Result<Vec<Change>> {
         }
     }
     changes.retain(|change| {
-        !OF_THE_RUNTIME
+        !RUNTIME_PATHS
             .iter()
             .any(|own| change.path == Path::new(own))
     });

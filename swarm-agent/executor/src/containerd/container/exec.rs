@@ -123,7 +123,7 @@ impl Engine {
             let message = status.message();
             return Err(Error::Exec {
                 exit_code: start_exit_code(message),
-                // What containerd says beside the runtime's words.
+                // What containerd says beside the runtime's message.
                 message: message
                     .strip_suffix(": unknown")
                     .unwrap_or(message)
@@ -199,7 +199,7 @@ impl Engine {
         tokio::spawn(async move {
             while let Some(bytes) = receiver.recv().await {
                 if let Err(error) = pipe.write_all(&bytes).await {
-                    tracing::debug!(%error, "a command does not read its input");
+                    tracing::debug!(%error, "cannot write to the stdin of an exec process");
                     break;
                 }
             }
@@ -236,7 +236,7 @@ impl Engine {
     /// The container's own process with the command's changes.
     async fn exec_process(&self, id: &ContainerId, spec: &ExecSpec) -> Result<Value, Error> {
         let stored = self.stored(id).await?;
-        let unusable = |reason: String| Error::Answer {
+        let unusable = |reason: String| Error::BadResponse {
             call: "get container",
             reason,
         };

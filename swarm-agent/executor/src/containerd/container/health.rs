@@ -86,7 +86,7 @@ impl Engine {
         let Some(plan) = record.health else {
             return;
         };
-        let history = engine.folders.folder(id).history();
+        let history = engine.directories.directory(id).history();
         let started_at = history.started_at.unwrap_or(record.created_at);
         engine.monitors.ensure(id, || {
             let (sender, health) = watch::channel(Health::resumed(history.was_healthy));
@@ -102,12 +102,12 @@ impl Engine {
     }
 
     /// Remembers that a probe has succeeded, for the agent that comes after this one.
-    async fn note_healthy(&self, id: &ContainerId) {
+    async fn record_healthy(&self, id: &ContainerId) {
         let _noting = self.containers.lock(id.as_str()).await;
-        let folder = self.folders.folder(id);
-        let mut history = folder.history();
+        let directory = self.directories.directory(id);
+        let mut history = directory.history();
         history.was_healthy = true;
-        folder.note_history(history);
+        directory.record_history(history);
     }
 }
 
@@ -133,7 +133,7 @@ impl Check {
                 Err(Error::NotRunning { .. } | Error::NoSuchContainer { .. }) => return,
                 // This says nothing about the container, which runs on without containerd.
                 Err(error @ Error::Unreachable { .. }) => {
-                    tracing::debug!(container = %self.id, %error, "no health check");
+                    tracing::debug!(container = %self.id, %error, "skipping a health check");
                     continue;
                 }
                 Err(error) => (-1, error.to_string()),
@@ -148,17 +148,17 @@ impl Check {
             health.send_modify(|health| health.record(&self.plan, self.started_at, probe));
             let status = health.borrow().status;
             if status != before {
-                self.announce(status).await;
+                self.publish(status).await;
             }
         }
     }
 
-    async fn announce(&self, status: HealthStatus) {
+    async fn publish(&self, status: HealthStatus) {
         tracing::info!(container = %self.id, ?status, "the health of a container has changed");
         let id = self.id.clone();
-        self.engine.announce(Event::HealthChanged { id, status });
+        self.engine.publish(Event::HealthChanged { id, status });
         if status == HealthStatus::Healthy {
-            self.engine.note_healthy(&self.id).await;
+            self.engine.record_healthy(&self.id).await;
         }
     }
 

@@ -1,5 +1,6 @@
-//! Starts, signals, stops and removes containers. The end of a container is recorded in its folder before containerd's task
-//! is deleted, so an agent that is killed in between repeats the step and loses nothing.
+//! Starts, signals, stops and removes containers. The end of a container is recorded in its
+//! directory before containerd's task is deleted, so an agent that is killed in between repeats the
+//! step and loses nothing.
 
 use std::time::Duration;
 
@@ -14,7 +15,7 @@ use swarm_disk::Survives;
 use tonic::Code;
 
 use super::record::Record;
-use crate::container_dir::{ContainerFolder, History};
+use crate::container_dir::{ContainerDir, History};
 use crate::containerd::client::unless_missing;
 use crate::containerd::{Engine, cgroup, shims, tolerate};
 use crate::executor::{Event, Exit};
@@ -28,14 +29,14 @@ const RECONNECT_DELAY: Duration = Duration::from_millis(200);
 const CLEANUP_DELAY: Duration = Duration::from_millis(20);
 const CLEANUP_ATTEMPTS: u32 = 500;
 /// How long killed processes may take to end. What takes longer waits in the kernel, and may never end.
-const KILLED_FOR_AT_MOST: Duration = Duration::from_secs(10);
+const KILL_TIMEOUT: Duration = Duration::from_secs(10);
 
 impl Engine {
     pub(crate) async fn start(&self, id: &ContainerId) -> Result<u32, Error> {
         let _starting = self.containers.lock(id.as_str()).await;
         let record = self.record(id).await?;
-        let folder = self.folders.folder(id);
-        let history = folder.history();
+        let directory = self.directories.directory(id);
+        let history = directory.history();
         if history.exit.is_some() || history.closed {
             return Err(Error::Ended { id: id.clone() });
         }
@@ -48,22 +49,22 @@ impl Engine {
             }
             Some(task) => return Ok(task.pid),
         }
-        let started = self.run_task(id, &record, &folder).await;
+        let started = self.run_task(id, &record, &directory).await;
         match &started {
-            Ok(pid) => self.announce(Event::Started {
+            Ok(pid) => self.publish(Event::Started {
                 id: id.clone(),
                 pid: *pid,
             }),
             Err(Error::Start { exit_code, message }) => {
-                cgroup::end_processes(id, &record.cgroups_path).await?;
-                self.memory.remove(id)?;
-                let exit = never_started(*exit_code, message, &folder);
-                self.announce(Event::Exited {
+                cgroup::kill_processes(id, &record.cgroups_path).await?;
+                self.secrets.remove(id)?;
+                let exit = never_started(*exit_code, message, &directory);
+                self.publish(Event::Exited {
                     id: id.clone(),
                     exit,
                 });
             }
-            // The container may run, and only the answer was lost. `resync` finds out.
+            // The container may run, and only the response was lost. `resync` finds out.
             Err(_) => {}
         }
         started
@@ -73,19 +74,19 @@ impl Engine {
         &self,
         id: &ContainerId,
         record: &Record,
-        folder: &ContainerFolder,
+        directory: &ContainerDir,
     ) -> Result<u32, Error> {
-        let logger = self.prepare_start(id, record, folder).await;
-        self.create_task(id, record, logger.map_err(|error| refusal(&error))?)
+        let logger = self.prepare_start(id, record, directory).await;
+        self.create_task(id, record, logger.map_err(|error| start_failure(&error))?)
             .await?;
         let started = History {
             started_at: Some(time::now()),
             ..History::default()
         };
         // Without this on the disk, the container could be started a second time.
-        if let Err(error) = folder.save_history(&started, Survives::PowerCut) {
+        if let Err(error) = directory.save_history(&started, Survives::PowerCut) {
             self.discard_task(id).await?;
-            return Err(refusal(&error));
+            return Err(start_failure(&error));
         }
         let start = StartRequest {
             container_id: id.to_string(),
@@ -147,7 +148,8 @@ impl Engine {
 
     /// If the runtime refused the container, the container has ended. Any other failure says nothing about the container.
     fn start_error(&self, status: tonic::Status) -> Error {
-        // tonic's words, without a source, for a call that was never sent because the agent is ending.
+        // tonic's message, without a source, for a call that was never sent because the agent is
+        // ending.
         let is_unsent = status.message().starts_with("Service was not ready");
         if !is_unsent
             && status.code() != Code::Unavailable
@@ -191,7 +193,7 @@ impl Engine {
                 Err(error)
                     if is_dead_shim(&error)
                         && attempts > 0
-                        && !self.folders.folder(id).history().closed =>
+                        && !self.directories.directory(id).history().closed =>
                 {
                     attempts -= 1;
                     tokio::time::sleep(CLEANUP_DELAY).await;
@@ -207,12 +209,12 @@ impl Engine {
 
     async fn wait_for_task(&self, id: &ContainerId) -> Result<Exit, Error> {
         self.record(id).await?;
-        let folder = self.folders.folder(id);
+        let directory = self.directories.directory(id);
         if let History {
             exit: Some(exit),
             closed: true,
             ..
-        } = folder.history()
+        } = directory.history()
         {
             return Ok(exit);
         }
@@ -224,32 +226,32 @@ impl Engine {
         match waited.map_err(self.api.failed("wait for task"))? {
             Some(response) => {
                 let response = response.into_inner();
-                self.settle(id, response.exit_status, timestamp(response.exited_at))
+                self.record_exit(id, response.exit_status, timestamp(response.exited_at))
                     .await
             }
-            None => ended_elsewhere(id, &folder.history()),
+            None => ended_elsewhere(id, &directory.history()),
         }
     }
 
-    /// Records the end of a container, tells the listeners and deletes the task. May be repeated. Fails with [`Error::NotRunning`] if the task was never
-    /// started: somebody has cleaned it up, and the container can still be started.
-    pub(crate) async fn settle(
+    /// Records the end of a container, publishes the event and deletes the task. May be repeated.
+    /// Fails with [`Error::NotRunning`] if the task was never started: another call has cleaned it
+    /// up, and the container can still be started.
+    pub(crate) async fn record_exit(
         &self,
         id: &ContainerId,
         code: u32,
         at: Timestamp,
     ) -> Result<Exit, Error> {
-        let _settling = self.containers.lock(id.as_str()).await;
-        let folder = self.folders.folder(id);
-        let mut history = folder.history();
+        let _recording = self.containers.lock(id.as_str()).await;
+        let directory = self.directories.directory(id);
+        let mut history = directory.history();
         let exit = if let Some(exit) = history.exit.clone() {
             exit
         } else if history.started_at.is_none() {
             return Err(Error::NotRunning { id: id.clone() });
         } else {
             let record = self.record(id).await?;
-            let oom_killed =
-                code == 128 + SIGKILL && cgroup::was_killed_for_memory(&record.cgroups_path);
+            let oom_killed = code == 128 + SIGKILL && cgroup::was_oom_killed(&record.cgroups_path);
             let exit = Exit {
                 code,
                 at,
@@ -257,11 +259,11 @@ impl Engine {
                 error: None,
             };
             history.exit = Some(exit.clone());
-            folder.note_history(history.clone());
+            directory.record_history(history.clone());
             if oom_killed {
-                self.announce(Event::OutOfMemory { id: id.clone() });
+                self.publish(Event::OutOfMemory { id: id.clone() });
             }
-            self.announce(Event::Exited {
+            self.publish(Event::Exited {
                 id: id.clone(),
                 exit: exit.clone(),
             });
@@ -269,9 +271,9 @@ impl Engine {
         };
         if !history.closed {
             self.delete_task(id).await?;
-            self.memory.remove(id)?;
+            self.secrets.remove(id)?;
             history.closed = true;
-            folder.note_history(history);
+            directory.record_history(history);
         }
         Ok(exit)
     }
@@ -304,7 +306,7 @@ impl Engine {
             .map_err(self.api.failed("kill task"))?;
         if killed.is_some() {
             let id = id.clone();
-            self.announce(Event::Signalled { id, signal });
+            self.publish(Event::Signalled { id, signal });
             return Ok(());
         }
         self.record(id).await?;
@@ -315,7 +317,9 @@ impl Engine {
     pub(crate) async fn discard_task(&self, id: &ContainerId) -> Result<(), Error> {
         self.kill_if_running(id, SIGKILL).await?;
         self.delete_task(id).await?;
-        self.folders.folder(id).note_history(History::default());
+        self.directories
+            .directory(id)
+            .record_history(History::default());
         Ok(())
     }
 
@@ -337,34 +341,34 @@ impl Engine {
         drop(self.containers.lock(id.as_str()).await);
         let record = self.record(id).await?;
         let grace = grace.unwrap_or_else(|| stop_grace_period(&record.setup.spec));
-        let had_ended = self.folders.folder(id).history().exit.is_some();
+        let had_ended = self.directories.directory(id).history().exit.is_some();
         self.kill_if_running(id, record.stop_signal).await?;
         let exit = match tokio::time::timeout(grace, self.end(id)).await {
             Ok(exit) => exit?,
-            Err(_still_running) => self.kill_for_good(id).await?,
+            Err(_still_running) => self.force_kill(id).await?,
         };
         if !had_ended {
-            self.announce(Event::Stopped { id: id.clone() });
+            self.publish(Event::Stopped { id: id.clone() });
         }
         Ok(exit)
     }
 
-    async fn kill_for_good(&self, id: &ContainerId) -> Result<Exit, Error> {
+    async fn force_kill(&self, id: &ContainerId) -> Result<Exit, Error> {
         self.kill_if_running(id, SIGKILL).await?;
-        if let Ok(exit) = tokio::time::timeout(KILLED_FOR_AT_MOST, self.end(id)).await {
+        if let Ok(exit) = tokio::time::timeout(KILL_TIMEOUT, self.end(id)).await {
             return exit;
         }
         if !cgroup::is_empty(&self.cgroups_path(id)) {
             return Err(Error::Unkillable { id: id.clone() });
         }
         // Seen with containerd 1.7 and 2.1, after an agent had ended during a health check.
-        shims::end_stuck(&self.config.socket, &self.config.namespace, id.as_str());
-        let ended = tokio::time::timeout(KILLED_FOR_AT_MOST, self.end(id)).await;
+        shims::kill_stuck(&self.config.socket, &self.config.namespace, id.as_str());
+        let ended = tokio::time::timeout(KILL_TIMEOUT, self.end(id)).await;
         ended.unwrap_or_else(|_still_there| Err(Error::Unkillable { id: id.clone() }))
     }
 
     pub(crate) async fn delete(&self, id: &ContainerId, force: bool) -> Result<(), Error> {
-        let looking = self.containers.lock(id.as_str()).await;
+        let inspecting = self.containers.lock(id.as_str()).await;
         let stored = self.stored(id).await;
         if let Err(Error::NoSuchContainer { .. }) = stored {
             // An earlier deletion may have been interrupted after containerd's object was gone.
@@ -372,24 +376,24 @@ impl Engine {
         }
         let snapshotter = stored?.snapshotter;
         let record = self.record(id).await?;
-        drop(looking);
+        drop(inspecting);
         if let Some(task) = self.task(id).await?
             && task.status() != TaskStatus::Stopped
         {
             if !force {
                 return Err(Error::StillRunning { id: id.clone() });
             }
-            match self.kill_for_good(id).await {
+            match self.force_kill(id).await {
                 Ok(_) | Err(Error::NotRunning { .. } | Error::ExitUnknown { .. }) => {}
                 Err(error) => return Err(error),
             }
         }
         let _deleting = self.containers.lock(id.as_str()).await;
         self.delete_task(id).await?;
-        cgroup::end_processes(id, &record.cgroups_path).await?;
+        cgroup::kill_processes(id, &record.cgroups_path).await?;
         if let Ok(reference) = ImageReference::parse(&record.setup.spec.image) {
             tolerate(
-                "note the use of an image",
+                "record the use of an image",
                 self.touch_image(&reference).await,
             )?;
         }
@@ -398,24 +402,24 @@ impl Engine {
         unless_missing(self.api.containers().delete(self.api.request(delete)).await)
             .map_err(self.api.failed("delete container"))?;
         self.remove_files(id, &snapshotter).await?;
-        let foreign = self.foreign_volumes(&record.setup.spec)?;
-        let _mounting = self.lock_volumes(&foreign).await;
-        self.unmount_unused(&foreign).await;
+        let mounted = self.mounted_volumes(&record.setup.spec)?;
+        let _mounting = self.lock_volumes(&mounted).await;
+        self.unmount_unused(&mounted).await;
         self.monitors.forget(id);
-        self.announce(Event::Deleted { id: id.clone() });
+        self.publish(Event::Deleted { id: id.clone() });
         Ok(())
     }
 }
 
 /// Records that the container could not be started. It is not tried again.
-fn never_started(code: u32, message: &str, folder: &ContainerFolder) -> Exit {
+fn never_started(code: u32, message: &str, directory: &ContainerDir) -> Exit {
     let exit = Exit {
         code,
         at: time::now(),
         oom_killed: false,
         error: Some(message.to_owned()),
     };
-    folder.note_history(History {
+    directory.record_history(History {
         started_at: None,
         exit: Some(exit.clone()),
         closed: true,
@@ -425,7 +429,7 @@ fn never_started(code: u32, message: &str, folder: &ContainerFolder) -> Exit {
 }
 
 /// A start that fails on the host ends the container, so that its task can run on another node.
-fn refusal(error: &Error) -> Error {
+fn start_failure(error: &Error) -> Error {
     Error::Start {
         exit_code: 128,
         message: error.to_string(),
@@ -467,13 +471,13 @@ pub(crate) fn timestamp(time: Option<prost_types::Timestamp>) -> Timestamp {
 
 /// Whether containerd still has what an agent left that ended in the middle of making the same task. It makes the task after all, or cleans up.
 fn is_interrupted(status: &tonic::Status) -> bool {
-    // The cleaning may also remove the folder that the new attempt has made.
+    // The cleaning may also remove the directory that the new attempt has made.
     let has = |text| status.message().contains(text);
     // containerd 2 gives only the path. The runtime's own errors may name it as well.
     let names_bundle = has("io.containerd.runtime.v2.task") && !has("failed to create shim task");
-    let is_about_folder = has("failed to start shim") || names_bundle;
+    let is_about_directory = has("failed to start shim") || names_bundle;
     status.code() == Code::AlreadyExists
-        || (is_about_folder && (has("file exists") || has("no such file or directory")))
+        || (is_about_directory && (has("file exists") || has("no such file or directory")))
 }
 
 #[cfg(test)]
@@ -509,7 +513,8 @@ mod tests {
         let bundle = "/run/containerd/io.containerd.runtime.v2.task/swarm/c1";
         let interrupted = |message| is_interrupted(&tonic::Status::unknown(message));
         assert!(interrupted(format!("mkdir {bundle}: file exists")));
-        let refusal = format!("failed to create shim task: {bundle}/a: no such file or directory");
-        assert!(!interrupted(refusal));
+        let start_failure =
+            format!("failed to create shim task: {bundle}/a: no such file or directory");
+        assert!(!interrupted(start_failure));
     }
 }

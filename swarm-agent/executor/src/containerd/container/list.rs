@@ -39,8 +39,8 @@ impl Engine {
     }
 
     fn container(&self, id: &ContainerId, record: Record, task: Option<&Process>) -> Container {
-        let folder = self.folders.folder(id);
-        let status = status(&record, &folder.history(), task);
+        let directory = self.directories.directory(id);
+        let status = status(&record, &directory.history(), task);
         Container {
             id: id.clone(),
             name: record.setup.name,
@@ -62,8 +62,12 @@ impl Engine {
                 .map(|health| health.borrow().clone()),
             health_plan: record.health,
             log_driver: record.setup.log_driver,
-            log_path: Some(folder.log()),
-            name_files: [folder.hostname(), folder.hosts(), folder.resolv_conf()],
+            log_path: Some(directory.log()),
+            name_files: [
+                directory.hostname(),
+                directory.hosts(),
+                directory.resolv_conf(),
+            ],
         }
     }
 

@@ -1,4 +1,12 @@
-//! TODO
+//! Containers in containerd.
+//!
+//! | module | subject |
+//! |---|---|
+//! | `create`, `rootfs`, `snapshot_mount` | from a spec to a container |
+//! | `prepare_start`, `lifecycle` | start, wait, kill, stop, delete |
+//! | `record`, `list` | what is stored about a container, and its state |
+//! | `exec`, `health` | exec processes and health checks |
+//! | `storage`, `diff` | files, volume mounts and disk usage; `docker diff` |
 
 pub(crate) mod create;
 pub(crate) mod diff;

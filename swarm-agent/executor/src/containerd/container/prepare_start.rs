@@ -4,7 +4,7 @@ use swarm_core::logs::{LogPlan, TagFields};
 use swarm_disk::Survives;
 
 use super::record::Record;
-use crate::container_dir::{ContainerFolder, History, write_file};
+use crate::container_dir::{ContainerDir, History, write_file};
 use crate::containerd::Engine;
 use crate::logs::forward::Origin;
 use crate::logs::shim::{LOG_SHIM_COMMAND, LogShimConfig};
@@ -19,14 +19,14 @@ impl Engine {
         &self,
         id: &ContainerId,
         record: &Record,
-        folder: &ContainerFolder,
+        directory: &ContainerDir,
     ) -> Result<String, Error> {
         let setup = &record.setup;
-        folder.save_history(&History::default(), Survives::Crash)?;
+        directory.save_history(&History::default(), Survives::Crash)?;
         let hostname = format!("{}\n", oci::hostname(id, &setup.spec));
-        write_file(&folder.hostname(), hostname.as_bytes())?;
-        write_file(&folder.hosts(), setup.hosts.as_bytes())?;
-        write_file(&folder.resolv_conf(), setup.resolv_conf.as_bytes())?;
+        write_file(&directory.hostname(), hostname.as_bytes())?;
+        write_file(&directory.hosts(), setup.hosts.as_bytes())?;
+        write_file(&directory.resolv_conf(), setup.resolv_conf.as_bytes())?;
         if setup.spec.init == Some(true) {
             blocking(|| self.install_init())?;
         }
@@ -35,24 +35,27 @@ impl Engine {
         for warning in &warnings {
             tracing::warn!(container = %setup.name, "{warning}");
         }
-        write_file(&folder.warnings(), warnings.join("\n").as_bytes())?;
+        write_file(&directory.warnings(), warnings.join("\n").as_bytes())?;
         self.ensure_profile(&record.isolation.apparmor_profile)?;
-        self.write_log_config(&log_config(id, record, folder, self.config.log)?, folder)
+        self.write_log_config(
+            &log_config(id, record, directory, self.config.log)?,
+            directory,
+        )
     }
 
-    /// The URI of the program that containerd starts beside the container to write its log.
+    /// The URI of the binary that containerd starts beside the container to write its log.
     fn write_log_config(
         &self,
         config: &LogShimConfig,
-        folder: &ContainerFolder,
+        directory: &ContainerDir,
     ) -> Result<String, Error> {
-        let path = folder.log_shim_config();
+        let path = directory.log_shim_config();
         let json = serde_json::to_vec(config)
             .map_err(|error| Error::file("write", &path)(error.into()))?;
         write_file(&path, &json)?;
-        let program = percent_encode(&self.config.log_shim.to_string_lossy());
+        let binary = percent_encode(&self.config.log_shim.to_string_lossy());
         let argument = percent_encode(&path.to_string_lossy());
-        Ok(format!("binary://{program}?{LOG_SHIM_COMMAND}={argument}"))
+        Ok(format!("binary://{binary}?{LOG_SHIM_COMMAND}={argument}"))
     }
 }
 
@@ -60,7 +63,7 @@ impl Engine {
 fn log_config(
     id: &ContainerId,
     record: &Record,
-    folder: &ContainerFolder,
+    directory: &ContainerDir,
     default: LogRotation,
 ) -> Result<LogShimConfig, Error> {
     let setup = &record.setup;
@@ -83,7 +86,7 @@ fn log_config(
         attributes.insert("tag".to_owned(), tag.clone());
     }
     Ok(LogShimConfig {
-        log: folder.log(),
+        log: directory.log(),
         rotation: rotation(&plan, setup.log.unwrap_or(default)),
         origin: Origin {
             id: id.to_string(),

@@ -50,7 +50,7 @@ impl Record {
     }
 
     pub(crate) fn to_extensions(&self) -> Result<HashMap<String, Any>, Error> {
-        let value = serde_json::to_vec(self).map_err(|error| Error::Answer {
+        let value = serde_json::to_vec(self).map_err(|error| Error::BadResponse {
             call: "create container",
             reason: error.to_string(),
         })?;
@@ -131,8 +131,8 @@ fn upgrade(mut record: Value) -> Value {
         return record;
     };
     spec.retain(|_, value| !value.is_null());
-    if let Some(folder) = spec.remove("workdir") {
-        spec.insert("dir".to_owned(), folder);
+    if let Some(directory) = spec.remove("workdir") {
+        spec.insert("dir".to_owned(), directory);
     }
     let mounts = spec.get_mut("mounts").and_then(Value::as_array_mut);
     for mount in mounts.into_iter().flatten() {

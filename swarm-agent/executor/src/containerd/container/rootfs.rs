@@ -23,7 +23,7 @@ use crate::sys::dir_tree::descriptor_path;
 /// Longest account file that is read: some fifteen thousand accounts.
 const MAX_ACCOUNTS_BYTES: u64 = 1 << 20;
 
-/// The root folder of a container or an image.
+/// The root directory of a container or an image.
 pub(crate) struct Root(File);
 
 impl Root {
@@ -71,8 +71,8 @@ impl Root {
         Ok(String::from_utf8_lossy(&bytes).into_owned())
     }
 
-    /// Finds a file or folder without opening it. Links lead to places below this root only.
-    pub(crate) fn part(&self, path: &str) -> Result<File, Error> {
+    /// Finds a file or directory without opening it. Links lead to places below this root only.
+    pub(crate) fn subpath(&self, path: &str) -> Result<File, Error> {
         let missing = || io::Error::from(io::ErrorKind::NotFound);
         let found = self.find(path, OFlag::O_PATH);
         let found = found.and_then(|found| found.ok_or_else(missing));
@@ -105,7 +105,7 @@ pub(crate) struct Mounted {
 }
 
 impl Mounted {
-    /// Mounts it on `path`, a folder that does not exist.
+    /// Mounts it on `path`, a directory that does not exist.
     pub(crate) fn new(mounts: &[types::Mount], path: &Path) -> Result<Self, Error> {
         fs::create_dir_all(path).map_err(Error::file("create", path))?;
         let mounted = Self {
@@ -173,18 +173,18 @@ mod tests {
     fn account_files_that_are_no_files_or_too_long_are_refused() {
         let (_directory, root) = root();
         let passwd = root.join("etc/passwd");
-        let refusal = || {
+        let start_failure = || {
             let error = Root::open(&root).unwrap().accounts().unwrap_err();
             error.to_string()
         };
         mkfifo(&passwd, Mode::S_IRWXU).unwrap();
         let text = "read the container's /etc/passwd: not a regular file";
-        assert_eq!(refusal(), text);
+        assert_eq!(start_failure(), text);
         fs::remove_file(&passwd).unwrap();
         let endless = File::create(&passwd).unwrap();
         endless.set_len(1 << 40).unwrap();
         let text = "read the container's /etc/passwd: longer than 1048576 bytes";
-        assert_eq!(refusal(), text);
+        assert_eq!(start_failure(), text);
     }
 
     #[test]

@@ -28,14 +28,14 @@ impl Engine {
         for mount in &mut mounts {
             mount.options.push("ro".to_owned());
         }
-        // It stays mounted for as long as its root folder is open.
-        let mounted = Mounted::new(&mounts, &self.folders.folder(id).scratch())?;
+        // It stays mounted for as long as its root directory is open.
+        let mounted = Mounted::new(&mounts, &self.directories.directory(id).scratch())?;
         Ok(ContainerFiles::new(mounted.root()?.into_file()))
     }
 
     /// The named volumes of a container that are other file systems, or will be once they are made.
-    pub(crate) fn foreign_volumes(&self, spec: &ContainerSpec) -> Result<BTreeSet<String>, Error> {
-        let mut foreign = BTreeSet::new();
+    pub(crate) fn mounted_volumes(&self, spec: &ContainerSpec) -> Result<BTreeSet<String>, Error> {
+        let mut mounted = BTreeSet::new();
         for mount in &spec.mounts {
             let MountKind::Volume(wanted) = &mount.kind else {
                 continue;
@@ -43,19 +43,20 @@ impl Engine {
             if wanted.source.is_empty() {
                 continue;
             }
-            let is_foreign = match self.volumes.get(&wanted.source)? {
+            let needs_mount = match self.volumes.get(&wanted.source)? {
                 // Options of the task replace those that a volume has lost.
-                Some(volume) => volume.is_foreign() || !wanted.options.is_empty(),
+                Some(volume) => volume.needs_mount() || !wanted.options.is_empty(),
                 None => !wanted.options.is_empty(),
             };
-            if is_foreign {
-                foreign.insert(wanted.source.clone());
+            if needs_mount {
+                mounted.insert(wanted.source.clone());
             }
         }
-        Ok(foreign)
+        Ok(mounted)
     }
 
-    /// Nobody else mounts or unmounts these volumes while the guards exist. They are taken in one order everywhere.
+    /// No other caller mounts or unmounts these volumes while the guards exist. They are taken in
+    /// one order everywhere.
     pub(crate) async fn lock_volumes(&self, names: &BTreeSet<String>) -> Vec<OwnedMutexGuard<()>> {
         let mut guards = Vec::new();
         for name in names {
@@ -71,7 +72,7 @@ impl Engine {
         id: &ContainerId,
         spec: &ContainerSpec,
     ) -> Result<Vec<String>, Error> {
-        let _mounting = self.lock_volumes(&self.foreign_volumes(spec)?).await;
+        let _mounting = self.lock_volumes(&self.mounted_volumes(spec)?).await;
         // In an update, the old task has usually ended only now.
         let warnings = self.update_volumes(Some(id), spec).await?;
         for mount in &spec.mounts {
@@ -83,7 +84,7 @@ impl Engine {
                     let volume = self
                         .volumes
                         .ensure(name, labels, options, time::now(), |_| Ok(()))?;
-                    if volume.is_foreign() {
+                    if volume.needs_mount() {
                         volume.mount()?;
                     }
                     Ok::<_, Error>(())
@@ -142,7 +143,7 @@ impl Engine {
         let containers = match self.list().await {
             Ok(containers) => containers,
             Err(error) => {
-                tracing::warn!(%error, "cannot see which volumes are in use");
+                tracing::warn!(%error, "cannot list containers; unused volumes stay mounted");
                 return;
             }
         };
@@ -152,14 +153,14 @@ impl Engine {
                 continue;
             }
             let unmounted = match self.volumes.get(name) {
-                Ok(Some(volume)) if volume.is_foreign() => {
+                Ok(Some(volume)) if volume.needs_mount() => {
                     joined(tokio::task::spawn_blocking(move || volume.unmount())).await
                 }
                 Ok(_) => Ok(()),
                 Err(error) => Err(error),
             };
             if let Err(error) = unmounted {
-                tracing::warn!(volume = %name, %error, "a volume stays mounted");
+                tracing::warn!(volume = %name, %error, "cannot unmount a volume; it stays mounted");
             }
         }
     }
@@ -184,7 +185,7 @@ impl Engine {
         let volumes = self.volumes.clone();
         let measured = tokio::task::spawn_blocking(move || {
             let all = volumes.list()?.into_iter();
-            let own = all.filter(|volume| !volume.is_foreign());
+            let own = all.filter(|volume| !volume.needs_mount());
             Ok(own
                 .map(|volume| (volume.name.clone(), volume.size()))
                 .collect())

@@ -128,7 +128,7 @@ impl Api {
                 unless_missing(stream.message().await).map_err(self.failed("read content"))?;
             match message {
                 Some(Some(_)) if bytes.len() > MAX_BYTES => {
-                    return Err(Error::Answer {
+                    return Err(Error::BadResponse {
                         call: "read content",
                         reason: format!("{digest} is longer than {MAX_BYTES} bytes"),
                     });

@@ -1,4 +1,4 @@
-//! Removes images that no container used for long, when the disk they are on fills.
+//! Garbage collection: removes long-unused images when their disk fills.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -15,20 +15,20 @@ const CHECK_INTERVAL: Duration = Duration::from_mins(10);
 
 impl Engine {
     /// Until aborted.
-    pub(crate) async fn keep_collecting(self: Arc<Self>) {
+    pub(crate) async fn run_image_gc(self: Arc<Self>) {
         loop {
             tokio::time::sleep(CHECK_INTERVAL).await;
-            if let Err(error) = self.collect_images(time::now()).await {
-                tracing::warn!(%error, "cannot look for unused images");
+            if let Err(error) = self.gc_images(time::now()).await {
+                tracing::warn!(%error, "cannot garbage-collect unused images");
             }
         }
     }
 
     /// Returns the names of the removed images.
-    pub(crate) async fn collect_images(&self, now: Timestamp) -> Result<Vec<String>, Error> {
+    pub(crate) async fn gc_images(&self, now: Timestamp) -> Result<Vec<String>, Error> {
         let retention = self.config.images;
         let disk = self.image_disk().await?;
-        if !retention.needs_room(disk) {
+        if !retention.is_above_threshold(disk) {
             return Ok(Vec::new());
         }
         let images = self.local_images().await?;
@@ -41,7 +41,7 @@ impl Engine {
             last_used: local.last_used,
         });
         let mut removed = Vec::new();
-        for image in retention.expendable(images.collect(), disk, now) {
+        for image in retention.removable(images.collect(), disk, now) {
             // Under this lock a pull notes that the image is used now.
             let _not_pulled = self.images.lock(&image.name).await;
             let current = self.stored_image(&image.name).await?;
@@ -54,14 +54,14 @@ impl Engine {
         Ok(removed)
     }
 
-    /// The disk that the unpacked images are on: containerd tells where.
+    /// The disk that the unpacked images are on: containerd reports where.
     async fn image_disk(&self) -> Result<DiskUse, Error> {
         let snapshotter = self.api.snapshotter(&self.config.snapshotter).await?;
         let root = snapshotter.exports.get("root");
         // Usually the same disk.
         let path = root.map_or_else(|| self.config.state_dir.clone(), PathBuf::from);
         let found = statvfs(&path)
-            .map_err(|errno| Error::file("look at the disk of", &path)(errno.into()))?;
+            .map_err(|errno| Error::file("stat the file system of", &path)(errno.into()))?;
         Ok(DiskUse {
             used: found.blocks() - found.blocks_free(),
             available: found.blocks_available(),

@@ -1,4 +1,5 @@
-//! TODO
+//! Images in containerd: pulling, the content store, unpacking into snapshots, the image store, and
+//! garbage collection.
 
 pub(crate) mod content;
 pub(crate) mod gc;

@@ -165,7 +165,7 @@ impl Engine {
         }
     }
 
-    /// `None` when a part is missing, for example because somebody removed it with `ctr`.
+    /// `None` when a part is missing, for example because the operator removed it with `ctr`.
     async fn complete(&self, stored: &StoredImage) -> Result<Option<LocalImage>, Error> {
         let Some(target) = &stored.target else {
             return Ok(None);

@@ -103,7 +103,7 @@ impl Engine {
             return sync_layer(directory).await;
         }
         let (layer, found) = (&layer.digest, applied.digest);
-        Err(Error::Answer {
+        Err(Error::BadResponse {
             call: "unpack layer",
             reason: format!("layer {layer} has content {found}, not {diff_id}"),
         })

@@ -1,5 +1,6 @@
 //! Reads a container's log: the last lines, then, on demand, every new one as it is written, across
-//! rotations, until the container has ended. Wakes up by inotify on the log's folder; never polls.
+//! rotations, until the container has ended. Wakes up by inotify on the log's directory; never
+//! polls.
 
 use std::fs::File;
 use std::io::{self, BufRead as _, BufReader, Read, Seek, SeekFrom};
@@ -23,7 +24,7 @@ const READ_BYTES: usize = 64 * 1024;
 const CHANNEL_LINES: usize = 256;
 
 /// Streams the lines of `log` that `query` asks for. `ended` tells whether the last line was
-/// written; whatever makes it true must touch the log's folder afterwards.
+/// written; whatever makes it true must touch the log's directory afterwards.
 pub(crate) fn read(
     log: PathBuf,
     query: LogQuery,
@@ -51,7 +52,7 @@ struct Reader {
     sender: mpsc::Sender<Result<LogLine, Error>>,
 }
 
-/// Nobody listens any more, or every later line is outside of the query.
+/// The receiver is gone, or every later line is outside of the query.
 struct Done;
 
 impl Reader {
@@ -254,7 +255,7 @@ fn tail_start(file: &mut File, length: u64, wanted: usize) -> io::Result<(u64, u
     Ok((0, newlines))
 }
 
-/// Wakes when anything changes in a log's folder.
+/// Wakes when anything changes in a log's directory.
 struct Watch {
     inotify: AsyncFd<InotifyDescriptor>,
 }

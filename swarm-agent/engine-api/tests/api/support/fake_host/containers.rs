@@ -13,7 +13,7 @@ use swarm_api::{
         Container,
         archive::{self, PathChange, PathStat},
         exec::ExecCreate,
-        stats::{Top, Usage},
+        stats::{ResourceUsage, Top},
     },
     logs::{LogLine, LogQuery, LogSource},
     system::events::Event,
@@ -36,7 +36,7 @@ impl Containers for FakeHost {
     }
 
     async fn container_logs(&self, id: &str, query: LogQuery) -> Result<LogStream> {
-        self.asked(format!("logs of {} follow={}", &id[..12], query.follow));
+        self.record(format!("logs of {} follow={}", &id[..12], query.follow));
         let own = |line: &LogLine| LogLine {
             origin: None,
             ..line.clone()
@@ -51,12 +51,12 @@ impl Containers for FakeHost {
     }
 
     async fn stop_container(&self, id: &str, seconds: Option<u64>) -> Result<()> {
-        self.asked(format!("stop {} {seconds:?}", &id[..12]));
+        self.record(format!("stop {} {seconds:?}", &id[..12]));
         Ok(())
     }
 
     async fn kill_container(&self, id: &str, signal: &str) -> Result<()> {
-        self.asked(format!("kill {} {signal}", &id[..12]));
+        self.record(format!("kill {} {signal}", &id[..12]));
         Ok(())
     }
 
@@ -74,13 +74,13 @@ impl Containers for FakeHost {
         Ok(())
     }
 
-    /// Containers use a quarter of their memory, and one more second of processor time with every measurement.
-    async fn container_usage(&self, _id: &str) -> Result<Usage> {
+    /// Containers use a quarter of their memory, and one more second of CPU time with every sample.
+    async fn container_stats(&self, _id: &str) -> Result<ResourceUsage> {
         let mut world = self.0.lock();
-        world.measured += 1;
-        let mut usage = Usage::default();
-        usage.cpu.cpu_usage.total_usage = world.measured * 1_000_000_000;
-        usage.cpu.system_cpu_usage = world.measured * 4_000_000_000;
+        world.samples += 1;
+        let mut usage = ResourceUsage::default();
+        usage.cpu.cpu_usage.total_usage = world.samples * 1_000_000_000;
+        usage.cpu.system_cpu_usage = world.samples * 4_000_000_000;
         usage.cpu.online_cpus = 2;
         usage.memory.usage = 1 << 20;
         usage.memory.limit = 4 << 20;
@@ -88,7 +88,7 @@ impl Containers for FakeHost {
         Ok(usage)
     }
 
-    async fn processes(&self, _id: &str, arguments: &str) -> Result<Top> {
+    async fn top(&self, _id: &str, arguments: &str) -> Result<Top> {
         let printed = format!("PID COMMAND\n4711 ps {arguments}\n1 init\n");
         Ok(Top::from_ps(&printed, &[4711]).unwrap())
     }
@@ -105,12 +105,12 @@ impl Containers for FakeHost {
         }
         let (sender, receiver) = mpsc::channel::<Bytes>(8);
         let words = Bytes::from(format!("{}\n", request.cmd.join(" ")));
-        let said = stream::iter([(LogSource::Stdout, words)]);
+        let printed = stream::iter([(LogSource::Stdout, words)]);
         let input = request.attach_stdin.then_some(sender);
         let echo = ReceiverStream::new(receiver).map(|bytes| (LogSource::Stderr, bytes));
         Ok(ExecSession {
             pid: 4712,
-            output: said.chain(echo).boxed(),
+            output: printed.chain(echo).boxed(),
             exit: std::future::ready(Some(3)).boxed(),
             input,
             resize: None,
@@ -138,7 +138,7 @@ impl Containers for FakeHost {
         }
     }
 
-    async fn read_files(
+    async fn read_archive(
         &self,
         container: &Container,
         path: &str,
@@ -148,17 +148,17 @@ impl Containers for FakeHost {
         Ok((stat, content.boxed()))
     }
 
-    async fn write_files(
+    async fn write_archive(
         &self,
         _container: &Container,
-        folder: &str,
+        directory: &str,
         mut archive: mpsc::Receiver<Bytes>,
     ) -> Result<()> {
         let mut received = 0;
-        while let Some(piece) = archive.recv().await {
-            received += piece.len();
+        while let Some(chunk) = archive.recv().await {
+            received += chunk.len();
         }
-        self.asked(format!("unpack {received} bytes into {folder}"));
+        self.record(format!("unpack {received} bytes into {directory}"));
         Ok(())
     }
 

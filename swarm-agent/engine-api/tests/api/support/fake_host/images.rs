@@ -33,7 +33,7 @@ impl Images for FakeHost {
     }
 
     fn pull_image(&self, reference: &str, _auth: &str) -> BoxStream<'static, PullEvent> {
-        self.asked(format!("pull {reference}"));
+        self.record(format!("pull {reference}"));
         if reference.contains("nosuch") {
             let error = Refusal::new(404, format!("No such image: {reference}"));
             return stream::iter([PullEvent::Failed(error.into())]).boxed();
@@ -47,12 +47,12 @@ impl Images for FakeHost {
     }
 
     async fn remove_image(&self, name: &str) -> Result<()> {
-        self.asked(format!("remove image {name}"));
+        self.record(format!("remove image {name}"));
         Ok(())
     }
 
     async fn image_digest(&self, reference: &str, auth: &str) -> Result<ImageDigest> {
-        self.asked(format!("digest of {reference} auth={auth}"));
+        self.record(format!("digest of {reference} auth={auth}"));
         if reference.starts_with("nosuch") {
             return Err(Refusal::new(404, format!("No such image: {reference}")).into());
         }

@@ -18,7 +18,7 @@ pub(crate) struct FakeHost(pub(crate) Arc<World>);
 type Result<T> = core::result::Result<T, HostError>;
 
 impl FakeHost {
-    fn asked(&self, what: String) {
+    fn record(&self, what: String) {
         self.0.lock().asked.push(what);
     }
 }

@@ -28,7 +28,7 @@ impl Swarm for FakeHost {
     }
 
     async fn init(&self, request: HostInit) -> Result<NodeId> {
-        self.asked(format!("init {} on {}", request.advertise, request.listen));
+        self.record(format!("init {} on {}", request.advertise, request.listen));
         self.0.lock().become_manager();
         Ok(MANAGER.parse().unwrap())
     }
@@ -37,7 +37,7 @@ impl Swarm for FakeHost {
         if request.token != WORKER_TOKEN {
             return Err(Refusal::new(500, "invalid join token").into());
         }
-        self.asked(format!("join {:?}", request.remotes));
+        self.record(format!("join {:?}", request.remotes));
         let worker = World::worker();
         self.0.lock().membership = worker.lock().membership.clone();
         Ok(())
@@ -56,13 +56,13 @@ impl Swarm for FakeHost {
         request: HostRestore,
         _backup: mpsc::Receiver<Bytes>,
     ) -> Result<NodeId> {
-        self.asked(format!("restore {}", request.advertise));
+        self.record(format!("restore {}", request.advertise));
         self.0.lock().become_manager();
         Ok(MANAGER.parse().unwrap())
     }
 
     async fn unlock(&self, key: &SecretKey) -> Result<()> {
-        self.asked("unlock".to_owned());
+        self.record("unlock".to_owned());
         let mut state = self.0.lock();
         if state.unlock_key.as_ref() != Some(key) {
             let text = "swarm could not be unlocked: invalid key provided";
@@ -74,7 +74,7 @@ impl Swarm for FakeHost {
     }
 
     async fn leave(&self) -> Result<()> {
-        self.asked("leave".to_owned());
+        self.record("leave".to_owned());
         self.0.lock().membership = Membership::default();
         Ok(())
     }

@@ -5,7 +5,7 @@ use async_trait::async_trait;
 use std::collections::BTreeMap;
 use swarm_agent_engine_api::System;
 use swarm_api::system::{
-    disk_usage::Sizes,
+    disk_usage::DiskSizes,
     facts::HostFacts,
     metrics::{Kind, Metrics},
 };
@@ -31,15 +31,15 @@ impl System for FakeHost {
         }
     }
 
-    async fn disk_usage(&self) -> Result<Sizes> {
+    async fn disk_usage(&self) -> Result<DiskSizes> {
         let volumes = self.0.lock().volumes.clone().into_iter();
-        Ok(Sizes {
+        Ok(DiskSizes {
             containers: BTreeMap::new(),
             volumes: volumes.map(|volume| (volume.name, 2_000_000)).collect(),
         })
     }
 
-    async fn measure(&self, metrics: &mut Metrics) -> Result<()> {
+    async fn collect_metrics(&self, metrics: &mut Metrics) -> Result<()> {
         metrics.one(Kind::Gauge, "fake", "Of this node alone", 7);
         Ok(())
     }

@@ -28,7 +28,7 @@ pub(crate) struct Pulls {
 
 impl Pulls {
     /// Notes how a request to a registry has ended. Any proper response ends an outage.
-    pub(super) fn note(&self, registry: &str, failure: Option<&PullFailure>) {
+    pub(super) fn record(&self, registry: &str, failure: Option<&PullFailure>) {
         match failure {
             Some(down @ (PullFailure::Unreachable { .. } | PullFailure::Unavailable { .. })) => {
                 let outage = (Instant::now(), down.clone());

@@ -21,7 +21,7 @@ use crate::{Error, sys::time};
 /// Marks the lease of a running pull.
 const PULL_LABEL: &str = "swarm.pull";
 /// On such a lease: the identifier of the lease that takes over if the pull does not finish.
-const HEIR_LABEL: &str = "swarm.heir";
+const SUCCESSOR_LABEL: &str = "swarm.heir";
 /// How long the layers of an unfinished pull wait for the next one.
 const UNFINISHED_LIFETIME: Duration = Duration::from_hours(6);
 
@@ -31,20 +31,20 @@ pub(super) struct Lease {
     api: Api,
     id: String,
     /// `None` once the lease has ended.
-    heir: Option<String>,
+    successor: Option<String>,
 }
 
 impl Lease {
     pub(super) async fn begin(api: &Api, image: &str) -> Result<Self, Error> {
-        let heir = sha256_digest(image.as_bytes()).replace("sha256:", "unfinished-");
+        let successor = sha256_digest(image.as_bytes()).replace("sha256:", "unfinished-");
         let lease = Self {
             api: api.clone(),
             id: format!("swarm-{}", crate::sys::random::random_hex()?),
-            heir: Some(heir.clone()),
+            successor: Some(successor.clone()),
         };
-        let labels = [(PULL_LABEL, "true"), (HEIR_LABEL, &heir)];
+        let labels = [(PULL_LABEL, "true"), (SUCCESSOR_LABEL, &successor)];
         api.create_lease(&lease.id, &labels).await?;
-        api.move_lease(&heir, &lease.id).await?;
+        api.move_lease(&successor, &lease.id).await?;
         Ok(lease)
     }
 
@@ -54,49 +54,50 @@ impl Lease {
 
     /// With `keep`, what the pull has stored stays for the next one.
     pub(super) async fn end(mut self, keep: bool) {
-        let heir = self.heir.clone().filter(|_| keep);
-        release(self.api.clone(), self.id.clone(), heir).await;
-        self.heir = None;
+        let successor = self.successor.clone().filter(|_| keep);
+        release(self.api.clone(), self.id.clone(), successor).await;
+        self.successor = None;
     }
 }
 
 impl Drop for Lease {
     fn drop(&mut self) {
-        if let (Some(heir), Ok(runtime)) = (self.heir.take(), tokio::runtime::Handle::try_current())
+        if let (Some(successor), Ok(runtime)) =
+            (self.successor.take(), tokio::runtime::Handle::try_current())
         {
-            runtime.spawn(release(self.api.clone(), self.id.clone(), Some(heir)));
+            runtime.spawn(release(self.api.clone(), self.id.clone(), Some(successor)));
         }
     }
 }
 
-async fn release(api: Api, lease: String, heir: Option<String>) {
-    if let Err(error) = api.end_lease(&lease, heir.as_deref()).await {
-        tracing::warn!(%lease, %error, "cannot end a lease; it stays until the agent restarts");
+async fn release(api: Api, lease: String, successor: Option<String>) {
+    if let Err(error) = api.end_lease(&lease, successor.as_deref()).await {
+        tracing::warn!(%lease, %error, "cannot release a lease; it stays until the agent restarts");
     }
 }
 
 impl Api {
     /// Ends the leases of an earlier agent's pulls.
-    pub(crate) async fn sweep_leases(&self) -> Result<(), Error> {
+    pub(crate) async fn clean_up_leases(&self) -> Result<(), Error> {
         let filters = vec![format!("labels.\"{PULL_LABEL}\"==true")];
         let request = self.request(ListRequest { filters });
         let listed = self.leases().list(request).await;
         let listed = listed.map_err(self.failed("list leases"))?;
         for lease in listed.into_inner().leases {
-            let heir = lease.labels.get(HEIR_LABEL).map(String::as_str);
-            self.end_lease(&lease.id, heir).await?;
+            let successor = lease.labels.get(SUCCESSOR_LABEL).map(String::as_str);
+            self.end_lease(&lease.id, successor).await?;
         }
         Ok(())
     }
 
-    async fn end_lease(&self, id: &str, heir: Option<&str>) -> Result<(), Error> {
-        let Some(heir) = heir else {
+    async fn end_lease(&self, id: &str, successor: Option<&str>) -> Result<(), Error> {
+        let Some(successor) = successor else {
             return self.delete_lease(id).await;
         };
         let expires = time::rfc3339(time::now() + UNFINISHED_LIFETIME);
         let labels = [("containerd.io/gc.expire", expires.as_str())];
-        self.create_lease(heir, &labels).await?;
-        self.move_lease(id, heir).await
+        self.create_lease(successor, &labels).await?;
+        self.move_lease(id, successor).await
     }
 
     /// Succeeds as well if it exists.

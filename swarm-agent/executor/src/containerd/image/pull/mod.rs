@@ -1,8 +1,8 @@
-//! Decides where an image comes from. As on a Docker node, a digest that is here is used without
-//! asking. For a tag the registry is asked, because tags move. If that fails, a task starts from the
-//! node's copy, and the outcome says so.
+//! Decides where an image comes from. As on a Docker node, a digest that is present is used without
+//! a request. A tag is resolved in the registry, because tags move. If that fails, a task starts
+//! from the node's copy, and the outcome says so.
 //!
-//! A slow registry gets its time. Only while one is known to be down do tasks wait briefly for it.
+//! A slow registry gets the full timeout. The short one applies only while it is known to be down.
 
 mod download;
 mod in_flight;
@@ -119,7 +119,7 @@ impl Engine {
         pulled
     }
 
-    /// The digest that a tag has now, if the registry tells.
+    /// The digest that a tag has now, if the registry reports it.
     async fn look_up(
         self: &Arc<Self>,
         repository: &Arc<Repository>,
@@ -142,7 +142,7 @@ impl Engine {
             } else {
                 digest.await
             };
-            engine.pulls.note(registry, found.as_ref().err());
+            engine.pulls.record(registry, found.as_ref().err());
             found
         };
         let Some(failure) = outage else {
