@@ -8,15 +8,15 @@ use core::fmt::Display;
 use serde::{Deserialize, Serialize};
 use swarm_core::control::{Code, ControlError, Reason};
 
-/// The error for a refused request.
+/// An error response: the status code and the message.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{message}")]
-pub struct Refusal {
+pub struct HttpError {
     status: u16,
     message: String,
 }
 
-impl Refusal {
+impl HttpError {
     /// An error with any HTTP status code.
     pub fn new(status: u16, message: impl Into<String>) -> Self {
         Self {
@@ -72,7 +72,7 @@ impl Refusal {
     }
 }
 
-impl From<ControlError> for Refusal {
+impl From<ControlError> for HttpError {
     fn from(error: ControlError) -> Self {
         // Docker has no specific status for these errors.
         let is_the_daemons = matches!(error.reason, Some(Reason::NoLeader | Reason::CannotListen));
@@ -158,22 +158,22 @@ mod tests {
             ),
             (Code::Unavailable, "locked", 503, "locked"),
         ] {
-            let refusal = Refusal::from(ControlError::new(code, message));
+            let refusal = HttpError::from(ControlError::new(code, message));
             assert_eq!(
                 (refusal.status(), refusal.to_string()),
                 (status, text.to_owned())
             );
         }
-        let no_leader = Refusal::from(ControlError::no_leader());
+        let no_leader = HttpError::from(ControlError::no_leader());
         let text = "rpc error: code = Unknown desc = The swarm does not have a leader.";
         assert_eq!(no_leader.status(), 500);
         assert!(no_leader.to_string().starts_with(text), "{no_leader}");
         let text = "manager stopped: failed to listen on remote API address: listen tcp";
         let port = ControlError::new(Code::FailedPrecondition, text);
-        let port = Refusal::from(port.because(Reason::CannotListen));
+        let port = HttpError::from(port.because(Reason::CannotListen));
         assert_eq!((port.status(), &*port.to_string()), (500, text));
         let ambiguous = ControlError::new(Code::InvalidArgument, "node x is ambiguous");
-        let ambiguous = Refusal::from(ambiguous.because(Reason::Ambiguous));
+        let ambiguous = HttpError::from(ambiguous.because(Reason::Ambiguous));
         assert_eq!(ambiguous.status(), 400);
         assert_eq!(ambiguous.to_string(), "node x is ambiguous");
     }

@@ -38,4 +38,4 @@ pub mod unsupported_routes;
 pub mod version;
 pub mod volume;
 
-pub use error::Refusal;
+pub use error::HttpError;

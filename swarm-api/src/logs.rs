@@ -10,7 +10,7 @@ use swarm_core::{
 };
 
 use crate::{
-    Refusal,
+    HttpError,
     json::{parse_timestamp, rfc3339_fixed},
 };
 
@@ -76,10 +76,10 @@ pub fn flag(query: &BTreeMap<String, String>, name: &str) -> bool {
 
 impl LogOptions {
     /// Parses the query parameters. `swarm` is true for the log of a service or task, and false for a container's.
-    pub fn from_query(query: &BTreeMap<String, String>, swarm: bool) -> Result<Self, Refusal> {
+    pub fn from_query(query: &BTreeMap<String, String>, swarm: bool) -> Result<Self, HttpError> {
         let time = |name: &'static str| {
             let text = query.get(name).map_or("", String::as_str);
-            parse_timestamp(text).ok_or_else(|| Refusal::invalid_value(name, text))
+            parse_timestamp(text).ok_or_else(|| HttpError::invalid_value(name, text))
         };
         let lines = LogQuery {
             stdout: flag(query, "stdout"),
@@ -96,7 +96,7 @@ impl LogOptions {
                 details: flag(query, "details"),
             })
         } else {
-            Err(Refusal::new(
+            Err(HttpError::new(
                 if swarm { 500 } else { 400 },
                 "Bad parameters: you must choose at least one stream",
             ))
@@ -124,14 +124,14 @@ impl LogOptions {
 }
 
 /// Parses the number of lines. `None` means all. Only for a container's log, Docker accepts any other text as "all".
-fn tail(text: &str, swarm: bool) -> Result<Option<u64>, Refusal> {
+fn tail(text: &str, swarm: bool) -> Result<Option<u64>, HttpError> {
     match text.parse::<i64>() {
         _ if text.is_empty() || text == "all" => Ok(None),
         Ok(lines) if lines < 0 && swarm => {
-            Err(Refusal::invalid("negative tail values not supported"))
+            Err(HttpError::invalid("negative tail values not supported"))
         }
         Ok(lines) => Ok(u64::try_from(lines).ok()),
-        Err(_) if swarm => Err(Refusal::invalid(
+        Err(_) if swarm => Err(HttpError::invalid(
             "tail value must be a positive integer or \"all\"",
         )),
         Err(_) => Ok(None),

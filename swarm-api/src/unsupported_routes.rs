@@ -1,7 +1,7 @@
 //! Routes of Docker's API that only an engine for standalone containers could serve. The error says
 //! what to do instead.
 
-use crate::Refusal;
+use crate::HttpError;
 
 const SINGLE: &str = "single containers are not supported: create a service, for example with \"docker service create\"";
 const TASKS: &str = "the containers here belong to tasks, and only their service changes them: see \"docker service update\", which also restarts them with --force";
@@ -35,7 +35,7 @@ const ROUTES: [(&str, &str, &str); 18] = [
 ];
 
 /// The response to a request for a path that does not exist here.
-pub fn error_for(path: &str) -> Refusal {
+pub fn error_for(path: &str) -> HttpError {
     let names = |(begin, end, _): &&(&str, &str, &str)| match *end {
         "" => path == *begin,
         end => path.starts_with(begin) && path.ends_with(end),
@@ -43,7 +43,9 @@ pub fn error_for(path: &str) -> Refusal {
     ROUTES
         .iter()
         .find(names)
-        .map_or_else(Refusal::no_route, |(_, _, text)| Refusal::new(501, *text))
+        .map_or_else(HttpError::no_route, |(_, _, text)| {
+            HttpError::new(501, *text)
+        })
 }
 
 #[cfg(test)]

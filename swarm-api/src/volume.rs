@@ -6,7 +6,7 @@ use swarm_core::{model::Labels, time::Timestamp};
 use swarm_derive::docker;
 
 use crate::{
-    Refusal,
+    HttpError,
     container::Container,
     json::{self, rfc3339},
 };
@@ -98,7 +98,7 @@ pub struct VolumesPruned {
 
 impl VolumeCreate {
     /// Parses a request. A request without a body asks for a volume with a name that the engine chooses.
-    pub fn from_json(body: &[u8]) -> Result<Self, Refusal> {
+    pub fn from_json(body: &[u8]) -> Result<Self, HttpError> {
         if body.is_empty() {
             return Ok(Self::default());
         }
@@ -109,7 +109,7 @@ impl VolumeCreate {
                 "create {}: error looking up volume plugin {driver}: plugin \"{driver}\" not found",
                 request.name
             );
-            return Err(Refusal::new(404, text));
+            return Err(HttpError::new(404, text));
         }
         Ok(request)
     }

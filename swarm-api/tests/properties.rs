@@ -52,7 +52,7 @@ fn make_sayable(spec: &mut model::ServiceSpec) {
     }
 }
 
-fn read(request: &Value) -> Result<model::ServiceSpec, swarm_api::Refusal> {
+fn read(request: &Value) -> Result<model::ServiceSpec, swarm_api::HttpError> {
     let spec = ServiceSpec::from_json(request.to_string().as_bytes())?;
     let id = |target: &str| Some((target.to_owned(), target.parse().ok()?));
     let networks = spec.network_targets().filter_map(id).collect();

@@ -84,7 +84,7 @@ fn expand(arguments: &Punctuated<Path, Token![,]>, mut item: DeriveInput) -> syn
     let from_impl = core.filter(|_| !has("output_only")).map(|core| {
         quote! {
             impl crate::json::convert::FromJson<#name, crate::json::convert::Struct> for #core {
-                fn set_from_json(&mut self, json: #name) -> Result<(), crate::Refusal> {
+                fn set_from_json(&mut self, json: #name) -> Result<(), crate::HttpError> {
                     #set_from_json
                     Ok(())
                 }

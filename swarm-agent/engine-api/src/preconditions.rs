@@ -2,7 +2,7 @@
 //! are not managers, and its warnings before a manager leaves.
 
 use swarm_api::{
-    Refusal,
+    HttpError,
     system::facts::{Membership, MembershipState},
 };
 use swarm_core::model::{Node, Reachability};
@@ -41,7 +41,7 @@ pub enum NotManager {
     Expired,
 }
 
-impl From<NotManager> for Refusal {
+impl From<NotManager> for HttpError {
     fn from(error: NotManager) -> Self {
         Self::new(503, error.to_string())
     }
@@ -102,11 +102,11 @@ pub fn check_leave(
     membership: &Membership,
     nodes: Option<&[Node]>,
     force: bool,
-) -> Result<(), Refusal> {
+) -> Result<(), HttpError> {
     match membership.state {
         MembershipState::Inactive => return Err(HostError::NotMember.into()),
         MembershipState::Locked if !force => {
-            return Err(Refusal::new(
+            return Err(HttpError::new(
                 503,
                 "Swarm is encrypted and locked. Please unlock it first or use `--force` to ignore this message.",
             ));
@@ -146,16 +146,16 @@ pub fn check_leave(
     Err(quorum_warning(&consequence))
 }
 
-fn quorum_warning(consequence: &str) -> Refusal {
+fn quorum_warning(consequence: &str) -> HttpError {
     may_not_leave(&format!(
         "{consequence}The only way to restore a swarm that has lost consensus is to reinitialize it with `--force-new-cluster`. Use `--force` to suppress this message."
     ))
 }
 
-fn may_not_leave(reason: &str) -> Refusal {
+fn may_not_leave(reason: &str) -> HttpError {
     let text =
         "You are attempting to leave the swarm on a node that is participating as a manager.";
-    Refusal::new(503, format!("{text} {reason}"))
+    HttpError::new(503, format!("{text} {reason}"))
 }
 
 #[cfg(test)]

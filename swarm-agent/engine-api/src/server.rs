@@ -14,7 +14,7 @@ use axum::{
     response::{IntoResponse, Response},
 };
 use swarm_api::{
-    Refusal,
+    HttpError,
     version::{self, BadVersion},
 };
 use tokio::net::UnixListener;
@@ -155,7 +155,7 @@ async fn common_headers(request: Request, next: Next) -> Response {
 fn refuse_version(error: &BadVersion) -> Response {
     match error {
         BadVersion::TooNew(_) => {
-            ApiError::from(Refusal::invalid(error.to_string())).into_response()
+            ApiError::from(HttpError::invalid(error.to_string())).into_response()
         }
         // Clients that are too old for Docker's JSON errors get plain text.
         BadVersion::TooOld(_) => {

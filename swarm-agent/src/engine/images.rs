@@ -16,7 +16,7 @@ use swarm_agent_executor::{
     RegistryCredentials, resolve_image,
 };
 use swarm_api::{
-    Refusal,
+    HttpError,
     image::{self, Image, ImageDigest, login::Login, pull::LayerStep},
     json::parse_rfc3339,
 };
@@ -86,9 +86,9 @@ impl Images for LocalHost {
         known.map_err(|failure| {
             let refusal = if matches!(failure, PullFailure::Unauthorized { .. }) {
                 let text = format!("{registry}: unauthorized: incorrect username or password");
-                Refusal::new(401, text)
+                HttpError::new(401, text)
             } else {
-                Refusal::new(500, format!("login failed: {failure}"))
+                HttpError::new(500, format!("login failed: {failure}"))
             };
             refusal.into()
         })
@@ -175,14 +175,14 @@ fn registry_error(reference: &str, error: &executor::Error) -> HostError {
     } = error
     {
         if *failure == PullFailure::NotFound {
-            return Refusal::new(404, error.to_string()).into();
+            return HttpError::new(404, error.to_string()).into();
         }
         if matches!(failure, PullFailure::Unauthorized { .. }) {
-            return Refusal::new(401, failure.to_string()).into();
+            return HttpError::new(401, failure.to_string()).into();
         }
     }
     if matches!(error, executor::Error::InvalidReference { .. }) {
-        return Refusal::invalid(format!("invalid reference format: {reference}")).into();
+        return HttpError::invalid(format!("invalid reference format: {reference}")).into();
     }
     failed("querying the registry", error)
 }

@@ -8,7 +8,7 @@ use futures::StreamExt;
 use std::sync::Arc;
 use swarm_agent_engine_api::{FileStream, HostError, HostInit, HostJoin, HostRestore, Swarm};
 use swarm_api::{
-    Refusal,
+    HttpError,
     swarm::address::InterfaceAddress,
     system::facts::{Membership, MembershipState},
 };
@@ -101,10 +101,10 @@ impl Swarm for LocalHost {
         let unlocked = self.member.unlock(key).await;
         unlocked.map_err(|error| {
             if error.code == Code::Unauthenticated {
-                return Refusal::new(401, InvalidUnlockKey::Length.to_string()).into();
+                return HttpError::new(401, InvalidUnlockKey::Length.to_string()).into();
             }
             if error.code == Code::FailedPrecondition {
-                return Refusal::new(409, NOT_LOCKED).into();
+                return HttpError::new(409, NOT_LOCKED).into();
             }
             failed("unlocking", &error)
         })

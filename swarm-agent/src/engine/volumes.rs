@@ -6,7 +6,7 @@ use async_trait::async_trait;
 use swarm_agent_engine_api::{HostError, Volumes};
 use swarm_agent_executor as executor;
 use swarm_api::{
-    Refusal,
+    HttpError,
     volume::{NodeVolume, VolumeCreate},
 };
 
@@ -54,9 +54,9 @@ fn volume(found: executor::Volume) -> NodeVolume {
 )]
 fn volume_error(error: &executor::Error) -> HostError {
     match error {
-        executor::Error::VolumeInUse { .. } => Refusal::new(409, error.to_string()).into(),
+        executor::Error::VolumeInUse { .. } => HttpError::new(409, error.to_string()).into(),
         executor::Error::InvalidVolumeName { .. } | executor::Error::VolumeOptions { .. } => {
-            Refusal::invalid(error.to_string()).into()
+            HttpError::invalid(error.to_string()).into()
         }
         _ => failed("volume", error),
     }

@@ -6,7 +6,7 @@ use swarm_core::time::Timestamp;
 use swarm_derive::docker;
 
 use crate::{
-    Refusal,
+    HttpError,
     container::{Container, ContainerMount},
     json::rfc3339,
 };
@@ -82,15 +82,15 @@ pub fn base_name(path: &str) -> &str {
 }
 
 /// The error for a path with nothing there.
-pub fn no_such_path(path: &str, container: &Container) -> Refusal {
+pub fn no_such_path(path: &str, container: &Container) -> HttpError {
     let id: String = container.id.chars().take(12).collect();
     let text = format!("Could not find the file {path} in container {id}");
-    Refusal::new(404, text)
+    HttpError::new(404, text)
 }
 
 /// Checks that the files at a path can be read. Volumes leave a container when it ends, and the
 /// directories below them appear.
-pub fn check_readable(container: &Container, path: &str) -> Result<(), Refusal> {
+pub fn check_readable(container: &Container, path: &str) -> Result<(), HttpError> {
     let path = ["/", path.trim_start_matches('/')].concat();
     let has = |mount: &&ContainerMount| {
         let rest = path.strip_prefix(mount.destination.trim_end_matches('/'));
@@ -110,12 +110,12 @@ pub fn check_readable(container: &Container, path: &str) -> Result<(), Refusal> 
         "container {} does not run, and {path} belongs to its {} {}, {source}",
         container.name, mount.kind, mount.destination
     );
-    Err(Refusal::new(409, text))
+    Err(HttpError::new(409, text))
 }
 
 /// Checks that files can be written. A container of a task is started once, so no process would
 /// read them later.
-pub fn check_writable(container: &Container) -> Result<(), Refusal> {
+pub fn check_writable(container: &Container) -> Result<(), HttpError> {
     if container.is_running() {
         return Ok(());
     }
@@ -123,7 +123,7 @@ pub fn check_writable(container: &Container) -> Result<(), Refusal> {
         "container {} does not run: files can only be copied out of it",
         container.name
     );
-    Err(Refusal::new(409, text))
+    Err(HttpError::new(409, text))
 }
 
 #[cfg(test)]

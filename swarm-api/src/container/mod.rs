@@ -19,7 +19,7 @@ use swarm_core::{
 };
 use swarm_derive::docker;
 
-use crate::Refusal;
+use crate::HttpError;
 
 /// Label with the task's identifier.
 pub const TASK_ID_LABEL: &str = "com.docker.swarm.task.id";
@@ -230,7 +230,7 @@ impl Container {
 }
 
 /// Finds a container by its identifier, its name (with or without a slash), or a prefix that only one identifier has.
-pub fn find<'a>(containers: &'a [Container], reference: &str) -> Result<&'a Container, Refusal> {
+pub fn find<'a>(containers: &'a [Container], reference: &str) -> Result<&'a Container, HttpError> {
     let name = reference.strip_prefix('/').unwrap_or(reference);
     let exact = containers
         .iter()
@@ -243,10 +243,13 @@ pub fn find<'a>(containers: &'a [Container], reference: &str) -> Result<&'a Cont
         .filter(|container| !reference.is_empty() && container.id.starts_with(reference));
     match (matches.next(), matches.next()) {
         (Some(container), None) => Ok(container),
-        (Some(_), Some(_)) => Err(Refusal::invalid(format!(
+        (Some(_), Some(_)) => Err(HttpError::invalid(format!(
             "Multiple IDs found with provided prefix: {reference}"
         ))),
-        (None, _) => Err(Refusal::new(404, format!("No such container: {reference}"))),
+        (None, _) => Err(HttpError::new(
+            404,
+            format!("No such container: {reference}"),
+        )),
     }
 }
 

@@ -8,7 +8,7 @@ use swarm_core::model::{
 use swarm_derive::docker;
 
 use crate::{
-    Refusal,
+    HttpError,
     json::convert::{FromJson, Struct, ToJson},
 };
 
@@ -93,7 +93,7 @@ pub struct TmpfsOptions {
 }
 
 impl Mount {
-    fn into_core(self) -> Result<model::Mount, Refusal> {
+    fn into_core(self) -> Result<model::Mount, HttpError> {
         let source = self.source;
         let kind = match self.kind.to_ascii_lowercase().as_str() {
             "bind" => MountKind::Bind(self.bind_options.unwrap_or_default().into_core(source)?),
@@ -111,9 +111,9 @@ impl Mount {
             "tmpfs" => MountKind::Tmpfs(self.tmpfs_options.unwrap_or_default().into_core()?),
             "npipe" | "cluster" | "image" => {
                 let field = format!("ContainerSpec.Mounts.Type \"{}\"", self.kind);
-                return Err(Refusal::unsupported(field));
+                return Err(HttpError::unsupported(field));
             }
-            _ => return Err(Refusal::unknown_variant("MountType", &self.kind)),
+            _ => return Err(HttpError::unknown_variant("MountType", &self.kind)),
         };
         Ok(model::Mount {
             target: self.target,
@@ -124,14 +124,14 @@ impl Mount {
 }
 
 impl BindOptions {
-    fn into_core(self, source: String) -> Result<BindMount, Refusal> {
+    fn into_core(self, source: String) -> Result<BindMount, HttpError> {
         let read_only_below = match (self.read_only_non_recursive, self.read_only_force_recursive) {
             (false, false) => ReadOnlyBelow::IfPossible,
             (true, false) => ReadOnlyBelow::Never,
             (false, true) => ReadOnlyBelow::Always,
             (true, true) => {
                 let text = "mount options conflict: ReadOnlyNonRecursive && ReadOnlyForceRecursive";
-                return Err(Refusal::invalid_argument(text));
+                return Err(HttpError::invalid_argument(text));
             }
         };
         Ok(BindMount {
@@ -145,9 +145,9 @@ impl BindOptions {
 }
 
 impl TmpfsOptions {
-    fn into_core(self) -> Result<TmpfsMount, Refusal> {
+    fn into_core(self) -> Result<TmpfsMount, HttpError> {
         let size_bytes = u64::try_from(self.size_bytes).map_err(|_| {
-            Refusal::invalid_argument(format!("invalid tmpfs size {}", self.size_bytes))
+            HttpError::invalid_argument(format!("invalid tmpfs size {}", self.size_bytes))
         })?;
         let mut exec = false;
         for option in &self.options {
@@ -157,7 +157,7 @@ impl TmpfsOptions {
                 other => {
                     let text =
                         format!("invalid tmpfs option {other:?}: exec or noexec is expected");
-                    return Err(Refusal::invalid_argument(text));
+                    return Err(HttpError::invalid_argument(text));
                 }
             };
         }
@@ -169,19 +169,19 @@ impl TmpfsOptions {
     }
 }
 
-fn known_propagation(value: String) -> Result<String, Refusal> {
+fn known_propagation(value: String) -> Result<String, HttpError> {
     let known = [
         "", "private", "rprivate", "shared", "rshared", "slave", "rslave",
     ];
     if known.contains(&value.as_str()) {
         Ok(value)
     } else {
-        Err(Refusal::unknown_variant("MountPropagation", &value))
+        Err(HttpError::unknown_variant("MountPropagation", &value))
     }
 }
 
 impl FromJson<Vec<Mount>, Struct> for Vec<model::Mount> {
-    fn set_from_json(&mut self, json: Vec<Mount>) -> Result<(), Refusal> {
+    fn set_from_json(&mut self, json: Vec<Mount>) -> Result<(), HttpError> {
         *self = json
             .into_iter()
             .map(Mount::into_core)

@@ -7,7 +7,7 @@ use swarm_core::model::{self, Labels, SeccompMode};
 use swarm_derive::docker;
 
 use crate::{
-    Refusal,
+    HttpError,
     container::mount::Mount,
     json::convert::{FromJson, Struct, ToJson, set_from_json, to_json},
 };
@@ -154,7 +154,7 @@ impl ToJson<Seccomp, Struct> for model::Privileges {
 }
 
 impl FromJson<Seccomp, Struct> for model::Privileges {
-    fn set_from_json(&mut self, json: Seccomp) -> Result<(), Refusal> {
+    fn set_from_json(&mut self, json: Seccomp) -> Result<(), HttpError> {
         if !json.mode.is_empty() {
             set_from_json(&mut self.seccomp, json.mode)?;
         }
@@ -172,7 +172,7 @@ impl ToJson<SelinuxContext, Struct> for model::Privileges {
 }
 
 impl FromJson<SelinuxContext, Struct> for model::Privileges {
-    fn set_from_json(&mut self, json: SelinuxContext) -> Result<(), Refusal> {
+    fn set_from_json(&mut self, json: SelinuxContext) -> Result<(), HttpError> {
         self.selinux_disabled = json.disable;
         Ok(())
     }
@@ -192,11 +192,11 @@ impl ToJson<AppArmor, Struct> for model::Privileges {
 }
 
 impl FromJson<AppArmor, Struct> for model::Privileges {
-    fn set_from_json(&mut self, json: AppArmor) -> Result<(), Refusal> {
+    fn set_from_json(&mut self, json: AppArmor) -> Result<(), HttpError> {
         self.apparmor_disabled = match json.mode.as_str() {
             "" | "default" => false,
             "disabled" => true,
-            mode => return Err(Refusal::unknown_variant("AppArmorMode", mode)),
+            mode => return Err(HttpError::unknown_variant("AppArmorMode", mode)),
         };
         Ok(())
     }
@@ -285,7 +285,7 @@ impl ToJson<ReferenceFile, Struct> for model::FileReference {
 }
 
 impl FromJson<ReferenceFile, Struct> for model::FileReference {
-    fn set_from_json(&mut self, json: ReferenceFile) -> Result<(), Refusal> {
+    fn set_from_json(&mut self, json: ReferenceFile) -> Result<(), HttpError> {
         self.target = json.name;
         self.uid = user_number("UID", &json.uid)?;
         self.gid = user_number("GID", &json.gid)?;
@@ -295,12 +295,12 @@ impl FromJson<ReferenceFile, Struct> for model::FileReference {
 }
 
 /// Reads the number of a user or group. Nothing means root.
-fn user_number(kind: &str, value: &str) -> Result<u32, Refusal> {
+fn user_number(kind: &str, value: &str) -> Result<u32, HttpError> {
     if value.is_empty() {
         return Ok(0);
     }
     let number = value.parse();
-    number.map_err(|_| Refusal::unknown_variant(kind, value))
+    number.map_err(|_| HttpError::unknown_variant(kind, value))
 }
 
 /// Resolver settings.

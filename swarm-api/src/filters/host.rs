@@ -3,7 +3,7 @@
 use swarm_core::{model::Labels, time::Timestamp};
 
 use super::Filters;
-use crate::{Refusal, image::Image, json::parse_timestamp, volume::NodeVolume};
+use crate::{HttpError, image::Image, json::parse_timestamp, volume::NodeVolume};
 
 /// Filters of `/images/json`.
 pub const IMAGES: &[&str] = &["before", "dangling", "label", "reference", "since", "until"];
@@ -57,7 +57,7 @@ pub fn prunable(
     labels: &Labels,
     created_at: Timestamp,
     now: Timestamp,
-) -> Result<bool, Refusal> {
+) -> Result<bool, HttpError> {
     let excluded = filters.values("label!").is_some() && filters.labels("label!", labels);
     let mut old = true;
     for value in filters.values("until").into_iter().flatten() {
@@ -67,7 +67,7 @@ pub fn prunable(
 }
 
 /// A time, or a duration before now such as `24h`.
-fn time(text: &str, now: Timestamp) -> Result<Timestamp, Refusal> {
+fn time(text: &str, now: Timestamp) -> Result<Timestamp, HttpError> {
     let ago = || {
         let span: jiff::SignedDuration = text.parse().ok()?;
         let nanoseconds = u64::try_from(span.as_nanos()).ok()?;
@@ -75,7 +75,7 @@ fn time(text: &str, now: Timestamp) -> Result<Timestamp, Refusal> {
     };
     parse_timestamp(text)
         .or_else(ago)
-        .ok_or_else(|| Refusal::invalid(format!("invalid filter 'until={text}'")))
+        .ok_or_else(|| HttpError::invalid(format!("invalid filter 'until={text}'")))
 }
 
 #[cfg(test)]

@@ -14,9 +14,9 @@ use swarm_core::{
 };
 
 use crate::{
-    Refusal,
+    HttpError,
     container::{self, Container, TASK_ID_LABEL},
-    json::enum_names::Word as _,
+    json::enum_names::EnumName as _,
     network::NetworkResource,
 };
 
@@ -39,17 +39,17 @@ pub struct Filters(BTreeMap<String, BTreeSet<String>>);
 impl Filters {
     /// Parses the `filters` parameter: `{"k":{"v":true}}`, or the older form `{"k":["v"]}`. `known` contains the permitted
     /// filters.
-    pub fn parse(text: Option<&str>, known: &[&str]) -> Result<Self, Refusal> {
+    pub fn parse(text: Option<&str>, known: &[&str]) -> Result<Self, HttpError> {
         let text = text.unwrap_or_default();
         if text.is_empty() {
             return Ok(Self::default());
         }
         let kinds: BTreeMap<String, Values> =
-            serde_json::from_str(text).map_err(|_| Refusal::invalid("invalid filter"))?;
+            serde_json::from_str(text).map_err(|_| HttpError::invalid("invalid filter"))?;
         let mut filters = BTreeMap::new();
         for (kind, values) in kinds {
             if !known.contains(&kind.as_str()) {
-                return Err(Refusal::invalid(format!("invalid filter '{kind}'")));
+                return Err(HttpError::invalid(format!("invalid filter '{kind}'")));
             }
             let values = match values {
                 Values::Set(values) => values.into_keys().collect(),
@@ -135,7 +135,7 @@ pub fn node(filters: &Filters, node: &model::Node) -> bool {
         && filters.prefix("name", name)
         && filters.labels("label", engine)
         && filters.labels("node.label", &node.spec.annotations.labels)
-        && filters.exact("role", role.word())
+        && filters.exact("role", role.api_name())
         && filters.exact("membership", "accepted")
 }
 
@@ -185,12 +185,12 @@ impl TaskFilters {
         filters: Filters,
         services: Option<BTreeSet<ServiceId>>,
         nodes: Option<BTreeSet<NodeId>>,
-    ) -> Result<Self, Refusal> {
+    ) -> Result<Self, HttpError> {
         let state = |value: &str| {
             let name = value.to_ascii_lowercase();
             let mut states = TaskState::ALL.into_iter();
             states.find(|state| state.name() == name).ok_or_else(|| {
-                Refusal::new(500, format!("Invalid desired-state filter: '{value}'"))
+                HttpError::new(500, format!("Invalid desired-state filter: '{value}'"))
             })
         };
         let desired = filters
@@ -310,8 +310,8 @@ pub struct ContainerFilters {
 
 impl ContainerFilters {
     /// Resolves the references of the filters `before` and `since` with the containers in `known`.
-    pub fn new(filters: Filters, known: &[Container]) -> Result<Self, Refusal> {
-        let created = |kind: &str| -> Result<Option<Timestamp>, Refusal> {
+    pub fn new(filters: Filters, known: &[Container]) -> Result<Self, HttpError> {
+        let created = |kind: &str| -> Result<Option<Timestamp>, HttpError> {
             let reference = filters.values(kind).and_then(|mut values| values.next());
             let found = reference.map(|reference| container::find(known, reference));
             Ok(found.transpose()?.map(|container| container.created_at))
@@ -369,7 +369,7 @@ fn is_listed(filters: &Filters, container: &Container, all: bool) -> bool {
 
 /// Fails if the filter does not permit the value. The check does not depend on the listed objects. Docker has a different message
 /// for each filter.
-fn check_value(kind: &str, value: &str) -> Result<(), Refusal> {
+fn check_value(kind: &str, value: &str) -> Result<(), HttpError> {
     let is_flag = matches!(value, "true" | "false" | "1" | "0");
     let one_of = |what: &str, permitted: &str| {
         let text = format!(
@@ -412,7 +412,7 @@ fn check_value(kind: &str, value: &str) -> Result<(), Refusal> {
     if is_permitted {
         Ok(())
     } else {
-        Err(Refusal::invalid(message))
+        Err(HttpError::invalid(message))
     }
 }
 

@@ -14,7 +14,7 @@ use swarm_core::{
 use swarm_derive::docker;
 
 use crate::{
-    Refusal,
+    HttpError,
     container::Container,
     json::{parse_rfc3339, rfc3339, unix_seconds},
 };
@@ -149,7 +149,7 @@ fn entry_name(reference: &str) -> Option<String> {
 }
 
 /// Finds an image by one of its names, its identifier, or a prefix that only one identifier has.
-pub fn find<'a>(images: &'a [Image], reference: &str) -> Result<&'a Image, Refusal> {
+pub fn find<'a>(images: &'a [Image], reference: &str) -> Result<&'a Image, HttpError> {
     let name = entry_name(reference);
     let named = images.iter().find(|image| {
         let mut names = image.tags.iter().chain(&image.digests);
@@ -167,7 +167,7 @@ pub fn find<'a>(images: &'a [Image], reference: &str) -> Result<&'a Image, Refus
         return Ok(image);
     }
     let name = name.as_deref().unwrap_or(reference);
-    Err(Refusal::new(404, format!("No such image: {name}")))
+    Err(HttpError::new(404, format!("No such image: {name}")))
 }
 
 /// What the removal of an image removes.
@@ -187,7 +187,7 @@ impl Removal {
         reference: &str,
         containers: &[Container],
         force: bool,
-    ) -> Result<Self, Refusal> {
+    ) -> Result<Self, HttpError> {
         let name = entry_name(reference).filter(|name| image.tags.contains(name));
         if let Some(name) = name.clone()
             && image.tags.len() > 1
@@ -207,7 +207,7 @@ impl Removal {
         };
         let conflict = |how: &str, why: &str| {
             let text = format!("conflict: unable to {what} ({how}) - {why}");
-            Refusal::new(409, text)
+            HttpError::new(409, text)
         };
         if name.is_none() && image.tags.len() > 1 && !force {
             let why = "image is referenced in multiple repositories";

@@ -18,8 +18,8 @@ use swarm_core::{
 };
 
 use crate::{
-    Refusal,
-    json::{enum_names::Word, rfc3339},
+    HttpError,
+    json::{enum_names::EnumName, rfc3339},
 };
 
 /// A core value that is shown as `J` in Docker's JSON.
@@ -29,7 +29,7 @@ pub(crate) trait ToJson<J, Rule> {
 
 /// A core value that can be set from `J` in Docker's JSON.
 pub(crate) trait FromJson<J, Rule> {
-    fn set_from_json(&mut self, json: J) -> Result<(), Refusal>;
+    fn set_from_json(&mut self, json: J) -> Result<(), HttpError>;
 }
 
 /// Converts a core value to JSON.
@@ -41,7 +41,7 @@ pub(crate) fn to_json<T: ToJson<J, Rule>, J, Rule>(core: &T) -> J {
 pub(crate) fn set_from_json<T: FromJson<J, Rule>, J, Rule>(
     core: &mut T,
     json: J,
-) -> Result<(), Refusal> {
+) -> Result<(), HttpError> {
     core.set_from_json(json)
 }
 
@@ -50,11 +50,11 @@ pub(crate) fn check(
     number: impl Into<Option<i64>>,
     range: impl RangeBounds<i64>,
     reason: &str,
-) -> Result<(), Refusal> {
+) -> Result<(), HttpError> {
     match number.into() {
         Some(number) if !range.contains(&number) => {
             let reason = reason.replace("{}", &number.to_string());
-            Err(Refusal::invalid_argument(reason))
+            Err(HttpError::invalid_argument(reason))
         }
         Some(_) | None => Ok(()),
     }
@@ -75,7 +75,7 @@ macro_rules! same {
         }
 
         impl FromJson<Self, Same> for $type {
-            fn set_from_json(&mut self, json: Self) -> Result<(), Refusal> {
+            fn set_from_json(&mut self, json: Self) -> Result<(), HttpError> {
                 *self = json;
                 Ok(())
             }
@@ -88,15 +88,15 @@ same!(bool, u8, u16, u32, u64, i32, i64, String, BTreeMap<String, String>);
 /// The rule for enums: Docker's name for the variant.
 pub(crate) enum Named {}
 
-impl<T: Word> ToJson<String, Named> for T {
+impl<T: EnumName> ToJson<String, Named> for T {
     fn to_json(&self) -> String {
-        self.word().to_owned()
+        self.api_name().to_owned()
     }
 }
 
-impl<T: Word> FromJson<String, Named> for T {
-    fn set_from_json(&mut self, json: String) -> Result<(), Refusal> {
-        *self = T::from_word(&json)?;
+impl<T: EnumName> FromJson<String, Named> for T {
+    fn set_from_json(&mut self, json: String) -> Result<(), HttpError> {
+        *self = T::from_api_name(&json)?;
         Ok(())
     }
 }
@@ -113,8 +113,8 @@ macro_rules! text {
         }
 
         impl FromJson<String, Text> for $type {
-            fn set_from_json(&mut self, json: String) -> Result<(), Refusal> {
-                let invalid = |_| Refusal::invalid_value(stringify!($type), &json);
+            fn set_from_json(&mut self, json: String) -> Result<(), HttpError> {
+                let invalid = |_| HttpError::invalid_value(stringify!($type), &json);
                 *self = json.parse().map_err(invalid)?;
                 Ok(())
             }
@@ -134,8 +134,9 @@ impl ToJson<String, Text> for FileId {
 
 /// No secret or config has an identifier of another form.
 impl FromJson<String, Text> for FileId {
-    fn set_from_json(&mut self, json: String) -> Result<(), Refusal> {
-        let missing = |_| Refusal::invalid_argument(format!("secret or config not found: {json}"));
+    fn set_from_json(&mut self, json: String) -> Result<(), HttpError> {
+        let missing =
+            |_| HttpError::invalid_argument(format!("secret or config not found: {json}"));
         *self = json.parse().map_err(missing)?;
         Ok(())
     }
@@ -160,8 +161,8 @@ impl ToJson<i64, Nanoseconds> for Duration {
 }
 
 impl FromJson<i64, Nanoseconds> for Duration {
-    fn set_from_json(&mut self, json: i64) -> Result<(), Refusal> {
-        let negative = |_| Refusal::invalid_argument("a duration cannot be negative");
+    fn set_from_json(&mut self, json: i64) -> Result<(), HttpError> {
+        let negative = |_| HttpError::invalid_argument("a duration cannot be negative");
         *self = Self::from_nanos(u64::try_from(json).map_err(negative)?);
         Ok(())
     }
@@ -177,8 +178,8 @@ impl ToJson<u32, Port> for u16 {
 }
 
 impl FromJson<u32, Port> for u16 {
-    fn set_from_json(&mut self, json: u32) -> Result<(), Refusal> {
-        let invalid = |_| Refusal::invalid_argument(format!("EndpointSpec: invalid port {json}"));
+    fn set_from_json(&mut self, json: u32) -> Result<(), HttpError> {
+        let invalid = |_| HttpError::invalid_argument(format!("EndpointSpec: invalid port {json}"));
         *self = json.try_into().map_err(invalid)?;
         Ok(())
     }
@@ -200,10 +201,10 @@ impl ToJson<String, Base64> for FileData {
 }
 
 impl FromJson<String, Base64> for FileData {
-    fn set_from_json(&mut self, json: String) -> Result<(), Refusal> {
+    fn set_from_json(&mut self, json: String) -> Result<(), HttpError> {
         // The decoder's own text quotes a part of the content.
         let bytes = STANDARD.decode(json);
-        let bytes = bytes.map_err(|_| Refusal::invalid_json("illegal base64 data"))?;
+        let bytes = bytes.map_err(|_| HttpError::invalid_json("illegal base64 data"))?;
         *self = bytes.into();
         Ok(())
     }
@@ -222,9 +223,9 @@ impl ToJson<f64, Ratio> for u32 {
 }
 
 impl FromJson<f64, Ratio> for u32 {
-    fn set_from_json(&mut self, json: f64) -> Result<(), Refusal> {
+    fn set_from_json(&mut self, json: f64) -> Result<(), HttpError> {
         if !(0.0..=1.0).contains(&json) {
-            return Err(Refusal::invalid_argument(
+            return Err(HttpError::invalid_argument(
                 "TaskSpec: update-maxfailureratio cannot be less than 0 or bigger than 1",
             ));
         }
@@ -249,7 +250,7 @@ impl<T: ToJson<J, Rule>, J, Rule> ToJson<Option<J>, (LeftOut, Rule)> for T {
 }
 
 impl<T: FromJson<J, Rule>, J, Rule> FromJson<Option<J>, (LeftOut, Rule)> for T {
-    fn set_from_json(&mut self, json: Option<J>) -> Result<(), Refusal> {
+    fn set_from_json(&mut self, json: Option<J>) -> Result<(), HttpError> {
         json.map_or(Ok(()), |json| self.set_from_json(json))
     }
 }
@@ -264,7 +265,7 @@ impl<T: ToJson<J, Rule>, J, Rule> ToJson<Option<J>, (Optional, Rule)> for Option
 }
 
 impl<T: FromJson<J, Rule> + Default, J, Rule> FromJson<Option<J>, (Optional, Rule)> for Option<T> {
-    fn set_from_json(&mut self, json: Option<J>) -> Result<(), Refusal> {
+    fn set_from_json(&mut self, json: Option<J>) -> Result<(), HttpError> {
         *self = json.map(new).transpose()?;
         Ok(())
     }
@@ -285,14 +286,14 @@ impl<T: ToJson<J, Rule>, J, Rule> ToJson<Vec<J>, (List, Rule)> for Vec<T> {
 }
 
 impl<T: FromJson<J, Rule> + Default, J, Rule> FromJson<Vec<J>, (List, Rule)> for Vec<T> {
-    fn set_from_json(&mut self, json: Vec<J>) -> Result<(), Refusal> {
+    fn set_from_json(&mut self, json: Vec<J>) -> Result<(), HttpError> {
         *self = json.into_iter().map(new).collect::<Result<_, _>>()?;
         Ok(())
     }
 }
 
 /// Makes a core value from JSON.
-pub(crate) fn new<T: FromJson<J, Rule> + Default, J, Rule>(json: J) -> Result<T, Refusal> {
+pub(crate) fn new<T: FromJson<J, Rule> + Default, J, Rule>(json: J) -> Result<T, HttpError> {
     let mut core = T::default();
     core.set_from_json(json)?;
     Ok(core)

@@ -13,7 +13,7 @@ use serde::{
 use serde_json::{Error, Map, Value};
 
 use crate::{
-    Refusal,
+    HttpError,
     json::{
         is_empty,
         unsupported_fields::{self, Unsupported},
@@ -21,9 +21,11 @@ use crate::{
 };
 
 /// Parses the body of a request.
-pub fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T, Refusal> {
+pub fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T, HttpError> {
     if body.iter().all(u8::is_ascii_whitespace) {
-        return Err(Refusal::invalid_json("got EOF while reading request body"));
+        return Err(HttpError::invalid_json(
+            "got EOF while reading request body",
+        ));
     }
     let mut context = Context::default();
     let read = read(body, &mut context);
@@ -34,19 +36,19 @@ pub fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T, Refusal> {
 }
 
 /// Parses the response of an engine. Unknown fields are ignored, because the engine may be newer.
-pub fn parse_answer<T: DeserializeOwned>(body: &[u8]) -> Result<T, Refusal> {
+pub fn parse_response<T: DeserializeOwned>(body: &[u8]) -> Result<T, HttpError> {
     read(body, &mut Context::default())
 }
 
-fn read<T: DeserializeOwned>(body: &[u8], context: &mut Context) -> Result<T, Refusal> {
-    let value = serde_json::from_slice(body).map_err(Refusal::invalid_json)?;
+fn read<T: DeserializeOwned>(body: &[u8], context: &mut Context) -> Result<T, HttpError> {
+    let value = serde_json::from_slice(body).map_err(HttpError::invalid_json)?;
     let reader = Reader {
         value,
         context: &mut *context,
     };
     T::deserialize(reader).map_err(|error| match context.path.join(".").as_str() {
-        "" => Refusal::invalid_json(error),
-        path => Refusal::invalid_json(format!("{path}: {error}")),
+        "" => HttpError::invalid_json(error),
+        path => HttpError::invalid_json(format!("{path}: {error}")),
     })
 }
 
@@ -69,7 +71,7 @@ struct Context {
     /// Names of the fields that enclose the current value. After an error: the position of the error.
     path: Vec<String>,
     /// The error about the first field that is not supported.
-    unsupported: Option<Refusal>,
+    unsupported: Option<HttpError>,
 }
 
 impl Context {
@@ -347,6 +349,6 @@ mod tests {
     fn responses_of_newer_engines_are_read() {
         let answer =
             br#"{"Name":"web","SomethingNew":{"x":1},"TaskTemplate":{"LogDriver":{"Name":"x"}}}"#;
-        assert_eq!(parse_answer::<ServiceSpec>(answer).unwrap().name, "web");
+        assert_eq!(parse_response::<ServiceSpec>(answer).unwrap().name, "web");
     }
 }

@@ -5,31 +5,31 @@ use swarm_core::model::{
     Reachability, RestartCondition, Role, SeccompMode, TaskState, UpdateOrder, UpdateState,
 };
 
-use crate::Refusal;
+use crate::HttpError;
 
 /// An enum whose variants have names in Docker's API.
-pub trait Word: Copy {
+pub trait EnumName: Copy {
     /// The name.
-    fn word(self) -> &'static str;
+    fn api_name(self) -> &'static str;
 
     /// The variant with this name. Upper and lower case do not matter.
-    fn from_word(name: &str) -> Result<Self, Refusal>;
+    fn from_api_name(name: &str) -> Result<Self, HttpError>;
 }
 
-/// Implements [`Word`] for an enum. `{}` in the error message is the unknown name.
+/// Implements [`EnumName`] for an enum. `{}` in the error message is the unknown name.
 macro_rules! enum_names {
     ($core:ident, $message:literal; $($variant:ident = $name:literal),+ $(,)?) => {
-        impl Word for $core {
-            fn word(self) -> &'static str {
+        impl EnumName for $core {
+            fn api_name(self) -> &'static str {
                 match self {
                     $(Self::$variant => $name,)+
                 }
             }
 
-            fn from_word(name: &str) -> Result<Self, Refusal> {
+            fn from_api_name(name: &str) -> Result<Self, HttpError> {
                 match name.to_ascii_lowercase().as_str() {
                     $($name => Ok(Self::$variant),)+
-                    _ => Err(Refusal::invalid(format!($message, name))),
+                    _ => Err(HttpError::invalid(format!($message, name))),
                 }
             }
         }
@@ -57,14 +57,14 @@ enum_names!(SeccompMode, "invalid SeccompMode: \"{}\"";
     Default = "default", Unconfined = "unconfined", Custom = "custom");
 enum_names!(PublishMode, "invalid publish mode: \"{}\""; Ingress = "ingress", Host = "host");
 
-impl Word for TaskState {
-    fn word(self) -> &'static str {
+impl EnumName for TaskState {
+    fn api_name(self) -> &'static str {
         self.name()
     }
 
-    fn from_word(name: &str) -> Result<Self, Refusal> {
+    fn from_api_name(name: &str) -> Result<Self, HttpError> {
         let mut states = Self::ALL.into_iter();
         let found = states.find(|state| state.name().eq_ignore_ascii_case(name));
-        found.ok_or_else(|| Refusal::unknown_variant("TaskState", name))
+        found.ok_or_else(|| HttpError::unknown_variant("TaskState", name))
     }
 }

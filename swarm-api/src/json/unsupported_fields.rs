@@ -4,7 +4,7 @@
 
 use serde_json::Value;
 
-use crate::{Refusal, json::is_empty};
+use crate::{HttpError, json::is_empty};
 
 /// Fields that support only one value besides their zero value. The engine always behaves as this value demands.
 const ONLY_VALUES: [(&str, &str); 10] = [
@@ -72,11 +72,11 @@ pub(crate) struct Unsupported {
 
 impl Unsupported {
     /// The error for the member of this name.
-    pub(crate) fn of(self, field: &str) -> Refusal {
+    pub(crate) fn of(self, field: &str) -> HttpError {
         let field = [field, self.value.as_str()].concat();
         match self.reason {
-            "" => Refusal::unsupported(field),
-            reason => Refusal::new(501, format!("{field} is not supported: {reason}")),
+            "" => HttpError::unsupported(field),
+            reason => HttpError::new(501, format!("{field} is not supported: {reason}")),
         }
     }
 }

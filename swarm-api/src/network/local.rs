@@ -10,7 +10,7 @@ use swarm_core::{
 };
 
 use crate::{
-    json::{enum_names::Word as _, rfc3339},
+    json::{enum_names::EnumName as _, rfc3339},
     network::NetworkResource,
 };
 
@@ -36,7 +36,7 @@ const PREDEFINED_LABEL: &str = "com.docker.swarm.predefined";
 
 /// The identifier for services. It is the same in every swarm, because every node has the network.
 pub fn id(network: NodeNetwork) -> String {
-    format!("{:0>ID_LEN$}", network.word())
+    format!("{:0>ID_LEN$}", network.api_name())
 }
 
 /// The network that a service names, by its name or identifier.
@@ -47,19 +47,19 @@ pub fn find(reference: &str) -> Option<NodeNetwork> {
     } else {
         reference
     };
-    NodeNetwork::from_word(name).ok()
+    NodeNetwork::from_api_name(name).ok()
 }
 
 /// Makes the entry of the network.
 pub fn entry(network: NodeNetwork) -> NetworkResource {
     NetworkResource {
-        name: String::from(network.word()),
+        name: String::from(network.api_name()),
         id: id(network),
         created: rfc3339(Timestamp::default()),
         scope: String::from("swarm"),
         driver: String::from(match network {
             NodeNetwork::None => "null",
-            NodeNetwork::Bridge | NodeNetwork::Host => network.word(),
+            NodeNetwork::Bridge | NodeNetwork::Host => network.api_name(),
         }),
         enable_ipv4: true,
         labels: Some([(PREDEFINED_LABEL.to_owned(), String::from("true"))].into()),
@@ -76,7 +76,7 @@ mod tests {
         for network in [NodeNetwork::Bridge, NodeNetwork::Host, NodeNetwork::None] {
             let id = id(network);
             assert_eq!(id.len(), ID_LEN);
-            assert_eq!([find(&id), find(network.word())], [Some(network); 2]);
+            assert_eq!([find(&id), find(network.api_name())], [Some(network); 2]);
         }
         assert_eq!(find("0host"), None);
     }

@@ -12,7 +12,7 @@ use swarm_core::{
 use swarm_derive::docker;
 
 use crate::{
-    Refusal,
+    HttpError,
     container::{Container, endpoint_id},
     json::{
         self,
@@ -106,26 +106,26 @@ pub struct NetworkCreated {
 
 impl NetworkCreate {
     /// Parses a request, and refuses settings that are not supported.
-    pub fn from_json(body: &[u8]) -> Result<Self, Refusal> {
+    pub fn from_json(body: &[u8]) -> Result<Self, HttpError> {
         let request: Self = json::parse(body)?;
         check_driver(&request.driver)?;
         let mut options = request.options.keys();
         let known = [network_options::MTU, network_options::ENCRYPTED];
         if let Some(option) = options.find(|option| !known.contains(&option.as_str())) {
-            return Err(Refusal::unsupported(format!("Options.{option}")));
+            return Err(HttpError::unsupported(format!("Options.{option}")));
         }
         if request.name.trim().is_empty() {
-            return Err(Refusal::invalid("invalid name: name is empty"));
+            return Err(HttpError::invalid("invalid name: name is empty"));
         }
         if request.scope == "local" {
             let text = "cannot downgrade network scope for overlay networks";
-            return Err(Refusal::new(403, text));
+            return Err(HttpError::new(403, text));
         }
         Ok(request)
     }
 
     /// Converts the request to a core specification.
-    pub fn into_core(mut self) -> Result<model::NetworkSpec, Refusal> {
+    pub fn into_core(mut self) -> Result<model::NetworkSpec, HttpError> {
         let wanted = self.ipam.config.take().unwrap_or_default().into_iter();
         let ipam = wanted
             .map(IpamConfig::into_core)
@@ -139,7 +139,7 @@ impl NetworkCreate {
 }
 
 /// Docker takes every other name for that of a plugin.
-fn check_driver(driver: &str) -> Result<(), Refusal> {
+fn check_driver(driver: &str) -> Result<(), HttpError> {
     const OF_DOCKER: [&str; 6] = ["bridge", "host", "ipvlan", "macvlan", "none", "null"];
     match driver {
         "" | "overlay" => Ok(()),
@@ -147,17 +147,17 @@ fn check_driver(driver: &str) -> Result<(), Refusal> {
             let text = format!(
                 "Driver \"{known}\" is not supported: the networks of a swarm have the driver overlay"
             );
-            Err(Refusal::new(501, text))
+            Err(HttpError::new(501, text))
         }
         plugin => {
             let text = format!("plugin \"{plugin}\" not found");
-            Err(Refusal::new(404, text))
+            Err(HttpError::new(404, text))
         }
     }
 }
 
 impl IpamConfig {
-    fn into_core(self) -> Result<model::IpamConfig, Refusal> {
+    fn into_core(self) -> Result<model::IpamConfig, HttpError> {
         let subnet = exact_subnet(&self.subnet)?;
         let gateway = match self.gateway.as_str() {
             "" => None,
@@ -176,7 +176,7 @@ impl IpamConfig {
             subnet,
             gateway,
             range,
-            reserved: reserved.collect::<Result<_, Refusal>>()?,
+            reserved: reserved.collect::<Result<_, HttpError>>()?,
         })
     }
 }
@@ -192,12 +192,12 @@ pub(crate) fn config(subnet: Subnet, gateway: Option<Ipv4Addr>) -> IpamConfig {
     }
 }
 
-fn invalid_config(reason: &str) -> Refusal {
-    Refusal::invalid(format!("invalid network config:\n{reason}"))
+fn invalid_config(reason: &str) -> HttpError {
+    HttpError::invalid(format!("invalid network config:\n{reason}"))
 }
 
 /// Parses a gateway, which must be an address of its subnet.
-fn gateway_in(subnet: Subnet, text: &str) -> Result<Ipv4Addr, Refusal> {
+fn gateway_in(subnet: Subnet, text: &str) -> Result<Ipv4Addr, HttpError> {
     let invalid = |what: &str| invalid_config(&format!("invalid gateway {text}: {what}"));
     let gateway: Ipv4Addr = text.parse().map_err(|_| invalid("invalid address"))?;
     if gateway.to_bits() & subnet.mask() == subnet.address.to_bits() {
@@ -210,7 +210,7 @@ fn gateway_in(subnet: Subnet, text: &str) -> Result<Ipv4Addr, Refusal> {
 }
 
 /// Parses a network's subnet. If host bits are set, this is an error and they are not cleared.
-fn exact_subnet(text: &str) -> Result<Subnet, Refusal> {
+fn exact_subnet(text: &str) -> Result<Subnet, HttpError> {
     let invalid = |what: &str| invalid_config(&format!("invalid subnet {text}: {what}"));
     let is_ipv6 = text
         .split_once('/')
@@ -235,18 +235,18 @@ fn exact_subnet(text: &str) -> Result<Subnet, Refusal> {
 const PREDEFINED: &[&str] = &["bridge", "host", "none", "default"];
 
 /// Fails if a network of the cluster cannot have this name.
-pub fn check_name(name: &str) -> Result<(), Refusal> {
+pub fn check_name(name: &str) -> Result<(), HttpError> {
     if PREDEFINED.contains(&name) {
         let text = format!("operation is not permitted on predefined {name} network");
-        return Err(Refusal::new(403, text));
+        return Err(HttpError::new(403, text));
     }
     Ok(())
 }
 
 /// Parses an IPv4 subnet in CIDR notation. Host bits are cleared, as in Docker.
-pub fn parse_subnet(text: &str) -> Result<Subnet, Refusal> {
+pub fn parse_subnet(text: &str) -> Result<Subnet, HttpError> {
     text.parse().map_err(|_| {
-        Refusal::invalid(format!(
+        HttpError::invalid(format!(
             "invalid subnet or address \"{text}\": an IPv4 subnet such as 10.1.0.0/24 is expected"
         ))
     })

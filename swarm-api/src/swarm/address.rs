@@ -3,7 +3,7 @@
 
 use core::net::{IpAddr, Ipv4Addr, SocketAddr};
 
-use crate::Refusal;
+use crate::HttpError;
 
 /// Port of the managers if none is given.
 pub const DEFAULT_CONTROL_PORT: u16 = 2377;
@@ -52,7 +52,7 @@ fn resolve(text: &str, host: &[InterfaceAddress]) -> Option<(IpAddr, Option<u16>
 }
 
 /// The address that the manager listens on.
-pub fn listen_address(text: &str, host: &[InterfaceAddress]) -> Result<SocketAddr, Refusal> {
+pub fn listen_address(text: &str, host: &[InterfaceAddress]) -> Result<SocketAddr, HttpError> {
     if text.is_empty() {
         return Ok(SocketAddr::from((
             Ipv4Addr::UNSPECIFIED,
@@ -60,7 +60,7 @@ pub fn listen_address(text: &str, host: &[InterfaceAddress]) -> Result<SocketAdd
         )));
     }
     let (address, port) = resolve(text, host).ok_or_else(|| {
-        Refusal::invalid(
+        HttpError::invalid(
             "listen address must be an IP address or network interface (with optional port number)",
         )
     })?;
@@ -76,7 +76,7 @@ pub fn advertise_address(
     text: &str,
     listen: SocketAddr,
     host: &[InterfaceAddress],
-) -> Result<SocketAddr, Refusal> {
+) -> Result<SocketAddr, HttpError> {
     if text.is_empty() {
         if !listen.ip().is_unspecified() {
             return Ok(listen);
@@ -85,7 +85,7 @@ pub fn advertise_address(
     }
     let found = resolve(text, host).filter(|(address, _)| !address.is_unspecified());
     let (address, port) = found.ok_or_else(|| {
-        Refusal::invalid(
+        HttpError::invalid(
             "advertise address must be a non-zero IP address or network interface (with optional port number)",
         )
     })?;
@@ -96,24 +96,27 @@ pub fn advertise_address(
 }
 
 /// The address of the data path, if one was requested.
-pub fn data_path_address(text: &str, host: &[InterfaceAddress]) -> Result<Option<IpAddr>, Refusal> {
+pub fn data_path_address(
+    text: &str,
+    host: &[InterfaceAddress],
+) -> Result<Option<IpAddr>, HttpError> {
     match resolve(text, host) {
         _ if text.is_empty() => Ok(None),
         Some((address, None)) if !address.is_unspecified() => Ok(Some(address)),
-        Some(_) | None => Err(Refusal::invalid(
+        Some(_) | None => Err(HttpError::invalid(
             "data path address must be a non-zero IP address or network interface (without a port number)",
         )),
     }
 }
 
 /// The host's address, if it has only one. Loopback and link-local addresses do not count.
-fn only_address(host: &[InterfaceAddress]) -> Result<IpAddr, Refusal> {
+fn only_address(host: &[InterfaceAddress]) -> Result<IpAddr, HttpError> {
     let usable = |address: &&InterfaceAddress| match address.address {
         IpAddr::V4(address) => !address.is_loopback() && !address.is_link_local(),
         IpAddr::V6(_) => false,
     };
     let mut candidates = host.iter().filter(usable);
-    let none = || Refusal::invalid("could not find the system's IP address");
+    let none = || HttpError::invalid("could not find the system's IP address");
     let first = candidates.next().ok_or_else(none)?;
     let Some(second) = candidates.next() else {
         return Ok(first.address);
@@ -126,13 +129,13 @@ fn only_address(host: &[InterfaceAddress]) -> Result<IpAddr, Refusal> {
         format!("on different interfaces ({one} on {here} and {other} on {there})")
     };
     // The client adds a hint on how to choose one.
-    Err(Refusal::invalid(format!(
+    Err(HttpError::invalid(format!(
         "could not choose an IP address to advertise since this system has multiple addresses {addresses}"
     )))
 }
 
 /// The address of a manager, with the default port if it has none.
-pub fn remote_address(text: &str) -> Result<String, Refusal> {
+pub fn remote_address(text: &str) -> Result<String, HttpError> {
     match split(text) {
         Some((host, None)) if host.contains(':') => Ok(format!("[{host}]:{DEFAULT_CONTROL_PORT}")),
         Some((host, None)) => Ok(format!("{host}:{DEFAULT_CONTROL_PORT}")),
@@ -146,7 +149,7 @@ pub fn remote_address(text: &str) -> Result<String, Refusal> {
                 format!("lookup udp/{port}: unknown port")
             };
             let text = format!("could not find local IP address: dial udp: {reason}");
-            Err(Refusal::invalid(text))
+            Err(HttpError::invalid(text))
         }
     }
 }

@@ -7,7 +7,7 @@ use swarm_core::model::{self, Labels, Subnet};
 use swarm_derive::docker;
 
 use crate::{
-    Refusal,
+    HttpError,
     json::{
         self,
         convert::{set_from_json, to_json},
@@ -149,7 +149,7 @@ impl ClusterSpec {
     }
 
     /// Converts the settings. Omitted ones are taken from `base`: the current settings, or the defaults for a new cluster.
-    pub fn into_core(mut self, base: &model::ClusterSpec) -> Result<model::ClusterSpec, Refusal> {
+    pub fn into_core(mut self, base: &model::ClusterSpec) -> Result<model::ClusterSpec, HttpError> {
         self.labels = self.labels.filter(|labels| !labels.is_empty());
         let mut spec = base.clone();
         set_from_json(&mut spec, self)?;
@@ -276,12 +276,12 @@ pub struct InitRequest {
 
 impl InitRequest {
     /// Parses a request, and refuses settings that are not supported.
-    pub fn from_json(body: &[u8]) -> Result<Self, Refusal> {
+    pub fn from_json(body: &[u8]) -> Result<Self, HttpError> {
         let mut request: Self = json::parse(body)?;
         // The Docker client sets both fields. One of them is sufficient.
         request.spec.encryption_config.auto_lock_managers |= request.auto_lock_managers;
         if request.spec.signing_root().is_some() {
-            return Err(Refusal::unsupported(
+            return Err(HttpError::unsupported(
                 "CAConfig.SigningCACert at \"swarm init\" (rotate to it with \"swarm ca --rotate\")",
             ));
         }
@@ -289,7 +289,7 @@ impl InitRequest {
     }
 
     /// The pools. Each must be large enough for subnets of the requested size.
-    pub fn pools(&self) -> Result<Vec<Subnet>, Refusal> {
+    pub fn pools(&self) -> Result<Vec<Subnet>, HttpError> {
         // The Docker client always sends a size. Docker stores, and shows, the default pool only if a client sends none.
         if self.default_addr_pool.is_empty() && self.subnet_size == 0 {
             return Ok(vec![model::DEFAULT_ADDRESS_POOL]);
@@ -298,12 +298,12 @@ impl InitRequest {
         let pool = |text: &String| {
             let pool = parse_subnet(text)?;
             if size > SMALLEST_SUBNET {
-                return Err(Refusal::invalid(format!(
+                return Err(HttpError::invalid(format!(
                     "subnet size is out of range: {size}"
                 )));
             }
             if pool.prefix_len > size {
-                return Err(Refusal::invalid(format!(
+                return Err(HttpError::invalid(format!(
                     "invalid CIDR: \"{text}\". Subnet size is too small for pool: {size}"
                 )));
             }
@@ -321,7 +321,7 @@ impl InitRequest {
     }
 
     /// The port of the data path. It is checked by Docker's rules.
-    pub fn port(&self) -> Result<u16, Refusal> {
+    pub fn port(&self) -> Result<u16, HttpError> {
         if self.data_path_port == 0 {
             return Ok(model::DEFAULT_DATA_PATH_PORT);
         }
@@ -330,7 +330,7 @@ impl InitRequest {
         allowed.ok_or_else(|| {
             let port = self.data_path_port;
             let text = "Datapath port number is not in valid range (1024-49151)";
-            Refusal::invalid(format!("{text} : {port}"))
+            HttpError::invalid(format!("{text} : {port}"))
         })
     }
 }

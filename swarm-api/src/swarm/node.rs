@@ -4,7 +4,7 @@ use swarm_core::model::{self, Labels};
 use swarm_derive::docker;
 
 use crate::{
-    Refusal,
+    HttpError,
     json::convert::{self, Struct, ToJson, to_json},
     swarm::{
         service::Version,
@@ -152,7 +152,7 @@ impl Node {
 
 impl NodeSpec {
     /// Converts the request to a core specification.
-    pub fn into_core(self) -> Result<model::NodeSpec, Refusal> {
+    pub fn into_core(self) -> Result<model::NodeSpec, HttpError> {
         convert::new(self)
     }
 }

@@ -6,7 +6,7 @@ use swarm_core::model::{self, FileKind, Labels};
 use swarm_derive::docker;
 
 use crate::{
-    Refusal,
+    HttpError,
     json::{
         self,
         convert::{self, FromJson, Struct, ToJson, to_json},
@@ -89,7 +89,7 @@ impl ToJson<Option<Templating>, Struct> for bool {
 }
 
 impl FromJson<Option<Templating>, Struct> for bool {
-    fn set_from_json(&mut self, json: Option<Templating>) -> Result<(), Refusal> {
+    fn set_from_json(&mut self, json: Option<Templating>) -> Result<(), HttpError> {
         *self = json.is_some_and(|templating| templating.name == Templating::GO);
         Ok(())
     }
@@ -104,7 +104,7 @@ impl File {
 
 impl FileSpec {
     /// Parses the specification in a request.
-    pub fn from_json(body: &[u8]) -> Result<model::FileSpec, Refusal> {
+    pub fn from_json(body: &[u8]) -> Result<model::FileSpec, HttpError> {
         convert::new(json::parse::<Self>(body)?)
     }
 }

@@ -9,7 +9,7 @@ use swarm_core::{
 use swarm_derive::docker;
 
 use crate::{
-    Refusal,
+    HttpError,
     json::{
         self,
         convert::{self, FromJson, Struct, ToJson, to_json},
@@ -119,7 +119,7 @@ pub struct UpdateConfig {
 
 impl ServiceSpec {
     /// Parses the specification in a request, and refuses settings that are not supported.
-    pub fn from_json(body: &[u8]) -> Result<Self, Refusal> {
+    pub fn from_json(body: &[u8]) -> Result<Self, HttpError> {
         json::parse(body)
     }
 
@@ -149,15 +149,18 @@ impl ServiceSpec {
     }
 
     /// Converts the request to a core specification. `networks` must contain every target of [`Self::network_targets`].
-    pub fn into_core(mut self, networks: &ResolvedNetworks) -> Result<model::ServiceSpec, Refusal> {
+    pub fn into_core(
+        mut self,
+        networks: &ResolvedNetworks,
+    ) -> Result<model::ServiceSpec, HttpError> {
         if self.task_template.container_spec.is_none() {
-            return Err(Refusal::invalid("mismatched Runtime and *Spec fields"));
+            return Err(HttpError::invalid("mismatched Runtime and *Spec fields"));
         }
         let beside = self.gather_networks();
         let networks_of_swarm = self.task_template.networks.iter_mut();
         for network in networks_of_swarm.filter(|found| local::find(&found.target).is_none()) {
             let id = networks.get(&network.target);
-            let id = id.ok_or_else(|| Refusal::no_such_network(&network.target))?;
+            let id = id.ok_or_else(|| HttpError::no_such_network(&network.target))?;
             network.target = id.to_string();
         }
         let mut spec: model::ServiceSpec = convert::new(self)?;
@@ -189,7 +192,7 @@ impl ServiceSpec {
 }
 
 impl FromJson<ServiceMode, Struct> for model::ServiceMode {
-    fn set_from_json(&mut self, json: ServiceMode) -> Result<(), Refusal> {
+    fn set_from_json(&mut self, json: ServiceMode) -> Result<(), HttpError> {
         let jobs = (json.replicated_job, json.global_job);
         *self = match (json.replicated, json.global, jobs) {
             (replicated, None, (None, None)) => Self::Replicated {
@@ -204,7 +207,7 @@ impl FromJson<ServiceMode, Struct> for model::ServiceMode {
                 }
             }
             (None, None, (None, Some(Global {}))) => Self::GlobalJob,
-            _ => return Err(Refusal::invalid("must specify only one service mode")),
+            _ => return Err(HttpError::invalid("must specify only one service mode")),
         };
         Ok(())
     }
@@ -247,7 +250,7 @@ mod tests {
 
     use super::*;
 
-    fn read(value: &Value) -> Result<model::ServiceSpec, Refusal> {
+    fn read(value: &Value) -> Result<model::ServiceSpec, HttpError> {
         let spec = ServiceSpec::from_json(value.to_string().as_bytes())?;
         let networks: ResolvedNetworks = spec
             .network_targets()

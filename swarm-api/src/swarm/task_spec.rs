@@ -6,11 +6,11 @@ use swarm_core::model;
 use swarm_derive::docker;
 
 use crate::{
-    Refusal,
+    HttpError,
     container::spec::ContainerSpec,
     json::{
         convert::{self, FromJson, Struct, ToJson, set_from_json, to_json},
-        enum_names::Word as _,
+        enum_names::EnumName as _,
     },
     network::local,
 };
@@ -122,7 +122,7 @@ impl ToJson<Limits, Struct> for model::ResourceRequirements {
 }
 
 impl FromJson<Limits, Struct> for model::ResourceRequirements {
-    fn set_from_json(&mut self, json: Limits) -> Result<(), Refusal> {
+    fn set_from_json(&mut self, json: Limits) -> Result<(), HttpError> {
         self.pids_limit = json.pids;
         self.limits = model::Resources {
             nano_cpus: json.nano_cpus,
@@ -140,7 +140,7 @@ impl ToJson<Resources, Struct> for model::ResourceRequirements {
 }
 
 impl FromJson<Resources, Struct> for model::ResourceRequirements {
-    fn set_from_json(&mut self, json: Resources) -> Result<(), Refusal> {
+    fn set_from_json(&mut self, json: Resources) -> Result<(), HttpError> {
         self.reservations = model::Resources {
             nano_cpus: json.nano_cpus,
             memory_bytes: json.memory_bytes,
@@ -177,12 +177,12 @@ impl ToJson<GenericResource, Struct> for model::GenericResource {
 }
 
 impl FromJson<GenericResource, Struct> for model::GenericResource {
-    fn set_from_json(&mut self, json: GenericResource) -> Result<(), Refusal> {
+    fn set_from_json(&mut self, json: GenericResource) -> Result<(), HttpError> {
         *self = match (json.named_resource_spec, json.discrete_resource_spec) {
             (Some(Quantity { kind, value }), None) => Self::Named { kind, name: value },
             (None, Some(Quantity { kind, value })) => Self::Counted { kind, count: value },
             (None, None) | (Some(_), Some(_)) => {
-                return Err(Refusal::invalid(
+                return Err(HttpError::invalid(
                     "a generic resource has either a name or a number",
                 ));
             }
@@ -265,7 +265,7 @@ impl ToJson<Preference, Struct> for String {
 }
 
 impl FromJson<Preference, Struct> for String {
-    fn set_from_json(&mut self, json: Preference) -> Result<(), Refusal> {
+    fn set_from_json(&mut self, json: Preference) -> Result<(), HttpError> {
         *self = json.spread.spread_descriptor;
         Ok(())
     }
@@ -308,20 +308,20 @@ impl ToJson<Vec<NetworkAttachmentConfig>, Struct> for model::TaskSpec {
 }
 
 impl FromJson<Vec<NetworkAttachmentConfig>, Struct> for model::TaskSpec {
-    fn set_from_json(&mut self, json: Vec<NetworkAttachmentConfig>) -> Result<(), Refusal> {
+    fn set_from_json(&mut self, json: Vec<NetworkAttachmentConfig>) -> Result<(), HttpError> {
         for attachment in json {
             let Some(network) = local::find(&attachment.target) else {
                 self.networks.push(convert::new(attachment)?);
                 continue;
             };
             if !attachment.aliases.is_empty() || !attachment.driver_opts.is_empty() {
-                let name = network.word();
+                let name = network.api_name();
                 let text = format!("network {name} has neither aliases nor options for services");
-                return Err(Refusal::invalid_argument(text));
+                return Err(HttpError::invalid_argument(text));
             }
             if self.node_network.replace(network).is_some() {
                 let text = "a service can use only one of the networks bridge, host and none";
-                return Err(Refusal::invalid_argument(text));
+                return Err(HttpError::invalid_argument(text));
             }
         }
         Ok(())

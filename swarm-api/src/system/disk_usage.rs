@@ -7,7 +7,7 @@ use swarm_core::time::Timestamp;
 use swarm_derive::docker;
 
 use crate::{
-    Refusal,
+    HttpError,
     container::{Container, view::ContainerSummary},
     image::{Image, ImageSummary},
     version::{ApiVersion, V1_52},
@@ -139,7 +139,7 @@ impl DiskUsage {
         kinds: &[&str],
         version: ApiVersion,
         verbose: bool,
-    ) -> Result<Value, Refusal> {
+    ) -> Result<Value, HttpError> {
         let image = |it: &ImageSummary| {
             let size = bytes(Some(&it.size));
             (it.containers > 0, size - it.shared_size.clamp(0, size))
@@ -176,7 +176,7 @@ impl DiskUsage {
             .iter()
             .find(|kind| rows.iter().all(|row| row.0 != **kind))
         {
-            return Err(Refusal::invalid(format!("unknown object type: {kind}")));
+            return Err(HttpError::invalid(format!("unknown object type: {kind}")));
         }
         let (mut legacy, mut reply) = (json!(self), json!({}));
         let is_nested = verbose && version >= V1_52;

@@ -12,7 +12,7 @@ use swarm_core::{
 use crate::{
     container::Container,
     filters::Filters,
-    json::{enum_names::Word as _, unix_seconds},
+    json::{enum_names::EnumName as _, unix_seconds},
     version::{ApiVersion, V1_52},
 };
 
@@ -264,9 +264,9 @@ fn tracked_attributes(object: &Object) -> BTreeMap<&'static str, String> {
     let word = |word: &str| word.to_owned();
     match object {
         Object::Node(node) => [
-            ("availability", word(node.spec.availability.word())),
-            ("role", word(node.spec.role.word())),
-            ("state", word(node.status.state.word())),
+            ("availability", word(node.spec.availability.api_name())),
+            ("role", word(node.spec.role.api_name())),
+            ("state", word(node.status.state.api_name())),
         ]
         .into(),
         Object::Service(service) => {
@@ -276,7 +276,7 @@ fn tracked_attributes(object: &Object) -> BTreeMap<&'static str, String> {
             } else {
                 String::new()
             };
-            let state = update.map_or("", |update| update.state.word());
+            let state = update.map_or("", |update| update.state.api_name());
             [
                 ("image", service.spec.task.container.image.clone()),
                 ("replicas", replicas),
@@ -285,8 +285,8 @@ fn tracked_attributes(object: &Object) -> BTreeMap<&'static str, String> {
             .into()
         }
         Object::Task(task) => [
-            ("desiredstate", word(task.desired_state.word())),
-            ("state", word(task.status.state.word())),
+            ("desiredstate", word(task.desired_state.api_name())),
+            ("state", word(task.status.state.api_name())),
         ]
         .into(),
         Object::Cluster(_) | Object::Network(_) | Object::File(_) => BTreeMap::new(),

@@ -10,7 +10,7 @@ use swarm_core::{
 
 use crate::{
     container::{Container, ContainerState},
-    json::enum_names::Word,
+    json::enum_names::EnumName,
     system::facts::HostFacts,
 };
 
@@ -131,7 +131,7 @@ impl Metrics {
             "The number of nodes in each state",
             states.map(|state| {
                 let count = nodes.iter().filter(|node| node.status.state == state);
-                ([("state", state.word().to_owned())], count.count())
+                ([("state", state.api_name().to_owned())], count.count())
             }),
         );
         self.add(
@@ -140,7 +140,7 @@ impl Metrics {
             "The number of tasks in each state",
             TaskState::ALL.map(|state| {
                 let count = tasks.iter().filter(|task| task.status.state == state);
-                ([("state", state.word().to_owned())], count.count())
+                ([("state", state.api_name().to_owned())], count.count())
             }),
         );
         self.add_waits(tasks);

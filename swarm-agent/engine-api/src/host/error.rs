@@ -1,6 +1,6 @@
 //! The error of every trait of the host, and its HTTP status.
 
-use swarm_api::Refusal;
+use swarm_api::HttpError;
 use swarm_core::control::ControlError;
 
 /// Why this node refused. The texts are Docker's.
@@ -32,13 +32,13 @@ pub enum HostError {
     },
     /// Any other error, with its HTTP status.
     #[error(transparent)]
-    Refused(#[from] Refusal),
+    Refused(#[from] HttpError),
     /// The cluster refused.
-    #[error("{}", Refusal::from(.0.clone()))]
+    #[error("{}", HttpError::from(.0.clone()))]
     Cluster(#[from] ControlError),
 }
 
-impl From<HostError> for Refusal {
+impl From<HostError> for HttpError {
     fn from(error: HostError) -> Self {
         match error {
             HostError::AlreadyMember | HostError::NotMember => Self::new(503, error.to_string()),

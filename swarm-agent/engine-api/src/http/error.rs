@@ -4,15 +4,15 @@ use axum::{
     http::StatusCode,
     response::{IntoResponse, Response},
 };
-use swarm_api::{Refusal, error::ErrorResponse};
+use swarm_api::{HttpError, error::ErrorResponse};
 
 use crate::http::request::json_body;
 
 /// Why a request failed. Handlers return every kind of error with `?`.
 #[derive(Debug)]
-pub(crate) struct ApiError(Refusal);
+pub(crate) struct ApiError(HttpError);
 
-impl<E: Into<Refusal>> From<E> for ApiError {
+impl<E: Into<HttpError>> From<E> for ApiError {
     fn from(error: E) -> Self {
         Self(error.into())
     }

@@ -13,7 +13,7 @@ use axum::{
 };
 use http_body_util::BodyExt;
 use serde::Serialize;
-use swarm_api::Refusal;
+use swarm_api::HttpError;
 use swarm_core::{
     limits::{MAX_BODY_BYTES, MAX_JSON_DEPTH, MAX_JSON_VALUES},
     model::Version,
@@ -80,7 +80,7 @@ pub(crate) async fn json_request(request: Request) -> Result<(HeaderMap, Vec<u8>
     if !body.is_empty() && !essence.eq_ignore_ascii_case("application/json") {
         let text =
             format!("unsupported Content-Type header ({content_type}): must be 'application/json'");
-        return Err(Refusal::invalid(text).into());
+        return Err(HttpError::invalid(text).into());
     }
     check_shape(&body)?;
     Ok((parts.headers, body))
@@ -88,7 +88,7 @@ pub(crate) async fn json_request(request: Request) -> Result<(HeaderMap, Vec<u8>
 
 /// Refuses JSON with too many values or levels before it is parsed, which takes a hundred times the
 /// memory of a value such as `{}`. The syntax is left to the parser.
-fn check_shape(json: &[u8]) -> Result<(), Refusal> {
+fn check_shape(json: &[u8]) -> Result<(), HttpError> {
     let (mut values, mut depth, mut in_string) = (0, 0_usize, false);
     let mut bytes = json.iter();
     while let Some(byte) = bytes.next() {
@@ -105,11 +105,11 @@ fn check_shape(json: &[u8]) -> Result<(), Refusal> {
         }
         if depth > MAX_JSON_DEPTH {
             let reason = format!("nested too deeply: the limit is {MAX_JSON_DEPTH} levels");
-            return Err(Refusal::invalid_json(reason));
+            return Err(HttpError::invalid_json(reason));
         }
         if values > MAX_JSON_VALUES {
             let text = format!("too many values in the request: the limit is {MAX_JSON_VALUES}");
-            return Err(Refusal::new(413, text));
+            return Err(HttpError::new(413, text));
         }
     }
     Ok(())
@@ -123,7 +123,7 @@ async fn read_body(mut body: Body) -> Result<Vec<u8>, ApiError> {
     while length <= MAX_DISCARDED_BYTES
         && let Some(frame) = body.frame().await
     {
-        let frame = frame.map_err(Refusal::invalid_json)?;
+        let frame = frame.map_err(HttpError::invalid_json)?;
         let data = frame.into_data().unwrap_or_default();
         length += data.len();
         if length <= MAX_BODY_BYTES {
@@ -133,7 +133,7 @@ async fn read_body(mut body: Body) -> Result<Vec<u8>, ApiError> {
     if length > MAX_BODY_BYTES {
         let limit = MAX_BODY_BYTES >> 20;
         let text = format!("the request is too large: the limit is {limit} MiB");
-        return Err(Refusal::new(413, text).into());
+        return Err(HttpError::new(413, text).into());
     }
     Ok(bytes)
 }
@@ -159,10 +159,10 @@ pub(crate) fn registry_auth(headers: &HeaderMap) -> String {
 pub(crate) fn object_version(
     query: &BTreeMap<String, String>,
     kind: &str,
-) -> Result<Version, Refusal> {
+) -> Result<Version, HttpError> {
     let value = query.get("version").map_or("", String::as_str);
     value.parse().map(Version).map_err(|_| {
-        Refusal::invalid(format!(
+        HttpError::invalid(format!(
             "invalid {kind} version '{value}': strconv.ParseUint: parsing \"{value}\": invalid syntax"
         ))
     })
@@ -190,7 +190,7 @@ pub(crate) fn random_hex() -> Result<String, HostError> {
 }
 
 /// The filters of a request.
-pub(crate) fn parse_filters(query: &Query, known: &[&str]) -> Result<Filters, Refusal> {
+pub(crate) fn parse_filters(query: &Query, known: &[&str]) -> Result<Filters, HttpError> {
     Filters::parse(query.get("filters").map(String::as_str), known)
 }
 

@@ -11,7 +11,7 @@ use axum::{
 };
 use futures::{StreamExt as _, stream};
 use swarm_api::{
-    Refusal, filters,
+    HttpError, filters,
     json::parse_timestamp,
     system::events::EventFilters,
     version::{ApiVersion, V1_52},
@@ -36,15 +36,16 @@ pub(crate) async fn events(
 ) -> HandlerResult {
     let given = |name: &str| query.get(name).filter(|text| !text.is_empty());
     let time = |name: &'static str| {
-        let read =
-            |text: &String| parse_timestamp(text).ok_or_else(|| Refusal::invalid_value(name, text));
+        let read = |text: &String| {
+            parse_timestamp(text).ok_or_else(|| HttpError::invalid_value(name, text))
+        };
         given(name).map(read).transpose()
     };
     let (since, until) = (time("since")?, time("until")?);
     if until.is_some() && until < since {
         let (since, until) = (&query["since"], &query["until"]);
         let text = format!("`since` time ({since}) cannot be after `until` time ({until})");
-        return Err(Refusal::invalid(text).into());
+        return Err(HttpError::invalid(text).into());
     }
     let filters = parse_filters(&query, filters::EVENTS)?;
     let wanted = EventFilters::new(filters, since.unwrap_or_default(), until);

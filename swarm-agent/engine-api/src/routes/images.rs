@@ -6,7 +6,7 @@ use axum::{
 };
 use futures::{StreamExt as _, stream};
 use swarm_api::{
-    Refusal, filters,
+    HttpError, filters,
     image::{
         self, DistributionInspect, Image, ImageSummary, ImagesPruned, Removal, is_prunable,
         login::LoggedIn, pull::PullMessage,
@@ -88,7 +88,7 @@ async fn distribution(
     Path(rest): Path<String>,
     headers: HeaderMap,
 ) -> HandlerResult {
-    let name = rest.strip_suffix("/json").ok_or_else(Refusal::no_route)?;
+    let name = rest.strip_suffix("/json").ok_or_else(HttpError::no_route)?;
     let image = image_host
         .image_digest(name, &registry_auth(&headers))
         .await?;
@@ -111,10 +111,10 @@ async fn pull(
 ) -> HandlerResult {
     let text = |name: &str| query.get(name).map_or("", String::as_str);
     if !text("fromSrc").is_empty() {
-        return Err(Refusal::unsupported("fromSrc (importing an archive)").into());
+        return Err(HttpError::unsupported("fromSrc (importing an archive)").into());
     }
     if !text("platform").is_empty() {
-        return Err(Refusal::unsupported("platform (an image of another platform)").into());
+        return Err(HttpError::unsupported("platform (an image of another platform)").into());
     }
     let reference = reference(text("fromImage"), text("tag"))?;
     let auth = registry_auth(&headers);
@@ -143,13 +143,13 @@ async fn pull(
 }
 
 /// The image that `fromImage` and `tag` name together. The tag may be a digest.
-fn reference(image: &str, tag: &str) -> Result<ImageReference, Refusal> {
+fn reference(image: &str, tag: &str) -> Result<ImageReference, HttpError> {
     let text = match tag {
         "" => image.to_owned(),
         digest if digest.contains(':') => format!("{image}@{digest}"),
         tag => format!("{image}:{tag}"),
     };
-    let invalid = |_| Refusal::invalid(format!("invalid reference format: {text}"));
+    let invalid = |_| HttpError::invalid(format!("invalid reference format: {text}"));
     ImageReference::parse(&text).map_err(invalid)
 }
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use swarm_api::{
-    Refusal,
+    HttpError,
     network::local::LocalNetwork,
     swarm::service_spec::{ResolvedNetworks, ServiceSpec},
 };
@@ -53,14 +53,14 @@ pub(crate) async fn service_networks(
             Err(error) if error.code == Code::NotFound => {
                 let local = api.networks.local_networks().await?;
                 return Err(match find_local(&local, target) {
-                    Ok(network) => Refusal::new(
+                    Ok(network) => HttpError::new(
                         403,
                         format!(
                             "The network {} cannot be used with services. Only networks scoped to the swarm can be used, such as those created with the overlay driver.",
                             network.name
                         ),
                     ),
-                    Err(_) => Refusal::from(error),
+                    Err(_) => HttpError::from(error),
                 }
                 .into());
             }
@@ -74,7 +74,7 @@ pub(crate) async fn service_networks(
 pub(crate) fn find_local<'a>(
     networks: &'a [LocalNetwork],
     reference: &str,
-) -> Result<&'a LocalNetwork, Refusal> {
+) -> Result<&'a LocalNetwork, HttpError> {
     let exact = networks
         .iter()
         .find(|network| network.id == reference || network.name == reference);
@@ -87,8 +87,8 @@ pub(crate) fn find_local<'a>(
         .collect();
     match matches.as_slice() {
         [network] => Ok(network),
-        [] => Err(Refusal::no_such_network(reference)),
-        several => Err(Refusal::invalid(format!(
+        [] => Err(HttpError::no_such_network(reference)),
+        several => Err(HttpError::invalid(format!(
             "network {reference} is ambiguous ({} matches found on name)",
             several.len()
         ))),

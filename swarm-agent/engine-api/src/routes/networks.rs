@@ -6,7 +6,7 @@ use axum::{
     http::StatusCode,
 };
 use swarm_api::{
-    Refusal,
+    HttpError,
     container::Container,
     filters,
     logs::flag,
@@ -177,7 +177,7 @@ async fn inspect(
     }
     let local = api.networks.local_networks().await?;
     let found = match scope {
-        "swarm" => Err(Refusal::no_such_network(&id)),
+        "swarm" => Err(HttpError::no_such_network(&id)),
         _ => find_local(&local, &id),
     };
     match (found, local::find(&id)) {
@@ -219,7 +219,7 @@ async fn create(State(api): State<Api>, request: Request) -> HandlerResult {
     let request = NetworkCreate::from_json(&body)?;
     preconditions::check_manager(&api.swarm.membership().await).map_err(refuse_creation)?;
     let name = request.name.clone();
-    let taken = || Refusal::new(409, format!("network with name {name} already exists"));
+    let taken = || HttpError::new(409, format!("network with name {name} already exists"));
     let local = api.networks.local_networks().await?;
     if local.iter().any(|network| network.name == request.name) {
         return Err(taken().into());
@@ -240,10 +240,10 @@ async fn create(State(api): State<Api>, request: Request) -> HandlerResult {
 
 /// For networks Docker uses other status codes than for the rest, because its network library
 /// handles them.
-fn refuse_creation(refusal: NotManager) -> Refusal {
+fn refuse_creation(refusal: NotManager) -> HttpError {
     match refusal {
-        NotManager::NoSwarm => Refusal::new(403, refusal.to_string()),
-        NotManager::Worker => Refusal::new(
+        NotManager::NoSwarm => HttpError::new(403, refusal.to_string()),
+        NotManager::Worker => HttpError::new(
             403,
             "Cannot create a multi-host network from a worker node. Please create the network from a manager node.",
         ),
@@ -270,5 +270,5 @@ async fn remove(State(api): State<Api>, Path(id): Path<String>) -> HandlerResult
     let network = find_local(&local, &id)?;
     let name = &network.name;
     let text = format!("{name} is a pre-defined network and cannot be removed");
-    Err(Refusal::new(403, text).into())
+    Err(HttpError::new(403, text).into())
 }

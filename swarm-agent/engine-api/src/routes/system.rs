@@ -7,7 +7,7 @@ use axum::{
     response::{IntoResponse, Response},
 };
 use swarm_api::{
-    Refusal,
+    HttpError,
     logs::flag,
     swarm::cluster::ClusterInfo,
     system::{
@@ -75,7 +75,7 @@ async fn info(State(api): State<Api>) -> HandlerResult {
         Ok(()) => Some(
             cluster_facts(&api)
                 .await
-                .map_err(|error| Refusal::from(error).to_string()),
+                .map_err(|error| HttpError::from(error).to_string()),
         ),
     };
     let swarm = SwarmInfo::new(&membership, cluster);

@@ -5,7 +5,7 @@ use axum::{
     http::StatusCode,
 };
 use swarm_api::{
-    Refusal, filters,
+    HttpError, filters,
     logs::flag,
     system::events::Event,
     volume::{ANONYMOUS, NodeVolume, Volume, VolumeCreate, VolumeList, VolumesPruned, users},
@@ -54,8 +54,8 @@ async fn find(volume_host: &dyn Volumes, name: &str) -> Result<Option<NodeVolume
     Ok(volumes.into_iter().find(|volume| volume.name == name))
 }
 
-fn missing(name: &str) -> Refusal {
-    Refusal::new(404, format!("get {name}: no such volume"))
+fn missing(name: &str) -> HttpError {
+    HttpError::new(404, format!("get {name}: no such volume"))
 }
 
 async fn inspect(

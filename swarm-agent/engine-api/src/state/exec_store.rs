@@ -6,7 +6,7 @@ use std::{
     sync::{Arc, Mutex, MutexGuard, PoisonError},
 };
 use swarm_api::{
-    Refusal,
+    HttpError,
     container::exec::{ExecCreate, ExecState},
     system::events::Event,
 };
@@ -73,12 +73,12 @@ impl ExecStore {
         &self,
         id: &str,
         access: impl FnOnce(&mut ExecInstance) -> T,
-    ) -> Result<T, Refusal> {
+    ) -> Result<T, HttpError> {
         let mut all = self.lock();
         let found = all.iter_mut().find(|command| command.id == id);
         found
             .map(access)
-            .ok_or_else(|| Refusal::new(404, format!("No such exec instance: {id}")))
+            .ok_or_else(|| HttpError::new(404, format!("No such exec instance: {id}")))
     }
 
     /// Records the state of an exec instance. It may have been forgotten.

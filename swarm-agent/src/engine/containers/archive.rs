@@ -7,7 +7,7 @@ use futures::StreamExt as _;
 use swarm_agent_engine_api::{FileStream, HostError};
 use swarm_agent_executor::{ChangeKind, ContainerFiles, Executor, FileStat};
 use swarm_api::{
-    Refusal,
+    HttpError,
     container::{
         Container,
         archive::{self, PathChange, PathStat},
@@ -104,10 +104,10 @@ fn failure(error: &io::Error, container: &Container, path: &str) -> HostError {
     match error.kind() {
         io::ErrorKind::NotFound => archive::no_such_path(path, container).into(),
         io::ErrorKind::NotADirectory => {
-            Refusal::invalid("extraction point is not a directory").into()
+            HttpError::invalid("extraction point is not a directory").into()
         }
         io::ErrorKind::ReadOnlyFilesystem => {
-            Refusal::new(403, "container rootfs is marked read-only").into()
+            HttpError::new(403, "container rootfs is marked read-only").into()
         }
         _ => crate::cluster::membership::failed(path, error),
     }

@@ -9,7 +9,7 @@ use futures::{
 use swarm_agent_executor::{self as executor, ContainerId};
 use swarm_api::{
     container::{Container, ContainerState},
-    json::enum_names::Word as _,
+    json::enum_names::EnumName as _,
     system::events::Event,
 };
 use swarm_core::{time::Timestamp, worker::HealthStatus};
@@ -120,7 +120,7 @@ impl Watcher {
             .map(|it| (it.network_id.clone(), it.network.clone()))
             .collect();
         if networks.is_empty() {
-            let name = container.node_network.word();
+            let name = container.node_network.api_name();
             networks.push((self.host.network_id(name), name.to_owned()));
         }
         Some(Event::of_attachments(container, &networks, starts, at))

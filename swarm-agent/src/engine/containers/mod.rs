@@ -18,7 +18,7 @@ use swarm_agent_engine_api::{
 };
 use swarm_agent_executor::{self as executor, ContainerId, SIGKILL, parse_signal};
 use swarm_api::{
-    Refusal,
+    HttpError,
     container::{
         Container,
         archive::{PathChange, PathStat},
@@ -152,10 +152,10 @@ impl Containers for LocalHost {
         let printed = printed.map_err(|error| failed("running ps", &error))?;
         if !printed.status.success() {
             let reason = String::from_utf8_lossy(&printed.stderr);
-            return Err(Refusal::new(500, format!("error running ps: {}", reason.trim())).into());
+            return Err(HttpError::new(500, format!("error running ps: {}", reason.trim())).into());
         }
         let top = Top::from_ps(&String::from_utf8_lossy(&printed.stdout), &processes);
-        top.ok_or_else(|| Refusal::new(500, "couldn't find PID field in ps output").into())
+        top.ok_or_else(|| HttpError::new(500, "couldn't find PID field in ps output").into())
     }
 
     async fn exec(&self, id: &str, request: ExecCreate) -> Result<ExecSession, HostError> {
@@ -193,17 +193,17 @@ impl Containers for LocalHost {
 }
 
 fn container_id(id: &str) -> Result<ContainerId, HostError> {
-    ContainerId::new(id).map_err(|_| Refusal::new(404, format!("No such container: {id}")).into())
+    ContainerId::new(id).map_err(|_| HttpError::new(404, format!("No such container: {id}")).into())
 }
 
 /// The executor's texts are Docker's.
 #[expect(clippy::needless_pass_by_value, reason = "for map_err")]
 fn container_error(error: executor::Error) -> HostError {
     if matches!(error, executor::Error::NoSuchContainer { .. }) {
-        Refusal::new(404, error.to_string()).into()
+        HttpError::new(404, error.to_string()).into()
     } else if matches!(error, executor::Error::StillRunning { .. }) {
-        Refusal::new(409, error.to_string()).into()
+        HttpError::new(409, error.to_string()).into()
     } else {
-        Refusal::new(500, error.to_string()).into()
+        HttpError::new(500, error.to_string()).into()
     }
 }

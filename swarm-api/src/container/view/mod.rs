@@ -16,7 +16,7 @@ use crate::{
         mount::Mount,
         spec::{Healthcheck, Ulimit},
     },
-    json::{convert::to_json, enum_names::Word as _, rfc3339, unix_seconds},
+    json::{convert::to_json, enum_names::EnumName as _, rfc3339, unix_seconds},
     version::{ApiVersion, V1_52},
 };
 
@@ -133,7 +133,7 @@ impl SummaryPort {
             ip: String::from("0.0.0.0"),
             private_port: port.target_port,
             public_port: port.published_port,
-            kind: port.protocol.word().to_owned(),
+            kind: port.protocol.api_name().to_owned(),
         }
     }
 }
@@ -152,7 +152,7 @@ fn command_line(command: &[String]) -> String {
 
 /// Docker has `bridge` here also for the tasks on networks of a swarm.
 fn network_mode(container: &Container) -> String {
-    container.node_network.word().to_owned()
+    container.node_network.api_name().to_owned()
 }
 
 /// Makes `NetworkSettings.Networks`.
@@ -511,7 +511,7 @@ fn log_config(driver: &LogDriver) -> Value {
 fn ports(container: &Container, host_ip: &str) -> BTreeMap<String, Value> {
     let entry = |port: &PortConfig| {
         (
-            format!("{}/{}", port.target_port, port.protocol.word()),
+            format!("{}/{}", port.target_port, port.protocol.api_name()),
             json!([{"HostIp": host_ip, "HostPort": port.published_port.to_string()}]),
         )
     };

@@ -7,7 +7,7 @@ use axum::{
     response::IntoResponse as _,
 };
 use futures::StreamExt as _;
-use swarm_api::{Refusal, container::archive};
+use swarm_api::{HttpError, container::archive};
 use tokio::sync::mpsc;
 
 use crate::Containers;
@@ -20,10 +20,10 @@ use std::sync::Arc;
 /// Chunks of an archive that wait until the earlier ones are unpacked.
 const CHUNKS: usize = 16;
 
-fn path(query: &Query) -> Result<&str, Refusal> {
+fn path(query: &Query) -> Result<&str, HttpError> {
     let path = query.get("path").filter(|path| !path.is_empty());
     path.map(String::as_str)
-        .ok_or_else(|| Refusal::invalid("bad parameter: path cannot be empty"))
+        .ok_or_else(|| HttpError::invalid("bad parameter: path cannot be empty"))
 }
 
 /// What is at a path.

@@ -13,7 +13,7 @@ use futures::{FutureExt as _, StreamExt as _, future::BoxFuture, stream};
 use hyper::upgrade::{OnUpgrade, Upgraded};
 use hyper_util::rt::TokioIo;
 use swarm_api::{
-    Refusal,
+    HttpError,
     container::exec::{self, ExecCreate, ExecCreated, ExecStart, ExecState},
     json,
     logs::{self, LogSource},
@@ -43,10 +43,10 @@ pub(crate) async fn create(
     let request: ExecCreate = json::parse(&body)?;
     let container = find(&*api.containers, &id).await?;
     if !container.is_running() {
-        return Err(Refusal::new(409, format!("container {id} is not running")).into());
+        return Err(HttpError::new(409, format!("container {id} is not running")).into());
     }
     if request.cmd.is_empty() {
-        return Err(Refusal::invalid("No exec command specified").into());
+        return Err(HttpError::invalid("No exec command specified").into());
     }
     let id = random_hex()?;
     let command = ExecInstance {
@@ -78,7 +78,7 @@ pub(crate) async fn resize(
     let size = |name: &'static str| {
         let text = query.get(name).map_or("", String::as_str);
         text.parse::<u16>()
-            .map_err(|_| Refusal::invalid_value(name, text))
+            .map_err(|_| HttpError::invalid_value(name, text))
     };
     let size = [size("h")?, size("w")?];
     let terminal = api.execs.with(&id, |command| command.resize.clone())?;
@@ -104,7 +104,7 @@ pub(crate) async fn start(
     if needs_input && upgrade.is_none() && !request.detach {
         let text =
             "a command with input needs the headers \"Connection: Upgrade\" and \"Upgrade: tcp\"";
-        return Err(Refusal::invalid(text).into());
+        return Err(HttpError::invalid(text).into());
     }
     let command = api.execs.with(&id, |command| {
         let first = command.state == ExecState::Created;
@@ -115,7 +115,7 @@ pub(crate) async fn start(
         first.then(|| command.clone())
     })?;
     let mut command =
-        command.ok_or_else(|| Refusal::new(409, format!("exec command {id} has already run")))?;
+        command.ok_or_else(|| HttpError::new(409, format!("exec command {id} has already run")))?;
     command.request.console_size = request.console_size.or(command.request.console_size);
     let run = Run { api, command };
     if request.detach {

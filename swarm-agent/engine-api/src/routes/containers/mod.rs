@@ -10,7 +10,7 @@ use axum::{
     http::StatusCode,
 };
 use swarm_api::{
-    Refusal,
+    HttpError,
     container::{
         self, Container, WaitResponse,
         view::{self, ContainerSummary},
@@ -73,7 +73,7 @@ async fn list(
         "" | "0" | "-1" => None,
         text => {
             let limit = text.parse::<usize>();
-            Some(limit.map_err(|_| Refusal::invalid_value("limit", text))?)
+            Some(limit.map_err(|_| HttpError::invalid_value("limit", text))?)
         }
     };
     // With a limit Docker lists the newest containers in any state.
@@ -154,7 +154,7 @@ async fn remove(
         let text = format!(
             "cannot remove container \"{id}\": container is running: stop the container before removing or force remove"
         );
-        return Err(Refusal::new(409, text).into());
+        return Err(HttpError::new(409, text).into());
     }
     container_host
         .remove_container(&container.id, force)
@@ -203,7 +203,7 @@ async fn stop(
         "" => None,
         text => {
             let seconds = text.parse::<u64>();
-            Some(seconds.map_err(|_| Refusal::invalid_value("t", text))?)
+            Some(seconds.map_err(|_| HttpError::invalid_value("t", text))?)
         }
     };
     container_host
@@ -220,14 +220,14 @@ async fn kill(
     let containers = container_host.containers().await?;
     let container = container::find(&containers, &id).map_err(|refusal| {
         let text = format!("cannot kill container: {id}: {refusal}");
-        Refusal::new(refusal.status(), text)
+        HttpError::new(refusal.status(), text)
     })?;
     if !container.is_running() {
         let text = format!(
             "cannot kill container: {id}: container {} is not running",
             container.id
         );
-        return Err(Refusal::new(409, text).into());
+        return Err(HttpError::new(409, text).into());
     }
     let signal = query.get("signal").map_or("", String::as_str);
     container_host.kill_container(&container.id, signal).await?;
@@ -242,7 +242,7 @@ async fn wait(
 ) -> HandlerResult {
     let condition = query.get("condition").map_or("", String::as_str);
     if !matches!(condition, "" | "not-running" | "next-exit") {
-        return Err(Refusal::unsupported(format!("condition {condition:?}")).into());
+        return Err(HttpError::unsupported(format!("condition {condition:?}")).into());
     }
     let container = find(&*container_host, &id).await?;
     let status_code = container_host.wait_container(&container.id).await?;

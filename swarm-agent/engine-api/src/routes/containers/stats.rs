@@ -5,7 +5,7 @@ use std::time::Duration;
 use axum::extract::{Path, State};
 use futures::stream;
 use swarm_api::{
-    Refusal,
+    HttpError,
     container::{
         Container,
         stats::{CpuStats, Stats},
@@ -78,7 +78,7 @@ pub(crate) async fn top(
     let container = find(&*container_host, &id).await?;
     if !container.is_running() {
         let text = format!("container {} is not running", container.id);
-        return Err(Refusal::new(409, text).into());
+        return Err(HttpError::new(409, text).into());
     }
     let arguments = query.get("ps_args").map_or("-ef", String::as_str);
     ok(&container_host.top(&container.id, arguments).await?)

@@ -8,7 +8,7 @@ use axum::{
 };
 use futures::StreamExt as _;
 use swarm_api::{
-    Refusal,
+    HttpError,
     swarm::{address, backup as names},
 };
 use swarm_core::lock::SecretKey;
@@ -24,12 +24,12 @@ use crate::{
 /// Chunks of a backup that wait until the manager has read the earlier ones.
 const CHUNKS: usize = 4;
 
-fn key(headers: &HeaderMap) -> Result<SecretKey, Refusal> {
+fn key(headers: &HeaderMap) -> Result<SecretKey, HttpError> {
     let text = headers.get(names::KEY_HEADER);
     let key = text.and_then(|text| text.to_str().ok()?.parse().ok());
     key.ok_or_else(|| {
         let name = names::KEY_HEADER;
-        Refusal::invalid(format!("the header {name} must have a key: SWMKEY-1-..."))
+        HttpError::invalid(format!("the header {name} must have a key: SWMKEY-1-..."))
     })
 }
 

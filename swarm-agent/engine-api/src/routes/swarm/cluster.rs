@@ -5,8 +5,8 @@ use axum::{
     http::StatusCode,
 };
 use swarm_api::{
-    Refusal,
-    json::{self, enum_names::Word as _},
+    HttpError,
+    json::{self, enum_names::EnumName as _},
     logs::flag,
     swarm::{
         address,
@@ -39,7 +39,7 @@ pub(crate) async fn inspect(State(api): State<Api>) -> HandlerResult {
 pub(crate) fn availability(text: &str) -> Result<Availability, ApiError> {
     match text {
         "" => Ok(Availability::Active),
-        text => Ok(Availability::from_word(text)?),
+        text => Ok(Availability::from_api_name(text)?),
     }
 }
 
@@ -87,7 +87,7 @@ pub(crate) async fn join(State(api): State<Api>, request: Request) -> HandlerRes
 async fn read_join(api: &Api, body: &[u8], is_member: bool) -> Result<HostJoin, ApiError> {
     let request: JoinRequest = json::parse(body)?;
     if request.remote_addrs.is_empty() {
-        return Err(Refusal::invalid("at least 1 RemoteAddr is required to join").into());
+        return Err(HttpError::invalid("at least 1 RemoteAddr is required to join").into());
     }
     if request.join_token.is_empty() {
         // A manager would return the same error, so no request is sent.
@@ -168,14 +168,14 @@ pub(crate) async fn unlock(State(api): State<Api>, request: Request) -> HandlerR
     match preconditions::check_manager(&api.swarm.membership().await) {
         Err(preconditions::NotManager::Locked) => {}
         Err(refusal) => return Err(refusal.into()),
-        Ok(()) => return Err(Refusal::new(409, NOT_LOCKED).into()),
+        Ok(()) => return Err(HttpError::new(409, NOT_LOCKED).into()),
     }
     let key: SecretKey = given.unlock_key.parse().map_err(|invalid| {
         let status = match invalid {
             InvalidUnlockKey::Form => 400,
             InvalidUnlockKey::Length => 401,
         };
-        Refusal::new(status, invalid.to_string())
+        HttpError::new(status, invalid.to_string())
     })?;
     api.swarm.unlock(&key).await?;
     api.events.new_manager.notify_one();

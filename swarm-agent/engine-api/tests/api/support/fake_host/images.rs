@@ -9,7 +9,7 @@ use futures::{
 use serde_json::json;
 use swarm_agent_engine_api::{HostError, Images, PullEvent};
 use swarm_api::{
-    Refusal,
+    HttpError,
     image::{Image, ImageDigest, login::Login, pull::LayerStep},
 };
 use swarm_core::{
@@ -35,7 +35,7 @@ impl Images for FakeHost {
     fn pull_image(&self, reference: &str, _auth: &str) -> BoxStream<'static, PullEvent> {
         self.record(format!("pull {reference}"));
         if reference.contains("nosuch") {
-            let error = Refusal::new(404, format!("No such image: {reference}"));
+            let error = HttpError::new(404, format!("No such image: {reference}"));
             return stream::iter([PullEvent::Failed(error.into())]).boxed();
         }
         let layer = |step| PullEvent::Layer(format!("sha256:{}", "ab".repeat(32)), step);
@@ -54,7 +54,7 @@ impl Images for FakeHost {
     async fn image_digest(&self, reference: &str, auth: &str) -> Result<ImageDigest> {
         self.record(format!("digest of {reference} auth={auth}"));
         if reference.starts_with("nosuch") {
-            return Err(Refusal::new(404, format!("No such image: {reference}")).into());
+            return Err(HttpError::new(404, format!("No such image: {reference}")).into());
         }
         if reference.starts_with("unreachable") {
             return Err(HostError::Failed {
@@ -78,6 +78,6 @@ impl Images for FakeHost {
             return Ok(());
         }
         let text = format!("{} does not know {}", login.registry(), login.username);
-        Err(Refusal::new(401, text).into())
+        Err(HttpError::new(401, text).into())
     }
 }

@@ -7,7 +7,7 @@ use axum::body::Bytes;
 use futures::{FutureExt as _, StreamExt as _, stream};
 use swarm_agent_engine_api::{FileStream, HostError, HostInit, HostJoin, HostRestore, Swarm};
 use swarm_api::{
-    Refusal,
+    HttpError,
     swarm::address::InterfaceAddress,
     system::facts::{Membership, MembershipState},
 };
@@ -35,7 +35,7 @@ impl Swarm for FakeHost {
 
     async fn join(&self, request: HostJoin) -> Result<()> {
         if request.token != WORKER_TOKEN {
-            return Err(Refusal::new(500, "invalid join token").into());
+            return Err(HttpError::new(500, "invalid join token").into());
         }
         self.record(format!("join {:?}", request.remotes));
         let worker = World::worker();
@@ -66,7 +66,7 @@ impl Swarm for FakeHost {
         let mut state = self.0.lock();
         if state.unlock_key.as_ref() != Some(key) {
             let text = "swarm could not be unlocked: invalid key provided";
-            return Err(Refusal::new(401, text).into());
+            return Err(HttpError::new(401, text).into());
         }
         state.membership.state = MembershipState::Active;
         state.membership.control_available = true;
