@@ -65,7 +65,7 @@ fn without_empty_groups(value: &mut Value) {
 
 /// Reads with our type, writes again, and expects the same tree.
 fn survives<T: DeserializeOwned + Serialize>(value: &Value, context: &str) {
-    // Answers hold nulls that requests must not; only requests go through the stripping parser.
+    // Responses hold nulls that requests must not; only requests go through the stripping parser.
     let read: T = serde_json::from_value(value.clone()).expect(context);
     assert_eq!(serde_json::to_value(read).unwrap(), *value, "{context}");
 }

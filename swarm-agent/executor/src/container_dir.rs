@@ -2,25 +2,27 @@
 //! its log, and what happened to it (`state.json`), which containerd does not remember beyond the
 //! task.
 
-use std::collections::BTreeMap;
-use std::fs::{self, File};
-use std::io;
-use std::os::unix::fs::PermissionsExt;
-use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::SystemTime;
+use std::{
+    collections::BTreeMap,
+    fs::{self, File},
+    io,
+    os::unix::fs::PermissionsExt,
+    path::{Path, PathBuf},
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    time::SystemTime,
+};
 
-use nix::errno::Errno;
-use nix::mount::{MntFlags, umount2};
+use nix::{
+    errno::Errno,
+    mount::{MntFlags, umount2},
+};
 use serde::{Deserialize, Serialize};
 use swarm_disk::Survives;
 
-use crate::spec::ContainerId;
-use crate::sys::blocking::blocking;
-use crate::sys::damaged_file::report_damage;
 use crate::{
     Error, Exit, Timestamp,
-    sys::{dir_tree, time},
+    spec::ContainerId,
+    sys::{blocking::blocking, damaged_file::report_damage, dir_tree, time},
 };
 
 /// What happened to a container so far.

@@ -5,7 +5,7 @@
     clippy::unwrap_used,
     clippy::panic,
     clippy::too_many_lines,
-    reason = "a test fails by panicking and tells its story in one chunk"
+    reason = "a test fails by panicking and tells its story in one piece"
 )]
 
 #[path = "containers/drivers.rs"]
@@ -345,7 +345,7 @@ async fn init_collects_orphans_and_passes_signals_on() {
     let mut setup = world.setup(&executor, "app:server").await;
     setup.spec.init = Some(true);
     // An orphan that ends is collected: no process is left in state Z.
-    // The program is the host's, and other containers run it too: nobody may write to it.
+    // The binary is the host's, and other containers run it too: nobody may write to it.
     let script = "cat /proc/1/comm; for file in /sbin/docker-init /proc/1/exe; do \
          (echo x > $file) 2>/dev/null && echo $file is writable; done; (sleep 0.1 & echo $! > /tmp/orphan); \
          while [ -e /proc/$(cat /tmp/orphan) ]; do :; done; echo collected; exit 7";

@@ -5,13 +5,12 @@
     clippy::unwrap_used,
     clippy::panic,
     clippy::too_many_lines,
-    reason = "a test fails by panicking and tells its story in one chunk"
+    reason = "a test fails by panicking and tells its story in one piece"
 )]
 
 mod support;
 
-use std::collections::BTreeMap;
-use std::time::Duration;
+use std::{collections::BTreeMap, time::Duration};
 
 use futures::StreamExt;
 use support::{World, id, output, within};
@@ -171,7 +170,7 @@ async fn a_container_ends_by_itself(executor: &dyn Executor, images: &Images) {
     assert_eq!(
         within(executor.wait(&id)).await.unwrap(),
         exit,
-        "waiting again answers again"
+        "waiting again returns the same"
     );
     let ended = executor.inspect(&id).await.unwrap();
     let Status::Exited {

@@ -4,7 +4,7 @@
     clippy::unwrap_used,
     clippy::panic,
     clippy::too_many_lines,
-    reason = "a test fails by panicking and tells its story in one chunk"
+    reason = "a test fails by panicking and tells its story in one piece"
 )]
 
 #[path = "images/credentials.rs"]

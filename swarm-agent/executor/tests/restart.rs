@@ -4,7 +4,7 @@
     clippy::unwrap_used,
     clippy::panic,
     clippy::too_many_lines,
-    reason = "a test fails by panicking and tells its story in one chunk"
+    reason = "a test fails by panicking and tells its story in one piece"
 )]
 
 #[path = "restart/power_cut.rs"]
@@ -98,7 +98,7 @@ fn wait_gone(_directory: &std::fs::File, pid: u32) {
     }
 }
 
-/// The shim is started as containerd does it, and nobody speaks to it afterwards.
+/// The shim is started as containerd does it, and no process connects to it afterwards.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_shim_that_an_interrupted_start_left_behind_is_ended() {
     let world = World::new().await;

@@ -1,9 +1,8 @@
 //! [`Networks`]: the networks `bridge`, `host` and `none`, and a container's address on `bridge`.
 
-use super::LocalHost;
-use crate::worker::spec::{LOCAL_GATEWAY, LOCAL_PREFIX_LEN};
-use async_trait::async_trait;
 use std::{collections::BTreeMap, fs, net::Ipv4Addr};
+
+use async_trait::async_trait;
 use swarm_agent_engine_api::{HostError, Networks};
 use swarm_agent_net::Mac;
 use swarm_api::{
@@ -11,6 +10,9 @@ use swarm_api::{
     network::local::LocalNetwork,
 };
 use swarm_core::model::{Network, NodeNetwork, Subnet};
+
+use super::LocalHost;
+use crate::worker::spec::{LOCAL_GATEWAY, LOCAL_PREFIX_LEN};
 
 #[async_trait]
 impl Networks for LocalHost {

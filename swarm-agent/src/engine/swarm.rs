@@ -1,11 +1,10 @@
 //! [`Swarm`]: passes init, join, leave, unlock, backup and restore on to the membership.
 
-use super::{LocalHost, manager_error};
-use crate::cluster::membership::failed;
+use std::sync::Arc;
+
 use async_trait::async_trait;
 use bytes::Bytes;
 use futures::StreamExt;
-use std::sync::Arc;
 use swarm_agent_engine_api::{FileStream, HostError, HostInit, HostJoin, HostRestore, Swarm};
 use swarm_api::{
     HttpError,
@@ -19,6 +18,9 @@ use swarm_core::{
 };
 use swarm_proto::client::Phase;
 use tokio::sync::mpsc;
+
+use super::{LocalHost, manager_error};
+use crate::cluster::membership::failed;
 
 #[async_trait]
 impl Swarm for LocalHost {

@@ -1,7 +1,5 @@
 //! [`System`]: the host's properties, its disk usage and its metrics.
 
-use super::{LocalHost, metrics};
-use crate::cluster::membership::failed;
 use async_trait::async_trait;
 use swarm_agent_engine_api::{HostError, System};
 use swarm_agent_executor::{self as executor, Limit};
@@ -10,6 +8,9 @@ use swarm_api::system::{
     facts::{HostFacts, MissingLimits},
     metrics::Metrics,
 };
+
+use super::{LocalHost, metrics};
+use crate::cluster::membership::failed;
 
 #[async_trait]
 impl System for LocalHost {

@@ -1,7 +1,5 @@
 //! [`Volumes`]: the executor's volumes as the Engine API shows them.
 
-use super::LocalHost;
-use crate::cluster::membership::failed;
 use async_trait::async_trait;
 use swarm_agent_engine_api::{HostError, Volumes};
 use swarm_agent_executor as executor;
@@ -9,6 +7,9 @@ use swarm_api::{
     HttpError,
     volume::{NodeVolume, VolumeCreate},
 };
+
+use super::LocalHost;
+use crate::cluster::membership::failed;
 
 #[async_trait]
 impl Volumes for LocalHost {

@@ -69,7 +69,7 @@ mod tests {
     }
 
     #[test]
-    fn wrong_limits_are_refused_in_dockers_messages() {
+    fn wrong_limits_are_refused_with_dockers_messages() {
         for (text, error) in [
             ("nofile", "invalid ulimit argument: nofile"),
             ("files=1", "invalid ulimit type: files"),

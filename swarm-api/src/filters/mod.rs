@@ -6,23 +6,17 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::Deserialize;
-use swarm_core::{
-    id::{NodeId, ServiceId},
-    model::{self, Labels, Role, ServiceMode, TaskState},
-    orchestrator::is_task_dirty,
-    time::Timestamp,
-};
+use swarm_core::model::Labels;
 
-use crate::{
-    HttpError,
-    container::{self, Container, TASK_ID_LABEL},
-    json::enum_names::EnumName as _,
-    network::NetworkResource,
-};
+use crate::{HttpError, network::NetworkResource};
 
+mod containers;
 mod host;
+mod swarm;
 
+pub use containers::{CONTAINERS, ContainerFilters};
 pub use host::{IMAGES, PRUNE, VOLUMES, image, prunable, volume};
+pub use swarm::{FILES, NODES, SERVICES, TASKS, TaskFilters, file, node, service};
 
 /// The values of one filter in both JSON forms.
 #[derive(Deserialize)]
@@ -117,146 +111,6 @@ fn matches_pattern(pattern: &str, text: &str) -> bool {
     }
 }
 
-/// Filters of `/nodes`.
-pub const NODES: &[&str] = &["id", "label", "node.label", "membership", "name", "role"];
-
-/// Whether a node matches. Every node in the store is a member, so `membership=pending` matches none.
-pub fn node(filters: &Filters, node: &model::Node) -> bool {
-    let description = node.description.as_ref();
-    let hostname = description.map_or("", |description| description.hostname.as_str());
-    let name = match node.spec.annotations.name.as_str() {
-        "" => hostname,
-        name => name,
-    };
-    let no_labels = Labels::new();
-    let engine = description.map_or(&no_labels, |description| &description.engine_labels);
-    let role: Role = node.spec.role;
-    filters.prefix("id", node.id.as_str())
-        && filters.prefix("name", name)
-        && filters.labels("label", engine)
-        && filters.labels("node.label", &node.spec.annotations.labels)
-        && filters.exact("role", role.api_name())
-        && filters.exact("membership", "accepted")
-}
-
-/// Filters of `/services`.
-pub const SERVICES: &[&str] = &["id", "label", "mode", "name", "runtime"];
-
-/// Whether a service matches.
-pub fn service(filters: &Filters, service: &model::Service) -> bool {
-    let mode = match service.spec.mode {
-        ServiceMode::Replicated { .. } => "replicated",
-        ServiceMode::Global => "global",
-        ServiceMode::ReplicatedJob { .. } => "replicated-job",
-        ServiceMode::GlobalJob => "global-job",
-    };
-    filters.prefix("id", service.id.as_str())
-        && filters.prefix("name", &service.spec.annotations.name)
-        && filters.labels("label", &service.spec.annotations.labels)
-        && filters.exact("mode", mode)
-        && filters.exact("runtime", "container")
-}
-
-/// Filters of `/tasks`.
-pub const TASKS: &[&str] = &[
-    "_up-to-date",
-    "desired-state",
-    "id",
-    "label",
-    "name",
-    "node",
-    "runtime",
-    "service",
-];
-
-/// Filters of tasks. References to services and nodes have been resolved.
-#[derive(Clone, Debug, Default)]
-pub struct TaskFilters {
-    filters: Filters,
-    services: Option<BTreeSet<ServiceId>>,
-    nodes: Option<BTreeSet<NodeId>>,
-    desired: Option<Vec<TaskState>>,
-    up_to_date: bool,
-}
-
-impl TaskFilters {
-    /// Checks the values. `services` and `nodes` are the objects that the filters of that name refer to.
-    pub fn new(
-        filters: Filters,
-        services: Option<BTreeSet<ServiceId>>,
-        nodes: Option<BTreeSet<NodeId>>,
-    ) -> Result<Self, HttpError> {
-        let state = |value: &str| {
-            let name = value.to_ascii_lowercase();
-            let mut states = TaskState::ALL.into_iter();
-            states.find(|state| state.name() == name).ok_or_else(|| {
-                HttpError::new(500, format!("Invalid desired-state filter: '{value}'"))
-            })
-        };
-        let desired = filters
-            .values("desired-state")
-            .map(|values| values.map(state).collect::<Result<Vec<_>, _>>())
-            .transpose()?;
-        let up_to_date = filters
-            .values("_up-to-date")
-            .is_some_and(|mut values| values.any(|value| matches!(value, "true" | "1")));
-        Ok(Self {
-            filters,
-            services,
-            nodes,
-            desired,
-            up_to_date,
-        })
-    }
-
-    /// Whether [`Self::matches`] needs the tasks' services and nodes.
-    pub fn needs_services(&self) -> bool {
-        self.up_to_date
-    }
-
-    /// Whether a task matches. `service` is the task's service, if it still exists. A task that was made from an older
-    /// specification is not up to date, unless only the placement differs and its `node` still fits.
-    pub fn matches(
-        &self,
-        task: &model::Task,
-        service: Option<&model::Service>,
-        node: Option<&model::Node>,
-    ) -> bool {
-        let current = service.is_some_and(|service| !is_task_dirty(service, task, node));
-        self.filters.prefix("id", task.id.as_str())
-            && self.filters.prefix("name", &task.container_name())
-            && self
-                .filters
-                .labels("label", &task.service_annotations.labels)
-            && self.filters.exact("runtime", "container")
-            && self
-                .services
-                .as_ref()
-                .is_none_or(|services| services.contains(&task.service))
-            && self
-                .nodes
-                .as_ref()
-                .is_none_or(|nodes| nodes.contains(&task.node))
-            && self
-                .desired
-                .as_ref()
-                .is_none_or(|states| states.contains(&task.desired_state))
-            && (!self.up_to_date || current)
-    }
-}
-
-/// Filters of `/secrets` and `/configs`.
-pub const FILES: &[&str] = &["id", "label", "name", "names"];
-
-/// Whether a secret or config matches.
-pub fn file(filters: &Filters, file: &model::StoredFile) -> bool {
-    let annotations = &file.spec.annotations;
-    filters.prefix("id", file.id.as_str())
-        && filters.prefix("name", &annotations.name)
-        && filters.exact("names", &annotations.name)
-        && filters.labels("label", &annotations.labels)
-}
-
 /// Filters of `/networks`.
 pub const NETWORKS: &[&str] = &["dangling", "driver", "id", "label", "name", "scope", "type"];
 
@@ -293,79 +147,6 @@ pub const EVENTS: &[&str] = &[
     "type",
     "volume",
 ];
-
-/// Filters of `/containers/json`.
-pub const CONTAINERS: &[&str] = &[
-    "ancestor", "before", "exited", "health", "id", "is-task", "label", "name", "network", "since",
-    "status", "volume",
-];
-
-/// Filters of containers. References to other containers have been resolved.
-#[derive(Clone, Debug)]
-pub struct ContainerFilters {
-    filters: Filters,
-    before: Option<Timestamp>,
-    since: Option<Timestamp>,
-}
-
-impl ContainerFilters {
-    /// Resolves the references of the filters `before` and `since` with the containers in `known`.
-    pub fn new(filters: Filters, known: &[Container]) -> Result<Self, HttpError> {
-        let created = |kind: &str| -> Result<Option<Timestamp>, HttpError> {
-            let reference = filters.values(kind).and_then(|mut values| values.next());
-            let found = reference.map(|reference| container::find(known, reference));
-            Ok(found.transpose()?.map(|container| container.created_at))
-        };
-        Ok(Self {
-            before: created("before")?,
-            since: created("since")?,
-            filters,
-        })
-    }
-
-    /// Whether a container matches. With `all`, containers that do not run are included.
-    pub fn matches(&self, container: &Container, all: bool) -> bool {
-        self.before.is_none_or(|at| container.created_at < at)
-            && self.since.is_none_or(|at| container.created_at > at)
-            && is_listed(&self.filters, container, all)
-    }
-}
-
-fn is_listed(filters: &Filters, container: &Container, all: bool) -> bool {
-    let exit_code = match container.state {
-        container::ContainerState::Exited { code, .. } => Some(code.to_string()),
-        container::ContainerState::Created | container::ContainerState::Running { .. } => None,
-    };
-    let is_task = container.labels.contains_key(TASK_ID_LABEL);
-    let every_state =
-        all || filters.values("status").is_some() || filters.values("exited").is_some();
-    (every_state || container.is_running())
-        && filters.prefix("id", &container.id)
-        && filters.any("name", |value| {
-            matches_pattern(value, &container.name)
-                || matches_pattern(value, &format!("/{}", container.name))
-        })
-        && filters.labels("label", &container.labels)
-        && filters.exact("status", container.state_name())
-        && filters.any("exited", |value| exit_code.as_deref() == Some(value))
-        && filters.any("ancestor", |value| {
-            container.image == value || container.image_id == value
-        })
-        && filters.any("network", |value| {
-            container
-                .networks
-                .iter()
-                .any(|network| network.network == value || network.network_id.starts_with(value))
-        })
-        && filters.any("volume", |value| {
-            container
-                .mounts
-                .iter()
-                .any(|mount| mount.name == value || mount.destination == value)
-        })
-        && filters.exact("health", container.health_name())
-        && filters.any("is-task", |value| matches!(value, "true" | "1") == is_task)
-}
 
 /// Fails if the filter does not permit the value. The check does not depend on the listed objects. Docker has a different message
 /// for each filter.
@@ -418,7 +199,10 @@ fn check_value(kind: &str, value: &str) -> Result<(), HttpError> {
 
 #[cfg(test)]
 mod tests {
+    use swarm_core::time::Timestamp;
+
     use super::*;
+    use crate::container::{Container, TASK_ID_LABEL};
 
     fn filters(text: &str) -> Filters {
         Filters::parse(Some(text), CONTAINERS).unwrap()

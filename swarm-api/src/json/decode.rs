@@ -347,8 +347,8 @@ mod tests {
 
     #[test]
     fn responses_of_newer_engines_are_read() {
-        let answer =
+        let response =
             br#"{"Name":"web","SomethingNew":{"x":1},"TaskTemplate":{"LogDriver":{"Name":"x"}}}"#;
-        assert_eq!(parse_response::<ServiceSpec>(answer).unwrap().name, "web");
+        assert_eq!(parse_response::<ServiceSpec>(response).unwrap().name, "web");
     }
 }

@@ -133,7 +133,7 @@ impl NetworkCreate {
         Ok(model::NetworkSpec {
             driver: String::from("overlay"),
             ipam,
-            ..fields::new(self)?
+            ..convert::new(self)?
         })
     }
 }

@@ -6,8 +6,8 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use swarm_core::{logs::drivers, time::Timestamp};
 
-use crate::container::runtime_name;
 use crate::{
+    container::runtime_name,
     json::{convert::to_json, rfc3339},
     swarm::task_spec::GenericResource,
     system::facts::{Counts, HostFacts, SwarmInfo},

@@ -1,7 +1,5 @@
 //! This node's containers.
 
-use super::{FileStream, HostError};
-use crate::LogStream;
 use async_trait::async_trait;
 use axum::body::Bytes;
 use futures::{future::BoxFuture, stream::BoxStream};
@@ -16,6 +14,9 @@ use swarm_api::{
     system::events::Event,
 };
 use tokio::sync::mpsc;
+
+use super::{FileStream, HostError};
+use crate::LogStream;
 
 /// A command that runs in a container.
 pub struct ExecSession {

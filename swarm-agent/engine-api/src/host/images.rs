@@ -1,9 +1,10 @@
 //! This node's images, and the registries that they come from.
 
-use super::HostError;
 use async_trait::async_trait;
 use futures::stream::BoxStream;
 use swarm_api::image::{Image, ImageDigest, login::Login, pull::LayerStep};
+
+use super::HostError;
 
 /// What happens while an image is pulled.
 #[derive(Clone, Debug)]

@@ -1,9 +1,10 @@
 //! This node's networks.
 
-use super::HostError;
 use async_trait::async_trait;
 use swarm_api::network::local::LocalNetwork;
 use swarm_core::model::Network;
+
+use super::HostError;
 
 /// What the routes need of this node's networks.
 #[async_trait]

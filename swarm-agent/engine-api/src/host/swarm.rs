@@ -1,9 +1,9 @@
 //! This node's membership in a swarm.
 
-use super::{FileStream, HostError};
+use core::net::{IpAddr, SocketAddr};
+
 use async_trait::async_trait;
 use axum::body::Bytes;
-use core::net::{IpAddr, SocketAddr};
 use swarm_api::{swarm::address::InterfaceAddress, system::facts::Membership};
 use swarm_core::{
     id::NodeId,
@@ -11,6 +11,8 @@ use swarm_core::{
     model::{Availability, ClusterSpec, Subnet},
 };
 use tokio::sync::mpsc;
+
+use super::{FileStream, HostError};
 
 /// A cluster to be made on this node.
 #[derive(Clone, Debug, PartialEq, Eq)]

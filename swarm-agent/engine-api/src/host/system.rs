@@ -1,8 +1,9 @@
 //! This node's properties, disk usage and metrics.
 
-use super::HostError;
 use async_trait::async_trait;
 use swarm_api::system::{disk_usage::DiskSizes, facts::HostFacts, metrics::Metrics};
+
+use super::HostError;
 
 /// What the routes need of this node's properties, disk usage and metrics.
 #[async_trait]

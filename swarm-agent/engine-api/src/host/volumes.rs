@@ -1,8 +1,9 @@
 //! This node's volumes.
 
-use super::HostError;
 use async_trait::async_trait;
 use swarm_api::volume::{NodeVolume, VolumeCreate};
+
+use super::HostError;
 
 /// What the routes need of this node's volumes.
 #[async_trait]

@@ -6,14 +6,15 @@ use std::{
 };
 
 use axum::{
-    body::Body,
+    body::{Body, Bytes},
     extract::Request,
     http::{HeaderMap, StatusCode, header},
     response::{IntoResponse, Response},
 };
+use futures::StreamExt as _;
 use http_body_util::BodyExt;
 use serde::Serialize;
-use swarm_api::HttpError;
+use swarm_api::{HttpError, filters::Filters};
 use swarm_core::{
     limits::{MAX_BODY_BYTES, MAX_JSON_DEPTH, MAX_JSON_VALUES},
     model::Version,
@@ -21,9 +22,6 @@ use swarm_core::{
 };
 
 use crate::{HostError, http::error::ApiError};
-use axum::body::Bytes;
-use futures::StreamExt as _;
-use swarm_api::filters::Filters;
 
 /// Query parameters; the last of equal names wins.
 pub(crate) type Query = axum::extract::Query<BTreeMap<String, String>>;
@@ -195,7 +193,7 @@ pub(crate) fn parse_filters(query: &Query, known: &[&str]) -> Result<Filters, Ht
 }
 
 /// A response of one JSON value per line.
-pub(crate) fn json_lines<T: serde::Serialize>(
+pub(crate) fn json_lines<T: Serialize>(
     values: impl futures::Stream<Item = T> + Send + 'static,
 ) -> Response {
     let lines = values.map(|value| {

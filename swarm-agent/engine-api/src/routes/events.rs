@@ -17,10 +17,9 @@ use swarm_api::{
     version::{ApiVersion, V1_52},
 };
 
-use crate::http::request::parse_filters;
 use crate::{
     Api,
-    http::request::{HandlerResult, Query, now},
+    http::request::{HandlerResult, Query, now, parse_filters},
     preconditions,
     routes::lookup::manager,
 };

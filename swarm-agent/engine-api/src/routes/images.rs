@@ -1,8 +1,12 @@
 //! `/images` and `/distribution/{name}/json`. Names of images contain slashes, so their routes take the whole rest of the path.
 
+use std::sync::Arc;
+
 use axum::{
+    Router,
     extract::{Path, Request, State},
     http::HeaderMap,
+    routing::{get, post},
 };
 use futures::{StreamExt as _, stream};
 use swarm_api::{
@@ -18,20 +22,16 @@ use swarm_api::{
 };
 use swarm_core::image::ImageReference;
 
-use crate::http::request::{json_lines, parse_filters};
 use crate::{
-    Api, PullEvent,
+    Api, Containers, Images, PullEvent,
     http::{
         error::ApiError,
-        request::{HandlerResult, Query, json_request, now, ok, registry_auth},
+        request::{
+            HandlerResult, Query, json_lines, json_request, now, ok, parse_filters, registry_auth,
+        },
     },
+    state::event_bus::EventBus,
 };
-use crate::{Containers, Images, state::event_bus::EventBus};
-use axum::{
-    Router,
-    routing::{get, post},
-};
-use std::sync::Arc;
 
 pub(super) fn routes() -> Router<Api> {
     Router::new()

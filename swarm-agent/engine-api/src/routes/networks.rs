@@ -1,9 +1,10 @@
 //! `/networks`: the cluster's networks, followed by this node's own.
 
 use axum::{
-    Extension,
+    Extension, Router,
     extract::{Path, Request, State},
     http::StatusCode,
+    routing::{get, post},
 };
 use swarm_api::{
     HttpError,
@@ -19,19 +20,14 @@ use swarm_core::{
     model::Network,
 };
 
-use crate::http::request::parse_filters;
 use crate::{
     Api, TaskScope,
     http::{
         error::ApiError,
-        request::{HandlerResult, Query, created, empty, json_request, now, ok},
+        request::{HandlerResult, Query, created, empty, json_request, now, ok, parse_filters},
     },
     preconditions::{self, NotManager},
     routes::lookup::find_local,
-};
-use axum::{
-    Router,
-    routing::{get, post},
 };
 
 pub(super) fn routes() -> Router<Api> {

@@ -1,10 +1,11 @@
 //! `/_ping`, `/version`, `/info`, `/system/df`, and the stubs of `/plugins` and `/build/prune`.
 
 use axum::{
-    Extension,
+    Extension, Router,
     extract::State,
     http::{HeaderName, StatusCode, header},
     response::{IntoResponse, Response},
+    routing::{get, post},
 };
 use swarm_api::{
     HttpError,
@@ -24,10 +25,6 @@ use crate::{
     Api, HostError,
     http::request::{HandlerResult, Query, now, ok},
     preconditions,
-};
-use axum::{
-    Router,
-    routing::{get, post},
 };
 
 pub(super) fn routes() -> Router<Api> {

@@ -1,8 +1,12 @@
 //! `/volumes`: the volumes of this node.
 
+use std::sync::Arc;
+
 use axum::{
+    Router,
     extract::{Path, Request, State},
     http::StatusCode,
+    routing::{get, post},
 };
 use swarm_api::{
     HttpError, filters,
@@ -11,17 +15,13 @@ use swarm_api::{
     volume::{ANONYMOUS, NodeVolume, Volume, VolumeCreate, VolumeList, VolumesPruned, users},
 };
 
-use crate::http::request::parse_filters;
 use crate::{
-    Api, HostError,
-    http::request::{HandlerResult, Query, created, empty, json_request, now, ok, random_hex},
+    Api, Containers, HostError, System, Volumes,
+    http::request::{
+        HandlerResult, Query, created, empty, json_request, now, ok, parse_filters, random_hex,
+    },
+    state::event_bus::EventBus,
 };
-use crate::{Containers, System, Volumes, state::event_bus::EventBus};
-use axum::{
-    Router,
-    routing::{get, post},
-};
-use std::sync::Arc;
 
 pub(super) fn routes() -> Router<Api> {
     Router::new()

@@ -1,12 +1,13 @@
 //! Broadcasts events to the clients of `/events`, and keeps the latest ones.
 
-use futures::{
-    StreamExt as _,
-    stream::{self, BoxStream},
-};
 use std::{
     collections::VecDeque,
     sync::{Arc, Mutex, PoisonError},
+};
+
+use futures::{
+    StreamExt as _,
+    stream::{self, BoxStream},
 };
 use swarm_api::system::events::Event;
 use tokio::sync::{Notify, broadcast};

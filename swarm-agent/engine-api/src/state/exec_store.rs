@@ -1,16 +1,18 @@
 //! The exec instances of this node, between their creation and their inspection.
 
-use crate::http::request::now;
 use std::{
     collections::VecDeque,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
 };
+
 use swarm_api::{
     HttpError,
     container::exec::{ExecCreate, ExecState},
     system::events::Event,
 };
 use tokio::sync::mpsc;
+
+use crate::http::request::now;
 
 /// Exec instances that are kept. Beyond them, the oldest one that does not run is forgotten.
 const CAPACITY: usize = 1024;

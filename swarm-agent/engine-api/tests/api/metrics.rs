@@ -1,4 +1,4 @@
-//! Measurements for Prometheus, on their own address.
+//! Metrics for Prometheus, on their own address.
 
 use std::{sync::Arc, time::Duration};
 
@@ -35,14 +35,14 @@ async fn a_flood_of_questions_is_measured_once_and_what_fails_is_named() {
     let port = listener.local_addr().unwrap().port();
     let serving = tokio::spawn(serve_metrics(listener, api));
     let before = world.lock().samples;
-    let answers = join_all((0..50).map(|_| get(port, "/metrics"))).await;
-    assert!(answers.iter().all(|response| response == &answers[0]));
+    let responses = join_all((0..50).map(|_| get(port, "/metrics"))).await;
+    assert!(responses.iter().all(|response| response == &responses[0]));
     assert_eq!(
         world.lock().samples,
         before + 2,
         "two containers, once each"
     );
-    let (_, first) = &answers[0];
+    let (_, first) = &responses[0];
     for line in [
         "swarm_service_tasks_running{service=\"web\"} 2",
         "swarm_manager_nodes{state=\"ready\"} 2",

@@ -114,7 +114,7 @@ async fn events_of_the_cluster_and_of_the_node_are_told_and_remembered() {
     world.lock().changes = vec![change("service", "web"), change("task", "web.1")];
     let engine = Engine::start(world).await;
     engine.prints("volume create data").await;
-    let told = |filters: Value| {
+    let events_for = |filters: Value| {
         let filters = filters.to_string();
         let engine = &engine;
         async move {
@@ -131,18 +131,18 @@ async fn events_of_the_cluster_and_of_the_node_are_told_and_remembered() {
             lines.lines().map(show).collect::<Vec<_>>()
         }
     };
-    let mut all = told(json!({})).await;
+    let mut all = events_for(json!({})).await;
     all.sort();
     assert_eq!(
         all,
         ["local volume create data", "swarm service create web"]
     );
     assert_eq!(
-        told(json!({"service": ["web"]})).await,
+        events_for(json!({"service": ["web"]})).await,
         ["swarm service create web"]
     );
     assert_eq!(
-        told(json!({"type": ["task"]})).await,
+        events_for(json!({"type": ["task"]})).await,
         ["swarm task create web.1"]
     );
 }

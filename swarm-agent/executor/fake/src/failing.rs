@@ -1,13 +1,9 @@
 //! An executor whose containerd fails: what the agent does then is tested with it.
 
-use std::collections::BTreeMap;
-use std::path::PathBuf;
-use std::sync::Arc;
-use std::time::Duration;
+use std::{collections::BTreeMap, path::PathBuf, sync::Arc, time::Duration};
 
 use async_trait::async_trait;
-use futures::StreamExt;
-use futures::stream::BoxStream;
+use futures::{StreamExt, stream::BoxStream};
 use swarm_agent_executor::{
     Change, Container, ContainerFiles, ContainerId, ContainerSetup, DiskUsage, Error, EventStream,
     ExecOutput, ExecSpec, ExecStream, Executor, Exit, Image, LogQuery, LogStream, PullOutcome,

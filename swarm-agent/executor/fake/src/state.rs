@@ -1,18 +1,22 @@
 //! What the fake executor remembers: images, containers and volumes, and what happens to one of them.
 //! Announces nothing; the events are the executor's.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::path::PathBuf;
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    path::PathBuf,
+};
 
-use swarm_core::model::{Mount, MountKind};
-use swarm_core::worker::Health;
+use swarm_agent_executor::{
+    Container, ContainerId, Error, Exit, LogLine, PullFailure, Status, Timestamp, Volume,
+    rules::{check_mount, check_name, check_options},
+};
+use swarm_core::{
+    model::{Mount, MountKind},
+    worker::Health,
+};
 use tokio::sync::watch;
 
 use super::Behaviour;
-use swarm_agent_executor::{
-    Container, ContainerId, Error, Exit, LogLine, PullFailure, Status, Timestamp, Volume,
-    rules::check_mount, rules::check_name, rules::check_options,
-};
 
 #[derive(Debug, Default)]
 pub(super) struct State {

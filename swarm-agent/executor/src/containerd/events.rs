@@ -35,7 +35,7 @@ impl Engine {
             match Self::watch(&self, &mut delay).await {
                 Ok(()) => tracing::debug!("containerd ended the event stream"),
                 Err(error) => {
-                    tracing::warn!(%error, "cannot read containerd's events; resubscribing")
+                    tracing::warn!(%error, "cannot read containerd's events; resubscribing");
                 }
             }
             tokio::time::sleep(delay).await;

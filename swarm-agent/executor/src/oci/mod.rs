@@ -26,11 +26,11 @@ use std::path::PathBuf;
 use serde_json::{Value, json};
 use swarm_core::model::{ContainerSpec, Ulimit};
 
+use crate::Error;
 use crate::host::HostFeatures;
 use crate::image::ImageDefaults;
 use crate::oci::user::ResolvedUser;
 use crate::spec::{ContainerId, ContainerSetup};
-use crate::{Error, oci::init};
 
 /// What a specification needs from the host, looked up by the caller.
 #[derive(Clone, Debug)]

@@ -323,7 +323,7 @@ mod tests {
     }
 
     #[test]
-    fn bad_mounts_are_refused_in_dockers_messages() {
+    fn bad_mounts_are_refused_with_dockers_messages() {
         let bind = |target: &str, source: &str| Mount {
             target: target.into(),
             read_only: false,

@@ -152,8 +152,8 @@ mod tests {
     fn links_are_removed_and_not_followed() {
         let directory = tempfile::tempdir().unwrap();
         let (top, kept) = (directory.path().join("top"), directory.path().join("kept"));
-        for directory in ["top/a/b", "top/c", "kept"] {
-            fs::create_dir_all(directory.path().join(directory)).unwrap();
+        for name in ["top/a/b", "top/c", "kept"] {
+            fs::create_dir_all(directory.path().join(name)).unwrap();
         }
         fs::write(kept.join("file"), "").unwrap();
         fs::write(top.join("a/b/file"), "").unwrap();

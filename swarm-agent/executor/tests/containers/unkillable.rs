@@ -25,8 +25,8 @@ const INTERRUPT: u32 = 36;
 /// The kernel refuses to fill a shorter buffer.
 const BUFFER: usize = 1 << 17;
 
-/// Mounts an empty directory that answers no question about its files. The receiver gets a message
-/// for each question.
+/// Mounts an empty directory that replies to no request about its files. The receiver gets a message
+/// for each request.
 fn mount_silent(directory: &Path) -> mpsc::Receiver<()> {
     let device = File::options().read(true).write(true).open("/dev/fuse");
     let mut device = device.unwrap();
@@ -36,7 +36,7 @@ fn mount_silent(directory: &Path) -> mpsc::Receiver<()> {
     );
     let (kind, options) = (Some("fuse"), Some(options.as_str()));
     mount(kind, directory, kind, MsFlags::empty(), options).unwrap();
-    let (asked, questions) = mpsc::channel();
+    let (asked, requests) = mpsc::channel();
     thread::spawn(move || {
         let mut request = vec![0; BUFFER];
         // Reading fails once the file system is unmounted by force.
@@ -59,7 +59,7 @@ fn mount_silent(directory: &Path) -> mpsc::Receiver<()> {
             device.write_all(&response).unwrap();
         }
     });
-    questions
+    requests
 }
 
 /// `fuse_init_out`: the protocol's version 7.31, and how much may be written at once.
@@ -86,13 +86,13 @@ async fn a_container_that_no_signal_ends_is_named_and_can_be_stopped_later() {
     let executor = world.connect().await;
     let directory = world.directory.path().join("silent");
     create_dir(&directory).unwrap();
-    let questions = mount_silent(&directory);
+    let requests = mount_silent(&directory);
     let mut setup = world.setup(&executor, "app:server").await;
     setup.spec.mounts = [bind(&directory, "/silent", false)].into();
     setup.spec.args = shell("exec ls /silent/file");
     executor.create(&id("stuck"), &setup).await.unwrap();
     executor.start(&id("stuck")).await.unwrap();
-    let asked = questions.recv_timeout(Duration::from_secs(30));
+    let asked = requests.recv_timeout(Duration::from_secs(30));
     asked.expect("the container asks for the file");
     let stopped = within(executor.stop(&id("stuck"), Some(Duration::ZERO))).await;
     assert!(

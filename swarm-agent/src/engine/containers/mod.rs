@@ -6,13 +6,11 @@ mod events;
 mod exec;
 mod stats;
 
-use self::convert::container;
-use super::{LocalHost, networks::on_bridge};
-use crate::cluster::membership::failed;
+use std::time::Duration;
+
 use async_trait::async_trait;
 use bytes::Bytes;
 use futures::{StreamExt, stream::BoxStream};
-use std::time::Duration;
 use swarm_agent_engine_api::{
     Containers, ExecSession, FileStream, HostError, LogStream, Volumes as _,
 };
@@ -30,6 +28,10 @@ use swarm_api::{
 };
 use swarm_core::control::{Code, ControlError};
 use tokio::sync::mpsc;
+
+use self::convert::container;
+use super::{LocalHost, networks::on_bridge};
+use crate::cluster::membership::failed;
 
 impl LocalHost {
     /// PID of a container's init process, if it runs.

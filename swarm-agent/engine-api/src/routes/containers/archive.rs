@@ -1,5 +1,7 @@
 //! Files in containers: `docker cp` in both directions, `docker export` and `docker diff`.
 
+use std::sync::Arc;
+
 use axum::{
     body::{Body, Bytes},
     extract::{Path, Request, State},
@@ -10,12 +12,11 @@ use futures::StreamExt as _;
 use swarm_api::{HttpError, container::archive};
 use tokio::sync::mpsc;
 
-use crate::Containers;
 use crate::{
+    Containers,
     http::request::{HandlerResult, Query, empty, ok},
     routes::containers::find,
 };
-use std::sync::Arc;
 
 /// Chunks of an archive that wait until the earlier ones are unpacked.
 const CHUNKS: usize = 16;

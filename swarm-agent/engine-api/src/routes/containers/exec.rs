@@ -24,11 +24,11 @@ use tokio::{
     sync::mpsc,
 };
 
-use crate::state::exec_store::ExecInstance;
 use crate::{
     Api, ExecSession, HostError,
     http::request::{HandlerResult, Query, created, empty, json_request, now, ok, random_hex},
     routes::containers::find,
+    state::exec_store::ExecInstance,
 };
 
 /// Largest chunk of input that is forwarded at once.

@@ -4,10 +4,13 @@ mod archive;
 mod exec;
 mod stats;
 
+use std::sync::Arc;
+
 use axum::{
-    Extension,
+    Extension, Router,
     extract::{Path, State},
     http::StatusCode,
+    routing::{delete, get, post},
 };
 use swarm_api::{
     HttpError,
@@ -21,21 +24,14 @@ use swarm_api::{
     version::{ApiVersion, V1_52},
 };
 
-use crate::http::request::parse_filters;
 use crate::{
-    Api, HostError,
+    Api, Containers, HostError, Images, System,
     http::{
         error::ApiError,
         log_stream::stream,
-        request::{HandlerResult, Query, empty, now, ok},
+        request::{HandlerResult, Query, empty, now, ok, parse_filters},
     },
 };
-use crate::{Containers, Images, System};
-use axum::{
-    Router,
-    routing::{delete, get, post},
-};
-use std::sync::Arc;
 
 pub(super) fn routes() -> Router<Api> {
     Router::new()

@@ -1,9 +1,9 @@
 //! `/containers/{id}/stats` and `/containers/{id}/top`: what a container uses, and its processes.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use axum::extract::{Path, State};
-use futures::stream;
+use futures::{StreamExt as _, stream};
 use swarm_api::{
     HttpError,
     container::{
@@ -15,13 +15,11 @@ use swarm_api::{
 use swarm_core::time::Timestamp;
 use tokio::time::{Interval, interval};
 
-use crate::Containers;
-use crate::http::request::json_lines;
 use crate::{
-    http::request::{HandlerResult, Query, now, ok},
+    Containers,
+    http::request::{HandlerResult, Query, json_lines, now, ok},
     routes::containers::find,
 };
-use std::sync::Arc;
 
 /// Time between two samples.
 const PERIOD: Duration = Duration::from_secs(1);

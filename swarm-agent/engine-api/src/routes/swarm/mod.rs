@@ -9,10 +9,8 @@ mod services;
 mod tasks;
 mod traffic;
 
-use crate::Api;
-use axum::Extension;
 use axum::{
-    Router,
+    Extension, Router,
     routing::{get, post},
 };
 use swarm_api::{
@@ -23,6 +21,8 @@ use swarm_api::{
     traffic as api_traffic,
 };
 use swarm_core::model::FileKind;
+
+use crate::Api;
 
 pub(super) fn routes() -> Router<Api> {
     Router::new()

@@ -10,10 +10,9 @@ use swarm_api::{
     swarm::node::{Node, NodeSpec},
 };
 
-use crate::http::request::parse_filters;
 use crate::{
     Api,
-    http::request::{HandlerResult, Query, empty, json_request, object_version, ok},
+    http::request::{HandlerResult, Query, empty, json_request, object_version, ok, parse_filters},
     routes::lookup::{manager, node},
 };
 

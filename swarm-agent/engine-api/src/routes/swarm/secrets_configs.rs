@@ -11,10 +11,11 @@ use swarm_api::{
 };
 use swarm_core::model::FileKind;
 
-use crate::http::request::parse_filters;
 use crate::{
     Api,
-    http::request::{HandlerResult, Query, created, empty, json_request, object_version, ok},
+    http::request::{
+        HandlerResult, Query, created, empty, json_request, object_version, ok, parse_filters,
+    },
     routes::lookup::manager,
 };
 

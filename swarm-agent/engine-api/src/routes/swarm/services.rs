@@ -14,14 +14,14 @@ use swarm_api::{
 };
 use swarm_core::{control::port_warnings, model};
 
-use crate::http::request::parse_filters;
 use crate::{
     Api, LogSelector,
     http::{
         error::ApiError,
         log_stream::stream,
         request::{
-            HandlerResult, Query, created, empty, json_request, object_version, ok, registry_auth,
+            HandlerResult, Query, created, empty, json_request, object_version, ok, parse_filters,
+            registry_auth,
         },
     },
     routes::lookup::{manager, service_networks},

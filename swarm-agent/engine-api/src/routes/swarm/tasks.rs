@@ -10,13 +10,12 @@ use swarm_api::{
 };
 use swarm_core::id::{NodeId, ServiceId};
 
-use crate::http::request::parse_filters;
 use crate::{
     Api, LogSelector, TaskScope,
     http::{
         error::ApiError,
         log_stream::stream,
-        request::{HandlerResult, Query, ok},
+        request::{HandlerResult, Query, ok, parse_filters},
     },
     routes::lookup::{manager, networks_by_id, node},
 };

@@ -14,22 +14,22 @@ use swarm_core::{
 
 use crate::{
     Api, LogSelector,
-    http::request::{Answer, ok},
+    http::request::{HandlerResult, ok},
     routes::lookup::manager,
 };
 
-pub(crate) async fn connections(State(api): State<Api>) -> Answer {
+pub(crate) async fn connections(State(api): State<Api>) -> HandlerResult {
     report::<Connection>(&api, LogSelector::Connections).await
 }
 
-pub(crate) async fn services(State(api): State<Api>) -> Answer {
+pub(crate) async fn services(State(api): State<Api>) -> HandlerResult {
     report::<ServiceTraffic>(&api, LogSelector::Services).await
 }
 
 async fn report<T: DeserializeOwned + Serialize>(
     api: &Api,
     of: fn(Vec<NodeId>) -> LogSelector,
-) -> Answer {
+) -> HandlerResult {
     manager(api).await?;
     let mut nodes = api.control.nodes().await?;
     nodes.retain(|node| node.status.state == NodeState::Ready);

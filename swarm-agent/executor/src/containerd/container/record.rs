@@ -212,9 +212,9 @@ mod tests {
     use crate::LogRotation;
 
     /// As version 0.1.0 wrote it; a container that runs since then has it for ever.
-    const FIRST: &[u8] = include_bytes!("../../tests/golden/record-1.json");
+    const FIRST: &[u8] = include_bytes!("../../../tests/golden/record-1.json");
     /// As this version writes it.
-    const SECOND: &[u8] = include_bytes!("../../tests/golden/record-2.json");
+    const SECOND: &[u8] = include_bytes!("../../../tests/golden/record-2.json");
     const ONE_FILE: LogRotation = LogRotation {
         max_size_bytes: None,
         max_files: 1,

@@ -1,6 +1,5 @@
 //! A fake of [`Containers`].
 
-use super::{FakeHost, Result};
 use async_trait::async_trait;
 use axum::body::Bytes;
 use futures::{
@@ -21,6 +20,8 @@ use swarm_api::{
 use swarm_core::time::Timestamp;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
+
+use super::{FakeHost, Result};
 
 #[async_trait]
 impl Containers for FakeHost {

@@ -1,6 +1,5 @@
 //! A fake of [`Images`].
 
-use super::{FakeHost, Result};
 use async_trait::async_trait;
 use futures::{
     FutureExt as _, StreamExt as _,
@@ -16,6 +15,8 @@ use swarm_core::{
     model::{Labels, Platform},
     time::Timestamp,
 };
+
+use super::{FakeHost, Result};
 
 #[async_trait]
 impl Images for FakeHost {

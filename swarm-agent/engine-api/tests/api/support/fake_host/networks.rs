@@ -1,14 +1,16 @@
 //! A fake of [`Networks`].
 
-use super::{FakeHost, Result};
-use async_trait::async_trait;
 use std::collections::BTreeMap;
+
+use async_trait::async_trait;
 use swarm_agent_engine_api::Networks;
 use swarm_api::network::local::LocalNetwork;
 use swarm_core::{
     model::{Network, Subnet},
     time::Timestamp,
 };
+
+use super::{FakeHost, Result};
 
 #[async_trait]
 impl Networks for FakeHost {

@@ -1,7 +1,5 @@
 //! A fake of [`Swarm`].
 
-use super::{FakeHost, Result};
-use crate::support::world::{MANAGER, WORKER_TOKEN, World};
 use async_trait::async_trait;
 use axum::body::Bytes;
 use futures::{FutureExt as _, StreamExt as _, stream};
@@ -13,6 +11,9 @@ use swarm_api::{
 };
 use swarm_core::{id::NodeId, lock::SecretKey};
 use tokio::sync::mpsc;
+
+use super::{FakeHost, Result};
+use crate::support::world::{MANAGER, WORKER_TOKEN, World};
 
 #[async_trait]
 impl Swarm for FakeHost {

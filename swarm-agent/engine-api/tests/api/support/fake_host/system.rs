@@ -1,14 +1,16 @@
 //! A fake of [`System`].
 
-use super::{FakeHost, Result};
-use async_trait::async_trait;
 use std::collections::BTreeMap;
+
+use async_trait::async_trait;
 use swarm_agent_engine_api::System;
 use swarm_api::system::{
     disk_usage::DiskSizes,
     facts::HostFacts,
     metrics::{Kind, Metrics},
 };
+
+use super::{FakeHost, Result};
 
 #[async_trait]
 impl System for FakeHost {

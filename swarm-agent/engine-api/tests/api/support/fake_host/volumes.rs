@@ -1,10 +1,11 @@
 //! A fake of [`Volumes`].
 
-use super::{FakeHost, Result};
 use async_trait::async_trait;
 use swarm_agent_engine_api::Volumes;
 use swarm_api::volume::{NodeVolume, VolumeCreate};
 use swarm_core::time::Timestamp;
+
+use super::{FakeHost, Result};
 
 #[async_trait]
 impl Volumes for FakeHost {
