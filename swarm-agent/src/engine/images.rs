@@ -214,6 +214,8 @@ fn built_at(configuration: &Value) -> Timestamp {
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeMap;
+
     use super::*;
 
     #[test]

@@ -17,7 +17,7 @@ impl System for LocalHost {
     async fn facts(&self) -> HostFacts {
         let mut facts = self.member.parts().facts.engine.clone();
         if let Ok(runtime) = self.executor().runtime().await {
-            super::containers::convert::add_runtime(&mut facts, runtime);
+            add_runtime(&mut facts, runtime);
         }
         facts
     }
@@ -57,6 +57,8 @@ fn add_runtime(facts: &mut HostFacts, runtime: executor::Runtime) {
 
 #[cfg(test)]
 mod tests {
+    use swarm_core::time::Timestamp;
+
     use super::*;
 
     #[test]

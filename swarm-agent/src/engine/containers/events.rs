@@ -20,14 +20,14 @@ use crate::engine::LocalHost;
 /// What happens to the containers from now on.
 pub(super) fn events(host: LocalHost) -> BoxStream<'static, Event> {
     let begin = async move {
-        let events = host.executor().events();
+        let source = host.executor().events();
         let present = host.executor().list().await.unwrap_or_default();
         let ids: Vec<_> = present.iter().map(|found| found.id.clone()).collect();
         let known = ids.into_iter().zip(host.describe(present)).collect();
         let watcher = Watcher { host, known };
-        stream::unfold((events, watcher), |(mut events, mut watcher)| async move {
-            let events = watcher.translate(events.next().await?).await;
-            Some((stream::iter(events.unwrap_or_default()), (events, watcher)))
+        stream::unfold((source, watcher), |(mut source, mut watcher)| async move {
+            let events = watcher.translate(source.next().await?).await;
+            Some((stream::iter(events.unwrap_or_default()), (source, watcher)))
         })
     };
     begin.flatten_stream().flatten().boxed()

@@ -2,7 +2,7 @@
 
 use async_trait::async_trait;
 use futures::{
-    FutureExt as _, StreamExt as _,
+    StreamExt as _,
     stream::{self, BoxStream},
 };
 use serde_json::json;

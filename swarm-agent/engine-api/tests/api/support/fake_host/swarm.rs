@@ -2,7 +2,7 @@
 
 use async_trait::async_trait;
 use axum::body::Bytes;
-use futures::{FutureExt as _, StreamExt as _, stream};
+use futures::{StreamExt as _, stream};
 use swarm_agent_engine_api::{FileStream, HostError, HostInit, HostJoin, HostRestore, Swarm};
 use swarm_api::{
     HttpError,
