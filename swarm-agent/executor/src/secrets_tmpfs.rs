@@ -47,7 +47,7 @@ impl SecretsTmpfs {
         made.map_err(Error::file("mount a tmpfs on", &directory))
     }
 
-    /// Where [`Self::hold`] mounts what the container's mount of this number shows.
+    /// Where [`Self::mount_subpath`] mounts the subpath for the container's mount of this number.
     pub(crate) fn subpath_mount(&self, id: &ContainerId, number: usize) -> PathBuf {
         self.directory(id).join(format!("part{number}"))
     }
