@@ -9,13 +9,13 @@ use rcgen::{
     BasicConstraints, CertificateParams, CertificateSigningRequestParams, DistinguishedName,
     DnType, IsCa, Issuer, KeyPair, date_time_ymd,
 };
-use swarm_agent_executor::FakeExecutor;
 use swarm_agent_net::Netlink;
 use swarm_core::{
     id::NodeId,
     lock::{KeyId, NamedKey, SecretKey},
     model::Role,
 };
+use swarm_fake_executor::FakeExecutor;
 use swarm_proto::{
     Wire as _,
     client::{ManagerState, NodeCertificate, Phase},

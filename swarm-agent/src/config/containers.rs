@@ -62,7 +62,7 @@ enum AppArmor {
 }
 
 fn ulimit(text: &str) -> Result<Ulimit, String> {
-    swarm_api::ulimit::parse(text).map(|limit| Ulimit {
+    swarm_api::container::ulimit::parse(text).map(|limit| Ulimit {
         name: limit.name,
         soft: limit.soft,
         hard: limit.hard,

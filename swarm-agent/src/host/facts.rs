@@ -6,7 +6,7 @@ use nix::sys::{sysinfo::sysinfo, utsname::uname};
 use sha2::{Digest, Sha256};
 use swarm_agent_datapath::{IngressHook, cards};
 use swarm_agent_net::sandbox::is_of_overlay;
-use swarm_api::info;
+use swarm_api::system::facts;
 use swarm_core::{
     level,
     model::{GenericResource, Labels, NodeDescription, NodeTls, Platform, Resources},
@@ -19,7 +19,7 @@ use crate::config::Options;
 #[derive(Clone, Debug)]
 pub(crate) struct HostFacts {
     /// What the Engine API shows, except for what containerd tells about itself.
-    pub(crate) engine: info::HostFacts,
+    pub(crate) engine: facts::HostFacts,
     /// When this agent started.
     pub(crate) started_at: Timestamp,
     /// What `node inspect` shows beside the user's labels.
@@ -38,7 +38,7 @@ impl HostFacts {
         let machine = fs::read_to_string("/etc/machine-id").unwrap_or_default();
         let cpus = std::thread::available_parallelism()?.get();
         let state_dir = options.state_dir.display().to_string();
-        let engine = info::HostFacts {
+        let engine = facts::HostFacts {
             id: identifier(&[&machine, &state_dir]),
             hostname: options.host_name(),
             agent_version: String::from(env!("CARGO_PKG_VERSION")),
@@ -67,7 +67,7 @@ impl HostFacts {
                 .iter()
                 .map(ToString::to_string)
                 .collect(),
-            ..info::HostFacts::default()
+            ..facts::HostFacts::default()
         };
         Ok(Self {
             engine,

@@ -6,13 +6,12 @@ use nix::{
     mount::{MsFlags, mount},
     sched::{CloneFlags, unshare},
 };
-use swarm_agent_executor::{
-    Behaviour, ContainerSetup, FailingExecutor, FakeExecutor, Health, PullRequest, Reaction, Status,
-};
+use swarm_agent_executor::{ContainerSetup, PullRequest, Status};
 use swarm_core::{
     model::{Endpoint, Healthcheck, PortConfig, TaskStatus},
     worker::HealthStatus,
 };
+use swarm_fake_executor::{Availability, Behaviour, FailingExecutor, FakeExecutor, Reaction};
 use tokio::time::timeout;
 
 use super::*;
@@ -161,7 +160,7 @@ async fn a_task_counts_as_ended_only_when_its_container_has_ended() {
     session
         .status(|status| status.state == TaskState::Running)
         .await;
-    bench.containerd.set_health(Health::Down);
+    bench.containerd.set_availability(Availability::Down);
     session.assign(2, &[task(TASK, TaskState::Shutdown)]);
     let status = session.status(|status| !status.err.is_empty()).await;
     assert_eq!(status.state, TaskState::Running, "{status:?}");
@@ -171,7 +170,7 @@ async fn a_task_counts_as_ended_only_when_its_container_has_ended() {
     );
     assert!(status.err.contains("connection refused"), "{status:?}");
     assert!(bench.runs(&container).await);
-    bench.containerd.set_health(Health::Up);
+    bench.containerd.set_availability(Availability::Up);
     let status = session.status(|status| status.state.is_terminal()).await;
     assert_eq!(
         (status.state, status.err.as_str()),
@@ -184,7 +183,7 @@ async fn a_task_counts_as_ended_only_when_its_container_has_ended() {
 async fn a_task_that_is_to_stop_while_its_image_is_pulled_ends_at_once() {
     let bench = Bench::new();
     let mut session = bench.start().await;
-    bench.containerd.set_health(Health::Frozen);
+    bench.containerd.set_availability(Availability::Frozen);
     session.assign(1, &[task(TASK, TaskState::Running)]);
     session
         .status(|status| status.state == TaskState::Preparing)
@@ -213,7 +212,7 @@ async fn a_task_that_runs_from_the_local_image_says_why() {
 async fn a_task_waits_for_containerd_before_it_is_rejected() {
     let bench = Bench::new();
     let mut session = bench.start().await;
-    bench.containerd.set_health(Health::Down);
+    bench.containerd.set_availability(Availability::Down);
     session.assign(1, &[task(TASK, TaskState::Running)]);
     let status = session.status(|status| !status.err.is_empty()).await;
     assert_eq!(status.state, TaskState::Preparing, "{status:?}");
@@ -226,7 +225,7 @@ async fn a_task_waits_for_containerd_before_it_is_rejected() {
         .containers
         .fail_pull(IMAGE, swarm_agent_executor::PullFailure::NotFound)
         .unwrap();
-    bench.containerd.set_health(Health::Up);
+    bench.containerd.set_availability(Availability::Up);
     let status = session.status(|status| status.state.is_terminal()).await;
     assert_eq!(status.state, TaskState::Rejected, "{status:?}");
     assert!(status.err.contains("No such image"), "{status:?}");

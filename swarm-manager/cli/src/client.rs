@@ -424,7 +424,7 @@ pub(crate) async fn each_line<T: DeserializeOwned>(
 
 /// Reads an answer, as a type of `swarm-api` or as the [`Value`] that the server sent.
 pub(crate) fn decode<T: DeserializeOwned>(route: &str, text: &str) -> Result<T, CliError> {
-    json::parse_answer(text.as_bytes()).map_err(|refusal| CliError::json(route, refusal))
+    json::parse_response(text.as_bytes()).map_err(|refusal| CliError::json(route, refusal))
 }
 
 /// The path of the first member of `sent` that `kept` does not have, unless its value is the same as

@@ -4,7 +4,7 @@
 use std::{pin::Pin, sync::Arc};
 
 use futures::{Stream, StreamExt as _, TryStreamExt as _};
-use swarm_api::events::Event;
+use swarm_api::system::events::Event;
 use swarm_core::{
     control::{self, Code, ControlError},
     id::{FileId, NetworkId, NodeId, ServiceId},

@@ -12,7 +12,7 @@ use swarm_agent_net::{
     dns::{self, Decision, NameTable, NetworkNames, Transport},
     files::ResolvConf,
 };
-use swarm_api::{filters::Filters, service_spec::ServiceSpec};
+use swarm_api::{filters::Filters, swarm::service_spec::ServiceSpec};
 use swarm_core::{constraint::Constraint, expansion, image::ImageReference, model};
 
 /// The body of `POST /services/create`, and the small languages of other requests. A specification
@@ -31,7 +31,7 @@ pub fn api_request(input: &[u8]) {
     drop(Filters::parse(Some(&text), &["name", "label"]));
     drop(text.parse::<Constraint>());
     drop(text.parse::<swarm_core::ca::JoinToken>());
-    let _moment = swarm_api::json::parse_moment(&text);
+    let _moment = swarm_api::json::parse_timestamp(&text);
 }
 
 /// A task's DNS message, and the host's resolv.conf. A reply fits a datagram and belongs to the

@@ -3,8 +3,8 @@
 
 use std::{net::IpAddr, time::Duration};
 
-use swarm_agent_engine_api::{HostError, HostInit, gate::NotManager};
-use swarm_api::Refusal;
+use swarm_agent_engine_api::{HostError, HostInit, preconditions::NotManager};
+use swarm_api::HttpError;
 use swarm_core::model::Role;
 use swarm_proto::{
     client::InitRequest,
@@ -75,7 +75,7 @@ impl Member {
         let before = before.ok_or(HostError::NotMember)?;
         let peer = self.parts().key.peer();
         if peer.is_ok_and(|peer| peer.role == Role::Worker) {
-            return Err(Refusal::from(NotManager::Worker).into());
+            return Err(HttpError::from(NotManager::Worker).into());
         }
         let state = self.moved(before.clone(), request).await?;
         let started = self.activate(state, None).await;

@@ -10,7 +10,7 @@ use std::{
 
 use swarm_agent_engine_api::{HostError, HostJoin};
 use swarm_agent_session::Sessions;
-use swarm_api::Refusal;
+use swarm_api::HttpError;
 use swarm_core::{
     ca::JoinToken,
     control::{Code, ControlError, Reason},
@@ -109,7 +109,7 @@ impl Member {
             until_ready(joined?, 0).await
         };
         let in_time = timeout(READY_DEADLINE, ready).await;
-        in_time.unwrap_or_else(|_| Err(Refusal::new(503, JOIN_TIMEOUT).into()))
+        in_time.unwrap_or_else(|_| Err(HttpError::new(503, JOIN_TIMEOUT).into()))
     }
 
     /// Joins and changes the phase accordingly. Returns the new node's sessions, the first of which may not have opened yet.
@@ -313,7 +313,7 @@ fn unreachable(error: &HostError) -> bool {
 /// Docker reports a malformed token and one of another cluster without the prefix of the cluster's errors.
 fn refused_token(error: ControlError, token: &str) -> HostError {
     if error.reason == Some(Reason::OtherAuthority) || token.parse::<JoinToken>().is_err() {
-        Refusal::new(500, error.message).into()
+        HttpError::new(500, error.message).into()
     } else {
         error.into()
     }
@@ -328,7 +328,7 @@ mod tests {
         let token = format!("SWMTKN-1-{}-{}", "0".repeat(50), "0".repeat(25));
         let error = ControlError::new(Code::Unauthenticated, "why");
         let foreign = error.clone().because(Reason::OtherAuthority);
-        let plain = HostError::from(Refusal::new(500, "why"));
+        let plain = HostError::from(HttpError::new(500, "why"));
         assert_eq!(refused_token(foreign, &token), plain);
         assert_eq!(refused_token(error.clone(), "SWMTKN-1-"), plain);
         assert_eq!(

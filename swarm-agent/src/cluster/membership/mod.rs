@@ -15,7 +15,7 @@ use std::{sync::Arc, time::Duration};
 
 use swarm_agent_engine_api::{HostError, HostInit};
 use swarm_agent_session::{Sessions, WantedRole};
-use swarm_api::{Refusal, info::Membership};
+use swarm_api::{HttpError, system::facts::Membership};
 use swarm_core::{control::ControlError, id::NodeId, lock::SecretKey, model::Role};
 use swarm_proto::{
     client::{ControlClient, LocalClient, LogsClient},
@@ -330,7 +330,7 @@ impl Made {
                 let text = format!(
                     "The swarm was initialized, but this node is not ready yet: {reason}. It keeps trying in the background. Use the \"docker info\" command to see the current swarm status of your node."
                 );
-                Err(Refusal::new(503, text).into())
+                Err(HttpError::new(503, text).into())
             }
         }
     }

@@ -7,7 +7,7 @@ use std::{
 };
 
 use swarm_agent_session::Sessions;
-use swarm_api::info::{Membership, MembershipState};
+use swarm_api::system::facts::{Membership, MembershipState};
 use swarm_core::model::Role;
 use tokio::sync::{Mutex, MutexGuard, watch};
 use tracing::error;

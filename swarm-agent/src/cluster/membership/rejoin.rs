@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use swarm_agent_engine_api::{HostError, HostJoin};
-use swarm_api::Refusal;
+use swarm_api::HttpError;
 use swarm_core::{ca::JoinToken, control::Reason, model::Availability};
 use swarm_proto::{
     client::CaClient,
@@ -40,7 +40,7 @@ impl Member {
                 "{flag} cannot be changed: this node is a member of the swarm already, and only \
                  rejoins it"
             );
-            return Err(Refusal::invalid(text).into());
+            return Err(HttpError::invalid(text).into());
         }
         let mut known = find_manager(&request.remotes, certificates.identity()).await?;
         let addr = known[0].addr;
@@ -95,7 +95,7 @@ fn names_root(token: &str, bundle: &str) -> bool {
 /// A flag of the request that asks for something else than the node has.
 fn changed_flag(request: &HostJoin, state: &NodeState) -> Option<&'static str> {
     // Clients send the default if the operator names no address.
-    let default_listen = swarm_api::address::listen_address("", &[]);
+    let default_listen = swarm_api::swarm::address::listen_address("", &[]);
     let listen = Some(request.listen).filter(|addr| default_listen != Ok(*addr));
     if listen.is_some_and(|addr| addr != state.listen_addr) {
         Some("--listen-addr")

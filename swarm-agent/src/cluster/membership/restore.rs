@@ -4,7 +4,7 @@
 use bytes::Bytes;
 use futures::StreamExt as _;
 use swarm_agent_engine_api::{HostError, HostRestore};
-use swarm_api::Refusal;
+use swarm_api::HttpError;
 use swarm_core::{control::Code, id::NodeId, model::Role};
 use swarm_proto::{
     client::{NodeCertificate, RestoreRequest},
@@ -113,7 +113,7 @@ impl Member {
         let issued = match self.local().restore(restore, pieces).await {
             Err(error) if error.code == Code::InvalidArgument => {
                 let text = format!("{}. Nothing was changed", error.message);
-                return Err(Refusal::invalid(text).into());
+                return Err(HttpError::invalid(text).into());
             }
             restored => restored?,
         };

@@ -3,11 +3,10 @@
 use std::{fs, path::Path};
 
 use swarm_agent_engine_api::HostJoin;
-use swarm_agent_executor::{
-    Behaviour, ContainerId, ContainerSetup, FailingExecutor, FakeExecutor, PullRequest, Reaction,
-};
-use swarm_api::info::MembershipState;
+use swarm_agent_executor::{ContainerId, ContainerSetup, PullRequest};
+use swarm_api::system::facts::MembershipState;
 use swarm_core::model::Availability;
+use swarm_fake_executor::{Behaviour, FailingExecutor, FakeExecutor, Reaction};
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},
     net::UnixStream,
@@ -222,7 +221,7 @@ async fn a_leave_is_finished_when_its_client_goes_away() {
     let state = parts.state.clone();
     let member = Member::resume(parts).await;
     let host = crate::engine::LocalHost::new(Arc::clone(&member));
-    let mut leaving = Box::pin(swarm_agent_engine_api::Host::leave(&host));
+    let mut leaving = Box::pin(swarm_agent_engine_api::Swarm::leave(&host));
     let begun = futures::poll!(&mut leaving);
     assert!(begun.is_pending(), "{begun:?}");
     drop(leaving);

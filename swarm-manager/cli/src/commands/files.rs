@@ -3,8 +3,8 @@
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::json;
-use swarm_api::container_spec::ContainerSpec;
-use swarm_api::file::{File, FileCreated, FileSpec, Templating, path};
+use swarm_api::container::spec::ContainerSpec;
+use swarm_api::swarm::secret_config::{File, FileCreated, FileSpec, Templating, path};
 use swarm_core::model::FileKind;
 
 use super::{

@@ -1,8 +1,8 @@
 //! `image`: the images of this host.
 
 use serde_json::Value;
+use swarm_api::image::pull::PullMessage;
 use swarm_api::image::{ImageDeleted, ImageSummary, ImagesPruned};
-use swarm_api::pull::PullMessage;
 use swarm_core::image::ImageReference;
 
 use super::prune::{self, Prune};

@@ -3,9 +3,9 @@
 use std::fmt::Display;
 
 use serde_json::{Value, json};
-use swarm_api::info::SwarmInfo;
-use swarm_api::swarm::{ClusterInfo, ClusterSpec};
-use swarm_api::system::Info;
+use swarm_api::swarm::cluster::{ClusterInfo, ClusterSpec};
+use swarm_api::system::facts::SwarmInfo;
+use swarm_api::system::info::Info;
 
 use super::{Arguments, Command, Matches, handler, inspect_format, leaf};
 use crate::app::App;

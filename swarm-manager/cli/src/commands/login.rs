@@ -2,7 +2,7 @@
 
 use std::io::Read as _;
 
-use swarm_api::login::{LoggedIn, Login};
+use swarm_api::image::login::{LoggedIn, Login};
 
 use super::prompt::{read_key, read_line, stdin_error};
 use super::{Arguments, Command, handler, leaf, no_flags};

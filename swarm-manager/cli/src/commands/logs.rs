@@ -8,7 +8,7 @@ use hyper::Response;
 use hyper::body::Incoming;
 use percent_encoding::percent_decode_str;
 use swarm_api::logs::{BadStream, FrameDecoder, LogSource};
-use swarm_api::task::Task;
+use swarm_api::swarm::task::Task;
 
 use super::resolve::Names;
 use crate::app::App;

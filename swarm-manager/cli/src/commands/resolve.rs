@@ -2,7 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use swarm_api::{node::Node, service::Service, system::Info};
+use swarm_api::{
+    swarm::{node::Node, service::Service},
+    system::info::Info,
+};
 
 use crate::app::App;
 use crate::error::CliError;

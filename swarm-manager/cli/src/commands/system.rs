@@ -3,8 +3,8 @@
 use std::fmt::Display;
 
 use serde_json::Value;
-use swarm_api::container_view::ContainerSummary;
-use swarm_api::usage::{ContainersPruned, DiskUsage, NetworksPruned};
+use swarm_api::container::view::ContainerSummary;
+use swarm_api::system::disk_usage::{ContainersPruned, DiskUsage, NetworksPruned};
 
 use super::prune::{self, Prune};
 use super::{

@@ -1,7 +1,7 @@
 //! The table of tasks that `service ps` and `node ps` share.
 
 use jiff::Timestamp;
-use swarm_api::{endpoint::PortConfig, task::Task};
+use swarm_api::swarm::{endpoint::PortConfig, task::Task};
 
 use super::resolve::Names;
 use super::{filter_flag, flag};

@@ -1,7 +1,7 @@
 //! `version`: this client and the server's components.
 
 use serde_json::{Value, json};
-use swarm_api::system::{Component, VersionInfo};
+use swarm_api::system::info::{Component, VersionInfo};
 use swarm_api::version::{ApiVersion, CURRENT};
 
 use super::{Arguments, Command, Matches, handler, inspect_format, leaf};

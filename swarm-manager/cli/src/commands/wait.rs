@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use swarm_api::service::Service;
+use swarm_api::swarm::service::Service;
 use tokio::signal::unix::{SignalKind, signal};
 
 use crate::app::App;

@@ -1,6 +1,6 @@
 //! The mounts of a service.
 
-use swarm_api::mount::{BindOptions, Mount, TmpfsOptions, VolumeDriver, VolumeOptions};
+use swarm_api::container::mount::{BindOptions, Mount, TmpfsOptions, VolumeDriver, VolumeOptions};
 
 use super::model::{self, Service};
 use super::stack::{Stack, texts};

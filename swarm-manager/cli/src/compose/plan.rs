@@ -2,9 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use swarm_api::file::FileSpec;
 use swarm_api::network::{NetworkCreate, NetworkResource};
-use swarm_api::service_spec::ServiceSpec;
+use swarm_api::swarm::secret_config::FileSpec;
+use swarm_api::swarm::service_spec::ServiceSpec;
 use swarm_core::model::FileKind;
 use swarm_core::store::Transaction;
 

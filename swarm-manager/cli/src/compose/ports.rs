@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use swarm_api::endpoint::PortConfig;
+use swarm_api::swarm::endpoint::PortConfig;
 
 use super::limits;
 use super::node::{Node, Problem};

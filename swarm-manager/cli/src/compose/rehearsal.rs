@@ -6,9 +6,9 @@ use std::collections::BTreeSet;
 use std::fmt::Display;
 
 use serde::Serialize;
-use swarm_api::file::FileSpec;
 use swarm_api::network::{self, Ipam, NetworkCreate, NetworkResource};
-use swarm_api::service_spec::{ResolvedNetworks, ServiceSpec};
+use swarm_api::swarm::secret_config::FileSpec;
+use swarm_api::swarm::service_spec::{ResolvedNetworks, ServiceSpec};
 use swarm_core::control::{ControlError, create_file, create_network, create_service};
 use swarm_core::id::{FileId, NetworkId, Random};
 use swarm_core::model::{self, FileKind};

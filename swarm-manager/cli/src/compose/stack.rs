@@ -6,16 +6,16 @@ use std::path::Path;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde::de::DeserializeOwned;
-use swarm_api::container_spec::{
+use swarm_api::container::spec::{
     ConfigReference, ContainerSpec, DnsConfig, Healthcheck, ReferenceFile, SecretReference, Ulimit,
 };
-use swarm_api::endpoint::EndpointSpec;
-use swarm_api::file::{FileSpec, Templating};
 use swarm_api::network::{Ipam, IpamConfig, NetworkCreate};
-use swarm_api::service_spec::{
+use swarm_api::swarm::endpoint::EndpointSpec;
+use swarm_api::swarm::secret_config::{FileSpec, Templating};
+use swarm_api::swarm::service_spec::{
     Global, Replicated, ReplicatedJob, ServiceMode, ServiceSpec, UpdateConfig,
 };
-use swarm_api::task_spec::{
+use swarm_api::swarm::task_spec::{
     GenericResource, Limits, LogDriver, NetworkAttachmentConfig, Placement, Preference, Quantity,
     ResourceRequirements, Resources, RestartPolicy, SpreadOver, TaskSpec,
 };

@@ -9,7 +9,7 @@ use std::path::PathBuf;
 use std::process::Command;
 
 use serde::Serialize;
-use swarm_api::login::registry_of;
+use swarm_api::image::login::registry_of;
 
 use self::config::Config;
 use self::helper::Helper;

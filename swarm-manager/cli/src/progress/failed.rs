@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use swarm_api::service::Service;
+use swarm_api::swarm::service::Service;
 
 use super::{COMPLETE, FAILED, ProgressError, TaskView};
 

@@ -9,7 +9,10 @@ mod screen;
 
 use std::collections::BTreeSet;
 
-use swarm_api::{json::parse_rfc3339, node::Node, service::Service, task::Task};
+use swarm_api::{
+    json::parse_rfc3339,
+    swarm::{node::Node, service::Service, task::Task},
+};
 use swarm_core::time::Timestamp;
 
 use modes::Mode;

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use swarm_api::service::Service;
+use swarm_api::swarm::service::Service;
 
 use super::{COMPLETE, Line, ProgressError, RUNNING, TaskView, View, failed};
 use crate::format::text::short_id;

@@ -2,7 +2,10 @@
 //! waiting ends.
 
 use sha2::{Digest as _, Sha256};
-use swarm_api::{node::Node, node::TlsInfo, swarm::Swarm};
+use swarm_api::swarm::{
+    cluster::Swarm,
+    node::{Node, TlsInfo},
+};
 
 use super::{Line, Verdict};
 

@@ -1,6 +1,6 @@
 use serde_json::json;
 use swarm_api::network::NetworkResource;
-use swarm_api::service::Service;
+use swarm_api::swarm::service::Service;
 
 use super::*;
 

@@ -1,6 +1,6 @@
 //! `--network NAME` and `--network name=N,alias=A,driver-opt=k=v`.
 
-use swarm_api::task_spec::NetworkAttachmentConfig;
+use swarm_api::swarm::task_spec::NetworkAttachmentConfig;
 
 use super::{csv, publish};
 

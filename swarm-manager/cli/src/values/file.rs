@@ -1,6 +1,6 @@
 //! `--secret NAME` and `--secret source=NAME,target=FILE,uid=0,gid=0,mode=0444`; `--config` has the same form.
 
-use swarm_api::container_spec::ReferenceFile;
+use swarm_api::container::spec::ReferenceFile;
 use swarm_core::model::FileKind;
 
 use super::{csv, go};

@@ -18,7 +18,7 @@ pub(crate) mod publish;
 pub(crate) mod shell;
 pub(crate) mod since;
 
-pub(crate) use swarm_api::ulimit;
+pub(crate) use swarm_api::container::ulimit;
 
 /// `key=value` texts as a map. A text without `=` has an empty value; the last text of a key wins.
 pub(crate) fn pairs(texts: &[String]) -> BTreeMap<String, String> {

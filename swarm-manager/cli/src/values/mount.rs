@@ -1,6 +1,6 @@
 //! `--mount type=volume,source=data,target=/var/lib/data,...`.
 
-use swarm_api::mount::{
+use swarm_api::container::mount::{
     BindOptions, ImageOptions, Mount, TmpfsOptions, VolumeDriver, VolumeOptions,
 };
 use swarm_core::size;

@@ -2,7 +2,7 @@
 
 use std::net::IpAddr;
 
-use swarm_api::endpoint::PortConfig;
+use swarm_api::swarm::endpoint::PortConfig;
 
 use super::{csv, go};
 

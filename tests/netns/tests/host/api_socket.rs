@@ -60,7 +60,7 @@ fn a_mounted_socket_reaches_every_later_agent() {
     let mounted = format!("/proc/self/fd/{}", inode.as_raw_fd());
     let mounted = Path::new(&mounted);
     let second = format!("{:#}", run(&mut host.agent_command(&[])).unwrap_err());
-    assert!(second.contains("another engine answers"), "{second}");
+    assert!(second.contains("another engine listens"), "{second}");
 
     host.end_agent().unwrap();
     host.spawn_agent().unwrap();

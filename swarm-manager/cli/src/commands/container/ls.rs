@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use jiff::Timestamp;
 use serde_json::{Value, json};
 use swarm_api::container::ContainerMount;
-use swarm_api::container_view::{ContainerSummary, SummaryPort};
+use swarm_api::container::view::{ContainerSummary, SummaryPort};
 use swarm_core::image::ImageReference;
 
 use crate::app::App;

@@ -1,6 +1,6 @@
 //! `node inspect`.
 
-use swarm_api::node::Node;
+use swarm_api::swarm::node::Node;
 
 use super::pretty;
 use crate::app::App;

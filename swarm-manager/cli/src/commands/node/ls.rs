@@ -1,8 +1,8 @@
 //! `node ls`.
 
 use serde_json::Value;
-use swarm_api::node::{ManagerStatus, Node, TlsInfo};
-use swarm_api::system::Info;
+use swarm_api::swarm::node::{ManagerStatus, Node, TlsInfo};
+use swarm_api::system::info::Info;
 
 use crate::app::App;
 use crate::commands::{filter_flag, filter_query, list_format};

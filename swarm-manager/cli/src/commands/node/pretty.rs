@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use swarm_api::node::{ManagerStatus, Node, NodeDescription, NodeStatus, TlsInfo};
+use swarm_api::swarm::node::{ManagerStatus, Node, NodeDescription, NodeStatus, TlsInfo};
 
 use crate::format::human;
 use crate::format::text::capitalise;

@@ -1,6 +1,6 @@
 //! `node ps`.
 
-use swarm_api::{node::Node, task::Task};
+use swarm_api::swarm::{node::Node, task::Task};
 
 use crate::app::App;
 use crate::client::filters;

@@ -1,6 +1,6 @@
 //! `node update`, `node promote` and `node demote`.
 
-use swarm_api::node::{Node, NodeSpec};
+use swarm_api::swarm::node::{Node, NodeSpec};
 
 use crate::app::App;
 use crate::error::{CliError, Outcome};

@@ -1,10 +1,10 @@
 //! `service create`.
 
-use swarm_api::container_spec::{ContainerSpec, DnsConfig};
-use swarm_api::endpoint::EndpointSpec;
-use swarm_api::service::ServiceCreated;
-use swarm_api::service_spec::ServiceSpec;
-use swarm_api::task_spec::{Limits, Placement, ResourceRequirements, Resources, TaskSpec};
+use swarm_api::container::spec::{ContainerSpec, DnsConfig};
+use swarm_api::swarm::endpoint::EndpointSpec;
+use swarm_api::swarm::service::ServiceCreated;
+use swarm_api::swarm::service_spec::ServiceSpec;
+use swarm_api::swarm::task_spec::{Limits, Placement, ResourceRequirements, Resources, TaskSpec};
 
 use super::places::container;
 use super::row::Given;
@@ -32,7 +32,7 @@ pub(super) async fn run(app: &mut App, matches: &Matches) -> Outcome {
     let warning = registry::resolve(app, &mut spec, pin, auth.as_deref()).await;
     let headers = registry::headers(auth.as_deref());
     if matches.on("dry-run") {
-        let path = swarm_api::service::PREVIEW_PATH;
+        let path = swarm_api::swarm::service::PREVIEW_PATH;
         let preview = app.client.post(path, &[], &spec).await?;
         return app.put(&preview::text(&spec.name, &escape::fields(preview)));
     }

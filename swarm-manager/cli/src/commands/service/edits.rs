@@ -10,11 +10,11 @@
 
 use std::collections::BTreeSet;
 
-use swarm_api::container_spec::{ConfigReference, ReferenceFile, SecretReference};
-use swarm_api::endpoint::PortConfig;
-use swarm_api::mount::Mount;
-use swarm_api::service_spec::{Global, Replicated, ReplicatedJob, ServiceMode, ServiceSpec};
-use swarm_api::task_spec::Preference;
+use swarm_api::container::mount::Mount;
+use swarm_api::container::spec::{ConfigReference, ReferenceFile, SecretReference};
+use swarm_api::swarm::endpoint::PortConfig;
+use swarm_api::swarm::service_spec::{Global, Replicated, ReplicatedJob, ServiceMode, ServiceSpec};
+use swarm_api::swarm::task_spec::Preference;
 use swarm_core::model::{FileKind, GenericResource};
 
 use super::places::{container, reservations};

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use swarm_api::container_spec::Healthcheck;
-use swarm_api::service_spec::ServiceSpec;
-use swarm_api::task_spec::LogDriver;
+use swarm_api::container::spec::Healthcheck;
+use swarm_api::swarm::service_spec::ServiceSpec;
+use swarm_api::swarm::task_spec::LogDriver;
 
 use super::places::container;
 use super::row::Given;

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use swarm_api::service::Service;
-use swarm_api::task::Task;
-use swarm_api::task_spec::TaskSpec;
+use swarm_api::swarm::service::Service;
+use swarm_api::swarm::task::Task;
+use swarm_api::swarm::task_spec::TaskSpec;
 
 use crate::app::App;
 use crate::commands::logs::{self, Prefix};

@@ -1,7 +1,7 @@
 //! `service ls`.
 
-use swarm_api::endpoint::PortConfig;
-use swarm_api::service::Service;
+use swarm_api::swarm::endpoint::PortConfig;
+use swarm_api::swarm::service::Service;
 
 use crate::app::App;
 use crate::commands::{filter_flag, filter_query, list_format};

@@ -19,7 +19,7 @@ mod tests;
 mod update;
 
 use swarm_api::network::NetworkResource;
-use swarm_api::service::{Service, ServiceUpdated};
+use swarm_api::swarm::service::{Service, ServiceUpdated};
 
 pub(super) use ls::{flags as list_flags, print};
 

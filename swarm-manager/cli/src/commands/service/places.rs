@@ -1,10 +1,12 @@
 //! The groups of a service's specification that flags write into. A group that is missing is created,
 //! with the values that the swarm uses without it.
 
-use swarm_api::container_spec::{ContainerSpec, DnsConfig};
-use swarm_api::endpoint::EndpointSpec;
-use swarm_api::service_spec::{ServiceSpec, UpdateConfig};
-use swarm_api::task_spec::{Limits, Placement, ResourceRequirements, Resources, RestartPolicy};
+use swarm_api::container::spec::{ContainerSpec, DnsConfig};
+use swarm_api::swarm::endpoint::EndpointSpec;
+use swarm_api::swarm::service_spec::{ServiceSpec, UpdateConfig};
+use swarm_api::swarm::task_spec::{
+    Limits, Placement, ResourceRequirements, Resources, RestartPolicy,
+};
 
 /// An empty specification, with every group that has defaults.
 fn defaults() -> ServiceSpec {

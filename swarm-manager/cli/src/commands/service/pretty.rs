@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 use std::fmt::Display;
 
 use jiff::Timestamp;
-use swarm_api::container_spec::{ContainerSpec, Healthcheck, ReferenceFile};
-use swarm_api::endpoint::PortConfig;
-use swarm_api::service::{Service, UpdateStatus};
-use swarm_api::service_spec::{ServiceMode, UpdateConfig};
-use swarm_api::task_spec::{Limits, Placement, ResourceRequirements, TaskSpec};
+use swarm_api::container::spec::{ContainerSpec, Healthcheck, ReferenceFile};
+use swarm_api::swarm::endpoint::PortConfig;
+use swarm_api::swarm::service::{Service, UpdateStatus};
+use swarm_api::swarm::service_spec::{ServiceMode, UpdateConfig};
+use swarm_api::swarm::task_spec::{Limits, Placement, ResourceRequirements, TaskSpec};
 
 use crate::format::append;
 use crate::format::{human, time};

@@ -1,6 +1,6 @@
 //! `service create --dry-run`: where the tasks would run, and why not elsewhere.
 
-use swarm_api::service::ServicePreview;
+use swarm_api::swarm::service::ServicePreview;
 
 use crate::format::append;
 
@@ -40,7 +40,7 @@ fn counted(tasks: u64) -> String {
 
 #[cfg(test)]
 mod tests {
-    use swarm_api::service::{PlacedTasks, RefusedNodes};
+    use swarm_api::swarm::service::{PlacedTasks, RefusedNodes};
 
     use super::*;
 

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use swarm_api::service::Service;
+use swarm_api::swarm::service::Service;
 
 use crate::app::App;
 use crate::client::filters;

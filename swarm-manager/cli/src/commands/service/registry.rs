@@ -5,8 +5,8 @@ use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE;
 use serde_json::json;
 use swarm_api::image::{DistributionInspect, DistributionPlatform};
-use swarm_api::service_spec::ServiceSpec;
-use swarm_api::task_spec::Platform;
+use swarm_api::swarm::service_spec::ServiceSpec;
+use swarm_api::swarm::task_spec::Platform;
 use swarm_core::image::ImageReference;
 
 use super::places::{container, placement};

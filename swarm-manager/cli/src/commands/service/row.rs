@@ -3,10 +3,10 @@
 
 use std::collections::BTreeMap;
 
-use swarm_api::endpoint::PortConfig;
-use swarm_api::mount::Mount;
-use swarm_api::service_spec::ServiceSpec;
-use swarm_api::task_spec::{Preference, SpreadOver};
+use swarm_api::container::mount::Mount;
+use swarm_api::swarm::endpoint::PortConfig;
+use swarm_api::swarm::service_spec::ServiceSpec;
+use swarm_api::swarm::task_spec::{Preference, SpreadOver};
 
 use crate::error::{CliError, Outcome};
 use crate::flags::{Flag, Kind, Matches};

@@ -2,7 +2,7 @@
 //! says where their values go; see `row` for the forms. Both commands, their help texts and their checks
 //! follow from this table alone.
 
-use swarm_api::service_spec::ServiceSpec;
+use swarm_api::swarm::service_spec::ServiceSpec;
 use swarm_core::model::FileKind;
 
 use super::places::{

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
-use swarm_api::service_spec::ServiceSpec;
+use swarm_api::swarm::service_spec::ServiceSpec;
 
 use super::create::new_spec;
 use super::row::Given;

@@ -5,10 +5,10 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use serde_json::json;
-use swarm_api::file::{File, FileSpec, path};
 use swarm_api::network::NetworkCreate;
-use swarm_api::service::{Service, ServiceCreated};
-use swarm_api::service_spec::ServiceSpec;
+use swarm_api::swarm::secret_config::{File, FileSpec, path};
+use swarm_api::swarm::service::{Service, ServiceCreated};
+use swarm_api::swarm::service_spec::ServiceSpec;
 use swarm_core::model::FileKind;
 
 use super::ports::{self, Holders};

@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::future::ready;
 
-use swarm_api::service::Service;
+use swarm_api::swarm::service::Service;
 
 use super::{Arguments, Command, filter_pairs, handler, leaf, list_format, service, tasks};
 use crate::app::App;

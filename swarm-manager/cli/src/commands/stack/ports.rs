@@ -2,9 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use swarm_api::endpoint::PortConfig;
-use swarm_api::service::Service;
-use swarm_api::service_spec::ServiceSpec;
+use swarm_api::swarm::endpoint::PortConfig;
+use swarm_api::swarm::service::Service;
+use swarm_api::swarm::service_spec::ServiceSpec;
 
 use crate::compose::{Planned, Stack};
 

@@ -4,10 +4,10 @@
 use std::collections::BTreeMap;
 
 use serde_json::Value;
-use swarm_api::file::{File, FileSpec, path};
 use swarm_api::network::NetworkResource;
-use swarm_api::service::{PREVIEW_PATH, Service};
-use swarm_api::service_spec::{Replicated, ServiceMode, ServiceSpec};
+use swarm_api::swarm::secret_config::{File, FileSpec, path};
+use swarm_api::swarm::service::{PREVIEW_PATH, Service};
+use swarm_api::swarm::service_spec::{Replicated, ServiceMode, ServiceSpec};
 use swarm_core::model::{FileKind, Labels};
 
 use super::ports::{self, Holders};

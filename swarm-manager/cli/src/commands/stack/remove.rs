@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use serde_json::Value;
-use swarm_api::task::Task;
+use swarm_api::swarm::task::Task;
 
 use super::{checked, members};
 use crate::app::App;

@@ -6,9 +6,9 @@ use std::path::Path;
 
 use http_body_util::BodyExt as _;
 use hyper::body::Incoming;
-use swarm_api::backup as names;
-use swarm_api::node::Node;
-use swarm_api::swarm::Swarm;
+use swarm_api::swarm::backup as names;
+use swarm_api::swarm::cluster::Swarm;
+use swarm_api::swarm::node::Node;
 use swarm_core::control::REJOIN_GRACE;
 use swarm_core::lock::SecretKey;
 

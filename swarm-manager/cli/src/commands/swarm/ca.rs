@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use swarm_api::swarm::Swarm;
+use swarm_api::swarm::cluster::Swarm;
 use tokio::signal::unix::{SignalKind, signal};
 
 use super::{ca_flags, fetch, merge_ca, token};

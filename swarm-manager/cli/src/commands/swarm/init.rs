@@ -1,6 +1,6 @@
 //! `swarm init`.
 
-use swarm_api::swarm::{ClusterSpec, InitRequest};
+use swarm_api::swarm::cluster::{ClusterSpec, InitRequest};
 
 use super::{address_flags, availability, merge_spec, spec_flags, token, unlock};
 use crate::app::App;

@@ -1,6 +1,6 @@
 //! `swarm join` and `swarm leave`.
 
-use swarm_api::{swarm::JoinRequest, system::Info};
+use swarm_api::{swarm::cluster::JoinRequest, system::info::Info};
 
 use super::{address_flags, availability};
 use crate::app::App;

@@ -8,7 +8,7 @@ mod token;
 mod unlock;
 mod update;
 
-use swarm_api::swarm::{CaConfig, ClusterSpec, Swarm};
+use swarm_api::swarm::cluster::{CaConfig, ClusterSpec, Swarm};
 use swarm_core::network_options::ENCRYPTED_BY_DEFAULT;
 
 use super::{Arguments, Command, handler, leaf, no_flags};

@@ -1,8 +1,8 @@
 //! `swarm join-token`.
 
-use swarm_api::node::Node;
-use swarm_api::swarm::Swarm;
-use swarm_api::system::Info;
+use swarm_api::swarm::cluster::Swarm;
+use swarm_api::swarm::node::Node;
+use swarm_api::system::info::Info;
 
 use super::fetch;
 use crate::app::App;

@@ -1,6 +1,6 @@
 //! `swarm unlock` and `swarm unlock-key`.
 
-use swarm_api::{swarm::UnlockKey, system::Info};
+use swarm_api::{swarm::cluster::UnlockKey, system::info::Info};
 
 use super::{fetch, token};
 use crate::app::App;
