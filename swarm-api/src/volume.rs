@@ -6,7 +6,7 @@ use swarm_core::{model::Labels, time::Timestamp};
 use swarm_derive::docker;
 
 use crate::{
-    Refusal,
+    HttpError,
     container::Container,
     json::{self, rfc3339},
 };
@@ -41,7 +41,7 @@ pub struct VolumeCreate {
     /// Labels.
     pub labels: Labels,
     /// Specification of a volume that plugins provide to the whole cluster.
-    #[later]
+    #[unsupported]
     pub cluster_volume_spec: Option<serde_json::Value>,
 }
 
@@ -78,7 +78,7 @@ pub struct UsageData {
     pub size: i64,
 }
 
-/// The answer to `/volumes`.
+/// The response to `/volumes`.
 #[docker]
 pub struct VolumeList {
     /// The volumes.
@@ -87,7 +87,7 @@ pub struct VolumeList {
     pub warnings: Option<Vec<String>>,
 }
 
-/// The answer to `/volumes/prune`.
+/// The response to `/volumes/prune`.
 #[docker]
 pub struct VolumesPruned {
     /// Names of the removed volumes. `null` for none.
@@ -98,7 +98,7 @@ pub struct VolumesPruned {
 
 impl VolumeCreate {
     /// Parses a request. A request without a body asks for a volume with a name that the engine chooses.
-    pub fn from_json(body: &[u8]) -> Result<Self, Refusal> {
+    pub fn from_json(body: &[u8]) -> Result<Self, HttpError> {
         if body.is_empty() {
             return Ok(Self::default());
         }
@@ -109,7 +109,7 @@ impl VolumeCreate {
                 "create {}: error looking up volume plugin {driver}: plugin \"{driver}\" not found",
                 request.name
             );
-            return Err(Refusal::new(404, text));
+            return Err(HttpError::new(404, text));
         }
         Ok(request)
     }

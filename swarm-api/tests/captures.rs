@@ -8,13 +8,15 @@
 use serde::{Serialize, de::DeserializeOwned};
 use serde_json::{Value, json};
 use swarm_api::{
-    container_view::ContainerSummary,
+    container::view::ContainerSummary,
     network::{NetworkCreate, NetworkResource},
-    node::Node,
-    service::Service,
-    service_spec::{ResolvedNetworks, ServiceSpec},
-    swarm::{InitRequest, Swarm},
-    task::Task,
+    swarm::{
+        cluster::{InitRequest, Swarm},
+        node::Node,
+        service::Service,
+        service_spec::{ResolvedNetworks, ServiceSpec},
+        task::Task,
+    },
 };
 
 /// An exchange.
@@ -63,7 +65,7 @@ fn without_empty_groups(value: &mut Value) {
 
 /// Reads with our type, writes again, and expects the same tree.
 fn survives<T: DeserializeOwned + Serialize>(value: &Value, context: &str) {
-    // Answers hold nulls that requests must not; only requests go through the stripping parser.
+    // Responses hold nulls that requests must not; only requests go through the stripping parser.
     let read: T = serde_json::from_value(value.clone()).expect(context);
     assert_eq!(serde_json::to_value(read).unwrap(), *value, "{context}");
 }

@@ -6,9 +6,11 @@ use std::time::Duration;
 use serde_json::{Value, json};
 use swarm_api::{
     json::parse,
-    node::{Node, NodeSpec},
-    service_spec::ServiceSpec,
-    swarm::{ClusterInfo, ClusterSpec, ClusterView, JoinTokens},
+    swarm::{
+        cluster::{ClusterInfo, ClusterSpec, ClusterView, JoinTokens},
+        node::{Node, NodeSpec},
+        service_spec::ServiceSpec,
+    },
 };
 use swarm_core::model::{self, MountKind, Protocol};
 use swarm_samples::distinct_samples;
@@ -50,7 +52,7 @@ fn make_sayable(spec: &mut model::ServiceSpec) {
     }
 }
 
-fn read(request: &Value) -> Result<model::ServiceSpec, swarm_api::Refusal> {
+fn read(request: &Value) -> Result<model::ServiceSpec, swarm_api::HttpError> {
     let spec = ServiceSpec::from_json(request.to_string().as_bytes())?;
     let id = |target: &str| Some((target.to_owned(), target.parse().ok()?));
     let networks = spec.network_targets().filter_map(id).collect();

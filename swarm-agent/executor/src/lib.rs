@@ -1,46 +1,50 @@
-//! Runs containers: images, containers, their logs and volumes. The crate knows nothing of services, tasks or networks;
-//! the caller prepares the network namespace that a container is started in.
+//! Runs containers: images, containers, their logs and volumes. The crate knows nothing of
+//! services, tasks or networks; the caller prepares the network namespace that a container is
+//! started in.
 //!
-//! [`Executor`] is the boundary. [`ContainerdExecutor`] is the real one, [`FakeExecutor`] runs scripts
-//! in memory, [`FailingExecutor`] fails every call; one contract suite (`tests/contract.rs`) runs over
-//! the first two.
+//! [`Executor`] is the boundary, and [`ContainerdExecutor`] implements it. The fakes are the crate
+//! `swarm-fake-executor` in `fake/`. One contract suite (`tests/contract.rs`) runs over both.
+//!
+//! A module imports only from the rows below its own.
+//!
+//! | module | subject |
+//! |---|---|
+//! | `containerd` | the implementation |
+//! | `container_dir`, `secrets_tmpfs` | a container's files on the host |
+//! | `executor` | the trait |
+//! | `oci`, `registry` | the runtime spec; the registry client |
+//! | `archive`, `logs`, `volumes` | `docker cp`; log drivers; the `local` driver |
+//! | `host`, `image`, `tls` | kernel features; image configs; certificates |
+//! | `sys` | files, locks, time and random names |
+//! | `error`, `signal`, `spec` | what callers pass in and get back |
 
+mod archive;
+mod container_dir;
 mod containerd;
 mod error;
 mod executor;
-mod failing;
-mod fake;
 mod host;
 mod image;
-mod images;
-mod init;
-mod keyed_lock;
 pub mod logs;
-mod memory;
 mod oci;
 mod registry;
+mod secrets_tmpfs;
 mod signal;
 mod spec;
-mod state;
-mod sync;
-mod time;
+mod sys;
 mod tls;
-mod transfer;
-mod tree;
-mod user;
 mod volumes;
 
+pub use archive::{ContainerFiles, FileStat};
 pub use containerd::{ContainerdConfig, ContainerdExecutor};
 pub use error::{Error, PullFailure, UserError};
 pub use executor::{
     Change, ChangeKind, Container, DiskUsage, EffectiveConfig, Event, EventStream, ExecOutput,
     ExecStream, Executor, Exit, Isolation, Runtime, Status,
 };
-pub use failing::{FailingExecutor, Health};
-pub use fake::{Behaviour, FakeExecutor, Reaction};
 pub use host::Limit;
+pub use image::retention::ImageRetention;
 pub use image::{Image, PullOutcome, PullProgress, PullStep};
-pub use images::ImageRetention;
 pub use logs::shim::{LOG_SHIM_COMMAND, log_shim_main};
 pub use logs::{LogLine, LogQuery, LogSource, LogStream};
 pub use oci::linux::{MASKED_PATHS, READONLY_PATHS};
@@ -54,5 +58,14 @@ pub use spec::{
     RegistryCredentials,
 };
 pub use swarm_core::{image::ImageReference, time::Timestamp};
-pub use transfer::{ContainerFiles, FileFacts};
 pub use volumes::Volume;
+
+/// The checks and defaults that every [`Executor`] applies, for implementations in other crates.
+pub mod rules {
+    pub use crate::{
+        image::sha256_digest,
+        oci::mounts::validate as check_mount,
+        spec::{stop_grace_period, stop_signal, uses_volume},
+        volumes::{check_name, check_options},
+    };
+}

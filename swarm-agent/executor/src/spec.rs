@@ -59,11 +59,11 @@ impl fmt::Display for ContainerId {
     }
 }
 
-/// A container to make: the user's wishes as managers hand them on, and what only this node knows.
+/// A container to make: the spec as managers send it, and what only this node knows.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct ContainerSetup {
-    /// The user's wishes. `labels` are all labels of the container, the caller's own among them.
+    /// The user's spec. `labels` are all labels of the container, the caller's own among them.
     pub spec: ContainerSpec,
     pub resources: ResourceRequirements,
     /// Docker's name (`web.1.<task id>`). It is only shown; containers are identified by their [`ContainerId`].
@@ -98,17 +98,17 @@ pub struct ContainerFile {
     pub mode: u32,
 }
 
-pub(crate) fn stop_grace_period(spec: &ContainerSpec) -> Duration {
+pub fn stop_grace_period(spec: &ContainerSpec) -> Duration {
     spec.stop_grace_period.unwrap_or(DEFAULT_STOP_GRACE_PERIOD)
 }
 
-pub(crate) fn stop_signal(spec: &ContainerSpec, of_image: Option<&String>) -> Result<u32, Error> {
+pub fn stop_signal(spec: &ContainerSpec, of_image: Option<&String>) -> Result<u32, Error> {
     let own = Some(&spec.stop_signal).filter(|name| !name.is_empty());
     own.or(of_image)
         .map_or(Ok(SIGTERM), |name| parse_signal(name))
 }
 
-pub(crate) fn uses_volume(spec: &ContainerSpec, name: &str) -> bool {
+pub fn uses_volume(spec: &ContainerSpec, name: &str) -> bool {
     let mut kinds = spec.mounts.iter().map(|mount| &mount.kind);
     kinds.any(|kind| matches!(kind, MountKind::Volume(volume) if volume.source == name))
 }

@@ -10,17 +10,16 @@
 
 mod support;
 
-use std::collections::BTreeMap;
-use std::time::Duration;
+use std::{collections::BTreeMap, time::Duration};
 
 use futures::StreamExt;
 use support::{World, id, output, within};
 use swarm_agent_executor::{
-    Behaviour, ContainerId, ContainerSetup, Error, Event, ExecOutput, ExecSpec, Executor,
-    FailingExecutor, FakeExecutor, LogLine, LogQuery, LogSource, PullFailure, PullOutcome,
-    PullRequest, Reaction, SIGKILL, SIGTERM, Status,
+    ContainerId, ContainerSetup, Error, Event, ExecOutput, ExecSpec, Executor, LogLine, LogQuery,
+    LogSource, PullFailure, PullOutcome, PullRequest, SIGKILL, SIGTERM, Status,
 };
 use swarm_core::model::{Mount, MountKind, TmpfsMount, VolumeMount};
+use swarm_fake_executor::{Behaviour, FailingExecutor, FakeExecutor, Reaction};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn real_executor_keeps_the_contract() {
@@ -171,7 +170,7 @@ async fn a_container_ends_by_itself(executor: &dyn Executor, images: &Images) {
     assert_eq!(
         within(executor.wait(&id)).await.unwrap(),
         exit,
-        "waiting again answers again"
+        "waiting again returns the same"
     );
     let ended = executor.inspect(&id).await.unwrap();
     let Status::Exited {

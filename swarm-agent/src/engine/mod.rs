@@ -1,21 +1,23 @@
-//! Serves the Engine API of this host: the HTTP server asks `cluster`, which asks this host's manager, and `host`.
+//! The agent's side of the Engine API. `cluster` implements `ControlPlane` through this host's
+//! manager. `swarm`, `containers`, `images`, `volumes`, `networks` and `system` each implement the
+//! trait of that name for [`LocalHost`]. `admin` serves root's commands on a socket of its own.
 
 pub(crate) mod admin;
 mod cluster;
 mod containers;
-mod events;
-mod exec;
-mod files;
-mod host;
+mod images;
+mod local_host;
 pub(crate) mod manager_error;
-mod measures;
-mod store;
-mod usage;
+mod metrics;
+mod networks;
+mod swarm;
+mod system;
+mod volumes;
 
 use std::{future::pending, io, sync::Arc};
 
 use cluster::Cluster;
-pub(crate) use host::LocalHost;
+pub(crate) use local_host::LocalHost;
 use swarm_agent_engine_api::{Api, ServeError};
 use tokio::net::{TcpListener, UnixListener};
 use tokio_util::sync::CancellationToken;
@@ -31,7 +33,7 @@ pub(crate) async fn serve(
     swarm_agent_engine_api::serve(listener, api(member), shutdown).await
 }
 
-/// Serves measurements, if there is an address for them.
+/// Serves metrics, if there is an address for them.
 pub(crate) async fn serve_metrics(
     member: Arc<Member>,
     listener: Option<TcpListener>,

@@ -277,7 +277,7 @@ async fn the_cluster_is_shown_and_changed() {
     assert_eq!(unlock.refusal(), refused(409, "swarm is not locked"));
 }
 
-/// The unlock key is shown on request only. A locked manager answers every call by naming the command that unlocks it, and says what is
+/// The unlock key is shown on request only. A locked manager refuses every call, names the command that unlocks it, and says what is
 /// wrong with a key that does not fit.
 #[tokio::test]
 async fn managers_are_unlocked_with_the_key_and_nothing_else() {
@@ -303,15 +303,15 @@ async fn managers_are_unlocked_with_the_key_and_nothing_else() {
         json!({"AutoLockManagers": true})
     );
     for path in ["/swarm", "/info", "/nodes"] {
-        let answer = engine.get(path).await;
+        let response = engine.get(path).await;
         assert!(
-            !String::from_utf8_lossy(&answer.body).contains("SWMKEY"),
+            !String::from_utf8_lossy(&response.body).contains("SWMKEY"),
             "{path}"
         );
     }
     {
         let membership = &mut engine.world.lock().membership;
-        membership.state = swarm_api::info::MembershipState::Locked;
+        membership.state = swarm_api::system::facts::MembershipState::Locked;
         membership.control_available = false;
     }
     let locked = "Swarm is encrypted and needs to be unlocked before it can be used. Please use \"docker swarm unlock\" to unlock it.";
@@ -475,7 +475,7 @@ async fn the_socket_is_private_and_a_dead_one_is_replaced() {
         .await
         .unwrap_err();
     assert!(
-        second.to_string().starts_with("another engine answers on "),
+        second.to_string().starts_with("another engine listens on "),
         "{second}"
     );
     let directory = tempfile::tempdir().unwrap();

@@ -8,27 +8,29 @@
 //! |---|---|
 //! | the process: arguments, user, rights, limits, `oom_score_adj` | `process::process` |
 //! | namespaces, cgroup, devices, kernel parameters | `linux::linux` |
-//! | files and folders | `mounts::all` |
+//! | files and directories | `mounts::all` |
 
 #[cfg(test)]
 #[cfg(target_arch = "x86_64")]
-mod dockerd_test;
+mod dockerd_tests;
+pub(crate) mod init;
 pub(crate) mod linux;
 pub(crate) mod mounts;
 pub(crate) mod process;
 pub(crate) mod seccomp;
 mod seccomp_profile;
+pub(crate) mod user;
 
 use std::path::PathBuf;
 
 use serde_json::{Value, json};
 use swarm_core::model::{ContainerSpec, Ulimit};
 
+use crate::Error;
 use crate::host::HostFeatures;
 use crate::image::ImageDefaults;
+use crate::oci::user::ResolvedUser;
 use crate::spec::{ContainerId, ContainerSetup};
-use crate::user::ResolvedUser;
-use crate::{Error, init};
 
 /// What a specification needs from the host, looked up by the caller.
 #[derive(Clone, Debug)]
@@ -46,7 +48,7 @@ pub(crate) struct Prepared {
     pub(crate) apparmor_profile: &'static str,
     /// The node's ulimits. Of two with one name, the later one counts.
     pub(crate) default_ulimits: Vec<Ulimit>,
-    /// The program that runs as process 1 of containers with `--init`.
+    /// The binary that runs as process 1 of containers with `--init`.
     pub(crate) init_binary: PathBuf,
 }
 

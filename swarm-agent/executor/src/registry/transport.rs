@@ -22,13 +22,13 @@ use super::settings::{Endpoint, Registries};
 use super::tls;
 use crate::PullFailure;
 use crate::error::root_cause;
-use crate::sync::blocking;
+use crate::sys::blocking::blocking;
 
 const MAX_REDIRECTS: usize = 10;
 /// Registries write parts of the reasons, and managers store them with the task.
 const MAX_REASON_CHARS: usize = 500;
 
-/// Docker's words.
+/// Docker's message.
 pub(super) const NO_TLS: &str = "server gave HTTP response to HTTPS client";
 
 pub(crate) type Body = BoxStream<'static, Result<Bytes, PullFailure>>;

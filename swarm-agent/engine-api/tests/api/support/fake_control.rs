@@ -9,10 +9,12 @@ use futures::{
 };
 use swarm_agent_engine_api::{ControlPlane, LogSelector, LogStream, TaskScope, TokenRotation};
 use swarm_api::{
-    events::Event,
     logs::LogQuery,
-    service::ServiceStatus,
-    swarm::{ClusterView, JoinTokens, SigningRoot},
+    swarm::{
+        cluster::{ClusterView, JoinTokens, SigningRoot},
+        service::ServiceStatus,
+    },
+    system::events::Event,
 };
 use swarm_core::{
     control::{self, Code, ControlError, PlacedTasks, Preview, Reason},
@@ -24,7 +26,7 @@ use swarm_core::{
     },
 };
 
-use super::world::{Dice, MANAGER_TOKEN, State, WORKER_TOKEN, World, now, tls};
+use super::world::{MANAGER_TOKEN, OsRandom, State, WORKER_TOKEN, World, now, tls};
 
 pub(crate) struct FakeControl(pub(crate) Arc<World>);
 
@@ -399,7 +401,7 @@ impl ControlPlane for FakeControl {
 
     async fn create_file(&self, kind: FileKind, spec: FileSpec) -> Result<FileId> {
         let mut state = self.0.lock();
-        let (id, made) = control::create_file(&state.files, kind, spec, now(), &mut Dice)?;
+        let (id, made) = control::create_file(&state.files, kind, spec, now(), &mut OsRandom)?;
         state.commit(made);
         Ok(id)
     }

@@ -1,0 +1,28 @@
+//! This node as the routes see it: one trait for each subject. The agent implements them in
+//! `swarm-agent/src/engine`, in files of the same names.
+
+mod containers;
+mod error;
+mod images;
+mod networks;
+mod swarm;
+mod system;
+mod volumes;
+
+use axum::body::Bytes;
+pub use containers::{Containers, ExecSession};
+pub use error::HostError;
+use futures::stream::BoxStream;
+pub use images::{Images, PullEvent};
+pub use networks::Networks;
+pub use swarm::{HostInit, HostJoin, HostRestore, Swarm};
+pub use system::System;
+pub use volumes::Volumes;
+
+/// A tar archive or a backup. An error breaks it off.
+pub type FileStream = BoxStream<'static, std::io::Result<Bytes>>;
+
+/// A type that implements every subject. Only [`crate::Api::new`] needs all of them.
+pub trait Host: Swarm + Containers + Images + Volumes + Networks + System {}
+
+impl<T: Swarm + Containers + Images + Volumes + Networks + System> Host for T {}

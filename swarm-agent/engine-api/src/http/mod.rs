@@ -1,0 +1,5 @@
+//! What all handlers share: reading requests, and writing responses, errors and log streams.
+
+pub(crate) mod error;
+pub(crate) mod log_stream;
+pub(crate) mod request;

@@ -1,0 +1,146 @@
+//! `/volumes`: the volumes of this node.
+
+use std::sync::Arc;
+
+use axum::{
+    Router,
+    extract::{Path, Request, State},
+    http::StatusCode,
+    routing::{get, post},
+};
+use swarm_api::{
+    HttpError, filters,
+    logs::flag,
+    system::events::Event,
+    volume::{ANONYMOUS, NodeVolume, Volume, VolumeCreate, VolumeList, VolumesPruned, users},
+};
+
+use crate::{
+    Api, Containers, HostError, System, Volumes,
+    http::request::{
+        HandlerResult, Query, created, empty, json_request, now, ok, parse_filters, random_hex,
+    },
+    state::event_bus::EventBus,
+};
+
+pub(super) fn routes() -> Router<Api> {
+    Router::new()
+        .route("/volumes", get(list))
+        .route("/volumes/create", post(create))
+        .route("/volumes/prune", post(prune))
+        .route("/volumes/{name}", get(inspect).delete(remove))
+}
+
+async fn list(
+    State(container_host): State<Arc<dyn Containers>>,
+    State(volume_host): State<Arc<dyn Volumes>>,
+    query: Query,
+) -> HandlerResult {
+    let filters = parse_filters(&query, filters::VOLUMES)?;
+    let volumes = volume_host.volumes().await?;
+    let containers = container_host.containers().await?;
+    let in_use = |volume: &NodeVolume| users(&volume.name, &containers).next().is_some();
+    let wanted = volumes
+        .iter()
+        .filter(|volume| filters::volume(&filters, volume, in_use(volume)));
+    ok(&VolumeList {
+        volumes: wanted.map(Volume::from_volume).collect(),
+        warnings: None,
+    })
+}
+
+async fn find(volume_host: &dyn Volumes, name: &str) -> Result<Option<NodeVolume>, HostError> {
+    let volumes = volume_host.volumes().await?;
+    Ok(volumes.into_iter().find(|volume| volume.name == name))
+}
+
+fn missing(name: &str) -> HttpError {
+    HttpError::new(404, format!("get {name}: no such volume"))
+}
+
+async fn inspect(
+    State(volume_host): State<Arc<dyn Volumes>>,
+    Path(name): Path<String>,
+) -> HandlerResult {
+    let found = find(&*volume_host, &name).await?;
+    let volume = found.ok_or_else(|| missing(&name))?;
+    ok(&Volume::from_volume(&volume))
+}
+
+async fn create(
+    State(volume_host): State<Arc<dyn Volumes>>,
+    State(events): State<EventBus>,
+    request: Request,
+) -> HandlerResult {
+    let (_, body) = json_request(request).await?;
+    let mut request = VolumeCreate::from_json(&body)?;
+    if request.name.is_empty() {
+        request.name = random_hex()?;
+        request.labels.insert(ANONYMOUS.to_owned(), String::new());
+    }
+    let is_new = find(&*volume_host, &request.name).await?.is_none();
+    let volume = volume_host.create_volume(request).await?;
+    if is_new {
+        events.publish(Event::of_volume("create", &volume.name, now()));
+    }
+    created(&Volume::from_volume(&volume))
+}
+
+async fn remove(
+    State(volume_host): State<Arc<dyn Volumes>>,
+    State(events): State<EventBus>,
+    Path(name): Path<String>,
+    query: Query,
+) -> HandlerResult {
+    match find(&*volume_host, &name).await? {
+        Some(volume) => remove_volume(&*volume_host, &events, &volume).await?,
+        None if flag(&query, "force") => {}
+        None => return Err(missing(&name).into()),
+    }
+    empty(StatusCode::NO_CONTENT)
+}
+
+async fn remove_volume(
+    volume_host: &dyn Volumes,
+    events: &EventBus,
+    volume: &NodeVolume,
+) -> Result<(), HostError> {
+    volume_host.remove_volume(&volume.name).await?;
+    events.publish(Event::of_volume("destroy", &volume.name, now()));
+    Ok(())
+}
+
+/// Removes volumes that no container has: those without a name, and with the filter `all` the others as well.
+async fn prune(
+    State(container_host): State<Arc<dyn Containers>>,
+    State(volume_host): State<Arc<dyn Volumes>>,
+    State(system): State<Arc<dyn System>>,
+    State(events): State<EventBus>,
+    query: Query,
+) -> HandlerResult {
+    let filters = parse_filters(&query, filters::PRUNE)?;
+    let all = filters
+        .values("all")
+        .is_some_and(|mut values| values.any(|value| matches!(value, "true" | "1")));
+    let containers = container_host.containers().await?;
+    let sizes = system.disk_usage().await?;
+    let mut pruned = VolumesPruned::default();
+    for volume in volume_host.volumes().await? {
+        let wanted = (all || volume.labels.contains_key(ANONYMOUS))
+            && users(&volume.name, &containers).next().is_none()
+            && filters::prunable(&filters, &volume.labels, volume.created_at, now())?;
+        if !wanted {
+            continue;
+        }
+        match remove_volume(&*volume_host, &events, &volume).await {
+            Ok(()) => {}
+            // A container got it in the meantime.
+            Err(HostError::Refused(refusal)) if refusal.status() == 409 => continue,
+            Err(error) => return Err(error.into()),
+        }
+        pruned.space_reclaimed += sizes.volumes.get(&volume.name).copied().unwrap_or(0);
+        let names = pruned.volumes_deleted.get_or_insert_default();
+        names.push(volume.name);
+    }
+    ok(&pruned)
+}

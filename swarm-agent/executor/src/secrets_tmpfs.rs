@@ -1,0 +1,156 @@
+//! Secrets and configs, which must not touch a disk.
+//!
+//! Each container has a tmpfs for them, and its files are mounted into the container one by one.
+//! The tmpfs is removed when the container has exited. Nothing is written into the container's own
+//! files, so a symlink in the image cannot redirect a write.
+//!
+//! The same tmpfs has the bind mounts of volume subpaths. The runtime resolves the path of what it
+//! mounts, and other containers that have the volume could replace a component by a symlink to the
+//! host's files.
+
+use std::fs::{self, File, OpenOptions, Permissions};
+use std::io::{self, Write};
+use std::os::unix::fs::{OpenOptionsExt, PermissionsExt, fchown};
+use std::path::{Path, PathBuf};
+
+use nix::errno::Errno;
+use nix::mount::{MntFlags, MsFlags, mount, umount2};
+
+use crate::Error;
+use crate::oci::mounts::{OciMount, bind, normalise};
+use crate::spec::{ContainerFile, ContainerId};
+use crate::sys::dir_tree::descriptor_path;
+
+/// `<run>/files/<container>/<number>`.
+#[derive(Clone, Debug)]
+pub(crate) struct SecretsTmpfs {
+    root: PathBuf,
+}
+
+impl SecretsTmpfs {
+    pub(crate) fn new(run_dir: &Path) -> Self {
+        Self {
+            root: run_dir.join("files"),
+        }
+    }
+
+    fn directory(&self, id: &ContainerId) -> PathBuf {
+        self.root.join(id.as_str())
+    }
+
+    /// Makes the file system of a new container.
+    pub(crate) fn make(&self, id: &ContainerId) -> Result<(), Error> {
+        let directory = self.directory(id);
+        let made = fs::create_dir_all(&directory)
+            .and_then(|()| fs::set_permissions(&self.root, Permissions::from_mode(0o700)))
+            .and_then(|()| mount_tmpfs(&directory));
+        made.map_err(Error::file("mount a tmpfs on", &directory))
+    }
+
+    /// Where [`Self::mount_subpath`] mounts the subpath for the container's mount of this number.
+    pub(crate) fn subpath_mount(&self, id: &ContainerId, number: usize) -> PathBuf {
+        self.directory(id).join(format!("part{number}"))
+    }
+
+    /// Mounts a subpath of a volume, which was found without following links out of the volume.
+    pub(crate) fn mount_subpath(
+        &self,
+        id: &ContainerId,
+        number: usize,
+        found: &File,
+    ) -> Result<(), Error> {
+        let place = self.subpath_mount(id, number);
+        let held = found.metadata().and_then(|metadata| {
+            if metadata.is_dir() {
+                fs::create_dir(&place)?;
+            } else {
+                File::create_new(&place)?;
+            }
+            let flags = MsFlags::MS_BIND | MsFlags::MS_REC;
+            let source = descriptor_path(found);
+            Ok(mount(
+                Some(&source),
+                &place,
+                None::<&str>,
+                flags,
+                None::<&str>,
+            )?)
+        });
+        held.map_err(Error::file("mount a volume's subpath on", place))
+    }
+
+    /// Writes the files of a new container.
+    pub(crate) fn write(&self, id: &ContainerId, files: &[ContainerFile]) -> Result<(), Error> {
+        let directory = self.directory(id);
+        for (number, file) in files.iter().enumerate() {
+            write(&directory.join(number.to_string()), file)
+                .map_err(Error::file("write", &file.target))?;
+        }
+        Ok(())
+    }
+
+    /// The mounts that show the files in the container.
+    pub(crate) fn mounts(&self, id: &ContainerId, files: &[ContainerFile]) -> Vec<OciMount> {
+        let directory = self.directory(id);
+        let files = files.iter().enumerate();
+        let mounts = files.map(|(number, file)| {
+            let source = directory.join(number.to_string());
+            let options = ["bind", "ro", "nosuid", "nodev"];
+            bind(&source, &normalise(&file.target), &options)
+        });
+        mounts.collect()
+    }
+
+    /// Removes the files of a container. Succeeds as well if there are none.
+    pub(crate) fn remove(&self, id: &ContainerId) -> Result<(), Error> {
+        let directory = self.directory(id);
+        let removed = match umount2(&directory, MntFlags::MNT_DETACH) {
+            Ok(()) | Err(Errno::EINVAL) => fs::remove_dir(&directory),
+            Err(Errno::ENOENT) => Ok(()),
+            Err(errno) => Err(errno.into()),
+        };
+        removed.map_err(Error::file("remove", directory))
+    }
+
+    /// The containers that have files.
+    pub(crate) fn ids(&self) -> Result<Vec<ContainerId>, Error> {
+        let entries = match fs::read_dir(&self.root) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
+            entries => entries.map_err(Error::file("list", &self.root))?,
+        };
+        let names = entries.flatten().map(|entry| entry.file_name());
+        let ids = names.filter_map(|name| ContainerId::new(name.to_str()?).ok());
+        Ok(ids.collect())
+    }
+}
+
+/// Linux can keep a file system out of the swap space since version 6.4.
+fn mount_tmpfs(directory: &Path) -> io::Result<()> {
+    let with = |options: &str| {
+        let flags = MsFlags::MS_NOSUID | MsFlags::MS_NODEV;
+        mount(
+            Some("tmpfs"),
+            directory,
+            Some("tmpfs"),
+            flags,
+            Some(options),
+        )
+    };
+    match with("mode=700,noswap") {
+        Err(Errno::EINVAL) => with("mode=700")?,
+        mounted => mounted?,
+    }
+    Ok(())
+}
+
+fn write(path: &Path, file: &ContainerFile) -> io::Result<()> {
+    let mut options = OpenOptions::new();
+    let mut opened = options
+        .write(true)
+        .create_new(true)
+        .mode(0o600)
+        .open(path)?;
+    opened.write_all(file.data.bytes())?;
+    fchown(&opened, Some(file.uid), Some(file.gid))?;
+    opened.set_permissions(Permissions::from_mode(file.mode & 0o7777))
+}

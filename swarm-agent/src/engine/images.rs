@@ -1,0 +1,243 @@
+//! [`Images`]: the executor's images as the Engine API shows them, pulls, and requests to
+//! registries.
+
+use std::{pin::pin, sync::Arc};
+
+use async_trait::async_trait;
+use futures::{
+    FutureExt as _, StreamExt as _,
+    future::{Either, select},
+    stream::BoxStream,
+};
+use serde_json::Value;
+use swarm_agent_engine_api::{HostError, Images, PullEvent};
+use swarm_agent_executor::{
+    self as executor, Executor, ImageReference, PullFailure, PullProgress, PullRequest, PullStep,
+    RegistryCredentials, resolve_image,
+};
+use swarm_api::{
+    HttpError,
+    image::{self, Image, ImageDigest, login::Login, pull::LayerStep},
+    json::parse_rfc3339,
+};
+use swarm_core::{
+    model::{Labels, Platform},
+    time::Timestamp,
+};
+use tokio::sync::mpsc;
+use tokio_stream::wrappers::ReceiverStream;
+
+use super::LocalHost;
+use crate::{cluster::membership::failed, worker::spec::credentials};
+
+/// Messages about a pull that a slow client may be behind. Further ones wait.
+const BACKLOG: usize = 64;
+
+#[async_trait]
+impl Images for LocalHost {
+    async fn images(&self) -> Result<Vec<Image>, HostError> {
+        let found = self.executor().images().await;
+        let found = found.map_err(|error| failed("listing images", &error))?;
+        Ok(image::merge(found.into_iter().map(image)))
+    }
+
+    fn pull_image(&self, reference: &str, auth: &str) -> BoxStream<'static, PullEvent> {
+        let request = PullRequest {
+            image: reference.to_owned(),
+            auth: credentials(auth),
+        };
+        pull(Arc::clone(&self.member.parts().executor), request)
+    }
+
+    async fn remove_image(&self, name: &str) -> Result<(), HostError> {
+        match self.executor().remove_image(name).await {
+            Ok(()) | Err(executor::Error::NoSuchImage { .. }) => Ok(()),
+            Err(error) => Err(failed("removing an image", &error)),
+        }
+    }
+
+    async fn image_digest(&self, reference: &str, auth: &str) -> Result<ImageDigest, HostError> {
+        let request = PullRequest {
+            image: reference.to_owned(),
+            auth: credentials(auth),
+        };
+        let registries = self.member.parts().options.registries();
+        let found = resolve_image(&request, &registries)
+            .await
+            .map_err(|error| registry_error(reference, &error))?;
+        Ok(ImageDigest {
+            media_type: found.media_type,
+            digest: found.digest,
+            size: found.size_bytes,
+            platforms: found
+                .platforms
+                .into_iter()
+                .map(|(os, architecture)| Platform { architecture, os })
+                .collect(),
+        })
+    }
+
+    async fn log_in(&self, login: &Login) -> Result<(), HostError> {
+        let credentials =
+            RegistryCredentials::of_user(login.username.clone(), login.password.clone());
+        let registry = login.registry();
+        let registries = self.member.parts().options.registries();
+        let known = executor::log_in(registry, &credentials, &registries).await;
+        known.map_err(|failure| {
+            let refusal = if matches!(failure, PullFailure::Unauthorized { .. }) {
+                let text = format!("{registry}: unauthorized: incorrect username or password");
+                HttpError::new(401, text)
+            } else {
+                HttpError::new(500, format!("login failed: {failure}"))
+            };
+            refusal.into()
+        })
+    }
+}
+
+/// Pulls an image until the stream is dropped.
+fn pull(executor: Arc<dyn Executor>, request: PullRequest) -> BoxStream<'static, PullEvent> {
+    let (sender, receiver) = mpsc::channel(BACKLOG);
+    tokio::spawn(async move {
+        let gone = sender.clone();
+        let pulling = pin!(report(executor.as_ref(), &request, &sender));
+        // A client that leaves ends its pull.
+        select(pulling, pin!(gone.closed())).await;
+    });
+    ReceiverStream::new(receiver).boxed()
+}
+
+async fn report(executor: &dyn Executor, request: &PullRequest, client: &mpsc::Sender<PullEvent>) {
+    let name = ImageReference::parse(&request.image).map_or_else(
+        |_| request.image.clone(), // the pull itself refuses it
+        |reference| reference.to_string(),
+    );
+    let before = local_digest(executor, &name).await;
+    let mut steps = executor
+        .pulling()
+        .filter(|step| std::future::ready(step.image == name));
+    let mut pulling = executor.pull_or_fail(request);
+    let outcome = loop {
+        match select(pulling, steps.next()).await {
+            Either::Left((outcome, _)) => break outcome,
+            Either::Right((None, unfinished)) => break unfinished.await,
+            Either::Right((Some(step), unfinished)) => {
+                pulling = unfinished;
+                send(client, layer(step)).await;
+            }
+        }
+    };
+    while let Some(Some(step)) = steps.next().now_or_never() {
+        send(client, layer(step)).await;
+    }
+    let end = match outcome {
+        Ok(image) => PullEvent::Done {
+            is_new: before.as_ref() != Some(&image.manifest_digest),
+            digest: image.manifest_digest,
+        },
+        Err(error) => PullEvent::Failed(registry_error(&request.image, &error)),
+    };
+    send(client, end).await;
+}
+
+async fn send(client: &mpsc::Sender<PullEvent>, event: PullEvent) {
+    // The pull ends by itself when the client is gone.
+    drop(client.send(event).await);
+}
+
+/// Digest of the image that the node has under a name.
+async fn local_digest(executor: &dyn Executor, name: &str) -> Option<String> {
+    let images = executor.images().await.ok()?.into_iter();
+    let mut named = images.filter(|image| image.reference == name);
+    named.next().map(|image| image.manifest_digest)
+}
+
+fn layer(progress: PullProgress) -> PullEvent {
+    let step = match progress.step {
+        PullStep::Present => LayerStep::Present,
+        PullStep::Downloading {
+            done_bytes,
+            total_bytes,
+        } => LayerStep::Downloading {
+            current: done_bytes,
+            total: total_bytes,
+        },
+        PullStep::Downloaded => LayerStep::Downloaded,
+        PullStep::Complete => LayerStep::Complete,
+    };
+    PullEvent::Layer(progress.layer, step)
+}
+
+fn registry_error(reference: &str, error: &executor::Error) -> HostError {
+    if let executor::Error::NoSuchImage {
+        failure: Some(failure),
+        ..
+    } = error
+    {
+        if *failure == PullFailure::NotFound {
+            return HttpError::new(404, error.to_string()).into();
+        }
+        if matches!(failure, PullFailure::Unauthorized { .. }) {
+            return HttpError::new(401, failure.to_string()).into();
+        }
+    }
+    if matches!(error, executor::Error::InvalidReference { .. }) {
+        return HttpError::invalid(format!("invalid reference format: {reference}")).into();
+    }
+    failed("querying the registry", error)
+}
+
+/// An image of this node.
+fn image(found: executor::Image) -> Image {
+    let reference = ImageReference::parse(&found.reference).ok();
+    let tagged = reference.iter().filter(|name| name.digest().is_none());
+    Image {
+        tags: tagged.map(ImageReference::familiar).collect(),
+        digests: reference
+            .iter()
+            .map(|name| format!("{}@{}", name.familiar_name(), found.manifest_digest))
+            .collect(),
+        id: found.config_digest,
+        created_at: built_at(&found.document),
+        size: found.size_bytes,
+        labels: Labels::from_iter(found.labels),
+        layers: found.layers,
+        configuration: found.document,
+    }
+}
+
+/// When an image was built. Some builders leave it out, so that equal content gives equal images.
+fn built_at(configuration: &Value) -> Timestamp {
+    let text = configuration.get("created").and_then(Value::as_str);
+    text.and_then(parse_rfc3339).unwrap_or_default()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+
+    use super::*;
+
+    #[test]
+    fn images_have_the_names_that_docker_shows() {
+        let digest = format!("sha256:{}", "a".repeat(64));
+        let image = |reference: String| {
+            image(executor::Image {
+                reference,
+                manifest_digest: digest.clone(),
+                config_digest: String::new(),
+                size_bytes: 0,
+                labels: BTreeMap::new(),
+                exposed_ports: Vec::new(),
+                layers: Vec::new(),
+                document: Value::Null,
+            })
+        };
+        let tagged = image(String::from("docker.io/library/web:1"));
+        assert_eq!(tagged.tags, ["web:1"]);
+        assert_eq!(tagged.digests, [format!("web@{digest}")]);
+        let pinned = image(format!("host:5000/a/web@{digest}"));
+        assert_eq!(pinned.tags, [""; 0]);
+        assert_eq!(pinned.digests, [format!("host:5000/a/web@{digest}")]);
+    }
+}
