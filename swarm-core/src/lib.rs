@@ -22,6 +22,7 @@ pub mod control;
 pub mod datapath;
 pub mod dispatch;
 pub mod encryption;
+mod error;
 pub mod expansion;
 pub mod home;
 pub mod host_check;

@@ -2,14 +2,10 @@
 //! everything else is the command line.
 #![forbid(unsafe_code)]
 
-mod api;
 mod backup;
 mod ca;
 mod clock;
 mod daemon;
-mod lock;
-mod membership;
-mod new_cluster;
 mod raft;
 mod recover;
 

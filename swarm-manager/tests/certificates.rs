@@ -6,7 +6,7 @@ use std::sync::{
     atomic::{AtomicUsize, Ordering},
 };
 
-use crate::agents::Agent;
+use crate::fake_agent::Agent;
 use crate::host::{
     Host,
     fixtures::{a_root, three},

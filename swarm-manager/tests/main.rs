@@ -7,15 +7,15 @@
     reason = "tests and their helpers"
 )]
 
-mod agents;
 mod autolock;
 mod backup;
 mod certificates;
 mod daemon;
+mod damaged_files;
 mod durability;
 mod failover;
+mod fake_agent;
 mod host;
-mod members;
-mod power_cut;
-mod removed;
-mod strangers;
+mod membership;
+mod removed_manager;
+mod untrusted_peers;

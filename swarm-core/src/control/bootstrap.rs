@@ -2,7 +2,12 @@
 
 use alloc::{string::String, vec::Vec};
 
-use super::{ControlError, NewNode, network::ingress_spec, node::new_node, sizes, validate};
+use super::{
+    ControlError, NewNode,
+    network::ingress_spec,
+    node::new_node,
+    validate::{self, sizes},
+};
 use crate::{
     ca::{RemovedNodes, new_secret},
     id::{ClusterId, NetworkId, Random},

@@ -1,6 +1,9 @@
 //! Cluster settings and join tokens.
 
-use super::{Code, ControlError, check_version, sizes, validate};
+use super::{
+    Code, ControlError, check_version,
+    validate::{self, sizes},
+};
 use crate::{
     ca::new_secret,
     id::Random,

@@ -4,41 +4,30 @@
 
 mod bootstrap;
 mod cluster;
-mod conflict;
-mod counts;
-mod error;
-mod file;
-mod held_ports;
 mod lookup;
-mod members;
-mod name_files;
 mod network;
 mod node;
-mod ports;
-mod preview;
-mod quorum;
-mod restore;
 mod service;
-mod sizes;
-mod skew;
 mod validate;
 
+pub use crate::error::{Code, ControlError, NO_LEADER, Reason};
 pub use bootstrap::{InitRequest, bootstrap};
 pub use cluster::{ClusterUpdate, RootChange, TokenRotation, update_cluster};
-pub use counts::{TaskCounts, shown_task, task_counts};
-pub use error::{Code, ControlError, NO_LEADER, Reason};
-pub use file::{create_file, remove_file, update_file};
-pub use held_ports::{HeldPorts, port_warnings, with_held_ports};
+pub use dry_run::{PlacedTasks, Preview, RefusedNodes, preview_service};
 pub use lookup::{find_file, find_network, find_network_among, find_node, find_service, find_task};
-pub use members::{MemberFix, RaftMember, UnreadableMember, forget_newcomer, member_fixes};
 pub use network::{create_network, remove_network};
+pub use node::clock_skew::check_clock;
+pub use node::quorum::check_quorum_without;
+pub use node::raft_members::{
+    MemberFix, RaftMember, UnreadableMember, forget_newcomer, member_fixes,
+};
+pub(crate) use node::restore::is_awaited;
+pub use node::restore::{REJOIN_GRACE, restore};
 pub use node::{NewNode, add_node, force_new_cluster, remove_node, set_manager, update_node};
-pub use preview::{PlacedTasks, Preview, RefusedNodes, preview_service};
-pub use quorum::check_quorum_without;
-pub(crate) use restore::is_awaited;
-pub use restore::{REJOIN_GRACE, restore};
+pub use secrets_configs::{create_file, remove_file, update_file};
 pub use service::{create_service, remove_service, update_service};
-pub use skew::check_clock;
+pub use status::port_conflicts::{HeldPorts, port_warnings, with_held_ports};
+pub use status::task_counts::{TaskCounts, shown_task, task_counts};
 
 use crate::model::{Meta, Version};
 
@@ -51,5 +40,9 @@ fn check_version(seen: Version, current: Meta) -> Result<(), ControlError> {
     }
 }
 
+mod dry_run;
+mod secrets_configs;
+pub(crate) mod status;
+mod store_errors;
 #[cfg(test)]
 mod tests;

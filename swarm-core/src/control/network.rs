@@ -2,7 +2,10 @@
 
 use alloc::{format, string::String};
 
-use super::{Code, ControlError, sizes, validate};
+use super::{
+    Code, ControlError,
+    validate::{self, sizes},
+};
 use crate::{
     allocator::{clashing_network, pool_is_exhausted},
     id::{NetworkId, Random},

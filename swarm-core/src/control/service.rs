@@ -4,7 +4,10 @@
 use alloc::{borrow::ToOwned as _, boxed::Box, format, vec::Vec};
 use core::mem::discriminant;
 
-use super::{Code, ControlError, check_version, name_files, ports, sizes, validate};
+use super::{
+    Code, ControlError, check_version,
+    validate::{self, etc_files, ports, sizes},
+};
 use crate::{
     home,
     id::{Random, ServiceId},
@@ -27,7 +30,7 @@ pub fn create_service(
 ) -> Result<(ServiceId, Transaction), ControlError> {
     sizes::service(&spec, None)?;
     validate::service_spec(&spec)?;
-    name_files::service(&spec, None)?;
+    etc_files::service(&spec, None)?;
     let name = &spec.annotations.name;
     if store.service_by_name(name).is_some() {
         return Err(ControlError::new(
@@ -75,7 +78,7 @@ pub fn update_service(
     sizes::service(&wanted, Some(&service.spec))?;
     if !rollback {
         validate::service_spec(&wanted)?;
-        name_files::service(&wanted, Some(&service.spec))?;
+        etc_files::service(&wanted, Some(&service.spec))?;
     }
     check_update(&service.spec, &wanted)?;
     check_needs(store, &wanted, Some(id))?;

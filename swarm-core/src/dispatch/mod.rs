@@ -2,22 +2,20 @@
 //! `leader::Leader`.
 
 mod assignment;
-mod diff;
 mod feed;
-mod follow;
-mod notices;
 mod progress;
-mod topic;
 mod view;
 
 pub use assignment::{
     Assignment, AssignmentKey, Assignments, Delta, EndpointInfo, FileInfo, Former, Peer, Phase,
     ServiceInfo, tasks,
 };
-pub use diff::{apply, key_of, snapshot};
+pub use delta::{apply, key_of, snapshot};
 pub use feed::{Cursor, Feed, assignments_for};
-pub use notices::{Heard, Notice, withdraw};
+pub use notifications::{Heard, Notice, withdraw};
 pub use progress::Progress;
 
+mod delta;
+mod notifications;
 #[cfg(test)]
 mod tests;

@@ -8,7 +8,7 @@ use core::net::Ipv4Addr;
 
 use super::{
     Assignment, AssignmentKey, Assignments, Cursor, Delta, Feed, ServiceInfo, apply,
-    assignments_for, diff::service, key_of, snapshot,
+    assignments_for, delta::service, key_of, snapshot,
 };
 use crate::{
     control,

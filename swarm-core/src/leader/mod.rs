@@ -9,11 +9,8 @@
 //!
 //! A dirty object stays dirty until a look at it has nothing to write, so a transaction that was refused is decided again.
 
-mod bounds;
 mod reports;
 mod session;
-mod settle;
-mod sync;
 mod waiting;
 
 use alloc::{
@@ -55,7 +52,7 @@ pub struct Leader {
     unallocated: waiting::Waiting,
     /// Tasks without a node.
     unplaced: waiting::Waiting,
-    turns: settle::Turns,
+    turns: reconcile::Turns,
     proposed: Proposed,
     /// The dirty slots of services. All slots of the other services are dirty.
     pub(crate) focus: BTreeMap<ServiceId, Focus>,
@@ -191,5 +188,8 @@ impl Leader {
     }
 }
 
+mod dirty;
+mod reconcile;
+mod report_limits;
 #[cfg(test)]
 mod tests;

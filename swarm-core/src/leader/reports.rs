@@ -5,7 +5,7 @@
 use alloc::{collections::BTreeMap, vec::Vec};
 use core::{net::IpAddr, time::Duration};
 
-use super::{Leader, Left, Opening, SessionId, bounds, session};
+use super::{Leader, Left, Opening, SessionId, report_limits, session};
 use crate::{
     control::ControlError,
     id::{NodeId, TaskId},
@@ -150,7 +150,7 @@ impl Leader {
                 relay,
             } => {
                 let stored = session::find(stored, node)?;
-                let description = bounds::description(description)?;
+                let description = report_limits::description(description)?;
                 let ready = session::registered(stored, *addr, *data_path_addr, draft.now());
                 draft.put_node(described(&ready, description));
                 let opening = Opening {
@@ -167,7 +167,7 @@ impl Leader {
             }
             Report::Described(description) => {
                 if let Some(stored) = stored {
-                    let described = described(stored, bounds::description(description)?);
+                    let described = described(stored, report_limits::description(description)?);
                     draft.put_node(described);
                 }
             }

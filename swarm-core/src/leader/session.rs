@@ -24,7 +24,7 @@ use core::{net::IpAddr, time::Duration};
 
 use serde::{Deserialize, Serialize};
 
-use super::{Leader, bounds};
+use super::{Leader, report_limits};
 use crate::{
     control::{Code, ControlError, REJOIN_GRACE, is_awaited},
     id::{NodeId, TaskId},
@@ -438,7 +438,7 @@ pub(super) fn take_status(draft: &mut Draft<'_>, node: &NodeId, id: &TaskId, sta
     let Some(task) = draft.task(id).filter(|task| task.node == *node) else {
         return;
     };
-    let next = merged(&task.status, bounds::status(task, status));
+    let next = merged(&task.status, report_limits::status(task, status));
     // After a change of leader all agents report all tasks, and hardly any has changed.
     if task.status == next {
         return;

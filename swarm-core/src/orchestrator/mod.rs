@@ -5,30 +5,19 @@
 //! A *slot* is one wanted place: a number of a replicated service, or a node of a global one. A slot holds one task after
 //! another, because a restart or an update makes a new task beside the old one.
 
-mod act;
-mod blocked;
-mod enforce;
-mod focus;
-mod global;
-mod job;
-mod leaving;
 mod orphans;
-mod pace;
-mod programmed;
 mod reaper;
-mod replicated;
 mod restart;
 mod slots;
-mod stop;
 mod update;
 
 use alloc::{collections::BTreeSet, vec::Vec};
 use core::time::Duration;
 
-pub use enforce::ENFORCED;
-pub(crate) use focus::Focus;
-pub(crate) use programmed::{Programmed, Wait};
-pub use stop::NOT_ACKNOWLEDGED;
+pub use barrier::NOT_ACKNOWLEDGED;
+pub(crate) use barrier::programmed::{Programmed, Wait};
+pub use constraint_enforcer::ENFORCED;
+pub(crate) use dirty_slots::Focus;
 pub use update::is_task_dirty;
 pub(crate) use update::is_updating;
 
@@ -40,9 +29,9 @@ use crate::{
     store::Draft,
     time::Timestamp,
 };
-use focus::Part;
+use barrier::Barrier;
+use dirty_slots::Part;
 use slots::{SlotKey, Slots};
-use stop::Barrier;
 
 /// One decision about a service's tasks.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -169,19 +158,19 @@ pub(crate) fn settle_service(
 ) -> Settled {
     let mut barrier = Barrier::new(programmed);
     let Some(service) = draft.service(id).cloned() else {
-        act::remove_tasks_of_missing_service(draft, id, &mut barrier);
+        apply::remove_tasks_of_missing_service(draft, id, &mut barrier);
         let wake = orphans::give_up(draft, id, None);
         reaper::reap(draft, id, None, None);
         return barrier.settled(wake);
     };
     let (plan, part) = decide(draft, &service, placements, focus);
     let (wake, part) = (plan.wake, part.as_ref());
-    act::undrain(draft, &service, part, &plan);
+    apply::undrain(draft, &service, part, &plan);
     if !plan.created.is_empty() {
         // Otherwise a service whose restarts fill every transaction would never lose its history.
         reaper::reap(draft, id, Some(&service), part);
     }
-    act::carry_out(draft, &service, plan, &mut barrier, rng);
+    apply::carry_out(draft, &service, plan, &mut barrier, rng);
     let wake = wake.into_iter().chain(orphans::give_up(draft, id, part));
     reaper::reap(draft, id, Some(&service), part);
     barrier.settled(wake.min())
@@ -206,13 +195,13 @@ fn decide(
     };
     if let Some(focus) = focus {
         let part = focus.part(service);
-        let slots = Slots::of(focus::tasks(draft, &service.id, Some(&part)), service);
+        let slots = Slots::of(dirty_slots::tasks(draft, &service.id, Some(&part)), service);
         if let Some(plan) = decide_part(context, &slots, &part) {
             focus.learn(context, &slots, &plan);
             return (plan, Some(part));
         }
     }
-    let slots = Slots::of(focus::tasks(draft, &service.id, None), service);
+    let slots = Slots::of(dirty_slots::tasks(draft, &service.id, None), service);
     let plan = decide_all(context, &slots);
     // While a service is scaled, the next look is at all slots again.
     let is_worth_it =
@@ -236,30 +225,38 @@ fn decide_part(context: Context<'_>, slots: &Slots<'_>, part: &Part) -> Option<P
         if usize::try_from(replicas) != Ok(filled + part.others) {
             return None;
         }
-        replicated::decide(context, slots, u64::try_from(filled).ok()?, &mut plan);
+        mode::replicated::decide(context, slots, u64::try_from(filled).ok()?, &mut plan);
     } else {
-        global::decide(context, slots, Some(part), &mut plan);
+        mode::global::decide(context, slots, Some(part), &mut plan);
     }
     (!plan.changes_service()).then_some(plan)
 }
 
 fn decide_all(context: Context<'_>, slots: &Slots<'_>) -> Plan {
     let mut plan = Plan::default();
-    job::remove_earlier_runs(context, &mut plan);
+    mode::job::remove_earlier_runs(context, &mut plan);
     match context.service.spec.mode {
         ServiceMode::Replicated { replicas } => {
-            replicated::decide(context, slots, replicas, &mut plan);
+            mode::replicated::decide(context, slots, replicas, &mut plan);
         }
         ServiceMode::ReplicatedJob {
             max_concurrent,
             total_completions,
-        } => job::decide(context, slots, max_concurrent, total_completions, &mut plan),
+        } => mode::job::decide(context, slots, max_concurrent, total_completions, &mut plan),
         ServiceMode::Global | ServiceMode::GlobalJob => {
-            global::decide(context, slots, None, &mut plan);
+            mode::global::decide(context, slots, None, &mut plan);
         }
     }
     plan
 }
 
+mod apply;
+mod backoff;
+mod barrier;
+mod constraint_enforcer;
+mod dirty_slots;
+pub(crate) mod mode;
+mod node_drain;
 #[cfg(test)]
 mod tests;
+mod unschedulable;

@@ -4,7 +4,7 @@
 use alloc::vec::Vec;
 use core::time::Duration;
 
-use super::focus::{self, Part};
+use super::dirty_slots::{self, Part};
 use crate::{
     home,
     id::{ServiceId, TaskId},
@@ -32,7 +32,7 @@ pub(super) fn give_up(
     let wait = labels.and_then(|labels| home::wait(labels).unwrap_or_default());
     let mut lost: Vec<TaskId> = Vec::new();
     let mut wakes = Vec::new();
-    for task in focus::tasks(draft, id, part) {
+    for task in dirty_slots::tasks(draft, id, part) {
         let state = task.status.state;
         if state.is_terminal() || task.node.is_empty() {
             continue;

@@ -4,7 +4,7 @@
 use alloc::{collections::BTreeMap, vec::Vec};
 
 use super::{
-    focus::{self, Part},
+    dirty_slots::{self, Part},
     slots::SlotKey,
 };
 use crate::{
@@ -21,7 +21,7 @@ pub(super) fn reap(
     service: Option<&Service>,
     part: Option<&Part>,
 ) {
-    let tasks = focus::tasks(draft, id, part);
+    let tasks = dirty_slots::tasks(draft, id, part);
     if !tasks.iter().any(|task| task.status.state.is_terminal()) {
         return;
     }

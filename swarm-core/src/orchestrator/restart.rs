@@ -6,13 +6,13 @@
 //! that does not exist would make new tasks as fast as nodes can reject them.
 //!
 //! A task that lost its node (down, shutting down, drained, removed, constraints) did not fail: it is always replaced, without a pause. On a node that
-//! still works it may stay for a while, see [`super::leaving`]. If the node was down and returns before the replacement runs, it keeps the task.
+//! still works it may stay for a while, see [`super::node_drain`]. If the node was down and returns before the replacement runs, it keeps the task.
 
 use alloc::vec::Vec;
 use core::time::Duration;
 
 use super::{
-    Action, Context, NewTask, Plan, enforce, pace,
+    Action, Context, NewTask, Plan, backoff, constraint_enforcer,
     slots::{Slot, SlotKey},
     update::{is_paused, is_task_dirty},
 };
@@ -40,7 +40,7 @@ pub(super) fn is_finished(slot: &Slot<'_>) -> bool {
 pub(super) fn ended_by_itself(task: &Task) -> bool {
     match task.status.state {
         TaskState::Complete | TaskState::Failed => true,
-        TaskState::Rejected => task.status.err != enforce::ENFORCED,
+        TaskState::Rejected => task.status.err != constraint_enforcer::ENFORCED,
         TaskState::New
         | TaskState::Pending
         | TaskState::Assigned
@@ -109,7 +109,7 @@ fn loss(context: Context<'_>, task: &Task) -> Option<Loss> {
     if is_down || is_ending || node.spec.availability == Availability::Drain {
         return Some(Loss::Node);
     }
-    enforce::violates(context, task, node).then_some(Loss::Constraints)
+    constraint_enforcer::violates(context, task, node).then_some(Loss::Constraints)
 }
 
 /// Whether the task cannot stay on its node.
@@ -147,7 +147,7 @@ pub(super) fn tend(
         }
         if !ended
             && loss(context, task) == Some(Loss::Constraints)
-            && task.status.err != enforce::ENFORCED
+            && task.status.err != constraint_enforcer::ENFORCED
         {
             plan.actions.push(Action::Enforce {
                 task: task.id.clone(),
@@ -212,14 +212,14 @@ fn may_replace(context: Context<'_>, task: &Task, plan: &mut Plan) -> bool {
 
 fn replacement(context: Context<'_>, key: &SlotKey, task: &Task) -> NewTask {
     let (pause, early_ends) = if !ended_by_itself(task) {
-        (Duration::ZERO, pace::earlier_ends(task))
+        (Duration::ZERO, backoff::earlier_ends(task))
     } else if is_outdated(context, task) {
         (Duration::ZERO, 0)
     } else {
         // A task that ended during its own pause is treated as if it had ended at its start.
         let ended_at = task.meta.updated_at.max(task.start_after);
-        let rest = pace::pause(task).saturating_sub(context.now.since(ended_at));
-        (rest, pace::early_ends(task))
+        let rest = backoff::pause(task).saturating_sub(context.now.since(ended_at));
+        (rest, backoff::early_ends(task))
     };
     NewTask {
         slot: key.clone(),

@@ -5,7 +5,7 @@ use alloc::{
     vec::Vec,
 };
 
-use super::job;
+use super::mode::job;
 use crate::{
     id::NodeId,
     model::{Service, ServiceMode, Task, TaskState},

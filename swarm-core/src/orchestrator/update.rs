@@ -12,8 +12,9 @@ use alloc::{format, string::String, vec::Vec};
 use core::time::Duration;
 
 use super::{
-    Action, Context, NewTask, Plan, blocked, pace, restart,
+    Action, Context, NewTask, Plan, backoff, restart,
     slots::{Slot, SlotKey},
+    unschedulable,
 };
 use crate::{
     control::ControlError,
@@ -211,7 +212,7 @@ fn stage(
         (true, true) => Stage::Moving,
         (true, false) => Stage::Dirty,
         (false, _) if finished_old => Stage::Dirty,
-        (false, _) if !running || blocked::lacked_room_before(context, slot) => Stage::Clean,
+        (false, _) if !running || unschedulable::lacked_room_before(context, slot) => Stage::Clean,
         (false, _) => {
             let done = fresh(context, slot).filter_map(done_at).min();
             match (done, fresh(context, slot).next()) {
@@ -288,7 +289,7 @@ impl Progress<'_> {
     fn has_failed(&self, task: &Task) -> bool {
         task.early_ends == 0
             && restart::ended_by_itself(task)
-            && pace::ran_for(task).is_none_or(|ran| ran <= self.monitor())
+            && backoff::ran_for(task).is_none_or(|ran| ran <= self.monitor())
     }
 
     fn react(&self, context: Context<'_>, task: &Task) -> Action {
@@ -326,7 +327,7 @@ impl Progress<'_> {
     /// Moves slots on and begins as many new ones as the parallelism allows.
     fn advance(&self, context: Context<'_>, plan: &mut Plan) {
         let mut slots = self.stages.iter();
-        let room_comes = slots.any(|(_key, slot, _stage)| blocked::frees_room(context, slot));
+        let room_comes = slots.any(|(_key, slot, _stage)| unschedulable::frees_room(context, slot));
         let mut busy = 0u64;
         for (_key, slot, stage) in &self.stages {
             match stage {
@@ -364,7 +365,7 @@ impl Progress<'_> {
     fn begin_waiting(&self, context: Context<'_>, plan: &mut Plan) -> bool {
         let mut begun = 0;
         for (key, slot, stage) in &self.stages {
-            if begun < MAX_BEGUN && *stage == Stage::Dirty && blocked::lacks_room(slot) {
+            if begun < MAX_BEGUN && *stage == Stage::Dirty && unschedulable::lacks_room(slot) {
                 begun += usize::from(self.begin(context, key, slot, plan));
             }
         }
@@ -377,14 +378,14 @@ impl Progress<'_> {
         let runs = |task: &Task| !dirty(context, task) && task.status.state == TaskState::Running;
         let ready = self.stops_first(slot) || slot.live().any(runs);
         for old in slot.live().filter(|task| dirty(context, task)) {
-            if ready || blocked::is_in_the_way(context, slot, old, room_comes) {
+            if ready || unschedulable::is_in_the_way(context, slot, old, room_comes) {
                 plan.stop(&old.id, TaskState::Shutdown);
             }
         }
     }
 
     fn stops_first(&self, slot: &Slot<'_>) -> bool {
-        self.config.order == UpdateOrder::StopFirst || blocked::lacks_room(slot)
+        self.config.order == UpdateOrder::StopFirst || unschedulable::lacks_room(slot)
     }
 
     /// Makes the slot's new task. Returns false if one failed beside the old task before (start-first) and its pause is not
@@ -393,7 +394,7 @@ impl Progress<'_> {
         let failed = fresh(context, slot).filter(|task| restart::ended_by_itself(task));
         let failed = failed.last();
         if let Some(task) = failed
-            && !plan.has_passed(task.meta.updated_at, pace::pause(task), context.now)
+            && !plan.has_passed(task.meta.updated_at, backoff::pause(task), context.now)
         {
             return false;
         }
@@ -401,7 +402,7 @@ impl Progress<'_> {
         let waits = stop_first && slot.live().any(|task| !task.status.state.is_terminal());
         plan.create(NewTask {
             waits,
-            early_ends: failed.map_or(0, pace::early_ends),
+            early_ends: failed.map_or(0, backoff::early_ends),
             ..NewTask::at_once(key.clone())
         });
         if stop_first {

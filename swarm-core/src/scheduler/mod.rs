@@ -3,7 +3,6 @@
 
 mod explain;
 mod filter;
-mod generic;
 mod host_ports;
 mod placements;
 mod spread;
@@ -170,5 +169,6 @@ fn assign(
     Ok(())
 }
 
+mod generic_resources;
 #[cfg(test)]
 mod tests;

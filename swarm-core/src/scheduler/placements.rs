@@ -3,7 +3,7 @@
 
 use alloc::{collections::BTreeMap, vec::Vec};
 
-use super::generic::Given;
+use super::generic_resources::Given;
 use crate::{
     id::{NodeId, ServiceId, TaskId},
     model::{GenericResource, PortConfig, Protocol, Resources, Task, TaskState},

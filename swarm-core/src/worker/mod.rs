@@ -2,17 +2,17 @@
 //! ports.
 
 mod health;
-mod held_ports;
-mod listening;
-mod shutdown;
-mod stopping;
+mod host_ports;
+mod host_shutdown;
+mod readiness;
+mod socket_drain;
 mod task_step;
 
 pub use health::{
     Health, HealthPlan, HealthStatus, MAX_PROBE_OUTPUT, Probe, probe_output, timeout_output,
 };
-pub use held_ports::HeldPortReports;
-pub use listening::{Listening, Look, OpenPorts};
-pub use shutdown::{ShutdownStep, shutdown_step};
-pub use stopping::{Patience, Pending, Unfinished};
+pub use host_ports::HeldPortReports;
+pub use host_shutdown::{ShutdownStep, shutdown_step};
+pub use readiness::{Listening, Look, OpenPorts};
+pub use socket_drain::{Patience, Pending, Unfinished};
 pub use task_step::{Action, ContainerState, Outcome, adopt, conclude, task_step};

@@ -12,30 +12,24 @@
 //! fixed order (`biased`), because a simulated run must be repeatable.
 #![forbid(unsafe_code)]
 
-mod admit;
+mod admission;
 pub mod appends;
 pub mod compaction;
 pub mod content;
 pub mod drive;
-mod failing;
-mod join;
-mod legible;
 mod log;
-mod members;
 mod node;
 mod platform;
-mod refusal;
 mod state_machine;
 mod store;
 pub mod timing;
 pub mod types;
-mod write;
 
-pub use admit::Message;
-pub use join::new_raft_id;
+pub use admission::Message;
 pub use log::{LogDisk, LogEnds, LogStore};
+pub use node::join::new_raft_id;
+pub use node::write::{Written, write};
 pub use node::{Leadership, RaftNode, config};
 pub use platform::{Platform, Raft, SnapshotOf};
 pub use state_machine::{Builder, Snapshots, StateMachine};
 pub use store::{Applied, SharedStore};
-pub use write::{Written, write};

@@ -17,7 +17,7 @@ use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 use swarm_core::{level, lock::SecretKey, model::FeatureLevel, store::Store, time::Timestamp};
 
-use crate::raft::snapshot::{read_store, write_store};
+use crate::raft::storage::snapshot::{read_store, write_store};
 
 const MAGIC: &str = "swarm-backup ";
 const VERSION: &str = "1";

@@ -2,7 +2,6 @@
 //! The state is in clear text only in a manager's memory; agent and command line copy sealed bytes.
 
 pub(crate) mod file;
-mod restore;
 #[cfg(test)]
 mod tests;
 
@@ -15,8 +14,8 @@ use swarm_core::{
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 
-pub(crate) use self::restore::Pieces;
 use crate::clock::now;
+pub(crate) use crate::daemon::membership::restore::Pieces;
 
 /// Pieces of a backup that may wait between the thread that handles them and the connection.
 const QUEUED_PIECES: usize = 2;

@@ -10,7 +10,7 @@ use swarm_core::{
 use swarm_samples::releases;
 
 use super::file;
-use crate::raft::sample;
+use crate::raft::storage::tests::fixture;
 
 fn key(byte: u8) -> SecretKey {
     SecretKey::from_slice(&[byte; 32]).unwrap()
@@ -37,7 +37,7 @@ fn objects(store: &Store) -> (u64, Vec<Object>) {
 
 /// A store that needs several chunks.
 fn large() -> Store {
-    let mut store = sample::store_at(4);
+    let mut store = fixture::store_at(4);
     let spec = FileSpec {
         annotations: Annotations {
             name: "confidential".repeat(50_000),
@@ -65,7 +65,7 @@ fn a_backup_has_every_object_and_opens_only_with_its_key() {
 
 #[test]
 fn every_flipped_byte_and_every_truncation_is_refused() {
-    let sound = pieces(&sample::store_at(3)).concat();
+    let sound = pieces(&fixture::store_at(3)).concat();
     let first_line = "swarm-backup 1\n".len();
     for at in 0..sound.len() {
         let mut flipped = sound.clone();
@@ -100,7 +100,7 @@ fn chunks_cannot_be_moved_left_out_or_taken_from_another_backup() {
 
 #[test]
 fn a_backup_of_a_later_release_is_refused_with_the_version_that_it_needs() {
-    let (mut store, mut cluster) = (Store::new(), sample::cluster());
+    let (mut store, mut cluster) = (Store::new(), fixture::cluster());
     let level = level::CURRENT.0 + 1;
     cluster.feature_level = FeatureLevel(level);
     store.restore(Object::Cluster(cluster));
@@ -117,7 +117,7 @@ fn a_backup_of_a_later_release_is_refused_with_the_version_that_it_needs() {
 
 #[test]
 fn the_backup_of_every_release_is_read_correctly() {
-    let store = sample::store_at(14);
+    let store = fixture::store_at(14);
     let write = |dir: &Path| fs::write(dir.join("swarm.backup"), pieces(&store).concat());
     let present = tempfile::tempdir().unwrap();
     write(present.path()).unwrap();

@@ -1,13 +1,13 @@
 //! Keys and signatures of the certificate authority. `api/ca.rs` decides with `swarm_core::ca` who gets a certificate.
 
-mod change;
-mod cross;
-mod given;
-mod keys;
+mod cross_sign;
+mod node_certificate;
 mod pkcs8;
-mod server;
+mod root;
+mod rotation;
+mod supplied_root;
 
-pub(crate) use change::root_change;
-pub(crate) use given::given_root;
-pub(crate) use keys::new_root;
-pub(crate) use server::{NodeSubject, SignError, sign};
+pub(crate) use node_certificate::{NodeSubject, SignError, sign};
+pub(crate) use root::new_root;
+pub(crate) use rotation::root_change;
+pub(crate) use supplied_root::given_root;

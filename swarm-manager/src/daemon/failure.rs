@@ -7,7 +7,7 @@ use swarm_disk::Survives;
 use swarm_proto::MANAGER_FAILURE_FILE;
 
 use super::DaemonError;
-use crate::raft::{database::StateError, seal::KeyError};
+use crate::raft::storage::{StateError, seal::KeyError};
 
 /// The file with the reason.
 #[derive(Clone, Debug)]

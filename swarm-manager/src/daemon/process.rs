@@ -18,7 +18,7 @@ use tonic::transport::Server;
 
 use super::{DaemonError, Manager, Settings};
 use crate::{
-    api::{
+    daemon::api::{
         ca::CaApi,
         control::ControlApi,
         dispatcher::DispatcherApi,
@@ -28,7 +28,7 @@ use crate::{
         logs::LogsApi,
         raft::RaftApi,
     },
-    raft::{database::StateError, node::Leadership},
+    raft::{node::Leadership, storage::StateError},
 };
 
 /// A connection that has been silent for this long is probed. It is closed after the same time without a reply.

@@ -6,32 +6,8 @@
 //!                 └────► StateMachine (Store in memory) ─► snapshot (sealed, on disk)
 //! ```
 
-pub(crate) mod database;
-mod journal;
-mod line;
-pub(crate) mod log_store;
-mod log_writer;
-pub(crate) mod news;
 pub(crate) mod node;
-mod overlay;
-pub(crate) mod rebuild;
-mod reseal;
-pub(crate) mod seal;
-pub(crate) mod snapshot;
-mod spare_snapshots;
-pub(crate) mod survey;
 pub(crate) mod transport;
 pub(crate) mod types;
 
-#[cfg(test)]
-mod corruption_test;
-#[cfg(test)]
-mod crash_test;
-#[cfg(test)]
-mod memory_test;
-#[cfg(test)]
-mod releases_test;
-#[cfg(test)]
-pub(crate) mod sample;
-#[cfg(test)]
-mod suite_test;
+pub(crate) mod storage;

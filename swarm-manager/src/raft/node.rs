@@ -8,11 +8,8 @@ use swarm_manager_replica::{Platform, config};
 use swarm_proto::tls;
 
 use super::{
-    database::{StateDb, ThisMember},
-    log_store,
-    news::News,
-    snapshot::SnapshotDir,
-    transport::Transport,
+    storage::{StateDb, ThisMember, log_store, snapshot::SnapshotDir},
+    transport::{Transport, removed_nodes::News},
     types::TypeConfig,
 };
 use crate::clock::{SystemRandom, now};

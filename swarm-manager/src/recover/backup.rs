@@ -10,10 +10,10 @@ use super::{RecoverError, plan::plan};
 use crate::{
     backup,
     clock::{SystemRandom, now},
-    raft::{
+    raft::storage::{
+        integrity::{Survey, peek},
         rebuild::Contents,
         seal::Sealer,
-        survey::{Survey, peek},
     },
 };
 

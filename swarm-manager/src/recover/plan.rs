@@ -1,6 +1,9 @@
 //! Decides which parts of a state are usable, before anything is opened for writing.
 
-use crate::raft::{snapshot::Stored, survey::Survey, types::LogId};
+use crate::raft::{
+    storage::{integrity::Survey, snapshot::Stored},
+    types::LogId,
+};
 
 /// Why a repair is refused.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

@@ -6,7 +6,7 @@ use std::{
 };
 
 use super::plan::plan;
-use crate::raft::{rebuild::Contents, seal::Sealer, survey::Survey};
+use crate::raft::storage::{integrity::Survey, rebuild::Contents, seal::Sealer};
 
 /// Prints the result of the survey.
 pub(crate) fn show(
@@ -81,7 +81,7 @@ fn show_contents(
     let Ok(plan) = plan(found, true) else {
         return Ok(());
     };
-    let read = crate::raft::survey::peek(dir, sealer, |db| {
+    let read = crate::raft::storage::integrity::peek(dir, sealer, |db| {
         Contents::read_until(db, plan.base.as_ref(), plan.end)
     });
     let contents = match read {

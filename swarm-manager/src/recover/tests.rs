@@ -6,9 +6,9 @@ use clap::Parser as _;
 use redb::Database;
 
 use super::{RecoverArgs, run};
-use crate::raft::{
-    database::{LOG, META, StateDb, database_file},
-    sample::{NODE, fill},
+use crate::raft::storage::{
+    LOG, META, StateDb, database_file,
+    tests::fixture::{NODE, fill},
 };
 
 /// Runs the command. Returns whether the state is sound and the output, or else the error.
@@ -100,7 +100,7 @@ fn a_damaged_tail_is_dropped_only_with_consent() {
     fill(dir.path());
     // two entries after the snapshot
     let db = StateDb::open(dir.path()).unwrap();
-    let entries = [15, 16].map(crate::raft::sample::entry);
+    let entries = [15, 16].map(crate::raft::storage::tests::fixture::entry);
     db.append(&entries).unwrap();
     drop(db);
     damage_entry(dir.path(), 16);
@@ -155,7 +155,9 @@ fn damaged_records_or_snapshots_require_a_new_cluster() {
 fn a_cluster_with_one_manager_is_made_from_the_readable_entries() {
     let dir = tempfile::tempdir().unwrap();
     let db = StateDb::open(dir.path()).unwrap();
-    let entries: Vec<_> = (0..6).map(crate::raft::sample::entry).collect();
+    let entries: Vec<_> = (0..6)
+        .map(crate::raft::storage::tests::fixture::entry)
+        .collect();
     db.append(&entries).unwrap();
     drop(db);
     damage_meta(dir.path(), "member");
@@ -165,11 +167,11 @@ fn a_cluster_with_one_manager_is_made_from_the_readable_entries() {
     let flags = ["--truncate-corrupt-tail", "--force-new-cluster"];
     let refused = recover(dir.path(), &flags).unwrap_err();
     assert!(refused.contains("which node this is"), "{refused}");
-    let db_member = crate::raft::sample::this_member();
-    let sealer = crate::raft::seal::Sealer::open(dir.path(), false, None).unwrap();
+    let db_member = crate::raft::storage::tests::fixture::this_member();
+    let sealer = crate::raft::storage::seal::Sealer::open(dir.path(), false, None).unwrap();
     let database = Database::open(database_file(dir.path())).unwrap();
     let db = StateDb::of(database, dir.path(), sealer).unwrap();
-    db.put_meta(crate::raft::database::key::MEMBER, &db_member)
+    db.put_meta(crate::raft::storage::key::MEMBER, &db_member)
         .unwrap();
     drop(db);
     let (sound, text) = recover(dir.path(), &flags).unwrap();
@@ -187,12 +189,16 @@ fn a_cluster_with_one_manager_is_made_from_the_readable_entries() {
 fn a_backup_is_made_from_a_state_without_its_certificates() {
     let dir = tempfile::tempdir().unwrap();
     let db = StateDb::open(dir.path()).unwrap();
-    let member = crate::raft::sample::this_member();
-    db.put_meta(crate::raft::database::key::MEMBER, &member)
+    let member = crate::raft::storage::tests::fixture::this_member();
+    db.put_meta(crate::raft::storage::key::MEMBER, &member)
         .unwrap();
-    let entries: Vec<_> = (0..6).map(crate::raft::sample::entry).collect();
+    let entries: Vec<_> = (0..6)
+        .map(crate::raft::storage::tests::fixture::entry)
+        .collect();
     db.append(&entries).unwrap();
-    let expected = crate::raft::rebuild::Contents::read(&db).unwrap().store;
+    let expected = crate::raft::storage::rebuild::Contents::read(&db)
+        .unwrap()
+        .store;
     drop(db);
     let file = dir.path().join("backup");
     let flags = ["--backup", file.to_str().unwrap()];

@@ -2,7 +2,7 @@
 //! a fuzz target; those of the command line's private parsers are in `swarm_manager_cli::fuzz`.
 
 // The manager is a binary, which no crate can depend on.
-#[path = "../../../swarm-manager/src/raft/journal/record.rs"]
+#[path = "../../../swarm-manager/src/raft/storage/journal/record.rs"]
 mod record;
 
 use std::net::IpAddr;

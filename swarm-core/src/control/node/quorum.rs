@@ -1,0 +1,64 @@
+//! Whether the remaining managers have a quorum after one of them was removed.
+
+use alloc::collections::BTreeSet;
+
+use crate::control::{Code, ControlError};
+use crate::{model::Role, store::Store};
+
+/// Refusal to demote the last manager.
+const LAST_MANAGER: &str = "attempting to demote the last manager of the swarm";
+/// Refusal to demote a manager without which the others would have no quorum.
+const LOSS_OF_QUORUM: &str =
+    "can't remove member from the raft: this would result in a loss of quorum";
+
+/// The refusal to remove the only member of Raft. If other nodes were promoted and are no members yet, the text names the quorum.
+pub(super) fn only_member(store: &Store) -> ControlError {
+    let managers = store.nodes().filter(|node| node.spec.role == Role::Manager);
+    last_manager(managers.count() > 1)
+}
+
+/// The same when it is known whether others are promoted.
+pub(super) fn last_manager(others_promoted: bool) -> ControlError {
+    let text = if others_promoted {
+        LOSS_OF_QUORUM
+    } else {
+        LAST_MANAGER
+    };
+    ControlError::new(Code::FailedPrecondition, text)
+}
+
+/// Refuses to remove `gone` from `members` unless a majority of the remaining members is among those that answer. Otherwise neither
+/// this change nor any later one could be committed.
+pub fn check_quorum_without<T: Ord>(
+    members: &BTreeSet<T>,
+    answering: &BTreeSet<T>,
+    gone: &T,
+) -> Result<(), ControlError> {
+    let rest = members.iter().filter(|member| *member != gone);
+    let answer = rest.clone().filter(|member| answering.contains(*member));
+    if answer.count() > rest.count() / 2 {
+        return Ok(());
+    }
+    Err(ControlError::new(Code::FailedPrecondition, LOSS_OF_QUORUM))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_majority_of_the_remaining_members_must_answer() {
+        let set = |members: &[u64]| members.iter().copied().collect::<BTreeSet<_>>();
+        for (members, answering, gone, allowed) in [
+            (&[1, 2, 3][..], &[1, 2, 3][..], 2, true),
+            (&[1, 2, 3], &[1, 2], 3, true),
+            (&[1, 2, 3], &[1, 2], 2, false),
+            (&[1, 2], &[1, 2], 2, true),
+            (&[1, 2, 3, 4, 5], &[1, 2, 3], 5, true),
+            (&[1, 2, 3, 4, 5], &[1, 2, 3], 3, false),
+        ] {
+            let checked = check_quorum_without(&set(members), &set(answering), &gone);
+            assert_eq!(checked.is_ok(), allowed, "{members:?} {answering:?} {gone}");
+        }
+    }
+}

@@ -1,0 +1,78 @@
+//! What becomes of the nodes when a swarm is restored from a backup.
+
+use alloc::borrow::ToOwned as _;
+use core::time::Duration;
+
+use crate::control::{ControlError, NewNode, add_node};
+use crate::{
+    model::{Node, NodeState},
+    store::{Object, Store, Transaction},
+    time::Timestamp,
+};
+
+/// How long the workers of a restored swarm keep their tasks without a session. The operator may
+/// have to point each one to the new manager, and a task that is moved meanwhile leaves its
+/// volumes behind.
+pub const REJOIN_GRACE: Duration = Duration::from_mins(15);
+
+/// The status message of such a worker. It is stored, and later leaders recognise the node by it.
+const AWAITED: &str = "waiting for the node to rejoin the restored swarm";
+/// The status message of the backup's managers.
+const REPLACED: &str = "manager was replaced by a restore";
+
+/// Adds the node that restores a backup. The backup's managers are down, so their tasks are
+/// rescheduled at once. Its workers get [`REJOIN_GRACE`]. Roles are left to
+/// [`force_new_cluster`](crate::control::force_new_cluster), which comes next.
+pub fn restore(store: &Store, new: NewNode, now: Timestamp) -> Result<Transaction, ControlError> {
+    let mut transaction = add_node(store, new, now)?;
+    let alive = |node: &&Node| node.status.state != NodeState::Down;
+    for node in store.nodes().filter(alive) {
+        let (state, message) = match node.manager {
+            Some(_) => (NodeState::Down, REPLACED),
+            None => (NodeState::Unknown, AWAITED),
+        };
+        let (mut node, version) = (node.clone(), node.meta.version);
+        node.status.state = state;
+        node.status.since = now;
+        message.clone_into(&mut node.status.message);
+        transaction = transaction.put(Object::Node(node), version);
+    }
+    Ok(transaction)
+}
+
+/// Whether a node has had no session since the swarm was restored.
+pub(crate) fn is_awaited(node: &Node) -> bool {
+    node.status.state == NodeState::Unknown && node.status.message == AWAITED
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{
+        leader::Leader,
+        model::Role,
+        testing::{Cluster, id, new_node},
+    };
+
+    #[test]
+    fn managers_are_down_at_once_and_workers_only_after_the_grace_period() {
+        let mut cluster = Cluster::new(&["n1", "n2", "n3"]);
+        let manager = crate::model::ManagerStatus::new(1, "10.0.0.1:2377".parse().unwrap());
+        cluster.edit_node("n1", |node| node.manager = Some(manager));
+        let new = new_node("n4", Role::Manager);
+        cluster.commit(restore(&cluster.store, new, cluster.now).unwrap());
+        cluster.leader = Leader::new(cluster.uptime, None);
+        cluster.silent.extend([id("n1"), id("n2"), id("n3")]);
+        cluster.register("n4");
+        let states = |cluster: &Cluster| ["n1", "n2", "n3"].map(|name| cluster.node_state(name));
+        let (down, unknown) = (NodeState::Down, NodeState::Unknown);
+        assert_eq!(states(&cluster), [down, unknown, unknown]);
+        let minute = Duration::from_mins(1);
+        cluster.pass(REJOIN_GRACE.saturating_sub(minute));
+        assert_eq!(states(&cluster), [down, unknown, unknown]);
+        cluster.silent.retain(|node| *node != id("n3"));
+        cluster.register("n3");
+        cluster.pass(2 * minute);
+        assert_eq!(states(&cluster), [down, down, NodeState::Ready]);
+    }
+}

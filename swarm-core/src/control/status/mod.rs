@@ -1,0 +1,4 @@
+//! TODO
+
+pub(crate) mod port_conflicts;
+pub(crate) mod task_counts;

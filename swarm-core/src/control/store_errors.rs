@@ -1,0 +1,91 @@
+//! What the store refuses, in the words that users read.
+
+use alloc::format;
+
+use super::{Code, ControlError, Reason, node::quorum::last_manager};
+use crate::{
+    model::PublishMode,
+    store::{Conflict, StoreError},
+};
+
+impl From<StoreError> for ControlError {
+    /// The texts SwarmKit gives for a lost race.
+    fn from(error: StoreError) -> Self {
+        match error {
+            StoreError::Stale { .. } => Self::new(Code::Aborted, "update out of sequence"),
+            StoreError::NameTaken { kind, name } => Self::new(
+                Code::AlreadyExists,
+                format!("name conflicts with an existing object: {kind} {name} already exists"),
+            ),
+            StoreError::Overtaken(conflict) => conflict.into(),
+            StoreError::SecondCluster { .. } => {
+                Self::new(Code::FailedPrecondition, format!("{error}"))
+            }
+        }
+    }
+}
+
+impl From<Conflict> for ControlError {
+    fn from(conflict: Conflict) -> Self {
+        let (code, text) = match conflict {
+            Conflict::NoNetwork(id) => (Code::NotFound, format!("network {id} not found")),
+            Conflict::NoIngress => (
+                Code::FailedPrecondition,
+                "service needs ingress network, but no ingress network is present".into(),
+            ),
+            Conflict::PortTaken {
+                port,
+                holder,
+                name,
+                mode,
+            } => {
+                let how = match mode {
+                    PublishMode::Ingress => "an ingress port",
+                    PublishMode::Host => "a host-published port",
+                };
+                let text = format!(
+                    "port '{port}' is already in use by service '{name}' ({holder}) as {how}"
+                );
+                (Code::InvalidArgument, text)
+            }
+            Conflict::SecondIngress(id) => {
+                let text = format!("ingress network ({id}) is already present");
+                return Self::new(Code::AlreadyExists, text).because(Reason::IngressPresent);
+            }
+            Conflict::SubnetTaken {
+                subnet,
+                holder,
+                name,
+            } => (
+                Code::FailedPrecondition,
+                format!("subnet {subnet} overlaps with network {name} ({holder})"),
+            ),
+            Conflict::IngressInUse(user) => (
+                Code::FailedPrecondition,
+                format!("ingress network cannot be removed because service {user} depends on it"),
+            ),
+            Conflict::NetworkInUse { network, user } => (
+                Code::FailedPrecondition,
+                format!("network {network} is in use by service {user}"),
+            ),
+            Conflict::NoFile { kind, name } => (
+                Code::InvalidArgument,
+                format!("{} not found: {name}", kind.name()),
+            ),
+            Conflict::FileInUse { kind, name, users } => {
+                let services = if users.len() == 1 {
+                    "service"
+                } else {
+                    "services"
+                };
+                let (kind, users) = (kind.name(), users.join(", "));
+                (
+                    Code::InvalidArgument,
+                    format!("{kind} '{name}' is in use by the following {services}: {users}"),
+                )
+            }
+            Conflict::LastManager { others_promoted } => return last_manager(others_promoted),
+        };
+        Self::new(code, text)
+    }
+}

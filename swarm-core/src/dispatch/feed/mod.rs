@@ -1,0 +1,369 @@
+//! What nodes know of each other, kept once for all of them: a log of changes for each network, one of the peers and one of the services.
+//! The session of a node is a place in these logs. A change therefore costs a look at the changed objects, and for each node that it
+//! concerns the sending of the result; no session goes through the whole state of the cluster.
+//!
+//! ```text
+//!  store changes ─► Feed::follow ─► peers      ──┐
+//!                                   services    ─┼─► Feed::next ─► delta of one node
+//!                                   network ... ─┘        ▲
+//!                                        the node's own tasks and files, and its place
+//! ```
+
+pub(crate) mod sync;
+pub(crate) mod topic;
+
+use alloc::{
+    collections::{BTreeMap, BTreeSet},
+    vec::Vec,
+};
+use core::net::{Ipv4Addr, SocketAddr};
+
+use super::{
+    Assignment, AssignmentKey, Assignments, Delta, ServiceInfo, delta::key_of, feed::topic::Topic,
+    view,
+};
+use crate::{
+    id::{NetworkId, NodeId, ServiceId},
+    model::{Attachment, TaskState},
+    store::{ObjectId, Store},
+};
+
+/// The logs. `T` is the form in which assignments are sent, so that each is encoded once.
+#[derive(Debug)]
+pub struct Feed<T> {
+    pub(super) encode: fn(&Assignment) -> T,
+    /// Index of the store that the logs reflect; `None` before the first look.
+    pub(super) seen: Option<u64>,
+    pub(super) peers: Topic<AssignmentKey, T>,
+    pub(super) services: Topic<ServiceId, Known<T>>,
+    /// Services that all nodes know, because they publish ports through the mesh.
+    pub(super) published: Topic<ServiceId, T>,
+    pub(super) networks: BTreeMap<NetworkId, OnNetwork<T>>,
+    /// The addresses of live tasks and of nodes.
+    pub(super) held: BTreeMap<ObjectId, Vec<(NetworkId, Ipv4Addr)>>,
+    /// When the node, or one of its tasks, last changed.
+    pub(super) touched: BTreeMap<NodeId, u64>,
+    /// When the ingress network, which all nodes carry, appeared, or any network vanished.
+    pub(super) networks_changed: u64,
+    pub(super) managers: BTreeMap<NodeId, SocketAddr>,
+    /// When the cluster object or a manager's address last changed.
+    pub(super) cluster_changed: u64,
+}
+
+/// What the nodes know that carry a network.
+#[derive(Debug)]
+pub(super) struct OnNetwork<T> {
+    /// The network itself and its endpoints.
+    pub(super) items: Topic<AssignmentKey, T>,
+    pub(super) services: Topic<ServiceId, T>,
+}
+
+/// A service, and which nodes have to know it.
+#[derive(Clone, Debug, PartialEq)]
+pub(super) struct Known<T> {
+    /// With the virtual addresses on all networks.
+    pub(super) info: ServiceInfo,
+    pub(super) networks: BTreeSet<NetworkId>,
+    pub(super) is_published: bool,
+    pub(super) encoded: T,
+}
+
+/// The place of one node's session.
+#[derive(Debug)]
+pub struct Cursor<T> {
+    /// Index of the store that the last delta reflects; `None` before the first.
+    index: Option<u64>,
+    own: Own<T>,
+}
+
+impl<T> Default for Cursor<T> {
+    fn default() -> Self {
+        Self {
+            index: None,
+            own: Own {
+                items: BTreeMap::new(),
+                networks: BTreeSet::new(),
+                services: BTreeSet::new(),
+            },
+        }
+    }
+}
+
+/// What follows from a node's own tasks.
+#[derive(Debug)]
+struct Own<T> {
+    /// Assignments that no other node has.
+    items: BTreeMap<AssignmentKey, Item<T>>,
+    /// The networks that it carries.
+    networks: BTreeSet<NetworkId>,
+    /// The services whose tasks publish ports on it alone.
+    services: BTreeSet<ServiceId>,
+}
+
+/// An assignment of one node, and what in it may change.
+#[derive(Clone, Debug)]
+struct Item<T> {
+    mark: Mark,
+    sent: T,
+}
+
+/// Assignments with the same mark are the same to their node.
+#[derive(Clone, Debug, PartialEq)]
+enum Mark {
+    /// The specification of a task never changes, and its node has itself reported its states. All that the node has to know of them is that
+    /// the managers have seen the task run: a task that its node forgets must not run twice.
+    Task {
+        desired: TaskState,
+        has_run: bool,
+        attachments: Vec<Attachment>,
+    },
+    /// The content of secrets and configs never changes.
+    File,
+    Address(Attachment),
+}
+
+/// Changes of a node's assignments; `None` is a removal.
+type Changes<T> = BTreeMap<AssignmentKey, Option<T>>;
+
+impl<T: Clone + PartialEq> Feed<T> {
+    /// An empty feed that sends assignments in this form.
+    pub fn new(encode: fn(&Assignment) -> T) -> Self {
+        Self {
+            encode,
+            seen: None,
+            peers: Topic::new(0),
+            services: Topic::new(0),
+            published: Topic::new(0),
+            networks: BTreeMap::new(),
+            held: BTreeMap::new(),
+            touched: BTreeMap::new(),
+            networks_changed: 0,
+            managers: BTreeMap::new(),
+            cluster_changed: 0,
+        }
+    }
+
+    /// What has changed for a node since its last delta. `None` if nothing has.
+    pub fn next(
+        &mut self,
+        store: &Store,
+        node: &NodeId,
+        cursor: &mut Cursor<T>,
+    ) -> Option<Delta<T>> {
+        self.follow(store);
+        let since = cursor.index.replace(store.index());
+        let is_same = since.is_some_and(|since| !self.concerns(node, since));
+        let fresh = (!is_same).then(|| self.own(store, node, &cursor.own));
+        let now = fresh.as_ref().unwrap_or(&cursor.own);
+        let changes = since.and_then(|since| self.changes(node, since, &cursor.own, now));
+        let delta = match changes {
+            None => Some(self.snapshot(node, now)),
+            Some(changes) if changes.is_empty() => None,
+            Some(changes) => Some(delta(changes)),
+        };
+        let delta = delta.map(|delta| Delta {
+            index: store.index(),
+            ..delta
+        });
+        if let Some(fresh) = fresh {
+            cursor.own = fresh;
+        }
+        delta
+    }
+
+    /// Whether a node's own part may have changed after `index`.
+    fn concerns(&self, node: &NodeId, index: u64) -> bool {
+        let touched = self.touched.get(node).copied().unwrap_or_default();
+        touched.max(self.networks_changed) > index
+    }
+
+    /// Whether the cluster object or a manager's address has changed after `index`.
+    pub fn has_new_settings(&self, index: u64) -> bool {
+        self.cluster_changed > index
+    }
+
+    /// The addresses of the managers.
+    pub const fn managers(&self) -> &BTreeMap<NodeId, SocketAddr> {
+        &self.managers
+    }
+
+    /// A node's own part. What it was before is used again as far as it is the same.
+    fn own(&self, store: &Store, node: &NodeId, before: &Own<T>) -> Own<T> {
+        let mut items = BTreeMap::new();
+        let mut add = |key: AssignmentKey, mark: Mark, make: &dyn Fn() -> Assignment| {
+            let known = before.items.get(&key).filter(|known| known.mark == mark);
+            let item = known.cloned().unwrap_or_else(|| Item {
+                mark,
+                sent: (self.encode)(&make()),
+            });
+            items.insert(key, item);
+        };
+        for task in view::tasks(store, node) {
+            let mark = Mark::Task {
+                desired: task.desired_state,
+                has_run: task.status.state >= TaskState::Running,
+                attachments: task.attachments.clone(),
+            };
+            let key = AssignmentKey::Task(task.id.clone());
+            add(key, mark, &|| Assignment::Task(task.clone()));
+        }
+        for file in view::files(store, node) {
+            let key = AssignmentKey::File(file.id.clone());
+            add(key, Mark::File, &|| view::file(file));
+        }
+        if let Some(address) = store.node(node).and_then(|node| node.attachment.as_ref()) {
+            let mark = Mark::Address(address.clone());
+            let make = || Assignment::IngressAddress(address.clone());
+            add(AssignmentKey::IngressAddress, mark, &make);
+        }
+        Own {
+            items,
+            networks: view::networks_of(store, node),
+            services: view::services_on(store, node),
+        }
+    }
+
+    /// All assignments of a node.
+    fn snapshot(&self, node: &NodeId, own: &Own<T>) -> Delta<T> {
+        let this = AssignmentKey::Peer(node.clone());
+        let peers = self.peers.items().filter(|(key, _)| **key != this);
+        let networks = own.networks.iter().filter_map(|id| self.networks.get(id));
+        let shared = networks.flat_map(|on| on.items.items()).chain(peers);
+        let services = self.services.items().filter(|(id, _)| self.sees(own, id));
+        let services = services.map(|(_, service)| self.service(own, service));
+        let own = own.items.values().map(|item| item.sent.clone());
+        Delta {
+            snapshot: true,
+            upserts: own
+                .chain(shared.map(|(_, item)| item.clone()))
+                .chain(services)
+                .collect(),
+            ..Delta::default()
+        }
+    }
+
+    /// The changes after `since` for a node, whose own part was `before` then and is `now`. `None` if a log does not reach back that
+    /// far.
+    fn changes(
+        &self,
+        node: &NodeId,
+        since: u64,
+        before: &Own<T>,
+        now: &Own<T>,
+    ) -> Option<Changes<T>> {
+        let mut changes = Changes::new();
+        for (key, item) in &now.items {
+            let known = before.items.get(key);
+            if known.is_none_or(|known| known.mark != item.mark) {
+                changes.insert(key.clone(), Some(item.sent.clone()));
+            }
+        }
+        let gone = before.items.keys();
+        let gone = gone.filter(|key| !now.items.contains_key(*key));
+        changes.extend(gone.map(|key| (key.clone(), None)));
+        let this = AssignmentKey::Peer(node.clone());
+        for key in self.peers.since(since)? {
+            if *key != this {
+                changes.insert(key.clone(), self.peers.get(key).cloned());
+            }
+        }
+        self.network_changes(since, before, now, &mut changes)?;
+        self.service_changes(since, before, now, &mut changes)?;
+        Some(changes)
+    }
+
+    fn network_changes(
+        &self,
+        since: u64,
+        before: &Own<T>,
+        now: &Own<T>,
+        changes: &mut Changes<T>,
+    ) -> Option<()> {
+        for id in before.networks.union(&now.networks) {
+            let topic = &self.networks.get(id)?.items;
+            let is_kept = now.networks.contains(id);
+            if is_kept && !before.networks.contains(id) {
+                let all = topic.items();
+                changes.extend(all.map(|(key, item)| (key.clone(), Some(item.clone()))));
+                continue;
+            }
+            for key in topic.since(since)? {
+                let item = topic.get(key).filter(|_| is_kept);
+                changes.insert(key.clone(), item.cloned());
+            }
+            if !is_kept {
+                changes.extend(topic.items().map(|(key, _)| (key.clone(), None)));
+            }
+        }
+        Some(())
+    }
+
+    fn service_changes(
+        &self,
+        since: u64,
+        before: &Own<T>,
+        now: &Own<T>,
+        changes: &mut Changes<T>,
+    ) -> Option<()> {
+        let mut looked_at = self.published.since(since)?;
+        for id in before.networks.union(&now.networks) {
+            let services = &self.networks.get(id)?.services;
+            looked_at.extend(services.since(since)?);
+            if before.networks.contains(id) != now.networks.contains(id) {
+                looked_at.extend(services.items().map(|(id, _)| id));
+            }
+        }
+        let changed = self.services.since(since)?.into_iter();
+        looked_at.extend(changed.filter(|id| now.services.contains(*id)));
+        looked_at.extend(before.services.symmetric_difference(&now.services));
+        for id in looked_at {
+            let service = self.services.get(id).filter(|_| self.sees(now, id));
+            let item = service.map(|service| self.service(now, service));
+            changes.insert(AssignmentKey::Service(id.clone()), item);
+        }
+        Some(())
+    }
+
+    /// Whether a node needs to know the service.
+    fn sees(&self, own: &Own<T>, id: &ServiceId) -> bool {
+        self.services.get(id).is_some_and(|service| {
+            service.is_published
+                || own.services.contains(id)
+                || !service.networks.is_disjoint(&own.networks)
+        })
+    }
+
+    /// The service as a node sees it: without its virtual addresses on networks that the node does not carry.
+    fn service(&self, own: &Own<T>, service: &Known<T>) -> T {
+        let carried = |network: &NetworkId| own.networks.contains(network);
+        let mut vips = service.info.virtual_ips.iter();
+        if vips.all(|vip| carried(&vip.network)) {
+            return service.encoded.clone();
+        }
+        let mut info = service.info.clone();
+        info.virtual_ips.retain(|vip| carried(&vip.network));
+        (self.encode)(&Assignment::Service(info))
+    }
+}
+
+fn delta<T>(changes: Changes<T>) -> Delta<T> {
+    let mut delta = Delta::default();
+    for (key, item) in changes {
+        match item {
+            Some(item) => delta.upserts.push(item),
+            None => delta.removals.push(key),
+        }
+    }
+    delta
+}
+
+/// The assignment set of a node.
+pub fn assignments_for(store: &Store, id: &NodeId) -> Assignments {
+    if store.node(id).is_none() {
+        return Assignments::new();
+    }
+    let mut feed = Feed::new(Assignment::clone);
+    let all = feed.next(store, id, &mut Cursor::default());
+    let items = all.into_iter().flat_map(|delta| delta.upserts);
+    items.map(|item| (key_of(&item), item)).collect()
+}

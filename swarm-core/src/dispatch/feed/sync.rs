@@ -1,0 +1,201 @@
+//! Keeps the logs of a [`Feed`] up to date with the store.
+
+use alloc::{collections::BTreeSet, vec::Vec};
+use core::net::Ipv4Addr;
+
+use super::{Known, OnNetwork, topic::Topic};
+use crate::dispatch::{Assignment, AssignmentKey, Feed, view};
+use crate::{
+    id::{NetworkId, NodeId, ServiceId},
+    model::{Attachment, Service, Task},
+    store::{ObjectId, Store, Touched},
+};
+
+impl<T: Clone + PartialEq> Feed<T> {
+    /// Reads what has changed in the store since the last call.
+    pub(super) fn follow(&mut self, store: &Store) {
+        let seen = self.seen.replace(store.index());
+        if seen == self.seen {
+            return;
+        }
+        match seen.and_then(|seen| store.changes_since(seen)) {
+            Some(changes) => {
+                for touched in changes {
+                    self.note(store, touched);
+                }
+            }
+            None => self.start(store),
+        }
+    }
+
+    /// Begins again with the whole store. Every session then gets a snapshot.
+    fn start(&mut self, store: &Store) {
+        let index = store.index();
+        *self = Self {
+            seen: Some(index),
+            peers: Topic::new(index),
+            services: Topic::new(index),
+            published: Topic::new(index),
+            cluster_changed: index,
+            networks_changed: index,
+            ..Self::new(self.encode)
+        };
+        for network in store.networks() {
+            self.note_network(store, &network.id);
+        }
+        for task in store.tasks() {
+            self.note_holder(store, ObjectId::Task(task.id.clone()), addresses(task));
+        }
+        for node in store.nodes() {
+            self.note_node(store, &node.id);
+        }
+        for service in store.services() {
+            self.note_service(store, &service.id);
+        }
+    }
+
+    fn note(&mut self, store: &Store, touched: &Touched) {
+        let index = store.index();
+        match &touched.id {
+            ObjectId::Cluster(_) => self.cluster_changed = index,
+            ObjectId::Node(id) => self.note_node(store, id),
+            ObjectId::Service(id) => self.note_service(store, id),
+            ObjectId::Network(id) => self.note_network(store, id),
+            ObjectId::Task(id) => {
+                if let Some(node) = &touched.node {
+                    self.touched.insert(node.clone(), index);
+                }
+                let held = store.task(id).map_or(&[][..], addresses);
+                self.note_holder(store, touched.id.clone(), held);
+            }
+            // The content never changes, and a node gets it together with a task.
+            ObjectId::File(..) => {}
+        }
+    }
+
+    fn known(&self, service: &Service) -> Known<T> {
+        let info = view::service(service, |_| true);
+        let networks = service.spec.task.networks.iter();
+        Known {
+            networks: networks.map(|config| config.network.clone()).collect(),
+            is_published: view::is_published(service),
+            encoded: (self.encode)(&Assignment::Service(info.clone())),
+            info,
+        }
+    }
+
+    fn note_service(&mut self, store: &Store, id: &ServiceId) {
+        let index = store.index();
+        let now = store.service(id).map(|service| self.known(service));
+        let published = now.as_ref().filter(|now| now.is_published);
+        let published = published.map(|now| now.encoded.clone());
+        self.published.set(index, id.clone(), published);
+        let before = self.services.get(id);
+        let networks = before.iter().copied().chain(&now);
+        let networks: BTreeSet<&NetworkId> = networks.flat_map(|known| &known.networks).collect();
+        for network in networks {
+            if let Some(on) = self.networks.get_mut(network) {
+                let here = now.as_ref().filter(|now| now.networks.contains(network));
+                let here = here.map(|now| now.encoded.clone());
+                on.services.set(index, id.clone(), here);
+            }
+        }
+        self.services.set(index, id.clone(), now);
+    }
+
+    fn note_node(&mut self, store: &Store, id: &NodeId) {
+        let index = store.index();
+        let node = store.node(id);
+        let peer = node.and_then(view::peer).map(Assignment::Peer);
+        let peer = peer.map(|peer| (self.encode)(&peer));
+        self.peers.set(index, AssignmentKey::Peer(id.clone()), peer);
+        let manager = node.and_then(|node| Some(node.manager.as_ref()?.addr));
+        if self.managers.get(id) != manager.as_ref() {
+            self.cluster_changed = index;
+            match manager {
+                Some(addr) => drop(self.managers.insert(id.clone(), addr)),
+                None => drop(self.managers.remove(id)),
+            }
+        }
+        match node {
+            Some(_) => drop(self.touched.insert(id.clone(), index)),
+            None => drop(self.touched.remove(id)),
+        }
+        let held = node.map_or(&[][..], |node| node.attachment.as_slice());
+        self.note_holder(store, ObjectId::Node(id.clone()), held);
+        // The endpoints of its tasks depend on whether it can be reached, and on its name.
+        for task in store.tasks_of_node(id) {
+            for attachment in addresses(task) {
+                self.note_address(store, &attachment.network, attachment.address);
+            }
+        }
+    }
+
+    fn note_network(&mut self, store: &Store, id: &NetworkId) {
+        let index = store.index();
+        let found = store.network(id).filter(|found| view::is_allocated(found));
+        let Some(network) = found else {
+            if self.networks.remove(id).is_some() {
+                self.networks_changed = index;
+            }
+            return;
+        };
+        let is_new = !self.networks.contains_key(id);
+        let item = (self.encode)(&view::network(network));
+        let on = self.networks.entry(id.clone());
+        let on = on.or_insert_with(|| OnNetwork {
+            items: Topic::new(index),
+            services: Topic::new(index),
+        });
+        let key = AssignmentKey::Network(id.clone());
+        on.items.set(index, key, Some(item));
+        if is_new {
+            for service in store.services_of_network(id) {
+                self.note_service(store, &service.id);
+            }
+            for (address, _holder) in store.address_holders(id) {
+                self.note_address(store, id, address);
+            }
+            if network.spec.ingress {
+                self.networks_changed = index;
+            }
+        }
+    }
+
+    /// Looks at the addresses that an object has and had.
+    fn note_holder(&mut self, store: &Store, id: ObjectId, now: &[Attachment]) {
+        let now = now.iter();
+        let now: Vec<(NetworkId, Ipv4Addr)> = now
+            .map(|attachment| (attachment.network.clone(), attachment.address))
+            .collect();
+        let before = self.held.remove(&id).unwrap_or_default();
+        for (network, address) in before.iter().chain(&now) {
+            self.note_address(store, network, *address);
+        }
+        if !now.is_empty() {
+            self.held.insert(id, now);
+        }
+    }
+
+    fn note_address(&mut self, store: &Store, network: &NetworkId, address: Ipv4Addr) {
+        let Some(on) = self.networks.get_mut(network) else {
+            return;
+        };
+        let item = store.network(network).and_then(|network| {
+            let holder = store.tables().holder(&network.id, address)?;
+            view::endpoint(store, network, address, holder)
+        });
+        let item = item.map(|item| (self.encode)(&Assignment::Endpoint(item)));
+        let key = AssignmentKey::Endpoint(network.clone(), address);
+        on.items.set(store.index(), key, item);
+    }
+}
+
+/// The addresses that a task has. An ended one keeps its attachments only for display.
+fn addresses(task: &Task) -> &[Attachment] {
+    if task.status.state.is_terminal() {
+        &[]
+    } else {
+        &task.attachments
+    }
+}

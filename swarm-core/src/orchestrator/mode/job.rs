@@ -1,0 +1,62 @@
+//! Jobs: services whose tasks run until they have succeeded. A failed task is replaced as the restart policy allows, a task that
+//! succeeded never. Every update of a job runs all of it again: the tasks of earlier runs are removed.
+
+use alloc::collections::BTreeSet;
+
+use crate::orchestrator::{
+    Context, NewTask, Plan, restart,
+    slots::{Slot, SlotKey, Slots},
+};
+use crate::{
+    limits,
+    model::{Service, Task, TaskState},
+};
+
+/// Whether the task belongs to the job's current run. Tasks of other services always do.
+pub(super) fn is_of_current_run(service: &Service, task: &Task) -> bool {
+    service.job_status.map(|job| job.iteration) == task.job_iteration
+}
+
+pub(super) fn remove_earlier_runs(context: Context<'_>, plan: &mut Plan) {
+    for task in context.draft.tasks_of_service(&context.service.id) {
+        if !is_of_current_run(context.service, task) {
+            plan.stop(&task.id, TaskState::Remove);
+        }
+    }
+}
+
+/// Whether a task of the job has succeeded in this slot. Tasks of other services may exit with code 0 and be started again.
+pub(super) fn has_succeeded(slot: &Slot<'_>) -> bool {
+    let mut tasks = slot.tasks.iter();
+    tasks.any(|task| task.job_iteration.is_some() && task.status.state == TaskState::Complete)
+}
+
+/// Replicated jobs: one slot for each wanted success, of which only some are worked on at the same time.
+pub(super) fn decide(
+    context: Context<'_>,
+    slots: &Slots<'_>,
+    max_concurrent: u64,
+    total_completions: u64,
+    plan: &mut Plan,
+) {
+    let mut taken = BTreeSet::new();
+    let mut busy = 0u64;
+    for (key, slot) in &slots.by_key {
+        if has_succeeded(slot) {
+            taken.insert(key.clone());
+        } else if restart::is_filled(slot) {
+            taken.insert(key.clone());
+            // A task that failed for good leaves room for others.
+            busy = busy.saturating_add(u64::from(!restart::is_finished(slot)));
+            restart::tend(context, key, slot, true, plan);
+        }
+    }
+    let free = (0..total_completions)
+        .map(SlotKey::Number)
+        .filter(|key| !taken.contains(key));
+    let max_concurrent = max_concurrent.min(limits::most_tasks(&context.service.spec));
+    let room = usize::try_from(max_concurrent.saturating_sub(busy)).unwrap_or(usize::MAX);
+    for key in free.take(room.min(context.draft.capacity().objects)) {
+        plan.create(NewTask::at_once(key));
+    }
+}

@@ -1,0 +1,5 @@
+//! TODO
+
+pub(crate) mod global;
+pub(crate) mod job;
+pub(crate) mod replicated;

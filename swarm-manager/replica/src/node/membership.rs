@@ -1,0 +1,253 @@
+//! Changes to the Raft membership: adding and removing voters, changing their addresses, and handing over the leadership.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+    time::Duration,
+};
+
+use openraft::{
+    ChangeMembers, Instant as _, RaftMetrics,
+    async_runtime::watch::WatchReceiver as _,
+    errors::{ClientWriteError, RaftError},
+    type_config::TypeConfigExt as _,
+};
+use swarm_core::{
+    control::{Code, ControlError, RaftMember, UnreadableMember, check_quorum_without},
+    id::NodeId,
+    leader::Lost,
+};
+
+use crate::{
+    node::{
+        RaftNode,
+        errors::{refused, too_late},
+    },
+    platform::Platform,
+    timing::{
+        CATCH_UP_TIMEOUT, FIRST_ANSWERS, HAND_OVER_TIMEOUT, HEIR_HEARD_WITHIN, LAST_WRITES,
+        LOST_AFTER, UNREACHABLE_AFTER, WRITE_TIMEOUT,
+    },
+    types::{Member, RaftId},
+};
+
+/// How many entries a voter may be behind and still take over the leadership.
+const MAX_HEIR_LAG: u64 = 500;
+
+impl<P: Platform> RaftNode<P> {
+    /// Makes another manager a voter. It is first added as a learner and becomes a voter once it has caught up.
+    pub async fn add_voter(&self, id: RaftId, member: Member) -> Result<(), ControlError> {
+        let join = async {
+            self.raft().add_learner(id, member, true).await?;
+            let promote = ChangeMembers::AddVoterIds(BTreeSet::from([id]));
+            self.raft().change_membership(promote, false).await?;
+            Ok::<(), RaftError<P::Types, ClientWriteError<P::Types>>>(())
+        };
+        let failure = match P::Types::timeout(CATCH_UP_TIMEOUT, join).await {
+            Ok(Ok(())) => return Ok(()),
+            Ok(Err(error)) => refused(&error),
+            Err(_elapsed) => ControlError::new(
+                Code::DeadlineExceeded,
+                "the joining manager did not catch up in time; can the other managers reach its advertised address?",
+            ),
+        };
+        if let Err(error) = self.remove_member(id).await {
+            tracing::warn!(raft_id = id, %error, "a manager that failed to join is still a learner");
+        }
+        Err(failure)
+    }
+
+    /// Waits until this manager has applied the log entry that makes it a voter, and returns whether that happened in time.
+    /// Before that it knows neither the other members nor the cluster's settings.
+    pub async fn await_membership(&self, limit: Duration) -> bool {
+        let is_voter = |metrics: &RaftMetrics<P::Types>| {
+            let membership = &metrics.membership_config;
+            let since = membership.log_id().map(|id| id.index);
+            let counts = membership.voter_ids().any(|id| id == self.raft_id());
+            counts && metrics.last_applied.map(|id| id.index) >= since
+        };
+        let wait = self.raft().wait(Some(limit));
+        wait.metrics(is_voter, "its own membership").await.is_ok()
+    }
+
+    /// Records the new address of a member.
+    pub(crate) async fn set_address(&self, id: RaftId, member: Member) -> Result<(), ControlError> {
+        let change = ChangeMembers::SetNodes(BTreeMap::from([(id, member)]));
+        self.change_members(change).await
+    }
+
+    /// Removes a voter or a learner. Does nothing if there is no such member.
+    pub async fn remove_member(&self, id: RaftId) -> Result<(), ControlError> {
+        if self.voters().contains_key(&id) {
+            return self.remove_voter(id).await;
+        }
+        if self.members().contains_key(&id) {
+            let removal = ChangeMembers::RemoveNodes(BTreeSet::from([id]));
+            return self.change_members(removal).await;
+        }
+        Ok(())
+    }
+
+    async fn change_members(
+        &self,
+        change: ChangeMembers<RaftId, Member>,
+    ) -> Result<(), ControlError> {
+        let change = self.raft().change_membership(change, false);
+        match P::Types::timeout(WRITE_TIMEOUT, change).await {
+            Ok(Ok(_written)) => Ok(()),
+            Ok(Err(error)) => Err(refused(&error)),
+            Err(_elapsed) => Err(too_late()),
+        }
+    }
+
+    /// Completes a membership change that was interrupted between its two log entries. Until then a commit needs a majority of
+    /// both the old and the new members.
+    pub(crate) async fn settle(&self) -> Result<(), ControlError> {
+        if self.membership().get_joint_config().len() < 2 {
+            return Ok(());
+        }
+        tracing::info!("completing an interrupted membership change");
+        let nobody = ChangeMembers::AddVoterIds(BTreeSet::new());
+        self.change_members(nobody).await
+    }
+
+    /// The nodes whose managers have not replied to this leader for a while. It has led since the uptime `began`.
+    pub(crate) fn lost_managers(&self, began: Duration) -> BTreeMap<NodeId, Lost> {
+        let led = self.uptime().saturating_sub(began);
+        let heartbeat = self.raft().metrics().borrow_watched().heartbeat.clone();
+        let heartbeat = heartbeat.unwrap_or_default();
+        let is_lost = |id: &RaftId| {
+            let last = heartbeat.get(id).copied().flatten();
+            let silence = last.map_or(led, |moment| moment.elapsed().min(led));
+            *id != self.raft_id() && silence >= LOST_AFTER
+        };
+        let refusing = self.store().refusing();
+        let lost = |(id, member): (RaftId, Member)| {
+            let how = if refusing.contains(&id) {
+                Lost::Refused
+            } else {
+                Lost::Silent
+            };
+            Some((member.node_id.parse().ok()?, how))
+        };
+        let members = self.members().into_iter();
+        members
+            .filter(|(id, _member)| is_lost(id))
+            .filter_map(lost)
+            .collect()
+    }
+
+    /// Waits until enough of the other voters reply to continue without member `id`. The wait is short; it is needed because a
+    /// new leader has not received any replies yet.
+    async fn await_quorum_without(&self, id: RaftId) -> Result<(), ControlError> {
+        let mut metrics = self.raft().metrics();
+        let check = || {
+            let voters = self.voters().into_keys().collect();
+            check_quorum_without(&voters, &self.answering(), &id)
+        };
+        let enough = async { while check().is_err() && metrics.changed().await.is_ok() {} };
+        if P::Types::timeout(FIRST_ANSWERS, enough).await.is_err() {
+            tracing::debug!(raft_id = id, "too few of the other managers reply");
+        }
+        check()
+    }
+
+    /// This leader and the members that replied recently.
+    fn answering(&self) -> BTreeSet<RaftId> {
+        let heartbeat = self.raft().metrics().borrow_watched().heartbeat.clone();
+        let heard = heartbeat.into_iter().flatten();
+        let others = heard.filter_map(|(id, last)| {
+            let lately = last.is_some_and(|moment| moment.elapsed() < UNREACHABLE_AFTER);
+            lately.then_some(id)
+        });
+        others.chain([self.raft_id()]).collect()
+    }
+
+    /// Removes a voter if the remaining ones still form a quorum. A leader that removes itself must hand over first.
+    pub(crate) async fn remove_voter(&self, id: RaftId) -> Result<(), ControlError> {
+        self.await_quorum_without(id).await?;
+        self.change_members(ChangeMembers::RemoveVoters(BTreeSet::from([id])))
+            .await
+    }
+
+    /// Hands the leadership to another voter that is up to date. Returns `None` if there is none. openraft must not be asked in
+    /// that case, because a transfer in a cluster with one voter blocks writes permanently.
+    ///
+    /// Writes under way are finished first, and new ones are refused until the end. A write that meets the transfer itself would
+    /// leave its caller without an answer.
+    pub async fn hand_over(&self) -> Option<RaftId> {
+        self.heir()?;
+        let alone = Arc::clone(&self.writing).write_owned();
+        let finished = P::Types::timeout(LAST_WRITES, alone).await;
+        if finished.is_err() {
+            tracing::warn!("the leadership is handed over although some writes are not finished");
+        }
+        let target = self.heir()?;
+        if let Err(error) = self.raft().trigger().transfer_leader(target).await {
+            tracing::warn!(%error, "the leadership could not be handed over");
+            return None;
+        }
+        let other = |metrics: &RaftMetrics<P::Types>| {
+            metrics
+                .current_leader
+                .is_some_and(|id| id != self.raft_id())
+        };
+        let wait = self.raft().wait(Some(HAND_OVER_TIMEOUT));
+        match wait.metrics(other, "another leader").await {
+            Ok(_) => Some(target),
+            Err(error) => {
+                tracing::warn!(%error, "no other manager took over the leadership in time");
+                None
+            }
+        }
+    }
+
+    /// Chooses the voter to hand over to: of those that replied to the latest heartbeats, the one whose log is longest. Handing
+    /// over to a voter that does not reply would cost an election.
+    fn heir(&self) -> Option<RaftId> {
+        let metrics = self.raft().metrics().borrow_watched().clone();
+        let last = metrics.last_log_index.unwrap_or(0);
+        let (replication, heartbeat) = (metrics.replication?, metrics.heartbeat?);
+        let answers = |id: &RaftId| {
+            let heard = heartbeat.get(id).copied().flatten();
+            heard.is_some_and(|moment| moment.elapsed() < HEIR_HEARD_WITHIN)
+        };
+        let matched = |id: &RaftId| {
+            let matched = replication.get(id).copied().flatten();
+            matched.map_or(0, |log| log.index)
+        };
+        let voters = metrics.membership_config.voter_ids();
+        voters
+            .filter(|id| *id != self.raft_id() && answers(id))
+            .filter(|id| last.saturating_sub(matched(id)) < MAX_HEIR_LAG)
+            .max_by_key(matched)
+    }
+
+    /// The voters and their addresses.
+    pub fn voters(&self) -> BTreeMap<RaftId, Member> {
+        let membership = self.membership();
+        membership
+            .voter_ids()
+            .filter_map(|id| Some((id, membership.get_node(&id)?.clone())))
+            .collect()
+    }
+
+    /// The voters and learners with their addresses.
+    pub fn members(&self) -> BTreeMap<RaftId, Member> {
+        let membership = self.membership();
+        let members = membership.nodes().map(|(id, member)| (*id, member.clone()));
+        members.collect()
+    }
+
+    /// The Raft members in `swarm-core`'s form.
+    pub(crate) fn members_for_core(&self) -> Result<Vec<RaftMember>, UnreadableMember> {
+        let voters = self.voters();
+        let members = self.members().into_iter();
+        members
+            .map(|(raft_id, member)| {
+                let voter = voters.contains_key(&raft_id);
+                RaftMember::read(raft_id, &member.node_id, &member.addr, voter)
+            })
+            .collect()
+    }
+}

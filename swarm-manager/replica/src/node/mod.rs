@@ -1,0 +1,546 @@
+//! A manager as a member of Raft: it knows the leader, proposes transactions and reads the committed state.
+
+pub(crate) mod cancel_safe;
+pub(crate) mod compatibility;
+pub(crate) mod errors;
+pub(crate) mod join;
+pub(crate) mod membership;
+pub(crate) mod write;
+
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    time::Duration,
+};
+
+use openraft::{
+    Config, ConfigError, Instant as _, ReadPolicy, SnapshotPolicy, WatchSender as _,
+    alias::{InstantOf, WatchReceiverOf, WatchSenderOf},
+    async_runtime::watch::WatchReceiver as _,
+    errors::Fatal,
+    raft::{
+        AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderRequest,
+        TransferLeaderResponse,
+    },
+    type_config::TypeConfigExt as _,
+};
+use swarm_core::{
+    ca::RemovedNodes,
+    control::{Code, ControlError},
+    id::NodeId,
+    store::Transaction,
+    time::Timestamp,
+};
+
+use crate::{
+    admission::{Hearing, Message},
+    node::{
+        compatibility,
+        errors::{moving, refused, too_late, unreadable},
+    },
+    platform::{Platform, Raft, SnapshotOf},
+    store::SharedStore,
+    timing::{
+        AWAY_AFTER, ELECTION_MAX_MS, ELECTION_MIN_MS, HEARTBEAT_MS, LEADER_PATIENCE,
+        LEADER_SILENCE, METRICS_PAUSE, NEWS_HOLD, QUORUM_CHECK, QUORUM_PROBE_MS, QUORUM_SILENCE,
+        STRANGER_SILENCE, WRITE_TIMEOUT,
+    },
+    types::{Command, Member, Membership, RaftId, Vote},
+};
+
+/// The configuration of openraft.
+pub fn config() -> Result<Arc<Config>, Box<ConfigError>> {
+    let config = Config {
+        cluster_name: "swarm".to_owned(),
+        heartbeat_interval: HEARTBEAT_MS,
+        election_timeout_min: ELECTION_MIN_MS,
+        election_timeout_max: ELECTION_MAX_MS,
+        enable_pre_vote: Some(true),
+        quorum_loss_probe_interval: Some(QUORUM_PROBE_MS),
+        // A restarted leader may have been replaced meanwhile, so it has to win an election like every other member.
+        enable_leader_restore: Some(false),
+        // Both are settings of the cluster and can change while the manager runs: see `compaction`.
+        snapshot_policy: SnapshotPolicy::Never,
+        max_in_snapshot_log_to_keep: u64::MAX,
+        ..Config::default()
+    };
+    Ok(Arc::new(config.validate()?))
+}
+
+/// Who the leader is, as this manager knows it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Leadership {
+    /// This manager is the leader in this term.
+    Here {
+        /// Number of the Raft term.
+        term: u64,
+    },
+    /// Another manager is the leader.
+    Elsewhere(Member),
+    /// No leader is known.
+    Nobody,
+}
+
+/// How far this manager's log is: the term, and indexes of entries.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Progress {
+    /// The election that the present leader won, or that is under way.
+    pub term: u64,
+    /// The last entry.
+    pub last: u64,
+    /// The last entry that was applied.
+    pub applied: u64,
+    /// The last entry in the snapshot.
+    pub snapshot: u64,
+}
+
+/// The running Raft instance of this manager. Cheap to clone.
+#[derive(Clone)]
+pub struct RaftNode<P: Platform> {
+    raft: Raft<P>,
+    store: SharedStore,
+    raft_id: RaftId,
+    member: Member,
+    platform: P,
+    started: InstantOf<P::Types>,
+    /// Held during a membership change, so that only one happens at a time.
+    pub(crate) changing: Arc<tokio::sync::Mutex<()>>,
+    /// Shared by the writes under way. A hand-over waits until it has this for itself.
+    pub(crate) writing: Arc<tokio::sync::RwLock<()>>,
+    heard: Arc<Mutex<HeardSender<P>>>,
+    /// The last leader that announced a hand-over.
+    retiring: Arc<Mutex<Option<Heard<P>>>>,
+    silence: Arc<Mutex<Silence<InstantOf<P::Types>>>>,
+}
+
+type HeardSender<P> = WatchSenderOf<<P as Platform>::Types, Option<Heard<P>>>;
+type HeardReceiver<P> = WatchReceiverOf<<P as Platform>::Types, Option<Heard<P>>>;
+
+/// For how long no known leader has been heard from.
+#[derive(Clone, Copy)]
+struct Silence<I> {
+    /// When this manager last heard from a leader in its membership, or was the leader itself. The time of its start if neither
+    /// has happened.
+    named_at: I,
+    /// Whether either has happened.
+    named: bool,
+    /// When the other managers were last asked for the removed nodes.
+    asked_at: Option<I>,
+}
+
+impl<I> Silence<I> {
+    fn known_at(&mut self, now: I) {
+        self.named_at = now;
+        self.named = true;
+    }
+}
+
+/// The last message from a leader.
+struct Heard<P: Platform> {
+    leader: RaftId,
+    at: InstantOf<P::Types>,
+}
+
+impl<P: Platform> std::fmt::Debug for RaftNode<P> {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("RaftNode")
+            .field("raft_id", &self.raft_id)
+            .field("member", &self.member)
+            .finish_non_exhaustive()
+    }
+}
+
+impl<P: Platform> RaftNode<P> {
+    /// Wraps a Raft instance that was started with [`config`] and a state machine over `store`, and that runs as this member.
+    pub async fn new(
+        platform: P,
+        raft: Raft<P>,
+        store: SharedStore,
+        raft_id: RaftId,
+        member: Member,
+    ) -> Result<Self, Fatal<P::Types>> {
+        // openraft replies once it has read its state. Before that it seems to have no members, and this manager would accept
+        // messages from anybody.
+        raft.with_raft_state(|_state| ()).await?;
+        let (heard, _receiver) = P::Types::watch_channel(None);
+        Ok(Self {
+            raft,
+            store,
+            raft_id,
+            member,
+            platform,
+            started: P::Types::now(),
+            changing: Arc::default(),
+            writing: Arc::default(),
+            heard: Arc::new(Mutex::new(heard)),
+            retiring: Arc::default(),
+            silence: Arc::new(Mutex::new(Silence {
+                named_at: P::Types::now(),
+                named: false,
+                asked_at: None,
+            })),
+        })
+    }
+
+    /// Makes this manager the only member of a new cluster.
+    pub async fn initialize(&self) -> Result<(), ControlError> {
+        let members = BTreeMap::from([(self.raft_id, self.member.clone())]);
+        let refused = |error| ControlError::new(Code::FailedPrecondition, format!("raft: {error}"));
+        let made = self.raft.initialize(members).await;
+        made.map_err(|error| refused(error.to_string()))
+    }
+
+    /// The openraft instance.
+    pub fn raft(&self) -> &Raft<P> {
+        &self.raft
+    }
+
+    /// The replicated state.
+    pub fn store(&self) -> &SharedStore {
+        &self.store
+    }
+
+    /// The Raft number of this manager.
+    pub fn raft_id(&self) -> RaftId {
+        self.raft_id
+    }
+
+    /// The current time by this host's clock.
+    pub fn now(&self) -> Timestamp {
+        self.platform.now()
+    }
+
+    /// The time since this manager was started, by a clock that nobody sets.
+    pub fn uptime(&self) -> Duration {
+        self.started.elapsed()
+    }
+
+    /// The platform that this manager runs on.
+    pub fn platform(&self) -> &P {
+        &self.platform
+    }
+
+    /// The present leader as this manager knows it. A leader to which no majority replies does not count.
+    pub fn leadership(&self) -> Leadership {
+        let metrics = self.raft.server_metrics().borrow_watched().clone();
+        let Some(leader) = metrics.current_leader else {
+            return Leadership::Nobody;
+        };
+        if leader == self.raft_id {
+            return match metrics.state {
+                openraft::ServerState::Leader if self.has_quorum() => Leadership::Here {
+                    term: metrics.vote.leader_id.term,
+                },
+                openraft::ServerState::Leader
+                | openraft::ServerState::Learner
+                | openraft::ServerState::Follower
+                | openraft::ServerState::Candidate
+                | openraft::ServerState::Shutdown => Leadership::Nobody,
+            };
+        }
+        let member = metrics.membership_config.membership().get_node(&leader);
+        member
+            .cloned()
+            .map_or(Leadership::Nobody, Leadership::Elsewhere)
+    }
+
+    /// How far this manager's log is.
+    pub fn progress(&self) -> Progress {
+        let metrics = self.raft.metrics();
+        let metrics = metrics.borrow_watched();
+        Progress {
+            term: metrics.current_term,
+            last: metrics.last_log_index.unwrap_or_default(),
+            applied: metrics.last_applied.map_or(0, |id| id.index),
+            snapshot: metrics.snapshot.map_or(0, |id| id.index),
+        }
+    }
+
+    /// Whether a majority replied to this leader recently. A new leader has not received any replies yet.
+    fn has_quorum(&self) -> bool {
+        let metrics = self.raft.metrics();
+        let metrics = metrics.borrow_watched();
+        let alone = metrics.membership_config.voter_ids().count() == 1;
+        alone
+            || metrics
+                .last_quorum_acked
+                .is_none_or(|last| last.elapsed() < QUORUM_SILENCE)
+    }
+
+    fn heard(&self) -> MutexGuard<'_, HeardSender<P>> {
+        self.heard.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Whether the leader was heard from recently. Always true if this manager is the leader.
+    fn heard_lately(&self) -> bool {
+        let Some(leader) = self.raft.server_metrics().borrow_watched().current_leader else {
+            return false;
+        };
+        let sender = self.heard();
+        let heard = sender.borrow_watched();
+        let lately = |last: &Heard<P>| last.leader == leader && last.at.elapsed() < LEADER_SILENCE;
+        leader == self.raft_id || heard.as_ref().is_some_and(lately)
+    }
+
+    /// The uptime at which another manager was last heard as the leader.
+    pub(crate) fn leader_heard_at(&self) -> Option<Duration> {
+        let sender = self.heard();
+        let heard = sender.borrow_watched();
+        let silence = heard.as_ref().map(|last| last.at.elapsed());
+        silence.map(|silence| self.uptime().saturating_sub(silence))
+    }
+
+    /// Waits until there is a leader, at most for `limit`, and returns the leadership at that time.
+    pub async fn await_leader(&self, limit: Duration) -> Leadership {
+        self.await_leader_if(limit, |_leadership| true).await
+    }
+
+    /// Waits for a leader that sends heartbeats. A silent leader is about to be replaced, and requests sent to it may be lost.
+    pub async fn await_speaking_leader(&self, limit: Duration) -> Leadership {
+        self.await_leader_if(limit, |leadership| match leadership {
+            Leadership::Here { .. } => true,
+            Leadership::Elsewhere(_) => self.heard_lately(),
+            Leadership::Nobody => false,
+        })
+        .await
+    }
+
+    async fn await_leader_if(
+        &self,
+        limit: Duration,
+        good: impl Fn(&Leadership) -> bool + Send + Sync,
+    ) -> Leadership {
+        let mut metrics = self.raft.metrics();
+        let mut heard: HeardReceiver<P> = self.heard().subscribe();
+        let wait = async {
+            loop {
+                let leadership = self.leadership();
+                if leadership != Leadership::Nobody && good(&leadership) {
+                    return leadership;
+                }
+                let open = tokio::select! {
+                    biased;
+                    changed = metrics.changed() => changed.is_ok(),
+                    changed = heard.changed() => changed.is_ok(),
+                };
+                if !open {
+                    return Leadership::Nobody;
+                }
+            }
+        };
+        P::Types::timeout(limit, wait)
+            .await
+            .unwrap_or(Leadership::Nobody)
+    }
+
+    /// Returns when `leader` is no longer the leader, as far as this manager knows.
+    pub async fn until_replaced(&self, leader: &Member) {
+        let mut metrics = self.raft.server_metrics();
+        let led = Leadership::Elsewhere(leader.clone());
+        while self.leadership() == led && metrics.changed().await.is_ok() {}
+    }
+
+    /// Returns when this manager is no longer the leader in `term`, or when no majority replies to it. Until then it learns of
+    /// every removal, so it does not count as having been offline.
+    pub async fn until_deposed(&self, term: u64) {
+        let mut metrics = self.raft.server_metrics();
+        while self.leadership() == (Leadership::Here { term }) {
+            self.silence().known_at(P::Types::now());
+            tokio::select! {
+                biased;
+                changed = metrics.changed() => if changed.is_err() { return },
+                () = P::Types::sleep(QUORUM_CHECK) => {}
+            }
+        }
+    }
+
+    /// Commits a transaction and applies it. Works only on the leader.
+    pub async fn propose(&self, transaction: Transaction) -> Result<(), ControlError> {
+        self.commit(transaction).await.map(drop)
+    }
+
+    /// Like [`propose`](Self::propose), but returns the index of the entry. `None` if there was nothing to write.
+    pub async fn commit(&self, transaction: Transaction) -> Result<Option<u64>, ControlError> {
+        if transaction.is_empty() {
+            return Ok(None);
+        }
+        // The hand-over has not begun to wait for this write, so the next leader gets it.
+        let _writing = self.writing.try_read().map_err(|_handing_over| moving())?;
+        compatibility::check(&self.store.read(), &transaction)?;
+        let (raft, command) = (self.raft.clone(), Command::new(transaction));
+        let write = self.cancellable(async move { raft.client_write(command).await });
+        match P::Types::timeout(WRITE_TIMEOUT, write).await {
+            Ok(Ok(written)) => written.data.map(|()| Some(written.log_id.index)),
+            Ok(Err(error)) => Err(refused(&error)),
+            Err(_elapsed) => Err(too_late()),
+        }
+    }
+
+    /// Returns once this store contains everything that was committed before the call. Works only on the leader.
+    pub async fn linearize(&self) -> Result<(), ControlError> {
+        let raft = self.raft.clone();
+        let read = async move { raft.ensure_linearizable(ReadPolicy::ReadIndex).await };
+        let read = self.cancellable(read);
+        match P::Types::timeout(WRITE_TIMEOUT, read).await {
+            Ok(Ok(_log_id)) => Ok(()),
+            Ok(Err(error)) => Err(unreadable(&error)),
+            Err(_elapsed) => Err(too_late()),
+        }
+    }
+
+    /// Handles entries or a heartbeat of a leader, and records that the leader was heard from.
+    pub async fn append_entries(
+        &self,
+        entries: AppendEntriesRequest<P::Types>,
+    ) -> Result<AppendEntriesResponse<P::Types>, ControlError> {
+        let leader = entries.vote.leader_id.node_id;
+        let answer = self.raft.append_entries(entries).await;
+        let failed = |error| ControlError::new(Code::Unavailable, format!("raft: {error}"));
+        let answer = answer.map_err(|error| failed(error.to_string()))?;
+        match answer {
+            AppendEntriesResponse::HigherVote(_) => {}
+            AppendEntriesResponse::Success
+            | AppendEntriesResponse::PartialSuccess(_)
+            | AppendEntriesResponse::Conflict => {
+                let at = P::Types::now();
+                self.heard().send_if_modified(|heard| {
+                    *heard = Some(Heard { leader, at });
+                    true
+                });
+                self.note_named(leader);
+            }
+        }
+        Ok(answer)
+    }
+
+    /// Handles the announcement of a leader that hands over.
+    pub async fn transfer_leader(
+        &self,
+        transfer: TransferLeaderRequest<P::Types>,
+    ) -> Result<TransferLeaderResponse<P::Types>, Fatal<P::Types>> {
+        let leader = transfer.from_leader().leader_id.node_id;
+        let at = P::Types::now();
+        *self.retiring() = Some(Heard { leader, at });
+        self.raft.handle_transfer_leader(transfer).await
+    }
+
+    /// Whether `leader` has just announced a hand-over. It still answers the calls that it has received.
+    pub fn is_retiring(&self, leader: &Member) -> bool {
+        self.retiring().as_ref().is_some_and(|heard| {
+            heard.at.elapsed() < LEADER_PATIENCE
+                && self.membership().get_node(&heard.leader) == Some(leader)
+        })
+    }
+
+    fn retiring(&self) -> MutexGuard<'_, Option<Heard<P>>> {
+        self.retiring.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Handles a snapshot from a leader.
+    pub async fn install_snapshot(
+        &self,
+        vote: Vote,
+        snapshot: SnapshotOf<P>,
+    ) -> Result<SnapshotResponse<P::Types>, ControlError> {
+        let installed = self.raft.install_full_snapshot(vote, snapshot).await;
+        let failed = |error| ControlError::new(Code::Unavailable, format!("raft: {error}"));
+        let installed = installed.map_err(|error| failed(error.to_string()))?;
+        self.note_named(vote.leader_id.node_id);
+        Ok(installed)
+    }
+
+    fn note_named(&self, leader: RaftId) {
+        if self.membership().get_node(&leader).is_some() {
+            self.silence().known_at(P::Types::now());
+        }
+    }
+
+    fn silence(&self) -> MutexGuard<'_, Silence<InstantOf<P::Types>>> {
+        self.silence.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Whether the other managers must be asked for the removed nodes before this one accepts messages or requests votes (rule
+    /// 9). This is so if no leader that this manager knows has been heard from since its start, or recently.
+    pub fn wants_news(&self) -> bool {
+        let silence = *self.silence();
+        let was_away = !silence.named || silence.named_at.elapsed() >= AWAY_AFTER;
+        let is_news = |asked: InstantOf<P::Types>| asked.elapsed() < NEWS_HOLD;
+        was_away
+            && !silence.asked_at.is_some_and(is_news)
+            && !matches!(self.leadership(), Leadership::Here { .. })
+    }
+
+    /// Stores the removed nodes that other managers reported. Returns whether some were new and have to be written to disk.
+    pub fn take_news(&self, removed: &RemovedNodes) -> bool {
+        let is_new = self.store.hear_of_removed(removed);
+        self.silence().asked_at = Some(P::Types::now());
+        is_new
+    }
+
+    /// Whether any message from this node may be accepted.
+    pub fn may_speak(&self, sender: &NodeId) -> bool {
+        self.hearing(sender).may_speak(sender)
+    }
+
+    /// Whether this message is accepted from node `sender`, which sends it as Raft member `number`.
+    pub fn admits(&self, sender: &NodeId, number: RaftId, message: Message) -> bool {
+        self.hearing(sender).listens(sender, number, message)
+    }
+
+    fn hearing(&self, sender: &NodeId) -> Hearing {
+        let membership = self.membership();
+        Hearing {
+            silence: self.is_silent(&membership),
+            removed: self.store.was_removed(sender),
+            membership,
+        }
+    }
+
+    /// Whether no leader in the membership has been heard from for a long time.
+    fn is_silent(&self, membership: &Membership) -> bool {
+        // Raft numbers are never reused. A membership without this manager's number is therefore from before it joined, and
+        // does not tell who the leader is.
+        let is_joining = membership.get_node(&self.raft_id).is_none();
+        let is_late = self.silence().named_at.elapsed() >= STRANGER_SILENCE;
+        is_joining || is_late && !matches!(self.leadership(), Leadership::Here { .. })
+    }
+
+    pub(crate) fn membership(&self) -> Membership {
+        let metrics = self.raft.server_metrics();
+        let metrics = metrics.borrow_watched();
+        metrics.membership_config.membership().clone()
+    }
+
+    /// The reason, if Raft has stopped because of an error: the disk refused a write, or its data is damaged.
+    pub fn failure(&self) -> Option<String> {
+        match &self.raft.metrics().borrow_watched().running_state {
+            Err(fatal @ (Fatal::StorageError(_) | Fatal::Panicked)) => Some(fatal.to_string()),
+            Ok(()) | Err(Fatal::Stopped) => None,
+        }
+    }
+
+    /// Returns the reason when Raft stops because of an error.
+    pub async fn until_failed(&self) -> String {
+        let mut metrics = self.raft.metrics();
+        loop {
+            if let Some(reason) = self.failure() {
+                return reason;
+            }
+            P::Types::sleep(METRICS_PAUSE).await;
+            if metrics.changed().await.is_err() {
+                return std::future::pending().await; // Raft was stopped on purpose
+            }
+        }
+    }
+
+    /// Stops Raft. The state on disk stays.
+    pub async fn stop(&self) {
+        // It has stopped by itself, and `shutdown` would panic if a call of another manager was cancelled meanwhile (`failing`).
+        if self.failure().is_some() {
+            return;
+        }
+        if let Err(error) = self.raft.shutdown().await {
+            tracing::warn!(%error, "raft did not stop cleanly");
+        }
+    }
+}

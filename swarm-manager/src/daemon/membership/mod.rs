@@ -1,0 +1,463 @@
+//! How this manager becomes a member of a cluster and stops being one: init, join and leave. If one of them fails, it leaves no
+//! traces.
+
+pub(crate) mod force_new_cluster;
+pub(crate) mod restore;
+
+use std::{net::SocketAddr, sync::Arc, time::Duration};
+
+use swarm_core::{
+    ca::RemovedNodes,
+    control::{self, Code, ControlError, NewNode},
+    id::NodeId,
+    level,
+    model::{Cluster, Role},
+    store::{Change, Object, Transaction},
+};
+use swarm_manager_replica::{new_raft_id, timing::CATCH_UP_TIMEOUT};
+use swarm_proto::{
+    Wire as _,
+    client::{InitRequest, Initialized, within},
+    tls::{self, Credentials, Identity, KEY_FILE, NodeKeys},
+    wire::{self, raft_client::RaftClient},
+};
+use tonic::transport::Channel;
+
+use crate::{
+    ca::new_root,
+    clock::{SystemRandom, now},
+    daemon::{
+        Manager, Running,
+        api::{ca::issue, raft::join as join_as_member},
+        autolock, listen,
+    },
+    raft::{
+        node::{Leadership, RaftNode},
+        storage::{StateDb, ThisMember, key},
+        types::{Member, RaftId},
+    },
+};
+
+/// How long a new cluster may take to elect its only member.
+const FIRST_ELECTION: Duration = Duration::from_secs(10);
+/// Pause between attempts to tell the other managers a new address.
+const ANNOUNCE_PAUSE: Duration = Duration::from_secs(1);
+/// How long another manager may take to answer.
+const REMOTE_TIMEOUT: Duration = Duration::from_secs(25);
+/// How often a join is requested while its result is unknown.
+const JOIN_ATTEMPTS: u32 = 4;
+
+impl Manager {
+    /// Creates a cluster with this manager as its only member.
+    pub(crate) async fn init(
+        self: &Arc<Self>,
+        request: InitRequest,
+    ) -> Result<Initialized, ControlError> {
+        let _alone = self.changing.lock().await;
+        if request.force_new_cluster && self.is_member() {
+            return self.force_new_cluster(&request).await;
+        }
+        self.check_idle()?;
+        if request.force_new_cluster && request.csr_pem.is_empty() {
+            // The agent is a node already, and expects a state. What is left of it must stay.
+            let text = self.missing_state();
+            return Err(ControlError::new(Code::FailedPrecondition, text));
+        }
+        let made = self.make_cluster(request).await;
+        if made.is_err() {
+            self.halt(true).await;
+        }
+        made
+    }
+
+    async fn make_cluster(
+        self: &Arc<Self>,
+        request: InitRequest,
+    ) -> Result<Initialized, ControlError> {
+        let listener = listen(request.listen_addr)?;
+        let node = NodeId::random(&mut SystemRandom);
+        let raft_id = new_raft_id(&mut SystemRandom);
+        let first = first_transaction(&request, &node, raft_id)?;
+        let cluster = cluster_of(&first)?;
+        let certificate = issue(cluster, &request.csr_pem, node.clone(), Role::Manager)?;
+        let credentials = Credentials {
+            key_pem: self.node_key()?,
+            cert_chain_pem: certificate.cert_chain_pem.clone(),
+            ca_pem: certificate.ca_pem.clone(),
+        };
+        let identity = self.identity(&credentials).map_err(refused)?;
+        let this = ThisMember {
+            raft_id,
+            member: Member {
+                node_id: node.to_string(),
+                addr: request.advertise_addr.to_string(),
+            },
+            listen_addr: request.listen_addr,
+        };
+        let raft = self
+            .start_raft(this, &identity, &RemovedNodes::default())
+            .await?;
+        if let Err(error) = begin(&raft, first).await {
+            raft.stop().await;
+            return Err(error);
+        }
+        let running = self.serve(raft, identity, listener).map_err(refused)?;
+        autolock::followed(self, &running).await;
+        tracing::info!(%node, addr = %request.advertise_addr, "created a cluster");
+        Ok(Initialized {
+            node_id: node,
+            cert_chain_pem: certificate.cert_chain_pem,
+            ca_pem: certificate.ca_pem,
+        })
+    }
+
+    /// Joins an existing cluster as a manager.
+    pub(crate) async fn join(
+        self: &Arc<Self>,
+        remote_addrs: &[String],
+        listen_addr: SocketAddr,
+        advertise_addr: SocketAddr,
+    ) -> Result<(), ControlError> {
+        let _alone = self.changing.lock().await;
+        self.check_idle()?;
+        let joined = self
+            .join_members(remote_addrs, listen_addr, advertise_addr)
+            .await;
+        if let Err(error) = &joined {
+            self.halt(true).await;
+            self.take_back(remote_addrs, error).await;
+        }
+        joined
+    }
+
+    /// Removes the node from the cluster's list of nodes after its join was refused. It stays in the list if another attempt
+    /// may succeed.
+    async fn take_back(&self, remote_addrs: &[String], refusal: &ControlError) {
+        if is_unknown(refusal) {
+            return;
+        }
+        let credentials = self.credentials(&NodeKeys::default());
+        let Ok(identity) = credentials.and_then(|found| self.identity(&found)) else {
+            return;
+        };
+        for addr in remote_addrs {
+            let Ok(mut manager) = remote(addr, &identity) else {
+                continue;
+            };
+            let left = answer(manager.leave(wire::LeaveRequest { force: false })).await;
+            match left {
+                Ok(_empty) => return,
+                Err(error) => tracing::debug!(%addr, %error, "cannot remove the node again"),
+            }
+        }
+    }
+
+    async fn join_members(
+        self: &Arc<Self>,
+        remote_addrs: &[String],
+        listen_addr: SocketAddr,
+        advertise_addr: SocketAddr,
+    ) -> Result<(), ControlError> {
+        let listener = listen(listen_addr)?;
+        let credentials = self.credentials(&NodeKeys::default()).map_err(refused)?;
+        let identity = self.identity(&credentials).map_err(refused)?;
+        let (mut remote, number) = ask_for_number(remote_addrs, &identity, advertise_addr).await?;
+        let Number { raft_id, removed } = number;
+        let this = ThisMember {
+            raft_id,
+            member: Member {
+                node_id: identity.this_node().node_id.to_string(),
+                addr: advertise_addr.to_string(),
+            },
+            listen_addr,
+        };
+        let raft = self.start_raft(this, &identity, &removed).await?;
+        let running = self.serve(raft, identity, listener).map_err(refused)?;
+        join_as(&mut remote, advertise_addr, raft_id).await?;
+        // The wait has two reasons. Until this manager knows the other members, it could not tell them a new address after a
+        // restart. Until it has the cluster's settings, it would not lock its disk.
+        if !running.raft.await_membership(CATCH_UP_TIMEOUT).await {
+            tracing::warn!("the swarm's log has not been received yet");
+        }
+        autolock::followed(self, &running).await;
+        tracing::info!(raft_id, "joined the managers of the swarm");
+        Ok(())
+    }
+
+    /// Leaves the managers and deletes the state.
+    pub(crate) async fn leave(&self, force: bool) -> Result<(), ControlError> {
+        let _alone = self.changing.lock().await;
+        if self.is_locked() && force {
+            self.halt(true).await;
+            return Ok(());
+        }
+        let running = self.running()?;
+        let alone = running.raft.voters().len() <= 1;
+        if alone && !force {
+            return Err(ControlError::new(
+                Code::FailedPrecondition,
+                "the last manager cannot leave: its cluster ends with it",
+            ));
+        }
+        if !alone {
+            let left = self.leave_members().await;
+            match left {
+                Err(error) if force => {
+                    tracing::warn!(%error, "leaving although the other managers could not be told");
+                }
+                other => other?,
+            }
+        }
+        self.halt(true).await;
+        Ok(())
+    }
+
+    /// Asks the leader to remove this manager. If this manager is the leader, it hands over first.
+    async fn leave_members(&self) -> Result<(), ControlError> {
+        let running = self.running()?;
+        if matches!(running.raft.leadership(), Leadership::Here { .. })
+            && running.raft.hand_over().await.is_none()
+        {
+            return Err(ControlError::new(
+                Code::Unavailable,
+                "no other manager can take over the leadership",
+            ));
+        }
+        let Leadership::Elsewhere(leader) = running.raft.await_leader(FIRST_ELECTION).await else {
+            return Err(ControlError::no_leader());
+        };
+        let mut leader = remote(leader.addr, &running.identity)?;
+        answer(leader.leave(wire::LeaveRequest { force: false })).await?;
+        Ok(())
+    }
+
+    /// Tells the other managers the new address of this one until they have recorded it.
+    pub(crate) async fn announce_address(running: Arc<Running>) {
+        let this = running.raft.this().clone();
+        loop {
+            if running.raft.voters().get(&this.raft_id) == Some(&this.member) {
+                return;
+            }
+            match announce(&running, &this).await {
+                Ok(()) => return,
+                Err(error) => {
+                    tracing::warn!(addr = %this.member.addr, %error, "the other managers do not know this manager's address");
+                }
+            }
+            tokio::time::sleep(ANNOUNCE_PAUSE).await;
+        }
+    }
+
+    pub(crate) fn check_idle(&self) -> Result<(), ControlError> {
+        if self.is_member() {
+            return Err(ControlError::new(
+                Code::FailedPrecondition,
+                "This node is already part of a swarm. Use \"docker swarm leave\" to leave this swarm and join another one.",
+            ));
+        }
+        Ok(())
+    }
+
+    pub(crate) fn node_key(&self) -> Result<String, ControlError> {
+        let path = self.settings.certificates.join(KEY_FILE);
+        std::fs::read_to_string(&path).map_err(|error| {
+            ControlError::new(
+                Code::FailedPrecondition,
+                format!("{}: {error}", path.display()),
+            )
+        })
+    }
+
+    async fn start_raft(
+        &self,
+        this: ThisMember,
+        identity: &Arc<Identity>,
+        removed: &RemovedNodes,
+    ) -> Result<RaftNode, ControlError> {
+        let dir = &self.settings.state_dir;
+        StateDb::remove(dir).map_err(refused)?; // remains of an interrupted init or join
+        let db = StateDb::open(dir).map_err(refused)?;
+        // The removed nodes are stored before Raft starts, so that it never accepts messages from them.
+        db.note_removed(|| removed.clone()).map_err(refused)?;
+        db.put_meta(key::MEMBER, &this).map_err(refused)?;
+        RaftNode::start(&db, this, Arc::clone(identity))
+            .await
+            .map_err(refused)
+    }
+}
+
+/// One attempt to announce the address: first to the leader, then to any manager that may know the leader.
+async fn announce(running: &Running, this: &ThisMember) -> Result<(), ControlError> {
+    let addr: SocketAddr = this.member.addr.parse().map_err(|_| {
+        ControlError::new(
+            Code::InvalidArgument,
+            "this manager's own address is malformed",
+        )
+    })?;
+    let leader = match running.raft.leadership() {
+        Leadership::Here { .. } => {
+            let node = running.node_id();
+            let joined = join_as_member(running, &node, addr, this.raft_id, level::CURRENT);
+            return joined.await.map(drop);
+        }
+        Leadership::Elsewhere(member) => Some(member),
+        Leadership::Nobody => None,
+    };
+    let others = running.raft.voters().into_values();
+    let others = others.filter(|member| member.node_id != this.member.node_id);
+    let mut failure = ControlError::no_leader();
+    for member in leader.into_iter().chain(others) {
+        let mut manager = remote(member.addr, &running.identity)?;
+        match call_join(&mut manager, addr, this.raft_id).await {
+            Ok(_number) => return Ok(()),
+            Err(error) => failure = error,
+        }
+    }
+    Err(failure)
+}
+
+/// Starts a new cluster and commits its first objects, once its only member is the leader.
+async fn begin(raft: &RaftNode, first: Transaction) -> Result<(), ControlError> {
+    raft.initialize().await?;
+    if raft.await_leader(FIRST_ELECTION).await == Leadership::Nobody {
+        return Err(ControlError::new(
+            Code::DeadlineExceeded,
+            "the only member of the new cluster did not become the leader in time",
+        ));
+    }
+    raft.propose(first).await?;
+    Ok(())
+}
+
+/// The first objects of a cluster, including a new certificate authority.
+fn first_transaction(
+    request: &InitRequest,
+    node: &NodeId,
+    raft_id: RaftId,
+) -> Result<Transaction, ControlError> {
+    let root = new_root().map_err(refused)?;
+    let bootstrap = control::InitRequest {
+        spec: request.spec.clone(),
+        default_address_pools: request.default_address_pools.clone(),
+        subnet_size: request.subnet_size,
+        data_path_port: request.data_path_port,
+        root_cert_digest: tls::digest_hex(&root.cert_pem),
+        root_issuer: tls::root_issuer(&root.cert_pem).map_err(refused)?,
+        root_cert_pem: root.cert_pem,
+        root_key_pem: root.key_pem,
+        node: NewNode {
+            id: node.clone(),
+            role: Role::Manager,
+            availability: request.availability,
+            addr: Some(request.advertise_addr.ip()),
+            manager: Some((raft_id, request.advertise_addr)),
+        },
+    };
+    control::bootstrap(bootstrap, now(), &mut SystemRandom)
+}
+
+fn cluster_of(first: &Transaction) -> Result<&Cluster, ControlError> {
+    let mut changes = first.changes.iter();
+    let cluster = changes.find_map(|change| match change {
+        Change::Put {
+            object: Object::Cluster(cluster),
+            ..
+        } => Some(cluster),
+        Change::Put { .. } | Change::Advance { .. } | Change::Remove { .. } => None,
+    });
+    cluster.ok_or_else(|| {
+        ControlError::new(
+            Code::Unknown,
+            "the first transaction does not create a cluster",
+        )
+    })
+}
+
+/// The answer to a manager that starts to join.
+struct Number {
+    raft_id: RaftId,
+    /// Removed nodes, whose messages must be refused.
+    removed: RemovedNodes,
+}
+
+/// Asks the managers one after the other until one of them assigns a Raft number.
+async fn ask_for_number(
+    remote_addrs: &[String],
+    identity: &Arc<Identity>,
+    advertise_addr: SocketAddr,
+) -> Result<(RaftClient<Channel>, Number), ControlError> {
+    let mut failure = ControlError::new(Code::InvalidArgument, "no remote address was given");
+    for addr in remote_addrs {
+        let mut manager = remote(addr, identity)?;
+        match call_join(&mut manager, advertise_addr, 0).await {
+            Ok(number) => return Ok((manager, number)),
+            Err(error) => failure = error,
+        }
+    }
+    Err(failure)
+}
+
+/// Becomes a voter with the assigned number. If the answer is lost, the request is repeated with the same number: this manager
+/// may already be a voter, and the cluster could lose its majority if it gave up and deleted its state.
+async fn join_as(
+    remote: &mut RaftClient<Channel>,
+    advertise_addr: SocketAddr,
+    raft_id: RaftId,
+) -> Result<(), ControlError> {
+    let mut attempt = 1;
+    loop {
+        match call_join(remote, advertise_addr, raft_id).await {
+            Ok(_number) => return Ok(()),
+            Err(error) if is_unknown(&error) && attempt < JOIN_ATTEMPTS => {
+                tracing::warn!(%error, attempt, "the result of the join is unknown, asking again");
+                attempt += 1;
+            }
+            Err(error) => return Err(error),
+        }
+    }
+}
+
+/// Whether the call may have taken effect despite the error.
+fn is_unknown(error: &ControlError) -> bool {
+    matches!(error.code, Code::Unavailable | Code::DeadlineExceeded)
+}
+
+async fn call_join(
+    remote: &mut RaftClient<Channel>,
+    advertise_addr: SocketAddr,
+    raft_id: RaftId,
+) -> Result<Number, ControlError> {
+    let request = wire::JoinRequest {
+        addr: advertise_addr.to_string(),
+        raft_id,
+        feature_level: level::CURRENT.0,
+    };
+    let reply = answer(remote.join(request)).await?;
+    let removed = RemovedNodes::from_wire(reply.removed.unwrap_or_default());
+    Ok(Number {
+        raft_id: reply.raft_id,
+        removed: removed.map_err(refused)?,
+    })
+}
+
+/// Waits for another manager's answer.
+async fn answer<T>(
+    call: impl Future<Output = Result<tonic::Response<T>, tonic::Status>>,
+) -> Result<T, ControlError> {
+    within(REMOTE_TIMEOUT, call).await
+}
+
+/// A connection to any manager at `addr`.
+fn remote(
+    addr: impl Into<String>,
+    identity: &Arc<Identity>,
+) -> Result<RaftClient<Channel>, ControlError> {
+    let channel = tls::any_manager(addr, identity)
+        .map_err(|error| ControlError::new(Code::Unavailable, error.to_string()))?;
+    Ok(RaftClient::new(channel))
+}
+
+/// An error of this host, for the agent.
+pub(crate) fn refused(error: impl std::error::Error) -> ControlError {
+    ControlError::new(Code::FailedPrecondition, error.to_string())
+}

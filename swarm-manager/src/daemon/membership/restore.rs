@@ -1,0 +1,177 @@
+//! Makes a cluster from a backup. This manager is a new node and the only member, as after
+//! `swarm init --force-new-cluster`.
+
+use std::{
+    io::{self, BufRead, Read},
+    path::Path,
+    sync::Arc,
+    time::Duration,
+};
+
+use futures::{StreamExt as _, stream::BoxStream};
+use swarm_core::{
+    control::{self, Code, ControlError, NewNode},
+    id::NodeId,
+    lock::SecretKey,
+    model::Role,
+    store::Store,
+};
+use swarm_manager_replica::new_raft_id;
+use swarm_proto::{
+    client::{NodeCertificate, RestoreRequest},
+    tls::Credentials,
+};
+use tokio::{runtime::Handle, task::spawn_blocking, time::timeout};
+
+use crate::backup::file;
+use crate::{
+    clock::{SystemRandom, now},
+    daemon::{
+        Manager,
+        api::ca::issue,
+        autolock, listen,
+        membership::{force_new_cluster::await_election, refused},
+    },
+    raft::{
+        node::RaftNode,
+        storage::{
+            StateDb, ThisMember,
+            rebuild::{Contents, Survivor, force_new_cluster},
+        },
+        types::{LogId, Vote},
+    },
+};
+
+/// How long the next piece may take. The agent can do nothing else with its membership meanwhile.
+const PIECE_TIMEOUT: Duration = Duration::from_mins(1);
+
+/// A backup as it arrives.
+pub(crate) type Pieces = BoxStream<'static, io::Result<Vec<u8>>>;
+
+impl Manager {
+    /// Creates a cluster from a backup. If that fails, it leaves no traces.
+    pub(crate) async fn restore(
+        self: &Arc<Self>,
+        request: RestoreRequest,
+        pieces: Pieces,
+    ) -> Result<NodeCertificate, ControlError> {
+        let _alone = self.changing.lock().await;
+        self.check_idle()?;
+        let store = receive(pieces, request.key.clone()).await?;
+        let restored = self.start_from(store, &request).await;
+        if restored.is_err() {
+            self.halt(true).await;
+        }
+        restored
+    }
+
+    async fn start_from(
+        self: &Arc<Self>,
+        store: Store,
+        request: &RestoreRequest,
+    ) -> Result<NodeCertificate, ControlError> {
+        let listener = listen(request.listen_addr)?;
+        let cluster = store
+            .cluster()
+            .ok_or_else(|| invalid("the backup holds no cluster"))?;
+        let node = NodeId::random(&mut SystemRandom);
+        let certificate = issue(cluster, &request.csr_pem, node.clone(), Role::Manager)?;
+        let credentials: Credentials = certificate.clone().into_credentials(self.node_key()?);
+        let identity = self.identity(&credentials).map_err(refused)?;
+        let (dir, request) = (self.settings.state_dir.clone(), request.clone());
+        let stored = spawn_blocking(move || store_state(&dir, store, node, &request)).await;
+        let (db, this) = stored.map_err(refused)??;
+        let raft = RaftNode::start(&db, this, Arc::clone(&identity)).await;
+        let running = self.serve(raft.map_err(refused)?, identity, listener)?;
+        await_election(&running).await?;
+        autolock::followed(self, &running).await;
+        tracing::info!(node = %certificate.node_id, "restored a cluster from a backup");
+        Ok(certificate)
+    }
+}
+
+/// Writes the state of a cluster whose only member is the new node.
+fn store_state(
+    dir: &Path,
+    mut store: Store,
+    node: NodeId,
+    request: &RestoreRequest,
+) -> Result<(StateDb, ThisMember), ControlError> {
+    let survivor = Survivor {
+        raft_id: new_raft_id(&mut SystemRandom),
+        node_id: node.clone(),
+        addr: request.advertise_addr,
+        listen_addr: request.listen_addr,
+    };
+    let new = NewNode {
+        id: node,
+        role: Role::Manager,
+        availability: request.availability,
+        addr: Some(request.advertise_addr.ip()),
+        manager: None,
+    };
+    let index = store.index() + 1;
+    store.apply(index, control::restore(&store, new, now())?)?;
+    StateDb::remove(dir).map_err(refused)?; // remains of an interrupted attempt
+    let db = StateDb::open(dir).map_err(refused)?;
+    let lock = store.cluster().map(|cluster| cluster.lock.clone());
+    if let Some(lock) = lock.filter(|lock| lock.key.is_some()) {
+        // With autolock, nothing may be sealed with the first key: it was on disk in clear text.
+        let ring = db.sealer().held().1.renewed(&mut SystemRandom);
+        db.sealer().replace(lock, ring).map_err(refused)?;
+    }
+    let contents = Contents {
+        store,
+        last: Some(LogId::new(Vote::new(0, survivor.raft_id).leader_id, index)),
+        ..Contents::default()
+    };
+    let this = force_new_cluster(&db, contents, &survivor, now()).map_err(refused)?;
+    Ok((db, this))
+}
+
+/// Reads and authenticates a whole backup.
+async fn receive(pieces: Pieces, key: SecretKey) -> Result<Store, ControlError> {
+    let input = Arriving {
+        pieces,
+        piece: io::Cursor::default(),
+        runtime: Handle::current(),
+    };
+    let read = spawn_blocking(move || file::read(input, &key)).await;
+    read.map_err(refused)?
+        .map_err(|error| invalid(&error.to_string()))
+}
+
+fn invalid(text: &str) -> ControlError {
+    ControlError::new(Code::InvalidArgument, text)
+}
+
+/// Reads pieces on a thread that may block.
+struct Arriving {
+    pieces: Pieces,
+    piece: io::Cursor<Vec<u8>>,
+    runtime: Handle,
+}
+
+impl BufRead for Arriving {
+    fn fill_buf(&mut self) -> io::Result<&[u8]> {
+        while self.piece.fill_buf()?.is_empty() {
+            let next = async { timeout(PIECE_TIMEOUT, self.pieces.next()).await };
+            match self.runtime.block_on(next)? {
+                Some(piece) => self.piece = io::Cursor::new(piece?),
+                None => break,
+            }
+        }
+        self.piece.fill_buf()
+    }
+
+    fn consume(&mut self, amount: usize) {
+        self.piece.consume(amount);
+    }
+}
+
+impl Read for Arriving {
+    fn read(&mut self, bytes: &mut [u8]) -> io::Result<usize> {
+        self.fill_buf()?;
+        self.piece.read(bytes)
+    }
+}

@@ -1,0 +1,36 @@
+//! Damaged snapshots that the manager can do without: older ones, and the newest if an older one
+//! or the log has everything that it had.
+
+use std::io;
+
+use super::Survey;
+use crate::raft::storage::{StateDb, snapshot::Stored};
+
+/// The damaged snapshots with their problems, if the state has no other problem and is complete
+/// without them.
+pub(super) fn spare(found: &Survey) -> Option<Vec<(&Stored, &str)>> {
+    let all = found.snapshots.iter();
+    let damaged = all.filter_map(|(stored, wrong)| Some((stored, wrong.as_deref()?)));
+    let damaged: Vec<_> = damaged.collect();
+    let sound = found.snapshots.iter().find(|(_, wrong)| wrong.is_none());
+    let base = sound.map(|(stored, _)| stored.index());
+    let newest = found.snapshots.first().map(|(stored, _)| stored.index());
+    let log_begins_in_time = found.purged.map(|id| id.index) <= base;
+    let reaches_newest = base.max(found.last.map(|id| id.index)) >= newest;
+    let nothing_else = damaged.len() == found.problems.len();
+    (nothing_else && log_begins_in_time && reaches_newest).then_some(damaged)
+}
+
+/// Drops the records of these snapshots, and keeps their files under another name.
+pub(super) fn set_aside(db: &StateDb, spare: &[(&Stored, &str)]) -> io::Result<()> {
+    for (damaged, problem) in spare {
+        db.change_snapshots(|all| {
+            all.retain(|stored| stored != *damaged);
+            Some(())
+        })?;
+        let consequence = "the other snapshots and the log have all of its content";
+        let path = db.snapshot_dir().file_of(&damaged.file);
+        swarm_disk::set_aside(&path, problem, consequence);
+    }
+    Ok(())
+}

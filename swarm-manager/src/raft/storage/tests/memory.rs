@@ -1,0 +1,54 @@
+//! How much memory a manager needs for its state on disk. Such a test runs in a process of its own, because other tests need memory, too.
+
+use std::{env, fs, process::Command};
+
+use super::fixture::fill;
+use crate::raft::storage::StateDb;
+
+/// Runs one test of this program alone, with a variable that tells it so. Returns what it printed.
+pub(super) fn alone(test: &str, variable: &str, value: &str) -> String {
+    let run = Command::new(env::current_exe().unwrap())
+        .args(["--exact", test, "--nocapture"])
+        .env(variable, value)
+        .output()
+        .unwrap();
+    let told = String::from_utf8_lossy(&run.stderr).into_owned();
+    let result = String::from_utf8_lossy(&run.stdout);
+    assert!(result.contains("1 passed"), "{result}{told}");
+    told
+}
+
+/// Peak memory use of this process since its start, or since 5 was written to `clear_refs`.
+pub(super) fn peak_kilobytes() -> u64 {
+    let status = fs::read_to_string("/proc/self/status").unwrap();
+    let line = status.lines().find(|line| line.starts_with("VmHWM"));
+    let digits: String = line.unwrap().chars().filter(char::is_ascii_digit).collect();
+    digits.parse().unwrap()
+}
+
+const ALONE: &str = "SWARM_MEASURES_DATABASE";
+
+#[test]
+fn a_large_database_does_not_stay_in_memory() {
+    alone("raft::memory_test::measured", ALONE, "1");
+}
+
+#[test]
+fn measured() {
+    if env::var_os(ALONE).is_none() {
+        return; // only runs as a child process of the test above
+    }
+    let dir = tempfile::tempdir().unwrap();
+    fill(dir.path());
+    let database = StateDb::open(dir.path()).unwrap();
+    let value = "x".repeat(512 << 10);
+    let before = peak_kilobytes();
+    for number in 0..128 {
+        database.put_meta(&format!("{number}"), &value).unwrap();
+    }
+    let grown = peak_kilobytes() - before;
+    assert!(
+        grown < 32 << 10,
+        "64 MiB on disk need {grown} KiB of memory"
+    );
+}

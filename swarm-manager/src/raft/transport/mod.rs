@@ -1,0 +1,440 @@
+//! Sends Raft messages to other managers over gRPC. Each connection accepts only the node that it is meant for. An unreachable
+//! manager is reported to openraft, which then waits before it tries again.
+
+pub(crate) mod append_stream;
+pub(crate) mod removed_nodes;
+
+use std::{
+    collections::BTreeMap,
+    io,
+    sync::{Arc, Mutex, OnceLock, PoisonError, Weak},
+    time::{Duration, Instant},
+};
+
+use openraft::{
+    AnyError, RaftNetworkFactory, RaftNetworkV2,
+    alias::SnapshotOf,
+    errors::{RPCError, ReplicationClosed, StreamingError, Unreachable},
+    network::RPCOption,
+    raft::{
+        AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderRequest,
+        TransferLeaderResponse, VoteRequest, VoteResponse,
+    },
+};
+use serde::{Serialize, de::DeserializeOwned};
+use swarm_core::{id::NodeId, level, store::size_of};
+use swarm_manager_replica::{
+    SharedStore, appends,
+    timing::{APPEND_TIMEOUT, STALL},
+};
+use swarm_proto::{
+    MAX_MESSAGE_BYTES, tls,
+    wire::{self, RaftMessage, raft_client::RaftClient},
+};
+use tokio::sync::{mpsc, watch};
+use tokio_stream::wrappers::ReceiverStream;
+use tonic::{Response, Status, transport::Channel};
+
+use super::{
+    storage::snapshot::{SnapshotData, header, pieces},
+    transport::{append_stream::Line, removed_nodes::News},
+    types::{LogId, Member, RaftId, TypeConfig, Vote, decode, encode},
+};
+
+/// Number of snapshot chunks that are read ahead of the connection.
+const CHUNKS_IN_FLIGHT: usize = 4;
+/// Approximate size in bytes of the entries in one message. The remaining entries follow in the next one. A message to a follower
+/// that is far behind would otherwise exceed the receiver's limit.
+const MAX_APPEND_BYTES: usize = 4 * 1024 * 1024;
+/// If a connection has had no reply for this long, a new one is made. After an interruption of the network, data that waits in
+/// an old connection is sent only at the kernel's next retransmission, which can be seconds after the network is back.
+const SILENCE: Duration = Duration::from_millis(500);
+/// How long the receiver may take to check and install a whole snapshot. If the receiver fails, the connection reports it.
+const INSTALL_TIMEOUT: Duration = Duration::from_mins(10);
+
+/// Connections to the other managers. They stay open, because an election must not wait for handshakes.
+#[derive(Clone, Debug)]
+pub(crate) struct Transport {
+    identity: Arc<tls::Identity>,
+    peers: Arc<Mutex<BTreeMap<RaftId, Arc<Peer>>>>,
+    store: SharedStore,
+    /// Not set before Raft has started.
+    news: Arc<OnceLock<Weak<News>>>,
+}
+
+impl Transport {
+    pub(crate) fn new(identity: Arc<tls::Identity>, store: SharedStore) -> Self {
+        Self {
+            identity,
+            peers: Arc::default(),
+            store,
+            news: Arc::default(),
+        }
+    }
+
+    /// Sets up `news`. From then on the other managers are asked for removed nodes before they are asked for votes.
+    pub(super) fn ask_for_news(&self, news: &Arc<News>) {
+        self.news.get_or_init(|| Arc::downgrade(news));
+    }
+}
+
+impl RaftNetworkFactory<TypeConfig> for Transport {
+    type Network = Connection;
+
+    async fn new_client(&mut self, target: RaftId, node: &Member) -> Connection {
+        let mut peers = self.peers.lock().unwrap_or_else(PoisonError::into_inner);
+        let known = peers.get(&target).filter(|peer| peer.member == *node);
+        let peer = known.cloned().unwrap_or_else(|| {
+            let way = || Way::new(node.clone(), Arc::clone(&self.identity));
+            let peer = Arc::new(Peer {
+                member: node.clone(),
+                short: way(),
+                long: way(),
+            });
+            peers.insert(target, Arc::clone(&peer));
+            peer
+        });
+        Connection {
+            target,
+            peer,
+            all: self.clone(),
+            line: Line::default(),
+        }
+    }
+}
+
+/// Another manager and the connections to it.
+#[derive(Debug)]
+struct Peer {
+    member: Member,
+    /// For heartbeats, votes and handovers. They must not wait behind large messages.
+    short: Way,
+    /// For entries and snapshots.
+    long: Way,
+}
+
+/// A connection that is replaced when it has been silent for too long.
+#[derive(Debug)]
+struct Way {
+    member: Member,
+    identity: Arc<tls::Identity>,
+    state: Mutex<WayState>,
+}
+
+#[derive(Debug)]
+struct WayState {
+    /// The client, or the reason why there is none.
+    client: Result<RaftClient<Channel>, String>,
+    /// Start of the oldest call that was made since the last reply.
+    waiting_since: Option<Instant>,
+}
+
+impl Way {
+    fn new(member: Member, identity: Arc<tls::Identity>) -> Self {
+        let state = WayState {
+            client: connect(&member, &identity).map_err(|error| error.to_string()),
+            waiting_since: None,
+        };
+        Self {
+            member,
+            identity,
+            state: Mutex::new(state),
+        }
+    }
+
+    /// The client for a new call.
+    fn client(&self) -> io::Result<RaftClient<Channel>> {
+        let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        let now = Instant::now();
+        if state
+            .waiting_since
+            .is_some_and(|since| now - since > SILENCE)
+        {
+            state.client = connect(&self.member, &self.identity).map_err(|error| error.to_string());
+            state.waiting_since = None;
+        }
+        state.waiting_since.get_or_insert(now);
+        let invalid = |reason: String| io::Error::new(io::ErrorKind::InvalidInput, reason);
+        state.client.clone().map_err(invalid)
+    }
+
+    /// Records that a reply arrived, whatever it says.
+    fn answered(&self) {
+        let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        state.waiting_since = None;
+    }
+}
+
+fn connect(
+    member: &Member,
+    identity: &Arc<tls::Identity>,
+) -> Result<RaftClient<Channel>, anyhow::Error> {
+    let node_id: NodeId = member.node_id.parse()?;
+    let channel = tls::exact_node(member.addr.clone(), &node_id, identity)?;
+    Ok(RaftClient::new(channel)
+        .max_decoding_message_size(MAX_MESSAGE_BYTES)
+        .max_encoding_message_size(MAX_MESSAGE_BYTES))
+}
+
+/// The connection to another manager in the form that openraft uses.
+#[derive(Debug)]
+pub(crate) struct Connection {
+    target: RaftId,
+    peer: Arc<Peer>,
+    all: Transport,
+    /// For messages with entries.
+    line: Line,
+}
+
+impl Connection {
+    /// Fails if the node has been removed. Its replies must not count, but the local membership may still contain it.
+    fn check_wanted(&self) -> io::Result<()> {
+        let node = self.peer.member.node_id.parse::<NodeId>();
+        if node.is_ok_and(|node| self.all.store.was_removed(&node)) {
+            let text = format!("node {} was removed", self.peer.member.node_id);
+            return Err(io::Error::new(io::ErrorKind::PermissionDenied, text));
+        }
+        Ok(())
+    }
+
+    /// Called before a vote request and before a reply counts, because a removed manager's vote or reply must not count. A
+    /// leader that was suspended or disconnected for a long time may have missed a removal, too.
+    async fn catch_up(&self) {
+        if let Some(news) = self.all.news.get().and_then(Weak::upgrade) {
+            news.catch_up().await;
+        }
+    }
+
+    /// Sends a request and waits for the reply, at most for `limit`.
+    async fn call<Q, A, F>(
+        &self,
+        way: &Way,
+        request: &Q,
+        limit: Duration,
+        send: impl FnOnce(RaftClient<Channel>, RaftMessage) -> F,
+    ) -> Result<A, RPCError<TypeConfig>>
+    where
+        Q: Serialize,
+        A: DeserializeOwned,
+        F: Future<Output = Result<Response<RaftMessage>, Status>>,
+    {
+        let exchange = async {
+            self.check_wanted()?;
+            let message = RaftMessage {
+                target: self.target,
+                body: encode(request)?,
+                feature_level: 0,
+            };
+            let reply = send(way.client()?, message).await;
+            way.answered();
+            let reply = reply.map_err(io::Error::other)?;
+            self.catch_up().await;
+            self.check_wanted()?; // the removal may have become known during the call
+            let reply = reply.into_inner();
+            let reads = level::told(reply.feature_level);
+            io::Result::Ok((decode::<A>(&reply.body)?, reads))
+        };
+        let exchanged = match tokio::time::timeout(limit, exchange).await {
+            Ok(exchanged) => exchanged,
+            Err(elapsed) => Err(elapsed.into()),
+        };
+        let reads = exchanged.as_ref().ok().map(|(_, level)| *level);
+        self.all.store.hear_level(self.target, reads);
+        let is_refused = exchanged.as_ref().is_err_and(is_refusal);
+        self.all.store.hear_refusal(self.target, is_refused);
+        let answer = exchanged.map(|(answer, _)| answer);
+        answer.map_err(|error: io::Error| unreachable(&error))
+    }
+}
+
+/// Drops entries from the end until the message is small enough. If any were dropped, returns the last entry that is left.
+fn shorten(rpc: &mut AppendEntriesRequest<TypeConfig>) -> Option<LogId> {
+    let mut bytes = 0;
+    let too_many = rpc.entries.iter().position(|entry| {
+        bytes += size_of(entry);
+        bytes > MAX_APPEND_BYTES
+    });
+    let first = too_many.filter(|_| rpc.entries.len() > 1)?;
+    rpc.entries.truncate(first.max(1));
+    rpc.entries.last().map(|entry| entry.log_id)
+}
+
+/// Whether the other host refused the connection: it is alive, but no manager listens there.
+fn is_refusal(error: &io::Error) -> bool {
+    let mut cause: Option<&(dyn std::error::Error + 'static)> = Some(error);
+    while let Some(error) = cause {
+        let system = error.downcast_ref::<io::Error>();
+        if system.is_some_and(|error| error.kind() == io::ErrorKind::ConnectionRefused) {
+            return true;
+        }
+        cause = error.source();
+    }
+    false
+}
+
+fn unreachable(error: &io::Error) -> RPCError<TypeConfig> {
+    RPCError::Unreachable(Unreachable::new(&AnyError::error(error.to_string())))
+}
+
+impl RaftNetworkV2<TypeConfig> for Connection {
+    type SnapshotData = SnapshotData;
+
+    async fn append_entries(
+        &mut self,
+        mut rpc: AppendEntriesRequest<TypeConfig>,
+        option: RPCOption,
+    ) -> Result<AppendEntriesResponse<TypeConfig>, RPCError<TypeConfig>> {
+        let last = shorten(&mut rpc);
+        let answer = if rpc.entries.is_empty() {
+            let (way, limit) = (&self.peer.short, option.hard_ttl());
+            self.call(way, &rpc, limit, |mut client, message| async move {
+                client.append_entries(message).await
+            })
+            .await?
+        } else {
+            let (way, limit) = (&self.peer.long, option.hard_ttl().max(APPEND_TIMEOUT));
+            let mut line = std::mem::take(&mut self.line);
+            let answer = self
+                .call(way, &rpc, limit, |client, message| {
+                    line.append(client, message)
+                })
+                .await;
+            self.line = line;
+            answer?
+        };
+        Ok(match (answer, last) {
+            (AppendEntriesResponse::Success, Some(last)) => {
+                AppendEntriesResponse::PartialSuccess(Some(last))
+            }
+            (answer, _) => answer,
+        })
+    }
+
+    fn stream_append<S>(
+        &mut self,
+        messages: S,
+        option: RPCOption,
+    ) -> appends::Answers<'_, TypeConfig>
+    where
+        S: futures::Stream<Item = AppendEntriesRequest<TypeConfig>> + Send + Unpin + 'static,
+    {
+        appends::send(self, messages, option)
+    }
+
+    async fn vote(
+        &mut self,
+        rpc: VoteRequest<TypeConfig>,
+        option: RPCOption,
+    ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
+        self.catch_up().await;
+        let (way, limit) = (&self.peer.short, option.hard_ttl());
+        self.call(way, &rpc, limit, |mut client, message| async move {
+            client.vote(message).await
+        })
+        .await
+    }
+
+    async fn pre_vote(
+        &mut self,
+        rpc: VoteRequest<TypeConfig>,
+        option: RPCOption,
+    ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
+        self.catch_up().await;
+        let (way, limit) = (&self.peer.short, option.hard_ttl());
+        self.call(way, &rpc, limit, |mut client, message| async move {
+            client.pre_vote(message).await
+        })
+        .await
+    }
+
+    async fn transfer_leader(
+        &mut self,
+        req: TransferLeaderRequest<TypeConfig>,
+        option: RPCOption,
+    ) -> Result<TransferLeaderResponse<TypeConfig>, RPCError<TypeConfig>> {
+        let (way, limit) = (&self.peer.short, option.hard_ttl());
+        self.call(way, &req, limit, |mut client, message| async move {
+            client.transfer_leader(message).await
+        })
+        .await
+    }
+
+    async fn full_snapshot(
+        &mut self,
+        vote: Vote,
+        snapshot: SnapshotOf<TypeConfig, SnapshotData>,
+        cancel: impl Future<Output = ReplicationClosed> + Send + 'static,
+        _option: RPCOption, // its time limit is meant for small messages
+    ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
+        let send = async {
+            self.check_wanted()?;
+            let mut client = self.peer.long.client()?;
+            let (chunks, moved) = stream_snapshot(self.target, &vote, &snapshot)?;
+            let reply = moving(moved, client.install_snapshot(chunks)).await?;
+            self.peer.long.answered();
+            self.catch_up().await;
+            self.check_wanted()?;
+            decode::<SnapshotResponse<TypeConfig>>(&reply.into_inner().body)
+        };
+        tokio::select! {
+            closed = cancel => Err(StreamingError::Closed(closed)),
+            sent = send => sent.map_err(|error| {
+                tracing::warn!(target = self.target, %error, "the transfer of a snapshot failed and starts again");
+                unreachable(&error).into()
+            }),
+        }
+    }
+}
+
+/// The messages of a snapshot, which are read from disk as the connection needs them, and a counter of the messages taken.
+fn stream_snapshot(
+    target: RaftId,
+    vote: &Vote,
+    snapshot: &SnapshotOf<TypeConfig, SnapshotData>,
+) -> io::Result<(ReceiverStream<wire::SnapshotChunk>, watch::Receiver<u64>)> {
+    let first = header(target, vote, &snapshot.meta, &snapshot.snapshot)?;
+    let pieces = pieces(&snapshot.snapshot);
+    let (sender, receiver) = mpsc::channel(CHUNKS_IN_FLIGHT);
+    let (count, moved) = watch::channel(0);
+    tokio::task::spawn_blocking(move || {
+        for piece in std::iter::once(Ok(first)).chain(pieces) {
+            let piece = match piece {
+                Ok(piece) => piece,
+                Err(error) => {
+                    // the receiver detects that the checksum is missing
+                    tracing::error!(%error, "a snapshot cannot be read");
+                    return;
+                }
+            };
+            if sender.blocking_send(piece).is_err() {
+                return; // the receiver has replied, or the transfer was cancelled
+            }
+            count.send_modify(|count| *count += 1);
+        }
+    });
+    Ok((ReceiverStream::new(receiver), moved))
+}
+
+/// Waits for the reply to a transfer. While chunks are being taken there is no limit; after the last one, the limit is the time
+/// for installing the snapshot.
+async fn moving<T>(
+    mut moved: watch::Receiver<u64>,
+    reply: impl Future<Output = Result<T, Status>>,
+) -> io::Result<T> {
+    let stalled = async {
+        loop {
+            match tokio::time::timeout(STALL, moved.changed()).await {
+                Ok(Ok(())) => {}
+                Ok(Err(_all_sent)) => {
+                    tokio::time::sleep(INSTALL_TIMEOUT).await;
+                    return "the other manager did not install the snapshot in time";
+                }
+                Err(_elapsed) => return "the other manager stopped receiving the snapshot",
+            }
+        }
+    };
+    tokio::select! {
+        reply = reply => reply.map_err(io::Error::other),
+        why = stalled => Err(io::Error::new(io::ErrorKind::TimedOut, why)),
+    }
+}

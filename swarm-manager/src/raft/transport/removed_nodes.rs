@@ -1,0 +1,131 @@
+//! Finds out which nodes were removed while this manager was offline. It asks all managers it knows, before it accepts messages
+//! from any of them and before it counts their votes (`docs/internals/consensus.md`, rule 9). One of them may itself have been removed.
+
+use std::{io, sync::Arc};
+
+use futures::future::join_all;
+use swarm_core::{
+    ca::RemovedNodes,
+    control::{Code, ControlError},
+    id::NodeId,
+};
+use swarm_manager_replica::timing::NEWS_TIMEOUT;
+use swarm_proto::{
+    Wire as _,
+    client::within,
+    tls::{self, Identity},
+    wire::{self, raft_client::RaftClient},
+};
+
+use crate::raft::{
+    node::Process,
+    storage::{StateDb, blocking},
+    types::Member,
+};
+
+/// Asks the other managers for removed nodes and stores their answers.
+#[derive(Debug)]
+pub(crate) struct News {
+    asker: Asker,
+    db: StateDb,
+}
+
+/// Sends the requests. It has no access to the disk: a request that is still open when this manager stops must not keep the
+/// state directory locked.
+#[derive(Clone, Debug)]
+struct Asker {
+    node: swarm_manager_replica::RaftNode<Process>,
+    identity: Arc<Identity>,
+    one_at_a_time: Arc<tokio::sync::Mutex<()>>,
+}
+
+impl News {
+    pub(super) fn new(
+        node: swarm_manager_replica::RaftNode<Process>,
+        db: StateDb,
+        identity: Arc<Identity>,
+    ) -> Arc<Self> {
+        let asker = Asker {
+            node,
+            identity,
+            one_at_a_time: Arc::default(),
+        };
+        Arc::new(Self { asker, db })
+    }
+
+    /// Asks the other managers if this one may have been offline. The requests continue when the caller stops waiting. A vote
+    /// request waits for less time than an answer may take, and the next one then finds the result.
+    pub(crate) async fn catch_up(self: &Arc<Self>) {
+        if !self.asker.node.wants_news() {
+            return;
+        }
+        let (asker, news) = (self.asker.clone(), Arc::downgrade(self));
+        let asked = tokio::spawn(async move {
+            if asker.ask_all().await
+                && let Some(news) = news.upgrade()
+                && let Err(error) = news.note().await
+            {
+                tracing::error!(%error, "the reported removed nodes could not be stored");
+            }
+        });
+        if let Err(error) = asked.await {
+            tracing::error!(%error, "the other managers could not be asked for removed nodes");
+        }
+    }
+
+    async fn note(&self) -> io::Result<()> {
+        let (db, store) = (self.db.clone(), self.asker.node.store().clone());
+        blocking(move || db.note_told(|| store.told_removed())).await
+    }
+}
+
+impl Asker {
+    /// Asks all other managers and returns whether an answer contained something new. Managers that are known to be removed are
+    /// not asked, because they could name others wrongly. A manager that does not answer in time is skipped: if one of three
+    /// managers fails, the other two must be able to continue with each other.
+    async fn ask_all(&self) -> bool {
+        let _one_at_a_time = self.one_at_a_time.lock().await;
+        if !self.node.wants_news() {
+            return false; // the previous caller has asked
+        }
+        let this = self.node.raft_id();
+        let members = self.node.members().into_iter();
+        let others = members.filter(|(id, member)| *id != this && !self.was_removed(member));
+        let answers = join_all(others.map(|(_, member)| self.ask(member))).await;
+        let mut removed = RemovedNodes::default();
+        for (member, answer) in answers {
+            match answer {
+                Ok(known) => {
+                    removed.learn(&known);
+                }
+                Err(error) => {
+                    tracing::debug!(node = member.node_id, %error, "a manager did not report the removed nodes");
+                }
+            }
+        }
+        self.node.take_news(&removed)
+    }
+
+    fn was_removed(&self, member: &Member) -> bool {
+        let node = member.node_id.parse();
+        node.is_ok_and(|node| self.node.store().was_removed(&node))
+    }
+
+    async fn ask(&self, member: Member) -> (Member, Result<RemovedNodes, ControlError>) {
+        let answer = self.answer(&member).await;
+        (member, answer)
+    }
+
+    async fn answer(&self, member: &Member) -> Result<RemovedNodes, ControlError> {
+        let unusable = |text: String| ControlError::new(Code::Unavailable, text);
+        let node: NodeId = member
+            .node_id
+            .parse()
+            .map_err(|error| unusable(format!("{error}")))?;
+        let channel = tls::exact_node(member.addr.clone(), &node, &self.identity)
+            .map_err(|error| unusable(error.to_string()))?;
+        let mut remote = RaftClient::new(channel);
+        let removed = within(NEWS_TIMEOUT, remote.get_removed_nodes(wire::Empty {})).await?;
+        RemovedNodes::from_wire(removed).map_err(|error| unusable(error.to_string()))
+    }
+}
