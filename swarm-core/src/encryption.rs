@@ -24,11 +24,11 @@ use crate::{
 /// How long the earlier interface stays at least, if others have one: packets may still be under way.
 const LINGER: Duration = Duration::from_secs(10);
 /// How long it is worth looking often who has answered.
-const SOON: Duration = Duration::from_mins(1);
+const FAST_POLL_PERIOD: Duration = Duration::from_mins(1);
 /// How long nodes that do not answer are waited for.
-const PATIENCE: Duration = Duration::from_hours(1);
+const PEER_TIMEOUT: Duration = Duration::from_hours(1);
 /// Epochs further ahead of the others are ignored, or a single node could end the counting.
-const AHEAD: u64 = 10_000;
+const MAX_EPOCH_LEAD: u64 = 10_000;
 
 /// What a node's assignments say about encryption.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -98,19 +98,19 @@ impl Situation {
             return oldest.map(Step::Remove);
         }
         let Some((newest, age)) = self.own.last_key_value() else {
-            return Some(Step::Make(self.told().last().copied().unwrap_or(1)));
+            return Some(Step::Make(self.peer_epochs().last().copied().unwrap_or(1)));
         };
         if let Some(earlier) = oldest.filter(|oldest| oldest != newest) {
-            let told = self.told();
+            let peer_epochs = self.peer_epochs();
             // Others may have gone on from the earlier epoch without hearing of this one's newest.
-            let is_alone = !told.contains(newest) && told.last() > Some(newest);
+            let is_alone = !peer_epochs.contains(newest) && peer_epochs.last() > Some(newest);
             let over = self.is_over(earlier, *age).then_some(earlier);
             let over = over.or_else(|| is_alone.then_some(*newest));
             return over.map(Step::Remove);
         }
         let is_due = self.is_asked || *age >= self.period;
-        let told = self.told().into_iter().find(|epoch| epoch > newest);
-        let wanted = told.or_else(|| is_due.then(|| newest.saturating_add(1)))?;
+        let peer_epochs = self.peer_epochs().into_iter().find(|epoch| epoch > newest);
+        let wanted = peer_epochs.or_else(|| is_due.then(|| newest.saturating_add(1)))?;
         // A node that has missed a change has its only interface where the next one belongs.
         let is_free = turn(wanted) != turn(*newest);
         Some(if is_free {
@@ -125,21 +125,21 @@ impl Situation {
         let Some((newest, age)) = self.own.last_key_value() else {
             return true;
         };
-        *age >= SOON || (self.own.len() == 1 && self.all_answer_in(*newest))
+        *age >= FAST_POLL_PERIOD || (self.own.len() == 1 && self.all_live_in(*newest))
     }
 
     /// The epochs that other nodes have.
-    fn told(&self) -> BTreeSet<u64> {
+    fn peer_epochs(&self) -> BTreeSet<u64> {
         let others = self.needs.others.iter();
         let keys = others.flat_map(|other| &other.tunnel_keys);
-        let mut told: BTreeSet<u64> = keys.map(|key| key.epoch).collect();
-        if let Some(lowest) = told.iter().chain(self.own.keys()).min().copied() {
-            told.retain(|epoch| epoch - lowest <= AHEAD);
+        let mut peer_epochs: BTreeSet<u64> = keys.map(|key| key.epoch).collect();
+        if let Some(lowest) = peer_epochs.iter().chain(self.own.keys()).min().copied() {
+            peer_epochs.retain(|epoch| epoch - lowest <= MAX_EPOCH_LEAD);
         }
-        told
+        peer_epochs
     }
 
-    fn all_answer_in(&self, epoch: u64) -> bool {
+    fn all_live_in(&self, epoch: u64) -> bool {
         let mut others = self.needs.others.iter();
         others.all(|other| {
             other.tunnel_keys.is_empty() || self.answered.contains(&(epoch, other.node.clone()))
@@ -154,7 +154,9 @@ impl Situation {
             answers(earlier, node) && !later.into_iter().any(|epoch| answers(*epoch, node))
         };
         let is_used = || self.needs.others.iter().any(|other| stays(&other.node));
-        !self.told().contains(&earlier) || age >= PATIENCE || (age >= LINGER && !is_used())
+        !self.peer_epochs().contains(&earlier)
+            || age >= PEER_TIMEOUT
+            || (age >= LINGER && !is_used())
     }
 
     /// The epoch in which the node speaks to each other node that has a key: the latest one in which that node has answered. The first time it is the

@@ -40,10 +40,10 @@ impl Context<'_> {
     /// environment, and in mounts.
     pub fn container(&self) -> Result<ContainerSpec, String> {
         let mut spec = self.task.spec.container.clone();
-        let mut filler = self.filler();
+        let mut expander = self.expander();
         for entry in &mut spec.env {
             if let Some((name, value)) = entry.split_once('=') {
-                let value = filler.fill(value).map_err(|error| {
+                let value = expander.expand(value).map_err(|error| {
                     format!("expanding env failed: expanding env {entry:?}: {error}")
                 })?;
                 *entry = format!("{name}={value}");
@@ -51,15 +51,15 @@ impl Context<'_> {
         }
         for mount in &mut spec.mounts {
             let failed = |error| format!("expanding mounts failed: {error}");
-            filler.fill_mount(mount).map_err(failed)?;
+            expander.expand_mount(mount).map_err(failed)?;
         }
-        spec.hostname = filler.hostname(&spec.hostname)?;
+        spec.hostname = expander.hostname(&spec.hostname)?;
         Ok(spec)
     }
 
     /// The hostname that the user wants for the container. Empty if there is none.
     pub fn hostname(&self) -> Result<String, String> {
-        self.filler().hostname(&self.task.spec.container.hostname)
+        self.expander().hostname(&self.task.spec.container.hostname)
     }
 
     /// The content of a secret or config that is a template. It can contain others of the same task, and the task's environment.
@@ -67,12 +67,12 @@ impl Context<'_> {
         let functions = SwarmFunctions {
             files: Some((&self.task.spec.container, contents)),
         };
-        let filled = self.filler().run(text(template)?, &functions)?;
-        Ok(filled.into_bytes().into())
+        let expanded = self.expander().run(text(template)?, &functions)?;
+        Ok(expanded.into_bytes().into())
     }
 
-    fn filler(&self) -> Filler {
-        Filler {
+    fn expander(&self) -> Expander {
+        Expander {
             data: self.data(),
             budget: Budget::default(),
         }
@@ -104,18 +104,18 @@ impl Context<'_> {
 }
 
 /// Fills in templates that share one limit of work, however many they are.
-struct Filler {
+struct Expander {
     data: Value,
     budget: Budget,
 }
 
-impl Filler {
+impl Expander {
     fn hostname(&mut self, template: &str) -> Result<String, String> {
-        let hostname = self.fill(template);
+        let hostname = self.expand(template);
         hostname.map_err(|error| format!("expanding hostname failed: {error}"))
     }
 
-    fn fill_mount(&mut self, mount: &mut Mount) -> Result<(), String> {
+    fn expand_mount(&mut self, mount: &mut Mount) -> Result<(), String> {
         self.replace("mount target", &mut mount.target)?;
         match &mut mount.kind {
             MountKind::Bind(bind) => self.replace("mount source", &mut bind.source),
@@ -131,12 +131,12 @@ impl Filler {
     }
 
     fn replace(&mut self, what: &str, text: &mut String) -> Result<(), String> {
-        let filled = self.fill(text);
-        *text = filled.map_err(|error| format!("expanding {what} {text:?}: {error}"))?;
+        let expanded = self.expand(text);
+        *text = expanded.map_err(|error| format!("expanding {what} {text:?}: {error}"))?;
         Ok(())
     }
 
-    fn fill(&mut self, text: &str) -> Result<String, String> {
+    fn expand(&mut self, text: &str) -> Result<String, String> {
         if text.contains("{{") {
             self.run(text, &SwarmFunctions { files: None })
         } else {

@@ -79,7 +79,7 @@ pub struct Host {
 
 /// The findings, in the order of the table.
 pub fn findings(host: &Host) -> Vec<Finding> {
-    type Check = fn(&Host) -> Judged;
+    type Check = fn(&Host) -> Outcome;
     const CHECKS: [(&str, Check); 11] = [
         ("kernel", kernel),
         ("BTF", btf),
@@ -106,13 +106,13 @@ pub fn findings(host: &Host) -> Vec<Finding> {
 }
 
 /// The verdict, what was found, and the advice.
-type Judged = (Verdict, String, String);
+type Outcome = (Verdict, String, String);
 
-fn ok(found: impl Into<String>) -> Judged {
+fn ok(found: impl Into<String>) -> Outcome {
     (Verdict::Ok, found.into(), String::new())
 }
 
-fn judged(verdict: Verdict, found: impl Into<String>, advice: impl Into<String>) -> Judged {
+fn outcome(verdict: Verdict, found: impl Into<String>, advice: impl Into<String>) -> Outcome {
     (verdict, found.into(), advice.into())
 }
 
@@ -120,10 +120,10 @@ fn list(items: impl Iterator<Item = String>) -> String {
     items.collect::<Vec<_>>().join(", ")
 }
 
-fn kernel(host: &Host) -> Judged {
+fn kernel(host: &Host) -> Outcome {
     match &host.kernel {
         Ok(release) => ok(release),
-        Err(problem) => judged(
+        Err(problem) => outcome(
             Verdict::Failure,
             problem,
             "run as root, on Linux 6.1 or later",
@@ -131,50 +131,50 @@ fn kernel(host: &Host) -> Judged {
     }
 }
 
-fn btf(host: &Host) -> Judged {
+fn btf(host: &Host) -> Outcome {
     if host.btf {
         return ok("/sys/kernel/btf/vmlinux");
     }
     let advice = "boot a kernel with CONFIG_DEBUG_INFO_BTF=y, as distributions build them";
-    judged(Verdict::Failure, "the kernel has no BTF", advice)
+    outcome(Verdict::Failure, "the kernel has no BTF", advice)
 }
 
-fn cgroups(host: &Host) -> Judged {
+fn cgroups(host: &Host) -> Outcome {
     let lacks = |name: &&str| !host.controllers.iter().any(|found| found == name);
     let missing = ["cpu", "memory", "pids"].into_iter().filter(lacks);
     let missing: Vec<&str> = missing.collect();
     if !host.cgroup2 {
         let found = "cgroup v2 is not mounted: localhost:PORT does not reach services";
         let advice = "boot with systemd.unified_cgroup_hierarchy=1";
-        return judged(Verdict::Warning, found, advice);
+        return outcome(Verdict::Warning, found, advice);
     }
     if missing.is_empty() {
         return ok("v2 is mounted; controllers cpu, memory, pids");
     }
     let found = format!("no controller for {}: no such limits", missing.join(", "));
     let advice = format!("boot with cgroup_enable={}", missing.join(","));
-    judged(Verdict::Warning, found, advice)
+    outcome(Verdict::Warning, found, advice)
 }
 
-fn containerd(host: &Host) -> Judged {
+fn containerd(host: &Host) -> Outcome {
     const OLDEST: (u32, u32) = (1, 6);
     let version = match &host.containerd {
         Ok(version) => version,
         Err(problem) => {
             let advice = "install and start containerd, or name its socket with --containerd";
-            return judged(Verdict::Failure, problem, advice);
+            return outcome(Verdict::Failure, problem, advice);
         }
     };
     let mut numbers = version.trim_start_matches('v').split('.').map(str::parse);
     match (numbers.next(), numbers.next()) {
         (Some(Ok(major)), Some(Ok(minor))) if (major, minor) < OLDEST => {
-            judged(Verdict::Failure, version, "install containerd 1.6 or later")
+            outcome(Verdict::Failure, version, "install containerd 1.6 or later")
         }
         _ => ok(version),
     }
 }
 
-fn ports(host: &Host) -> Judged {
+fn ports(host: &Host) -> Outcome {
     let taken = host.ports.iter().filter(|(_, is_taken)| *is_taken);
     let taken: Vec<HeldPort> = taken.map(|(port, _)| *port).collect();
     if taken.is_empty() {
@@ -201,23 +201,23 @@ fn ports(host: &Host) -> Judged {
         Some((_, false)) | None => Verdict::Warning,
     };
     let taken = list(taken.iter().map(HeldPort::to_string));
-    judged(verdict, format!("in use: {taken}"), advice)
+    outcome(verdict, format!("in use: {taken}"), advice)
 }
 
-fn mtu(host: &Host) -> Judged {
+fn mtu(host: &Host) -> Outcome {
     let Some(Interface { name, mtu, .. }) = &host.underlay else {
         let advice = "give `swarm init` and `swarm join` an --advertise-addr";
-        return judged(Verdict::Warning, "no default route", advice);
+        return outcome(Verdict::Warning, "no default route", advice);
     };
     let found = format!("{mtu} on {name}");
     if *mtu >= LEAST_MTU {
         return ok(found);
     }
     let advice = format!("raise it to {LEAST_MTU} or more, or use another --data-path-addr");
-    judged(Verdict::Failure, found, advice)
+    outcome(Verdict::Failure, found, advice)
 }
 
-fn large_receive_offload(host: &Host) -> Judged {
+fn large_receive_offload(host: &Host) -> Outcome {
     let on = || host.interfaces.iter().filter(|it| it.large_receive_offload);
     if on().next().is_none() {
         return ok("off");
@@ -225,10 +225,10 @@ fn large_receive_offload(host: &Host) -> Judged {
     let names = list(on().map(|it| it.name.clone()));
     let found = format!("on for {names}: uploads that this node forwards may stall");
     let advice = list(on().map(|it| format!("ethtool -K {} lro off", it.name)));
-    judged(Verdict::Warning, found, advice)
+    outcome(Verdict::Warning, found, advice)
 }
 
-fn subnets(host: &Host) -> Judged {
+fn subnets(host: &Host) -> Outcome {
     /// Shorter prefixes are default routes, or the two halves with which VPNs replace one.
     const SPECIFIC: u8 = 8;
     let routes = host.routes.iter();
@@ -241,33 +241,33 @@ fn subnets(host: &Host) -> Judged {
         return ok("no route of the host overlaps the swarm's");
     }
     let advice = "tasks may not reach hosts there: choose others with `swarm init --default-addr-pool` or `network create --subnet`";
-    judged(Verdict::Warning, overlaps, advice)
+    outcome(Verdict::Warning, overlaps, advice)
 }
 
-fn clock(host: &Host) -> Judged {
+fn clock(host: &Host) -> Outcome {
     if host.clock_synchronised {
         return ok("synchronised");
     }
     let advice = "run systemd-timesyncd or chrony: with a wrong clock, certificates are refused";
-    judged(Verdict::Warning, "not synchronised", advice)
+    outcome(Verdict::Warning, "not synchronised", advice)
 }
 
-fn dockerd(host: &Host) -> Judged {
+fn dockerd(host: &Host) -> Outcome {
     if !host.dockerd {
         return ok("not running");
     }
     let advice =
         "both can run; set DOCKER_HOST to the agent's socket to use `docker` with this swarm";
-    judged(Verdict::Ok, "running", advice)
+    outcome(Verdict::Ok, "running", advice)
 }
 
-fn xdp(host: &Host) -> Judged {
+fn xdp(host: &Host) -> Outcome {
     let fast = host.interfaces.iter().filter(|it| it.gains_by_xdp);
     let fast = list(fast.map(|it| it.name.clone()));
     match (fast.is_empty(), host.uses_xdp) {
         (true, _) => ok("no driver here is known to gain by it"),
         (false, true) => ok(format!("used on {fast}")),
-        (false, false) => judged(
+        (false, false) => outcome(
             Verdict::Ok,
             format!("would forward published ports faster on {fast}"),
             "set SWARM_INGRESS_HOOK=auto; attaching may restart the NIC",

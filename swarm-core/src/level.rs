@@ -12,7 +12,7 @@
 use alloc::format;
 
 use crate::{
-    control::{Code, ControlError},
+    error::{Code, ControlError},
     logs,
     model::{
         FeatureLevel, FileKind, FileReference, LogDriver, Mount, MountKind, Privileges,

@@ -49,7 +49,7 @@ pub const MAX_JSON_DEPTH: usize = 100;
 pub const MAX_ERROR_BYTES: usize = 4 * KIB;
 
 /// How many tasks of this specification a service may have.
-pub fn most_tasks(spec: &ServiceSpec) -> u64 {
+pub fn max_tasks(spec: &ServiceSpec) -> u64 {
     // A task has the ports twice: as they were asked for, and as they were allocated.
     let task = size_of(spec) + size_of(&spec.endpoint);
     MAX_REPLICAS.min((MAX_TASKS_BYTES / task) as u64)

@@ -45,7 +45,7 @@ const CONNECT: &str = "connect";
 /// Behind [`PREFIX`], for nodes: how many connections its tasks get.
 const WEIGHT: &str = "weight";
 /// The highest value of [`WEIGHT`]. A table of backends has ten times as many slots.
-const MOST_WEIGHT: u32 = 100;
+const MAX_WEIGHT: u32 = 100;
 /// Behind [`PREFIX`]: the sources that reach published ports.
 const ALLOW: &str = "allow";
 /// Behind [`PREFIX`]: how long a task that is to stop waits for the nodes.
@@ -69,7 +69,7 @@ pub enum InvalidRule {
     Preference(String),
     /// A node has another label than `swarm.traffic.weight`, or its value is no number in the range.
     #[error(
-        "label {0} is not supported on a node, only {PREFIX}{WEIGHT} with a number from 1 to {MOST_WEIGHT}"
+        "label {0} is not supported on a node, only {PREFIX}{WEIGHT} with a number from 1 to {MAX_WEIGHT}"
     )]
     OfNode(String),
     /// There is one other way.
@@ -112,7 +112,7 @@ pub enum InvalidRule {
     #[error(
         "label {PREFIX}{0} needs a network or a port that is published with ingress mode, and can't be used with endpoint mode dnsrr"
     )]
-    NoVirtualAddress(&'static str),
+    NoVip(&'static str),
     /// Connections to the node's own interfaces do not pass the lists of a service.
     #[error(
         "label {PREFIX}{ALLOW} has no effect on the network host: a firewall on the nodes can limit who reaches these tasks"
@@ -225,7 +225,7 @@ pub fn weight(node: &Labels) -> Result<u32, InvalidRule> {
     for (label, value) in labels(node) {
         let is_weight = label.strip_prefix(PREFIX) == Some(WEIGHT);
         let given = value.parse().ok().filter(|_| is_weight);
-        let given = given.filter(|given| (1..=MOST_WEIGHT).contains(given));
+        let given = given.filter(|given| (1..=MAX_WEIGHT).contains(given));
         weight = given.ok_or(InvalidRule::OfNode(label))?;
     }
     Ok(weight)
@@ -236,12 +236,12 @@ pub fn check(spec: &ServiceSpec) -> Result<(), InvalidRule> {
     let endpoint = spec.endpoint.as_ref();
     let ports = endpoint.map_or(&[][..], |endpoint| endpoint.ports.as_slice());
     let rules = Rules::read(&spec.annotations.labels)?;
-    for (is_asked, label) in [(rules.by_client, AFFINITY), (rules.prefer_local, PREFER)] {
-        if is_asked && !has_virtual_address(spec) {
-            return Err(InvalidRule::NoVirtualAddress(label));
+    for (is_set, label) in [(rules.by_client, AFFINITY), (rules.prefer_local, PREFER)] {
+        if is_set && !has_vip(spec) {
+            return Err(InvalidRule::NoVip(label));
         }
     }
-    if rules.at_connect && (spec.task.networks.is_empty() || !has_virtual_address(spec)) {
+    if rules.at_connect && (spec.task.networks.is_empty() || !has_vip(spec)) {
         return Err(InvalidRule::NothingTranslated);
     }
     let mut published = ports.iter().map(|port| port.publish_mode);
@@ -259,7 +259,7 @@ pub fn check(spec: &ServiceSpec) -> Result<(), InvalidRule> {
 }
 
 /// A service has a virtual address on each of its networks. Ports in ingress mode are on the ingress network.
-fn has_virtual_address(spec: &ServiceSpec) -> bool {
+fn has_vip(spec: &ServiceSpec) -> bool {
     let endpoint = spec.endpoint.as_ref();
     let mode = endpoint.map_or(EndpointMode::Vip, |endpoint| endpoint.mode);
     let mut ports = endpoint.iter().flat_map(|endpoint| &endpoint.ports);

@@ -58,7 +58,9 @@ pub(crate) fn allocate_service(
     let before = service.endpoint.take().unwrap_or_default();
     let mut next_port = draft
         .cluster()
-        .map_or(ports::FIRST_DYNAMIC_PORT, |found| found.next_dynamic_port);
+        .map_or(crate::model::FIRST_DYNAMIC_PORT, |found| {
+            found.next_dynamic_port
+        });
     let ports = ports::assign(draft, id, &spec, &before.ports, &mut next_port)?;
     let mut wanted: Vec<NetworkAttachmentConfig> = Vec::new();
     if spec.mode == EndpointMode::Vip {

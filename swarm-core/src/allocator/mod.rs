@@ -8,11 +8,10 @@ mod ports;
 mod task;
 mod vni;
 
+use crate::model::{FIRST_DYNAMIC_PORT, LAST_DYNAMIC_PORT};
 pub(crate) use endpoint::{allocate_node, allocate_service, is_allocated};
 pub(crate) use ipam::allocate_network;
 pub use ipam::{clashing_network, pool_is_exhausted};
-use ports::LAST_DYNAMIC_PORT;
-pub use ports::{DYNAMIC_PORTS, FIRST_DYNAMIC_PORT};
 pub(crate) use task::allocate_tasks;
 
 use crate::{

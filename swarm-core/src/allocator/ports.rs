@@ -4,6 +4,7 @@
 use super::AllocationError;
 use crate::{
     id::ServiceId,
+    model::{DYNAMIC_PORTS, FIRST_DYNAMIC_PORT, LAST_DYNAMIC_PORT},
     model::{EndpointSpec, PortConfig, Protocol, PublishMode},
     store::Draft,
 };
@@ -11,14 +12,7 @@ use alloc::{
     collections::{BTreeMap, BTreeSet},
     vec::Vec,
 };
-use core::{iter, ops::RangeInclusive};
-
-/// First port for services whose user names none.
-pub const FIRST_DYNAMIC_PORT: u16 = 30_000;
-/// Last port for services whose user names none.
-pub(super) const LAST_DYNAMIC_PORT: u16 = 32_767;
-/// The ports for services whose user names none.
-pub const DYNAMIC_PORTS: RangeInclusive<u16> = FIRST_DYNAMIC_PORT..=LAST_DYNAMIC_PORT;
+use core::iter;
 
 /// Fills in the numbers of a service's ports. Ports that had a number before keep it. The scheduler chooses
 /// the numbers of host-mode ports, for each task and its node. The search for free ports starts at `cursor` and moves it.

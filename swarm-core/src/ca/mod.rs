@@ -8,8 +8,9 @@ mod rotation;
 use alloc::{borrow::ToOwned as _, string::String, vec::Vec};
 use core::{fmt, str::FromStr};
 
+pub use crate::model::RemovedNodes;
 use hex::FromHex as _;
-pub use removed::{Disowned, RemovedNodes, forget_ended, standing};
+pub use removed::{Disowned, forget_ended, standing};
 pub use renewal::{Renewal, Validity};
 pub use rotation::{
     RootWish, Signer, SigningRoot, ends_too_soon, is_issued_by, is_waited_for, issuer, root_wish,

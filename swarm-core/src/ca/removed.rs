@@ -2,86 +2,12 @@
 //! was removed or demoted. A manager that does not have the current list of nodes (it was away, or is joining) refuses the nodes
 //! in this list. An entry is dropped when every certificate of its node has expired, so the list does not grow without bound.
 
-use alloc::collections::BTreeMap;
-use core::time::Duration;
-
-use serde::{Deserialize, Serialize};
-
 use crate::{
     id::NodeId,
     model::{Cluster, Role},
     store::Store,
     time::Timestamp,
 };
-
-/// How much longer an entry stays than the certificate is valid by the clock of the manager that removes the node. The clocks of two
-/// managers may differ by half an hour (see `control::check_clock`). That difference counts twice: the manager that signed may be
-/// ahead of the one that removes the node, and the one that checks a certificate behind the one that drops the entry.
-const CLOCKS_APART: Duration = Duration::from_hours(1);
-
-/// The removed nodes, each kept until its last certificate has expired.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default)]
-pub struct RemovedNodes {
-    nodes: BTreeMap<NodeId, Timestamp>,
-    /// When the certificates that were issued under an earlier lifetime setting have expired.
-    earlier_end: Timestamp,
-}
-
-impl RemovedNodes {
-    /// Whether this node was removed.
-    pub fn contains(&self, node: &NodeId) -> bool {
-        self.nodes.contains_key(node)
-    }
-
-    /// The nodes, each with the moment until which it must be remembered.
-    pub fn iter(&self) -> impl Iterator<Item = (&NodeId, Timestamp)> {
-        self.nodes.iter().map(|(node, until)| (node, *until))
-    }
-
-    /// Notes that a node is removed at `now`. `lifetime` is the present lifetime of new certificates.
-    pub fn add(&mut self, node: NodeId, lifetime: Duration, now: Timestamp) {
-        let until = (now + lifetime + CLOCKS_APART).max(self.earlier_end);
-        self.nodes.insert(node, until);
-    }
-
-    /// Notes that the lifetime of new certificates changes at `now` from `before`.
-    pub fn lifetime_changes(&mut self, before: Duration, now: Timestamp) {
-        self.earlier_end = self.earlier_end.max(now + before + CLOCKS_APART);
-    }
-
-    /// Adds the entries of another list. Returns whether this list changed.
-    pub fn learn(&mut self, other: &Self) -> bool {
-        let mut is_news = false;
-        for (node, until) in other.iter() {
-            let known = self.nodes.entry(node.clone()).or_default();
-            is_news |= *known < until;
-            *known = until.max(*known);
-        }
-        is_news
-    }
-
-    /// Drops the nodes whose last certificate has expired. Returns whether there were any.
-    pub fn forget_ended(&mut self, now: Timestamp) -> bool {
-        let before = self.nodes.len();
-        self.nodes.retain(|_node, until| *until > now);
-        self.nodes.len() != before
-    }
-
-    /// When the next entry can be dropped.
-    pub fn next_end(&self) -> Option<Timestamp> {
-        self.nodes.values().min().copied()
-    }
-}
-
-impl FromIterator<(NodeId, Timestamp)> for RemovedNodes {
-    fn from_iter<I: IntoIterator<Item = (NodeId, Timestamp)>>(nodes: I) -> Self {
-        Self {
-            nodes: nodes.into_iter().collect(),
-            earlier_end: Timestamp::default(),
-        }
-    }
-}
 
 /// The cluster without the entries that can be dropped; `None` if there are none.
 pub fn forget_ended(cluster: &Cluster, now: Timestamp) -> Option<Cluster> {
@@ -117,7 +43,10 @@ pub fn standing(store: &Store, node: &NodeId, role: Role) -> Result<(), Disowned
 mod tests {
     use alloc::vec::Vec;
 
+    use core::time::Duration;
+
     use super::*;
+    use crate::model::RemovedNodes;
     use crate::{
         control::{
             ClusterUpdate, RootChange, TokenRotation, add_node, force_new_cluster, forget_newcomer,
@@ -189,7 +118,7 @@ mod tests {
                 .map(|(node, end)| ((*node).clone(), at(*end)))
                 .collect()
         };
-        for (known, told, after, is_news) in [
+        for (known, told, after, changed) in [
             (list(&[]), list(&[]), list(&[]), false),
             (list(&[]), list(&[(&one, 5)]), list(&[(&one, 5)]), true),
             (
@@ -218,7 +147,7 @@ mod tests {
             ),
         ] {
             let mut learned = known.clone();
-            assert_eq!(learned.learn(&told), is_news, "{known:?} {told:?}");
+            assert_eq!(learned.learn(&told), changed, "{known:?} {told:?}");
             assert_eq!(learned, after, "{known:?} {told:?}");
         }
     }
@@ -274,7 +203,7 @@ mod tests {
         world.commit(update);
         let remove = remove_node(&world.store, &id("n2"), true, world.now).unwrap();
         world.commit(remove);
-        let end = changed_at + days(90) + CLOCKS_APART;
+        let end = changed_at + days(90) + CLOCK_SKEW_MARGIN;
         assert_eq!(removed(&world).next_end(), Some(end));
     }
 

@@ -14,9 +14,9 @@ const RETRY_MAX: Duration = Duration::from_hours(1);
 /// A pause takes at most this part of the remaining lifetime, so that further attempts fit in.
 const RETRY_SHARE: u32 = 8;
 /// When all nodes have to renew at once, they spread their requests over this time.
-const SPREAD: Duration = Duration::from_millis(500);
+const JITTER: Duration = Duration::from_millis(500);
 /// The shortest time between two renewals, whatever the managers ask for. It is short compared to a rotation of the root.
-const LEAST_AGE: Duration = Duration::from_secs(1);
+const MIN_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The moment of the regular renewal: random, so that nodes do not all renew at once, and early enough to retry after failures.
 fn renew_at(not_before: Timestamp, not_after: Timestamp, rng: &mut dyn Random) -> Timestamp {
@@ -50,7 +50,7 @@ pub struct Renewal {
     /// Not before this moment.
     earliest: Timestamp,
     /// Whether an early renewal was asked for. Asking again does not cut the pause after a failed attempt short.
-    asked: bool,
+    requested: bool,
     failures: u32,
 }
 
@@ -58,12 +58,12 @@ impl Renewal {
     /// Plans the renewal of a certificate that was obtained, or found on disk, at `now`.
     pub fn new(validity: Validity, now: Timestamp, rng: &mut dyn Random) -> Self {
         let due = renew_at(validity.not_before, validity.not_after, rng);
-        let earliest = now + LEAST_AGE;
+        let earliest = now + MIN_INTERVAL;
         Self {
             validity,
             due: due.max(earliest),
             earliest,
-            asked: false,
+            requested: false,
             failures: 0,
         }
     }
@@ -81,10 +81,10 @@ impl Renewal {
     /// Asks for a renewal soon: the managers want certificates of another issuer, or the key was stored in plain text. May be
     /// called again and again; that does not cut the pause after a failure short.
     pub fn ask(&mut self, now: Timestamp, rng: &mut dyn Random) {
-        if core::mem::replace(&mut self.asked, true) {
+        if core::mem::replace(&mut self.requested, true) {
             return;
         }
-        let spread = u64::try_from(SPREAD.as_nanos()).unwrap_or(u64::MAX);
+        let spread = u64::try_from(JITTER.as_nanos()).unwrap_or(u64::MAX);
         let soon = now.max(self.earliest) + Duration::from_nanos(rng.below(spread));
         self.due = self.due.min(soon);
     }
@@ -129,7 +129,7 @@ mod tests {
         let mut rng = SeededRandom::new(2);
         let now = at(90 * HOUR);
         let renewal = Renewal::new(validity(), now, &mut rng);
-        assert_eq!(renewal.due(), now + LEAST_AGE);
+        assert_eq!(renewal.due(), now + MIN_INTERVAL);
         assert!(!renewal.expired(at(100 * HOUR)));
         assert!(renewal.expired(at(100 * HOUR + 1)));
     }
@@ -141,12 +141,12 @@ mod tests {
         let mut renewal = Renewal::new(validity(), now, &mut rng);
         assert!(renewal.due() >= at(50 * HOUR));
         renewal.ask(now, &mut rng);
-        assert!(renewal.due() >= now + LEAST_AGE, "it is quite new");
-        assert!(renewal.due() < now + LEAST_AGE + SPREAD);
+        assert!(renewal.due() >= now + MIN_INTERVAL, "it is quite new");
+        assert!(renewal.due() < now + MIN_INTERVAL + JITTER);
         let mut renewal = Renewal::new(validity(), now, &mut rng);
-        let now = now + LEAST_AGE;
+        let now = now + MIN_INTERVAL;
         renewal.ask(now, &mut rng);
-        assert!(renewal.due() < now + SPREAD);
+        assert!(renewal.due() < now + JITTER);
         for failures in 0..12u32 {
             renewal.fail(now, &mut rng);
             let most = RETRY_BASE + (RETRY_FACTOR * (1 << failures)).min(RETRY_MAX);

@@ -16,7 +16,7 @@ use crate::{
 };
 
 /// How long a root certificate that an operator supplies must still be valid: 365 days, SwarmKit's limit.
-const LEAST_LIFE: Duration = Duration::from_hours(365 * 24);
+const MIN_VALIDITY: Duration = Duration::from_hours(365 * 24);
 
 /// A root certificate with its key, to which the cluster is to rotate.
 #[derive(Clone, derive_more::Debug, Default, PartialEq, Eq)]
@@ -115,7 +115,7 @@ pub fn root_wish(cluster: &Cluster, force: u64, given: Option<&str>) -> RootWish
 
 /// Whether a supplied root that expires at `not_after` expires too soon. This also counts for the cluster's present root.
 pub fn ends_too_soon(not_after: Timestamp, now: Timestamp) -> bool {
-    not_after < now + LEAST_LIFE
+    not_after < now + MIN_VALIDITY
 }
 
 /// The cluster after its rotation has ended, with the new root and new join tokens. `None` if no rotation runs or some node still

@@ -72,7 +72,7 @@ pub fn bootstrap(
         subnet_size: request.subnet_size,
         data_path_port: request.data_path_port,
         next_vni: FIRST_VNI,
-        next_dynamic_port: crate::allocator::FIRST_DYNAMIC_PORT,
+        next_dynamic_port: crate::model::FIRST_DYNAMIC_PORT,
         feature_level: level::CURRENT,
     };
     let ingress = Network {

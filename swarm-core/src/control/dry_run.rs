@@ -14,7 +14,7 @@ use crate::{
     allocator::{allocate_service, allocate_tasks},
     id::{NodeId, Random, ServiceId, TaskId},
     model::{Node, ServiceMode, ServiceSpec, Task, TaskState},
-    orchestrator::{Programmed, settle_service},
+    orchestrator::{Programmed, reconcile_service},
     scheduler::{Placements, refused_nodes, schedule},
     store::{Draft, Store, Transaction},
     time::Timestamp,
@@ -107,7 +107,7 @@ fn step(
 ) -> Transaction {
     let mut draft = Draft::new(world, now);
     let problem = allocate_service(&mut draft, id).err();
-    settle_service(
+    reconcile_service(
         &mut draft,
         id,
         &mut None,

@@ -19,7 +19,7 @@ pub use network::{create_network, remove_network};
 pub use node::clock_skew::check_clock;
 pub use node::quorum::check_quorum_without;
 pub use node::raft_members::{
-    MemberFix, RaftMember, UnreadableMember, forget_newcomer, member_fixes,
+    MemberFix, RaftMember, UnreadableMember, member_fixes, remove_unjoined_node,
 };
 pub(crate) use node::restore::is_awaited;
 pub use node::restore::{REJOIN_GRACE, restore};
@@ -42,7 +42,7 @@ fn check_version(seen: Version, current: Meta) -> Result<(), ControlError> {
 
 mod dry_run;
 mod secrets_configs;
-pub(crate) mod status;
+mod status;
 mod store_errors;
 #[cfg(test)]
 mod tests;

@@ -35,7 +35,7 @@ impl Leader {
             ObjectId::Cluster(_) => {
                 self.dirty.networks = true;
                 self.dirty.addresses = true;
-                self.focus.clear();
+                self.tracker.clear();
             }
             ObjectId::Network(_) => {
                 self.dirty.networks = true;
@@ -43,7 +43,7 @@ impl Leader {
             }
             ObjectId::File(..) => {} // services refer only to existing ones
             ObjectId::Service(id) => {
-                self.focus.remove(id);
+                self.tracker.remove(id);
                 self.dirty.addresses = true;
                 self.dirty.room |= store.service(id).is_none();
                 self.dirty.services.insert(id.clone());
@@ -53,9 +53,9 @@ impl Leader {
                 let Some(service) = &touched.service else {
                     return;
                 };
-                if let Some(focus) = self.focus.get_mut(service) {
+                if let Some(tracker) = self.tracker.get_mut(service) {
                     let node = touched.node.clone().unwrap_or_default();
-                    focus.note_task(id, (touched.slot, &node), store.task(id).is_some());
+                    tracker.note_task(id, (touched.slot, &node), store.task(id).is_some());
                 }
                 self.note_task(store, id, service);
             }
@@ -67,16 +67,16 @@ impl Leader {
         self.dirty.room = true;
         for task in store.tasks_of_node(id) {
             self.dirty.services.insert(task.service.clone());
-            if let Some(focus) = self.focus.get_mut(&task.service) {
-                focus.note_task(&task.id, (task.slot, id), true);
+            if let Some(tracker) = self.tracker.get_mut(&task.service) {
+                tracker.note_task(&task.id, (task.slot, id), true);
             }
         }
         for service in store.services() {
             match service.spec.mode {
                 ServiceMode::Global | ServiceMode::GlobalJob => {
                     self.dirty.services.insert(service.id.clone());
-                    if let Some(focus) = self.focus.get_mut(&service.id) {
-                        focus.note_node(id);
+                    if let Some(tracker) = self.tracker.get_mut(&service.id) {
+                        tracker.note_node(id);
                     }
                 }
                 ServiceMode::Replicated { .. } | ServiceMode::ReplicatedJob { .. } => {}
@@ -107,7 +107,7 @@ impl Leader {
     /// Marks everything as dirty: at the first step of a leader, and when the store no longer remembers all changes since the
     /// last step.
     fn note_everything(&mut self, store: &Store) {
-        self.focus.clear();
+        self.tracker.clear();
         self.programmed.forget_deleted_tasks(store);
         self.placements = crate::scheduler::Placements::default();
         self.unallocated = Waiting::default();

@@ -25,7 +25,7 @@ pub use session::{HeartbeatTimes, Left, Lost, Opening, SessionId};
 use crate::{
     ca::{forget_ended, settle_rotation},
     id::{NodeId, Random, ServiceId, TaskId},
-    orchestrator::{Focus, Programmed, Wait},
+    orchestrator::{Programmed, SlotTracker, Wait},
     scheduler::Placements,
     store::{Capacity, Draft, Store, Transaction},
     time::Timestamp,
@@ -55,7 +55,7 @@ pub struct Leader {
     turns: reconcile::Turns,
     proposed: Proposed,
     /// The dirty slots of services. All slots of the other services are dirty.
-    pub(crate) focus: BTreeMap<ServiceId, Focus>,
+    pub(crate) tracker: BTreeMap<ServiceId, SlotTracker>,
     /// The manager's uptime at which to decide about a service again even if nothing changes.
     timers: BTreeMap<ServiceId, Duration>,
     /// What runs where, for the scheduler.
@@ -127,7 +127,7 @@ impl Leader {
         self.programmed.begin_step(uptime);
         self.sync(store);
         self.expire_timers(uptime);
-        self.look_at_drained();
+        self.mark_drained();
         let mut draft = Draft::with_capacity(store, now, self.capacity);
         let late = self.sessions.detect(&mut draft, uptime);
         for node in draft.touched_nodes() {
@@ -141,7 +141,7 @@ impl Leader {
         if let Some(next) = draft.cluster().and_then(|found| forget_ended(found, now)) {
             draft.put_cluster(next);
         }
-        self.settle(&mut draft, uptime, rng);
+        self.reconcile(&mut draft, uptime, rng);
         self.proposed = Proposed::of(&draft);
         let transaction = Some(draft.into_transaction()).filter(|found| !found.is_empty());
         if transaction.is_none() {
@@ -169,8 +169,8 @@ impl Leader {
     }
 
     /// Marks services as dirty with a task that gets no new connections any more and can be stopped.
-    fn look_at_drained(&mut self) {
-        if !self.programmed.take_news() {
+    fn mark_drained(&mut self) {
+        if !self.programmed.take_advanced() {
             return;
         }
         let is_over = |wait: &Wait| self.programmed.is_over(wait);

@@ -10,7 +10,7 @@ use crate::{
     allocator::{allocate_network, allocate_node, allocate_service, allocate_tasks},
     id::{NetworkId, NodeId, Random, ServiceId},
     model::TaskState,
-    orchestrator::{is_updating, settle_service},
+    orchestrator::{is_updating, reconcile_service},
     scheduler::schedule,
     store::Draft,
 };
@@ -25,9 +25,14 @@ pub(super) struct Turns {
 }
 
 impl Leader {
-    pub(super) fn settle(&mut self, draft: &mut Draft<'_>, uptime: Duration, rng: &mut dyn Random) {
-        self.settle_networks(draft);
-        self.settle_nodes(draft);
+    pub(super) fn reconcile(
+        &mut self,
+        draft: &mut Draft<'_>,
+        uptime: Duration,
+        rng: &mut dyn Random,
+    ) {
+        self.reconcile_networks(draft);
+        self.reconcile_nodes(draft);
         for id in self.due_services() {
             if draft.is_full() {
                 break;
@@ -84,7 +89,7 @@ impl Leader {
         schedule(draft, &mut self.placements, &Vec::from_iter(pending));
     }
 
-    fn settle_networks(&self, draft: &mut Draft<'_>) {
+    fn reconcile_networks(&self, draft: &mut Draft<'_>) {
         if !self.dirty.networks {
             return;
         }
@@ -105,7 +110,7 @@ impl Leader {
         }
     }
 
-    fn settle_nodes(&self, draft: &mut Draft<'_>) {
+    fn reconcile_nodes(&self, draft: &mut Draft<'_>) {
         let ingress = draft
             .ingress_network()
             .filter(|found| found.allocation.is_some());
@@ -148,10 +153,11 @@ impl Leader {
         uptime: Duration,
         rng: &mut dyn Random,
     ) {
-        let mut focus = self.focus.remove(id);
+        let mut tracker = self.tracker.remove(id);
         let (programmed, placements) = (&self.programmed, &self.placements);
-        let settled = settle_service(draft, id, &mut focus, programmed, placements, rng);
-        self.focus.extend(focus.map(|focus| (id.clone(), focus)));
+        let settled = reconcile_service(draft, id, &mut tracker, programmed, placements, rng);
+        self.tracker
+            .extend(tracker.map(|tracker| (id.clone(), tracker)));
         match settled.wake {
             Some(at) => {
                 let due = uptime.saturating_add(at.since(draft.now()));

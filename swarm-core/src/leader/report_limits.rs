@@ -27,7 +27,7 @@ pub(super) fn status(task: &Task, mut status: TaskStatus) -> TaskStatus {
     shorten(&mut status.message);
     shorten(&mut status.err);
     if let Some(container) = &mut status.container {
-        cut(&mut container.container_id, CONTAINER_ID);
+        truncate(&mut container.container_id, CONTAINER_ID);
     }
     status.host_ports.truncate(task.host_ports().count());
     status
@@ -58,7 +58,7 @@ pub(super) fn description(given: &NodeDescription) -> Result<NodeDescription, Co
 }
 
 /// Shortens a text to at most this many bytes.
-fn cut(text: &mut String, bytes: usize) {
+fn truncate(text: &mut String, bytes: usize) {
     text.truncate(text.floor_char_boundary(bytes));
 }
 

@@ -15,9 +15,9 @@ use crate::{
 };
 
 /// Time between two writes of reports while there are many.
-const PACE: Duration = Duration::from_millis(100);
+const BATCH_INTERVAL: Duration = Duration::from_millis(100);
 /// Writes that may follow each other without a pause after a quiet time.
-const AT_ONCE: u32 = 5;
+const BURST: u32 = 5;
 /// Most tasks in one report. Reports are not split between transactions, so this bounds the size of a transaction.
 const MAX_TASKS: usize = 256;
 
@@ -66,20 +66,20 @@ pub struct Pace {
 impl Pace {
     /// When to write the reports that wait.
     pub fn due(&self, now: Timestamp) -> Timestamp {
-        let one_left = PACE * (AT_ONCE - 1);
+        let one_left = BATCH_INTERVAL * (BURST - 1);
         now + self.missing(now).saturating_sub(one_left)
     }
 
     /// Notes that reports were written.
     pub fn written(&mut self, now: Timestamp) {
-        self.full = Some(now + self.missing(now) + PACE);
+        self.full = Some(now + self.missing(now) + BATCH_INTERVAL);
     }
 
     /// The time until all are there again.
     fn missing(&self, now: Timestamp) -> Duration {
         let missing = self.full.map_or(Duration::ZERO, |full| full.since(now));
         // More than all of them are only missing if the clock was set back.
-        if missing > PACE * AT_ONCE {
+        if missing > BATCH_INTERVAL * BURST {
             Duration::ZERO
         } else {
             missing
@@ -325,14 +325,14 @@ mod tests {
     fn a_few_reports_are_written_at_once_and_many_together() {
         let mut pace = Pace::default();
         let start = Timestamp(5_000_000_000);
-        for _ in 0..AT_ONCE {
+        for _ in 0..BURST {
             assert_eq!(pace.due(start), start);
             pace.written(start);
         }
         let soon = start + Duration::from_millis(30);
-        assert_eq!(pace.due(soon), start + PACE);
-        pace.written(start + PACE);
-        assert_eq!(pace.due(start + PACE), start + PACE * 2);
+        assert_eq!(pace.due(soon), start + BATCH_INTERVAL);
+        pace.written(start + BATCH_INTERVAL);
+        assert_eq!(pace.due(start + BATCH_INTERVAL), start + BATCH_INTERVAL * 2);
         let later = start + Duration::from_secs(1);
         assert_eq!(pace.due(later), later);
         let before = Timestamp(1);

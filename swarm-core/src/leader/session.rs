@@ -11,7 +11,7 @@
 //!   session elsewhere, and has twice the usual time for it. This does not apply to a node whose own manager is silent, too: its host
 //!   is gone.
 //! - After a restore, a worker has [`REJOIN_GRACE`] for its first session.
-//! - Time in which the leader did not listen does not count ([`Attention`]).
+//! - Time in which the leader did not listen does not count ([`ActiveClock`]).
 
 use alloc::{
     borrow::ToOwned as _,
@@ -43,11 +43,11 @@ const MISSED_HEARTBEATS: u32 = 5;
 /// Heartbeat periods within which a node must reconnect after its session was closed or the leader changed.
 const GRACE_PERIODS: u32 = 3;
 /// How often the leader looks at the sessions, at least.
-const LOOK: Duration = Duration::from_millis(500);
-/// The most time that counts between two looks. Longer than [`LOOK`], so that a busy processor does not slow down the detection.
-const LONGEST_LOOK: Duration = Duration::from_secs(1);
+const CHECK_INTERVAL: Duration = Duration::from_millis(500);
+/// The most time that counts between two looks. Longer than [`CHECK_INTERVAL`], so that a busy processor does not slow down the detection.
+const MAX_TICK: Duration = Duration::from_secs(1);
 /// An agent that has been starting for so long hangs, or dies again and again. Its tasks are better off elsewhere.
-const LONGEST_START: Duration = Duration::from_mins(2);
+const MAX_STARTUP: Duration = Duration::from_mins(2);
 /// What `node inspect` says after a change of leader (SwarmKit's text).
 const LEADERSHIP_CHANGED: &str =
     "Node moved to \"unknown\" state due to leadership change in cluster";
@@ -101,24 +101,24 @@ pub struct Opening {
 /// Measures the time during which the leader listens. A leader that was suspended, or waited for its disk, has not heard the heartbeats of
 /// that time, and would take every node for dead.
 #[derive(Clone, Copy, Debug, Default)]
-struct Attention {
+struct ActiveClock {
     /// The manager's uptime at the last look.
-    looked: Duration,
+    last_tick: Duration,
     /// The time that counts.
     counted: Duration,
 }
 
-impl Attention {
+impl ActiveClock {
     fn new(uptime: Duration) -> Self {
         Self {
-            looked: uptime,
+            last_tick: uptime,
             counted: uptime,
         }
     }
 
-    fn look(&mut self, uptime: Duration) -> Duration {
-        let passed = uptime.saturating_sub(self.looked).min(LONGEST_LOOK);
-        self.looked = self.looked.max(uptime);
+    fn tick(&mut self, uptime: Duration) -> Duration {
+        let passed = uptime.saturating_sub(self.last_tick).min(MAX_TICK);
+        self.last_tick = self.last_tick.max(uptime);
         self.counted = self.counted.saturating_add(passed);
         self.counted
     }
@@ -145,8 +145,8 @@ pub enum Lost {
 /// The nodes that have a session or are expected to open one.
 #[derive(Debug, Default)]
 pub(super) struct Sessions {
-    attention: Attention,
-    /// When this manager began to lead. All times here are by `attention`.
+    clock: ActiveClock,
+    /// When this manager began to lead. All times here are by `clock`.
     began: Duration,
     /// When the previous leader was last heard from, if that was shortly before.
     predecessor: Option<Duration>,
@@ -160,7 +160,7 @@ pub(super) struct Sessions {
     refused: BTreeSet<NodeId>,
     nodes: BTreeMap<NodeId, Session>,
     /// No node is late before this time. The leader takes a step after every heartbeat, so a look at all nodes in each would cost their square.
-    calm_until: Duration,
+    next_check: Duration,
 }
 
 #[derive(Debug, Default)]
@@ -172,7 +172,7 @@ struct Session {
     /// Whether the node had a session with the previous leader until that was lost.
     is_expected: bool,
     /// Whether the node has got more time because its manager was lost.
-    is_excused: bool,
+    is_extended: bool,
     /// When an agent first said that it is starting, since the last heartbeat.
     starting_since: Option<Duration>,
     /// When the node counts as down unless it is heard from.
@@ -182,7 +182,7 @@ struct Session {
 impl Sessions {
     pub(super) fn new(uptime: Duration, predecessor: Option<Duration>) -> Self {
         Self {
-            attention: Attention::new(uptime),
+            clock: ActiveClock::new(uptime),
             began: uptime,
             predecessor,
             ..Self::default()
@@ -202,16 +202,16 @@ impl Sessions {
 
     /// Marks late nodes as down. Returns how long it takes until the next look.
     pub(super) fn detect(&mut self, draft: &mut Draft<'_>, uptime: Duration) -> Option<Duration> {
-        let at = self.attention.look(uptime);
-        if at < self.calm_until {
-            return Some(self.calm_until.saturating_sub(at));
+        let at = self.clock.tick(uptime);
+        if at < self.next_check {
+            return Some(self.next_check.saturating_sub(at));
         }
-        let (changed, next) = self.look_at_all(draft, at);
+        let (changed, next) = self.check_all(draft, at);
         // Only a step with nothing to write proves that the earlier transaction was applied.
         if changed.is_empty() {
             self.took_over = true;
-            // A deadline that is set meanwhile is more than [`LOOK`] away.
-            self.calm_until = at.saturating_add(next.unwrap_or_default());
+            // A deadline that is set meanwhile is more than [`CHECK_INTERVAL`] away.
+            self.next_check = at.saturating_add(next.unwrap_or_default());
         }
         for node in changed {
             if draft.is_full() {
@@ -223,7 +223,7 @@ impl Sessions {
     }
 
     /// The nodes whose state has to change, and the time until the next one may be late.
-    fn look_at_all(&mut self, draft: &Draft<'_>, at: Duration) -> (Vec<Node>, Option<Duration>) {
+    fn check_all(&mut self, draft: &Draft<'_>, at: Duration) -> (Vec<Node>, Option<Duration>) {
         let (now, times) = (draft.now(), HeartbeatTimes::of(draft.cluster()));
         let mut next: Option<Duration> = None;
         let mut changed: Vec<Node> = Vec::new();
@@ -235,12 +235,12 @@ impl Sessions {
                 let missing = self.missing(node, times, at);
                 self.nodes.insert(node.id.clone(), missing);
             }
-            let excuse = self.excuse(&node.id, times, at);
+            let extension = self.extension(&node.id, times, at);
             let Some(session) = self.nodes.get_mut(&node.id) else {
                 continue;
             };
-            if let Some(deadline) = excuse {
-                session.is_excused = true;
+            if let Some(deadline) = extension {
+                session.is_extended = true;
                 session.deadline = deadline;
             }
             if session.deadline <= at {
@@ -256,7 +256,7 @@ impl Sessions {
             if is_new_to_us && session.id.is_none() && known {
                 changed.push(moved(node, NodeState::Unknown, LEADERSHIP_CHANGED, now));
             }
-            let rest = session.deadline.saturating_sub(at).min(LOOK);
+            let rest = session.deadline.saturating_sub(at).min(CHECK_INTERVAL);
             next = Some(next.map_or(rest, |next| next.min(rest)));
         }
         (changed, next)
@@ -266,10 +266,10 @@ impl Sessions {
     fn missing(&self, node: &Node, times: HeartbeatTimes, at: Duration) -> Session {
         let predecessor = self.predecessor.filter(|_| !self.took_over);
         let had_session = node.status.state == NodeState::Ready;
-        if let Some(heard) = predecessor.filter(|_| had_session) {
+        if let Some(last_contact) = predecessor.filter(|_| had_session) {
             return Session {
                 is_expected: true,
-                deadline: heard.saturating_add(times.silence),
+                deadline: last_contact.saturating_add(times.silence),
                 ..Session::default()
             };
         }
@@ -286,18 +286,18 @@ impl Sessions {
     }
 
     /// The new deadline of a late node whose silence may have another cause than its own end; `None` if there is none.
-    fn excuse(&self, node: &NodeId, times: HeartbeatTimes, at: Duration) -> Option<Duration> {
+    fn extension(&self, node: &NodeId, times: HeartbeatTimes, at: Duration) -> Option<Duration> {
         let session = self.nodes.get(node).filter(|late| late.deadline <= at)?;
         match self.lost_managers.get(node) {
             Some(Lost::Silent) => return None, // the whole host is silent
             Some(Lost::Refused) | None => {}
         }
-        if self.refused.contains(node) && !session.is_excused {
-            let heard = session.deadline.saturating_sub(times.silence);
-            return Some(heard.saturating_add(times.grace));
+        if self.refused.contains(node) && !session.is_extended {
+            let last_contact = session.deadline.saturating_sub(times.silence);
+            return Some(last_contact.saturating_add(times.grace));
         }
         let lost_manager = session.is_expected || self.has_lost_relay(node);
-        if lost_manager && !session.is_excused {
+        if lost_manager && !session.is_extended {
             return Some(session.deadline.saturating_add(times.silence));
         }
         // Many agents that return at the same time are served one after the other.
@@ -347,7 +347,7 @@ impl Leader {
         uptime: Duration,
     ) {
         let times = HeartbeatTimes::of(cluster);
-        let at = self.sessions.attention.look(uptime);
+        let at = self.sessions.clock.tick(uptime);
         self.sessions.last_opened = at;
         self.sessions.refused.remove(node);
         let entry = self.sessions.nodes.entry(node.clone()).or_default();
@@ -377,7 +377,7 @@ impl Leader {
         uptime: Duration,
     ) -> bool {
         let times = HeartbeatTimes::of(store.cluster());
-        let at = self.sessions.attention.look(uptime);
+        let at = self.sessions.clock.tick(uptime);
         let stored = store.node(node);
         if stored.is_none_or(|node| node.status.state != NodeState::Ready) {
             return false;
@@ -385,7 +385,7 @@ impl Leader {
         let Some(entry) = self.sessions.current(node, session) else {
             return false;
         };
-        entry.is_excused = false;
+        entry.is_extended = false;
         entry.starting_since = None;
         entry.deadline = at.saturating_add(times.silence);
         self.sessions.refused.remove(node);
@@ -394,10 +394,10 @@ impl Leader {
 
     /// Gives a node whose agent is starting a new grace period. The first heartbeat of its session ends that.
     pub fn starting(&mut self, store: &Store, node: &NodeId, uptime: Duration) {
-        let at = self.sessions.attention.look(uptime);
+        let at = self.sessions.clock.tick(uptime);
         if let Some(entry) = self.sessions.nodes.get_mut(node) {
             let since = *entry.starting_since.get_or_insert(at);
-            let counted = at.min(since.saturating_add(LONGEST_START));
+            let counted = at.min(since.saturating_add(MAX_STARTUP));
             entry.deadline = entry
                 .deadline
                 .max(counted.saturating_add(HeartbeatTimes::of(store.cluster()).grace));
@@ -414,7 +414,7 @@ impl Leader {
         uptime: Duration,
     ) -> bool {
         let times = HeartbeatTimes::of(store.cluster());
-        let at = self.sessions.attention.look(uptime);
+        let at = self.sessions.clock.tick(uptime);
         let lost = self.sessions.has_lost_relay(node);
         let current = self.sessions.current(node, session);
         // The connection to a lost relay breaks some time later. That says nothing about the agent.

@@ -6,7 +6,7 @@ use core::{net::Ipv4Addr, time::Duration};
 use serde::{Deserialize, Serialize};
 
 use super::{Annotations, FIRST_VNI, LogDriver, Meta};
-use crate::{allocator::FIRST_DYNAMIC_PORT, ca::RemovedNodes, id::ClusterId, lock::ManagerLock};
+use crate::{id::ClusterId, lock::ManagerLock, model::FIRST_DYNAMIC_PORT, model::RemovedNodes};
 
 /// Default pool from which overlay subnets are cut (Docker's default).
 pub const DEFAULT_ADDRESS_POOL: Subnet = Subnet {

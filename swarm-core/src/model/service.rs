@@ -8,6 +8,13 @@ use serde::{Deserialize, Serialize};
 use super::{Annotations, Attachment, Meta, TaskSpec, TaskState, Version};
 use crate::{id::ServiceId, time::Timestamp};
 
+/// First port of the range from which unspecified published ports are allocated.
+pub const FIRST_DYNAMIC_PORT: u16 = 30_000;
+/// Last port of that range.
+pub const LAST_DYNAMIC_PORT: u16 = 32_767;
+/// The dynamic port range.
+pub const DYNAMIC_PORTS: core::ops::RangeInclusive<u16> = FIRST_DYNAMIC_PORT..=LAST_DYNAMIC_PORT;
+
 /// A service.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]

@@ -6,7 +6,7 @@ use super::{
     Action, NewTask, Plan,
     barrier::Barrier,
     constraint_enforcer,
-    dirty_slots::{self, Part},
+    dirty_slots::{self, SlotSubset},
     slots::SlotKey,
 };
 use crate::{
@@ -18,7 +18,7 @@ use crate::{
 };
 
 /// Applies a plan.
-pub(super) fn carry_out(
+pub(super) fn apply_plan(
     draft: &mut Draft<'_>,
     service: &Service,
     plan: Plan,
@@ -26,11 +26,11 @@ pub(super) fn carry_out(
     rng: &mut dyn Random,
 ) {
     let past = if plan.created.is_empty() {
-        Past::default()
+        Inherited::default()
     } else {
-        Past {
+        Inherited {
             serves: has_served(draft, service),
-            homes: homes(draft, service),
+            pinned_nodes: pinned_nodes(draft, service),
         }
     };
     let mut replaced = None;
@@ -75,9 +75,9 @@ fn completes(
 
 /// What new tasks take over from the service's earlier ones.
 #[derive(Default)]
-struct Past {
+struct Inherited {
     serves: bool,
-    homes: BTreeMap<u64, NodeId>,
+    pinned_nodes: BTreeMap<u64, NodeId>,
 }
 
 /// Whether processes of the service's tasks have listened on a port.
@@ -93,14 +93,17 @@ fn make_task(
     draft: &Draft<'_>,
     service: &Service,
     new: NewTask,
-    past: &Past,
+    past: &Inherited,
     rng: &mut dyn Random,
 ) -> Task {
     let default_driver = draft
         .cluster()
         .and_then(|cluster| cluster.spec.task_log_driver.clone());
     let (slot, node) = match new.slot {
-        SlotKey::Number(slot) => (slot, past.homes.get(&slot).cloned().unwrap_or_default()),
+        SlotKey::Number(slot) => (
+            slot,
+            past.pinned_nodes.get(&slot).cloned().unwrap_or_default(),
+        ),
         SlotKey::Node(node) => (0, node),
     };
     Task {
@@ -137,7 +140,7 @@ fn make_task(
 }
 
 /// The node that has the data of each slot, if the service's tasks wait for it.
-fn homes(draft: &Draft<'_>, service: &Service) -> BTreeMap<u64, NodeId> {
+fn pinned_nodes(draft: &Draft<'_>, service: &Service) -> BTreeMap<u64, NodeId> {
     let Ok(Some(wait)) = home::wait(&service.spec.annotations.labels) else {
         return BTreeMap::new();
     };
@@ -148,19 +151,24 @@ fn homes(draft: &Draft<'_>, service: &Service) -> BTreeMap<u64, NodeId> {
     ran.sort_by_key(|task| task.meta.age());
     // A later task of a slot replaces an earlier one.
     let last = ran.iter().map(|task| (task.slot, task.node.clone()));
-    let mut homes: BTreeMap<u64, NodeId> = last.collect();
+    let mut pinned_nodes: BTreeMap<u64, NodeId> = last.collect();
     let constraints = Constraint::parse_all(&service.spec.task.placement.constraints);
-    homes.retain(|_, id| {
+    pinned_nodes.retain(|_, id| {
         draft.node(id).is_some_and(|node| {
             constraints.iter().all(|found| found.matches(node))
                 && home::is_home(node, wait, draft.now())
         })
     });
-    homes
+    pinned_nodes
 }
 
 /// Lets tasks take connections again that were draining and are no longer to stop.
-pub(super) fn undrain(draft: &mut Draft<'_>, service: &Service, part: Option<&Part>, plan: &Plan) {
+pub(super) fn undrain(
+    draft: &mut Draft<'_>,
+    service: &Service,
+    part: Option<&SlotSubset>,
+    plan: &Plan,
+) {
     let kept = dirty_slots::tasks(draft, &service.id, part)
         .into_iter()
         .filter(|task| task.draining && task.is_wanted() && !plan.stopping.contains(&task.id));

@@ -18,9 +18,9 @@ const HEALTHY: Duration = Duration::from_secs(10);
 /// The pause after the second early end in a row.
 const FIRST_BACKOFF: Duration = Duration::from_secs(1);
 /// The longest pause that early ends add up to.
-const LONGEST_BACKOFF: Duration = Duration::from_mins(1);
+const MAX_BACKOFF: Duration = Duration::from_mins(1);
 /// The early ends that a success adds up to at most: a pause of 4 s.
-const MOST_SUCCESSES: u32 = 4;
+const MAX_SUCCESS_STREAK: u32 = 4;
 
 impl Plan {
     /// Whether `pause` has passed since `from`. If not, the service is looked at again when it has.
@@ -44,7 +44,7 @@ pub(super) fn early_ends(task: &Task) -> u32 {
     let ends = earlier_ends(task).saturating_add(1);
     if task.status.state == TaskState::Complete {
         // Short tasks that succeed may be meant to run again and again.
-        ends.min(MOST_SUCCESSES)
+        ends.min(MAX_SUCCESS_STREAK)
     } else {
         ends
     }
@@ -64,18 +64,18 @@ pub(super) fn pause(task: &Task) -> Duration {
         None => Duration::ZERO,
         Some(doublings) => FIRST_BACKOFF.saturating_mul(2u32.saturating_pow(doublings)),
     };
-    policy.delay.max(backoff.min(longest_backoff(policy)))
+    policy.delay.max(backoff.min(max_backoff(policy)))
 }
 
 /// A limit of attempts within a window must be reached as it would be with the policy's delay alone, so the backoff leaves
 /// room for that many attempts.
-fn longest_backoff(policy: &RestartPolicy) -> Duration {
+fn max_backoff(policy: &RestartPolicy) -> Duration {
     if policy.max_attempts == 0 || policy.window.is_zero() {
-        return LONGEST_BACKOFF;
+        return MAX_BACKOFF;
     }
     let attempts = u32::try_from(policy.max_attempts).unwrap_or(u32::MAX);
     let share = policy.window / attempts.saturating_add(1);
-    share.clamp(FIRST_BACKOFF, LONGEST_BACKOFF)
+    share.clamp(FIRST_BACKOFF, MAX_BACKOFF)
 }
 
 #[cfg(test)]

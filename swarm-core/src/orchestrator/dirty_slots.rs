@@ -18,21 +18,21 @@ use crate::{
 
 /// What the leader remembers of a service's slots. It is void when the service or the cluster's settings change.
 #[derive(Debug, Default)]
-pub(crate) struct Focus {
+pub(crate) struct SlotTracker {
     is_global: bool,
     /// All tasks of the service.
     tasks: BTreeSet<(SlotKey, TaskId)>,
     /// Slots that have changed, or do not rest.
     dirty: BTreeSet<SlotKey>,
     /// Slots that rest.
-    resting: BTreeSet<SlotKey>,
+    stable: BTreeSet<SlotKey>,
     /// Those of them that wait for their turn in an update.
     outdated: BTreeSet<SlotKey>,
 }
 
 /// The part of a service that one look considers.
 #[derive(Debug)]
-pub(super) struct Part {
+pub(super) struct SlotSubset {
     pub(super) keys: BTreeSet<SlotKey>,
     /// The committed tasks in these slots.
     tasks: Vec<TaskId>,
@@ -40,7 +40,7 @@ pub(super) struct Part {
     pub(super) others: usize,
 }
 
-impl Focus {
+impl SlotTracker {
     pub(super) fn new(draft: &Draft<'_>, service: &Service) -> Self {
         let tasks = draft.tasks_of_service(&service.id);
         Self {
@@ -73,14 +73,14 @@ impl Focus {
     }
 
     fn wake(&mut self, key: &SlotKey) {
-        self.resting.remove(key);
+        self.stable.remove(key);
         self.outdated.remove(key);
         self.dirty.insert(key.clone());
     }
 
     /// The dirty slots, and those whose turn may have come.
-    pub(super) fn part(&mut self, service: &Service) -> Part {
-        let next = self.outdated.iter().take(update::most_begun(service));
+    pub(super) fn part(&mut self, service: &Service) -> SlotSubset {
+        let next = self.outdated.iter().take(update::max_batch(service));
         for key in next.cloned().collect::<Vec<_>>() {
             self.wake(&key);
         }
@@ -89,10 +89,10 @@ impl Focus {
             from.take_while(move |(other, _)| other == key)
                 .map(|(_, id)| id.clone())
         });
-        Part {
+        SlotSubset {
             keys: self.dirty.clone(),
             tasks: tasks.collect(),
-            others: self.resting.len(),
+            others: self.stable.len(),
         }
     }
 
@@ -105,9 +105,9 @@ impl Focus {
                 .extend(nodes.map(|node| SlotKey::Node(node.id.clone())));
         }
         for (key, slot) in &slots.by_key {
-            match resting_task(context, slot, plan).filter(|_| !self.dirty.contains(key)) {
+            match stable_task(context, slot, plan).filter(|_| !self.dirty.contains(key)) {
                 Some(task) => {
-                    self.resting.insert(key.clone());
+                    self.stable.insert(key.clone());
                     if update::dirty(context, task) {
                         self.outdated.insert(key.clone());
                     }
@@ -119,9 +119,9 @@ impl Focus {
 }
 
 /// The task of a slot that rests.
-fn resting_task<'t>(context: Context<'_>, slot: &Slot<'t>, plan: &Plan) -> Option<&'t Task> {
+fn stable_task<'t>(context: Context<'_>, slot: &Slot<'t>, plan: &Plan) -> Option<&'t Task> {
     let (task, earlier) = slot.tasks.split_last()?;
-    let rests = task.status.state == TaskState::Running
+    let is_stable = task.status.state == TaskState::Running
         && task.desired_state == TaskState::Running
         && !task.draining
         && !plan.stopping.contains(&task.id)
@@ -130,14 +130,14 @@ fn resting_task<'t>(context: Context<'_>, slot: &Slot<'t>, plan: &Plan) -> Optio
         && !restart::has_lost_node(context, task)
         && !update::watches(context, slot, task)
         && reaper::surplus(&slot.tasks, reaper::limit(context.draft)).is_empty();
-    rests.then_some(task)
+    is_stable.then_some(task)
 }
 
 /// The tasks of a service, or of a part of it, with those that the draft has made.
 pub(super) fn tasks<'d>(
     draft: &'d Draft<'_>,
     service: &'d ServiceId,
-    part: Option<&Part>,
+    part: Option<&SlotSubset>,
 ) -> Vec<&'d Task> {
     match part {
         Some(part) => part

@@ -1,4 +1,4 @@
-//! Keeps each service's tasks as its specification wants them. One function per service looks at its tasks (`focus` says at which) and
+//! Keeps each service's tasks as its specification wants them. One function per service looks at its tasks (`tracker` says at which) and
 //! decides what to create, stop, release and forget. It is level-triggered: called again on the same state it decides
 //! the same, so it does not matter how often or why it runs.
 //!
@@ -17,7 +17,7 @@ use core::time::Duration;
 pub use barrier::NOT_ACKNOWLEDGED;
 pub(crate) use barrier::programmed::{Programmed, Wait};
 pub use constraint_enforcer::ENFORCED;
-pub(crate) use dirty_slots::Focus;
+pub(crate) use dirty_slots::SlotTracker;
 pub use update::is_task_dirty;
 pub(crate) use update::is_updating;
 
@@ -30,7 +30,7 @@ use crate::{
     time::Timestamp,
 };
 use barrier::Barrier;
-use dirty_slots::Part;
+use dirty_slots::SlotSubset;
 use slots::{SlotKey, Slots};
 
 /// One decision about a service's tasks.
@@ -140,7 +140,7 @@ impl Context<'_> {
 
 /// What is left to wait for after a look at a service.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Settled {
+pub(crate) struct Reconciled {
     /// When to look at the service again even if nothing happens.
     pub(crate) wake: Option<Timestamp>,
     /// The nodes that have yet to take tasks out of traffic.
@@ -148,30 +148,32 @@ pub(crate) struct Settled {
 }
 
 /// Decides about one service and carries the decisions out on the draft.
-pub(crate) fn settle_service(
+pub(crate) fn reconcile_service(
     draft: &mut Draft<'_>,
     id: &ServiceId,
-    focus: &mut Option<Focus>,
+    tracker: &mut Option<SlotTracker>,
     programmed: &Programmed,
     placements: &Placements,
     rng: &mut dyn Random,
-) -> Settled {
+) -> Reconciled {
     let mut barrier = Barrier::new(programmed);
     let Some(service) = draft.service(id).cloned() else {
         apply::remove_tasks_of_missing_service(draft, id, &mut barrier);
-        let wake = orphans::give_up(draft, id, None);
+        let wake = orphans::mark_orphaned(draft, id, None);
         reaper::reap(draft, id, None, None);
         return barrier.settled(wake);
     };
-    let (plan, part) = decide(draft, &service, placements, focus);
+    let (plan, part) = decide(draft, &service, placements, tracker);
     let (wake, part) = (plan.wake, part.as_ref());
     apply::undrain(draft, &service, part, &plan);
     if !plan.created.is_empty() {
         // Otherwise a service whose restarts fill every transaction would never lose its history.
         reaper::reap(draft, id, Some(&service), part);
     }
-    apply::carry_out(draft, &service, plan, &mut barrier, rng);
-    let wake = wake.into_iter().chain(orphans::give_up(draft, id, part));
+    apply::apply_plan(draft, &service, plan, &mut barrier, rng);
+    let wake = wake
+        .into_iter()
+        .chain(orphans::mark_orphaned(draft, id, part));
     reaper::reap(draft, id, Some(&service), part);
     barrier.settled(wake.min())
 }
@@ -181,8 +183,8 @@ fn decide(
     draft: &Draft<'_>,
     service: &Service,
     placements: &Placements,
-    focus: &mut Option<Focus>,
-) -> (Plan, Option<Part>) {
+    tracker: &mut Option<SlotTracker>,
+) -> (Plan, Option<SlotSubset>) {
     let constraints = &service.spec.task.placement.constraints;
     let constraints = crate::constraint::Constraint::parse_all(constraints);
     let context = Context {
@@ -193,11 +195,11 @@ fn decide(
         wait: home::wait(&service.spec.annotations.labels).unwrap_or_default(),
         now: draft.now(),
     };
-    if let Some(focus) = focus {
-        let part = focus.part(service);
+    if let Some(tracker) = tracker {
+        let part = tracker.part(service);
         let slots = Slots::of(dirty_slots::tasks(draft, &service.id, Some(&part)), service);
-        if let Some(plan) = decide_part(context, &slots, &part) {
-            focus.learn(context, &slots, &plan);
+        if let Some(plan) = decide_subset(context, &slots, &part) {
+            tracker.learn(context, &slots, &plan);
             return (plan, Some(part));
         }
     }
@@ -206,15 +208,15 @@ fn decide(
     // While a service is scaled, the next look is at all slots again.
     let is_worth_it =
         !service.spec.mode.is_job() && plan.created.is_empty() && !plan.changes_service();
-    *focus = is_worth_it.then(|| Focus::new(draft, service));
-    if let Some(focus) = focus {
-        focus.learn(context, &slots, &plan);
+    *tracker = is_worth_it.then(|| SlotTracker::new(draft, service));
+    if let Some(tracker) = tracker {
+        tracker.learn(context, &slots, &plan);
     }
     (plan, None)
 }
 
 /// `None` if the decision depends on the other slots.
-fn decide_part(context: Context<'_>, slots: &Slots<'_>, part: &Part) -> Option<Plan> {
+fn decide_subset(context: Context<'_>, slots: &Slots<'_>, part: &SlotSubset) -> Option<Plan> {
     let mut plan = Plan::default();
     if let ServiceMode::Replicated { replicas } = context.service.spec.mode {
         let filled = slots
@@ -255,7 +257,7 @@ mod backoff;
 mod barrier;
 mod constraint_enforcer;
 mod dirty_slots;
-pub(crate) mod mode;
+mod mode;
 mod node_drain;
 #[cfg(test)]
 mod tests;

@@ -13,7 +13,7 @@ use alloc::vec::Vec;
 use super::{
     Context, NewTask, Plan, backoff, constraint_enforcer, restart,
     slots::{Slot, SlotKey},
-    unschedulable::has_no_place,
+    unschedulable::is_unschedulable,
 };
 use crate::model::{Availability, MountKind, NodeState, Task, TaskState};
 
@@ -22,7 +22,7 @@ enum Move<'t> {
     /// The task has no replacement yet, or only one that could not be prepared.
     Waits(Option<&'t Task>),
     /// The replacement is on its way.
-    UnderWay,
+    InProgress,
     /// The task is no longer needed.
     Over,
 }
@@ -42,7 +42,7 @@ pub(super) fn decide(context: Context<'_>, slots: &[(&SlotKey, &Slot<'_>)], plan
         };
         match progress(slot, leaving) {
             Move::Waits(failed) => waiting.push((*key, leaving, failed)),
-            Move::UnderWay => {
+            Move::InProgress => {
                 room = room.saturating_sub(1);
                 if may_run_beside(leaving) {
                     plan.staying.insert(leaving.id.clone());
@@ -117,10 +117,10 @@ fn progress<'t>(slot: &Slot<'t>, leaving: &Task) -> Move<'t> {
         | TaskState::Preparing
         | TaskState::Ready
         | TaskState::Starting => {
-            if has_no_place(newest) {
+            if is_unschedulable(newest) {
                 Move::Over
             } else {
-                Move::UnderWay
+                Move::InProgress
             }
         }
     }
@@ -134,7 +134,7 @@ fn is_moving(context: Context<'_>, slot: &Slot<'_>) -> bool {
     newest.is_wanted()
         && newest.status.state < TaskState::Running
         && newest.early_ends == 0
-        && !has_no_place(newest)
+        && !is_unschedulable(newest)
         && must_leave(context, before)
 }
 

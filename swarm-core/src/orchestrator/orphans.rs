@@ -4,7 +4,7 @@
 use alloc::vec::Vec;
 use core::time::Duration;
 
-use super::dirty_slots::{self, Part};
+use super::dirty_slots::{self, SlotSubset};
 use crate::{
     home,
     id::{ServiceId, TaskId},
@@ -20,10 +20,10 @@ use crate::{
 const ORPHAN_TIMEOUT: Duration = Duration::from_hours(24);
 
 /// Ends the tasks whose node will not report again. Returns when to look at the others again.
-pub(super) fn give_up(
+pub(super) fn mark_orphaned(
     draft: &mut Draft<'_>,
     id: &ServiceId,
-    part: Option<&Part>,
+    part: Option<&SlotSubset>,
 ) -> Option<Timestamp> {
     let now = draft.now();
     let labels = draft

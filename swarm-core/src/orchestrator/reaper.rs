@@ -4,7 +4,7 @@
 use alloc::{collections::BTreeMap, vec::Vec};
 
 use super::{
-    dirty_slots::{self, Part},
+    dirty_slots::{self, SlotSubset},
     slots::SlotKey,
 };
 use crate::{
@@ -19,7 +19,7 @@ pub(super) fn reap(
     draft: &mut Draft<'_>,
     id: &ServiceId,
     service: Option<&Service>,
-    part: Option<&Part>,
+    part: Option<&SlotSubset>,
 ) {
     let tasks = dirty_slots::tasks(draft, id, part);
     if !tasks.iter().any(|task| task.status.state.is_terminal()) {

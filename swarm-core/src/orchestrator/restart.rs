@@ -118,7 +118,7 @@ pub(super) fn has_lost_node(context: Context<'_>, task: &Task) -> bool {
 }
 
 /// Looks after one slot: replaces what ended or lost its node, and releases replacements whose pause is over.
-pub(super) fn tend(
+pub(super) fn reconcile_slot(
     context: Context<'_>,
     key: &SlotKey,
     slot: &Slot<'_>,

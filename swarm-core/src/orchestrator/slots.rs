@@ -5,7 +5,6 @@ use alloc::{
     vec::Vec,
 };
 
-use super::mode::job;
 use crate::{
     id::NodeId,
     model::{Service, ServiceMode, Task, TaskState},
@@ -63,7 +62,7 @@ impl<'t> Slots<'t> {
         for task in tasks {
             if task.desired_state == TaskState::Remove {
                 with_removed.insert(SlotKey::of(service, task));
-            } else if job::is_of_current_run(service, task) {
+            } else if is_of_current_run(service, task) {
                 let slot = by_key.entry(SlotKey::of(service, task)).or_default();
                 slot.tasks.push(task);
             }
@@ -79,4 +78,9 @@ impl<'t> Slots<'t> {
             with_removed,
         }
     }
+}
+
+/// Whether the task belongs to the job's current run. Tasks of other services always do.
+pub(super) fn is_of_current_run(service: &Service, task: &Task) -> bool {
+    service.job_status.map(|job| job.iteration) == task.job_iteration
 }

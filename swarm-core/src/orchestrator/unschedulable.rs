@@ -11,7 +11,7 @@ use crate::{
 };
 
 /// Whether the scheduler has found no node for the task.
-pub(super) fn has_no_place(task: &Task) -> bool {
+pub(super) fn is_unschedulable(task: &Task) -> bool {
     task.status.state == TaskState::Pending && is_refused(task)
 }
 
@@ -21,19 +21,19 @@ fn is_refused(task: &Task) -> bool {
 }
 
 /// Whether the slot has tasks, and there is room for none of them.
-pub(super) fn lacks_room(slot: &Slot<'_>) -> bool {
+pub(super) fn lacks_capacity(slot: &Slot<'_>) -> bool {
     slot.live().next().is_some() && slot.live().all(is_refused)
 }
 
 /// Whether the slot lacks room, and the update has not stopped a task that ran in it.
-pub(super) fn lacked_room_before(context: Context<'_>, slot: &Slot<'_>) -> bool {
+pub(super) fn lacked_capacity_before(context: Context<'_>, slot: &Slot<'_>) -> bool {
     let is_old = |task: &&&Task| task.spec_version != context.service.spec_version;
     let never_ran = |task: &&Task| task.started.is_none() && task.status.container.is_none();
-    lacks_room(slot) && slot.tasks.iter().rfind(is_old).is_none_or(never_ran)
+    lacks_capacity(slot) && slot.tasks.iter().rfind(is_old).is_none_or(never_ran)
 }
 
 /// Whether a task of the slot is about to free its place.
-pub(super) fn frees_room(context: Context<'_>, slot: &Slot<'_>) -> bool {
+pub(super) fn frees_capacity(context: Context<'_>, slot: &Slot<'_>) -> bool {
     slot.tasks.iter().any(|task| {
         (task.draining || !task.is_wanted())
             && !task.status.state.is_terminal()
@@ -41,17 +41,17 @@ pub(super) fn frees_room(context: Context<'_>, slot: &Slot<'_>) -> bool {
     })
 }
 
-/// Whether `old` has to end before the slot's new task can get a node. While `room_comes`, the new
+/// Whether `old` has to end before the slot's new task can get a node. While `capacity_expected`, the new
 /// task waits for that instead.
-pub(super) fn is_in_the_way(
+pub(super) fn blocks_replacement(
     context: Context<'_>,
     slot: &Slot<'_>,
     old: &Task,
-    room_comes: bool,
+    capacity_expected: bool,
 ) -> bool {
     let mut waiting = slot
         .live()
-        .filter(|new| has_no_place(new) && !dirty(context, new));
-    (old.draining || !room_comes)
+        .filter(|new| is_unschedulable(new) && !dirty(context, new));
+    (old.draining || !capacity_expected)
         && waiting.any(|new| fits_instead(context.draft, context.placements, new, old))
 }

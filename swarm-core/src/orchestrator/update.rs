@@ -17,7 +17,7 @@ use super::{
     unschedulable,
 };
 use crate::{
-    control::ControlError,
+    error::ControlError,
     model::{
         FailureAction, Node, Service, ServiceSpec, Task, TaskState, UpdateConfig, UpdateOrder,
         UpdateState, UpdateStatus,
@@ -157,11 +157,11 @@ pub(super) fn decide(context: Context<'_>, slots: &[(&SlotKey, &Slot<'_>)], plan
 }
 
 /// How many slots one look at the service may begin to update.
-pub(super) fn most_begun(service: &Service) -> usize {
+pub(super) fn max_batch(service: &Service) -> usize {
     match Phase::of(service, Timestamp::default()).map(|phase| phase.config(service).parallelism) {
         None => 0,
-        Some(0) => MAX_BEGUN,
-        Some(limit) => usize::try_from(limit).map_or(MAX_BEGUN, |limit| limit.min(MAX_BEGUN)),
+        Some(0) => MAX_BATCH,
+        Some(limit) => usize::try_from(limit).map_or(MAX_BATCH, |limit| limit.min(MAX_BATCH)),
     }
 }
 
@@ -212,7 +212,9 @@ fn stage(
         (true, true) => Stage::Moving,
         (true, false) => Stage::Dirty,
         (false, _) if finished_old => Stage::Dirty,
-        (false, _) if !running || unschedulable::lacked_room_before(context, slot) => Stage::Clean,
+        (false, _) if !running || unschedulable::lacked_capacity_before(context, slot) => {
+            Stage::Clean
+        }
         (false, _) => {
             let done = fresh(context, slot).filter_map(done_at).min();
             match (done, fresh(context, slot).next()) {
@@ -327,14 +329,15 @@ impl Progress<'_> {
     /// Moves slots on and begins as many new ones as the parallelism allows.
     fn advance(&self, context: Context<'_>, plan: &mut Plan) {
         let mut slots = self.stages.iter();
-        let room_comes = slots.any(|(_key, slot, _stage)| unschedulable::frees_room(context, slot));
+        let capacity_expected =
+            slots.any(|(_key, slot, _stage)| unschedulable::frees_capacity(context, slot));
         let mut busy = 0u64;
         for (_key, slot, stage) in &self.stages {
             match stage {
                 Stage::Clean | Stage::Dirty => {}
                 Stage::Moving => {
                     busy = busy.saturating_add(1);
-                    self.stop_old(context, slot, room_comes, plan);
+                    self.stop_old(context, slot, capacity_expected, plan);
                 }
                 Stage::Done(at) => {
                     if !plan.has_passed(*at, self.config.delay, context.now) {
@@ -351,7 +354,7 @@ impl Progress<'_> {
             limit => limit,
         };
         let room = usize::try_from(limit.saturating_sub(busy)).unwrap_or(usize::MAX);
-        let mut room = room.min(MAX_BEGUN);
+        let mut room = room.min(MAX_BATCH);
         for (key, slot, stage) in &self.stages {
             if room > 0 && *stage == Stage::Dirty && self.begin(context, key, slot, plan) {
                 room -= 1;
@@ -365,7 +368,7 @@ impl Progress<'_> {
     fn begin_waiting(&self, context: Context<'_>, plan: &mut Plan) -> bool {
         let mut begun = 0;
         for (key, slot, stage) in &self.stages {
-            if begun < MAX_BEGUN && *stage == Stage::Dirty && unschedulable::lacks_room(slot) {
+            if begun < MAX_BATCH && *stage == Stage::Dirty && unschedulable::lacks_capacity(slot) {
                 begun += usize::from(self.begin(context, key, slot, plan));
             }
         }
@@ -374,18 +377,24 @@ impl Progress<'_> {
 
     /// Stops the old tasks of a moving slot: at once, or with start-first when the new one runs or
     /// needs their place.
-    fn stop_old(&self, context: Context<'_>, slot: &Slot<'_>, room_comes: bool, plan: &mut Plan) {
+    fn stop_old(
+        &self,
+        context: Context<'_>,
+        slot: &Slot<'_>,
+        capacity_expected: bool,
+        plan: &mut Plan,
+    ) {
         let runs = |task: &Task| !dirty(context, task) && task.status.state == TaskState::Running;
         let ready = self.stops_first(slot) || slot.live().any(runs);
         for old in slot.live().filter(|task| dirty(context, task)) {
-            if ready || unschedulable::is_in_the_way(context, slot, old, room_comes) {
+            if ready || unschedulable::blocks_replacement(context, slot, old, capacity_expected) {
                 plan.stop(&old.id, TaskState::Shutdown);
             }
         }
     }
 
     fn stops_first(&self, slot: &Slot<'_>) -> bool {
-        self.config.order == UpdateOrder::StopFirst || unschedulable::lacks_room(slot)
+        self.config.order == UpdateOrder::StopFirst || unschedulable::lacks_capacity(slot)
     }
 
     /// Makes the slot's new task. Returns false if one failed beside the old task before (start-first) and its pause is not
@@ -445,4 +454,4 @@ impl Progress<'_> {
 }
 
 /// Largest number of slots that one look at a service begins to update.
-const MAX_BEGUN: usize = 500;
+const MAX_BATCH: usize = 500;

@@ -74,7 +74,7 @@ impl Filters {
     pub(super) fn generic(&self, node: &Node, usage: &Usage) -> Option<Vec<GenericResource>> {
         let description = node.description.as_ref();
         let offered = description.map_or(&[][..], |found| &found.generic_resources);
-        usage.given.choose(&self.generic, offered)
+        usage.claimed.choose(&self.generic, offered)
     }
 
     fn fits(&self, node: &Node, usage: &Usage) -> bool {

@@ -10,12 +10,12 @@ use crate::model::GenericResource;
 
 /// The items of a node that its tasks have.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Given {
+pub(super) struct Claimed {
     counts: BTreeMap<String, i64>,
     items: BTreeSet<GenericResource>,
 }
 
-impl Given {
+impl Claimed {
     pub(super) fn add(&mut self, resources: &[GenericResource]) {
         for resource in resources {
             match resource {
@@ -50,14 +50,15 @@ impl Given {
         wanted: &[GenericResource],
         offered: &[GenericResource],
     ) -> Option<Vec<GenericResource>> {
-        let is_named = |wish: &&GenericResource| matches!(wish, GenericResource::Named { .. });
+        let is_named =
+            |request: &&GenericResource| matches!(request, GenericResource::Named { .. });
         let named = wanted.iter().filter(is_named);
         let mut chosen: Vec<GenericResource> = named.cloned().collect();
         if !chosen.iter().all(|item| self.is_free(item, offered)) {
             return None;
         }
-        for wish in wanted {
-            if let GenericResource::Counted { kind, count } = wish {
+        for request in wanted {
+            if let GenericResource::Counted { kind, count } = request {
                 let more = self.items(kind, *count, offered, &chosen)?;
                 chosen.extend(more);
             }

@@ -6,7 +6,7 @@ use alloc::collections::{BTreeMap, BTreeSet};
 
 use super::placements::Usage;
 use crate::{
-    allocator::DYNAMIC_PORTS,
+    model::DYNAMIC_PORTS,
     model::{Node, NodeNetwork, PortConfig, Protocol, PublishMode, Task},
     store::Draft,
 };

@@ -3,7 +3,7 @@
 
 use alloc::{collections::BTreeMap, vec::Vec};
 
-use super::generic_resources::Given;
+use super::generic_resources::Claimed;
 use crate::{
     id::{NodeId, ServiceId, TaskId},
     model::{GenericResource, PortConfig, Protocol, Resources, Task, TaskState},
@@ -16,7 +16,7 @@ pub(crate) struct Usage {
     /// Tasks that are wanted there.
     pub(super) tasks: u64,
     pub(super) reserved: Resources,
-    pub(super) given: Given,
+    pub(super) claimed: Claimed,
     services: BTreeMap<ServiceId, u64>,
     pub(super) host_ports: BTreeMap<(Protocol, u16), TaskId>,
 }
@@ -28,7 +28,7 @@ impl Usage {
 
     fn release(&mut self, task: &TaskId, footprint: &Footprint) {
         subtract(&mut self.reserved, footprint.reserved);
-        self.given.remove(&footprint.given);
+        self.claimed.remove(&footprint.claimed);
         if footprint.wanted {
             self.discount(&footprint.service);
         }
@@ -58,7 +58,7 @@ struct Footprint {
     /// A task that is stopping holds its resources but does not count in the ranking.
     wanted: bool,
     reserved: Resources,
-    given: Vec<GenericResource>,
+    claimed: Vec<GenericResource>,
     host_ports: Vec<(Protocol, u16)>,
 }
 
@@ -119,14 +119,14 @@ impl Placements {
             service: task.service.clone(),
             wanted: task.is_wanted(),
             reserved: task.spec.resources.reservations,
-            given: task.generic_resources.clone(),
+            claimed: task.generic_resources.clone(),
             host_ports: host_ports(task)
                 .map(|port| (port.protocol, port.published_port))
                 .collect(),
         };
         let usage = self.nodes.entry(node.clone()).or_default();
         add(&mut usage.reserved, footprint.reserved);
-        usage.given.add(&footprint.given);
+        usage.claimed.add(&footprint.claimed);
         if footprint.wanted {
             usage.tasks = usage.tasks.saturating_add(1);
             let of_service = usage.services.entry(task.service.clone()).or_default();

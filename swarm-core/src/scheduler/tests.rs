@@ -150,15 +150,15 @@ fn named_and_counted_resources_are_given_to_one_task_each() {
         let wanted = GenericResource::parse_all(&[kind]).unwrap();
         spec(1, |spec| spec.task.resources.generic_reservations = wanted)
     };
-    let given = |cluster: &Cluster, id: &ServiceId| {
+    let claimed = |cluster: &Cluster, id: &ServiceId| {
         let tasks = cluster.store.tasks_of_service(id);
-        let given = tasks.flat_map(|task| resource_variables(&task.generic_resources));
-        given.collect::<Vec<String>>()
+        let claimed = tasks.flat_map(|task| resource_variables(&task.generic_resources));
+        claimed.collect::<Vec<String>>()
     };
     let mut gpus = wants("GPU=1");
     gpus.mode = ServiceMode::Replicated { replicas: 4 };
     let gpus = cluster.create(gpus).unwrap();
-    let mut held = given(&cluster, &gpus);
+    let mut held = claimed(&cluster, &gpus);
     held.sort();
     let all = [
         "DOCKER_RESOURCE_GPU=a",
@@ -172,7 +172,7 @@ fn named_and_counted_resources_are_given_to_one_task_each() {
     let mut ssds = wants("SSD=2");
     ssds.annotations.name = "ssd".into();
     let ssds = cluster.create(ssds).unwrap();
-    assert_eq!(given(&cluster, &ssds), ["DOCKER_RESOURCE_SSD=2"]);
+    assert_eq!(claimed(&cluster, &ssds), ["DOCKER_RESOURCE_SSD=2"]);
     cluster.update(&ssds, |spec| {
         spec.mode = ServiceMode::Replicated { replicas: 2 }
     });
@@ -185,13 +185,13 @@ fn named_and_counted_resources_are_given_to_one_task_each() {
     let mut again = wants("GPU=2");
     again.annotations.name = "again".into();
     let again = cluster.create(again).unwrap();
-    assert_eq!(given(&cluster, &again), ["DOCKER_RESOURCE_GPU=a,b"]);
+    assert_eq!(claimed(&cluster, &again), ["DOCKER_RESOURCE_GPU=a,b"]);
     // A task can name the item that it wants.
     for (name, held) in [("first", &["DOCKER_RESOURCE_GPU=c"][..]), ("late", &[])] {
         let mut this = wants("GPU=c");
         this.annotations.name = name.into();
         let this = cluster.create(this).unwrap();
-        assert_eq!(given(&cluster, &this), held);
+        assert_eq!(claimed(&cluster, &this), held);
     }
 }
 

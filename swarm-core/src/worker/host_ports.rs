@@ -10,13 +10,13 @@ use core::time::Duration;
 use crate::{model::HeldPort, time::Timestamp};
 
 /// How long a process must have a port before it is told.
-const SETTLED: Duration = Duration::from_secs(2);
+const BOUND_DEBOUNCE: Duration = Duration::from_secs(2);
 /// How long a port must be free before that is told: longer than most processes take to restart.
-const GONE: Duration = Duration::from_secs(10);
+const FREED_DEBOUNCE: Duration = Duration::from_secs(10);
 /// Shortest time between two reports.
-const PACE: Duration = Duration::from_secs(10);
+const MIN_INTERVAL: Duration = Duration::from_secs(10);
 /// Most ports that are told, the lowest ones.
-const MOST: usize = 256;
+const MAX_PORTS: usize = 256;
 
 /// What is known of a port.
 #[derive(Clone, Copy, Debug)]
@@ -29,8 +29,8 @@ struct Seen {
 #[derive(Debug, Default)]
 pub struct HeldPortReports {
     seen: BTreeMap<HeldPort, Seen>,
-    told: Vec<HeldPort>,
-    told_at: Option<Timestamp>,
+    reported: Vec<HeldPort>,
+    reported_at: Option<Timestamp>,
 }
 
 impl HeldPortReports {
@@ -43,21 +43,24 @@ impl HeldPortReports {
             });
             seen.last = now;
         }
-        self.seen.retain(|_port, seen| now.since(seen.last) < GONE);
+        self.seen
+            .retain(|_port, seen| now.since(seen.last) < FREED_DEBOUNCE);
         // Nothing is known before the first look, so what it finds counts at once.
-        let is_first = self.told_at.is_none();
+        let is_first = self.reported_at.is_none();
         let settled = self.seen.iter();
         let settled: Vec<HeldPort> = settled
-            .filter(|(_port, seen)| is_first || seen.last.since(seen.first) >= SETTLED)
+            .filter(|(_port, seen)| is_first || seen.last.since(seen.first) >= BOUND_DEBOUNCE)
             .map(|(port, _seen)| *port)
-            .take(MOST)
+            .take(MAX_PORTS)
             .collect();
-        let is_early = self.told_at.is_some_and(|at| now.since(at) < PACE);
-        if !is_first && (is_early || settled == self.told) {
+        let is_early = self
+            .reported_at
+            .is_some_and(|at| now.since(at) < MIN_INTERVAL);
+        if !is_first && (is_early || settled == self.reported) {
             return None;
         }
-        self.told_at = Some(now);
-        self.told.clone_from(&settled);
+        self.reported_at = Some(now);
+        self.reported.clone_from(&settled);
         Some(settled)
     }
 }
@@ -78,13 +81,13 @@ mod tests {
     }
 
     /// At which second of a course of looks something is told, and what.
-    fn told(course: impl Fn(u64) -> BTreeSet<HeldPort>, seconds: u64) -> Vec<(u64, Vec<u16>)> {
+    fn reported(course: impl Fn(u64) -> BTreeSet<HeldPort>, seconds: u64) -> Vec<(u64, Vec<u16>)> {
         let mut reports = HeldPortReports::default();
         let looks = (0..seconds).step_by(2);
         looks
             .filter_map(|second| {
-                let told = reports.look(&course(second), at(second))?;
-                Some((second, told.iter().map(|held| held.port).collect()))
+                let reported = reports.look(&course(second), at(second))?;
+                Some((second, reported.iter().map(|held| held.port).collect()))
             })
             .collect()
     }
@@ -96,19 +99,19 @@ mod tests {
             _ => ports(&[22]),
         };
         let expected = [(0, vec![22]), (22, vec![22, 8080]), (48, vec![22])];
-        assert_eq!(told(course, 100), expected);
+        assert_eq!(reported(course, 100), expected);
     }
 
     #[test]
     fn a_process_that_restarts_again_and_again_is_told_once() {
         let course = |second: u64| ports(if second % 8 < 4 { &[8080] } else { &[] });
-        assert_eq!(told(course, 600), [(0, vec![8080])]);
+        assert_eq!(reported(course, 600), [(0, vec![8080])]);
     }
 
     #[test]
     fn a_port_that_is_used_for_a_moment_is_not_told() {
         let course = |second| ports(if second == 6 { &[5353] } else { &[] });
-        assert_eq!(told(course, 100), [(0, Vec::new())]);
+        assert_eq!(reported(course, 100), [(0, Vec::new())]);
     }
 
     #[test]
@@ -117,8 +120,12 @@ mod tests {
             let first = u16::try_from(1000 + second * 10).unwrap();
             ports(&(first..first + 1000).collect::<Vec<_>>())
         };
-        let told = told(course, 600);
-        assert!(told.len() <= 61, "{} reports in ten minutes", told.len());
-        assert!(told.iter().all(|(_, ports)| ports.len() <= MOST));
+        let reported = reported(course, 600);
+        assert!(
+            reported.len() <= 61,
+            "{} reports in ten minutes",
+            reported.len()
+        );
+        assert!(reported.iter().all(|(_, ports)| ports.len() <= MAX_PORTS));
     }
 }

@@ -13,7 +13,7 @@ use crate::{
 
 /// A notice is sent after half a second and repeated a second later. The rest is for the peers to
 /// program their maps.
-const NOTICE_TIME: Duration = Duration::from_secs(3);
+const NOTIFICATION_TIME: Duration = Duration::from_secs(3);
 /// Time beyond the grace period for SIGKILL and the clean-up. Only a containerd that does not
 /// respond, or a process in uninterruptible sleep, needs more.
 const KILL_TIME: Duration = Duration::from_secs(30);
@@ -34,12 +34,12 @@ pub fn shutdown_step(task: &Task, elapsed: Duration) -> ShutdownStep {
     let barrier = traffic::drain_timeout(Some(&task.service_annotations.labels));
     let grace = task.spec.container.stop_grace_period;
     let grace = grace.unwrap_or(DEFAULT_STOP_GRACE_PERIOD);
-    let latest_stop = NOTICE_TIME.saturating_add(barrier);
+    let latest_stop = NOTIFICATION_TIME.saturating_add(barrier);
     // A leader that has begun to drain the task knows better when all nodes have followed.
     let stop = if task.draining {
         latest_stop
     } else {
-        NOTICE_TIME
+        NOTIFICATION_TIME
     };
     if elapsed < stop {
         ShutdownStep::Drain

@@ -7,20 +7,20 @@ use core::{ops::RangeInclusive, time::Duration};
 use crate::model::{NodeNetwork, Protocol, Task};
 
 /// How long a task may take to listen on its published ports, or on any port if earlier tasks of its service did.
-const PATIENCE: Duration = Duration::from_secs(30);
+const LISTEN_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long one published port may stay closed after another one has opened. Some services publish ports that they do not use.
-const PATIENCE_WITH_THE_REST: Duration = Duration::from_secs(3);
+const REMAINING_PORTS_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long a task is waited for of which nobody knows whether it serves at all.
-const CURIOSITY: Duration = Duration::from_secs(1);
+const UNKNOWN_SERVER_TIMEOUT: Duration = Duration::from_secs(1);
 /// After this time the user is told what the task waits for.
-const SILENCE: Duration = Duration::from_secs(5);
+const REPORT_AFTER: Duration = Duration::from_secs(5);
 /// So many consecutive ports are a pool, as for RTP, TURN or passive FTP. A process opens them on
 /// demand, so nothing waits for them.
 const POOL: usize = 8;
 /// Ports or ranges that a message names; the others are counted.
 const NAMED: usize = 5;
 /// The kernel gives ports from this one on to sockets whose process asks for none. A UDP socket with such a port belongs to a client.
-const FIRST_OUTGOING: u16 = 32_768;
+const FIRST_EPHEMERAL: u16 = 32_768;
 
 /// The ports on which processes of a task receive from other hosts.
 #[derive(Clone, Copy, Debug)]
@@ -41,7 +41,7 @@ impl OpenPorts<'_> {
     }
 
     fn has_server(self) -> bool {
-        !self.tcp.is_empty() || self.udp.range(..FIRST_OUTGOING).next().is_some()
+        !self.tcp.is_empty() || self.udp.range(..FIRST_EPHEMERAL).next().is_some()
     }
 }
 
@@ -53,7 +53,7 @@ pub struct Listening {
     /// The pools among the published ports.
     pools: Vec<Run>,
     /// How long to wait for the first port.
-    patience: Duration,
+    timeout: Duration,
     /// When the first one was seen open, as time since the wait began.
     first: Option<Duration>,
 }
@@ -95,7 +95,11 @@ impl Listening {
         Some(Self {
             published: others.into_iter().flat_map(single).collect(),
             pools,
-            patience: if expected { PATIENCE } else { CURIOSITY },
+            timeout: if expected {
+                LISTEN_TIMEOUT
+            } else {
+                UNKNOWN_SERVER_TIMEOUT
+            },
             first: None,
         })
     }
@@ -122,8 +126,8 @@ impl Listening {
         if some {
             self.first.get_or_insert(waited);
         }
-        let end = self.first.map_or(self.patience, |first| {
-            first.saturating_add(PATIENCE_WITH_THE_REST)
+        let end = self.first.map_or(self.timeout, |first| {
+            first.saturating_add(REMAINING_PORTS_TIMEOUT)
         });
         let text = if self.published.is_empty() {
             problem(&self.pools)
@@ -132,9 +136,9 @@ impl Listening {
         };
         if waited >= end {
             Look::TooLate(text)
-        } else if waited >= SILENCE && text.is_empty() {
-            Look::NotYet(format!("{NOBODY} any port, as in earlier tasks"))
-        } else if waited >= SILENCE {
+        } else if waited >= REPORT_AFTER && text.is_empty() {
+            Look::NotYet(format!("{NO_LISTENER} any port, as in earlier tasks"))
+        } else if waited >= REPORT_AFTER {
             Look::NotYet(text)
         } else {
             Look::NotYet(String::new())
@@ -143,7 +147,7 @@ impl Listening {
 }
 
 /// A process that listens on the loopback address only does not count.
-const NOBODY: &str = "no process of the task listens for other hosts on";
+const NO_LISTENER: &str = "no process of the task listens for other hosts on";
 
 /// Joins ports, which are in order.
 fn runs(ports: impl IntoIterator<Item = (Protocol, u16)>) -> Vec<Run> {
@@ -171,9 +175,9 @@ fn problem(closed: &[Run]) -> String {
     let names = named.iter().map(name).collect::<Vec<_>>().join(", ");
     match (count(named), count(others)) {
         (0, _) => String::new(),
-        (1, _) => format!("{NOBODY} port {names}"),
-        (_, 0) => format!("{NOBODY} ports {names}"),
-        (_, more) => format!("{NOBODY} ports {names} and {more} more"),
+        (1, _) => format!("{NO_LISTENER} port {names}"),
+        (_, 0) => format!("{NO_LISTENER} ports {names}"),
+        (_, more) => format!("{NO_LISTENER} ports {names} and {more} more"),
     }
 }
 
@@ -260,11 +264,14 @@ mod tests {
         let sip = published(&[&[5060][..], &range].concat());
         assert_eq!(looks(&sip, &[(0, &[5060])]), ["serves"]);
         let found = looks(&sip, &[(30_000, &[10_000])]);
-        assert_eq!(found, [format!("too late {NOBODY} port 5060/tcp")]);
+        assert_eq!(found, [format!("too late {NO_LISTENER} port 5060/tcp")]);
         let only_range = published(&range);
         assert_eq!(looks(&only_range, &[(0, &[10_002])]), ["serves"]);
         let found = looks(&only_range, &[(30_000, &[])]);
-        assert_eq!(found, [format!("too late {NOBODY} ports 10000-20000/tcp")]);
+        assert_eq!(
+            found,
+            [format!("too late {NO_LISTENER} ports 10000-20000/tcp")]
+        );
     }
 
     #[test]
@@ -272,7 +279,7 @@ mod tests {
         let even: Vec<u16> = (2..=2_000).step_by(2).collect();
         let text = "ports 2/tcp, 4/tcp, 6/tcp, 8/tcp, 10/tcp and 995 more";
         let found = looks(&published(&even), &[(30_000, &[])]);
-        assert_eq!(found, [format!("too late {NOBODY} {text}")]);
+        assert_eq!(found, [format!("too late {NO_LISTENER} {text}")]);
     }
 
     #[test]

@@ -13,7 +13,7 @@ use crate::model::{DEFAULT_STOP_GRACE_PERIOD, Task, TaskState};
 
 /// Long enough for one lost segment of a handshake, which is repeated after a second (RFC 6298). The waits need a limit, because a
 /// client may never answer, and because the last task of a service goes on getting new connections.
-const PATIENCE: Duration = Duration::from_secs(2);
+const STALL_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// What a task's sockets may have left.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -40,7 +40,7 @@ impl Patience {
 
     /// The wait before the stop signal. Whoever gives a task a short grace period wants it to end quickly.
     pub fn for_connections(self) -> Pending {
-        Pending::new(Unfinished::Connections, self.grace.min(PATIENCE))
+        Pending::new(Unfinished::Connections, self.grace.min(STALL_TIMEOUT))
     }
 
     /// The wait after the end of the processes, which have `used` a part of the grace period.
@@ -70,7 +70,7 @@ impl Pending {
         if left < self.least.0 {
             self.least = (left, waited);
         }
-        left > 0 && waited < self.limit.min(self.least.1.saturating_add(PATIENCE))
+        left > 0 && waited < self.limit.min(self.least.1.saturating_add(STALL_TIMEOUT))
     }
 }
 

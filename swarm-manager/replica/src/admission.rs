@@ -26,19 +26,19 @@ pub enum Message {
 
 /// How the sender of a message relates to a membership.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Speaker {
+enum Sender {
     /// The membership has this Raft number, and it belongs to this node.
-    Named,
+    Member,
     /// The membership has this Raft number, but it belongs to another node.
-    Misnamed,
+    Impostor,
     /// The membership does not have this Raft number. The sender may have joined or been removed since; a manager that was
     /// offline cannot tell which.
-    Stranger,
+    NonMember,
 }
 
 /// What a manager knows about the sender of a message.
 #[derive(Clone, Debug)]
-pub(crate) struct Hearing {
+pub(crate) struct Admission {
     /// The Raft members as this manager knows them.
     pub(crate) membership: Membership,
     /// Whether this manager has not heard from any leader in its membership for a long time.
@@ -47,30 +47,30 @@ pub(crate) struct Hearing {
     pub(crate) removed: bool,
 }
 
-fn speaker(membership: &Membership, sender: &NodeId, number: RaftId) -> Speaker {
+fn classify(membership: &Membership, sender: &NodeId, number: RaftId) -> Sender {
     match membership.get_node(&number) {
-        Some(member) if member.node_id == sender.as_str() => Speaker::Named,
-        Some(_other) => Speaker::Misnamed,
-        None => Speaker::Stranger,
+        Some(member) if member.node_id == sender.as_str() => Sender::Member,
+        Some(_other) => Sender::Impostor,
+        None => Sender::NonMember,
     }
 }
 
-impl Hearing {
+impl Admission {
     /// Whether a message is accepted that node `sender` sends as Raft member `number`. A sender that is not in the membership
     /// is accepted only during a silence. Otherwise a manager that was offline while all others were replaced would wait
     /// forever for the members it knows.
-    pub(crate) fn listens(&self, sender: &NodeId, number: RaftId, message: Message) -> bool {
+    pub(crate) fn accepts(&self, sender: &NodeId, number: RaftId, message: Message) -> bool {
         if self.removed {
             return false;
         }
-        match (speaker(&self.membership, sender, number), message) {
-            (Speaker::Named, _) => true,
+        match (classify(&self.membership, sender, number), message) {
+            (Sender::Member, _) => true,
             // A leader that hands over to this manager has already sent it the whole log, with the membership that contains the
             // leader.
-            (Speaker::Misnamed, _)
-            | (Speaker::Stranger, Message::Transfer | Message::Vote { by_transfer: true }) => false,
+            (Sender::Impostor, _)
+            | (Sender::NonMember, Message::Transfer | Message::Vote { by_transfer: true }) => false,
             (
-                Speaker::Stranger,
+                Sender::NonMember,
                 Message::PreVote
                 | Message::Vote { by_transfer: false }
                 | Message::Entries
@@ -134,26 +134,26 @@ mod tests {
             ("b", 4, true, strangers),
         ] {
             for removed in [false, true] {
-                let hearing = Hearing {
+                let admission = Admission {
                     membership: known.clone(),
                     silence,
                     removed,
                 };
                 let sender = node(sender);
-                let heard = all.map(|message| hearing.listens(&sender, number, message));
+                let heard = all.map(|message| admission.accepts(&sender, number, message));
                 let expected = if removed { [false; 6] } else { taken };
                 let case = format!("{sender} as {number}, silence {silence}, removed {removed}");
                 assert_eq!(heard, expected, "{case}");
                 let any = expected.contains(&true);
-                assert!(!any || hearing.may_speak(&sender), "{case}");
-                assert!(!removed || !hearing.may_speak(&sender), "{case}");
+                assert!(!any || admission.may_speak(&sender), "{case}");
+                assert!(!removed || !admission.may_speak(&sender), "{case}");
             }
         }
-        let hearing = Hearing {
+        let admission = Admission {
             membership: known,
             silence: false,
             removed: false,
         };
-        assert!(!hearing.may_speak(&node("c")));
+        assert!(!admission.may_speak(&node("c")));
     }
 }

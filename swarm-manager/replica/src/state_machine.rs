@@ -102,13 +102,13 @@ impl<S: Snapshots> StateMachine<S> {
         self.shared
             .write(|store| applied = store.apply(index, transaction));
         let reply = applied
-            .map(|events| self.shared.tell(now, events))
+            .map(|events| self.shared.publish(now, events))
             .map_err(ControlError::from);
         // If the feature level is too high for this release, it may misread the entries that follow.
         level::check_state(&self.shared.read()).map_err(too_new)?;
         if let Some(now) = removes
             && reply.is_ok()
-            && self.shared.removal_is_news(now)
+            && self.shared.merge_applied_removals(now)
         {
             let shared = self.shared.clone();
             let noted = self.snapshots.note_removed(move || shared.removed_nodes());

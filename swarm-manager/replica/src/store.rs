@@ -37,10 +37,10 @@ pub struct SharedStore {
     changes: broadcast::Sender<Applied>,
     /// Removed nodes that this manager knows about for certain, as they are on the disk: it applied the removal before a
     /// restart, or was told when it joined. The store may not contain them yet.
-    noted: Arc<RwLock<RemovedNodes>>,
+    confirmed: Arc<RwLock<RemovedNodes>>,
     /// Removed nodes that other managers reported after this one was offline. They are less certain, because a reporting
     /// manager may itself have been removed.
-    told: Arc<RwLock<RemovedNodes>>,
+    reported: Arc<RwLock<RemovedNodes>>,
     /// The feature levels that the other members can read, according to their latest replies. Members that do not reply are
     /// missing.
     levels: Arc<watch::Sender<BTreeMap<RaftId, FeatureLevel>>>,
@@ -50,14 +50,14 @@ pub struct SharedStore {
 }
 
 impl SharedStore {
-    pub(crate) fn new(store: Store, noted: RemovedNodes) -> Self {
+    pub(crate) fn new(store: Store, confirmed: RemovedNodes) -> Self {
         let index = store.index();
         Self {
             store: Arc::new(RwLock::new(store)),
             applied: Arc::new(watch::Sender::new(index)),
             changes: broadcast::Sender::new(BACKLOG),
-            noted: Arc::new(RwLock::new(noted)),
-            told: Arc::default(),
+            confirmed: Arc::new(RwLock::new(confirmed)),
+            reported: Arc::default(),
             levels: Arc::default(),
             refusing: Arc::default(),
             log_sizes: Arc::default(),
@@ -113,22 +113,25 @@ impl SharedStore {
     /// Whether this manager knows for certain that a node was removed. Unlike the applied state, which falls back to the last
     /// snapshot at a restart, this knowledge is never lost.
     pub fn knows_removed(&self, node: &NodeId) -> bool {
-        let noted = self.noted.read().unwrap_or_else(PoisonError::into_inner);
+        let confirmed = self
+            .confirmed
+            .read()
+            .unwrap_or_else(PoisonError::into_inner);
         let store = self.read();
         let applied = store.cluster().map(|cluster| &cluster.removed);
-        noted.contains(node) || applied.is_some_and(|removed| removed.contains(node))
+        confirmed.contains(node) || applied.is_some_and(|removed| removed.contains(node))
     }
 
     /// Whether messages from a node must be refused: this manager knows that it was removed, or was told so.
     pub fn was_removed(&self, node: &NodeId) -> bool {
-        let told = || self.told.read().unwrap_or_else(PoisonError::into_inner);
-        self.knows_removed(node) || told().contains(node)
+        let reported = || self.reported.read().unwrap_or_else(PoisonError::into_inner);
+        self.knows_removed(node) || reported().contains(node)
     }
 
     /// The removed nodes that this manager knows about for certain. Only these are reported to others.
     pub fn removed_nodes(&self) -> RemovedNodes {
         let mut all = self
-            .noted
+            .confirmed
             .read()
             .unwrap_or_else(PoisonError::into_inner)
             .clone();
@@ -140,7 +143,7 @@ impl SharedStore {
 
     /// The removed nodes that other managers reported.
     pub fn told_removed(&self) -> RemovedNodes {
-        self.told
+        self.reported
             .read()
             .unwrap_or_else(PoisonError::into_inner)
             .clone()
@@ -148,22 +151,31 @@ impl SharedStore {
 
     /// Adds removed nodes that another manager reported. Returns whether some were new.
     pub fn hear_of_removed(&self, removed: &RemovedNodes) -> bool {
-        let mut told = self.told.write().unwrap_or_else(PoisonError::into_inner);
-        told.learn(removed)
+        let mut reported = self
+            .reported
+            .write()
+            .unwrap_or_else(PoisonError::into_inner);
+        reported.learn(removed)
     }
 
     /// Called after a removal was applied at `now`. Drops the entries whose certificates have expired, and returns whether the
     /// rest has to be written to disk. That is not necessary during a replay of the log.
-    pub(crate) fn removal_is_news(&self, now: Timestamp) -> bool {
-        let mut told = self.told.write().unwrap_or_else(PoisonError::into_inner);
-        told.forget_ended(now);
-        drop(told);
-        let mut noted = self.noted.write().unwrap_or_else(PoisonError::into_inner);
-        noted.forget_ended(now);
+    pub(crate) fn merge_applied_removals(&self, now: Timestamp) -> bool {
+        let mut reported = self
+            .reported
+            .write()
+            .unwrap_or_else(PoisonError::into_inner);
+        reported.forget_ended(now);
+        drop(reported);
+        let mut confirmed = self
+            .confirmed
+            .write()
+            .unwrap_or_else(PoisonError::into_inner);
+        confirmed.forget_ended(now);
         let store = self.read();
         store
             .cluster()
-            .is_some_and(|cluster| noted.learn(&cluster.removed))
+            .is_some_and(|cluster| confirmed.learn(&cluster.removed))
     }
 
     /// Notifies the receiver with the index of every applied change.
@@ -177,7 +189,7 @@ impl SharedStore {
     }
 
     /// Tells what a transaction changed, if anybody listens.
-    pub(crate) fn tell(&self, at: Timestamp, events: Vec<Event>) {
+    pub(crate) fn publish(&self, at: Timestamp, events: Vec<Event>) {
         if self.changes.receiver_count() > 0 {
             let events = events.into();
             // The last listener may be gone by now.

@@ -34,7 +34,7 @@ pub const QUORUM_CHECK: Duration = Duration::from_millis(250);
 pub const LEADER_SILENCE: Duration = Duration::from_millis(350);
 /// A manager that has not heard from a known leader for this long also accepts messages from unknown members. This is far
 /// longer than any election.
-pub const STRANGER_SILENCE: Duration = Duration::from_secs(10);
+pub const NON_MEMBER_SILENCE: Duration = Duration::from_secs(10);
 /// A manager that has not heard from a known leader for this long may have missed the removal of a member. This is longer than
 /// an election, because elections must not wait for the answers of other managers.
 pub const AWAY_AFTER: Duration = Duration::from_secs(3);
@@ -50,13 +50,13 @@ pub const UNREACHABLE_AFTER: Duration = Duration::from_secs(3);
 /// silence after which a node is down.
 pub const LOST_AFTER: Duration = Duration::from_secs(1);
 /// How long a new leader waits for the first replies of the others.
-pub const FIRST_ANSWERS: Duration = Duration::from_secs(1);
+pub const FIRST_REPLIES_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long a hand-over waits for the writes under way. Their callers would not learn whether a write took effect otherwise.
-pub const LAST_WRITES: Duration = Duration::from_secs(1);
+pub const WRITE_DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long another manager may take to become the leader in a handover.
 pub const HAND_OVER_TIMEOUT: Duration = Duration::from_secs(2);
 /// A manager can take over the leadership only if it replied within this time.
-pub const HEIR_HEARD_WITHIN: Duration = Duration::from_millis(500);
+pub const TRANSFER_TARGET_CONTACT: Duration = Duration::from_millis(500);
 /// Pause after a refused proposal, to avoid a busy loop when other writes keep coming first.
 pub const RETRY_PAUSE: Duration = Duration::from_millis(50);
 /// Pause of those who watch Raft's metrics and are in no hurry. The metrics change several times in each write, and waking their watchers delays it.

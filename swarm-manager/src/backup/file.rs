@@ -154,8 +154,8 @@ fn read_header(input: &mut impl BufRead) -> Result<(Header, String), BackupError
     Ok((header, sum))
 }
 
-fn seal(key: &SecretKey, place: &[u8], plain: &[u8]) -> io::Result<Vec<u8>> {
-    let sealed = swarm_cipher::seal(key.bytes(), place, plain);
+fn seal(key: &SecretKey, context: &[u8], plain: &[u8]) -> io::Result<Vec<u8>> {
+    let sealed = swarm_cipher::seal(key.bytes(), context, plain);
     sealed.ok_or_else(|| io::Error::other("encryption failed"))
 }
 
@@ -182,8 +182,8 @@ struct Writer<'a, F> {
 
 impl<F: FnMut(Vec<u8>) -> io::Result<()>> Writer<'_, F> {
     fn send_chunk(&mut self) -> io::Result<()> {
-        let place = self.chunks.advance();
-        let sealed = seal(self.chunks.key, place.as_bytes(), &self.buffer)?;
+        let context = self.chunks.advance();
+        let sealed = seal(self.chunks.key, context.as_bytes(), &self.buffer)?;
         self.buffer.clear();
         let length = u32::try_from(sealed.len()).map_err(io::Error::other)?;
         (self.send)([length.to_be_bytes().as_slice(), &sealed].concat())
@@ -217,7 +217,7 @@ struct Reader<'a, R> {
 
 impl<R: Read> Reader<'_, R> {
     fn next_chunk(&mut self) -> io::Result<Vec<u8>> {
-        let place = self.chunks.advance();
+        let context = self.chunks.advance();
         let number = self.chunks.next;
         let damaged = |what| {
             let text = format!("chunk {number} {what}");
@@ -231,7 +231,7 @@ impl<R: Read> Reader<'_, R> {
         }
         let mut sealed = vec![0; length];
         self.input.read_exact(&mut sealed)?;
-        let plain = swarm_cipher::unseal(self.chunks.key.bytes(), place.as_bytes(), &sealed);
+        let plain = swarm_cipher::unseal(self.chunks.key.bytes(), context.as_bytes(), &sealed);
         plain.ok_or_else(|| damaged("fails authentication"))
     }
 }

@@ -5,7 +5,7 @@ pub(crate) mod file;
 #[cfg(test)]
 mod tests;
 
-use futures::{Stream, StreamExt as _};
+use futures::{Stream, StreamExt as _, stream::BoxStream};
 use swarm_core::{
     control::{Code, ControlError},
     lock::SecretKey,
@@ -15,10 +15,12 @@ use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 
 use crate::clock::now;
-pub(crate) use crate::daemon::membership::restore::Pieces;
+
+/// A backup as it arrives.
+pub(crate) type Pieces = BoxStream<'static, std::io::Result<Vec<u8>>>;
 
 /// Pieces of a backup that may wait between the thread that handles them and the connection.
-const QUEUED_PIECES: usize = 2;
+const QUEUED_CHUNKS: usize = 2;
 
 /// Reads the key of a request.
 pub(crate) fn key_of(bytes: Vec<u8>) -> Result<SecretKey, ControlError> {
@@ -31,9 +33,9 @@ pub(crate) fn stream(
     store: Store,
     key: SecretKey,
 ) -> impl Stream<Item = Result<Vec<u8>, ControlError>> {
-    let (sender, pieces) = mpsc::channel(QUEUED_PIECES);
+    let (sender, chunks) = mpsc::channel(QUEUED_CHUNKS);
     let writing = tokio::task::spawn_blocking(move || {
-        let send = |piece| sender.blocking_send(piece).map_err(std::io::Error::other);
+        let send = |chunk| sender.blocking_send(chunk).map_err(std::io::Error::other);
         file::write(&store, &key, now(), send)
     });
     // Without this last item, a backup that broke off would look complete to its reader.
@@ -42,5 +44,5 @@ pub(crate) fn stream(
         let text = format!("cannot write the backup: {error}");
         Some(Err(ControlError::new(Code::Unknown, text)))
     });
-    ReceiverStream::new(pieces).map(Ok).chain(failure)
+    ReceiverStream::new(chunks).map(Ok).chain(failure)
 }

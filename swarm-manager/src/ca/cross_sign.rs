@@ -22,7 +22,7 @@ use super::{
 
 /// Why a rotation cannot start.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum CrossError {
+pub(crate) enum CrossSignError {
     /// Signing failed.
     #[error(transparent)]
     Sign(#[from] SignError),
@@ -34,18 +34,21 @@ pub(crate) enum CrossError {
     Subject,
 }
 
-impl From<rcgen::Error> for CrossError {
+impl From<rcgen::Error> for CrossSignError {
     fn from(error: rcgen::Error) -> Self {
         Self::Sign(SignError::Request(error))
     }
 }
 
 /// Makes the rotation from the present root to `new`.
-pub(crate) fn rotation_to(new: SigningRoot, present: &RootCa) -> Result<RootRotation, CrossError> {
+pub(crate) fn rotation_to(
+    new: SigningRoot,
+    present: &RootCa,
+) -> Result<RootRotation, CrossSignError> {
     let issuer = tls::root_issuer(&new.cert_pem)?;
     let cross_signed_pem = cross_sign(&new, present)?;
     if tls::root_issuer(&cross_signed_pem)? != issuer {
-        return Err(CrossError::Subject);
+        return Err(CrossSignError::Subject);
     }
     Ok(RootRotation {
         cert_digest: tls::digest_hex(&new.cert_pem),
@@ -56,7 +59,7 @@ pub(crate) fn rotation_to(new: SigningRoot, present: &RootCa) -> Result<RootRota
     })
 }
 
-fn cross_sign(new: &SigningRoot, present: &RootCa) -> Result<String, CrossError> {
+fn cross_sign(new: &SigningRoot, present: &RootCa) -> Result<String, CrossSignError> {
     let (_, pem) = parse_x509_pem(new.cert_pem.as_bytes())
         .map_err(|error| TlsError::Certificate(error.to_string()))?;
     let cert = pem
@@ -89,20 +92,20 @@ fn key_identifier(cert: &X509Certificate<'_>) -> Option<Vec<u8>> {
 }
 
 /// Copies the subject. Each attribute keeps its encoding, because verifiers compare the bytes.
-fn name(cert: &X509Certificate<'_>) -> Result<DistinguishedName, CrossError> {
+fn name(cert: &X509Certificate<'_>) -> Result<DistinguishedName, CrossSignError> {
     let mut name = DistinguishedName::new();
     for attribute in cert.subject().iter_attributes() {
         let oid: Vec<u64> = attribute
             .attr_type()
             .iter()
-            .ok_or(CrossError::Subject)?
+            .ok_or(CrossSignError::Subject)?
             .collect();
-        let text = attribute.as_str().map_err(|_| CrossError::Subject)?;
+        let text = attribute.as_str().map_err(|_| CrossSignError::Subject)?;
         let value = match attribute.attr_value().tag() {
             Tag::Utf8String => DnValue::Utf8String(text.to_owned()),
             Tag::PrintableString => DnValue::PrintableString(text.try_into()?),
             Tag::Ia5String => DnValue::Ia5String(text.try_into()?),
-            _ => return Err(CrossError::Subject),
+            _ => return Err(CrossSignError::Subject),
         };
         name.push(DnType::from_oid(&oid), value);
     }

@@ -8,7 +8,7 @@ use swarm_core::{
 use swarm_proto::tls;
 
 use super::{
-    cross_sign::{CrossError, rotation_to},
+    cross_sign::{CrossSignError, rotation_to},
     root::new_root,
 };
 
@@ -29,7 +29,7 @@ pub(crate) fn root_change(
     Ok(RootChange::Rotate(rotation))
 }
 
-fn refused(error: &CrossError) -> ControlError {
+fn refused(error: &CrossSignError) -> ControlError {
     ControlError::new(Code::InvalidArgument, error.to_string())
 }
 
@@ -88,7 +88,7 @@ mod tests {
         let mut present = root();
         let cluster = Cluster {
             root_ca: present.clone(),
-            ..crate::raft::sample::cluster()
+            ..crate::raft::storage::tests::fixture::cluster()
         };
         let RootChange::Rotate(rotation) = root_change(&cluster, 1, None).unwrap() else {
             panic!("a changed counter starts a rotation");

@@ -16,7 +16,7 @@ const NANOS_PER_SEC: u64 = 1_000_000_000;
 
 /// Why a root from an operator cannot be used. No message contains the key.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum GivenError {
+pub(crate) enum SuppliedRootError {
     /// The text does not contain exactly one certificate.
     #[error("the CA certificate must be exactly one certificate in PEM form")]
     OneCertificate,
@@ -55,15 +55,15 @@ pub(crate) fn given_root(
     cert: &str,
     key: &str,
     now: Timestamp,
-) -> Result<Option<SigningRoot>, GivenError> {
+) -> Result<Option<SigningRoot>, SuppliedRootError> {
     match (cert.trim().is_empty(), key.trim().is_empty()) {
         (true, true) => return Ok(None),
-        (true, false) => return Err(GivenError::NoCertificate),
-        (false, true) => return Err(GivenError::NoKey),
+        (true, false) => return Err(SuppliedRootError::NoCertificate),
+        (false, true) => return Err(SuppliedRootError::NoKey),
         (false, false) => {}
     }
     let cert_pem = one_certificate(cert)?;
-    let key = parse_key(key).ok_or(GivenError::Key)?;
+    let key = parse_key(key).ok_or(SuppliedRootError::Key)?;
     check(&cert_pem, &key, now)?;
     Ok(Some(SigningRoot {
         cert_pem,
@@ -73,11 +73,15 @@ pub(crate) fn given_root(
 
 /// The PEM text of the only certificate, without surrounding text and with uniform line ends. The same certificate then always
 /// has the same digest.
-fn one_certificate(text: &str) -> Result<String, GivenError> {
-    let (_, rest) = text.split_once(BEGIN).ok_or(GivenError::OneCertificate)?;
-    let (body, after) = rest.split_once(END).ok_or(GivenError::OneCertificate)?;
+fn one_certificate(text: &str) -> Result<String, SuppliedRootError> {
+    let (_, rest) = text
+        .split_once(BEGIN)
+        .ok_or(SuppliedRootError::OneCertificate)?;
+    let (body, after) = rest
+        .split_once(END)
+        .ok_or(SuppliedRootError::OneCertificate)?;
     if after.contains(BEGIN) {
-        return Err(GivenError::OneCertificate);
+        return Err(SuppliedRootError::OneCertificate);
     }
     let lines: Vec<&str> = body
         .lines()
@@ -97,28 +101,28 @@ fn parse_key(text: &str) -> Option<KeyPair> {
     KeyPair::try_from(&PrivatePkcs8KeyDer::from(der)).ok()
 }
 
-fn check(cert_pem: &str, key: &KeyPair, now: Timestamp) -> Result<(), GivenError> {
+fn check(cert_pem: &str, key: &KeyPair, now: Timestamp) -> Result<(), SuppliedRootError> {
     let (_, pem) = parse_x509_pem(cert_pem.as_bytes())
-        .map_err(|error| GivenError::Unreadable(error.to_string()))?;
+        .map_err(|error| SuppliedRootError::Unreadable(error.to_string()))?;
     let cert = pem
         .parse_x509()
-        .map_err(|error| GivenError::Unreadable(error.to_string()))?;
+        .map_err(|error| SuppliedRootError::Unreadable(error.to_string()))?;
     if !cert.is_ca() {
-        return Err(GivenError::NotCa);
+        return Err(SuppliedRootError::NotCa);
     }
     if !cert.validity().is_valid() {
-        return Err(GivenError::Validity {
+        return Err(SuppliedRootError::Validity {
             from: cert.validity().not_before.to_string(),
             to: cert.validity().not_after.to_string(),
         });
     }
     if cert.public_key().raw != key.subject_public_key_info() {
-        return Err(GivenError::Mismatch);
+        return Err(SuppliedRootError::Mismatch);
     }
     let end = cert.validity().not_after.timestamp();
     let end = u64::try_from(end).unwrap_or_default(); // dates before 1970 were refused above
     if ends_too_soon(Timestamp(end.saturating_mul(NANOS_PER_SEC)), now) {
-        return Err(GivenError::TooSoon);
+        return Err(SuppliedRootError::TooSoon);
     }
     Ok(())
 }
@@ -164,15 +168,15 @@ mod tests {
         let ending = root_for(Duration::from_hours(364 * 24));
         let two = format!("{}{}", root.cert_pem, other.cert_pem);
         for (cert, key, error) in [
-            (&*root.cert_pem, "", GivenError::NoKey),
-            ("", &*root.key_pem, GivenError::NoCertificate),
-            (&two, &root.key_pem, GivenError::OneCertificate),
-            ("x", &root.key_pem, GivenError::OneCertificate),
-            (&root.cert_pem, &other.key_pem, GivenError::Mismatch),
-            (&root.cert_pem, "not a key", GivenError::Key),
-            (&leaf.0, &leaf.1, GivenError::NotCa),
-            (&ending.0, &ending.1, GivenError::TooSoon),
-            (&ending.0, &other.key_pem, GivenError::Mismatch),
+            (&*root.cert_pem, "", SuppliedRootError::NoKey),
+            ("", &*root.key_pem, SuppliedRootError::NoCertificate),
+            (&two, &root.key_pem, SuppliedRootError::OneCertificate),
+            ("x", &root.key_pem, SuppliedRootError::OneCertificate),
+            (&root.cert_pem, &other.key_pem, SuppliedRootError::Mismatch),
+            (&root.cert_pem, "not a key", SuppliedRootError::Key),
+            (&leaf.0, &leaf.1, SuppliedRootError::NotCa),
+            (&ending.0, &ending.1, SuppliedRootError::TooSoon),
+            (&ending.0, &other.key_pem, SuppliedRootError::Mismatch),
         ] {
             let found = given_root(cert, key, now()).map(drop);
             assert_eq!(found, Err(error));

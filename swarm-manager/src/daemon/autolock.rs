@@ -30,7 +30,7 @@ const FIRST_LOCK: Duration = Duration::from_secs(5);
 
 /// Passes messages between the state's keys and the agent.
 #[derive(Debug, Default)]
-pub(crate) struct KeyDesk {
+pub(crate) struct NodeKeyChannel {
     /// The keys for the agent. `None` while no state is open.
     keys: watch::Sender<Option<NodeKeys>>,
     /// The key that the private key is encrypted with, once the agent has reported it.
@@ -39,7 +39,7 @@ pub(crate) struct KeyDesk {
     followed: watch::Sender<u64>,
 }
 
-impl KeyDesk {
+impl NodeKeyChannel {
     /// The keys that encrypt the private key: the current ones, and new ones after each change.
     pub(crate) fn watch(&self) -> impl Stream<Item = NodeKeys> + use<> {
         WatchStream::new(self.keys.subscribe()).filter_map(future::ready)
@@ -69,15 +69,15 @@ impl KeyDesk {
 /// Follows the cluster's lock until it is cancelled.
 pub(crate) async fn keep(manager: Arc<Manager>, running: Arc<Running>) {
     let db = running.raft.db();
-    let desk = &manager.desk;
+    let channel = &manager.channel;
     let mut applied = running.raft.store().watch();
-    let mut sealed = desk.sealed.subscribe();
+    let mut sealed = channel.sealed.subscribe();
     loop {
         applied.mark_unchanged();
         let wanted = wanted(&running.raft);
-        desk.publish(db.sealer().node_keys());
-        let said = *sealed.borrow_and_update();
-        let waiting = match advance(db, &wanted, said).await {
+        channel.publish(db.sealer().node_keys());
+        let reported = *sealed.borrow_and_update();
+        let waiting = match advance(db, &wanted, reported).await {
             Ok(Progress::Step) => continue,
             Ok(Progress::Rest) => None,
             Ok(Progress::Wait) => Some(RETRY_PAUSE),
@@ -86,7 +86,7 @@ pub(crate) async fn keep(manager: Arc<Manager>, running: Arc<Running>) {
                 Some(RETRY_PAUSE)
             }
         };
-        desk.followed.send_replace(db.sealer().held().0.version);
+        channel.followed.send_replace(db.sealer().held().0.version);
         let change = async {
             tokio::select! {
                 () = lock_changed(&running.raft, &wanted, &mut applied) => {}
@@ -104,7 +104,7 @@ pub(crate) async fn keep(manager: Arc<Manager>, running: Arc<Running>) {
 /// be waiting, too.
 pub(crate) async fn followed(manager: &Manager, running: &Running) {
     let version = wanted(&running.raft).lock.version;
-    let mut followed = manager.desk.followed.subscribe();
+    let mut followed = manager.channel.followed.subscribe();
     let reached = followed.wait_for(|followed| *followed >= version);
     if tokio::time::timeout(FIRST_LOCK, reached).await.is_err() {
         tracing::warn!("the state on disk is not locked yet");
@@ -157,7 +157,7 @@ async fn advance(
         blocking(move || sealer.raise(level).map_err(io::Error::other)).await?;
         return Ok(Progress::Step);
     }
-    let held = look(db, node_key).await?;
+    let held = read_disk_state(db, node_key).await?;
     let Some(step) = next_step(&held, &wanted.lock) else {
         let unknown = held.in_use.is_none();
         return Ok(if unknown {
@@ -179,7 +179,7 @@ async fn advance(
         }
         Step::Forget { data, node } => {
             let state = db.clone();
-            blocking(move || state.erase_void_records()).await?;
+            blocking(move || state.erase_stale_records()).await?;
             let ring = held.ring.without(&data, &node);
             replace(db, held.lock, ring).await?;
             tracing::info!(data = data.len(), node = node.len(), "deleted older keys");
@@ -187,7 +187,7 @@ async fn advance(
         Step::Reseal => {
             let state = db.clone();
             blocking(move || state.reseal()).await?;
-            let after = look(db, node_key).await?;
+            let after = read_disk_state(db, node_key).await?;
             if after.in_use == held.in_use {
                 return Ok(Progress::Wait);
             }
@@ -196,7 +196,7 @@ async fn advance(
     Ok(Progress::Step)
 }
 
-async fn look(db: &StateDb, node_key: Option<NodeKeySeal>) -> io::Result<Held> {
+async fn read_disk_state(db: &StateDb, node_key: Option<NodeKeySeal>) -> io::Result<Held> {
     let (lock, ring) = db.sealer().held();
     let in_use = if let [only] = &ring.data[..] {
         Some([only.id].into())

@@ -1,10 +1,10 @@
 //! The manager process: its state on disk, its sockets, and how it starts and stops being a member of a swarm.
 
-pub(crate) mod api;
-pub(crate) mod autolock;
+mod api;
+mod autolock;
 mod certificates;
 mod failure;
-pub(crate) mod membership;
+mod membership;
 mod process;
 
 use std::{
@@ -57,7 +57,7 @@ use crate::{
             listener::{Remote, accept_remote},
             logs::Broker,
         },
-        autolock::{self, KeyDesk},
+        autolock::{self, NodeKeyChannel},
     },
     raft::{
         node::{Leadership, RaftNode, StartError},
@@ -138,7 +138,7 @@ pub(crate) enum DaemonError {
     /// The TCP port is in use or not permitted (Docker's text).
     #[error(
         "manager stopped: failed to listen on remote API address: listen tcp {addr}: bind: {}",
-        go_words(source)
+        go_style(source)
     )]
     Listen { addr: SocketAddr, source: io::Error },
     /// Raft stopped because of an error: the disk is full or read-only, or its data is damaged.
@@ -168,7 +168,7 @@ impl From<DaemonError> for ControlError {
 }
 
 /// An error of the operating system in Go's form: in lower case and without its number.
-fn go_words(error: &io::Error) -> String {
+fn go_style(error: &io::Error) -> String {
     let text = error.to_string();
     let words = text.split(" (os error").next().unwrap_or_default();
     words.to_lowercase()
@@ -238,7 +238,7 @@ pub(crate) struct Manager {
     /// Whether the state on disk is locked and waits for the unlock key.
     locked: AtomicBool,
     /// Passes the key that encrypts the node's private key to the agent, and the agent's confirmations back.
-    pub(crate) desk: KeyDesk,
+    pub(crate) desk: NodeKeyChannel,
     error: Mutex<Option<String>>,
     /// Why the process has to stop, if it does.
     failure: tokio::sync::watch::Sender<Option<String>>,
@@ -254,7 +254,7 @@ impl Manager {
             running: ArcSwapOption::empty(),
             changing: tokio::sync::Mutex::new(()),
             locked: AtomicBool::new(false),
-            desk: KeyDesk::default(),
+            desk: NodeKeyChannel::default(),
             error: Mutex::new(None),
             failure: tokio::sync::watch::Sender::new(None),
             servers: TaskTracker::new(),
@@ -484,7 +484,7 @@ impl Manager {
                 process::serve(Arc::clone(&manager), incoming, calls, stop.clone())
             };
             let nodes = serve(nodes, process::NODE_CALLS);
-            let strangers = serve(strangers, process::STRANGER_CALLS);
+            let strangers = serve(strangers, process::ANONYMOUS_CALLS);
             if let Err(error) = tokio::try_join!(nodes, strangers) {
                 tracing::error!(%error, "the server on the TCP port has stopped");
                 manager.note(Some(error.to_string()));

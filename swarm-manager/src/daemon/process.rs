@@ -37,16 +37,16 @@ const KEEP_ALIVE: Duration = Duration::from_secs(5);
 /// forwards the sessions of all agents that are connected to it.
 pub(super) const NODE_CALLS: u32 = 10_000;
 /// The same without a certificate: a joining node asks one thing after the other. Answers that a caller does not read take memory.
-pub(super) const STRANGER_CALLS: u32 = 8;
+pub(super) const ANONYMOUS_CALLS: u32 = 8;
 /// Maximal number of streams that a peer has opened and reset at once, as in the attack CVE-2023-44487.
 const MAX_RESET_CALLS: usize = 64;
 /// Maximal size of a call's headers in bytes.
 const MAX_HEADER_BYTES: u32 = 16 * 1024;
 /// How long open calls may continue when the process stops.
-const STOP_PATIENCE: Duration = Duration::from_secs(3);
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Number of connections that may wait to be accepted. Linux takes no more than `net.core.somaxconn` of them, which is 4096 unless it was changed.
-const WAITING: u32 = 4096;
+const BACKLOG: u32 = 4096;
 
 /// Opens the TCP port.
 pub(crate) fn listen(addr: SocketAddr) -> Result<TcpListener, DaemonError> {
@@ -61,7 +61,7 @@ fn open(addr: SocketAddr) -> io::Result<TcpListener> {
     // The port may still have connections of the last process.
     socket.set_reuseaddr(true)?;
     socket.bind(addr)?;
-    socket.listen(WAITING)
+    socket.listen(BACKLOG)
 }
 
 /// Serves calls on one of the sockets until `stop`. `calls`: how many a connection may have at once.
@@ -124,7 +124,7 @@ pub(crate) async fn run(
             closing.cancel();
             manager.servers.close();
             let answered = async { tokio::join!(&mut serving, manager.servers.wait()) };
-            if tokio::time::timeout(STOP_PATIENCE, answered).await.is_err() {
+            if tokio::time::timeout(SHUTDOWN_TIMEOUT, answered).await.is_err() {
                 tracing::debug!("open calls were aborted");
             }
             outcome
@@ -154,9 +154,9 @@ async fn hand_over(manager: &Manager) {
         return;
     };
     if matches!(running.raft.leadership(), Leadership::Here { .. })
-        && let Some(heir) = running.raft.hand_over().await
+        && let Some(successor) = running.raft.hand_over().await
     {
-        tracing::info!(raft_id = heir, "leadership handed over");
+        tracing::info!(raft_id = successor, "leadership handed over");
     }
 }
 

@@ -7,7 +7,7 @@
 //! ```
 
 pub(crate) mod node;
+mod platform;
+pub(crate) mod storage;
 pub(crate) mod transport;
 pub(crate) mod types;
-
-pub(crate) mod storage;

@@ -2,37 +2,15 @@
 
 use std::{io, ops::Deref, sync::Arc};
 
-use swarm_core::{id::Random, time::Timestamp};
 pub(crate) use swarm_manager_replica::Leadership;
-use swarm_manager_replica::{Platform, config};
+use swarm_manager_replica::config;
 use swarm_proto::tls;
 
 use super::{
+    platform::{Process, StateMachine},
     storage::{StateDb, ThisMember, log_store, snapshot::SnapshotDir},
-    transport::{Transport, removed_nodes::News},
-    types::TypeConfig,
+    transport::{Transport, removed_nodes::RemovalSync},
 };
-use crate::clock::{SystemRandom, now};
-
-/// The state machine with snapshots on disk.
-pub(crate) type StateMachine = swarm_manager_replica::StateMachine<StateDb>;
-
-/// The platform of the manager process: tokio, the host's clock and the kernel's random numbers.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Process;
-
-impl Platform for Process {
-    type Types = TypeConfig;
-    type Machine = StateMachine;
-
-    fn now(&self) -> Timestamp {
-        now()
-    }
-
-    fn random(&self) -> impl Random {
-        SystemRandom
-    }
-}
 
 /// Why Raft could not start.
 #[derive(Debug, thiserror::Error)]
@@ -54,7 +32,7 @@ pub(crate) struct RaftNode {
     node: swarm_manager_replica::RaftNode<Process>,
     this: ThisMember,
     db: StateDb,
-    news: Arc<News>,
+    news: Arc<RemovalSync>,
 }
 
 impl Deref for RaftNode {
@@ -88,8 +66,8 @@ impl RaftNode {
         let (id, member) = (this.raft_id, this.member.clone());
         let node = swarm_manager_replica::RaftNode::new(Process, raft, store, id, member).await;
         let node = node.map_err(|error| StartError::Raft(error.to_string()))?;
-        let news = News::new(node.clone(), db.clone(), identity);
-        transport.ask_for_news(&news);
+        let news = RemovalSync::new(node.clone(), db.clone(), identity);
+        transport.set_removal_sync(&news);
         Ok(Self {
             node,
             this,
@@ -109,7 +87,7 @@ impl RaftNode {
     }
 
     /// Finds out which nodes were removed while this manager was offline.
-    pub(crate) fn news(&self) -> &Arc<News> {
+    pub(crate) fn news(&self) -> &Arc<RemovalSync> {
         &self.news
     }
 

@@ -11,7 +11,7 @@ use crate::{
     backup,
     clock::{SystemRandom, now},
     raft::storage::{
-        integrity::{Survey, peek},
+        integrity::{IntegrityReport, read_only},
         rebuild::Contents,
         seal::Sealer,
     },
@@ -21,7 +21,7 @@ use crate::{
 pub(super) fn write(
     dir: &Path,
     sealer: &Sealer,
-    found: &Survey,
+    found: &IntegrityReport,
     output: &Path,
 ) -> Result<SecretKey, RecoverError> {
     let named = |error: io::Error| io::Error::other(format!("{}: {error}", output.display()));
@@ -30,13 +30,13 @@ pub(super) fn write(
     }
     let plan = plan(found, false)?;
     let read = |db: &_| Contents::read_until(db, plan.base.as_ref(), plan.end);
-    let store = peek(dir, sealer, read)?.store;
+    let store = read_only(dir, sealer, read)?.store;
     if store.cluster().is_none() {
         return Err(RecoverError::NoState(dir.to_owned()));
     }
     let (key, mut bytes) = (SecretKey::random(&mut SystemRandom), Vec::new());
-    backup::file::write(&store, &key, now(), |piece| {
-        bytes.extend(piece);
+    backup::file::write(&store, &key, now(), |chunk| {
+        bytes.extend(chunk);
         Ok(())
     })?;
     swarm_disk::replace(output, &bytes, 0o600, Survives::PowerCut).map_err(named)?;

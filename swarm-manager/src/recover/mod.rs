@@ -28,8 +28,8 @@ use crate::{
     clock::{SystemRandom, now},
     raft::storage::{
         DirLock, StateDb, StateError, database_file,
-        integrity::{Survey, survey},
-        rebuild::{Contents, RebuildError, Survivor, force_new_cluster},
+        integrity::{IntegrityReport, check_integrity},
+        rebuild::{Contents, RebuildError, SoleMember, force_new_cluster},
         seal::Sealer,
     },
 };
@@ -136,7 +136,7 @@ pub(crate) fn run(
     let _lock = DirLock::take(dir)?;
     let key = unlock_key(args, input)?;
     let sealer = Sealer::open(dir, false, key.as_ref()).map_err(StateError::from)?;
-    let found = survey(dir, &sealer);
+    let found = check_integrity(dir, &sealer);
     show(dir, &sealer, &found, output)?;
     if let Some(file) = &args.backup {
         let key = backup::write(dir, &sealer, &found, file)?.to_human();
@@ -150,7 +150,7 @@ pub(crate) fn run(
     for line in &done {
         writeln!(output, "{line}")?;
     }
-    let after = survey(dir, &sealer);
+    let after = check_integrity(dir, &sealer);
     writeln!(output)?;
     show(dir, &sealer, &after, output)?;
     Ok(after.problems.is_empty())
@@ -185,14 +185,14 @@ fn open(dir: &Path, sealer: &Sealer) -> Result<StateDb, RecoverError> {
 fn change(
     args: &RecoverArgs,
     sealer: &Sealer,
-    found: &Survey,
+    found: &IntegrityReport,
 ) -> Result<Vec<String>, RecoverError> {
     let plan = plan(found, args.truncate_corrupt_tail)?;
     let db = open(&args.state_dir, sealer)?;
     let contents = Contents::read_until(&db, plan.base.as_ref(), plan.end)?;
     if args.force_new_cluster {
-        let survivor = survivor(args, found, &contents, &sealer.node_keys())?;
-        let this = force_new_cluster(&db, contents, &survivor, now())?;
+        let sole_member = sole_member(args, found, &contents, &sealer.node_keys())?;
+        let this = force_new_cluster(&db, contents, &sole_member, now())?;
         return Ok(vec![format!(
             "made a cluster with one manager: raft number {}, node {}, reached at {}",
             this.raft_id, this.member.node_id, this.member.addr
@@ -204,7 +204,7 @@ fn change(
 /// Repairs the log and the snapshots so that a manager can start with them.
 fn repair(
     db: &StateDb,
-    found: &Survey,
+    found: &IntegrityReport,
     plan: &Plan,
     contents: &Contents,
 ) -> Result<Vec<String>, RecoverError> {
@@ -245,12 +245,12 @@ fn repair(
 }
 
 /// The node that becomes the only manager: the one that the certificate names, or else the one in the member record.
-fn survivor(
+fn sole_member(
     args: &RecoverArgs,
-    found: &Survey,
+    found: &IntegrityReport,
     contents: &Contents,
     node_keys: &NodeKeys,
-) -> Result<Survivor, RecoverError> {
+) -> Result<SoleMember, RecoverError> {
     let certificates = |reason: String| RecoverError::Certificates {
         dir: args.certificates.clone(),
         reason,
@@ -283,7 +283,7 @@ fn survivor(
     let addr = args
         .advertise_addr
         .or_else(|| addr.and_then(|addr| addr.parse().ok()));
-    Ok(Survivor {
+    Ok(SoleMember {
         raft_id: new_raft_id(&mut SystemRandom),
         node_id,
         addr: addr.ok_or(Refusal::NoAddress)?,

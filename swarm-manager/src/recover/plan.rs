@@ -1,7 +1,7 @@
 //! Decides which parts of a state are usable, before anything is opened for writing.
 
 use crate::raft::{
-    storage::{integrity::Survey, snapshot::Stored},
+    storage::{integrity::IntegrityReport, snapshot::Stored},
     types::LogId,
 };
 
@@ -54,7 +54,7 @@ pub(crate) struct Plan {
 }
 
 /// Decides which parts are usable. With `consent` the end of the log may be lost.
-pub(crate) fn plan(found: &Survey, consent: bool) -> Result<Plan, Refusal> {
+pub(crate) fn plan(found: &IntegrityReport, consent: bool) -> Result<Plan, Refusal> {
     if !found.readable {
         return Err(Refusal::Unreadable);
     }

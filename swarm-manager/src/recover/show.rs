@@ -6,13 +6,13 @@ use std::{
 };
 
 use super::plan::plan;
-use crate::raft::storage::{integrity::Survey, rebuild::Contents, seal::Sealer};
+use crate::raft::storage::{integrity::IntegrityReport, rebuild::Contents, seal::Sealer};
 
 /// Prints the result of the survey.
 pub(crate) fn show(
     dir: &Path,
     sealer: &Sealer,
-    found: &Survey,
+    found: &IntegrityReport,
     out: &mut dyn Write,
 ) -> io::Result<()> {
     writeln!(out, "State directory: {}", dir.display())?;
@@ -75,13 +75,13 @@ pub(crate) fn show(
 fn show_contents(
     dir: &Path,
     sealer: &Sealer,
-    found: &Survey,
+    found: &IntegrityReport,
     out: &mut dyn Write,
 ) -> io::Result<()> {
     let Ok(plan) = plan(found, true) else {
         return Ok(());
     };
-    let read = crate::raft::storage::integrity::peek(dir, sealer, |db| {
+    let read = crate::raft::storage::integrity::read_only(dir, sealer, |db| {
         Contents::read_until(db, plan.base.as_ref(), plan.end)
     });
     let contents = match read {

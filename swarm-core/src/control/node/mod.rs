@@ -40,7 +40,7 @@ pub struct NewNode {
 }
 
 /// The object of a node that joins while the store is at `index`.
-pub(super) fn new_node(new: NewNode, index: u64) -> Node {
+pub(in crate::control) fn new_node(new: NewNode, index: u64) -> Node {
     Node {
         id: new.id,
         meta: Meta::of_new_object(index),
@@ -219,7 +219,7 @@ pub fn remove_node(
 }
 
 /// Removes the node's object, and notes the node in the cluster's list of removed nodes, because its certificates are still valid.
-pub(super) fn without(store: &Store, node: &Node, now: Timestamp) -> Transaction {
+pub(in crate::control) fn without(store: &Store, node: &Node, now: Timestamp) -> Transaction {
     let transaction =
         Transaction::new(now).remove(ObjectId::Node(node.id.clone()), node.meta.version);
     let Some(cluster) = store.cluster() else {
@@ -238,7 +238,10 @@ fn orphaned(mut task: Task, now: Timestamp) -> Task {
     task
 }
 
-pub(super) fn current<'a>(store: &'a Store, id: &NodeId) -> Result<&'a Node, ControlError> {
+pub(in crate::control) fn current<'a>(
+    store: &'a Store,
+    id: &NodeId,
+) -> Result<&'a Node, ControlError> {
     store
         .node(id)
         .ok_or_else(|| ControlError::new(Code::NotFound, format!("node {id} not found")))

@@ -12,13 +12,13 @@ const LOSS_OF_QUORUM: &str =
     "can't remove member from the raft: this would result in a loss of quorum";
 
 /// The refusal to remove the only member of Raft. If other nodes were promoted and are no members yet, the text names the quorum.
-pub(super) fn only_member(store: &Store) -> ControlError {
+pub(in crate::control) fn only_member(store: &Store) -> ControlError {
     let managers = store.nodes().filter(|node| node.spec.role == Role::Manager);
     last_manager(managers.count() > 1)
 }
 
 /// The same when it is known whether others are promoted.
-pub(super) fn last_manager(others_promoted: bool) -> ControlError {
+pub(in crate::control) fn last_manager(others_promoted: bool) -> ControlError {
     let text = if others_promoted {
         LOSS_OF_QUORUM
     } else {

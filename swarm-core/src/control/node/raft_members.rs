@@ -121,7 +121,7 @@ fn unrecorded(store: &Store, member: &RaftMember) -> Option<MemberFix> {
 }
 
 /// Removes a node whose join failed after it had got its certificate. The transaction is empty if the node has ever had a session.
-pub fn forget_newcomer(
+pub fn remove_unjoined_node(
     store: &Store,
     id: &NodeId,
     now: Timestamp,
@@ -161,7 +161,7 @@ mod tests {
     }
 
     /// A cluster whose nodes are all managers and, from 1 on, members.
-    pub(super) fn managers(names: &[&str]) -> Cluster {
+    pub(in crate::control) fn managers(names: &[&str]) -> Cluster {
         let mut cluster = Cluster::new(names);
         for (raft_id, name) in (1..).zip(names) {
             role(&mut cluster, name, Role::Manager, &[]).unwrap();
@@ -319,7 +319,7 @@ mod tests {
         let added = crate::control::add_node(&cluster.store, new, cluster.now).unwrap();
         cluster.commit(added);
         let forget = |cluster: &Cluster, name| {
-            forget_newcomer(&cluster.store, &id(name), cluster.now).map(|it| it.is_empty())
+            remove_unjoined_node(&cluster.store, &id(name), cluster.now).map(|it| it.is_empty())
         };
         assert_eq!(forget(&cluster, "n1"), Ok(true));
         assert_eq!(forget(&cluster, "n2"), Ok(false));

@@ -3,7 +3,7 @@
 use alloc::{boxed::Box, vec, vec::Vec};
 
 use super::*;
-use crate::{control::ControlError, limits::most_tasks, model::Labels};
+use crate::{control::ControlError, limits::max_tasks, model::Labels};
 
 fn update(cluster: &Cluster, id: &ServiceId, spec: ServiceSpec) -> Result<(), ControlError> {
     let version = cluster.service(id).meta.version;
@@ -111,7 +111,7 @@ fn a_stored_service_beyond_the_limits_can_shrink_but_not_grow() {
         assert_eq!(update(&cluster, &id, scaled(replicas)).is_ok(), is_accepted);
     }
     cluster.settle();
-    assert_eq!(cluster.table(&id).len() as u64, most_tasks(&scaled(0)));
+    assert_eq!(cluster.table(&id).len() as u64, max_tasks(&scaled(0)));
     cluster.update(&id, |spec| *spec = service_spec("web", 1));
     let (store, version) = (&cluster.store, cluster.service(&id).meta.version);
     let back = update_service(

@@ -10,7 +10,7 @@ use crate::{
 };
 
 /// A service that an earlier release has `stored` with the same fault can still be updated.
-pub(super) fn service(
+pub(in crate::control) fn service(
     spec: &ServiceSpec,
     stored: Option<&ServiceSpec>,
 ) -> Result<(), ControlError> {

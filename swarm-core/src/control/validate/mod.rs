@@ -46,7 +46,7 @@ fn invalid(message: impl Into<alloc::string::String>) -> ControlError {
 }
 
 /// Checks that the name is one label of a DNS name. Like SwarmKit, accepts hyphens and underscores inside it.
-pub(super) fn name(name: &str) -> Result<(), ControlError> {
+pub(in crate::control) fn name(name: &str) -> Result<(), ControlError> {
     if name.is_empty() {
         return Err(invalid("meta: name must be provided"));
     }
@@ -63,7 +63,7 @@ pub(super) fn name(name: &str) -> Result<(), ControlError> {
 }
 
 /// Labels have keys.
-pub(super) fn labels(labels: &Labels) -> Result<(), ControlError> {
+pub(in crate::control) fn labels(labels: &Labels) -> Result<(), ControlError> {
     if labels.contains_key("") {
         return Err(invalid("label key must not be empty"));
     }
@@ -71,7 +71,7 @@ pub(super) fn labels(labels: &Labels) -> Result<(), ControlError> {
 }
 
 /// Checks the specification of a service.
-pub(super) fn service_spec(spec: &ServiceSpec) -> Result<(), ControlError> {
+pub(in crate::control) fn service_spec(spec: &ServiceSpec) -> Result<(), ControlError> {
     name(&spec.annotations.name)?;
     labels(&spec.annotations.labels)?;
     container(&expansion::example(spec).map_err(invalid)?)?;
@@ -235,7 +235,7 @@ fn files(spec: &ContainerSpec, mounts: &BTreeSet<&str>) -> Result<(), ControlErr
 }
 
 /// Checks a new secret or config.
-pub(super) fn file_spec(kind: FileKind, spec: &FileSpec) -> Result<(), ControlError> {
+pub(in crate::control) fn file_spec(kind: FileKind, spec: &FileSpec) -> Result<(), ControlError> {
     let name = spec.annotations.name.as_bytes();
     if name.is_empty() {
         return Err(invalid("name must be provided"));
@@ -395,7 +395,7 @@ fn update_config(config: &UpdateConfig) -> Result<(), ControlError> {
 }
 
 /// Checks the specification of a network.
-pub(super) fn network_spec(spec: &NetworkSpec) -> Result<(), ControlError> {
+pub(in crate::control) fn network_spec(spec: &NetworkSpec) -> Result<(), ControlError> {
     if spec.ingress && spec.attachable {
         return Err(invalid("ingress network cannot be attachable"));
     }
@@ -458,7 +458,7 @@ fn network_name(text: &str) -> Result<(), ControlError> {
 }
 
 /// Checks the cluster settings.
-pub(super) fn cluster_spec(spec: &ClusterSpec) -> Result<(), ControlError> {
+pub(in crate::control) fn cluster_spec(spec: &ClusterSpec) -> Result<(), ControlError> {
     if spec.node_cert_expiry < MIN_CERT_EXPIRY {
         return Err(invalid("minimum certificate expiry time is: 1h0m0s"));
     }
@@ -472,7 +472,10 @@ pub(super) fn cluster_spec(spec: &ClusterSpec) -> Result<(), ControlError> {
 }
 
 /// Checks that subnets with a prefix of `subnet_size` bits can be cut from the pools.
-pub(super) fn address_pools(pools: &[Subnet], subnet_size: u8) -> Result<(), ControlError> {
+pub(in crate::control) fn address_pools(
+    pools: &[Subnet],
+    subnet_size: u8,
+) -> Result<(), ControlError> {
     if !(8..=29).contains(&subnet_size) {
         return Err(invalid(format!(
             "invalid default address pool mask length: {subnet_size}"
@@ -495,7 +498,7 @@ pub(super) fn address_pools(pools: &[Subnet], subnet_size: u8) -> Result<(), Con
 }
 
 /// Checks the UDP port of the data path.
-pub(super) fn data_path_port(port: u16) -> Result<(), ControlError> {
+pub(in crate::control) fn data_path_port(port: u16) -> Result<(), ControlError> {
     if DATA_PATH_PORTS.contains(&port) {
         return Ok(());
     }

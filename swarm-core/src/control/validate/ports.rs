@@ -5,8 +5,8 @@ use alloc::{collections::BTreeSet, format, string::String};
 
 use crate::control::{Code, ControlError};
 use crate::{
-    allocator::DYNAMIC_PORTS,
     id::ServiceId,
+    model::DYNAMIC_PORTS,
     model::{PortConfig, Protocol, PublishMode, ServiceSpec},
     store::{Conflict, Store},
     traffic::Rules,
@@ -20,7 +20,7 @@ const MAX_PORTS: usize = 65_536;
 const MAX_ALLOWED_SUBNETS: usize = 65_536;
 
 /// Checks the ports of a service that is created, or of the service `own`.
-pub(super) fn check(
+pub(in crate::control) fn check(
     store: &Store,
     spec: &ServiceSpec,
     own: Option<&ServiceId>,

@@ -9,7 +9,7 @@ use crate::control::{Code, ControlError};
 use crate::{
     limits::{
         MAX_ENV, MAX_ITEMS, MAX_NETWORKS, MAX_OBJECT_BYTES, MAX_PREFERENCES, MAX_REPLICAS,
-        MAX_SERVICE_BYTES, MAX_TASK_HISTORY, MAX_TASKS_BYTES, most_tasks,
+        MAX_SERVICE_BYTES, MAX_TASK_HISTORY, MAX_TASKS_BYTES, max_tasks,
     },
     model::{ClusterSpec, ServiceMode, ServiceSpec, Subnet},
     store::size_of,
@@ -31,7 +31,7 @@ fn check((what, found, limit): Measure<'_>, before: Option<u64>) -> Result<(), C
 }
 
 /// Checks a service. `stored` is the specification that it replaces.
-pub(super) fn service(
+pub(in crate::control) fn service(
     spec: &ServiceSpec,
     stored: Option<&ServiceSpec>,
 ) -> Result<(), ControlError> {
@@ -39,8 +39,8 @@ pub(super) fn service(
     for (at, measure) in measures(spec).into_iter().enumerate() {
         check(measure, before.map(|before| before[at].1))?;
     }
-    let (wanted, most) = (tasks(spec), most_tasks(spec));
-    let shrinks = |stored| wanted <= tasks(stored) && most >= most_tasks(stored);
+    let (wanted, most) = (tasks(spec), max_tasks(spec));
+    let shrinks = |stored| wanted <= tasks(stored) && most >= max_tasks(stored);
     if wanted <= most || stored.is_some_and(shrinks) {
         return Ok(());
     }
@@ -107,7 +107,7 @@ fn measures(spec: &ServiceSpec) -> [Measure<'static>; 12] {
 }
 
 /// Checks the size of an object of another kind.
-pub(super) fn object<T: Serialize>(
+pub(in crate::control) fn object<T: Serialize>(
     kind: &str,
     spec: &T,
     stored: Option<&T>,
@@ -118,7 +118,7 @@ pub(super) fn object<T: Serialize>(
 }
 
 /// Checks the cluster's settings.
-pub(super) fn cluster(
+pub(in crate::control) fn cluster(
     spec: &ClusterSpec,
     stored: Option<&ClusterSpec>,
 ) -> Result<(), ControlError> {
@@ -129,6 +129,6 @@ pub(super) fn cluster(
 }
 
 /// Checks the number of default address pools.
-pub(super) fn address_pools(pools: &[Subnet]) -> Result<(), ControlError> {
+pub(in crate::control) fn address_pools(pools: &[Subnet]) -> Result<(), ControlError> {
     check(count("default address pools", pools.len(), MAX_ITEMS), None)
 }

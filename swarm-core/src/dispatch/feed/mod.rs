@@ -9,8 +9,8 @@
 //!                                        the node's own tasks and files, and its place
 //! ```
 
-pub(crate) mod sync;
-pub(crate) mod topic;
+mod sync;
+mod topic;
 
 use alloc::{
     collections::{BTreeMap, BTreeSet},
@@ -31,41 +31,41 @@ use crate::{
 /// The logs. `T` is the form in which assignments are sent, so that each is encoded once.
 #[derive(Debug)]
 pub struct Feed<T> {
-    pub(super) encode: fn(&Assignment) -> T,
+    encode: fn(&Assignment) -> T,
     /// Index of the store that the logs reflect; `None` before the first look.
-    pub(super) seen: Option<u64>,
-    pub(super) peers: Topic<AssignmentKey, T>,
-    pub(super) services: Topic<ServiceId, Known<T>>,
+    seen: Option<u64>,
+    peers: Topic<AssignmentKey, T>,
+    services: Topic<ServiceId, ServiceEntry<T>>,
     /// Services that all nodes know, because they publish ports through the mesh.
-    pub(super) published: Topic<ServiceId, T>,
-    pub(super) networks: BTreeMap<NetworkId, OnNetwork<T>>,
+    published: Topic<ServiceId, T>,
+    networks: BTreeMap<NetworkId, OnNetwork<T>>,
     /// The addresses of live tasks and of nodes.
-    pub(super) held: BTreeMap<ObjectId, Vec<(NetworkId, Ipv4Addr)>>,
+    held: BTreeMap<ObjectId, Vec<(NetworkId, Ipv4Addr)>>,
     /// When the node, or one of its tasks, last changed.
-    pub(super) touched: BTreeMap<NodeId, u64>,
+    touched: BTreeMap<NodeId, u64>,
     /// When the ingress network, which all nodes carry, appeared, or any network vanished.
-    pub(super) networks_changed: u64,
-    pub(super) managers: BTreeMap<NodeId, SocketAddr>,
+    networks_changed: u64,
+    managers: BTreeMap<NodeId, SocketAddr>,
     /// When the cluster object or a manager's address last changed.
-    pub(super) cluster_changed: u64,
+    cluster_changed: u64,
 }
 
 /// What the nodes know that carry a network.
 #[derive(Debug)]
-pub(super) struct OnNetwork<T> {
+struct OnNetwork<T> {
     /// The network itself and its endpoints.
-    pub(super) items: Topic<AssignmentKey, T>,
-    pub(super) services: Topic<ServiceId, T>,
+    items: Topic<AssignmentKey, T>,
+    services: Topic<ServiceId, T>,
 }
 
 /// A service, and which nodes have to know it.
 #[derive(Clone, Debug, PartialEq)]
-pub(super) struct Known<T> {
+struct ServiceEntry<T> {
     /// With the virtual addresses on all networks.
-    pub(super) info: ServiceInfo,
-    pub(super) networks: BTreeSet<NetworkId>,
-    pub(super) is_published: bool,
-    pub(super) encoded: T,
+    info: ServiceInfo,
+    networks: BTreeSet<NetworkId>,
+    is_published: bool,
+    encoded: T,
 }
 
 /// The place of one node's session.
@@ -73,14 +73,14 @@ pub(super) struct Known<T> {
 pub struct Cursor<T> {
     /// Index of the store that the last delta reflects; `None` before the first.
     index: Option<u64>,
-    own: Own<T>,
+    own: NodeView<T>,
 }
 
 impl<T> Default for Cursor<T> {
     fn default() -> Self {
         Self {
             index: None,
-            own: Own {
+            own: NodeView {
                 items: BTreeMap::new(),
                 networks: BTreeSet::new(),
                 services: BTreeSet::new(),
@@ -91,7 +91,7 @@ impl<T> Default for Cursor<T> {
 
 /// What follows from a node's own tasks.
 #[derive(Debug)]
-struct Own<T> {
+struct NodeView<T> {
     /// Assignments that no other node has.
     items: BTreeMap<AssignmentKey, Item<T>>,
     /// The networks that it carries.
@@ -103,13 +103,13 @@ struct Own<T> {
 /// An assignment of one node, and what in it may change.
 #[derive(Clone, Debug)]
 struct Item<T> {
-    mark: Mark,
+    fingerprint: Fingerprint,
     sent: T,
 }
 
 /// Assignments with the same mark are the same to their node.
 #[derive(Clone, Debug, PartialEq)]
-enum Mark {
+enum Fingerprint {
     /// The specification of a task never changes, and its node has itself reported its states. All that the node has to know of them is that
     /// the managers have seen the task run: a task that its node forgets must not run twice.
     Task {
@@ -150,7 +150,7 @@ impl<T: Clone + PartialEq> Feed<T> {
         node: &NodeId,
         cursor: &mut Cursor<T>,
     ) -> Option<Delta<T>> {
-        self.follow(store);
+        self.sync(store);
         let since = cursor.index.replace(store.index());
         let is_same = since.is_some_and(|since| !self.concerns(node, since));
         let fresh = (!is_same).then(|| self.own(store, node, &cursor.own));
@@ -188,35 +188,39 @@ impl<T: Clone + PartialEq> Feed<T> {
     }
 
     /// A node's own part. What it was before is used again as far as it is the same.
-    fn own(&self, store: &Store, node: &NodeId, before: &Own<T>) -> Own<T> {
+    fn own(&self, store: &Store, node: &NodeId, before: &NodeView<T>) -> NodeView<T> {
         let mut items = BTreeMap::new();
-        let mut add = |key: AssignmentKey, mark: Mark, make: &dyn Fn() -> Assignment| {
-            let known = before.items.get(&key).filter(|known| known.mark == mark);
-            let item = known.cloned().unwrap_or_else(|| Item {
-                mark,
-                sent: (self.encode)(&make()),
-            });
-            items.insert(key, item);
-        };
+        let mut add =
+            |key: AssignmentKey, fingerprint: Fingerprint, make: &dyn Fn() -> Assignment| {
+                let known = before
+                    .items
+                    .get(&key)
+                    .filter(|known| known.fingerprint == fingerprint);
+                let item = known.cloned().unwrap_or_else(|| Item {
+                    fingerprint,
+                    sent: (self.encode)(&make()),
+                });
+                items.insert(key, item);
+            };
         for task in view::tasks(store, node) {
-            let mark = Mark::Task {
+            let fingerprint = Fingerprint::Task {
                 desired: task.desired_state,
                 has_run: task.status.state >= TaskState::Running,
                 attachments: task.attachments.clone(),
             };
             let key = AssignmentKey::Task(task.id.clone());
-            add(key, mark, &|| Assignment::Task(task.clone()));
+            add(key, fingerprint, &|| Assignment::Task(task.clone()));
         }
         for file in view::files(store, node) {
             let key = AssignmentKey::File(file.id.clone());
-            add(key, Mark::File, &|| view::file(file));
+            add(key, Fingerprint::File, &|| view::file(file));
         }
         if let Some(address) = store.node(node).and_then(|node| node.attachment.as_ref()) {
-            let mark = Mark::Address(address.clone());
+            let fingerprint = Fingerprint::Address(address.clone());
             let make = || Assignment::IngressAddress(address.clone());
-            add(AssignmentKey::IngressAddress, mark, &make);
+            add(AssignmentKey::IngressAddress, fingerprint, &make);
         }
-        Own {
+        NodeView {
             items,
             networks: view::networks_of(store, node),
             services: view::services_on(store, node),
@@ -224,7 +228,7 @@ impl<T: Clone + PartialEq> Feed<T> {
     }
 
     /// All assignments of a node.
-    fn snapshot(&self, node: &NodeId, own: &Own<T>) -> Delta<T> {
+    fn snapshot(&self, node: &NodeId, own: &NodeView<T>) -> Delta<T> {
         let this = AssignmentKey::Peer(node.clone());
         let peers = self.peers.items().filter(|(key, _)| **key != this);
         let networks = own.networks.iter().filter_map(|id| self.networks.get(id));
@@ -248,13 +252,13 @@ impl<T: Clone + PartialEq> Feed<T> {
         &self,
         node: &NodeId,
         since: u64,
-        before: &Own<T>,
-        now: &Own<T>,
+        before: &NodeView<T>,
+        now: &NodeView<T>,
     ) -> Option<Changes<T>> {
         let mut changes = Changes::new();
         for (key, item) in &now.items {
             let known = before.items.get(key);
-            if known.is_none_or(|known| known.mark != item.mark) {
+            if known.is_none_or(|known| known.fingerprint != item.fingerprint) {
                 changes.insert(key.clone(), Some(item.sent.clone()));
             }
         }
@@ -275,8 +279,8 @@ impl<T: Clone + PartialEq> Feed<T> {
     fn network_changes(
         &self,
         since: u64,
-        before: &Own<T>,
-        now: &Own<T>,
+        before: &NodeView<T>,
+        now: &NodeView<T>,
         changes: &mut Changes<T>,
     ) -> Option<()> {
         for id in before.networks.union(&now.networks) {
@@ -301,22 +305,22 @@ impl<T: Clone + PartialEq> Feed<T> {
     fn service_changes(
         &self,
         since: u64,
-        before: &Own<T>,
-        now: &Own<T>,
+        before: &NodeView<T>,
+        now: &NodeView<T>,
         changes: &mut Changes<T>,
     ) -> Option<()> {
-        let mut looked_at = self.published.since(since)?;
+        let mut candidates = self.published.since(since)?;
         for id in before.networks.union(&now.networks) {
             let services = &self.networks.get(id)?.services;
-            looked_at.extend(services.since(since)?);
+            candidates.extend(services.since(since)?);
             if before.networks.contains(id) != now.networks.contains(id) {
-                looked_at.extend(services.items().map(|(id, _)| id));
+                candidates.extend(services.items().map(|(id, _)| id));
             }
         }
         let changed = self.services.since(since)?.into_iter();
-        looked_at.extend(changed.filter(|id| now.services.contains(*id)));
-        looked_at.extend(before.services.symmetric_difference(&now.services));
-        for id in looked_at {
+        candidates.extend(changed.filter(|id| now.services.contains(*id)));
+        candidates.extend(before.services.symmetric_difference(&now.services));
+        for id in candidates {
             let service = self.services.get(id).filter(|_| self.sees(now, id));
             let item = service.map(|service| self.service(now, service));
             changes.insert(AssignmentKey::Service(id.clone()), item);
@@ -325,7 +329,7 @@ impl<T: Clone + PartialEq> Feed<T> {
     }
 
     /// Whether a node needs to know the service.
-    fn sees(&self, own: &Own<T>, id: &ServiceId) -> bool {
+    fn sees(&self, own: &NodeView<T>, id: &ServiceId) -> bool {
         self.services.get(id).is_some_and(|service| {
             service.is_published
                 || own.services.contains(id)
@@ -334,7 +338,7 @@ impl<T: Clone + PartialEq> Feed<T> {
     }
 
     /// The service as a node sees it: without its virtual addresses on networks that the node does not carry.
-    fn service(&self, own: &Own<T>, service: &Known<T>) -> T {
+    fn service(&self, own: &NodeView<T>, service: &ServiceEntry<T>) -> T {
         let carried = |network: &NetworkId| own.networks.contains(network);
         let mut vips = service.info.virtual_ips.iter();
         if vips.all(|vip| carried(&vip.network)) {

@@ -3,7 +3,7 @@
 use alloc::{collections::BTreeSet, vec::Vec};
 use core::net::Ipv4Addr;
 
-use super::{Known, OnNetwork, topic::Topic};
+use super::{OnNetwork, ServiceEntry, topic::Topic};
 use crate::dispatch::{Assignment, AssignmentKey, Feed, view};
 use crate::{
     id::{NetworkId, NodeId, ServiceId},
@@ -13,7 +13,7 @@ use crate::{
 
 impl<T: Clone + PartialEq> Feed<T> {
     /// Reads what has changed in the store since the last call.
-    pub(super) fn follow(&mut self, store: &Store) {
+    pub(super) fn sync(&mut self, store: &Store) {
         let seen = self.seen.replace(store.index());
         if seen == self.seen {
             return;
@@ -73,10 +73,10 @@ impl<T: Clone + PartialEq> Feed<T> {
         }
     }
 
-    fn known(&self, service: &Service) -> Known<T> {
+    fn known(&self, service: &Service) -> ServiceEntry<T> {
         let info = view::service(service, |_| true);
         let networks = service.spec.task.networks.iter();
-        Known {
+        ServiceEntry {
             networks: networks.map(|config| config.network.clone()).collect(),
             is_published: view::is_published(service),
             encoded: (self.encode)(&Assignment::Service(info.clone())),

@@ -16,7 +16,7 @@ use alloc::{
 use core::time::Duration;
 
 use super::{
-    Settled,
+    Reconciled,
     barrier::programmed::{Programmed, Wait},
 };
 use crate::{
@@ -95,8 +95,8 @@ impl<'p> Barrier<'p> {
     }
 
     /// What is left to wait for. `wake` is when the service needs a look for other reasons.
-    pub(super) fn settled(self, wake: Option<Timestamp>) -> Settled {
-        Settled {
+    pub(super) fn settled(self, wake: Option<Timestamp>) -> Reconciled {
+        Reconciled {
             wake: wake.into_iter().chain(self.until).min(),
             waits: self.waits.into_values().flatten().collect(),
         }

@@ -23,8 +23,8 @@ pub(crate) struct Wait {
 #[derive(Debug, Default)]
 pub(crate) struct Programmed {
     nodes: BTreeMap<NodeId, u64>,
-    /// Whether a node has advanced since the last call of [`Self::take_news`].
-    news: bool,
+    /// Whether a node has advanced since the last call of [`Self::take_advanced`].
+    advanced: bool,
     /// For each task that drains: the index of a state in which it does, and the uptime at which this leader first saw that. The task's own version and
     /// time would not do, because every report about it changes them, and because the clock may be set.
     marks: BTreeMap<TaskId, (u64, Duration)>,
@@ -54,7 +54,7 @@ impl Programmed {
     }
 
     /// The state that nodes have to reach for a task that drains, and for how long it has drained.
-    pub(super) fn mark(&self, task: &Task) -> (u64, Duration) {
+    pub(in crate::orchestrator) fn mark(&self, task: &Task) -> (u64, Duration) {
         let unseen = (task.meta.version.0, self.uptime);
         let (index, since) = self.marks.get(&task.id).copied().unwrap_or(unseen);
         (index, self.uptime.saturating_sub(since))
@@ -64,7 +64,7 @@ impl Programmed {
     pub(crate) fn note(&mut self, node: &NodeId, index: u64) {
         if self.reached(node) < index {
             self.nodes.insert(node.clone(), index);
-            self.news = true;
+            self.advanced = true;
         }
     }
 
@@ -72,8 +72,8 @@ impl Programmed {
         self.nodes.remove(node);
     }
 
-    pub(crate) fn take_news(&mut self) -> bool {
-        core::mem::take(&mut self.news)
+    pub(crate) fn take_advanced(&mut self) -> bool {
+        core::mem::take(&mut self.advanced)
     }
 
     /// The last state that a node has acknowledged; 0 if this leader has heard of none.

@@ -8,16 +8,16 @@ use super::job;
 use crate::model::{Node, TaskState};
 use crate::orchestrator::{
     Context, NewTask, Plan,
-    dirty_slots::Part,
+    dirty_slots::SlotSubset,
     restart,
     slots::{SlotKey, Slots},
     update,
 };
 
-pub(super) fn decide(
+pub(in crate::orchestrator) fn decide(
     context: Context<'_>,
     slots: &Slots<'_>,
-    part: Option<&Part>,
+    part: Option<&SlotSubset>,
     plan: &mut Plan,
 ) {
     let mut updatable = BTreeSet::new();
@@ -33,7 +33,7 @@ pub(super) fn decide(
                 }
             }
             Some(slot) if restart::is_filled(slot) => {
-                restart::tend(context, &key, slot, may_start, plan);
+                restart::reconcile_slot(context, &key, slot, may_start, plan);
                 if may_start {
                     updatable.insert(node.id.clone());
                 }
@@ -44,7 +44,7 @@ pub(super) fn decide(
             Some(_) | None => {}
         }
     }
-    remove_homeless(context, slots, plan);
+    remove_tasks_of_removed_nodes(context, slots, plan);
     if context.service.spec.mode.is_job() {
         return;
     }
@@ -58,7 +58,7 @@ pub(super) fn decide(
 }
 
 /// The nodes that a look considers.
-fn nodes<'c>(context: Context<'c>, part: Option<&Part>) -> Vec<&'c Node> {
+fn nodes<'c>(context: Context<'c>, part: Option<&SlotSubset>) -> Vec<&'c Node> {
     let Some(part) = part else {
         return context.draft.nodes().collect();
     };
@@ -70,7 +70,7 @@ fn nodes<'c>(context: Context<'c>, part: Option<&Part>) -> Vec<&'c Node> {
 }
 
 /// Removes the tasks of nodes that were removed.
-fn remove_homeless(context: Context<'_>, slots: &Slots<'_>, plan: &mut Plan) {
+fn remove_tasks_of_removed_nodes(context: Context<'_>, slots: &Slots<'_>, plan: &mut Plan) {
     for (key, slot) in &slots.by_key {
         if matches!(key, SlotKey::Node(node) if context.node(node).is_none()) {
             for task in &slot.tasks {

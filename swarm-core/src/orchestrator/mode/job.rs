@@ -5,19 +5,14 @@ use alloc::collections::BTreeSet;
 
 use crate::orchestrator::{
     Context, NewTask, Plan, restart,
-    slots::{Slot, SlotKey, Slots},
+    slots::{Slot, SlotKey, Slots, is_of_current_run},
 };
 use crate::{
     limits,
-    model::{Service, Task, TaskState},
+    model::{Task, TaskState},
 };
 
-/// Whether the task belongs to the job's current run. Tasks of other services always do.
-pub(super) fn is_of_current_run(service: &Service, task: &Task) -> bool {
-    service.job_status.map(|job| job.iteration) == task.job_iteration
-}
-
-pub(super) fn remove_earlier_runs(context: Context<'_>, plan: &mut Plan) {
+pub(in crate::orchestrator) fn remove_earlier_runs(context: Context<'_>, plan: &mut Plan) {
     for task in context.draft.tasks_of_service(&context.service.id) {
         if !is_of_current_run(context.service, task) {
             plan.stop(&task.id, TaskState::Remove);
@@ -26,13 +21,13 @@ pub(super) fn remove_earlier_runs(context: Context<'_>, plan: &mut Plan) {
 }
 
 /// Whether a task of the job has succeeded in this slot. Tasks of other services may exit with code 0 and be started again.
-pub(super) fn has_succeeded(slot: &Slot<'_>) -> bool {
+pub(in crate::orchestrator) fn has_succeeded(slot: &Slot<'_>) -> bool {
     let mut tasks = slot.tasks.iter();
     tasks.any(|task| task.job_iteration.is_some() && task.status.state == TaskState::Complete)
 }
 
 /// Replicated jobs: one slot for each wanted success, of which only some are worked on at the same time.
-pub(super) fn decide(
+pub(in crate::orchestrator) fn decide(
     context: Context<'_>,
     slots: &Slots<'_>,
     max_concurrent: u64,
@@ -48,13 +43,13 @@ pub(super) fn decide(
             taken.insert(key.clone());
             // A task that failed for good leaves room for others.
             busy = busy.saturating_add(u64::from(!restart::is_finished(slot)));
-            restart::tend(context, key, slot, true, plan);
+            restart::reconcile_slot(context, key, slot, true, plan);
         }
     }
     let free = (0..total_completions)
         .map(SlotKey::Number)
         .filter(|key| !taken.contains(key));
-    let max_concurrent = max_concurrent.min(limits::most_tasks(&context.service.spec));
+    let max_concurrent = max_concurrent.min(limits::max_tasks(&context.service.spec));
     let room = usize::try_from(max_concurrent.saturating_sub(busy)).unwrap_or(usize::MAX);
     for key in free.take(room.min(context.draft.capacity().objects)) {
         plan.create(NewTask::at_once(key));

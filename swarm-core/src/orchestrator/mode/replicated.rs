@@ -13,7 +13,12 @@ use crate::orchestrator::{
 };
 use crate::{id::NodeId, limits, model::TaskState};
 
-pub(super) fn decide(context: Context<'_>, slots: &Slots<'_>, replicas: u64, plan: &mut Plan) {
+pub(in crate::orchestrator) fn decide(
+    context: Context<'_>,
+    slots: &Slots<'_>,
+    replicas: u64,
+    plan: &mut Plan,
+) {
     let filled: Vec<(&SlotKey, &Slot<'_>)> = slots
         .by_key
         .iter()
@@ -27,7 +32,7 @@ pub(super) fn decide(context: Context<'_>, slots: &Slots<'_>, replicas: u64, pla
         .collect();
     node_drain::decide(context, &kept_slots, plan);
     for (key, slot) in &kept_slots {
-        restart::tend(context, key, slot, true, plan);
+        restart::reconcile_slot(context, key, slot, true, plan);
     }
     add_missing(context, &kept, replicas, plan);
     for (key, slot) in &slots.by_key {
@@ -47,38 +52,38 @@ fn choose_kept(filled: &[(&SlotKey, &Slot<'_>)], replicas: u64) -> BTreeSet<Slot
     if filled.len() <= limit {
         return filled.iter().map(|(key, _slot)| (*key).clone()).collect();
     }
-    let mut by_worth: Vec<(Worth, &SlotKey)> = filled
+    let mut by_priority: Vec<(KeepPriority, &SlotKey)> = filled
         .iter()
-        .map(|(key, slot)| (Worth::of(slot), *key))
+        .map(|(key, slot)| (KeepPriority::of(slot), *key))
         .collect();
-    by_worth.sort();
+    by_priority.sort();
     // The second task on a node is removed before the first task of any node, and so on.
     let mut copies: BTreeMap<NodeId, u64> = BTreeMap::new();
-    let mut ranked: Vec<(Worth, u64, &SlotKey)> = Vec::with_capacity(by_worth.len());
-    for (worth, key) in by_worth {
-        let node = worth.node.clone();
+    let mut ranked: Vec<(KeepPriority, u64, &SlotKey)> = Vec::with_capacity(by_priority.len());
+    for (priority, key) in by_priority {
+        let node = priority.node.clone();
         let copy = copies.entry(node).or_default();
         *copy = copy.saturating_add(1);
-        ranked.push((worth, *copy, key));
+        ranked.push((priority, *copy, key));
     }
     ranked.sort_by(|a, b| {
         let (a, b) = ((a.0.rank(), a.1, a.2), (b.0.rank(), b.1, b.2));
         a.cmp(&b)
     });
     let kept = ranked.into_iter().take(limit);
-    kept.map(|(_worth, _copy, key)| key.clone()).collect()
+    kept.map(|(_priority, _copy, key)| key.clone()).collect()
 }
 
 /// How much a slot is worth keeping. The smallest values are kept.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-struct Worth {
+struct KeepPriority {
     draining: bool,
     unplaced: bool,
     idle: bool,
     node: NodeId,
 }
 
-impl Worth {
+impl KeepPriority {
     fn of(slot: &Slot<'_>) -> Self {
         let live: Vec<_> = slot.live().collect();
         let node = live
@@ -107,7 +112,7 @@ fn add_missing(context: Context<'_>, kept: &BTreeSet<SlotKey>, replicas: u64, pl
         return;
     }
     // Earlier releases stored any number of replicas.
-    let replicas = replicas.min(limits::most_tasks(&context.service.spec));
+    let replicas = replicas.min(limits::max_tasks(&context.service.spec));
     let missing = usize::try_from(replicas.saturating_sub(have)).unwrap_or(usize::MAX);
     let free = (1..=u64::MAX)
         .map(SlotKey::Number)

@@ -111,6 +111,11 @@ fn an_update_looks_at_few_slots_of_a_large_service() {
     });
     cluster.pass(Duration::from_secs(20));
     let stored = cluster.store.service(&service).unwrap();
-    let part = cluster.leader.focus.get_mut(&service).unwrap().part(stored);
+    let part = cluster
+        .leader
+        .tracker
+        .get_mut(&service)
+        .unwrap()
+        .part(stored);
     assert_eq!((part.keys.len(), part.others), (2, 198));
 }

@@ -96,7 +96,7 @@ impl Reports {
         };
         let written = raft.propose(decided.transaction).await;
         if let Err(error) = &written {
-            if is_passing(error) {
+            if is_transient(error) {
                 tracing::debug!(%error, "the reports of agents are not committed yet");
                 self.attempts = (self.attempts + 1).min(PAUSES);
                 P::Types::sleep(RETRY_PAUSE / PAUSES * self.attempts).await;
@@ -144,7 +144,7 @@ impl Reports {
 
 /// Whether the same reports can be committed later: another write came first, or no majority replies at the moment. A leader
 /// that is replaced drops its waiting reports and ends all sessions.
-fn is_passing(error: &ControlError) -> bool {
+fn is_transient(error: &ControlError) -> bool {
     matches!(
         error.code,
         Code::Aborted | Code::Unavailable | Code::DeadlineExceeded

@@ -69,10 +69,10 @@ where
     T: Serialize + DeserializeOwned + PartialEq,
 {
     let mut written: Value = decode(&encode(spec)?)?;
-    forget_left_out(&mut written);
+    strip_left_out(&mut written);
     let spec: T = decode(&encode(&written)?)?;
     let mut cut = written.clone();
-    cut_down(&mut cut, known.unwrap_or(&Value::Null));
+    strip_unknown(&mut cut, known.unwrap_or(&Value::Null));
     let read: Option<T> = decode(&encode(&cut)?).ok();
     if read.as_ref() == Some(&spec) {
         return Ok(None);
@@ -85,7 +85,7 @@ where
 }
 
 /// Removes the flags that say that the user gave no value. Only `service inspect` uses them, so an earlier release may lose them.
-fn forget_left_out(value: &mut Value) {
+fn strip_left_out(value: &mut Value) {
     if let Value::Map(fields) = value {
         let is_flag = |name: &Value| {
             name.as_text()
@@ -93,13 +93,13 @@ fn forget_left_out(value: &mut Value) {
         };
         fields.retain(|(name, _)| !is_flag(name));
         for (_, value) in fields {
-            forget_left_out(value);
+            strip_left_out(value);
         }
     }
 }
 
 /// Removes every name that is not known.
-fn cut_down(value: &mut Value, known: &Value) {
+fn strip_unknown(value: &mut Value, known: &Value) {
     match (value, known) {
         (Value::Map(fields), Value::Map(known)) => {
             let find = |name: &Value| {
@@ -110,13 +110,13 @@ fn cut_down(value: &mut Value, known: &Value) {
             fields.retain(|(name, _)| find(name).is_some());
             for (name, value) in fields {
                 if let Some(known) = find(name) {
-                    cut_down(value, known);
+                    strip_unknown(value, known);
                 }
             }
         }
         (Value::Array(items), Value::Array(known)) => {
             for (item, known) in items.iter_mut().zip(known.iter().cycle()) {
-                cut_down(item, known);
+                strip_unknown(item, known);
             }
         }
         // This is a variant without data. An empty name is never valid, so reading the value will fail.
@@ -192,7 +192,7 @@ mod tests {
         let known = known(level::FIRST).unwrap();
         for mut spec in samples::<ServiceSpec>().unwrap() {
             let mut value: Value = decode(&encode(&spec).unwrap()).unwrap();
-            cut_down(&mut value, &known["service"]);
+            strip_unknown(&mut value, &known["service"]);
             if let Ok(read) = decode(&encode(&value).unwrap()) {
                 spec = read;
                 assert_eq!(lost(&spec, known.get("service")).unwrap(), None);

@@ -7,7 +7,7 @@ use swarm_core::control::{Code, ControlError, NO_LEADER, Reason};
 
 use crate::types::Types;
 
-pub(crate) fn too_late() -> ControlError {
+pub(crate) fn timed_out() -> ControlError {
     // `no_leader` would be wrong here, because the request may still be committed.
     ControlError::new(Code::DeadlineExceeded, NO_LEADER).because(Reason::NoLeader)
 }

@@ -80,7 +80,7 @@ impl<P: Platform> RaftNode<P> {
         }
         // The address is checked before a voter is removed, so that a mistyped address does not cost a vote.
         if let Err(refusal) = reachable.await {
-            self.forget_newcomer(node).await;
+            self.remove_unjoined_node(node).await;
             return Err(refusal);
         }
         match voters.get(&raft_id) {
@@ -107,9 +107,9 @@ impl<P: Platform> RaftNode<P> {
     }
 
     /// Removes a node from the list of nodes if it could not join as what it asked for.
-    async fn forget_newcomer(&self, node: &NodeId) {
+    async fn remove_unjoined_node(&self, node: &NodeId) {
         let decide = |store: &Store, now| {
-            let transaction = control::forget_newcomer(store, node, now)?;
+            let transaction = control::remove_unjoined_node(store, node, now)?;
             Ok(((), transaction))
         };
         if let Err(error) = write(self, decide).await {
@@ -126,7 +126,7 @@ impl<P: Platform> RaftNode<P> {
             .iter()
             .find(|(_, member)| member.node_id == node.as_str());
         let Some((raft_id, _)) = own else {
-            self.forget_newcomer(node).await;
+            self.remove_unjoined_node(node).await;
             return Ok(());
         };
         if voters.len() == 1 {

@@ -21,18 +21,18 @@ use swarm_core::{
 use crate::{
     node::{
         RaftNode,
-        errors::{refused, too_late},
+        errors::{refused, timed_out},
     },
     platform::Platform,
     timing::{
-        CATCH_UP_TIMEOUT, FIRST_ANSWERS, HAND_OVER_TIMEOUT, HEIR_HEARD_WITHIN, LAST_WRITES,
-        LOST_AFTER, UNREACHABLE_AFTER, WRITE_TIMEOUT,
+        CATCH_UP_TIMEOUT, FIRST_REPLIES_TIMEOUT, HAND_OVER_TIMEOUT, LOST_AFTER,
+        TRANSFER_TARGET_CONTACT, UNREACHABLE_AFTER, WRITE_DRAIN_TIMEOUT, WRITE_TIMEOUT,
     },
     types::{Member, RaftId},
 };
 
 /// How many entries a voter may be behind and still take over the leadership.
-const MAX_HEIR_LAG: u64 = 500;
+const MAX_TRANSFER_LAG: u64 = 500;
 
 impl<P: Platform> RaftNode<P> {
     /// Makes another manager a voter. It is first added as a learner and becomes a voter once it has caught up.
@@ -96,13 +96,13 @@ impl<P: Platform> RaftNode<P> {
         match P::Types::timeout(WRITE_TIMEOUT, change).await {
             Ok(Ok(_written)) => Ok(()),
             Ok(Err(error)) => Err(refused(&error)),
-            Err(_elapsed) => Err(too_late()),
+            Err(_elapsed) => Err(timed_out()),
         }
     }
 
     /// Completes a membership change that was interrupted between its two log entries. Until then a commit needs a majority of
     /// both the old and the new members.
-    pub(crate) async fn settle(&self) -> Result<(), ControlError> {
+    pub(crate) async fn leave_joint_config(&self) -> Result<(), ControlError> {
         if self.membership().get_joint_config().len() < 2 {
             return Ok(());
         }
@@ -143,17 +143,20 @@ impl<P: Platform> RaftNode<P> {
         let mut metrics = self.raft().metrics();
         let check = || {
             let voters = self.voters().into_keys().collect();
-            check_quorum_without(&voters, &self.answering(), &id)
+            check_quorum_without(&voters, &self.responsive(), &id)
         };
         let enough = async { while check().is_err() && metrics.changed().await.is_ok() {} };
-        if P::Types::timeout(FIRST_ANSWERS, enough).await.is_err() {
+        if P::Types::timeout(FIRST_REPLIES_TIMEOUT, enough)
+            .await
+            .is_err()
+        {
             tracing::debug!(raft_id = id, "too few of the other managers reply");
         }
         check()
     }
 
     /// This leader and the members that replied recently.
-    fn answering(&self) -> BTreeSet<RaftId> {
+    fn responsive(&self) -> BTreeSet<RaftId> {
         let heartbeat = self.raft().metrics().borrow_watched().heartbeat.clone();
         let heard = heartbeat.into_iter().flatten();
         let others = heard.filter_map(|(id, last)| {
@@ -176,13 +179,13 @@ impl<P: Platform> RaftNode<P> {
     /// Writes under way are finished first, and new ones are refused until the end. A write that meets the transfer itself would
     /// leave its caller without an answer.
     pub async fn hand_over(&self) -> Option<RaftId> {
-        self.heir()?;
+        self.transfer_target()?;
         let alone = Arc::clone(&self.writing).write_owned();
-        let finished = P::Types::timeout(LAST_WRITES, alone).await;
+        let finished = P::Types::timeout(WRITE_DRAIN_TIMEOUT, alone).await;
         if finished.is_err() {
             tracing::warn!("the leadership is handed over although some writes are not finished");
         }
-        let target = self.heir()?;
+        let target = self.transfer_target()?;
         if let Err(error) = self.raft().trigger().transfer_leader(target).await {
             tracing::warn!(%error, "the leadership could not be handed over");
             return None;
@@ -204,13 +207,13 @@ impl<P: Platform> RaftNode<P> {
 
     /// Chooses the voter to hand over to: of those that replied to the latest heartbeats, the one whose log is longest. Handing
     /// over to a voter that does not reply would cost an election.
-    fn heir(&self) -> Option<RaftId> {
+    fn transfer_target(&self) -> Option<RaftId> {
         let metrics = self.raft().metrics().borrow_watched().clone();
         let last = metrics.last_log_index.unwrap_or(0);
         let (replication, heartbeat) = (metrics.replication?, metrics.heartbeat?);
         let answers = |id: &RaftId| {
             let heard = heartbeat.get(id).copied().flatten();
-            heard.is_some_and(|moment| moment.elapsed() < HEIR_HEARD_WITHIN)
+            heard.is_some_and(|moment| moment.elapsed() < TRANSFER_TARGET_CONTACT)
         };
         let matched = |id: &RaftId| {
             let matched = replication.get(id).copied().flatten();
@@ -219,7 +222,7 @@ impl<P: Platform> RaftNode<P> {
         let voters = metrics.membership_config.voter_ids();
         voters
             .filter(|id| *id != self.raft_id() && answers(id))
-            .filter(|id| last.saturating_sub(matched(id)) < MAX_HEIR_LAG)
+            .filter(|id| last.saturating_sub(matched(id)) < MAX_TRANSFER_LAG)
             .max_by_key(matched)
     }
 

@@ -1,10 +1,10 @@
 //! A manager as a member of Raft: it knows the leader, proposes transactions and reads the committed state.
 
-pub(crate) mod cancel_safe;
-pub(crate) mod compatibility;
-pub(crate) mod errors;
+mod cancel_safe;
+mod compatibility;
+mod errors;
 pub(crate) mod join;
-pub(crate) mod membership;
+mod membership;
 pub(crate) mod write;
 
 use std::{
@@ -33,17 +33,17 @@ use swarm_core::{
 };
 
 use crate::{
-    admission::{Hearing, Message},
+    admission::{Admission, Message},
     node::{
         compatibility,
-        errors::{moving, refused, too_late, unreadable},
+        errors::{moving, refused, timed_out, unreadable},
     },
     platform::{Platform, Raft, SnapshotOf},
     store::SharedStore,
     timing::{
         AWAY_AFTER, ELECTION_MAX_MS, ELECTION_MIN_MS, HEARTBEAT_MS, LEADER_PATIENCE,
-        LEADER_SILENCE, METRICS_PAUSE, NEWS_HOLD, QUORUM_CHECK, QUORUM_PROBE_MS, QUORUM_SILENCE,
-        STRANGER_SILENCE, WRITE_TIMEOUT,
+        LEADER_SILENCE, METRICS_PAUSE, NEWS_HOLD, NON_MEMBER_SILENCE, QUORUM_CHECK,
+        QUORUM_PROBE_MS, QUORUM_SILENCE, WRITE_TIMEOUT,
     },
     types::{Command, Member, Membership, RaftId, Vote},
 };
@@ -107,36 +107,36 @@ pub struct RaftNode<P: Platform> {
     pub(crate) changing: Arc<tokio::sync::Mutex<()>>,
     /// Shared by the writes under way. A hand-over waits until it has this for itself.
     pub(crate) writing: Arc<tokio::sync::RwLock<()>>,
-    heard: Arc<Mutex<HeardSender<P>>>,
+    contact: Arc<Mutex<ContactSender<P>>>,
     /// The last leader that announced a hand-over.
-    retiring: Arc<Mutex<Option<Heard<P>>>>,
-    silence: Arc<Mutex<Silence<InstantOf<P::Types>>>>,
+    retiring: Arc<Mutex<Option<Contact<P>>>>,
+    silence: Arc<Mutex<LeaderContact<InstantOf<P::Types>>>>,
 }
 
-type HeardSender<P> = WatchSenderOf<<P as Platform>::Types, Option<Heard<P>>>;
-type HeardReceiver<P> = WatchReceiverOf<<P as Platform>::Types, Option<Heard<P>>>;
+type ContactSender<P> = WatchSenderOf<<P as Platform>::Types, Option<Contact<P>>>;
+type ContactReceiver<P> = WatchReceiverOf<<P as Platform>::Types, Option<Contact<P>>>;
 
 /// For how long no known leader has been heard from.
 #[derive(Clone, Copy)]
-struct Silence<I> {
+struct LeaderContact<I> {
     /// When this manager last heard from a leader in its membership, or was the leader itself. The time of its start if neither
     /// has happened.
-    named_at: I,
+    contact_at: I,
     /// Whether either has happened.
-    named: bool,
+    had_contact: bool,
     /// When the other managers were last asked for the removed nodes.
-    asked_at: Option<I>,
+    queried_at: Option<I>,
 }
 
-impl<I> Silence<I> {
+impl<I> LeaderContact<I> {
     fn known_at(&mut self, now: I) {
-        self.named_at = now;
-        self.named = true;
+        self.contact_at = now;
+        self.had_contact = true;
     }
 }
 
 /// The last message from a leader.
-struct Heard<P: Platform> {
+struct Contact<P: Platform> {
     leader: RaftId,
     at: InstantOf<P::Types>,
 }
@@ -162,7 +162,7 @@ impl<P: Platform> RaftNode<P> {
         // openraft replies once it has read its state. Before that it seems to have no members, and this manager would accept
         // messages from anybody.
         raft.with_raft_state(|_state| ()).await?;
-        let (heard, _receiver) = P::Types::watch_channel(None);
+        let (contact, _receiver) = P::Types::watch_channel(None);
         Ok(Self {
             raft,
             store,
@@ -172,12 +172,12 @@ impl<P: Platform> RaftNode<P> {
             started: P::Types::now(),
             changing: Arc::default(),
             writing: Arc::default(),
-            heard: Arc::new(Mutex::new(heard)),
+            contact: Arc::new(Mutex::new(contact)),
             retiring: Arc::default(),
-            silence: Arc::new(Mutex::new(Silence {
-                named_at: P::Types::now(),
-                named: false,
-                asked_at: None,
+            silence: Arc::new(Mutex::new(LeaderContact {
+                contact_at: P::Types::now(),
+                had_contact: false,
+                queried_at: None,
             })),
         })
     }
@@ -267,26 +267,27 @@ impl<P: Platform> RaftNode<P> {
                 .is_none_or(|last| last.elapsed() < QUORUM_SILENCE)
     }
 
-    fn heard(&self) -> MutexGuard<'_, HeardSender<P>> {
-        self.heard.lock().unwrap_or_else(PoisonError::into_inner)
+    fn contact(&self) -> MutexGuard<'_, ContactSender<P>> {
+        self.contact.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Whether the leader was heard from recently. Always true if this manager is the leader.
-    fn heard_lately(&self) -> bool {
+    fn has_recent_contact(&self) -> bool {
         let Some(leader) = self.raft.server_metrics().borrow_watched().current_leader else {
             return false;
         };
-        let sender = self.heard();
-        let heard = sender.borrow_watched();
-        let lately = |last: &Heard<P>| last.leader == leader && last.at.elapsed() < LEADER_SILENCE;
-        leader == self.raft_id || heard.as_ref().is_some_and(lately)
+        let sender = self.contact();
+        let contact = sender.borrow_watched();
+        let lately =
+            |last: &Contact<P>| last.leader == leader && last.at.elapsed() < LEADER_SILENCE;
+        leader == self.raft_id || contact.as_ref().is_some_and(lately)
     }
 
     /// The uptime at which another manager was last heard as the leader.
-    pub(crate) fn leader_heard_at(&self) -> Option<Duration> {
-        let sender = self.heard();
-        let heard = sender.borrow_watched();
-        let silence = heard.as_ref().map(|last| last.at.elapsed());
+    pub(crate) fn last_leader_contact(&self) -> Option<Duration> {
+        let sender = self.contact();
+        let contact = sender.borrow_watched();
+        let silence = contact.as_ref().map(|last| last.at.elapsed());
         silence.map(|silence| self.uptime().saturating_sub(silence))
     }
 
@@ -299,7 +300,7 @@ impl<P: Platform> RaftNode<P> {
     pub async fn await_speaking_leader(&self, limit: Duration) -> Leadership {
         self.await_leader_if(limit, |leadership| match leadership {
             Leadership::Here { .. } => true,
-            Leadership::Elsewhere(_) => self.heard_lately(),
+            Leadership::Elsewhere(_) => self.has_recent_contact(),
             Leadership::Nobody => false,
         })
         .await
@@ -311,7 +312,7 @@ impl<P: Platform> RaftNode<P> {
         good: impl Fn(&Leadership) -> bool + Send + Sync,
     ) -> Leadership {
         let mut metrics = self.raft.metrics();
-        let mut heard: HeardReceiver<P> = self.heard().subscribe();
+        let mut contact: ContactReceiver<P> = self.contact().subscribe();
         let wait = async {
             loop {
                 let leadership = self.leadership();
@@ -321,7 +322,7 @@ impl<P: Platform> RaftNode<P> {
                 let open = tokio::select! {
                     biased;
                     changed = metrics.changed() => changed.is_ok(),
-                    changed = heard.changed() => changed.is_ok(),
+                    changed = contact.changed() => changed.is_ok(),
                 };
                 if !open {
                     return Leadership::Nobody;
@@ -372,7 +373,7 @@ impl<P: Platform> RaftNode<P> {
         match P::Types::timeout(WRITE_TIMEOUT, write).await {
             Ok(Ok(written)) => written.data.map(|()| Some(written.log_id.index)),
             Ok(Err(error)) => Err(refused(&error)),
-            Err(_elapsed) => Err(too_late()),
+            Err(_elapsed) => Err(timed_out()),
         }
     }
 
@@ -384,7 +385,7 @@ impl<P: Platform> RaftNode<P> {
         match P::Types::timeout(WRITE_TIMEOUT, read).await {
             Ok(Ok(_log_id)) => Ok(()),
             Ok(Err(error)) => Err(unreadable(&error)),
-            Err(_elapsed) => Err(too_late()),
+            Err(_elapsed) => Err(timed_out()),
         }
     }
 
@@ -403,11 +404,11 @@ impl<P: Platform> RaftNode<P> {
             | AppendEntriesResponse::PartialSuccess(_)
             | AppendEntriesResponse::Conflict => {
                 let at = P::Types::now();
-                self.heard().send_if_modified(|heard| {
-                    *heard = Some(Heard { leader, at });
+                self.contact().send_if_modified(|contact| {
+                    *contact = Some(Contact { leader, at });
                     true
                 });
-                self.note_named(leader);
+                self.note_member_leader(leader);
             }
         }
         Ok(answer)
@@ -420,19 +421,19 @@ impl<P: Platform> RaftNode<P> {
     ) -> Result<TransferLeaderResponse<P::Types>, Fatal<P::Types>> {
         let leader = transfer.from_leader().leader_id.node_id;
         let at = P::Types::now();
-        *self.retiring() = Some(Heard { leader, at });
+        *self.retiring() = Some(Contact { leader, at });
         self.raft.handle_transfer_leader(transfer).await
     }
 
     /// Whether `leader` has just announced a hand-over. It still answers the calls that it has received.
     pub fn is_retiring(&self, leader: &Member) -> bool {
-        self.retiring().as_ref().is_some_and(|heard| {
-            heard.at.elapsed() < LEADER_PATIENCE
-                && self.membership().get_node(&heard.leader) == Some(leader)
+        self.retiring().as_ref().is_some_and(|contact| {
+            contact.at.elapsed() < LEADER_PATIENCE
+                && self.membership().get_node(&contact.leader) == Some(leader)
         })
     }
 
-    fn retiring(&self) -> MutexGuard<'_, Option<Heard<P>>> {
+    fn retiring(&self) -> MutexGuard<'_, Option<Contact<P>>> {
         self.retiring.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -445,17 +446,17 @@ impl<P: Platform> RaftNode<P> {
         let installed = self.raft.install_full_snapshot(vote, snapshot).await;
         let failed = |error| ControlError::new(Code::Unavailable, format!("raft: {error}"));
         let installed = installed.map_err(|error| failed(error.to_string()))?;
-        self.note_named(vote.leader_id.node_id);
+        self.note_member_leader(vote.leader_id.node_id);
         Ok(installed)
     }
 
-    fn note_named(&self, leader: RaftId) {
+    fn note_member_leader(&self, leader: RaftId) {
         if self.membership().get_node(&leader).is_some() {
             self.silence().known_at(P::Types::now());
         }
     }
 
-    fn silence(&self) -> MutexGuard<'_, Silence<InstantOf<P::Types>>> {
+    fn silence(&self) -> MutexGuard<'_, LeaderContact<InstantOf<P::Types>>> {
         self.silence.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -463,33 +464,33 @@ impl<P: Platform> RaftNode<P> {
     /// 9). This is so if no leader that this manager knows has been heard from since its start, or recently.
     pub fn wants_news(&self) -> bool {
         let silence = *self.silence();
-        let was_away = !silence.named || silence.named_at.elapsed() >= AWAY_AFTER;
-        let is_news = |asked: InstantOf<P::Types>| asked.elapsed() < NEWS_HOLD;
+        let was_away = !silence.had_contact || silence.contact_at.elapsed() >= AWAY_AFTER;
+        let is_fresh = |asked: InstantOf<P::Types>| asked.elapsed() < NEWS_HOLD;
         was_away
-            && !silence.asked_at.is_some_and(is_news)
+            && !silence.queried_at.is_some_and(is_fresh)
             && !matches!(self.leadership(), Leadership::Here { .. })
     }
 
     /// Stores the removed nodes that other managers reported. Returns whether some were new and have to be written to disk.
     pub fn take_news(&self, removed: &RemovedNodes) -> bool {
         let is_new = self.store.hear_of_removed(removed);
-        self.silence().asked_at = Some(P::Types::now());
+        self.silence().queried_at = Some(P::Types::now());
         is_new
     }
 
     /// Whether any message from this node may be accepted.
     pub fn may_speak(&self, sender: &NodeId) -> bool {
-        self.hearing(sender).may_speak(sender)
+        self.admission(sender).may_speak(sender)
     }
 
     /// Whether this message is accepted from node `sender`, which sends it as Raft member `number`.
     pub fn admits(&self, sender: &NodeId, number: RaftId, message: Message) -> bool {
-        self.hearing(sender).listens(sender, number, message)
+        self.admission(sender).accepts(sender, number, message)
     }
 
-    fn hearing(&self, sender: &NodeId) -> Hearing {
+    fn admission(&self, sender: &NodeId) -> Admission {
         let membership = self.membership();
-        Hearing {
+        Admission {
             silence: self.is_silent(&membership),
             removed: self.store.was_removed(sender),
             membership,
@@ -501,7 +502,7 @@ impl<P: Platform> RaftNode<P> {
         // Raft numbers are never reused. A membership without this manager's number is therefore from before it joined, and
         // does not tell who the leader is.
         let is_joining = membership.get_node(&self.raft_id).is_none();
-        let is_late = self.silence().named_at.elapsed() >= STRANGER_SILENCE;
+        let is_late = self.silence().contact_at.elapsed() >= NON_MEMBER_SILENCE;
         is_joining || is_late && !matches!(self.leadership(), Leadership::Here { .. })
     }
 

@@ -31,15 +31,15 @@ pub async fn write<P: Platform, T: Send>(
     raft: &RaftNode<P>,
     decide: impl Fn(&Store, Timestamp) -> Result<(T, Transaction), ControlError> + Send + Sync,
 ) -> Result<Written<T>, ControlError> {
-    let look = || decide(&raft.store().read(), raft.now());
-    let mut decided = look();
+    let decide_now = || decide(&raft.store().read(), raft.now());
+    let mut decided = decide_now();
     let writes = |decided: &Result<(T, Transaction), _>| {
         let transaction = decided.as_ref().map(|(_result, transaction)| transaction);
         transaction.is_ok_and(|transaction| !transaction.is_empty())
     };
     if !writes(&decided) {
         raft.linearize().await?;
-        decided = look();
+        decided = decide_now();
     }
     let mut attempt = 1;
     loop {
@@ -52,6 +52,6 @@ pub async fn write<P: Platform, T: Send>(
             Err(error) => return Err(error),
         }
         raft.linearize().await?;
-        decided = look();
+        decided = decide_now();
     }
 }

@@ -177,7 +177,7 @@ struct Sent {
 }
 
 /// What an agent does not know yet.
-struct News {
+struct RemovalSync {
     /// Index of the store that this reflects.
     index: u64,
     /// The size of the swarm.
@@ -330,7 +330,7 @@ impl Session {
     }
 
     /// What the agent does not know yet.
-    fn look(&mut self) -> Result<News, Over> {
+    fn look(&mut self) -> Result<RemovalSync, Over> {
         let store = self.running.raft.store().read();
         let Some(node) = store.node(&self.node) else {
             let text = format!("node {} was removed from the swarm", self.node);
@@ -355,7 +355,7 @@ impl Session {
                 issuer: issuer(&cluster.root_ca).clone(),
             }),
         });
-        Ok(News {
+        Ok(RemovalSync {
             index: store.index(),
             nodes: u32::try_from(store.nodes().len()).unwrap_or(u32::MAX),
             settings,

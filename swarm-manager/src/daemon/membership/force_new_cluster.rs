@@ -18,7 +18,7 @@ use crate::{
         node::Leadership,
         storage::{
             StateDb, StateError,
-            rebuild::{Contents, RebuildError, Survivor, force_new_cluster},
+            rebuild::{Contents, RebuildError, SoleMember, force_new_cluster},
         },
     },
 };
@@ -49,15 +49,15 @@ impl Manager {
         };
         let credentials = self.credentials(&node_keys).map_err(refused)?;
         let identity = self.identity(&credentials).map_err(refused)?;
-        let survivor = Survivor {
+        let sole_member = SoleMember {
             raft_id: new_raft_id(&mut SystemRandom),
             node_id: identity.this_node().node_id,
             addr: request.advertise_addr,
             listen_addr: request.listen_addr,
         };
-        tracing::warn!(node = %survivor.node_id, "making a cluster with one manager from the state on disk");
+        tracing::warn!(node = %sole_member.node_id, "making a cluster with one manager from the state on disk");
         self.halt(false).await;
-        let rebuilt = self.rebuild(&survivor, unlock.as_ref()).await;
+        let rebuilt = self.rebuild(&sole_member, unlock.as_ref()).await;
         // The addresses of the command line are those from before this request.
         let addresses = if rebuilt.is_ok() {
             Addresses::Stored
@@ -74,7 +74,7 @@ impl Manager {
         rebuilt?;
         await_election(&*self.running()?).await?;
         Ok(Initialized {
-            node_id: survivor.node_id,
+            node_id: sole_member.node_id,
             cert_chain_pem: credentials.cert_chain_pem,
             ca_pem: credentials.ca_pem,
         })
@@ -82,16 +82,16 @@ impl Manager {
 
     async fn rebuild(
         &self,
-        survivor: &Survivor,
+        sole_member: &SoleMember,
         unlock: Option<&SecretKey>,
     ) -> Result<(), ControlError> {
         let opened = alone(&self.settings.state_dir, unlock).await;
         let db = opened.map_err(refused)?;
-        released(survivor.listen_addr).await?;
-        let survivor = survivor.clone();
+        released(sole_member.listen_addr).await?;
+        let sole_member = sole_member.clone();
         let work = move || -> Result<(), RebuildError> {
             let contents = Contents::read(&db)?;
-            force_new_cluster(&db, contents, &survivor, now()).map(drop)
+            force_new_cluster(&db, contents, &sole_member, now()).map(drop)
         };
         match tokio::task::spawn_blocking(work).await {
             Ok(done) => done.map_err(refused),

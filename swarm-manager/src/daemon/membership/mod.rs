@@ -1,8 +1,8 @@
 //! How this manager becomes a member of a cluster and stops being one: init, join and leave. If one of them fails, it leaves no
 //! traces.
 
-pub(crate) mod force_new_cluster;
-pub(crate) mod restore;
+mod force_new_cluster;
+mod restore;
 
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
@@ -125,14 +125,14 @@ impl Manager {
             .await;
         if let Err(error) = &joined {
             self.halt(true).await;
-            self.take_back(remote_addrs, error).await;
+            self.undo_join(remote_addrs, error).await;
         }
         joined
     }
 
     /// Removes the node from the cluster's list of nodes after its join was refused. It stays in the list if another attempt
     /// may succeed.
-    async fn take_back(&self, remote_addrs: &[String], refusal: &ControlError) {
+    async fn undo_join(&self, remote_addrs: &[String], refusal: &ControlError) {
         if is_unknown(refusal) {
             return;
         }
@@ -144,7 +144,7 @@ impl Manager {
             let Ok(mut manager) = remote(addr, &identity) else {
                 continue;
             };
-            let left = answer(manager.leave(wire::LeaveRequest { force: false })).await;
+            let left = call_remote(manager.leave(wire::LeaveRequest { force: false })).await;
             match left {
                 Ok(_empty) => return,
                 Err(error) => tracing::debug!(%addr, %error, "cannot remove the node again"),
@@ -161,8 +161,8 @@ impl Manager {
         let listener = listen(listen_addr)?;
         let credentials = self.credentials(&NodeKeys::default()).map_err(refused)?;
         let identity = self.identity(&credentials).map_err(refused)?;
-        let (mut remote, number) = ask_for_number(remote_addrs, &identity, advertise_addr).await?;
-        let Number { raft_id, removed } = number;
+        let (mut remote, number) = request_raft_id(remote_addrs, &identity, advertise_addr).await?;
+        let JoinResponse { raft_id, removed } = number;
         let this = ThisMember {
             raft_id,
             member: Member {
@@ -227,7 +227,7 @@ impl Manager {
             return Err(ControlError::no_leader());
         };
         let mut leader = remote(leader.addr, &running.identity)?;
-        answer(leader.leave(wire::LeaveRequest { force: false })).await?;
+        call_remote(leader.leave(wire::LeaveRequest { force: false })).await?;
         Ok(())
     }
 
@@ -374,18 +374,18 @@ fn cluster_of(first: &Transaction) -> Result<&Cluster, ControlError> {
 }
 
 /// The answer to a manager that starts to join.
-struct Number {
+struct JoinResponse {
     raft_id: RaftId,
     /// Removed nodes, whose messages must be refused.
     removed: RemovedNodes,
 }
 
 /// Asks the managers one after the other until one of them assigns a Raft number.
-async fn ask_for_number(
+async fn request_raft_id(
     remote_addrs: &[String],
     identity: &Arc<Identity>,
     advertise_addr: SocketAddr,
-) -> Result<(RaftClient<Channel>, Number), ControlError> {
+) -> Result<(RaftClient<Channel>, JoinResponse), ControlError> {
     let mut failure = ControlError::new(Code::InvalidArgument, "no remote address was given");
     for addr in remote_addrs {
         let mut manager = remote(addr, identity)?;
@@ -426,22 +426,22 @@ async fn call_join(
     remote: &mut RaftClient<Channel>,
     advertise_addr: SocketAddr,
     raft_id: RaftId,
-) -> Result<Number, ControlError> {
+) -> Result<JoinResponse, ControlError> {
     let request = wire::JoinRequest {
         addr: advertise_addr.to_string(),
         raft_id,
         feature_level: level::CURRENT.0,
     };
-    let reply = answer(remote.join(request)).await?;
+    let reply = call_remote(remote.join(request)).await?;
     let removed = RemovedNodes::from_wire(reply.removed.unwrap_or_default());
-    Ok(Number {
+    Ok(JoinResponse {
         raft_id: reply.raft_id,
         removed: removed.map_err(refused)?,
     })
 }
 
 /// Waits for another manager's answer.
-async fn answer<T>(
+async fn call_remote<T>(
     call: impl Future<Output = Result<tonic::Response<T>, tonic::Status>>,
 ) -> Result<T, ControlError> {
     within(REMOTE_TIMEOUT, call).await

@@ -8,7 +8,7 @@ use std::{
     time::Duration,
 };
 
-use futures::{StreamExt as _, stream::BoxStream};
+use futures::StreamExt as _;
 use swarm_core::{
     control::{self, Code, ControlError, NewNode},
     id::NodeId,
@@ -25,6 +25,7 @@ use tokio::{runtime::Handle, task::spawn_blocking, time::timeout};
 
 use crate::backup::file;
 use crate::{
+    backup::Pieces,
     clock::{SystemRandom, now},
     daemon::{
         Manager,
@@ -36,28 +37,25 @@ use crate::{
         node::RaftNode,
         storage::{
             StateDb, ThisMember,
-            rebuild::{Contents, Survivor, force_new_cluster},
+            rebuild::{Contents, SoleMember, force_new_cluster},
         },
         types::{LogId, Vote},
     },
 };
 
 /// How long the next piece may take. The agent can do nothing else with its membership meanwhile.
-const PIECE_TIMEOUT: Duration = Duration::from_mins(1);
-
-/// A backup as it arrives.
-pub(crate) type Pieces = BoxStream<'static, io::Result<Vec<u8>>>;
+const CHUNK_TIMEOUT: Duration = Duration::from_mins(1);
 
 impl Manager {
     /// Creates a cluster from a backup. If that fails, it leaves no traces.
     pub(crate) async fn restore(
         self: &Arc<Self>,
         request: RestoreRequest,
-        pieces: Pieces,
+        chunks: Pieces,
     ) -> Result<NodeCertificate, ControlError> {
         let _alone = self.changing.lock().await;
         self.check_idle()?;
-        let store = receive(pieces, request.key.clone()).await?;
+        let store = receive(chunks, request.key.clone()).await?;
         let restored = self.start_from(store, &request).await;
         if restored.is_err() {
             self.halt(true).await;
@@ -97,7 +95,7 @@ fn store_state(
     node: NodeId,
     request: &RestoreRequest,
 ) -> Result<(StateDb, ThisMember), ControlError> {
-    let survivor = Survivor {
+    let sole_member = SoleMember {
         raft_id: new_raft_id(&mut SystemRandom),
         node_id: node.clone(),
         addr: request.advertise_addr,
@@ -122,18 +120,21 @@ fn store_state(
     }
     let contents = Contents {
         store,
-        last: Some(LogId::new(Vote::new(0, survivor.raft_id).leader_id, index)),
+        last: Some(LogId::new(
+            Vote::new(0, sole_member.raft_id).leader_id,
+            index,
+        )),
         ..Contents::default()
     };
-    let this = force_new_cluster(&db, contents, &survivor, now()).map_err(refused)?;
+    let this = force_new_cluster(&db, contents, &sole_member, now()).map_err(refused)?;
     Ok((db, this))
 }
 
 /// Reads and authenticates a whole backup.
-async fn receive(pieces: Pieces, key: SecretKey) -> Result<Store, ControlError> {
-    let input = Arriving {
-        pieces,
-        piece: io::Cursor::default(),
+async fn receive(chunks: Pieces, key: SecretKey) -> Result<Store, ControlError> {
+    let input = ChunkReader {
+        chunks,
+        chunk: io::Cursor::default(),
         runtime: Handle::current(),
     };
     let read = spawn_blocking(move || file::read(input, &key)).await;
@@ -146,32 +147,32 @@ fn invalid(text: &str) -> ControlError {
 }
 
 /// Reads pieces on a thread that may block.
-struct Arriving {
-    pieces: Pieces,
-    piece: io::Cursor<Vec<u8>>,
+struct ChunkReader {
+    chunks: Pieces,
+    chunk: io::Cursor<Vec<u8>>,
     runtime: Handle,
 }
 
-impl BufRead for Arriving {
+impl BufRead for ChunkReader {
     fn fill_buf(&mut self) -> io::Result<&[u8]> {
-        while self.piece.fill_buf()?.is_empty() {
-            let next = async { timeout(PIECE_TIMEOUT, self.pieces.next()).await };
+        while self.chunk.fill_buf()?.is_empty() {
+            let next = async { timeout(CHUNK_TIMEOUT, self.chunks.next()).await };
             match self.runtime.block_on(next)? {
-                Some(piece) => self.piece = io::Cursor::new(piece?),
+                Some(chunk) => self.chunk = io::Cursor::new(chunk?),
                 None => break,
             }
         }
-        self.piece.fill_buf()
+        self.chunk.fill_buf()
     }
 
     fn consume(&mut self, amount: usize) {
-        self.piece.consume(amount);
+        self.chunk.consume(amount);
     }
 }
 
-impl Read for Arriving {
+impl Read for ChunkReader {
     fn read(&mut self, bytes: &mut [u8]) -> io::Result<usize> {
         self.fill_buf()?;
-        self.piece.read(bytes)
+        self.chunk.read(bytes)
     }
 }

@@ -122,7 +122,7 @@ impl LogWriter {
             .iter()
             .map(|entry| (entry.log_id.index, entry.clone()));
         self.recent.lock().by_index.extend(numbered);
-        self.hand_over(Job::Append(entries, flushed))
+        self.enqueue(Job::Append(entries, flushed))
     }
 
     /// Writes the vote. Returns once it is synced.
@@ -142,13 +142,13 @@ impl LogWriter {
         self.wait(|done| Job::Purge(last, done)).await
     }
 
-    fn hand_over(&self, job: Job) -> io::Result<()> {
+    fn enqueue(&self, job: Job) -> io::Result<()> {
         self.jobs.send(job).map_err(|_| ended())
     }
 
     async fn wait(&self, job: impl FnOnce(Done) -> Job) -> io::Result<()> {
         let (done, written) = oneshot::channel();
-        self.hand_over(job(done))?;
+        self.enqueue(job(done))?;
         written.await.map_err(|_| ended())?
     }
 }
@@ -174,11 +174,11 @@ impl Writer {
             match job {
                 Job::Append(entries, flushed) => next = self.append_together(entries, flushed),
                 Job::Vote(vote, done) => {
-                    answer(done, self.write(|db| db.put_meta(key::VOTE, &vote)));
+                    reply(done, self.write(|db| db.put_meta(key::VOTE, &vote)));
                 }
-                Job::Truncate(start, done) => answer(done, self.write(|db| db.truncate(start))),
+                Job::Truncate(start, done) => reply(done, self.write(|db| db.truncate(start))),
                 Job::Purge(last, done) => {
-                    answer(done, self.write(|db| db.purge(last.index, &last)));
+                    reply(done, self.write(|db| db.purge(last.index, &last)));
                 }
             }
             if next.is_none() {
@@ -239,7 +239,7 @@ fn copy(outcome: &io::Result<()>) -> io::Result<()> {
     }
 }
 
-fn answer(done: Done, outcome: io::Result<()>) {
+fn reply(done: Done, outcome: io::Result<()>) {
     if done.send(outcome).is_err() {
         tracing::debug!("raft stopped before a write to its log was finished");
     }

@@ -102,7 +102,7 @@ impl Contents {
 
 /// The manager that becomes the only member.
 #[derive(Clone, Debug)]
-pub(crate) struct Survivor {
+pub(crate) struct SoleMember {
     pub(crate) raft_id: RaftId,
     pub(crate) node_id: NodeId,
     pub(crate) addr: SocketAddr,
@@ -113,25 +113,26 @@ pub(crate) struct Survivor {
 pub(crate) fn force_new_cluster(
     db: &StateDb,
     mut contents: Contents,
-    survivor: &Survivor,
+    sole_member: &SoleMember,
     now: Timestamp,
 ) -> Result<ThisMember, RebuildError> {
-    let status = ManagerStatus::new(survivor.raft_id, survivor.addr);
-    let transaction = control::force_new_cluster(&contents.store, &survivor.node_id, status, now)?;
+    let status = ManagerStatus::new(sole_member.raft_id, sole_member.addr);
+    let transaction =
+        control::force_new_cluster(&contents.store, &sole_member.node_id, status, now)?;
     let (index, vote) = next_position(db, &contents);
     contents
         .store
         .apply(index, transaction)
         .map_err(ControlError::from)?;
-    let vote = Vote::new(vote, survivor.raft_id);
+    let vote = Vote::new(vote, sole_member.raft_id);
     let log_id = LogId::new(vote.leader_id, index);
     let this = ThisMember {
-        raft_id: survivor.raft_id,
+        raft_id: sole_member.raft_id,
         member: Member {
-            node_id: survivor.node_id.to_string(),
-            addr: survivor.addr.to_string(),
+            node_id: sole_member.node_id.to_string(),
+            addr: sole_member.addr.to_string(),
         },
-        listen_addr: survivor.listen_addr,
+        listen_addr: sole_member.listen_addr,
     };
     let alone = BTreeMap::from([(this.raft_id, this.member.clone())]);
     let membership = Membership::from(alone);

@@ -7,7 +7,7 @@ use redb::{ReadableDatabase as _, ReadableTable as _};
 use swarm_core::lock::KeyId;
 
 use super::{
-    LOG, META, StateDb, log_place, meta_place, put,
+    LOG, META, StateDb, log_context, meta_context, put,
     seal::{KeyIds, key_of},
 };
 
@@ -20,7 +20,7 @@ impl StateDb {
         if !self.sealer.is_settled() {
             return Ok(None);
         }
-        self.take_over_journal(u64::MAX)?;
+        self.flush_journal(u64::MAX)?;
         let txn = self.database.begin_read().map_err(io::Error::other)?;
         let mut ids = KeyIds::new();
         let log = txn.open_table(LOG).map_err(io::Error::other)?;
@@ -44,8 +44,8 @@ impl StateDb {
     }
 
     /// Removes what the journal still has of values that the database has taken over.
-    pub(crate) fn erase_void_records(&self) -> io::Result<()> {
-        self.journal().erase_void(self.dir())
+    pub(crate) fn erase_stale_records(&self) -> io::Result<()> {
+        self.journal().erase_stale(self.dir())
     }
 
     fn reseal_log(&self) -> io::Result<bool> {
@@ -55,15 +55,15 @@ impl StateDb {
             for item in log.iter().map_err(io::Error::other)? {
                 let (index, sealed) = item.map_err(io::Error::other)?;
                 if is_older(sealed.value(), keys.first()) {
-                    let place = log_place(index.value());
-                    old.push((index.value(), keys.unseal(&place, sealed.value())?));
+                    let context = log_context(index.value());
+                    old.push((index.value(), keys.unseal(&context, sealed.value())?));
                 }
                 if old.len() == BATCH {
                     break;
                 }
             }
             for (index, plain) in &old {
-                put(log, index, &keys.seal(&log_place(*index), plain)?)?;
+                put(log, index, &keys.seal(&log_context(*index), plain)?)?;
             }
             Ok(!old.is_empty())
         })
@@ -76,9 +76,9 @@ impl StateDb {
             for item in meta.iter().map_err(io::Error::other)? {
                 let (name, sealed) = item.map_err(io::Error::other)?;
                 if is_older(sealed.value(), keys.first()) {
-                    let place = meta_place(name.value());
-                    let plain = keys.unseal(&place, sealed.value())?;
-                    found = Some((name.value().to_owned(), keys.seal(&place, &plain)?));
+                    let context = meta_context(name.value());
+                    let plain = keys.unseal(&context, sealed.value())?;
+                    found = Some((name.value().to_owned(), keys.seal(&context, &plain)?));
                     break;
                 }
             }

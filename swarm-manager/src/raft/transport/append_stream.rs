@@ -14,7 +14,7 @@ use tracing::debug;
 
 /// The stream to one follower.
 #[derive(Debug, Default)]
-pub(super) enum Line {
+pub(super) enum AppendStream {
     #[default]
     Closed,
     Opening(AbortOnDropHandle<Option<Box<Open>>>),
@@ -28,7 +28,7 @@ pub(super) struct Open {
     replies: Streaming<RaftMessage>,
 }
 
-impl Line {
+impl AppendStream {
     /// Sends an append and returns the reply. If the caller stops waiting, the stream is closed, so a late reply is never taken for
     /// that of the next append.
     pub(super) async fn append(

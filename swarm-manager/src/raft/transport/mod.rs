@@ -1,7 +1,7 @@
 //! Sends Raft messages to other managers over gRPC. Each connection accepts only the node that it is meant for. An unreachable
 //! manager is reported to openraft, which then waits before it tries again.
 
-pub(crate) mod append_stream;
+mod append_stream;
 pub(crate) mod removed_nodes;
 
 use std::{
@@ -36,8 +36,8 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Response, Status, transport::Channel};
 
 use super::{
-    storage::snapshot::{SnapshotData, header, pieces},
-    transport::{append_stream::Line, removed_nodes::News},
+    storage::snapshot::{SnapshotData, chunks, header},
+    transport::{append_stream::AppendStream, removed_nodes::RemovalSync},
     types::{LogId, Member, RaftId, TypeConfig, Vote, decode, encode},
 };
 
@@ -59,7 +59,7 @@ pub(crate) struct Transport {
     peers: Arc<Mutex<BTreeMap<RaftId, Arc<Peer>>>>,
     store: SharedStore,
     /// Not set before Raft has started.
-    news: Arc<OnceLock<Weak<News>>>,
+    removals: Arc<OnceLock<Weak<RemovalSync>>>,
 }
 
 impl Transport {
@@ -68,13 +68,13 @@ impl Transport {
             identity,
             peers: Arc::default(),
             store,
-            news: Arc::default(),
+            removals: Arc::default(),
         }
     }
 
-    /// Sets up `news`. From then on the other managers are asked for removed nodes before they are asked for votes.
-    pub(super) fn ask_for_news(&self, news: &Arc<News>) {
-        self.news.get_or_init(|| Arc::downgrade(news));
+    /// Sets up `removals`. From then on the other managers are asked for removed nodes before they are asked for votes.
+    pub(super) fn set_removal_sync(&self, removals: &Arc<RemovalSync>) {
+        self.removals.get_or_init(|| Arc::downgrade(removals));
     }
 }
 
@@ -85,11 +85,11 @@ impl RaftNetworkFactory<TypeConfig> for Transport {
         let mut peers = self.peers.lock().unwrap_or_else(PoisonError::into_inner);
         let known = peers.get(&target).filter(|peer| peer.member == *node);
         let peer = known.cloned().unwrap_or_else(|| {
-            let way = || Way::new(node.clone(), Arc::clone(&self.identity));
+            let link = || Link::new(node.clone(), Arc::clone(&self.identity));
             let peer = Arc::new(Peer {
                 member: node.clone(),
-                short: way(),
-                long: way(),
+                control: link(),
+                bulk: link(),
             });
             peers.insert(target, Arc::clone(&peer));
             peer
@@ -98,7 +98,7 @@ impl RaftNetworkFactory<TypeConfig> for Transport {
             target,
             peer,
             all: self.clone(),
-            line: Line::default(),
+            stream: AppendStream::default(),
         }
     }
 }
@@ -108,30 +108,30 @@ impl RaftNetworkFactory<TypeConfig> for Transport {
 struct Peer {
     member: Member,
     /// For heartbeats, votes and handovers. They must not wait behind large messages.
-    short: Way,
+    control: Link,
     /// For entries and snapshots.
-    long: Way,
+    bulk: Link,
 }
 
 /// A connection that is replaced when it has been silent for too long.
 #[derive(Debug)]
-struct Way {
+struct Link {
     member: Member,
     identity: Arc<tls::Identity>,
-    state: Mutex<WayState>,
+    state: Mutex<LinkState>,
 }
 
 #[derive(Debug)]
-struct WayState {
+struct LinkState {
     /// The client, or the reason why there is none.
     client: Result<RaftClient<Channel>, String>,
     /// Start of the oldest call that was made since the last reply.
     waiting_since: Option<Instant>,
 }
 
-impl Way {
+impl Link {
     fn new(member: Member, identity: Arc<tls::Identity>) -> Self {
-        let state = WayState {
+        let state = LinkState {
             client: connect(&member, &identity).map_err(|error| error.to_string()),
             waiting_since: None,
         };
@@ -159,7 +159,7 @@ impl Way {
     }
 
     /// Records that a reply arrived, whatever it says.
-    fn answered(&self) {
+    fn replied(&self) {
         let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
         state.waiting_since = None;
     }
@@ -183,7 +183,7 @@ pub(crate) struct Connection {
     peer: Arc<Peer>,
     all: Transport,
     /// For messages with entries.
-    line: Line,
+    stream: AppendStream,
 }
 
 impl Connection {
@@ -200,15 +200,15 @@ impl Connection {
     /// Called before a vote request and before a reply counts, because a removed manager's vote or reply must not count. A
     /// leader that was suspended or disconnected for a long time may have missed a removal, too.
     async fn catch_up(&self) {
-        if let Some(news) = self.all.news.get().and_then(Weak::upgrade) {
-            news.catch_up().await;
+        if let Some(removals) = self.all.removals.get().and_then(Weak::upgrade) {
+            removals.catch_up().await;
         }
     }
 
     /// Sends a request and waits for the reply, at most for `limit`.
     async fn call<Q, A, F>(
         &self,
-        way: &Way,
+        link: &Link,
         request: &Q,
         limit: Duration,
         send: impl FnOnce(RaftClient<Channel>, RaftMessage) -> F,
@@ -225,8 +225,8 @@ impl Connection {
                 body: encode(request)?,
                 feature_level: 0,
             };
-            let reply = send(way.client()?, message).await;
-            way.answered();
+            let reply = send(link.client()?, message).await;
+            link.replied();
             let reply = reply.map_err(io::Error::other)?;
             self.catch_up().await;
             self.check_wanted()?; // the removal may have become known during the call
@@ -242,8 +242,8 @@ impl Connection {
         self.all.store.hear_level(self.target, reads);
         let is_refused = exchanged.as_ref().is_err_and(is_refusal);
         self.all.store.hear_refusal(self.target, is_refused);
-        let answer = exchanged.map(|(answer, _)| answer);
-        answer.map_err(|error: io::Error| unreachable(&error))
+        let reply = exchanged.map(|(reply, _)| reply);
+        reply.map_err(|error: io::Error| unreachable(&error))
     }
 }
 
@@ -285,28 +285,28 @@ impl RaftNetworkV2<TypeConfig> for Connection {
         option: RPCOption,
     ) -> Result<AppendEntriesResponse<TypeConfig>, RPCError<TypeConfig>> {
         let last = shorten(&mut rpc);
-        let answer = if rpc.entries.is_empty() {
-            let (way, limit) = (&self.peer.short, option.hard_ttl());
-            self.call(way, &rpc, limit, |mut client, message| async move {
+        let reply = if rpc.entries.is_empty() {
+            let (link, limit) = (&self.peer.control, option.hard_ttl());
+            self.call(link, &rpc, limit, |mut client, message| async move {
                 client.append_entries(message).await
             })
             .await?
         } else {
-            let (way, limit) = (&self.peer.long, option.hard_ttl().max(APPEND_TIMEOUT));
-            let mut line = std::mem::take(&mut self.line);
-            let answer = self
-                .call(way, &rpc, limit, |client, message| {
-                    line.append(client, message)
+            let (link, limit) = (&self.peer.bulk, option.hard_ttl().max(APPEND_TIMEOUT));
+            let mut stream = std::mem::take(&mut self.stream);
+            let reply = self
+                .call(link, &rpc, limit, |client, message| {
+                    stream.append(client, message)
                 })
                 .await;
-            self.line = line;
-            answer?
+            self.stream = stream;
+            reply?
         };
-        Ok(match (answer, last) {
+        Ok(match (reply, last) {
             (AppendEntriesResponse::Success, Some(last)) => {
                 AppendEntriesResponse::PartialSuccess(Some(last))
             }
-            (answer, _) => answer,
+            (reply, _) => reply,
         })
     }
 
@@ -327,8 +327,8 @@ impl RaftNetworkV2<TypeConfig> for Connection {
         option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
         self.catch_up().await;
-        let (way, limit) = (&self.peer.short, option.hard_ttl());
-        self.call(way, &rpc, limit, |mut client, message| async move {
+        let (link, limit) = (&self.peer.control, option.hard_ttl());
+        self.call(link, &rpc, limit, |mut client, message| async move {
             client.vote(message).await
         })
         .await
@@ -340,8 +340,8 @@ impl RaftNetworkV2<TypeConfig> for Connection {
         option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
         self.catch_up().await;
-        let (way, limit) = (&self.peer.short, option.hard_ttl());
-        self.call(way, &rpc, limit, |mut client, message| async move {
+        let (link, limit) = (&self.peer.control, option.hard_ttl());
+        self.call(link, &rpc, limit, |mut client, message| async move {
             client.pre_vote(message).await
         })
         .await
@@ -352,8 +352,8 @@ impl RaftNetworkV2<TypeConfig> for Connection {
         req: TransferLeaderRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<TransferLeaderResponse<TypeConfig>, RPCError<TypeConfig>> {
-        let (way, limit) = (&self.peer.short, option.hard_ttl());
-        self.call(way, &req, limit, |mut client, message| async move {
+        let (link, limit) = (&self.peer.control, option.hard_ttl());
+        self.call(link, &req, limit, |mut client, message| async move {
             client.transfer_leader(message).await
         })
         .await
@@ -368,10 +368,10 @@ impl RaftNetworkV2<TypeConfig> for Connection {
     ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
         let send = async {
             self.check_wanted()?;
-            let mut client = self.peer.long.client()?;
+            let mut client = self.peer.bulk.client()?;
             let (chunks, moved) = stream_snapshot(self.target, &vote, &snapshot)?;
             let reply = moving(moved, client.install_snapshot(chunks)).await?;
-            self.peer.long.answered();
+            self.peer.bulk.replied();
             self.catch_up().await;
             self.check_wanted()?;
             decode::<SnapshotResponse<TypeConfig>>(&reply.into_inner().body)
@@ -393,20 +393,20 @@ fn stream_snapshot(
     snapshot: &SnapshotOf<TypeConfig, SnapshotData>,
 ) -> io::Result<(ReceiverStream<wire::SnapshotChunk>, watch::Receiver<u64>)> {
     let first = header(target, vote, &snapshot.meta, &snapshot.snapshot)?;
-    let pieces = pieces(&snapshot.snapshot);
+    let chunks = chunks(&snapshot.snapshot);
     let (sender, receiver) = mpsc::channel(CHUNKS_IN_FLIGHT);
     let (count, moved) = watch::channel(0);
     tokio::task::spawn_blocking(move || {
-        for piece in std::iter::once(Ok(first)).chain(pieces) {
-            let piece = match piece {
-                Ok(piece) => piece,
+        for chunk in std::iter::once(Ok(first)).chain(chunks) {
+            let chunk = match chunk {
+                Ok(chunk) => chunk,
                 Err(error) => {
                     // the receiver detects that the checksum is missing
                     tracing::error!(%error, "a snapshot cannot be read");
                     return;
                 }
             };
-            if sender.blocking_send(piece).is_err() {
+            if sender.blocking_send(chunk).is_err() {
                 return; // the receiver has replied, or the transfer was cancelled
             }
             count.send_modify(|count| *count += 1);

@@ -18,52 +18,52 @@ use swarm_proto::{
 };
 
 use crate::raft::{
-    node::Process,
+    platform::Process,
     storage::{StateDb, blocking},
     types::Member,
 };
 
 /// Asks the other managers for removed nodes and stores their answers.
 #[derive(Debug)]
-pub(crate) struct News {
-    asker: Asker,
+pub(crate) struct RemovalSync {
+    requester: Requester,
     db: StateDb,
 }
 
 /// Sends the requests. It has no access to the disk: a request that is still open when this manager stops must not keep the
 /// state directory locked.
 #[derive(Clone, Debug)]
-struct Asker {
+struct Requester {
     node: swarm_manager_replica::RaftNode<Process>,
     identity: Arc<Identity>,
     one_at_a_time: Arc<tokio::sync::Mutex<()>>,
 }
 
-impl News {
-    pub(super) fn new(
+impl RemovalSync {
+    pub(crate) fn new(
         node: swarm_manager_replica::RaftNode<Process>,
         db: StateDb,
         identity: Arc<Identity>,
     ) -> Arc<Self> {
-        let asker = Asker {
+        let requester = Requester {
             node,
             identity,
             one_at_a_time: Arc::default(),
         };
-        Arc::new(Self { asker, db })
+        Arc::new(Self { requester, db })
     }
 
     /// Asks the other managers if this one may have been offline. The requests continue when the caller stops waiting. A vote
     /// request waits for less time than an answer may take, and the next one then finds the result.
     pub(crate) async fn catch_up(self: &Arc<Self>) {
-        if !self.asker.node.wants_news() {
+        if !self.requester.node.wants_news() {
             return;
         }
-        let (asker, news) = (self.asker.clone(), Arc::downgrade(self));
+        let (requester, removals) = (self.requester.clone(), Arc::downgrade(self));
         let asked = tokio::spawn(async move {
-            if asker.ask_all().await
-                && let Some(news) = news.upgrade()
-                && let Err(error) = news.note().await
+            if requester.query_all().await
+                && let Some(removals) = removals.upgrade()
+                && let Err(error) = removals.note().await
             {
                 tracing::error!(%error, "the reported removed nodes could not be stored");
             }
@@ -74,16 +74,16 @@ impl News {
     }
 
     async fn note(&self) -> io::Result<()> {
-        let (db, store) = (self.db.clone(), self.asker.node.store().clone());
-        blocking(move || db.note_told(|| store.told_removed())).await
+        let (db, store) = (self.db.clone(), self.requester.node.store().clone());
+        blocking(move || db.note_reported(|| store.told_removed())).await
     }
 }
 
-impl Asker {
+impl Requester {
     /// Asks all other managers and returns whether an answer contained something new. Managers that are known to be removed are
     /// not asked, because they could name others wrongly. A manager that does not answer in time is skipped: if one of three
     /// managers fails, the other two must be able to continue with each other.
-    async fn ask_all(&self) -> bool {
+    async fn query_all(&self) -> bool {
         let _one_at_a_time = self.one_at_a_time.lock().await;
         if !self.node.wants_news() {
             return false; // the previous caller has asked
@@ -91,10 +91,10 @@ impl Asker {
         let this = self.node.raft_id();
         let members = self.node.members().into_iter();
         let others = members.filter(|(id, member)| *id != this && !self.was_removed(member));
-        let answers = join_all(others.map(|(_, member)| self.ask(member))).await;
+        let replies = join_all(others.map(|(_, member)| self.query(member))).await;
         let mut removed = RemovedNodes::default();
-        for (member, answer) in answers {
-            match answer {
+        for (member, reply) in replies {
+            match reply {
                 Ok(known) => {
                     removed.learn(&known);
                 }
@@ -111,12 +111,12 @@ impl Asker {
         node.is_ok_and(|node| self.node.store().was_removed(&node))
     }
 
-    async fn ask(&self, member: Member) -> (Member, Result<RemovedNodes, ControlError>) {
-        let answer = self.answer(&member).await;
-        (member, answer)
+    async fn query(&self, member: Member) -> (Member, Result<RemovedNodes, ControlError>) {
+        let reply = self.request(&member).await;
+        (member, reply)
     }
 
-    async fn answer(&self, member: &Member) -> Result<RemovedNodes, ControlError> {
+    async fn request(&self, member: &Member) -> Result<RemovedNodes, ControlError> {
         let unusable = |text: String| ControlError::new(Code::Unavailable, text);
         let node: NodeId = member
             .node_id

@@ -16,7 +16,7 @@ const PAGE: u64 = 4096;
 
 /// An open file, and the pages that redb has written.
 #[derive(Debug)]
-pub(crate) struct Overlay {
+pub(crate) struct CopyOnWrite {
     file: File,
     layer: Mutex<Layer>,
 }
@@ -29,7 +29,7 @@ struct Layer {
     pages: BTreeMap<u64, Box<[u8]>>,
 }
 
-impl Overlay {
+impl CopyOnWrite {
     pub(crate) fn open(path: &Path) -> io::Result<Self> {
         let file = File::open(path)?;
         let len = file.metadata()?.len();
@@ -81,7 +81,7 @@ fn outside() -> io::Error {
     io::Error::new(io::ErrorKind::UnexpectedEof, "read beyond the end")
 }
 
-impl StorageBackend for Overlay {
+impl StorageBackend for CopyOnWrite {
     fn len(&self) -> io::Result<u64> {
         Ok(self
             .layer

@@ -1,7 +1,7 @@
 //! Inspects a whole state directory without changing it: it decrypts every record and reads every snapshot. A manager starts
 //! only if there are no problems. `recover` lists them.
 
-pub(crate) mod copy_on_write;
+mod copy_on_write;
 pub(crate) mod redundant_snapshots;
 
 use std::{
@@ -13,7 +13,7 @@ use std::{
 use redb::Database;
 
 use super::{
-    self, FILE, StateDb, ThisMember, integrity::copy_on_write::Overlay, key, make_tables,
+    self, FILE, StateDb, ThisMember, integrity::copy_on_write::CopyOnWrite, key, make_tables,
     seal::Sealer, snapshot::Stored,
 };
 use crate::raft::types::{LogId, Vote};
@@ -40,7 +40,7 @@ impl fmt::Display for Problem {
 
 /// The content of a state directory.
 #[derive(Debug, Default)]
-pub(crate) struct Survey {
+pub(crate) struct IntegrityReport {
     pub(crate) member: Option<ThisMember>,
     pub(crate) vote: Option<Vote>,
     pub(crate) purged: Option<LogId>,
@@ -58,10 +58,10 @@ pub(crate) struct Survey {
 }
 
 /// Inspects the state in `dir`.
-pub(crate) fn survey(dir: &Path, sealer: &Sealer) -> Survey {
-    let mut found = Survey::default();
+pub(crate) fn check_integrity(dir: &Path, sealer: &Sealer) -> IntegrityReport {
+    let mut found = IntegrityReport::default();
     let file = dir.join(FILE);
-    let looked = peek(dir, sealer, |db| look(db, &file, &mut found));
+    let looked = read_only(dir, sealer, |db| check_records(db, &file, &mut found));
     if let Err(error) = looked {
         found.readable = false;
         found.problems.push(Problem {
@@ -74,19 +74,19 @@ pub(crate) fn survey(dir: &Path, sealer: &Sealer) -> Survey {
 }
 
 /// Reads from the state in `dir` without changing it.
-pub(crate) fn peek<T>(
+pub(crate) fn read_only<T>(
     dir: &Path,
     sealer: &Sealer,
     read: impl FnOnce(&StateDb) -> io::Result<T>,
 ) -> io::Result<T> {
-    quietly(|| {
+    catch_panic(|| {
         let db = StateDb::of(open_layer(&dir.join(FILE))?, dir, sealer.clone())?;
         read(&db)
     })
 }
 
 /// Turns panics into errors. redb panics on some kinds of damage.
-fn quietly<T>(work: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
+fn catch_panic<T>(work: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
     match catch_unwind(AssertUnwindSafe(work)) {
         Ok(done) => done,
         Err(_panic) => Err(damaged("the pages of the database contradict each other")),
@@ -103,7 +103,7 @@ fn open_layer(file: &Path) -> io::Result<Database> {
     if file.metadata()?.len() == 0 {
         return Err(damaged("the file is empty"));
     }
-    let overlay = Overlay::open(file)?;
+    let overlay = CopyOnWrite::open(file)?;
     let mut database = super::builder()
         .create_with_backend(overlay)
         .map_err(|error| damaged(error.to_string()))?;
@@ -117,7 +117,7 @@ fn open_layer(file: &Path) -> io::Result<Database> {
     Ok(database)
 }
 
-fn look(db: &StateDb, file: &Path, found: &mut Survey) -> io::Result<()> {
+fn check_records(db: &StateDb, file: &Path, found: &mut IntegrityReport) -> io::Result<()> {
     let mut damaged = Vec::new();
     found.readable = true;
     found.member = or_note(db.meta(key::MEMBER), &mut damaged);
@@ -134,9 +134,9 @@ fn look(db: &StateDb, file: &Path, found: &mut Survey) -> io::Result<()> {
             what,
             remedy: format!("{JOIN_AGAIN}; if not, swarm-manager recover --force-new-cluster"),
         }));
-    look_at_snapshots(db, snapshots, found);
-    look_at_log(db, file, found)?;
-    look_at_whole(file, found);
+    check_snapshots(db, snapshots, found);
+    check_log(db, file, found)?;
+    check_consistency(file, found);
     Ok(())
 }
 
@@ -148,7 +148,7 @@ fn or_note<T: Default>(read: io::Result<T>, damaged: &mut Vec<String>) -> T {
     })
 }
 
-fn look_at_snapshots(db: &StateDb, all: Vec<Stored>, found: &mut Survey) {
+fn check_snapshots(db: &StateDb, all: Vec<Stored>, found: &mut IntegrityReport) {
     for stored in all {
         let read = db
             .snapshot_dir()
@@ -166,7 +166,7 @@ fn look_at_snapshots(db: &StateDb, all: Vec<Stored>, found: &mut Survey) {
     }
 }
 
-fn look_at_log(db: &StateDb, file: &Path, found: &mut Survey) -> io::Result<()> {
+fn check_log(db: &StateDb, file: &Path, found: &mut IntegrityReport) -> io::Result<()> {
     let mut expected = Some(found.purged.map_or(0, |id| id.index + 1));
     let mut wrong: Vec<String> = Vec::new();
     let (log, last, bad) = (&mut found.log, &mut found.last, &mut found.bad_entries);
@@ -203,7 +203,7 @@ fn look_at_log(db: &StateDb, file: &Path, found: &mut Survey) -> io::Result<()> 
 }
 
 /// Checks conditions between the records.
-fn look_at_whole(file: &Path, found: &mut Survey) {
+fn check_consistency(file: &Path, found: &mut IntegrityReport) {
     let mut wrong = Vec::new();
     let purged = found.purged.map(|id| id.index);
     let newest = found.snapshots.first().map(|(stored, _)| stored.index());

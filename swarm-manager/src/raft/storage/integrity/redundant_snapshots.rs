@@ -3,12 +3,12 @@
 
 use std::io;
 
-use super::Survey;
+use super::IntegrityReport;
 use crate::raft::storage::{StateDb, snapshot::Stored};
 
 /// The damaged snapshots with their problems, if the state has no other problem and is complete
 /// without them.
-pub(super) fn spare(found: &Survey) -> Option<Vec<(&Stored, &str)>> {
+pub(in crate::raft::storage) fn redundant(found: &IntegrityReport) -> Option<Vec<(&Stored, &str)>> {
     let all = found.snapshots.iter();
     let damaged = all.filter_map(|(stored, wrong)| Some((stored, wrong.as_deref()?)));
     let damaged: Vec<_> = damaged.collect();
@@ -22,8 +22,11 @@ pub(super) fn spare(found: &Survey) -> Option<Vec<(&Stored, &str)>> {
 }
 
 /// Drops the records of these snapshots, and keeps their files under another name.
-pub(super) fn set_aside(db: &StateDb, spare: &[(&Stored, &str)]) -> io::Result<()> {
-    for (damaged, problem) in spare {
+pub(in crate::raft::storage) fn set_aside(
+    db: &StateDb,
+    redundant: &[(&Stored, &str)],
+) -> io::Result<()> {
+    for (damaged, problem) in redundant {
         db.change_snapshots(|all| {
             all.retain(|stored| stored != *damaged);
             Some(())

@@ -126,7 +126,7 @@ impl Journal {
     }
 
     /// Begins a transaction of the database. Returns the epoch to store, if the transaction has to take the entries over.
-    pub(super) fn begin_handover(&mut self) -> Option<u64> {
+    pub(super) fn begin_checkpoint(&mut self) -> Option<u64> {
         let is_first = self.device.is_some() && self.epoch.is_none();
         if self.entries.is_empty() && !self.is_in_doubt && !is_first {
             return None;
@@ -136,13 +136,13 @@ impl Journal {
     }
 
     /// Notes that the transaction was committed with this epoch.
-    pub(super) fn end_handover(&mut self, epoch: u64) {
+    pub(super) fn end_checkpoint(&mut self, epoch: u64) {
         (self.epoch, self.end, self.is_in_doubt) = (Some(epoch), 0, false);
         self.entries = Vec::new();
     }
 
     /// Overwrites the void records, which may be encrypted with a key that is about to be deleted.
-    pub(super) fn erase_void(&self, dir: &Path) -> io::Result<()> {
+    pub(super) fn erase_stale(&self, dir: &Path) -> io::Result<()> {
         if self.epoch.is_none() {
             return Ok(());
         }
@@ -245,7 +245,7 @@ mod tests {
         let dir = appended(9);
         let db = StateDb::open(dir.path()).unwrap();
         db.append(&[fixture::entry(9)]).unwrap();
-        db.erase_void_records().unwrap();
+        db.erase_stale_records().unwrap();
         drop(db);
         let file = fs::read(dir.path().join(JOURNAL_FILE)).unwrap();
         assert_eq!(file.chunks(BLOCK).filter_map(record::parse).count(), 1);

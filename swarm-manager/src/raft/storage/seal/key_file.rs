@@ -101,7 +101,7 @@ impl KeyFile {
 }
 
 /// The context that the encrypted keys are bound to, so that keys from an older file cannot be put into a newer one.
-fn place(lock: u64) -> String {
+fn context(lock: u64) -> String {
     format!("seal.key/{lock}")
 }
 
@@ -146,7 +146,7 @@ pub(super) fn read(path: &Path, unlock: Option<&SecretKey>) -> Result<Keys, KeyE
             });
         }
         (Kept::Unlock, Some(key)) => {
-            let plain = swarm_cipher::unseal(key.bytes(), place(file.lock).as_bytes(), &stored);
+            let plain = swarm_cipher::unseal(key.bytes(), context(file.lock).as_bytes(), &stored);
             let plain = plain.ok_or(KeyError::WrongKey)?;
             (Some(key.clone()), Zeroizing::new(plain))
         }
@@ -208,7 +208,7 @@ pub(super) fn write(path: &Path, keys: &Keys) -> Result<(), KeyError> {
     let (kept, keys) = match &lock.key {
         None => (Kept::Plain, hex::encode(&*plain)),
         Some(key) => {
-            let sealed = swarm_cipher::seal(key.bytes(), place(lock.version).as_bytes(), &plain);
+            let sealed = swarm_cipher::seal(key.bytes(), context(lock.version).as_bytes(), &plain);
             let refused = || failed(io::Error::other("the keys cannot be encrypted"));
             (Kept::Unlock, hex::encode(sealed.ok_or_else(refused)?))
         }

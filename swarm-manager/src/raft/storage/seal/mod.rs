@@ -37,23 +37,23 @@ pub(crate) struct Keys {
 }
 
 impl Keys {
-    /// Encrypts a value that is stored at `place`.
-    pub(crate) fn seal(&self, place: &str, plain: &[u8]) -> io::Result<Vec<u8>> {
+    /// Encrypts a value that is stored at `context`.
+    pub(crate) fn seal(&self, context: &str, plain: &[u8]) -> io::Result<Vec<u8>> {
         let sealed = self.ring.data.first().and_then(|key| {
-            let sealed = swarm_cipher::seal(key.key.bytes(), place.as_bytes(), plain)?;
+            let sealed = swarm_cipher::seal(key.key.bytes(), context.as_bytes(), plain)?;
             Some([key.id.0.to_le_bytes().as_slice(), &sealed].concat())
         });
-        sealed.ok_or_else(|| io::Error::other(format!("{place} cannot be sealed")))
+        sealed.ok_or_else(|| io::Error::other(format!("{context} cannot be sealed")))
     }
 
-    /// Decrypts a value that was encrypted for `place`.
-    pub(crate) fn unseal(&self, place: &str, sealed: &[u8]) -> io::Result<Vec<u8>> {
+    /// Decrypts a value that was encrypted for `context`.
+    pub(crate) fn unseal(&self, context: &str, sealed: &[u8]) -> io::Result<Vec<u8>> {
         let plain = key_of(sealed).and_then(|id| {
             let key = self.ring.data.iter().find(|key| key.id == id)?;
-            swarm_cipher::unseal(key.key.bytes(), place.as_bytes(), sealed.get(ID_BYTES..)?)
+            swarm_cipher::unseal(key.key.bytes(), context.as_bytes(), sealed.get(ID_BYTES..)?)
         });
         plain.ok_or_else(|| {
-            let text = format!("{place} is damaged or sealed with another key");
+            let text = format!("{context} is damaged or sealed with another key");
             io::Error::new(io::ErrorKind::InvalidData, text)
         })
     }

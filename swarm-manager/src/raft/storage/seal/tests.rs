@@ -115,16 +115,16 @@ fn a_damaged_locked_key_file_is_not_reported_as_a_wrong_unlock_key() {
     sealer.replace(lock.clone(), sealer.held().1).unwrap();
     let path = dir.path().join(KEY_FILE);
     let text = fs::read_to_string(&path).unwrap();
-    for place in 0..text.len() {
+    for context in 0..text.len() {
         let mut bytes = text.clone().into_bytes();
-        bytes[place] ^= 1;
+        bytes[context] ^= 1;
         fs::write(&path, &bytes).unwrap();
         let error = Sealer::open(dir.path(), false, lock.key.as_ref()).unwrap_err();
         let named = matches!(
             error,
             KeyError::Format { .. } | KeyError::Unsupported { .. }
         );
-        assert!(named, "byte {place}: {error}");
+        assert!(named, "byte {context}: {error}");
         assert!(!error.to_string().contains(&text[60..100]), "{error}");
     }
 }

@@ -194,9 +194,10 @@ pub(crate) struct Writer {
 
 impl Writer {
     fn seal_chunk(&mut self) -> io::Result<()> {
-        let place = chunk_place(&self.id, self.chunks);
-        let sealed = swarm_cipher::seal(&self.key, place.as_bytes(), &self.buffer);
-        let sealed = sealed.ok_or_else(|| io::Error::other(format!("{place} cannot be sealed")))?;
+        let context = chunk_context(&self.id, self.chunks);
+        let sealed = swarm_cipher::seal(&self.key, context.as_bytes(), &self.buffer);
+        let sealed =
+            sealed.ok_or_else(|| io::Error::other(format!("{context} cannot be sealed")))?;
         let len = u32::try_from(sealed.len()).map_err(io::Error::other)?;
         let mut file = &self.open.file;
         file.write_all(&len.to_be_bytes())
@@ -322,10 +323,10 @@ impl Reader {
         }
         let mut sealed = vec![0; len];
         self.read_at(&mut sealed, self.offset + LENGTH_BYTES as u64)?;
-        let place = chunk_place(&self.data.info.id, self.next);
+        let context = chunk_context(&self.data.info.id, self.next);
         let key = hex::decode(&self.data.info.key).unwrap_or_default();
-        let plain = swarm_cipher::unseal(&key, place.as_bytes(), &sealed);
-        let plain = plain.ok_or_else(|| self.damaged(&format!("{place} is damaged")))?;
+        let plain = swarm_cipher::unseal(&key, context.as_bytes(), &sealed);
+        let plain = plain.ok_or_else(|| self.damaged(&format!("{context} is damaged")))?;
         self.offset += (LENGTH_BYTES + len) as u64;
         self.next += 1;
         self.size_bytes += plain.len() as u64;
@@ -391,7 +392,7 @@ impl Read for Reader {
     }
 }
 
-fn chunk_place(id: &str, number: u64) -> String {
+fn chunk_context(id: &str, number: u64) -> String {
     format!("snapshot/{id}/{number}")
 }
 

@@ -12,7 +12,7 @@ pub(crate) use swarm_manager_replica::content::{read_store, write_store};
 
 pub(crate) use self::{
     file::{FileInfo, SnapshotData, SnapshotDir},
-    transfer::{Incoming, IncomingError, header, pieces, vote_of},
+    transfer::{Incoming, IncomingError, chunks, header, vote_of},
 };
 use super::{StateDb, blocking};
 use crate::raft::types::SnapshotMeta;

@@ -9,7 +9,7 @@ use swarm_core::{
 };
 use swarm_proto::{SNAPSHOT_CHUNK_BYTES, wire};
 
-use super::{Incoming, SnapshotData, SnapshotDir, header, load_store, pieces, save, write_file};
+use super::{Incoming, SnapshotData, SnapshotDir, chunks, header, load_store, save, write_file};
 use crate::{
     clock::SystemRandom,
     raft::{
@@ -128,7 +128,7 @@ fn every_damaged_byte_is_detected_and_the_error_names_the_file() {
 
 fn sent(data: &SnapshotData) -> Vec<wire::SnapshotChunk> {
     let first = header(3, &Vote::new(1, 1), &SnapshotMeta::default(), data).unwrap();
-    let rest = pieces(data).map(|piece| piece.unwrap());
+    let rest = chunks(data).map(|chunk| chunk.unwrap());
     std::iter::once(first).chain(rest).collect()
 }
 
@@ -225,8 +225,8 @@ fn measured() {
     let mut incoming = Incoming::new(elsewhere);
     let first = header(3, &Vote::new(1, 1), &SnapshotMeta::default(), &data).unwrap();
     incoming.accept(first).unwrap();
-    for piece in pieces(&data) {
-        incoming.accept(piece.unwrap()).unwrap();
+    for chunk in chunks(&data) {
+        incoming.accept(chunk.unwrap()).unwrap();
     }
     let (_vote, _meta, arrived) = incoming.finish().unwrap();
     let moved = began.elapsed().saturating_sub(written);

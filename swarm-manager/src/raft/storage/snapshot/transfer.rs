@@ -34,7 +34,7 @@ pub(crate) fn vote_of(header: &wire::SnapshotHeader) -> io::Result<Vote> {
 }
 
 /// The messages after the header: the content and its checksum. They are read from disk as the connection needs them.
-pub(crate) fn pieces(
+pub(crate) fn chunks(
     data: &SnapshotData,
 ) -> impl Iterator<Item = io::Result<wire::SnapshotChunk>> + Send + use<> {
     let mut reader = Some(data.reader());

@@ -18,7 +18,7 @@ use redb::{Database, StorageBackend, backends::FileBackend, backends::InMemoryBa
 use super::fixture::{Expected, after, carry_out, observe, open_with_journal, steps};
 use crate::raft::storage::{
     StateDb, database_file,
-    integrity::survey,
+    integrity::check_integrity,
     journal::{self, Device, JOURNAL_FILE},
     seal::Sealer,
 };
@@ -295,7 +295,10 @@ fn crash_child() {
 #[test]
 fn sigkill_at_every_write_and_sync_loses_nothing_acknowledged() {
     let alone = Command::new(std::env::current_exe().unwrap())
-        .args(["--exact", "raft::crash_test::sigkill_at_every_operation"])
+        .args([
+            "--exact",
+            "raft::storage::tests::crash::sigkill_at_every_operation",
+        ])
         .env(ALONE, "1")
         .output()
         .unwrap();
@@ -313,7 +316,11 @@ fn sigkill_at_every_operation() {
         let dir = tempfile::tempdir().unwrap();
         drop(open_with_journal(dir.path()));
         let child = Command::new(std::env::current_exe().unwrap())
-            .args(["--exact", "raft::crash_test::crash_child", "--nocapture"])
+            .args([
+                "--exact",
+                "raft::storage::tests::crash::crash_child",
+                "--nocapture",
+            ])
             .env(CHILD_DIR, dir.path())
             .env(CHILD_FATAL, fatal.to_string())
             .output()
@@ -327,7 +334,7 @@ fn sigkill_at_every_operation() {
             .get(acknowledged.len())
             .map(|step| after(&wanted, step));
         let sealer = Sealer::open(dir.path(), false, None).unwrap();
-        let problems = survey(dir.path(), &sealer).problems;
+        let problems = check_integrity(dir.path(), &sealer).problems;
         assert_eq!(problems, [], "operation {fatal}");
         let db = StateDb::open(dir.path()).unwrap();
         let found = observe(&db).unwrap();

@@ -30,7 +30,7 @@ const ALONE: &str = "SWARM_MEASURES_DATABASE";
 
 #[test]
 fn a_large_database_does_not_stay_in_memory() {
-    alone("raft::memory_test::measured", ALONE, "1");
+    alone("raft::storage::tests::memory::measured", ALONE, "1");
 }
 
 #[test]

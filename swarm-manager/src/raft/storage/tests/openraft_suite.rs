@@ -7,7 +7,7 @@ use openraft::{
 
 use super::fixture::open_with_journal;
 use crate::raft::{
-    node::StateMachine,
+    platform::StateMachine,
     storage::log_store::{self, LogStore},
     types::TypeConfig,
 };

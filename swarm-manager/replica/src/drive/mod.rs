@@ -57,7 +57,7 @@ pub struct Drive<P: Platform> {
 
 /// Why the loop runs its next round.
 enum Wake {
-    Look,
+    Changed,
     Event(Event),
     Ended,
 }
@@ -69,7 +69,7 @@ impl<P: Platform> Drive<P> {
         let mut led: Option<Duration> = None;
         while let Some(term) = self.await_leadership().await {
             tracing::info!(term, "this manager is the leader");
-            let predecessor = self.raft.leader_heard_at().max(led);
+            let predecessor = self.raft.last_leader_contact().max(led);
             if let Err(error) = self.raft.linearize().await {
                 tracing::warn!(%error, "the leadership was lost again before it was confirmed");
                 P::Types::sleep(RETRY_PAUSE).await;
@@ -114,7 +114,7 @@ impl<P: Platform> Drive<P> {
     /// waits for a majority.
     async fn lead(&mut self, predecessor: Option<Duration>) {
         let began = self.raft.uptime();
-        let lately = |heard: &Duration| began.saturating_sub(*heard) < AWAY_AFTER;
+        let lately = |seen: &Duration| began.saturating_sub(*seen) < AWAY_AFTER;
         let mut leader = Leader::new(began, predecessor.filter(lately))
             .with_capacity(self.raft.platform().capacity());
         let mut reports = Reports::default();
@@ -148,13 +148,13 @@ impl<P: Platform> Drive<P> {
                 event = self.events.recv(), if !reports.is_full() => {
                     event.map_or(Wake::Ended, Wake::Event)
                 }
-                changed = applied.changed() => changed.map_or(Wake::Ended, |()| Wake::Look),
-                changed = metrics.changed() => changed.map_or(Wake::Ended, |()| Wake::Look),
-                changed = levels.changed() => changed.map_or(Wake::Ended, |()| Wake::Look),
-                () = sleep::<P>(rest) => Wake::Look,
+                changed = applied.changed() => changed.map_or(Wake::Ended, |()| Wake::Changed),
+                changed = metrics.changed() => changed.map_or(Wake::Ended, |()| Wake::Changed),
+                changed = levels.changed() => changed.map_or(Wake::Ended, |()| Wake::Changed),
+                () = sleep::<P>(rest) => Wake::Changed,
             };
             match wake {
-                Wake::Look => {}
+                Wake::Changed => {}
                 Wake::Event(event) => self.handle(&mut leader, &mut reports, event),
                 Wake::Ended => return,
             }
@@ -229,7 +229,7 @@ impl<P: Platform> Drive<P> {
         let Ok(_alone) = self.raft.changing.try_lock() else {
             return;
         };
-        if let Err(error) = self.raft.settle().await {
+        if let Err(error) = self.raft.leave_joint_config().await {
             tracing::warn!(%error, "an interrupted membership change could not be completed");
             P::Types::sleep(RETRY_PAUSE).await;
             return;
@@ -258,11 +258,11 @@ impl<P: Platform> Drive<P> {
         let (store, this) = (self.raft.store(), self.raft.raft_id());
         let raised = {
             let levels = store.levels();
-            let heard = levels.borrow();
+            let seen = levels.borrow();
             let members = self.raft.members().into_keys();
             let reads = members.map(|id| {
                 let own = (id == this).then_some(level::CURRENT);
-                own.or_else(|| heard.get(&id).copied())
+                own.or_else(|| seen.get(&id).copied())
             });
             level::raise(&store.read(), reads, self.raft.now())
         };
@@ -290,7 +290,7 @@ impl<P: Platform> Drive<P> {
         match fix {
             // The next leader removes this manager from Raft.
             MemberFix::HandOver => match self.raft.hand_over().await {
-                Some(_heir) => Ok(()),
+                Some(_target) => Ok(()),
                 None => Err(ControlError::new(
                     Code::Unavailable,
                     "nobody can take over the leadership of this demoted manager",
