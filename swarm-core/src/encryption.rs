@@ -1,11 +1,13 @@
-//! Encrypted networks: the keys of a node, and those with which it speaks to each other node.
+//! WireGuard key rotation for encrypted networks: a node's keys, and which one it uses with each
+//! peer.
 //!
-//! A node with tasks on an encrypted network has a WireGuard interface with a key of its own. All nodes change to new keys together, step by step.
-//! Each set of keys is an *epoch* with an interface of its own on every node, which speaks only to the others of the same epoch:
+//! A node with tasks on an encrypted network has a WireGuard interface with a key of its own. All
+//! nodes change to new keys together, step by step. Each set of keys is an *epoch* with an
+//! interface of its own on every node, which peers only with the others of the same epoch:
 //!
 //! ```text
 //!   this node's key is old, or another node has one of a later epoch ─► an interface for that epoch, beside the present one
-//!   a node has answered in the later epoch                            ─► packets to this node take the later interface
+//!   a node has a handshake in the later one                           ─► packets to this node take the later interface
 //!   no node needs the earlier epoch any more, or after an hour        ─► the earlier interface is removed
 //! ```
 //!
@@ -23,9 +25,9 @@ use crate::{
 
 /// How long the earlier interface stays at least, if others have one: packets may still be under way.
 const LINGER: Duration = Duration::from_secs(10);
-/// How long it is worth looking often who has answered.
+/// How long after a new key the peers' handshakes are polled frequently.
 const FAST_POLL_PERIOD: Duration = Duration::from_mins(1);
-/// How long nodes that do not answer are waited for.
+/// How long peers without a handshake are waited for.
 const PEER_TIMEOUT: Duration = Duration::from_hours(1);
 /// Epochs further ahead of the others are ignored, or a single node could end the counting.
 const MAX_EPOCH_LEAD: u64 = 10_000;
@@ -73,11 +75,11 @@ pub enum Step {
 /// The state from which a node decides.
 #[derive(Debug, Default)]
 pub struct Situation {
-    /// Whom it has to speak to.
+    /// Its peers.
     pub needs: Needs,
     /// The epochs of its interfaces, with their age.
     pub own: BTreeMap<u64, Duration>,
-    /// Who has answered in which epoch.
+    /// The peers that have completed a handshake, by epoch.
     pub answered: BTreeSet<(u64, NodeId)>,
     /// After what time keys are replaced.
     pub period: Duration,
@@ -85,7 +87,7 @@ pub struct Situation {
     pub is_asked: bool,
 }
 
-/// Which of a node's two interfaces an epoch has: they take turns.
+/// Which of a node's two interfaces an epoch uses: they alternate.
 pub fn turn(epoch: u64) -> u8 {
     u8::from(!epoch.is_multiple_of(2))
 }
@@ -102,7 +104,7 @@ impl Situation {
         };
         if let Some(earlier) = oldest.filter(|oldest| oldest != newest) {
             let peer_epochs = self.peer_epochs();
-            // Others may have gone on from the earlier epoch without hearing of this one's newest.
+            // Peers may have left the earlier epoch without learning of this node's newest.
             let is_alone = !peer_epochs.contains(newest) && peer_epochs.last() > Some(newest);
             let over = self.is_over(earlier, *age).then_some(earlier);
             let over = over.or_else(|| is_alone.then_some(*newest));
@@ -120,7 +122,7 @@ impl Situation {
         })
     }
 
-    /// Whether there is no need to look soon again.
+    /// Whether frequent polling can stop.
     pub fn is_settled(&self) -> bool {
         let Some((newest, age)) = self.own.last_key_value() else {
             return true;
@@ -159,8 +161,8 @@ impl Situation {
             || (age >= LINGER && !is_used())
     }
 
-    /// The epoch in which the node speaks to each other node that has a key: the latest one in which that node has answered. The first time it is the
-    /// latest one that both have.
+    /// The epoch that the node uses with each peer that has a key: the latest one with a completed
+    /// handshake, or at first the latest one that both have.
     pub fn ways(&self) -> BTreeMap<NodeId, u64> {
         let way = |other: &Peer| {
             let keys = other.tunnel_keys.iter().map(|key| key.epoch);

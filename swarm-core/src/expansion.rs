@@ -1,5 +1,6 @@
-//! Templates in the specifications of services, such as `--hostname "{{.Node.Hostname}}-{{.Task.Slot}}"`, and in secrets and
-//! configs. Managers check them when a service is created, and agents fill them in for each task. The names are Docker's.
+//! Templates in service specs, such as `--hostname "{{.Node.Hostname}}-{{.Task.Slot}}"`, and in
+//! secrets and configs. Managers validate them when a service is created, and agents expand them
+//! for each task. The placeholders are Docker's.
 
 use alloc::{
     borrow::ToOwned,
@@ -103,7 +104,7 @@ impl Context<'_> {
     }
 }
 
-/// Fills in templates that share one limit of work, however many they are.
+/// Expands templates that share one work budget, however many they are.
 struct Expander {
     data: Value,
     budget: Budget,
@@ -189,7 +190,7 @@ const NAME: &str = "expansion";
 
 fn text(content: &FileData) -> Result<&str, String> {
     let read = core::str::from_utf8(content.bytes());
-    read.map_err(|_| "the content is not text in UTF-8".to_owned())
+    read.map_err(|_| "the content is not valid UTF-8".to_owned())
 }
 
 /// What SwarmKit adds to the functions of Go's templates.

@@ -54,7 +54,7 @@ pub(crate) fn duration(value: &str) -> Option<Duration> {
     Some(wait.min(NO_END))
 }
 
-/// Whether tasks that wait so long still belong to this node.
+/// Whether tasks with this wait time are still pinned to the node.
 pub(crate) fn is_home(node: &Node, wait: Duration, now: Timestamp) -> bool {
     let is_lost = node.status.state == NodeState::Down && now.since(node.status.since) >= wait;
     node.spec.availability != Availability::Drain && !is_lost

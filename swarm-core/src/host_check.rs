@@ -1,5 +1,4 @@
-//! Judges whether a host is fit to be a node, for `swarm-agent check`. Every finding that is not
-//! in order says what to do.
+//! The preflight checks of `swarm-agent check`. Every warning and failure says what to do.
 
 use alloc::{
     format,
@@ -67,7 +66,7 @@ pub struct Host {
     pub interfaces: Vec<Interface>,
     /// Where the host's routes lead, with their interfaces.
     pub routes: Vec<(Subnet, String)>,
-    /// The subnets that the swarm's networks have, or will be cut from.
+    /// The subnets that the swarm's networks have, or will be allocated from.
     pub subnets: Vec<Subnet>,
     /// Whether the kernel's clock is disciplined, as by NTP.
     pub clock_synchronised: bool,
@@ -265,7 +264,7 @@ fn xdp(host: &Host) -> Outcome {
     let fast = host.interfaces.iter().filter(|it| it.gains_by_xdp);
     let fast = list(fast.map(|it| it.name.clone()));
     match (fast.is_empty(), host.uses_xdp) {
-        (true, _) => ok("no driver here is known to gain by it"),
+        (true, _) => ok("no NIC driver here is known to benefit from it"),
         (false, true) => ok(format!("used on {fast}")),
         (false, false) => outcome(
             Verdict::Ok,

@@ -171,7 +171,7 @@ fn is_domain(text: &str) -> bool {
     ) && port.is_none_or(is_port)
 }
 
-/// The path with Docker's `library` folder where it is left out; the error is the reason.
+/// The path with Docker's `library` directory where it is left out; the error is the reason.
 fn complete_path(domain: &str, path: &str) -> Result<String, &'static str> {
     if path.bytes().any(|byte| byte.is_ascii_uppercase()) {
         return Err("repository name must be lowercase");

@@ -3,7 +3,7 @@
 //!
 //! ```text
 //!   a manager joins                    ─► refused if it reads less than the cluster's level
-//!   every answer tells what is read    ─► once all members read a higher level, the leader raises the cluster's
+//!   every reply reports its level      ─► once all members read a higher level, the leader raises the cluster's
 //!   a write that needs a higher level  ─► refused until then
 //! ```
 //!
@@ -26,7 +26,7 @@ use crate::{
 /// The first release of each level, beginning with level 1. The last one is this release.
 const RELEASES: [&str; 3] = ["0.1.0", "0.2.0", "0.3.0"];
 
-/// The level of the first release, which did not know levels: it never tells one.
+/// The level of the first release, which reports none.
 pub const FIRST: FeatureLevel = FeatureLevel(1);
 /// The highest level that this release reads.
 pub const CURRENT: FeatureLevel = FeatureLevel(3);
@@ -35,10 +35,11 @@ const _: () = assert!(
     "one row for each level"
 );
 
-/// The first level with secrets and configs, and with what else is asked about below.
+/// The first level with secrets and configs, and with the other features that are checked below.
 const FILES: FeatureLevel = FeatureLevel(2);
 
-/// The first level whose agents have the kernel merge what other nodes send, see [`swarm_common::maps::PEER_MERGES`].
+/// The first level whose agents apply GRO to what other nodes send, see
+/// [`swarm_common::maps::PEER_MERGES`].
 pub const MERGING: FeatureLevel = FeatureLevel(2);
 
 /// The first level whose nodes tell each other which task has a connection, see [`swarm_common::mac::Search`].
@@ -115,7 +116,7 @@ pub fn needed_for_logs(driver: Option<&LogDriver>) -> FeatureLevel {
     }
 }
 
-/// The level that a manager or agent tells; 0 stands for a release that tells none.
+/// The level that a manager or agent reports; 0 stands for a release that reports none.
 pub fn told(level: u32) -> FeatureLevel {
     FeatureLevel(level).max(FIRST)
 }
@@ -178,8 +179,8 @@ pub fn not_yet(what: &str, needed: FeatureLevel) -> ControlError {
     ControlError::new(Code::FailedPrecondition, text)
 }
 
-/// Raises the cluster's level to the highest one that all `members` read; `None` if that is the present one, or if a member
-/// has not told what it reads.
+/// Raises the cluster's level to the highest one that all `members` support; `None` if that is the
+/// current one, or if a member has not reported its level.
 pub fn raise(
     store: &Store,
     members: impl IntoIterator<Item = Option<FeatureLevel>>,

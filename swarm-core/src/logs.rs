@@ -1,4 +1,5 @@
-//! Log drivers: checks what a user asks of one, with Docker's texts, and prepares it for the node that runs the container.
+//! Log drivers: validates their options, with Docker's error texts, and prepares them for the node
+//! that runs the container.
 
 use alloc::{borrow::ToOwned, collections::BTreeMap, format, string::String, vec::Vec};
 use core::net::Ipv6Addr;

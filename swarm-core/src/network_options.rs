@@ -71,7 +71,7 @@ pub fn check_network(options: &BTreeMap<String, String>) -> Result<(), String> {
             }
             ENCRYPTED if !is_encrypted(options) && !matches!(value.as_str(), "false" | "0") => {
                 return Err(format!(
-                    "invalid value {value:?} of the network option {ENCRYPTED}: expected is none, true or false"
+                    "invalid value {value:?} of the network option {ENCRYPTED}: expected no value, true or false"
                 ));
             }
             MTU | ENCRYPTED => {}

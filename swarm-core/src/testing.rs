@@ -130,7 +130,7 @@ pub(crate) struct Cluster {
     pub(crate) tasks_made: u64,
     /// How tasks fare on their nodes.
     pub(crate) conduct: Conduct,
-    /// Nodes whose agents do not answer.
+    /// Nodes whose agents do not respond.
     pub(crate) silent: Vec<NodeId>,
     /// Nodes whose kernels are not programmed.
     pub(crate) stuck: Vec<NodeId>,

@@ -1,18 +1,20 @@
-//! What the labels of a service say about its connections. Docker has no options for this, and every client can set labels.
+//! The `swarm.traffic.*` labels, which configure a service's load balancing and access control.
+//! Docker has no options for this, and every client can set labels.
 //!
 //! | label | effect |
 //! |---|---|
 //! | `swarm.traffic.affinity=client-ip` | all connections of a client's address reach the same task |
-//! | `swarm.traffic.return=direct` | the task's node answers the client itself, not through the node that the client speaks to |
+//! | `swarm.traffic.return=direct` | direct server return (DSR): replies bypass the ingress node |
 //! | `swarm.traffic.prefer=local` | a node gives connections to its own tasks of the service as long as it has one |
-//! | `swarm.traffic.translate=connect` | tasks' TCP sockets are connected to a backend itself, so that their packets need no translation |
+//! | `swarm.traffic.translate=connect` | socket-level load balancing: tasks' TCP sockets connect straight to a backend |
 //! | `swarm.traffic.drain-timeout=30s` | a task is stopped after this time even if some nodes still send it new connections |
 //! | `swarm.traffic.allow=10.0.0.0/8,192.0.2.7` | only these sources reach the service's published ports |
 //! | `swarm.traffic.allow.8080=...`, `swarm.traffic.allow.53/udp=...` | the same for one published port, instead of the list above |
 //!
 //! A node may have the label `swarm.traffic.weight=3`: its tasks then get three times as many connections as others.
 //!
-//! A label that begins like these and is none of them is refused: a list with a spelling mistake would protect nothing.
+//! An unknown label with this prefix is refused: a list with a spelling mistake would protect
+//! nothing.
 
 use alloc::{
     collections::{BTreeMap, BTreeSet},
@@ -30,7 +32,7 @@ use crate::model::{
 const PREFIX: &str = "swarm.traffic.";
 /// Behind [`PREFIX`]: all connections of a client reach the same task.
 const AFFINITY: &str = "affinity";
-/// Behind [`PREFIX`]: the way of answers to clients of published ports.
+/// Behind [`PREFIX`]: the return path of replies to clients of published ports.
 const RETURN: &str = "return";
 /// The value of [`RETURN`].
 const DIRECT: &str = "direct";
@@ -38,7 +40,7 @@ const DIRECT: &str = "direct";
 const PREFER: &str = "prefer";
 /// The value of [`PREFER`].
 const LOCAL: &str = "local";
-/// Behind [`PREFIX`]: when the virtual address is translated.
+/// Behind [`PREFIX`]: when the VIP is translated.
 const TRANSLATE: &str = "translate";
 /// The value of [`TRANSLATE`].
 const CONNECT: &str = "connect";
@@ -72,10 +74,10 @@ pub enum InvalidRule {
         "label {0} is not supported on a node, only {PREFIX}{WEIGHT} with a number from 1 to {MAX_WEIGHT}"
     )]
     OfNode(String),
-    /// There is one other way.
+    /// The only value is `direct`.
     #[error("label {PREFIX}{RETURN}: {0:?} is not supported, only \"{DIRECT}\"")]
     Return(String),
-    /// There is one other moment.
+    /// The only value is `connect`.
     #[error("label {PREFIX}{TRANSLATE}: {0:?} is not supported, only \"{CONNECT}\"")]
     Translation(String),
     /// Clients of published ports have their sockets elsewhere.
@@ -105,10 +107,10 @@ pub enum InvalidRule {
         "label {0} belongs to the service, not to its containers: use --label, or labels below deploy in a stack"
     )]
     OfContainer(String),
-    /// Only ports of the mesh have two ways.
+    /// DSR applies only to ports of the routing mesh.
     #[error("label {PREFIX}{RETURN} needs a port that is published with ingress mode")]
     NothingReturned,
-    /// Without a virtual address, clients choose the task themselves.
+    /// Without a VIP, clients choose the task themselves.
     #[error(
         "label {PREFIX}{0} needs a network or a port that is published with ingress mode, and can't be used with endpoint mode dnsrr"
     )]
@@ -145,9 +147,9 @@ pub struct Rules {
     pub by_client: bool,
     /// Whether a node prefers its own tasks of the service.
     pub prefer_local: bool,
-    /// Whether answers of published ports go straight to the client.
+    /// Whether published ports use direct server return (DSR).
     pub direct: bool,
-    /// Whether the virtual address is translated when a socket connects.
+    /// Whether socket-level load balancing is used: the VIP is translated at `connect`.
     pub at_connect: bool,
     /// How long a task that is to stop waits for the nodes to take it out of service, if not the usual time.
     pub drain_timeout: Option<Duration>,
@@ -258,7 +260,7 @@ pub fn check(spec: &ServiceSpec) -> Result<(), InvalidRule> {
     ports_exist(&spec.annotations.labels, ports)
 }
 
-/// A service has a virtual address on each of its networks. Ports in ingress mode are on the ingress network.
+/// A service has a VIP on each of its networks. Ports in ingress mode are on the ingress network.
 fn has_vip(spec: &ServiceSpec) -> bool {
     let endpoint = spec.endpoint.as_ref();
     let mode = endpoint.map_or(EndpointMode::Vip, |endpoint| endpoint.mode);

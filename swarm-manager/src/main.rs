@@ -1,5 +1,6 @@
-//! The entry point. `swarm-manager daemon` runs a manager, `swarm-manager recover` inspects and repairs its state, and
-//! everything else is the command line.
+//! The entry point. `swarm-manager daemon` runs a manager, `swarm-manager recover` inspects and
+//! repairs its state, and everything else is the command line. Modules import only downwards:
+//! `daemon` and `recover`; then `backup`, `ca` and `raft`; then `clock`.
 #![forbid(unsafe_code)]
 
 mod backup;
@@ -59,7 +60,7 @@ fn main() -> ExitCode {
     let runtime = match tokio::runtime::Runtime::new() {
         Ok(runtime) => runtime,
         Err(error) => {
-            tracing::error!(%error, "the asynchronous runtime cannot start");
+            tracing::error!(%error, "cannot start the async runtime");
             return ExitCode::FAILURE;
         }
     };

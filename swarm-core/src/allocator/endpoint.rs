@@ -1,5 +1,6 @@
-//! The endpoints of services: published ports and one virtual address per network, the ingress network's first. Nodes get one
-//! address on the ingress network, from which their own processes reach published ports.
+//! Service endpoints: published ports and one VIP per network, the ingress network's first. Each
+//! node gets one address on the ingress network, from which its own processes reach published
+//! ports.
 
 use alloc::vec::Vec;
 
@@ -42,8 +43,9 @@ pub(super) fn meshed(ports: &[crate::model::PortConfig]) -> bool {
     modes.any(|mode| mode == PublishMode::Ingress)
 }
 
-/// Gives a service its ports and virtual addresses; what it has and still needs stays. A failure leaves the draft as it
-/// was: a moved cursor alone would be written to Raft, and each write makes the leader try again.
+/// Gives a service its ports and VIPs; what it has and still needs stays. A failure leaves the
+/// draft as it was: a moved cursor alone would be written to Raft, and each write makes the leader
+/// try again.
 pub(crate) fn allocate_service(
     draft: &mut Draft<'_>,
     id: &ServiceId,

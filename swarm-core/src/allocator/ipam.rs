@@ -1,5 +1,6 @@
-//! Subnets of networks, and addresses inside them. Subnets are cut from the cluster's pools in order. Addresses are allocated
-//! in ascending order from a cursor, so a freed address is used again only after the cursor has passed all others.
+//! IP address management (IPAM). Subnets are allocated from the cluster's pools in order. Addresses
+//! are allocated in ascending order from a cursor, so a freed address is reused only after the
+//! cursor has passed all others.
 
 use alloc::vec::Vec;
 use core::net::Ipv4Addr;
@@ -28,7 +29,7 @@ pub fn clashing_network<'a>(
     })
 }
 
-/// Whether no further subnet can be cut from the pools.
+/// Whether no further subnet can be allocated from the pools.
 pub fn pool_is_exhausted(store: &Store) -> bool {
     let taken: Vec<Subnet> = store.networks().flat_map(subnets).collect();
     store

@@ -1,6 +1,7 @@
-//! Gives networks their subnet and VNI, services their virtual addresses and ports, tasks and nodes their addresses.
-//! Allocations are fields of the objects themselves, so they are replicated and survive a change of leader. The store's indexes
-//! say which addresses, identifiers and ports are taken; an address is free when no live object holds it.
+//! The allocator: subnets and VNIs for networks, VIPs and ports for services, addresses for tasks
+//! and nodes. Allocations are fields of the objects themselves, so they are replicated and survive
+//! a leader change. The store's indexes say which addresses, VNIs and ports are in use; an address
+//! is free when no live object holds it.
 
 mod endpoint;
 mod ipam;

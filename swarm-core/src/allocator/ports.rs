@@ -1,5 +1,5 @@
-//! Published ports. A port number that the user names is used if no other service has it; without one, the service gets the next
-//! free port from 30000 that no process of a node has.
+//! Published ports. A requested port is used if no other service has it. Otherwise the service gets
+//! the next free port from 30000 that no host process has bound.
 
 use super::AllocationError;
 use crate::{

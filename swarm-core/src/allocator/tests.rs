@@ -151,7 +151,7 @@ fn plain_dns_has_no_virtual_address() {
 fn freed_addresses_come_back_only_after_the_cursor_has_gone_round() {
     let mut cluster = Cluster::new(&["n1"]);
     let network = small_network(&mut cluster, "192.168.0.0/29");
-    // Six hosts: gateway .1, virtual address .2, tasks .3 to .6.
+    // Six hosts: gateway .1, VIP .2, tasks .3 to .6.
     let mut spec = service_spec("web", 1);
     spec.task.networks = [attach(&network)].into();
     let id = cluster.create(spec).unwrap();

@@ -1,5 +1,5 @@
-//! Decisions about identity: the form of join tokens, which callers may make which calls, and when a certificate is renewed.
-//! The shells make keys, signatures and hashes.
+//! The policy of the certificate authority: join tokens, authorisation of calls, certificate
+//! renewal and root rotation. The shells make keys, signatures and hashes.
 
 mod removed;
 mod renewal;
@@ -152,7 +152,7 @@ fn from_base36(text: &str) -> Option<[u8; 32]> {
 /// Groups of calls that are allowed or refused together.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Method {
-    /// Reading the root certificate. A joining node asks for it before it trusts anybody.
+    /// Reading the root certificate. A joining node requests it before it trusts any peer.
     CaGetRoot,
     /// Getting a first certificate with a join token.
     CaIssue,
@@ -160,7 +160,7 @@ pub enum Method {
     CaRenew,
     /// The session of an agent.
     DispatcherSession,
-    /// Publishing log lines, which agents do when somebody has subscribed to them.
+    /// Publishing log lines, which agents do while a client is subscribed.
     LogsPublish,
     /// Reading log lines of tasks.
     LogsSubscribe,

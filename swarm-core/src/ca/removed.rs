@@ -1,6 +1,6 @@
-//! Removed nodes whose certificates may still be valid. A certificate names a node and its role, and stays valid after the node
-//! was removed or demoted. A manager that does not have the current list of nodes (it was away, or is joining) refuses the nodes
-//! in this list. An entry is dropped when every certificate of its node has expired, so the list does not grow without bound.
+//! Rejects certificates of removed and demoted nodes, which stay valid until they expire. A manager
+//! without the current node list (it was offline, or is joining) uses the blocklist
+//! [`RemovedNodes`](crate::model::RemovedNodes).
 
 use crate::{
     id::NodeId,
@@ -49,8 +49,8 @@ mod tests {
     use crate::model::RemovedNodes;
     use crate::{
         control::{
-            ClusterUpdate, RootChange, TokenRotation, add_node, force_new_cluster, forget_newcomer,
-            remove_node, set_manager, update_cluster,
+            ClusterUpdate, RootChange, TokenRotation, add_node, force_new_cluster, remove_node,
+            remove_unjoined_node, set_manager, update_cluster,
         },
         model::ManagerStatus,
         store::Transaction,
@@ -163,7 +163,7 @@ mod tests {
         let by_operator: Removal =
             |world| remove_node(&world.store, &id("n2"), true, world.now).unwrap();
         let newcomer: Removal =
-            |world| forget_newcomer(&world.store, &id("n2"), world.now).unwrap();
+            |world| remove_unjoined_node(&world.store, &id("n2"), world.now).unwrap();
         for removal in [by_operator, newcomer] {
             let mut world = World::new(&["n1"]);
             let joined = add_node(&world.store, new_node("n2", Role::Worker), world.now);

@@ -1,5 +1,5 @@
-//! When a node renews its certificate: at a random moment between 50 % and 80 % of its lifetime, and soon when its issuer or key
-//! has to change. After a failure it tries again, with growing, jittered pauses.
+//! Certificate renewal: at a random moment between 50 % and 80 % of the lifetime, and early when
+//! the issuer or key has to change. Failures are retried with exponential backoff and jitter.
 
 use core::time::Duration;
 

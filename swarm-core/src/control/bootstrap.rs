@@ -25,7 +25,7 @@ pub struct InitRequest {
     pub spec: ClusterSpec,
     /// Pools of overlay subnets; empty means the default pool.
     pub default_address_pools: Vec<Subnet>,
-    /// Prefix length of subnets cut from the pools.
+    /// Prefix length of subnets allocated from the pools.
     pub subnet_size: u8,
     /// UDP port of the data path.
     pub data_path_port: u16,

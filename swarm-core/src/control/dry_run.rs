@@ -1,5 +1,5 @@
-//! Where the tasks of a service would run, for somebody who has not created it yet. The controllers of the leader decide about a copy
-//! of the state, so the answer is what would happen if nothing else changes.
+//! Dry run of `service create`: where the tasks would be scheduled. The leader's controllers run on
+//! a copy of the store, so the result is what would happen if nothing else changes.
 
 use alloc::{
     borrow::ToOwned as _,
@@ -148,7 +148,7 @@ fn describe(world: &Store, placements: &Placements, id: &ServiceId) -> Preview {
             endpoint: service.endpoint.clone(),
             ..Task::default()
         };
-        // A node with a task is asked about a further one only if one waits for it.
+        // A node that has a task is checked for a further one only if one is pending.
         let is_asked = preview.waiting > 0 && !service.spec.mode.is_per_node();
         let nodes = world.nodes();
         let nodes = nodes.filter(|node| is_asked || !placed.contains_key(&node.id));

@@ -1,5 +1,7 @@
-//! Requests of users. Each is checked against the store and becomes a transaction or a refusal. The texts are Docker's, because
-//! people and scripts know them. Placement and addresses are not decided here: the leader's controllers do that after the
+//! The control API: each user request is checked against the store and becomes a transaction or an
+//! error. The error texts are Docker's, because people and scripts know them. There is one module
+//! for each kind of object; `validate` checks specs, and `status` computes what responses show
+//! beyond the stored objects. The leader allocates addresses and schedules tasks after the
 //! transaction is committed.
 
 mod bootstrap;

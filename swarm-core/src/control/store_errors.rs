@@ -1,4 +1,4 @@
-//! What the store refuses, in the words that users read.
+//! Converts the store's errors to Docker's error messages.
 
 use alloc::format;
 

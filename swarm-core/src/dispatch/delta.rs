@@ -1,4 +1,4 @@
-//! What an agent does with its assignment set.
+//! Applies deltas to an agent's assignment set.
 
 use alloc::{
     collections::{BTreeMap, BTreeSet},

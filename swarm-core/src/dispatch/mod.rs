@@ -1,5 +1,6 @@
-//! Assignments: what each node must run and know, sent as a snapshot and deltas. Sessions and heartbeats are in
-//! `leader::Leader`.
+//! The dispatcher's data: the assignments that each node needs, sent as a snapshot and deltas.
+//! `feed` computes them on the leader, `delta` applies them on the agent. Sessions and heartbeats
+//! are in `leader::Leader`.
 
 mod assignment;
 mod feed;

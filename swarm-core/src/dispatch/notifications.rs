@@ -1,5 +1,6 @@
-//! Tasks that have ended, although the assignments say that they serve. Without managers the assignments stay as they are, so the task's node
-//! takes it out of service by itself and tells the other nodes.
+//! Notifications between agents about tasks that have ended although the assignments list them as
+//! serving. Without managers the assignments do not change, so the task's node withdraws it from
+//! load balancing and notifies its peers.
 
 use alloc::{
     collections::{BTreeMap, BTreeSet},
@@ -10,10 +11,11 @@ use core::{net::Ipv4Addr, time::Duration};
 use super::{Assignment, AssignmentKey, Assignments, EndpointInfo, Phase};
 use crate::id::{NodeId, TaskId};
 
-/// How long a notice counts. Its sender repeats it, and may restart within this time. A forged notice does no lasting harm.
+/// Lifetime of a notification. Its sender repeats it, and may restart within this time. A forged
+/// one does no lasting harm.
 const VALID_FOR: Duration = Duration::from_secs(30);
 
-/// What a node has to tell the others.
+/// What a node sends to its peers.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Notice {
     /// Its tasks that have ended and still get connections.
@@ -23,7 +25,8 @@ pub struct Notice {
 }
 
 impl Notice {
-    /// The notice of the node with these assignments. It is empty once the managers know of every end.
+    /// The notification of the node with these assignments. It is empty once the managers know of
+    /// every ended task.
     pub fn of(set: &Assignments, has_ended: impl Fn(&TaskId) -> bool) -> Self {
         let ended = serving(set).filter(|(task, _)| has_ended(task));
         let tasks: BTreeSet<TaskId> = ended.map(|(task, _)| task.clone()).collect();
@@ -34,12 +37,13 @@ impl Notice {
     }
 }
 
-/// The tasks of other nodes that have ended, each with the uptime at which that was heard last.
+/// Ended tasks of other nodes, each with the uptime of the last notification about it.
 #[derive(Debug, Default)]
 pub struct Heard(BTreeMap<TaskId, Duration>);
 
 impl Heard {
-    /// Takes a notice. A node speaks only for its own tasks. Returns whether one of them has to be taken out of service.
+    /// Handles a notification. A node is trusted only about its own tasks. Returns whether one of
+    /// them has to be withdrawn from load balancing.
     pub fn hear(
         &mut self,
         set: &Assignments,
@@ -57,7 +61,7 @@ impl Heard {
         self.0.len() > before
     }
 
-    /// Forgets notices that were not repeated. Returns whether there were any.
+    /// Expires notifications that were not repeated. Returns whether there were any.
     pub fn expire(&mut self, uptime: Duration) -> bool {
         let before = self.0.len();
         self.0
@@ -71,7 +75,8 @@ impl Heard {
     }
 }
 
-/// The assignments in which tasks that have ended get no connections and are in no answer for a service's name.
+/// The assignments in which ended tasks get no connections and are in no DNS reply for a service's
+/// name.
 pub fn withdraw(set: &Assignments, has_ended: impl Fn(&TaskId) -> bool) -> Assignments {
     let mut set = set.clone();
     for item in set.values_mut() {

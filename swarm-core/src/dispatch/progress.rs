@@ -1,4 +1,4 @@
-//! Which state of the store the kernel of one node reflects, as far as the node's session knows.
+//! Tracks, for one session, which store index the node's kernel has programmed.
 
 /// The progress of one session. Each delta carries the index of the store that it was made from, and the agent acknowledges that index
 /// when its kernel's maps hold the delta.
@@ -31,8 +31,9 @@ impl Progress {
         self.acknowledged = index;
     }
 
-    /// The index that the node's kernel reflects, if the leader's loop waits for it and does not know it. The loop waits for nodes to reach
-    /// `awaited` at most. Most changes of the store make nobody wait, and then no session reports anything.
+    /// The index that the node's kernel has programmed, if the leader's loop waits for it and does
+    /// not know it. The loop waits for nodes to reach `awaited` at most. Most changes of the store
+    /// cause no wait, and then no session reports anything.
     pub fn news(&mut self, awaited: u64) -> Option<u64> {
         let reached = self.reached();
         let is_news = self.reported < awaited.min(reached);

@@ -1,4 +1,4 @@
-//! What nodes get to see of the store's objects: the items of which assignment sets consist.
+//! Converts store objects to the items of an assignment set.
 
 use alloc::{collections::BTreeSet, string::String, vec::Vec};
 use core::net::Ipv4Addr;

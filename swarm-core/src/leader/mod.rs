@@ -7,7 +7,8 @@
 //!                              └────────────── transaction through Raft, applied by every manager ◄──────────┘
 //! ```
 //!
-//! A dirty object stays dirty until a look at it has nothing to write, so a transaction that was refused is decided again.
+//! A dirty object stays dirty until a pass over it has nothing to write, so a transaction that was
+//! refused is decided again.
 
 mod reports;
 mod session;
@@ -101,8 +102,9 @@ impl Proposed {
 }
 
 impl Leader {
-    /// The state of a manager that begins to lead. Here and below, `uptime` is the time since any fixed moment by a clock that nobody
-    /// sets. `predecessor` is the uptime at which the previous leader was last heard from, if that was shortly before.
+    /// The state of a manager that becomes the leader. Here and below, `uptime` is read from a
+    /// monotonic clock. `predecessor` is the uptime of the last contact with the previous leader,
+    /// if that was recent.
     pub fn new(uptime: Duration, predecessor: Option<Duration>) -> Self {
         Self {
             sessions: session::Sessions::new(uptime, predecessor),

@@ -1,6 +1,6 @@
-//! One pass of the controllers over all dirty objects. Networks and nodes come first. Then the
-//! services take turns: each goes through the orchestrator, the allocator and the scheduler before
-//! the next one begins, and sees the decisions of the earlier ones.
+//! One reconciliation pass over all dirty objects. Networks and nodes come first. Then each service
+//! goes through the orchestrator, the allocator and the scheduler before the next one begins, and
+//! sees the decisions about the earlier ones.
 
 use alloc::{collections::BTreeMap, vec::Vec};
 use core::{mem::take, time::Duration};

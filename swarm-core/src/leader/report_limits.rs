@@ -1,5 +1,5 @@
-//! What an agent may have written to the replicated log. Every manager stores it, so a worker whose agent is broken or in foreign hands
-//! must not be able to fill their disks.
+//! Size limits for what agents report. Every manager stores it in the Raft log, so a faulty or
+//! compromised worker must not be able to fill their disks.
 
 use alloc::{format, string::String, vec::Vec};
 

@@ -1,6 +1,7 @@
-//! Reports of agents. One transaction carries the reports of many nodes, so that ten thousand starting tasks cost a few writes
-//! instead of ten thousand. After a quiet time a few reports are written at once, as many as a starting task makes; then they are collected
-//! and written together every 100 ms. Heartbeats are never written.
+//! Batching of agents' reports. One transaction carries the reports of many nodes, so ten thousand
+//! starting tasks cost a few writes. After an idle period a short burst is written immediately, as
+//! many reports as a starting task makes; then batches are written every 100 ms. Heartbeats are
+//! never written.
 
 use alloc::{collections::BTreeMap, vec::Vec};
 use core::{net::IpAddr, time::Duration};
@@ -56,10 +57,10 @@ impl Report {
     }
 }
 
-/// Decides when collected reports are written: each write uses up one of a few, and every 100 ms give one back.
+/// Rate limit for writes of reports: a token bucket that gains one token every 100 ms.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Pace {
-    /// When all are there again.
+    /// When the bucket is full again.
     full: Option<Timestamp>,
 }
 
@@ -75,10 +76,10 @@ impl Pace {
         self.full = Some(now + self.missing(now) + BATCH_INTERVAL);
     }
 
-    /// The time until all are there again.
+    /// The time until the bucket is full.
     fn missing(&self, now: Timestamp) -> Duration {
         let missing = self.full.map_or(Duration::ZERO, |full| full.since(now));
-        // More than all of them are only missing if the clock was set back.
+        // More tokens than the bucket holds are missing only if the clock was set back.
         if missing > BATCH_INTERVAL * BURST {
             Duration::ZERO
         } else {

@@ -1,4 +1,5 @@
-//! Sessions of agents: which nodes are connected, and which are late.
+//! Agent sessions and failure detection: which nodes are connected, and which have missed their
+//! heartbeats.
 //!
 //! An agent sends a heartbeat every tenth of the cluster's heartbeat period, but not more often than every 500 ms. A node is
 //! down after five missed heartbeats: 2.5 s with Docker's default period of 5 s. There are five exceptions:
@@ -42,9 +43,10 @@ const MIN_HEARTBEAT_INTERVAL: Duration = Duration::from_millis(500);
 const MISSED_HEARTBEATS: u32 = 5;
 /// Heartbeat periods within which a node must reconnect after its session was closed or the leader changed.
 const GRACE_PERIODS: u32 = 3;
-/// How often the leader looks at the sessions, at least.
+/// Longest interval between two checks of the sessions.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
-/// The most time that counts between two looks. Longer than [`CHECK_INTERVAL`], so that a busy processor does not slow down the detection.
+/// The most time that counts between two checks. Longer than [`CHECK_INTERVAL`], so that a busy CPU
+/// does not slow down failure detection.
 const MAX_TICK: Duration = Duration::from_secs(1);
 /// An agent that has been starting for so long hangs, or dies again and again. Its tasks are better off elsewhere.
 const MAX_STARTUP: Duration = Duration::from_mins(2);
@@ -98,11 +100,11 @@ pub struct Opening {
     pub relay: Option<NodeId>,
 }
 
-/// Measures the time during which the leader listens. A leader that was suspended, or waited for its disk, has not heard the heartbeats of
-/// that time, and would take every node for dead.
+/// Measures the time during which the leader can receive heartbeats. A leader that was suspended,
+/// or blocked on its disk, has missed those of that time and would mark every node as down.
 #[derive(Clone, Copy, Debug, Default)]
 struct ActiveClock {
-    /// The manager's uptime at the last look.
+    /// The manager's uptime at the last tick.
     last_tick: Duration,
     /// The time that counts.
     counted: Duration,
@@ -133,7 +135,7 @@ pub enum Left {
     ForGood,
 }
 
-/// What the leader knows of a manager that does not answer.
+/// What the leader knows of an unresponsive manager.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Lost {
     /// Nothing arrives from its host.
@@ -148,18 +150,20 @@ pub(super) struct Sessions {
     clock: ActiveClock,
     /// When this manager began to lead. All times here are by `clock`.
     began: Duration,
-    /// When the previous leader was last heard from, if that was shortly before.
+    /// When the previous leader was last in contact, if that was shortly before.
     predecessor: Option<Duration>,
-    /// Whether the nodes of the previous leader have been looked at.
+    /// Whether the nodes of the previous leader have been checked.
     took_over: bool,
     /// When the last session was opened.
     last_opened: Duration,
-    /// Nodes whose managers do not answer the leader.
+    /// Nodes whose managers do not respond the leader.
     lost_managers: BTreeMap<NodeId, Lost>,
-    /// Nodes without a session whose hosts have refused a connection to their manager since they were heard from. So they are starting again.
+    /// Nodes without a session whose hosts have refused a connection to their manager since the
+    /// last contact. So they are restarting.
     refused: BTreeSet<NodeId>,
     nodes: BTreeMap<NodeId, Session>,
-    /// No node is late before this time. The leader takes a step after every heartbeat, so a look at all nodes in each would cost their square.
+    /// No deadline expires before this time. The leader takes a step after every heartbeat, so
+    /// checking all nodes in each would have quadratic cost.
     next_check: Duration,
 }
 
@@ -171,11 +175,11 @@ struct Session {
     relay: Option<NodeId>,
     /// Whether the node had a session with the previous leader until that was lost.
     is_expected: bool,
-    /// Whether the node has got more time because its manager was lost.
+    /// Whether the deadline was extended because the node's manager was lost.
     is_extended: bool,
     /// When an agent first said that it is starting, since the last heartbeat.
     starting_since: Option<Duration>,
-    /// When the node counts as down unless it is heard from.
+    /// When the node is marked as down unless a heartbeat arrives.
     deadline: Duration,
 }
 
@@ -200,7 +204,7 @@ impl Sessions {
         self.nodes.remove(node);
     }
 
-    /// Marks late nodes as down. Returns how long it takes until the next look.
+    /// Marks late nodes as down. Returns the time until the next check.
     pub(super) fn detect(&mut self, draft: &mut Draft<'_>, uptime: Duration) -> Option<Duration> {
         let at = self.clock.tick(uptime);
         if at < self.next_check {
@@ -306,7 +310,7 @@ impl Sessions {
         (session.is_expected && at < others_return.min(give_up)).then_some(others_return)
     }
 
-    /// Whether the manager that forwards the node's session does not answer the leader.
+    /// Whether the manager that forwards the node's session does not respond the leader.
     fn has_lost_relay(&self, node: &NodeId) -> bool {
         let session = self.nodes.get(node);
         let relay = session.and_then(|session| session.relay.as_ref());
@@ -359,7 +363,7 @@ impl Leader {
         };
     }
 
-    /// Takes the nodes whose managers do not answer this leader at present.
+    /// Takes the nodes whose managers do not respond this leader at present.
     pub fn note_lost_managers(&mut self, lost: BTreeMap<NodeId, Lost>) {
         let refused = lost.iter().filter(|(_, lost)| **lost == Lost::Refused);
         let refused = refused.map(|(node, _)| node.clone());
@@ -457,7 +461,7 @@ pub(super) fn take_status(draft: &mut Draft<'_>, node: &NodeId, id: &TaskId, sta
 /// When the task began to run, if its node reports that now.
 fn first_run(task: &Task, next: &TaskStatus, now: Timestamp) -> Option<Started> {
     if task.status.state == TaskState::Running {
-        // An earlier version of the program stored the task's start without noting the time.
+        // An earlier release stored the task's start without noting the time.
         return Some(Started {
             seen: task.meta.updated_at,
             reported: task.status.timestamp,

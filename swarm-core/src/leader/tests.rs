@@ -235,7 +235,8 @@ fn a_node_that_lost_its_manager_has_time_to_find_another_one() {
     }
 }
 
-/// The next leader knows when the previous one was last heard from, and so when the sessions with it ended.
+/// The next leader knows when the previous one was last in contact, and so when the sessions with
+/// it ended.
 #[test]
 fn the_lost_leaders_host_is_down_as_soon_as_any_other_and_the_rest_stay_ready() {
     let mut cluster = Cluster::new(&["n1", "n2", "n3"]);

@@ -16,9 +16,9 @@ mod step;
 #[cfg(test)]
 mod tests;
 
-/// The answer of a locked manager to every request except unlocking. Docker's text.
+/// The response of a locked manager to every request except unlocking. Docker's text.
 pub const LOCKED: &str = "Swarm is encrypted and needs to be unlocked before it can be used. Please use \"docker swarm unlock\" to unlock it.";
-/// The answer to an unlock key of a manager that is not locked. Docker's text.
+/// The response to an unlock key of a manager that is not locked. Docker's text.
 pub const NOT_LOCKED: &str = "swarm is not locked";
 
 pub use key::{InvalidUnlockKey, KeyId, ManagerLock, NamedKey, SecretKey};

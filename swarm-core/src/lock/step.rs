@@ -1,4 +1,4 @@
-//! Decides the next step by which a manager brings its disk in line with the cluster's lock.
+//! The next step that reconciles a manager's keys on disk with the cluster's autolock setting.
 
 use alloc::{collections::BTreeSet, vec::Vec};
 
@@ -26,7 +26,8 @@ impl KeyRing {
         }
     }
 
-    /// The ring with new keys in front. Somebody who knew the old unlock key cannot read what is written from now on.
+    /// The ring with new keys in front. The old unlock key cannot decrypt what is written from now
+    /// on.
     #[must_use]
     pub fn renewed(&self, rng: &mut dyn Random) -> Self {
         let mut ring = self.clone();
@@ -82,7 +83,7 @@ pub enum Step {
         /// Whether to add new keys first, see [`KeyRing::renewed`].
         renew: bool,
     },
-    /// Seal everything again that is sealed with another key than the first data key.
+    /// Seal everything again that is sealed with a key other than the first data key.
     Reseal,
     /// Remove these keys from `seal.key`.
     Forget {

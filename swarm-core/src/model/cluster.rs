@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use super::{Annotations, FIRST_VNI, LogDriver, Meta};
 use crate::{id::ClusterId, lock::ManagerLock, model::FIRST_DYNAMIC_PORT, model::RemovedNodes};
 
-/// Default pool from which overlay subnets are cut (Docker's default).
+/// Default pool from which overlay subnets are allocated (Docker's default).
 pub const DEFAULT_ADDRESS_POOL: Subnet = Subnet {
     address: Ipv4Addr::new(10, 0, 0, 0),
     prefix_len: 8,
@@ -43,9 +43,10 @@ pub struct Cluster {
     pub lock: ManagerLock,
     /// Removed nodes whose certificates may still be valid.
     pub removed: RemovedNodes,
-    /// Pools that overlay subnets are cut from, in order of use. Empty means [`DEFAULT_ADDRESS_POOL`].
+    /// Pools that overlay subnets are allocated from, in order of use. Empty means
+    /// [`DEFAULT_ADDRESS_POOL`].
     pub default_address_pools: Vec<Subnet>,
-    /// Prefix length of the subnets cut from the pools.
+    /// Prefix length of the subnets allocated from the pools.
     pub subnet_size: u8,
     /// UDP port of the data path on every node.
     pub data_path_port: u16,
@@ -164,7 +165,7 @@ pub struct RootCa {
     /// Root certificate, PEM.
     #[debug(skip)]
     pub cert_pem: String,
-    /// Root key, PEM (PKCS #8). The manager encrypts it on disk and removes it from every answer.
+    /// Root key, PEM (PKCS #8). The manager encrypts it on disk and removes it from every response.
     #[debug(skip)]
     pub key_pem: String,
     /// SHA-256 of the root certificate's PEM text as 64 hex digits; the token's second part encodes it in base 36.

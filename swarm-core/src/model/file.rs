@@ -17,7 +17,7 @@ use crate::id::FileId;
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
 pub enum FileKind {
-    /// The content is shown to nobody but the containers that use it.
+    /// The content is shown only to the containers that use it.
     #[default]
     Secret,
     /// The content is shown to users.
@@ -154,7 +154,8 @@ pub struct FileReference {
 }
 
 impl FileReference {
-    /// The absolute path in the container. A relative target begins at Docker's folder for the kind.
+    /// The absolute path in the container. A relative target begins at Docker's directory for the
+    /// kind.
     pub fn path(&self, kind: FileKind) -> String {
         let mut parts = match kind {
             FileKind::Secret if !self.target.starts_with('/') => alloc::vec!["run", "secrets"],

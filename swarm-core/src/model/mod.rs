@@ -56,9 +56,10 @@ pub struct Meta {
     pub created_at: Timestamp,
     /// When the object was last stored.
     pub updated_at: Timestamp,
-    /// The last version that had another specification: a change that was requested from it, or from an older one, comes too
-    /// late. For a new object, an index before its first version. `None` if an earlier version of the program stored the
-    /// object; then only the current version is known to have the current specification.
+    /// The last version that had another specification: a change that was requested from it, or
+    /// from an older one, comes too late. For a new object, an index before its first version.
+    /// `None` if an earlier release stored the object; then only the current version is known to
+    /// have the current specification.
     pub older_spec: Option<Version>,
 }
 

@@ -58,7 +58,7 @@ pub struct IpamConfig {
     pub gateway: Option<Ipv4Addr>,
     /// The part of the subnet from which tasks and services get their addresses. `None` means all of it.
     pub range: Option<Subnet>,
-    /// Addresses that nobody gets, by the name of their user.
+    /// Addresses that are never allocated, by the name of their user.
     pub reserved: BTreeMap<String, Ipv4Addr>,
 }
 

@@ -139,9 +139,9 @@ impl Node {
 pub struct NodeDescription {
     /// The host's name.
     pub hostname: String,
-    /// Operating system and processor.
+    /// Operating system and CPU architecture.
     pub platform: Platform,
-    /// Processors and memory of the host.
+    /// CPUs and memory of the host.
     pub resources: Resources,
     /// What the host has besides, as its operator says.
     pub generic_resources: Vec<GenericResource>,
@@ -151,9 +151,10 @@ pub struct NodeDescription {
     pub engine_labels: Labels,
     /// Certificate facts shown in `node inspect`.
     pub tls: NodeTls,
-    /// The highest feature level that the agent knows. Agents of the first release tell none.
+    /// The highest feature level that the agent supports. Agents of the first release report none.
     pub feature_level: FeatureLevel,
-    /// Ports that processes of the host have, in order. There a published port does not lead to its service.
+    /// Ports that host processes have bound, in order. There a published port does not reach its
+    /// service.
     pub held_ports: Vec<HeldPort>,
     /// What an operator should know about the host. `node inspect` shows it in the status.
     pub warnings: Vec<String>,
@@ -168,7 +169,7 @@ pub struct NodeDescription {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct TunnelKey {
-    /// Nodes speak to each other with keys of the same epoch.
+    /// Peers use keys of the same epoch with each other.
     pub epoch: u64,
     /// The UDP port on which the node waits for packets that were encrypted with it.
     pub port: u16,
@@ -176,7 +177,7 @@ pub struct TunnelKey {
     pub key: String,
 }
 
-/// A port on which a process of the host receives.
+/// A port that a host process has bound.
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
@@ -194,11 +195,11 @@ impl fmt::Display for HeldPort {
     }
 }
 
-/// Operating system and processor.
+/// Operating system and CPU architecture.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Platform {
-    /// Processor as `uname -m` prints it, e.g. `x86_64`.
+    /// CPU architecture as `uname -m` prints it, e.g. `x86_64`.
     pub architecture: String,
     /// `linux`.
     pub os: String,

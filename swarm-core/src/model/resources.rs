@@ -27,11 +27,11 @@ pub struct ResourceRequirements {
     pub generic_reservations: Vec<GenericResource>,
 }
 
-/// Amounts of processor time and memory.
+/// Amounts of CPU time and memory.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Resources {
-    /// Processor time in billionths of a core.
+    /// CPU time in billionths of a core.
     pub nano_cpus: i64,
     /// Memory in bytes.
     pub memory_bytes: i64,

@@ -39,8 +39,8 @@ impl Subnet {
         !self.mask()
     }
 
-    /// The lowest and the highest host part that somebody can have: neither the subnet's own address nor the broadcast address. With
-    /// `part`, a smaller subnet of this one, only those of `part`.
+    /// The lowest and the highest assignable host part: neither the network address nor the
+    /// broadcast address. With `part`, a smaller subnet of this one, only those of `part`.
     pub fn hosts_in(self, part: Option<Self>) -> (u32, u32) {
         let part = part.unwrap_or(self);
         let first = u32::from(part.address) & self.last_host();

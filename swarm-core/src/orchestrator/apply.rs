@@ -1,4 +1,4 @@
-//! Carries out decisions on the draft: makes tasks, releases and stops them.
+//! Applies a plan to the draft: creates, releases and stops tasks.
 
 use alloc::{borrow::ToOwned as _, collections::BTreeMap, vec::Vec};
 

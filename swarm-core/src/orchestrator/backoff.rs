@@ -1,4 +1,4 @@
-//! How fast tasks are replaced.
+//! Restart delay and exponential backoff.
 //!
 //! The pause between the end of a task and the start of its replacement is the policy's delay. When tasks of a slot end
 //! early several times in a row, the pause grows: 1 s after the second, doubled with each further one, at most a minute.
@@ -23,7 +23,8 @@ const MAX_BACKOFF: Duration = Duration::from_mins(1);
 const MAX_SUCCESS_STREAK: u32 = 4;
 
 impl Plan {
-    /// Whether `pause` has passed since `from`. If not, the service is looked at again when it has.
+    /// Whether `pause` has passed since `from`. If not, the service is reconciled again when it
+    /// has.
     pub(super) fn has_passed(&mut self, from: Timestamp, pause: Duration, now: Timestamp) -> bool {
         let end = now.end_of_pause(from, pause);
         if let Some(end) = end {

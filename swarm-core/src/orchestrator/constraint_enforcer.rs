@@ -1,5 +1,5 @@
-//! Takes tasks off nodes that no longer meet the service's constraints. The task's status gives this reason, and the task ends as
-//! rejected.
+//! The constraint enforcer: evicts tasks from nodes that no longer meet the service's constraints.
+//! The task's status gives this reason, and the task ends as rejected.
 
 use super::{
     Context,

@@ -1,7 +1,9 @@
-//! The slots of a service that a look has to consider, so that the cost of a change does not grow with the number of replicas.
+//! Tracks which slots of a service need reconciling, so that the cost of a change does not grow
+//! with the number of replicas.
 //!
-//! A slot *rests* if its one task runs where it should. Nothing happens to it until its tasks, its node or the service change, or an update comes to it.
-//! Decisions that depend on all slots, such as scaling and the end of an update, are still made by a look at all of them.
+//! A slot is *stable* if its one task runs where it should. Nothing happens to it until its tasks,
+//! its node or the service change, or an update comes to it. Decisions that depend on all slots,
+//! such as scaling and the end of an update, are still made by a pass over all of them.
 
 use alloc::{collections::BTreeSet, vec::Vec};
 
@@ -16,27 +18,28 @@ use crate::{
     store::Draft,
 };
 
-/// What the leader remembers of a service's slots. It is void when the service or the cluster's settings change.
+/// What the leader remembers of a service's slots. It is invalid when the service or the cluster's
+/// settings change.
 #[derive(Debug, Default)]
 pub(crate) struct SlotTracker {
     is_global: bool,
     /// All tasks of the service.
     tasks: BTreeSet<(SlotKey, TaskId)>,
-    /// Slots that have changed, or do not rest.
+    /// Slots that have changed, or are not stable.
     dirty: BTreeSet<SlotKey>,
-    /// Slots that rest.
+    /// Stable slots.
     stable: BTreeSet<SlotKey>,
     /// Those of them that wait for their turn in an update.
     outdated: BTreeSet<SlotKey>,
 }
 
-/// The part of a service that one look considers.
+/// The slots of a service that one pass considers.
 #[derive(Debug)]
 pub(super) struct SlotSubset {
     pub(super) keys: BTreeSet<SlotKey>,
     /// The committed tasks in these slots.
     tasks: Vec<TaskId>,
-    /// How many other slots there are. All of them rest.
+    /// How many other slots there are. All of them are stable.
     pub(super) others: usize,
 }
 
@@ -96,7 +99,8 @@ impl SlotTracker {
         }
     }
 
-    /// Sorts the slots of a look. Those that the plan changes stay dirty, because its transaction may be refused.
+    /// Classifies the slots of a pass. Those that the plan changes stay dirty, because its
+    /// transaction may be refused.
     pub(super) fn learn(&mut self, context: Context<'_>, slots: &Slots<'_>, plan: &Plan) {
         self.dirty = &plan.created | &slots.with_removed;
         if self.is_global {
@@ -118,7 +122,7 @@ impl SlotTracker {
     }
 }
 
-/// The task of a slot that rests.
+/// The task of a stable slot.
 fn stable_task<'t>(context: Context<'_>, slot: &Slot<'t>, plan: &Plan) -> Option<&'t Task> {
     let (task, earlier) = slot.tasks.split_last()?;
     let is_stable = task.status.state == TaskState::Running

@@ -1,6 +1,8 @@
-//! Keeps each service's tasks as its specification wants them. One function per service looks at its tasks (`tracker` says at which) and
-//! decides what to create, stop, release and forget. It is level-triggered: called again on the same state it decides
-//! the same, so it does not matter how often or why it runs.
+//! Reconciles each service's tasks with its spec. One pass examines the tasks of a service
+//! (`dirty_slots` says which) and decides what to create, stop, release and delete. It is
+//! level-triggered: the same state gives the same decisions, however often or why it runs. `mode`
+//! has the rules of each service mode, `restart` and `update` replace tasks, `barrier` drains them
+//! before they stop, and `apply` writes the resulting plan.
 //!
 //! A *slot* is one wanted place: a number of a replicated service, or a node of a global one. A slot holds one task after
 //! another, because a restart or an update makes a new task beside the old one.
@@ -78,7 +80,7 @@ impl NewTask {
 #[derive(Debug, Default)]
 struct Plan {
     actions: Vec<Action>,
-    /// When to look at the service again even if nothing happens.
+    /// When to reconcile the service again even if nothing happens.
     wake: Option<Timestamp>,
     /// Slots that get a new task.
     created: BTreeSet<SlotKey>,
@@ -115,7 +117,7 @@ impl Plan {
     }
 }
 
-/// What decisions look at beside the service's tasks.
+/// The inputs of a pass besides the service's tasks.
 #[derive(Clone, Copy)]
 struct Context<'c> {
     draft: &'c Draft<'c>,
@@ -138,10 +140,10 @@ impl Context<'_> {
     }
 }
 
-/// What is left to wait for after a look at a service.
+/// What is left to wait for after a pass.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Reconciled {
-    /// When to look at the service again even if nothing happens.
+    /// When to reconcile the service again even if nothing happens.
     pub(crate) wake: Option<Timestamp>,
     /// The nodes that have yet to take tasks out of traffic.
     pub(crate) waits: Vec<Wait>,
@@ -205,7 +207,7 @@ fn decide(
     }
     let slots = Slots::of(dirty_slots::tasks(draft, &service.id, None), service);
     let plan = decide_all(context, &slots);
-    // While a service is scaled, the next look is at all slots again.
+    // While a service is scaled, the next pass covers all slots again.
     let is_worth_it =
         !service.spec.mode.is_job() && plan.created.is_empty() && !plan.changes_service();
     *tracker = is_worth_it.then(|| SlotTracker::new(draft, service));

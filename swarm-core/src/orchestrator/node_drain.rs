@@ -1,5 +1,6 @@
-//! Nodes that are drained, or no longer meet the constraints: the tasks of a replicated service leave them as many at a time as the
-//! service's updates replace. Each one runs until its replacement does.
+//! Moves the tasks of a replicated service off nodes that are drained or no longer meet the
+//! constraints, with the parallelism of the service's updates. Each task runs until its replacement
+//! does.
 //!
 //! A task is stopped first if its replacement
 //! - must not run beside it, because both write to the same files,

@@ -19,7 +19,7 @@ use crate::{
 /// How long a node may be down before its tasks are given up.
 const ORPHAN_TIMEOUT: Duration = Duration::from_hours(24);
 
-/// Ends the tasks whose node will not report again. Returns when to look at the others again.
+/// Orphans the tasks whose node will not report again. Returns when to check the others again.
 pub(super) fn mark_orphaned(
     draft: &mut Draft<'_>,
     id: &ServiceId,

@@ -1,9 +1,10 @@
 //! What happens when a task ends or loses its node: its slot gets a replacement if the restart policy allows one.
 //!
-//! A task that ended by itself is replaced after a pause, see [`pace`]. Its replacement is created at once with the desired
-//! state Ready, so that its node pulls the image during the pause, and is released when the pause is over and the old task
-//! has stopped. A replacement that ends during its pause is itself replaced only when the pause is over; otherwise an image
-//! that does not exist would make new tasks as fast as nodes can reject them.
+//! A task that ended by itself is replaced after a pause, see [`backoff`]. Its replacement is
+//! created at once with the desired state Ready, so that its node pulls the image during the pause,
+//! and is released when the pause is over and the old task has stopped. A replacement that ends
+//! during its pause is itself replaced only when the pause is over; otherwise an image that does
+//! not exist would make new tasks as fast as nodes can reject them.
 //!
 //! A task that lost its node (down, shutting down, drained, removed, constraints) did not fail: it is always replaced, without a pause. On a node that
 //! still works it may stay for a while, see [`super::node_drain`]. If the node was down and returns before the replacement runs, it keeps the task.
@@ -117,7 +118,8 @@ pub(super) fn has_lost_node(context: Context<'_>, task: &Task) -> bool {
     loss(context, task).is_some()
 }
 
-/// Looks after one slot: replaces what ended or lost its node, and releases replacements whose pause is over.
+/// Reconciles one slot: replaces what ended or lost its node, and releases replacements whose delay
+/// is over.
 pub(super) fn reconcile_slot(
     context: Context<'_>,
     key: &SlotKey,

@@ -1,4 +1,4 @@
-//! What an update does about tasks for which there is no room.
+//! How an update treats new tasks that the scheduler cannot place.
 //!
 //! - With start-first, the old task is stopped first if it alone keeps the new one from a node.
 //! - A slot that was waiting for room before the update does not hold the update up.

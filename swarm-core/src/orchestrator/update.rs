@@ -156,7 +156,7 @@ pub(super) fn decide(context: Context<'_>, slots: &[(&SlotKey, &Slot<'_>)], plan
     progress.complete(context, plan);
 }
 
-/// How many slots one look at the service may begin to update.
+/// How many slots one pass may begin to update.
 pub(super) fn max_batch(service: &Service) -> usize {
     match Phase::of(service, Timestamp::default()).map(|phase| phase.config(service).parallelism) {
         None => 0,
@@ -453,5 +453,5 @@ impl Progress<'_> {
     }
 }
 
-/// Largest number of slots that one look at a service begins to update.
+/// Largest number of slots that one pass begins to update.
 const MAX_BATCH: usize = 500;

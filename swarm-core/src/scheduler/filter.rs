@@ -125,7 +125,7 @@ impl Filters {
     }
 }
 
-/// One name for each processor architecture: Docker's and the kernel's differ.
+/// One name for each CPU architecture: Docker's and the kernel's differ.
 fn canonical(name: &str) -> String {
     let lower = name.to_ascii_lowercase();
     match lower.as_str() {

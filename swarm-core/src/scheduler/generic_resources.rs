@@ -1,4 +1,5 @@
-//! User-defined resources: which items of a node a task gets. An item belongs to one task at a time.
+//! Generic resources (`--generic-resource`): which items of a node a task claims. An item belongs
+//! to one task at a time.
 
 use alloc::{
     collections::{BTreeMap, BTreeSet},

@@ -1,5 +1,5 @@
-//! The tasks and resources in use on each node, updated with each changed task, so that the scheduler need not look at every task of
-//! the cluster. Volatile: a new leader builds it from the store.
+//! The tasks and resources in use on each node, updated incrementally so that the scheduler need
+//! not scan every task. Volatile: a new leader rebuilds it from the store.
 
 use alloc::{collections::BTreeMap, vec::Vec};
 

@@ -23,8 +23,8 @@ use crate::{
 /// not depend on the size of the cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Capacity {
-    /// Number of objects, at least 1. Each node hears of every transaction with a task for it, so a
-    /// service of many tasks is placed faster in few transactions.
+    /// Number of objects, at least 1. Each node gets a delta for every transaction with a task for
+    /// it, so a service of many tasks is placed faster in few transactions.
     pub objects: usize,
     /// Approximate bytes, at least 1. A Raft entry must fit into one message between managers, and
     /// each task contains a copy of its service's specification.

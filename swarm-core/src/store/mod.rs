@@ -2,11 +2,13 @@
 //! either all of its changes are made or none. The version of an object is the Raft index of its last write. A snapshot
 //! contains the index and the objects; everything else is computed from them.
 //!
-//! **Frozen.** Managers of different releases apply the same log. If one of them accepted a transaction that another one
-//! refused, their states would differ permanently. [`Store::apply`] must therefore treat a transaction the same way in every
-//! release. For this reason the folder imports only data types ([`crate::model`], [`crate::id`], [`crate::time`]) and no
-//! decision that may change. A rule that has to change needs a new feature level (`docs/internals/releases.md`). Two tests guard this:
-//! one checks the imports, the other applies the logs of all releases, with their refused transactions.
+//! **Frozen.** Managers of different releases apply the same log. If one of them accepted a
+//! transaction that another one refused, their states would differ permanently. [`Store::apply`]
+//! must therefore treat a transaction the same way in every release. For this reason the directory
+//! imports only data types ([`crate::model`], [`crate::id`], [`crate::time`]) and no decision that
+//! may change. A rule that has to change needs a new feature level (`docs/internals/releases.md`).
+//! Two tests guard this: one checks the imports, the other applies the logs of all releases, with
+//! their refused transactions.
 
 mod change;
 mod draft;
@@ -41,7 +43,7 @@ use crate::{
 /// How many recent changes are kept for [`Store::changes_since`]: a few seconds of the quickest growth. Each takes some 200 bytes.
 const RECENT_CHANGES: usize = 16_384;
 
-/// An applied change without the object. It tells the leader which objects to look at again.
+/// An applied change without the object. The leader marks the object as dirty.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Touched {
     /// Raft index of the change.
@@ -302,8 +304,8 @@ impl Store {
         }
     }
 
-    /// The objects that changed after the entry `index`. `None` if the list does not reach back that far; then every object has
-    /// to be looked at.
+    /// The objects that changed after the entry `index`. `None` if the list does not reach back
+    /// that far; then every object has to be examined.
     pub fn changes_since(&self, index: u64) -> Option<impl Iterator<Item = &Touched>> {
         let newer = self
             .recent

@@ -7,8 +7,8 @@
 //!   create service on n ─► checked: n is there          ─► committed second: the service could never run
 //! ```
 //!
-//! These rules are frozen, like everything in this folder (see [`crate::store`]). All other conditions for a request belong to
-//! [`crate::control`], which also has the messages for users.
+//! These rules are frozen, like everything in this directory (see [`crate::store`]). All other
+//! conditions for a request belong to [`crate::control`], which also has the messages for users.
 
 use alloc::{collections::BTreeMap, string::String, vec::Vec};
 

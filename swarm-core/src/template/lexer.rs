@@ -1,4 +1,4 @@
-//! Cuts a template into text and the tokens of its actions.
+//! Splits a template into text and the tokens of its actions.
 
 use alloc::{borrow::ToOwned, format, string::String, vec::Vec};
 
@@ -37,7 +37,7 @@ pub(super) enum TokenKind {
     RightParen,
 }
 
-/// Cuts the whole template.
+/// Tokenises the whole template.
 pub(super) fn tokens(source: &str) -> Result<Vec<Token>, TemplateError> {
     let mut lexer = Lexer {
         source,

@@ -8,7 +8,7 @@ use super::{
 };
 use crate::limits::MAX_TEMPLATE_DEPTH;
 
-/// A piece of a template.
+/// A node of the syntax tree.
 #[derive(Debug, Clone)]
 pub(super) enum Node {
     Text(String),

@@ -124,8 +124,8 @@ pub struct Health {
 }
 
 impl Health {
-    /// The health of a container that was started by an earlier agent. Probes that failed then do not count: nobody knows how
-    /// long ago that was. `was_healthy` tells whether one has ever succeeded.
+    /// The health of a container that an earlier agent started. Probes that failed then do not
+    /// count, because their age is unknown. `was_healthy` is whether one has ever succeeded.
     pub fn resumed(was_healthy: bool) -> Self {
         Self {
             status: if was_healthy {

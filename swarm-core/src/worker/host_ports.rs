@@ -1,5 +1,6 @@
-//! Decides when a node tells the managers which ports its processes have. What it tells is written to Raft and concerns every node, so
-//! a process that restarts every few seconds, or one that opens thousands of ports, must not be heard each time.
+//! Debounces a node's reports of the ports that its host processes have bound. A report is written
+//! to Raft and concerns every node, so a process that restarts every few seconds, or opens
+//! thousands of ports, must not cause one each time.
 
 use alloc::{
     collections::{BTreeMap, BTreeSet},
@@ -9,13 +10,14 @@ use core::time::Duration;
 
 use crate::{model::HeldPort, time::Timestamp};
 
-/// How long a process must have a port before it is told.
+/// How long a port must be bound before it is reported.
 const BOUND_DEBOUNCE: Duration = Duration::from_secs(2);
-/// How long a port must be free before that is told: longer than most processes take to restart.
+/// How long a port must be free before that is reported: longer than most processes take to
+/// restart.
 const FREED_DEBOUNCE: Duration = Duration::from_secs(10);
 /// Shortest time between two reports.
 const MIN_INTERVAL: Duration = Duration::from_secs(10);
-/// Most ports that are told, the lowest ones.
+/// Most ports that are reported, the lowest ones.
 const MAX_PORTS: usize = 256;
 
 /// What is known of a port.
@@ -25,7 +27,7 @@ struct Seen {
     last: Timestamp,
 }
 
-/// The ports that processes have had lately, and what the managers were told.
+/// The recently bound ports, and the last report.
 #[derive(Debug, Default)]
 pub struct HeldPortReports {
     seen: BTreeMap<HeldPort, Seen>,
@@ -34,7 +36,7 @@ pub struct HeldPortReports {
 }
 
 impl HeldPortReports {
-    /// Takes in the ports that processes have now. Returns all that the managers are to know, if that has changed.
+    /// Takes the ports that are bound now. Returns the new report, if one is due.
     pub fn look(&mut self, held: &BTreeSet<HeldPort>, now: Timestamp) -> Option<Vec<HeldPort>> {
         for port in held {
             let seen = self.seen.entry(*port).or_insert(Seen {
@@ -45,7 +47,7 @@ impl HeldPortReports {
         }
         self.seen
             .retain(|_port, seen| now.since(seen.last) < FREED_DEBOUNCE);
-        // Nothing is known before the first look, so what it finds counts at once.
+        // Nothing is known before the first scan, so its result is reported immediately.
         let is_first = self.reported_at.is_none();
         let settled = self.seen.iter();
         let settled: Vec<HeldPort> = settled

@@ -11,8 +11,8 @@ use crate::{
     traffic,
 };
 
-/// A notice is sent after half a second and repeated a second later. The rest is for the peers to
-/// program their maps.
+/// A notification is sent after half a second and repeated a second later. The rest is for the
+/// peers to program their maps.
 const NOTIFICATION_TIME: Duration = Duration::from_secs(3);
 /// Time beyond the grace period for SIGKILL and the clean-up. Only a containerd that does not
 /// respond, or a process in uninterruptible sleep, needs more.

@@ -1,5 +1,5 @@
-//! The steps by which an agent brings a task to its desired state, the health of its container, whether it serves, and when the agent tells of its host's
-//! ports.
+//! The agent's decisions about its tasks: the state machine, health checks, readiness and graceful
+//! stops, and when to report the host's bound ports.
 
 mod health;
 mod host_ports;

@@ -1,5 +1,5 @@
-//! When a task without a health check can serve: when its processes listen on the ports to which connections are sent. The wait is
-//! bounded, because nobody knows whether a process will ever listen.
+//! Readiness of a task without a health check: it is ready when it listens on the ports that
+//! receive connections. The wait has a timeout, because a process may never listen.
 
 use alloc::{collections::BTreeSet, format, string::String, vec::Vec};
 use core::{ops::RangeInclusive, time::Duration};
@@ -10,9 +10,9 @@ use crate::model::{NodeNetwork, Protocol, Task};
 const LISTEN_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long one published port may stay closed after another one has opened. Some services publish ports that they do not use.
 const REMAINING_PORTS_TIMEOUT: Duration = Duration::from_secs(3);
-/// How long a task is waited for of which nobody knows whether it serves at all.
+/// The timeout for a task that is not known to be a server.
 const UNKNOWN_SERVER_TIMEOUT: Duration = Duration::from_secs(1);
-/// After this time the user is told what the task waits for.
+/// After this time the task's status says what it waits for.
 const REPORT_AFTER: Duration = Duration::from_secs(5);
 /// So many consecutive ports are a pool, as for RTP, TURN or passive FTP. A process opens them on
 /// demand, so nothing waits for them.
@@ -61,14 +61,15 @@ pub struct Listening {
 /// Consecutive ports.
 type Run = (Protocol, RangeInclusive<u16>);
 
-/// What a look at the task's sockets tells.
+/// The result of a readiness check.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Look {
     /// The task serves.
     Serves,
     /// It may serve later. The text tells the user what it waits for; it is empty at first.
     NotYet(String),
-    /// It was waited for long enough. The text tells the user which published ports are closed; it is empty if there are none.
+    /// The wait timed out. The text names the published ports that are closed; it is empty if there
+    /// are none.
     TooLate(String),
 }
 
@@ -104,7 +105,7 @@ impl Listening {
         })
     }
 
-    /// Judges the ports that are open after this time.
+    /// Checks the ports that are open after this time.
     pub fn look(&mut self, open: OpenPorts<'_>, waited: Duration) -> Look {
         let closed: Vec<_> = self
             .published

@@ -1,10 +1,12 @@
-//! What a planned stop waits for on the task's own node, before the stop signal and after the end of the processes.
+//! Draining of a task's sockets on its own node, before the stop signal and after its processes
+//! have exited.
 //!
 //! The barrier ensures that no node sends the task a new SYN. It says nothing about connections whose SYN has arrived already. Their
 //! handshake may wait for a distant client, or they may wait in the queue of a busy server. Most servers close their listener at the stop
 //! signal, and the kernel then resets both kinds.
 //!
-//! A server ends when it has written its last answer. The kernel sends that answer afterwards, and needs the task's interfaces for it.
+//! A server ends when it has written its last response. The kernel sends it afterwards, and needs
+//! the task's interfaces for it.
 
 use core::time::Duration;
 

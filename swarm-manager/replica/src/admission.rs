@@ -1,6 +1,7 @@
-//! Decides whose Raft messages a manager accepts (`docs/internals/consensus.md`, rule 9). A valid certificate is not enough, because it
-//! outlives the membership it was issued for. Somebody who misuses an old one could depose the leader with a vote request, or
-//! write entries of their own. Messages from a node that is known to be removed are always refused.
+//! Admission of Raft messages (`docs/internals/consensus.md`, rule 9). A valid certificate is not
+//! enough, because it outlives the membership it was issued for. An attacker with an old one could
+//! depose the leader with a vote request, or append entries. Messages from a node that is known to
+//! be removed are always rejected.
 
 use swarm_core::id::NodeId;
 
@@ -27,12 +28,12 @@ pub enum Message {
 /// How the sender of a message relates to a membership.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Sender {
-    /// The membership has this Raft number, and it belongs to this node.
+    /// The membership has this Raft ID, and it belongs to this node.
     Member,
-    /// The membership has this Raft number, but it belongs to another node.
+    /// The membership has this Raft ID, but it belongs to another node.
     Impostor,
-    /// The membership does not have this Raft number. The sender may have joined or been removed since; a manager that was
-    /// offline cannot tell which.
+    /// The membership does not have this Raft ID. The sender may have joined or been removed since;
+    /// a manager that was offline cannot tell which.
     NonMember,
 }
 
@@ -41,7 +42,7 @@ enum Sender {
 pub(crate) struct Admission {
     /// The Raft members as this manager knows them.
     pub(crate) membership: Membership,
-    /// Whether this manager has not heard from any leader in its membership for a long time.
+    /// Whether this manager has long had no contact with a leader in its membership.
     pub(crate) silence: bool,
     /// Whether the sender is known to have been removed.
     pub(crate) removed: bool,

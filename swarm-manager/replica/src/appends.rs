@@ -1,5 +1,7 @@
-//! The leader's messages to one follower. After each commit openraft sends a message without entries, only to say so. Messages go one after the
-//! other, so the next write would wait for its answer, although that write's own message says the same.
+//! Coalesces the leader's `AppendEntries` requests to one follower. After each commit openraft
+//! sends an empty request, only to advance the commit index. Requests are sent one at a time, so
+//! the next write would wait for its reply, although that write's own request carries the same
+//! index.
 
 use std::time::Duration;
 
@@ -21,11 +23,11 @@ use crate::types::Types;
 /// How long a message without entries waits for the next one. A follower applies the last of a series of writes so much later.
 const LINGER: Duration = Duration::from_millis(2);
 
-/// A follower's answers, as openraft takes them.
+/// A follower's replies, in openraft's form.
 pub type Answers<'s, C> =
     BoxFuture<'s, Result<BoxStream<'s, Result<StreamAppendResult<C>, RPCError<C>>>, RPCError<C>>>;
 
-/// Sends the messages that are needed, each after the answer to the one before.
+/// Sends the messages that are needed, each after the reply to the one before.
 pub fn send<C: Types>(
     follower: &mut impl RaftNetworkV2<C>,
     messages: impl Stream<Item = AppendEntriesRequest<C>> + Send + Unpin + 'static,

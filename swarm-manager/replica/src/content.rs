@@ -39,7 +39,7 @@ pub fn read_store(mut input: impl Read) -> io::Result<Store> {
     let header: ContentHeader = ciborium::from_reader(&mut input).map_err(unread)?;
     if header.version != CONTENT_VERSION {
         let text = format!(
-            "the snapshot has format {}, but this program reads only format {CONTENT_VERSION}; a newer release wrote it",
+            "the snapshot has format {}, but this release reads only format {CONTENT_VERSION}; a newer release wrote it",
             header.version
         );
         return Err(io::Error::new(io::ErrorKind::InvalidData, text));

@@ -1,6 +1,6 @@
-//! The Raft part of a manager: it applies entries to the store, leads, writes, joins and leaves. The manager program runs this
-//! code with an encrypted disk and gRPC. The simulator in `tests/sim` runs the same code with simulated disks, networks and
-//! time.
+//! The Raft part of a manager: it applies entries to the store, leads, writes, joins and leaves.
+//! The manager binary runs this code with an encrypted disk and gRPC. The simulator in `tests/sim`
+//! runs the same code with simulated disks, networks and time.
 //!
 //! ```text
 //!   calls ─► write ─► node ─► openraft ─► log ─► LogDisk

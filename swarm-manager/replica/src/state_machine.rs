@@ -90,9 +90,10 @@ impl<S: Snapshots> StateMachine<S> {
         self.shared.clone()
     }
 
-    /// Applies a transaction to the store. Removed nodes are written to the disk before anybody learns that the transaction is
-    /// applied. After a restart the store is that of the last snapshot, and the messages of nodes removed since then must be
-    /// refused even before the log is replayed.
+    /// Applies a transaction to the store. Removed nodes are synced to the disk before the
+    /// transaction is announced as applied. After a restart the store is that of the last snapshot,
+    /// and the messages of nodes removed since then must be refused even before the log is
+    /// replayed.
     async fn change(&self, index: u64, transaction: Transaction) -> io::Result<Reply> {
         let now = transaction.now;
         let removes = removes_nodes(&transaction).then_some(now);

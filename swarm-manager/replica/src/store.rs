@@ -188,7 +188,7 @@ impl SharedStore {
         self.changes.subscribe()
     }
 
-    /// Tells what a transaction changed, if anybody listens.
+    /// Publishes what a transaction changed, if there are subscribers.
     pub(crate) fn publish(&self, at: Timestamp, events: Vec<Event>) {
         if self.changes.receiver_count() > 0 {
             let events = events.into();

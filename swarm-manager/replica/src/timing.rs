@@ -8,9 +8,10 @@ pub const WRITE_TIMEOUT: Duration = Duration::from_secs(8);
 pub const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(20);
 /// How long a joining manager may take to reply at its advertised address.
 pub const REACH_TIMEOUT: Duration = Duration::from_secs(5);
-/// Heartbeats are frequent, so that a killed leader is replaced within a second. A follower starts an election when it has not
-/// heard from the leader for the maximum election timeout (the leader's lease) plus a random time between minimum and maximum:
-/// 450 to 600 ms in total. The minimum is also the time limit for a vote request, including the sync of the vote to the
+/// Heartbeats are frequent, so that a killed leader is replaced within a second. A follower starts
+/// an election when it has had no contact with the leader for the maximum election timeout (the
+/// leader's lease) plus a random time between minimum and maximum: 450 to 600 ms in total. The
+/// minimum is also the time limit for a vote request, including the sync of the vote to the
 /// follower's disk.
 pub const HEARTBEAT_MS: u64 = 100;
 /// See [`HEARTBEAT_MS`].
@@ -32,11 +33,12 @@ pub const QUORUM_SILENCE: Duration = Duration::from_secs(1);
 pub const QUORUM_CHECK: Duration = Duration::from_millis(250);
 /// No requests are sent to a leader that has been silent for this long. They wait for its next message or for a new leader.
 pub const LEADER_SILENCE: Duration = Duration::from_millis(350);
-/// A manager that has not heard from a known leader for this long also accepts messages from unknown members. This is far
-/// longer than any election.
+/// A manager that has had no contact with a known leader for this long also accepts messages from
+/// unknown members. This is far longer than any election.
 pub const NON_MEMBER_SILENCE: Duration = Duration::from_secs(10);
-/// A manager that has not heard from a known leader for this long may have missed the removal of a member. This is longer than
-/// an election, because elections must not wait for the answers of other managers.
+/// A manager that has had no contact with a known leader for this long may have missed the removal
+/// of a member. This is longer than an election, because elections must not wait for the answers of
+/// other managers.
 pub const AWAY_AFTER: Duration = Duration::from_secs(3);
 /// How long a manager that was offline waits for the others' lists of removed nodes before it votes or accepts messages.
 pub const NEWS_TIMEOUT: Duration = Duration::from_secs(1);
@@ -51,9 +53,10 @@ pub const UNREACHABLE_AFTER: Duration = Duration::from_secs(3);
 pub const LOST_AFTER: Duration = Duration::from_secs(1);
 /// How long a new leader waits for the first replies of the others.
 pub const FIRST_REPLIES_TIMEOUT: Duration = Duration::from_secs(1);
-/// How long a hand-over waits for the writes under way. Their callers would not learn whether a write took effect otherwise.
+/// How long a leadership transfer waits for the writes under way. Their callers would not learn
+/// whether a write took effect otherwise.
 pub const WRITE_DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
-/// How long another manager may take to become the leader in a handover.
+/// How long another manager may take to become the leader in a leadership transfer.
 pub const HAND_OVER_TIMEOUT: Duration = Duration::from_secs(2);
 /// A manager can take over the leadership only if it replied within this time.
 pub const TRANSFER_TARGET_CONTACT: Duration = Duration::from_millis(500);

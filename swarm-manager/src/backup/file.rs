@@ -75,7 +75,7 @@ struct Header {
     key_check: String,
 }
 
-/// Writes a backup of `store`, one piece with each call of `send`.
+/// Writes a backup of `store`, one chunk with each call of `send`.
 pub(crate) fn write(
     store: &Store,
     key: &SecretKey,

@@ -1,5 +1,5 @@
-//! Backups: the whole store in one sealed file (`file`), and a new cluster from it (`restore`).
-//! The state is in clear text only in a manager's memory; agent and command line copy sealed bytes.
+//! Backups: the whole store in one sealed file (`file`); `daemon::membership` restores them. The
+//! state is in plaintext only in a manager's memory; agent and command line copy sealed bytes.
 
 pub(crate) mod file;
 #[cfg(test)]
@@ -19,7 +19,7 @@ use crate::clock::now;
 /// A backup as it arrives.
 pub(crate) type Pieces = BoxStream<'static, std::io::Result<Vec<u8>>>;
 
-/// Pieces of a backup that may wait between the thread that handles them and the connection.
+/// Chunks of a backup that may be queued between the thread that handles them and the connection.
 const QUEUED_CHUNKS: usize = 2;
 
 /// Reads the key of a request.
@@ -28,7 +28,7 @@ pub(crate) fn key_of(bytes: Vec<u8>) -> Result<SecretKey, ControlError> {
         .ok_or_else(|| ControlError::new(Code::InvalidArgument, "the key of a backup has 32 bytes"))
 }
 
-/// A backup of `store`, sealed piece by piece as fast as it is read.
+/// A backup of `store`, sealed chunk by chunk as fast as it is read.
 pub(crate) fn stream(
     store: Store,
     key: SecretKey,

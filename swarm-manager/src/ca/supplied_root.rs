@@ -1,4 +1,5 @@
-//! Checks a root certificate from an operator (`swarm ca --rotate --ca-cert --ca-key`) before anything is changed.
+//! Validates a root certificate that an operator supplies (`swarm ca --rotate --ca-cert --ca-key`)
+//! before anything is changed.
 
 use rcgen::{KeyPair, PublicKeyData as _};
 use rustls::pki_types::{PrivateKeyDer, PrivatePkcs8KeyDer, pem::PemObject as _};

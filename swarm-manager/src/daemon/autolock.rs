@@ -82,7 +82,7 @@ pub(crate) async fn keep(manager: Arc<Manager>, running: Arc<Running>) {
             Ok(Progress::Rest) => None,
             Ok(Progress::Wait) => Some(RETRY_PAUSE),
             Err(error) => {
-                tracing::error!(%error, "the keys on disk could not be changed to the cluster's lock");
+                tracing::error!(%error, "cannot apply the cluster's autolock setting to the keys on disk; retrying");
                 Some(RETRY_PAUSE)
             }
         };

@@ -1,4 +1,6 @@
-//! The manager process: its state on disk, its sockets, and how it starts and stops being a member of a swarm.
+//! The manager daemon. [`Manager`] holds its state, and starts and stops Raft. `api` has the gRPC
+//! services, `process` the sockets and the shutdown, `membership` init, join, leave and restore,
+//! and `autolock` the rotation of the disk's keys.
 
 mod api;
 mod autolock;
@@ -284,7 +286,7 @@ impl Manager {
         })
     }
 
-    /// The answer to `Local.Status`.
+    /// The response to `Local.Status`.
     pub(crate) fn state(&self) -> ManagerState {
         let error = self.error.lock().unwrap_or_else(PoisonError::into_inner);
         let Some(running) = self.running.load_full() else {
@@ -515,7 +517,7 @@ impl Manager {
         match StateDb::remove(&self.settings.state_dir) {
             Ok(()) => self.locked.store(false, Ordering::Release),
             Err(error) => {
-                tracing::error!(%error, "the state of the swarm that was left is still on disk");
+                tracing::error!(%error, "cannot delete the state of the swarm that was left; it stays on disk");
                 self.note(Some(error.to_string()));
             }
         }

@@ -36,7 +36,8 @@ const KEEP_ALIVE: Duration = Duration::from_secs(5);
 /// Maximal number of concurrent calls on one connection. An agent has one session, one log stream and short calls. A follower
 /// forwards the sessions of all agents that are connected to it.
 pub(super) const NODE_CALLS: u32 = 10_000;
-/// The same without a certificate: a joining node asks one thing after the other. Answers that a caller does not read take memory.
+/// The same without a certificate: a joining node sends one request at a time. Responses that a
+/// client does not read take memory.
 pub(super) const ANONYMOUS_CALLS: u32 = 8;
 /// Maximal number of streams that a peer has opened and reset at once, as in the attack CVE-2023-44487.
 const MAX_RESET_CALLS: usize = 64;
@@ -132,7 +133,7 @@ pub(crate) async fn run(
     };
     manager.halt(false).await;
     if let Err(error) = fs::remove_file(socket) {
-        tracing::debug!(%error, "the unix socket could not be removed");
+        tracing::debug!(%error, "cannot remove the unix socket");
     }
     outcome
 }

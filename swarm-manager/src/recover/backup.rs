@@ -1,5 +1,5 @@
 //! `recover --backup`: a backup from the disk of a manager that does not run. It saves the swarm of
-//! an only manager whose state is sound, but whose certificate has expired or is lost.
+//! an only manager whose state is intact, but whose certificate has expired or is lost.
 
 use std::{io, path::Path};
 

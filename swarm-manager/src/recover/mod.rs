@@ -1,5 +1,6 @@
-//! `swarm-manager recover`: shows the content and the damages of a state directory, and repairs them while the manager does not
-//! run. Exit codes: 0 if the state is sound (possibly after a repair), 1 if the command failed, 3 if something is damaged.
+//! `swarm-manager recover`: shows the content of a state directory and any corruption, and repairs
+//! it while the manager is stopped. Exit codes: 0 if the state is intact (possibly after a repair),
+//! 1 if the command failed, 3 if something is corrupt.
 
 mod backup;
 mod plan;
@@ -38,7 +39,8 @@ use crate::{
 const DEFAULT_LISTEN: SocketAddr =
     SocketAddr::new(std::net::IpAddr::V4(std::net::Ipv4Addr::UNSPECIFIED), 2377);
 
-/// Shows the content of a manager's state directory and repairs damages. The manager must not be running.
+/// Shows the content of a manager's state directory and repairs corruption. The manager must not be
+/// running.
 #[derive(Debug, Parser)]
 #[command(name = "swarm-manager recover")]
 pub(crate) struct RecoverArgs {
@@ -54,7 +56,7 @@ pub(crate) struct RecoverArgs {
     /// Write a backup of the state to this new file, for `swarm-manager restore`, and print its key
     #[arg(long, value_name = "FILE", conflicts_with_all = ["repair", "truncate_corrupt_tail", "force_new_cluster"])]
     backup: Option<PathBuf>,
-    /// Repair damages that can be repaired without losing data
+    /// Repair corruption that can be repaired without losing data
     #[arg(long)]
     repair: bool,
     /// Delete the log from the first damaged entry on. Confirmed changes in it are lost
@@ -123,7 +125,7 @@ pub(crate) fn main(arguments: Vec<String>) -> ExitCode {
     }
 }
 
-/// Shows the state and makes the requested changes. Returns whether the state is sound afterwards.
+/// Shows the state and makes the requested changes. Returns whether the state is intact afterwards.
 pub(crate) fn run(
     args: &RecoverArgs,
     input: &mut dyn BufRead,

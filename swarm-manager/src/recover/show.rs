@@ -8,7 +8,7 @@ use std::{
 use super::plan::plan;
 use crate::raft::storage::{integrity::IntegrityReport, rebuild::Contents, seal::Sealer};
 
-/// Prints the result of the survey.
+/// Prints the result of the integrity check.
 pub(crate) fn show(
     dir: &Path,
     sealer: &Sealer,

@@ -11,7 +11,7 @@ use crate::raft::storage::{
     tests::fixture::{NODE, fill},
 };
 
-/// Runs the command. Returns whether the state is sound and the output, or else the error.
+/// Runs the command. Returns whether the state is intact and the output, or else the error.
 fn recover(dir: &Path, flags: &[&str]) -> Result<(bool, String), String> {
     let state = dir.display().to_string();
     let certificates = dir.join("certificates").display().to_string();
@@ -150,7 +150,7 @@ fn damaged_records_or_snapshots_require_a_new_cluster() {
     assert!(refused.contains("database cannot be read"), "{refused}");
 }
 
-/// A state with a log and no snapshot becomes a cluster with one manager, which gets a new Raft number.
+/// A state with a log and no snapshot becomes a cluster with one manager, which gets a new Raft ID.
 #[test]
 fn a_cluster_with_one_manager_is_made_from_the_readable_entries() {
     let dir = tempfile::tempdir().unwrap();

@@ -1,4 +1,4 @@
-//! Compares the clocks of a joining node and of its manager.
+//! Checks the clock skew between a joining node and its manager.
 
 use alloc::format;
 use core::time::Duration;

@@ -35,7 +35,7 @@ pub struct NewNode {
     pub availability: Availability,
     /// The address the request came from, if known.
     pub addr: Option<IpAddr>,
-    /// Its Raft number and address, if it is a member of Raft already.
+    /// Its Raft ID and address, if it is a member of Raft already.
     pub manager: Option<(u64, SocketAddr)>,
 }
 
@@ -132,8 +132,8 @@ fn with_part(node: &Node, role: Role, manager: Option<ManagerStatus>) -> Node {
     node
 }
 
-/// `node update|promote|demote`: labels, availability and role. `unreachable` are the members of Raft that do not answer
-/// the leader right now.
+/// `node update|promote|demote`: labels, availability and role. `unreachable` are the members of
+/// Raft that do not respond the leader right now.
 pub fn update_node(
     store: &Store,
     id: &NodeId,

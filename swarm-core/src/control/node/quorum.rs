@@ -27,8 +27,8 @@ pub(in crate::control) fn last_manager(others_promoted: bool) -> ControlError {
     ControlError::new(Code::FailedPrecondition, text)
 }
 
-/// Refuses to remove `gone` from `members` unless a majority of the remaining members is among those that answer. Otherwise neither
-/// this change nor any later one could be committed.
+/// Refuses to remove `gone` from `members` unless a majority of the remaining members responds.
+/// Otherwise neither this change nor any later one could be committed.
 pub fn check_quorum_without<T: Ord>(
     members: &BTreeSet<T>,
     answering: &BTreeSet<T>,

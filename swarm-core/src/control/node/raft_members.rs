@@ -1,5 +1,5 @@
-//! Keeps two records of the managers in agreement: the members of Raft, and the node objects. A crash between the two writes leaves
-//! them different.
+//! Reconciles Raft's membership with the node objects. They are written separately, so a crash
+//! between the two writes leaves them different.
 
 use alloc::{borrow::ToOwned as _, collections::BTreeSet, string::String, vec::Vec};
 use core::net::SocketAddr;
@@ -200,7 +200,7 @@ mod tests {
             (&["n1"][..], "n1", &[][..], Err(last)),
             (&["n1", "n2"], "n2", &[], Ok(())),
             (&["n1", "n2"], "n1", &[], Ok(())),
-            // The manager that does not answer can be demoted, the one that does cannot.
+            // The manager that does not respond can be demoted, the one that does cannot.
             (&["n1", "n2", "n3"], "n3", &["n3"], Ok(())),
             (&["n1", "n2", "n3"], "n2", &["n3"], Err(quorum)),
             (&["n1", "n2", "n3"], "n3", &[], Ok(())),

@@ -1,4 +1,4 @@
-//! TODO
+//! Status that is computed for each response and never stored.
 
 pub(crate) mod port_conflicts;
 pub(crate) mod task_counts;

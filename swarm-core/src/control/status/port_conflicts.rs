@@ -1,6 +1,7 @@
-//! Published ports that a process of a node has. The process keeps the port, and on this node connections do not reach the service.
-//! This is shown where operators look: in the errors of the service's tasks, in the node's status, and as a warning when the
-//! service is created or changed. It is worked out when somebody asks, from what the agents report, so nothing is written for it.
+//! Port conflicts: published ports that a host process has bound. The process keeps the port, so
+//! connections to it on that node do not reach the service. A conflict is shown in the errors of
+//! the service's tasks, in the node's status, and as a warning when the service is created or
+//! updated. It is computed on request from the agents' reports.
 
 use alloc::{
     borrow::ToOwned as _,
@@ -21,7 +22,7 @@ use crate::{
 /// Ports that one message lists; the others are counted.
 const LISTED: usize = 8;
 
-/// Ports of the routing mesh that processes have, with the names of the nodes.
+/// Ports of the routing mesh that host processes have bound, with the names of the nodes.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct HeldPorts {
     nodes: BTreeMap<HeldPort, Vec<String>>,
@@ -59,7 +60,7 @@ impl HeldPorts {
         task
     }
 
-    /// `holder`: the task's node, if one of its processes has the port.
+    /// `holder`: the task's node, if a host process there has bound the port.
     fn problem(&self, task: &Task, port: &PortConfig, holder: Option<&Node>) -> Option<String> {
         let held = key(port);
         let nodes = match port.publish_mode {
@@ -72,7 +73,7 @@ impl HeldPorts {
     }
 }
 
-/// The node with a status that names the published ports which its processes have.
+/// The node with its port conflicts in its status message.
 pub fn with_held_ports(store: &Store, mut node: Node) -> Node {
     let mut of_tasks: BTreeMap<HeldPort, Option<&String>> =
         of_node(&node).iter().map(|held| (*held, None)).collect();
@@ -104,7 +105,7 @@ pub fn with_held_ports(store: &Store, mut node: Node) -> Node {
     node
 }
 
-/// Warnings for somebody who publishes the ports of a service.
+/// Warnings about port conflicts, for the client that creates or updates a service.
 pub fn port_warnings(spec: &ServiceSpec, nodes: &[Node]) -> Vec<String> {
     let ports = spec.endpoint.as_ref().map_or(&[][..], |spec| &spec.ports);
     if spec.task.node_network == Some(NodeNetwork::Host) {

@@ -147,7 +147,7 @@ fn what_is_said_of_swap_space_and_resources_is_checked() {
     for (spec, text) in [
         (
             wants(|resources| resources.swap_bytes = Some(1)),
-            "a limit of swap space needs a memory limit",
+            "a swap limit requires a memory limit",
         ),
         (
             wants(|resources| resources.memory_swappiness = Some(101)),

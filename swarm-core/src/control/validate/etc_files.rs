@@ -23,7 +23,7 @@ pub(in crate::control) fn service(
     }
 }
 
-/// Refuses addresses that are none, and text that would begin another line.
+/// Refuses invalid addresses, and text that would begin another line.
 fn check(spec: &ContainerSpec) -> Result<(), String> {
     single_line("hostname", &spec.hostname)?;
     for entry in &spec.hosts {

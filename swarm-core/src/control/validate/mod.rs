@@ -1,4 +1,5 @@
-//! Checks of specifications that need no other objects, with Docker's texts.
+//! Validation of requests, with Docker's error texts. This file has the checks of a spec that need
+//! no other objects.
 
 pub(crate) mod etc_files;
 pub(crate) mod ports;
@@ -34,7 +35,7 @@ const MAX_FILE_NAME_LEN: usize = 64;
 const MIN_CERT_EXPIRY: Duration = Duration::from_hours(1);
 /// Smallest memory limit or reservation of a task.
 const MIN_MEMORY_BYTES: i64 = 4 * 1024 * 1024;
-/// Smallest processor limit or reservation of a task (a thousandth of a core).
+/// Smallest CPU limit or reservation of a task (a thousandth of a core).
 const MIN_NANO_CPUS: i64 = 1_000_000;
 /// Shortest time in a health check.
 const MIN_HEALTH_DURATION: Duration = Duration::from_millis(1);
@@ -286,10 +287,10 @@ fn resources(resources: &Resources) -> Result<(), ControlError> {
 /// Checks the settings of the swap space.
 fn memory(resources: &ResourceRequirements) -> Result<(), ControlError> {
     if resources.swap_bytes.is_some() && resources.limits.memory_bytes == 0 {
-        return Err(invalid("a limit of swap space needs a memory limit"));
+        return Err(invalid("a swap limit requires a memory limit"));
     }
     if resources.swap_bytes.is_some_and(|bytes| bytes < -1) {
-        return Err(invalid("invalid limit of swap space: it is -1 or larger"));
+        return Err(invalid("invalid swap limit: must be -1 or larger"));
     }
     match resources.memory_swappiness {
         Some(value) if !(-1..=100).contains(&value) => Err(invalid(format!(
@@ -471,7 +472,7 @@ pub(in crate::control) fn cluster_spec(spec: &ClusterSpec) -> Result<(), Control
     Ok(())
 }
 
-/// Checks that subnets with a prefix of `subnet_size` bits can be cut from the pools.
+/// Checks that subnets with a prefix of `subnet_size` bits can be allocated from the pools.
 pub(in crate::control) fn address_pools(
     pools: &[Subnet],
     subnet_size: u8,

@@ -1,5 +1,5 @@
-//! Which ports a service may publish, beyond the store's rule that no two services have the same
-//! one. What passes these checks fits into the maps of every node.
+//! Validates published ports, beyond the store's rule that no two services have the same one. What
+//! passes these checks fits into the maps of every node.
 
 use alloc::{collections::BTreeSet, format, string::String};
 

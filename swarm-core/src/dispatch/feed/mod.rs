@@ -1,12 +1,12 @@
-//! What nodes know of each other, kept once for all of them: a log of changes for each network, one of the peers and one of the services.
-//! The session of a node is a place in these logs. A change therefore costs a look at the changed objects, and for each node that it
-//! concerns the sending of the result; no session goes through the whole state of the cluster.
+//! Change logs shared by all sessions: one for each network, one for the peers and one for the
+//! services. A session is a cursor into these logs. A change therefore costs one visit of the
+//! changed objects and one delta for each affected node; no session scans the whole store.
 //!
 //! ```text
-//!  store changes ─► Feed::follow ─► peers      ──┐
+//!  store changes ─► Feed::sync ───► peers      ──┐
 //!                                   services    ─┼─► Feed::next ─► delta of one node
 //!                                   network ... ─┘        ▲
-//!                                        the node's own tasks and files, and its place
+//!                                        the node's own tasks and files, and its cursor
 //! ```
 
 mod sync;
@@ -32,7 +32,7 @@ use crate::{
 #[derive(Debug)]
 pub struct Feed<T> {
     encode: fn(&Assignment) -> T,
-    /// Index of the store that the logs reflect; `None` before the first look.
+    /// Index of the store that the logs reflect; `None` before the first sync.
     seen: Option<u64>,
     peers: Topic<AssignmentKey, T>,
     services: Topic<ServiceId, ServiceEntry<T>>,
@@ -61,14 +61,14 @@ struct OnNetwork<T> {
 /// A service, and which nodes have to know it.
 #[derive(Clone, Debug, PartialEq)]
 struct ServiceEntry<T> {
-    /// With the virtual addresses on all networks.
+    /// With the VIPs on all networks.
     info: ServiceInfo,
     networks: BTreeSet<NetworkId>,
     is_published: bool,
     encoded: T,
 }
 
-/// The place of one node's session.
+/// The position of one node's session in the logs.
 #[derive(Debug)]
 pub struct Cursor<T> {
     /// Index of the store that the last delta reflects; `None` before the first.
@@ -107,7 +107,7 @@ struct Item<T> {
     sent: T,
 }
 
-/// Assignments with the same mark are the same to their node.
+/// Assignments with the same fingerprint are equal for their node.
 #[derive(Clone, Debug, PartialEq)]
 enum Fingerprint {
     /// The specification of a task never changes, and its node has itself reported its states. All that the node has to know of them is that
@@ -337,7 +337,7 @@ impl<T: Clone + PartialEq> Feed<T> {
         })
     }
 
-    /// The service as a node sees it: without its virtual addresses on networks that the node does not carry.
+    /// The service as a node sees it: without its VIPs on networks that the node does not carry.
     fn service(&self, own: &NodeView<T>, service: &ServiceEntry<T>) -> T {
         let carried = |network: &NetworkId| own.networks.contains(network);
         let mut vips = service.info.virtual_ips.iter();

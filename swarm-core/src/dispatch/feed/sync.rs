@@ -162,7 +162,7 @@ impl<T: Clone + PartialEq> Feed<T> {
         }
     }
 
-    /// Looks at the addresses that an object has and had.
+    /// Updates the addresses that an object has and had.
     fn note_holder(&mut self, store: &Store, id: ObjectId, now: &[Attachment]) {
         let now = now.iter();
         let now: Vec<(NetworkId, Ipv4Addr)> = now

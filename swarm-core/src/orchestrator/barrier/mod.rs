@@ -1,4 +1,5 @@
-//! The planned end of a task, whatever its cause: scaling down, an update, a drained node, a removed service.
+//! The drain barrier: the graceful stop of a task after scaling down, an update, a node drain or
+//! the removal of its service.
 //!
 //! A task that takes connections is stopped in two writes. The first marks it as *draining*, so that nodes send it no new
 //! connections. The second changes its desired state, when every node that may send it connections has programmed the first, or
@@ -33,7 +34,7 @@ use crate::{
 /// Begin of the error in the status of a task that was stopped before all nodes had acknowledged.
 pub const NOT_ACKNOWLEDGED: &str = "stopped while it may still have got new connections from";
 
-/// Stops tasks in one look at a service, and collects what they wait for.
+/// Stops tasks in one pass over a service, and collects what they wait for.
 #[derive(Debug)]
 pub(super) struct Barrier<'p> {
     programmed: &'p Programmed,
@@ -62,7 +63,7 @@ impl<'p> Barrier<'p> {
             return stop_now(draft, id, desired);
         }
         if !task.draining {
-            // The commit of the mark is the cause of the next look.
+            // The commit of the mark triggers the next pass.
             return draft.edit_task(id, |task| task.draining = true);
         }
         let (index, drained) = self.programmed.mark(task);
@@ -94,7 +95,7 @@ impl<'p> Barrier<'p> {
         keys.filter_map(|key| self.waits[&key].as_ref()).collect()
     }
 
-    /// What is left to wait for. `wake` is when the service needs a look for other reasons.
+    /// What is left to wait for. `wake` is when the service needs a pass for other reasons.
     pub(super) fn settled(self, wake: Option<Timestamp>) -> Reconciled {
         Reconciled {
             wake: wake.into_iter().chain(self.until).min(),

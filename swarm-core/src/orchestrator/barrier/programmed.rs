@@ -1,5 +1,5 @@
-//! Which state of the store the kernel of each node reflects. A planned end of a task asks one question of it: have the nodes that may
-//! send the task connections reached the state in which it gets no new ones?
+//! The store index that each node's kernel has programmed. The barrier uses it to find out whether
+//! every node that may send a task connections has seen it draining.
 
 use alloc::{collections::BTreeMap, vec::Vec};
 use core::time::Duration;
@@ -76,7 +76,7 @@ impl Programmed {
         core::mem::take(&mut self.advanced)
     }
 
-    /// The last state that a node has acknowledged; 0 if this leader has heard of none.
+    /// The last index that a node has acknowledged to this leader; 0 if there is none.
     fn reached(&self, node: &NodeId) -> u64 {
         self.nodes.get(node).copied().unwrap_or(0)
     }

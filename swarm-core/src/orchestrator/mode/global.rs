@@ -57,7 +57,7 @@ pub(in crate::orchestrator) fn decide(
     update::decide(context, &updatable.collect::<Vec<_>>(), plan);
 }
 
-/// The nodes that a look considers.
+/// The nodes that a pass considers.
 fn nodes<'c>(context: Context<'c>, part: Option<&SlotSubset>) -> Vec<&'c Node> {
     let Some(part) = part else {
         return context.draft.nodes().collect();

@@ -1,4 +1,4 @@
-//! TODO
+//! The service modes: replicated and global services, and jobs.
 
 pub(crate) mod global;
 pub(crate) mod job;

@@ -91,7 +91,7 @@ impl KeepPriority {
             .map(|task| &task.node)
             .find(|node| !node.is_empty());
         Self {
-            // The slot was chosen for removal at an earlier look, and must be chosen again.
+            // The slot was chosen for removal in an earlier pass, and must be chosen again.
             draining: !live.is_empty() && live.iter().all(|task| task.draining),
             unplaced: node.is_none(),
             idle: live

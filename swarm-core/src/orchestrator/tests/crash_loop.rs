@@ -186,7 +186,7 @@ fn a_restart_and_an_update_go_on_when_the_clock_is_set_back() {
     assert_eq!(state(&cluster, &id).unwrap().0, UpdateState::Completed);
 }
 
-/// A network with room for a virtual address and four tasks, which another service uses up.
+/// A network with room for a VIP and four tasks, which another service uses up.
 fn full_network(cluster: &mut Cluster) -> crate::id::NetworkId {
     let mut spec = network_spec("small");
     spec.ipam = [IpamConfig {

@@ -172,7 +172,7 @@ fn a_task_is_stopped_first_after_its_replacement_has_failed_beside_it() {
     assert_eq!(cluster.tasks_made, 3);
 }
 
-/// A registry that does not answer must not end a service.
+/// A registry that does not respond must not end a service.
 #[test]
 fn a_task_stays_while_its_replacement_cannot_be_prepared() {
     let (mut cluster, service) = two_on_one_node(|spec| {

@@ -49,7 +49,7 @@ pub enum Event {
         /// The new facts.
         description: Box<NodeDescription>,
     },
-    /// The kernel of an agent's node reflects a newer state of the store, and somebody waits for that.
+    /// A node's kernel has programmed a newer index of the store, and the barrier waits for that.
     Programmed {
         /// The agent's node.
         node: NodeId,

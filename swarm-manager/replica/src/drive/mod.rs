@@ -1,5 +1,6 @@
-//! The loop of a leading manager: it takes events, lets `swarm-core` decide, and commits the decisions. All of its inputs are
-//! in the replicated store or in `swarm_core::leader::Leader`, and each new leader starts with a new one of these.
+//! The leader's event loop: it takes events, lets `swarm-core` decide, and commits the decisions.
+//! All of its inputs are in the replicated store or in `swarm_core::leader::Leader`, which each new
+//! leader creates afresh.
 
 mod event;
 mod reports;
@@ -71,7 +72,7 @@ impl<P: Platform> Drive<P> {
             tracing::info!(term, "this manager is the leader");
             let predecessor = self.raft.last_leader_contact().max(led);
             if let Err(error) = self.raft.linearize().await {
-                tracing::warn!(%error, "the leadership was lost again before it was confirmed");
+                tracing::warn!(%error, "cannot confirm the leadership with a quorum; waiting for an election");
                 P::Types::sleep(RETRY_PAUSE).await;
                 continue;
             }
@@ -183,9 +184,9 @@ impl<P: Platform> Drive<P> {
             return;
         };
         if error.code == Code::Aborted {
-            tracing::debug!(%error, "a decision is dropped because another write came first");
+            tracing::debug!(%error, "dropping a transaction of the leader: version conflict");
         } else {
-            tracing::warn!(%error, "a decision of the leader was not committed");
+            tracing::warn!(%error, "cannot commit a transaction of the leader; retrying");
         }
         P::Types::sleep(RETRY_PAUSE).await;
     }
@@ -238,7 +239,7 @@ impl<P: Platform> Drive<P> {
             let members = match self.raft.members_for_core() {
                 Ok(members) => members,
                 Err(error) => {
-                    tracing::warn!(%error, "the membership cannot be compared with the nodes");
+                    tracing::warn!(%error, "cannot reconcile the Raft membership with the nodes");
                     return;
                 }
             };
@@ -246,7 +247,7 @@ impl<P: Platform> Drive<P> {
         };
         for fix in fixes {
             if let Err(error) = self.fix_member(&fix).await {
-                tracing::warn!(?fix, %error, "the Raft membership could not be corrected yet");
+                tracing::warn!(?fix, %error, "cannot correct the Raft membership; retrying");
                 P::Types::sleep(RETRY_PAUSE).await;
             }
         }
@@ -278,7 +279,7 @@ impl<P: Platform> Drive<P> {
                     level::release(level)
                 );
             }
-            Err(error) => tracing::warn!(%error, "the feature level was not raised yet"),
+            Err(error) => tracing::warn!(%error, "cannot raise the feature level; retrying"),
         }
     }
 
@@ -293,7 +294,7 @@ impl<P: Platform> Drive<P> {
                 Some(_target) => Ok(()),
                 None => Err(ControlError::new(
                     Code::Unavailable,
-                    "nobody can take over the leadership of this demoted manager",
+                    "cannot transfer the leadership of this demoted manager: no other voter is up to date",
                 )),
             },
             MemberFix::Remove { raft_id } => self.raft.remove_member(*raft_id).await,

@@ -85,9 +85,9 @@ impl Reports {
         reports.map(|one| (&one.node, &one.report))
     }
 
-    /// Commits the first reports, as many as fit into one transaction. Reports stay in the queue if a commit fails for a
-    /// passing reason: an agent does not repeat them during a session, and sessions should survive a short loss of the
-    /// majority.
+    /// Commits the first reports, as many as fit into one transaction. Reports stay in the queue if
+    /// a commit fails with a transient error: an agent does not repeat them during a session, and
+    /// sessions should survive a short loss of the majority.
     pub(super) async fn write<P: Platform>(&mut self, raft: &RaftNode<P>, leader: &mut Leader) {
         self.pace.written(raft.now());
         let decided = {
@@ -97,12 +97,12 @@ impl Reports {
         let written = raft.propose(decided.transaction).await;
         if let Err(error) = &written {
             if is_transient(error) {
-                tracing::debug!(%error, "the reports of agents are not committed yet");
+                tracing::debug!(%error, "cannot commit agent reports; retrying");
                 self.attempts = (self.attempts + 1).min(PAUSES);
                 P::Types::sleep(RETRY_PAUSE / PAUSES * self.attempts).await;
                 return;
             }
-            tracing::warn!(%error, reports = decided.outcomes.len(), "reports of agents were refused");
+            tracing::warn!(%error, reports = decided.outcomes.len(), "cannot commit agent reports; dropping them");
         }
         self.attempts = 0;
         if written.is_ok() {
@@ -142,8 +142,8 @@ impl Reports {
     }
 }
 
-/// Whether the same reports can be committed later: another write came first, or no majority replies at the moment. A leader
-/// that is replaced drops its waiting reports and ends all sessions.
+/// Whether the error is transient: another write came first, or no quorum replies at the moment. A
+/// leader that is replaced drops its waiting reports and ends all sessions.
 fn is_transient(error: &ControlError) -> bool {
     matches!(
         error.code,

@@ -1,8 +1,9 @@
-//! Calls that are under way when Raft fails.
+//! Makes calls of openraft safe to cancel when Raft fails.
 //!
-//! In openraft 0.10.0-alpha.37 the first call that notices the failure waits for the end of Raft's task (`join_core_task`). If that call is
-//! cancelled meanwhile, all others panic, and their clients never hear of the full disk. A failure is just when calls are cancelled, because
-//! the leadership ends. So a call that is cancelled after a failure goes on as a task of its own.
+//! In openraft 0.10.0-alpha.37 the first call that notices the failure waits for the end of Raft's
+//! task (`join_core_task`). If that call is cancelled meanwhile, all others panic, and their
+//! clients never learn of the full disk. A failure is just when calls are cancelled, because the
+//! leadership ends. So a call that is cancelled after a failure goes on as a task of its own.
 
 use std::pin::Pin;
 

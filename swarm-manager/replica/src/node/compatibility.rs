@@ -1,5 +1,6 @@
-//! Checks whether managers of an earlier release can read a transaction completely. They ignore fields that were added since,
-//! and stop at unknown variants. Such a transaction is refused while managers of that release are members.
+//! Checks that managers of an earlier release can decode a transaction without loss. They ignore
+//! newer fields and fail at unknown variants, so such a transaction is refused while they are
+//! members.
 //!
 //! `releases/VERSION/raft/specs.json` lists the fields that a release knows. To check a specification, all other fields are
 //! removed from it and the rest is read again. The result must be equal, so a newer field may only have its default value. This

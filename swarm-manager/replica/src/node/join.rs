@@ -16,7 +16,7 @@ use crate::{
     types::{Member, RaftId},
 };
 
-/// A Raft number that no member has had, with near certainty: 48 random bits.
+/// A Raft ID that no member has had, with near certainty: 48 random bits.
 pub fn new_raft_id(random: &mut dyn Random) -> RaftId {
     random.below(1 << 48) + 1
 }
@@ -113,7 +113,7 @@ impl<P: Platform> RaftNode<P> {
             Ok(((), transaction))
         };
         if let Err(error) = write(self, decide).await {
-            tracing::warn!(%node, %error, "a node that failed to join stays in the list of nodes");
+            tracing::warn!(%node, %error, "cannot remove the node of a failed join; it stays in the node list");
         }
     }
 

@@ -1,4 +1,4 @@
-//! Changes to the Raft membership: adding and removing voters, changing their addresses, and handing over the leadership.
+//! Raft membership changes and leadership transfer.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -52,7 +52,7 @@ impl<P: Platform> RaftNode<P> {
             ),
         };
         if let Err(error) = self.remove_member(id).await {
-            tracing::warn!(raft_id = id, %error, "a manager that failed to join is still a learner");
+            tracing::warn!(raft_id = id, %error, "cannot remove the learner of a failed join; it stays a member");
         }
         Err(failure)
     }
@@ -176,18 +176,18 @@ impl<P: Platform> RaftNode<P> {
     /// Hands the leadership to another voter that is up to date. Returns `None` if there is none. openraft must not be asked in
     /// that case, because a transfer in a cluster with one voter blocks writes permanently.
     ///
-    /// Writes under way are finished first, and new ones are refused until the end. A write that meets the transfer itself would
-    /// leave its caller without an answer.
+    /// Writes under way are finished first, and new ones are refused until the end. A write that
+    /// meets the transfer itself would leave its caller without a response.
     pub async fn hand_over(&self) -> Option<RaftId> {
         self.transfer_target()?;
         let alone = Arc::clone(&self.writing).write_owned();
         let finished = P::Types::timeout(WRITE_DRAIN_TIMEOUT, alone).await;
         if finished.is_err() {
-            tracing::warn!("the leadership is handed over although some writes are not finished");
+            tracing::warn!("transferring the leadership with writes still in flight");
         }
         let target = self.transfer_target()?;
         if let Err(error) = self.raft().trigger().transfer_leader(target).await {
-            tracing::warn!(%error, "the leadership could not be handed over");
+            tracing::warn!(%error, "cannot transfer the leadership");
             return None;
         }
         let other = |metrics: &RaftMetrics<P::Types>| {
@@ -199,7 +199,7 @@ impl<P: Platform> RaftNode<P> {
         match wait.metrics(other, "another leader").await {
             Ok(_) => Some(target),
             Err(error) => {
-                tracing::warn!(%error, "no other manager took over the leadership in time");
+                tracing::warn!(%error, "the leadership transfer timed out");
                 None
             }
         }

@@ -105,10 +105,10 @@ pub struct RaftNode<P: Platform> {
     started: InstantOf<P::Types>,
     /// Held during a membership change, so that only one happens at a time.
     pub(crate) changing: Arc<tokio::sync::Mutex<()>>,
-    /// Shared by the writes under way. A hand-over waits until it has this for itself.
+    /// Shared by the writes under way. A leadership transfer waits until it has this for itself.
     pub(crate) writing: Arc<tokio::sync::RwLock<()>>,
     contact: Arc<Mutex<ContactSender<P>>>,
-    /// The last leader that announced a hand-over.
+    /// The last leader that announced a leadership transfer.
     retiring: Arc<Mutex<Option<Contact<P>>>>,
     silence: Arc<Mutex<LeaderContact<InstantOf<P::Types>>>>,
 }
@@ -116,11 +116,11 @@ pub struct RaftNode<P: Platform> {
 type ContactSender<P> = WatchSenderOf<<P as Platform>::Types, Option<Contact<P>>>;
 type ContactReceiver<P> = WatchReceiverOf<<P as Platform>::Types, Option<Contact<P>>>;
 
-/// For how long no known leader has been heard from.
+/// The last contact with a known leader.
 #[derive(Clone, Copy)]
 struct LeaderContact<I> {
-    /// When this manager last heard from a leader in its membership, or was the leader itself. The time of its start if neither
-    /// has happened.
+    /// When this manager last had contact with a leader in its membership, or was the leader
+    /// itself. The time of its start if neither has happened.
     contact_at: I,
     /// Whether either has happened.
     had_contact: bool,
@@ -159,8 +159,8 @@ impl<P: Platform> RaftNode<P> {
         raft_id: RaftId,
         member: Member,
     ) -> Result<Self, Fatal<P::Types>> {
-        // openraft replies once it has read its state. Before that it seems to have no members, and this manager would accept
-        // messages from anybody.
+        // openraft replies once it has read its state. Before that it seems to have no members, and
+        // this manager would accept messages from any node.
         raft.with_raft_state(|_state| ()).await?;
         let (contact, _receiver) = P::Types::watch_channel(None);
         Ok(Self {
@@ -200,7 +200,7 @@ impl<P: Platform> RaftNode<P> {
         &self.store
     }
 
-    /// The Raft number of this manager.
+    /// The Raft ID of this manager.
     pub fn raft_id(&self) -> RaftId {
         self.raft_id
     }
@@ -210,7 +210,7 @@ impl<P: Platform> RaftNode<P> {
         self.platform.now()
     }
 
-    /// The time since this manager was started, by a clock that nobody sets.
+    /// The time since this manager was started, by a monotonic clock.
     pub fn uptime(&self) -> Duration {
         self.started.elapsed()
     }
@@ -271,7 +271,7 @@ impl<P: Platform> RaftNode<P> {
         self.contact.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Whether the leader was heard from recently. Always true if this manager is the leader.
+    /// Whether the leader was in contact recently. Always true if this manager is the leader.
     fn has_recent_contact(&self) -> bool {
         let Some(leader) = self.raft.server_metrics().borrow_watched().current_leader else {
             return false;
@@ -283,7 +283,7 @@ impl<P: Platform> RaftNode<P> {
         leader == self.raft_id || contact.as_ref().is_some_and(lately)
     }
 
-    /// The uptime at which another manager was last heard as the leader.
+    /// The uptime at which another manager was last in contact as the leader.
     pub(crate) fn last_leader_contact(&self) -> Option<Duration> {
         let sender = self.contact();
         let contact = sender.borrow_watched();
@@ -365,7 +365,7 @@ impl<P: Platform> RaftNode<P> {
         if transaction.is_empty() {
             return Ok(None);
         }
-        // The hand-over has not begun to wait for this write, so the next leader gets it.
+        // The leadership transfer has not begun to wait for this write, so the next leader gets it.
         let _writing = self.writing.try_read().map_err(|_handing_over| moving())?;
         compatibility::check(&self.store.read(), &transaction)?;
         let (raft, command) = (self.raft.clone(), Command::new(transaction));
@@ -389,7 +389,7 @@ impl<P: Platform> RaftNode<P> {
         }
     }
 
-    /// Handles entries or a heartbeat of a leader, and records that the leader was heard from.
+    /// Handles entries or a heartbeat of a leader, and records that the leader was in contact.
     pub async fn append_entries(
         &self,
         entries: AppendEntriesRequest<P::Types>,
@@ -425,7 +425,8 @@ impl<P: Platform> RaftNode<P> {
         self.raft.handle_transfer_leader(transfer).await
     }
 
-    /// Whether `leader` has just announced a hand-over. It still answers the calls that it has received.
+    /// Whether `leader` has just announced a leadership transfer. It still answers the calls that
+    /// it has received.
     pub fn is_retiring(&self, leader: &Member) -> bool {
         self.retiring().as_ref().is_some_and(|contact| {
             contact.at.elapsed() < LEADER_PATIENCE
@@ -460,8 +461,9 @@ impl<P: Platform> RaftNode<P> {
         self.silence.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Whether the other managers must be asked for the removed nodes before this one accepts messages or requests votes (rule
-    /// 9). This is so if no leader that this manager knows has been heard from since its start, or recently.
+    /// Whether the other managers must be asked for the removed nodes before this one accepts
+    /// messages or requests votes (rule 9). This is so if no leader that this manager knows has
+    /// been in contact since its start, or recently.
     pub fn wants_news(&self) -> bool {
         let silence = *self.silence();
         let was_away = !silence.had_contact || silence.contact_at.elapsed() >= AWAY_AFTER;
@@ -497,10 +499,10 @@ impl<P: Platform> RaftNode<P> {
         }
     }
 
-    /// Whether no leader in the membership has been heard from for a long time.
+    /// Whether no leader in the membership has been in contact for a long time.
     fn is_silent(&self, membership: &Membership) -> bool {
-        // Raft numbers are never reused. A membership without this manager's number is therefore from before it joined, and
-        // does not tell who the leader is.
+        // Raft IDs are never reused. A membership without this manager's number is therefore from
+        // before it joined, and does not tell who the leader is.
         let is_joining = membership.get_node(&self.raft_id).is_none();
         let is_late = self.silence().contact_at.elapsed() >= NON_MEMBER_SILENCE;
         is_joining || is_late && !matches!(self.leadership(), Leadership::Here { .. })
@@ -536,7 +538,8 @@ impl<P: Platform> RaftNode<P> {
 
     /// Stops Raft. The state on disk stays.
     pub async fn stop(&self) {
-        // It has stopped by itself, and `shutdown` would panic if a call of another manager was cancelled meanwhile (`failing`).
+        // It has stopped by itself, and `shutdown` would panic if a call of another manager was
+        // cancelled meanwhile (`cancel_safe`).
         if self.failure().is_some() {
             return;
         }

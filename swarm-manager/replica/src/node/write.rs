@@ -1,4 +1,4 @@
-//! How the leader executes a request that changes the cluster: it decides, then commits.
+//! The write path of a request on the leader: decide, then commit.
 
 use swarm_core::{
     control::{Code, ControlError},
@@ -20,8 +20,8 @@ pub struct Written<T> {
     pub index: Option<u64>,
 }
 
-/// Decides and commits, and decides again if another write changed the same objects first. `decide` itself must detect that a
-/// specification has been changed by somebody else.
+/// Decides and commits, and decides again if another write changed the same objects first. `decide`
+/// itself must detect that a specification has been changed by another writer.
 ///
 /// The first attempt decides from the local store without asking the other managers whether this one is still the leader. That
 /// is safe: a deposed leader cannot commit, and the versions that a transaction expects are checked when it is applied, so

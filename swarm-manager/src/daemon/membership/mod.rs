@@ -42,7 +42,7 @@ use crate::{
 const FIRST_ELECTION: Duration = Duration::from_secs(10);
 /// Pause between attempts to tell the other managers a new address.
 const ANNOUNCE_PAUSE: Duration = Duration::from_secs(1);
-/// How long another manager may take to answer.
+/// How long another manager may take to respond.
 const REMOTE_TIMEOUT: Duration = Duration::from_secs(25);
 /// How often a join is requested while its result is unknown.
 const JOIN_ATTEMPTS: u32 = 4;
@@ -203,7 +203,7 @@ impl Manager {
             let left = self.leave_members().await;
             match left {
                 Err(error) if force => {
-                    tracing::warn!(%error, "leaving although the other managers could not be told");
+                    tracing::warn!(%error, "cannot notify the other managers; leaving because of --force");
                 }
                 other => other?,
             }
@@ -241,7 +241,7 @@ impl Manager {
             match announce(&running, &this).await {
                 Ok(()) => return,
                 Err(error) => {
-                    tracing::warn!(addr = %this.member.addr, %error, "the other managers do not know this manager's address");
+                    tracing::warn!(addr = %this.member.addr, %error, "cannot announce this manager's address; retrying");
                 }
             }
             tokio::time::sleep(ANNOUNCE_PAUSE).await;
@@ -373,14 +373,14 @@ fn cluster_of(first: &Transaction) -> Result<&Cluster, ControlError> {
     })
 }
 
-/// The answer to a manager that starts to join.
+/// The response to a manager that starts to join.
 struct JoinResponse {
     raft_id: RaftId,
     /// Removed nodes, whose messages must be refused.
     removed: RemovedNodes,
 }
 
-/// Asks the managers one after the other until one of them assigns a Raft number.
+/// Asks the managers one after the other until one of them assigns a Raft ID.
 async fn request_raft_id(
     remote_addrs: &[String],
     identity: &Arc<Identity>,
@@ -397,8 +397,9 @@ async fn request_raft_id(
     Err(failure)
 }
 
-/// Becomes a voter with the assigned number. If the answer is lost, the request is repeated with the same number: this manager
-/// may already be a voter, and the cluster could lose its majority if it gave up and deleted its state.
+/// Becomes a voter with the assigned number. If the response is lost, the request is repeated with
+/// the same number: this manager may already be a voter, and the cluster could lose its majority if
+/// it gave up and deleted its state.
 async fn join_as(
     remote: &mut RaftClient<Channel>,
     advertise_addr: SocketAddr,
@@ -409,7 +410,7 @@ async fn join_as(
         match call_join(remote, advertise_addr, raft_id).await {
             Ok(_number) => return Ok(()),
             Err(error) if is_unknown(&error) && attempt < JOIN_ATTEMPTS => {
-                tracing::warn!(%error, attempt, "the result of the join is unknown, asking again");
+                tracing::warn!(%error, attempt, "the result of the join is unknown; retrying");
                 attempt += 1;
             }
             Err(error) => return Err(error),
@@ -440,7 +441,7 @@ async fn call_join(
     })
 }
 
-/// Waits for another manager's answer.
+/// Waits for another manager's response.
 async fn call_remote<T>(
     call: impl Future<Output = Result<tonic::Response<T>, tonic::Status>>,
 ) -> Result<T, ControlError> {

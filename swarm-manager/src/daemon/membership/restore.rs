@@ -43,7 +43,7 @@ use crate::{
     },
 };
 
-/// How long the next piece may take. The agent can do nothing else with its membership meanwhile.
+/// How long the next chunk may take. The agent can do nothing else with its membership meanwhile.
 const CHUNK_TIMEOUT: Duration = Duration::from_mins(1);
 
 impl Manager {
@@ -146,7 +146,7 @@ fn invalid(text: &str) -> ControlError {
     ControlError::new(Code::InvalidArgument, text)
 }
 
-/// Reads pieces on a thread that may block.
+/// Reads chunks on a thread that may block.
 struct ChunkReader {
     chunks: Pieces,
     chunk: io::Cursor<Vec<u8>>,

@@ -35,8 +35,8 @@ pub(super) struct LogWriter {
     recent: Recent,
 }
 
-/// The last entries, so that nobody has to read them from the disk: those that are not synced yet and not acknowledged, and some that are. openraft reads
-/// each entry twice more, to send it to followers and to apply it.
+/// A cache of the last entries: all that are not synced yet, and some that are. openraft reads each
+/// entry twice more, to send it to followers and to apply it.
 #[derive(Clone, Debug, Default)]
 struct Recent(Arc<Mutex<Entries>>);
 

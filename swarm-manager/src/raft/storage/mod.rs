@@ -1,5 +1,7 @@
-//! The manager's database on disk: one redb file with encrypted values, and a journal for the newest entries of the log. Every write is
-//! one transaction or one record of the journal, and is synced before it is acknowledged.
+//! Raft's persistent state: a redb database with encrypted values, a write-ahead journal for the
+//! newest log entries, and snapshot files. Every write is one transaction or one journal record,
+//! and is synced before it is acknowledged. This file reads and writes the database; `open` opens
+//! it after `integrity` has checked it, and `seal` has the encryption.
 
 mod dir_lock;
 mod error;
@@ -41,8 +43,8 @@ pub(crate) const META: TableDefinition<'_, &str, &[u8]> = TableDefinition::new("
 const EPOCH: TableDefinition<'_, (), u64> = TableDefinition::new("epoch");
 /// Name of the database's file in the state directory.
 const FILE: &str = "raft.redb";
-/// Memory for pages of the database. A manager reads its log only for followers that are behind, so more would help nobody; redb's own
-/// limit is 1 GiB, and a manager came closer to it every hour.
+/// Size of the page cache. A manager reads its log only for followers that are behind, so more
+/// would not help; redb's default is 1 GiB, which a running manager gradually fills.
 const CACHE_BYTES: usize = 16 << 20;
 /// Keys of the table `meta`.
 pub(crate) mod key {

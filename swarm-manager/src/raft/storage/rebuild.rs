@@ -2,8 +2,8 @@
 //! recover`. The new state is one snapshot, which is synced first. One transaction then replaces member, vote, log and snapshot
 //! together, so a crash leaves either the old state or the new one.
 //!
-//! The member gets a new Raft number. If other managers of the old cluster return, they know only the old number. Their
-//! messages are refused, and they cannot outvote this manager.
+//! The member gets a new Raft ID. If other managers of the old cluster return, they know only the
+//! old number. Their messages are refused, and they cannot outvote this manager.
 
 use std::{collections::BTreeMap, io, net::SocketAddr};
 

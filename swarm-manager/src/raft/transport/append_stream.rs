@@ -1,5 +1,5 @@
-//! The stream on which a leader sends entries to one follower. A call of its own for each append costs both sides headers, tasks and
-//! three TCP segments instead of one.
+//! The gRPC stream on which a leader sends entries to one follower. A unary call for each append
+//! costs both sides headers, tasks and three TCP segments instead of one.
 //!
 //! The stream only saves time. Until it is open, and when it fails, an append is a call of its own, whose error is the one that counts.
 //! Raft allows a message to arrive twice. A manager of release 0.1.0 never opens the stream.
@@ -66,7 +66,9 @@ impl Open {
     async fn new(mut client: RaftClient<Channel>) -> Option<Box<Self>> {
         let (messages, queue) = mpsc::channel(1);
         let replies = client.append_stream(ReceiverStream::new(queue)).await;
-        let replies = replies.inspect_err(|status| debug!(%status, "no stream of appends opens"));
+        let replies = replies.inspect_err(
+            |status| debug!(%status, "cannot open the append stream; using unary calls"),
+        );
         let replies = replies.ok()?.into_inner();
         Some(Box::new(Self { messages, replies }))
     }
@@ -74,7 +76,8 @@ impl Open {
     async fn exchange(&mut self, message: RaftMessage) -> Option<RaftMessage> {
         self.messages.send(message).await.ok()?;
         let reply = self.replies.message().await;
-        let reply = reply.inspect_err(|status| debug!(%status, "a stream of appends has failed"));
+        let reply = reply
+            .inspect_err(|status| debug!(%status, "the append stream failed; using unary calls"));
         reply.ok()?
     }
 }

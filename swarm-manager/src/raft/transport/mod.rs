@@ -72,7 +72,8 @@ impl Transport {
         }
     }
 
-    /// Sets up `removals`. From then on the other managers are asked for removed nodes before they are asked for votes.
+    /// From now on the other managers are queried for removed nodes before votes are requested from
+    /// them.
     pub(super) fn set_removal_sync(&self, removals: &Arc<RemovalSync>) {
         self.removals.get_or_init(|| Arc::downgrade(removals));
     }
@@ -107,7 +108,7 @@ impl RaftNetworkFactory<TypeConfig> for Transport {
 #[derive(Debug)]
 struct Peer {
     member: Member,
-    /// For heartbeats, votes and handovers. They must not wait behind large messages.
+    /// For heartbeats, votes and leadership transfers. They must not wait behind large messages.
     control: Link,
     /// For entries and snapshots.
     bulk: Link,
@@ -379,7 +380,7 @@ impl RaftNetworkV2<TypeConfig> for Connection {
         tokio::select! {
             closed = cancel => Err(StreamingError::Closed(closed)),
             sent = send => sent.map_err(|error| {
-                tracing::warn!(target = self.target, %error, "the transfer of a snapshot failed and starts again");
+                tracing::warn!(target = self.target, %error, "cannot send a snapshot; retrying");
                 unreachable(&error).into()
             }),
         }

@@ -1,5 +1,6 @@
-//! Finds out which nodes were removed while this manager was offline. It asks all managers it knows, before it accepts messages
-//! from any of them and before it counts their votes (`docs/internals/consensus.md`, rule 9). One of them may itself have been removed.
+//! Fetches the nodes that were removed while this manager was offline. It queries all managers it
+//! knows before it accepts their messages or counts their votes (`docs/internals/consensus.md`,
+//! rule 9), because one of them may itself have been removed.
 
 use std::{io, sync::Arc};
 
@@ -23,7 +24,7 @@ use crate::raft::{
     types::Member,
 };
 
-/// Asks the other managers for removed nodes and stores their answers.
+/// Asks the other managers for removed nodes and stores their replies.
 #[derive(Debug)]
 pub(crate) struct RemovalSync {
     requester: Requester,
@@ -53,8 +54,9 @@ impl RemovalSync {
         Arc::new(Self { requester, db })
     }
 
-    /// Asks the other managers if this one may have been offline. The requests continue when the caller stops waiting. A vote
-    /// request waits for less time than an answer may take, and the next one then finds the result.
+    /// Queries the other managers if this one may have been offline. The requests continue when the
+    /// caller stops waiting. A vote request has a shorter timeout than these, and the next one then
+    /// finds the result.
     pub(crate) async fn catch_up(self: &Arc<Self>) {
         if !self.requester.node.wants_news() {
             return;
@@ -65,11 +67,11 @@ impl RemovalSync {
                 && let Some(removals) = removals.upgrade()
                 && let Err(error) = removals.note().await
             {
-                tracing::error!(%error, "the reported removed nodes could not be stored");
+                tracing::error!(%error, "cannot store the removed nodes that other managers reported");
             }
         });
         if let Err(error) = asked.await {
-            tracing::error!(%error, "the other managers could not be asked for removed nodes");
+            tracing::error!(%error, "cannot query the other managers for removed nodes");
         }
     }
 
@@ -80,9 +82,10 @@ impl RemovalSync {
 }
 
 impl Requester {
-    /// Asks all other managers and returns whether an answer contained something new. Managers that are known to be removed are
-    /// not asked, because they could name others wrongly. A manager that does not answer in time is skipped: if one of three
-    /// managers fails, the other two must be able to continue with each other.
+    /// Asks all other managers and returns whether an answer contained something new. Managers that
+    /// are known to be removed are not asked, because they could name others wrongly. A manager
+    /// that does not respond in time is skipped: if one of three managers fails, the other two must
+    /// be able to continue with each other.
     async fn query_all(&self) -> bool {
         let _one_at_a_time = self.one_at_a_time.lock().await;
         if !self.node.wants_news() {

@@ -1,5 +1,5 @@
-//! Reads the database file and keeps all writes in memory. redb repairs a database when it opens it, but inspecting a state
-//! must not change it.
+//! A redb backend that reads the file and keeps all writes in memory. redb repairs a database when
+//! it opens it, but an integrity check must not change it.
 
 use std::{
     collections::BTreeMap,

@@ -1,5 +1,5 @@
-//! Inspects a whole state directory without changing it: it decrypts every record and reads every snapshot. A manager starts
-//! only if there are no problems. `recover` lists them.
+//! The integrity check of a state directory. It decrypts every record and reads every snapshot, and
+//! changes nothing. A manager starts only if there are no problems; `recover` lists them.
 
 mod copy_on_write;
 pub(crate) mod redundant_snapshots;
@@ -89,7 +89,7 @@ pub(crate) fn read_only<T>(
 fn catch_panic<T>(work: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
     match catch_unwind(AssertUnwindSafe(work)) {
         Ok(done) => done,
-        Err(_panic) => Err(damaged("the pages of the database contradict each other")),
+        Err(_panic) => Err(damaged("the pages of the database are inconsistent")),
     }
 }
 

@@ -1,5 +1,5 @@
-//! Damaged snapshots that the manager can do without: older ones, and the newest if an older one
-//! or the log has everything that it had.
+//! Corrupt snapshots that the manager does not need: older ones, and the newest if an older one and
+//! the log cover its content.
 
 use std::io;
 

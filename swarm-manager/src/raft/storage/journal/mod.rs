@@ -1,8 +1,10 @@
-//! The newest entries of the log, in a file of a fixed size before the database. A commit of the database writes pages in several places, which
-//! takes four times as long as one block here. So an append only goes here, and the next transaction of the database takes the entries over.
+//! The write-ahead journal: a file of fixed size with the newest log entries. A database commit
+//! writes pages in several places, which takes four times as long as one block here. So an append
+//! goes only here, and the next database transaction checkpoints the entries.
 //!
-//! That transaction also stores the next *epoch*, a counter. Records of earlier epochs are void, so the file need not be
-//! cleared, and a crash leaves each entry either here or in the database. A record of a later epoch shows that the database has lost a commit.
+//! That transaction also stores the next *epoch*, a counter. Records of earlier epochs are stale,
+//! so the file need not be cleared, and a crash leaves each entry either here or in the database. A
+//! record of a later epoch shows that the database has lost a commit.
 
 mod record;
 
@@ -64,8 +66,9 @@ pub(super) struct Journal {
 }
 
 impl Journal {
-    /// Reads the records of an epoch from the file in `dir`. A damaged one is left out. If others follow it, the log has a gap, which the
-    /// survey reports. The last one cannot be told from an append that was interrupted.
+    /// Reads the records of an epoch from the file in `dir`. A corrupt one is skipped. If others
+    /// follow it, the log has a gap, which the integrity check reports. A corrupt last record
+    /// cannot be distinguished from a torn write.
     pub(super) fn read_file(epoch: u64, dir: &Path) -> io::Result<Self> {
         let file = fs::read(dir.join(JOURNAL_FILE)).map_err(|error| unusable(&error))?;
         if file.len() != SIZE {
@@ -93,7 +96,8 @@ impl Journal {
         Ok(journal)
     }
 
-    /// Opens the file for appends. A database without an epoch may have got an earlier one's file, so that is made anew.
+    /// Opens the file for appends. A database without an epoch may have inherited an earlier one's
+    /// file, so that is recreated.
     pub(super) fn open_device(&mut self, dir: &Path) -> io::Result<()> {
         if self.epoch.is_none() {
             swarm_disk::remove(&dir.join(JOURNAL_FILE))?;
@@ -141,7 +145,7 @@ impl Journal {
         self.entries = Vec::new();
     }
 
-    /// Overwrites the void records, which may be encrypted with a key that is about to be deleted.
+    /// Overwrites the stale records, which may be encrypted with a key that is about to be deleted.
     pub(super) fn erase_stale(&self, dir: &Path) -> io::Result<()> {
         if self.epoch.is_none() {
             return Ok(());

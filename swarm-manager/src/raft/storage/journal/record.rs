@@ -6,7 +6,7 @@
 
 use sha2::{Digest as _, Sha256};
 
-/// What a disk writes as one piece.
+/// The unit that a disk writes atomically.
 pub(super) const BLOCK: usize = 4096;
 
 /// An entry of the log: its index and its sealed value.
@@ -36,7 +36,7 @@ fn checksum(head: &[u8], content: &[u8]) -> [u8; 32] {
     hash.finalize().into()
 }
 
-/// The epoch and the entries of the record at the beginning of `bytes`, if there is a sound one.
+/// The epoch and the entries of the record at the beginning of `bytes`, if there is an intact one.
 pub(super) fn parse(bytes: &[u8]) -> Option<(u64, Vec<Sealed>)> {
     let (epoch, rest) = number(bytes)?;
     let (length, rest) = number(rest)?;

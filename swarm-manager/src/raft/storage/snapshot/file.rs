@@ -158,7 +158,7 @@ impl SnapshotDir {
             Ok(entries) => entries,
             Err(error) if error.kind() == io::ErrorKind::NotFound => return,
             Err(error) => {
-                tracing::warn!(path = %self.path.display(), %error, "unused snapshots could not be deleted");
+                tracing::warn!(path = %self.path.display(), %error, "cannot delete unused snapshots");
                 return;
             }
         };
@@ -415,6 +415,6 @@ fn same_owner(path: &Path) -> io::Result<()> {
 
 fn remove(path: &Path) {
     if let Err(error) = swarm_disk::remove(path) {
-        tracing::warn!(path = %path.display(), %error, "an unused snapshot could not be deleted");
+        tracing::warn!(path = %path.display(), %error, "cannot delete an unused snapshot");
     }
 }

@@ -1,4 +1,4 @@
-//! TODO
+//! Tests of the state directory as a whole: crashes, corruption, memory use and earlier releases.
 
 mod corruption;
 mod crash;
