@@ -83,7 +83,7 @@ pub(crate) fn node(name: &str) -> Node {
                 nano_cpus: 4_000_000_000,
                 memory_bytes: 8 << 30,
             },
-            feature_level: crate::level::CURRENT,
+            feature_level: crate::feature_level::CURRENT,
             ..NodeDescription::default()
         }),
         status: NodeStatus {

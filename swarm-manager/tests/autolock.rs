@@ -4,8 +4,8 @@
 use crate::host::{Host, within};
 use futures::StreamExt as _;
 use swarm_core::{
+    autolock::{LOCKED, NOT_LOCKED, SecretKey},
     control::Code,
-    lock::{LOCKED, NOT_LOCKED, SecretKey},
     model::ClusterSpec,
 };
 use swarm_proto::{

@@ -2,7 +2,7 @@
 
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use swarm_core::{
-    lock::SecretKey,
+    autolock::SecretKey,
     model::{Annotations, Availability, ClusterSpec, FileKind, FileSpec},
 };
 use swarm_proto::client::{Phase, RestoreRequest};

@@ -10,8 +10,8 @@ use crate::host::{
 use swarm_core::{
     control::{Code, Reason},
     dispatch::{Assignment, Assignments, tasks},
+    logs::query::{LogQuery, LogSource},
     model::{ClusterSpec, NodeDescription, NodeState, Role, Service, TaskState, TaskStatus},
-    output::{LogQuery, LogSource},
 };
 use swarm_proto::{
     client::{

@@ -19,8 +19,8 @@ use futures::{StreamExt as _, stream::BoxStream};
 use swarm_core::{
     ca::RemovedNodes,
     control::{self, ControlError, Reason},
+    feature_level::CURRENT,
     id::NodeId,
-    level::CURRENT,
     model::Role,
 };
 use swarm_proto::{

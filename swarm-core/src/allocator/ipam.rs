@@ -7,8 +7,8 @@ use core::net::Ipv4Addr;
 
 use super::{AllocationError, vni};
 use crate::{
+    feature_level,
     id::NetworkId,
-    level,
     model::{
         Cluster, DEFAULT_ADDRESS_POOL, DEFAULT_SUBNET_SIZE, INGRESS_SUBNET, Network,
         NetworkAllocation, NetworkSpec, Subnet,
@@ -22,7 +22,7 @@ pub fn clashing_network<'a>(
     spec: &NetworkSpec,
     subnet: Subnet,
 ) -> Option<&'a Network> {
-    let level = level::of(store);
+    let level = feature_level::of(store);
     store.networks().find(|network| {
         !may_share(level, spec, &network.spec)
             && subnets(network).any(|other| other.overlaps(subnet))
@@ -102,7 +102,7 @@ fn choose_subnet(draft: &Draft<'_>, network: &Network) -> Result<Subnet, Allocat
     if let Some(wanted) = network.spec.ipam.first() {
         let level = draft
             .cluster()
-            .map_or(level::CURRENT, |found| found.feature_level);
+            .map_or(feature_level::CURRENT, |found| found.feature_level);
         let allocated = |other: &&Network| {
             let given = other.allocation.as_ref();
             !may_share(level, &network.spec, &other.spec)

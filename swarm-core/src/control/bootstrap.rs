@@ -9,10 +9,10 @@ use super::{
     validate::{self, sizes},
 };
 use crate::{
+    autolock::ManagerLock,
     ca::{RemovedNodes, new_secret},
+    feature_level,
     id::{ClusterId, NetworkId, Random},
-    level,
-    lock::ManagerLock,
     model::{CertificateIssuer, Cluster, ClusterSpec, FIRST_VNI, Meta, Network, RootCa, Subnet},
     store::{Object, Transaction},
     time::Timestamp,
@@ -73,7 +73,7 @@ pub fn bootstrap(
         data_path_port: request.data_path_port,
         next_vni: FIRST_VNI,
         next_dynamic_port: crate::model::FIRST_DYNAMIC_PORT,
-        feature_level: level::CURRENT,
+        feature_level: feature_level::CURRENT,
     };
     let ingress = Network {
         id: NetworkId::random(rng),

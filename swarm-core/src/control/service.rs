@@ -9,16 +9,15 @@ use super::{
     validate::{self, etc_files, ports, sizes},
 };
 use crate::{
-    home,
+    feature_level,
     id::{Random, ServiceId},
-    level,
+    labels::{node_wait, traffic},
     model::{
         FeatureLevel, JobStatus, Meta, Network, Service, ServiceSpec, UpdateState, UpdateStatus,
         Version,
     },
     store::{Object, ObjectId, Store, Transaction, check_references, subnets},
     time::Timestamp,
-    traffic,
 };
 
 /// Creates a service.
@@ -148,10 +147,10 @@ fn check_labels(store: &Store, spec: &ServiceSpec) -> Result<(), ControlError> {
     const NEEDED: FeatureLevel = FeatureLevel(2);
     let labels = &spec.annotations.labels;
     let checked = traffic::labels(labels).into_keys();
-    let waits = labels.contains_key(home::WAIT);
-    match checked.chain(waits.then(|| home::WAIT.into())).next() {
-        Some(label) if level::of(store) < NEEDED => {
-            Err(level::not_yet(&format!("label {label}"), NEEDED))
+    let waits = labels.contains_key(node_wait::WAIT);
+    match checked.chain(waits.then(|| node_wait::WAIT.into())).next() {
+        Some(label) if feature_level::of(store) < NEEDED => {
+            Err(feature_level::not_yet(&format!("label {label}"), NEEDED))
         }
         Some(_) | None => Ok(()),
     }

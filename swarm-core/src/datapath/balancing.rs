@@ -21,8 +21,8 @@ use super::{
 use crate::{
     dispatch::{EndpointInfo, ServiceInfo},
     id::{NetworkId, ServiceId, TaskId},
+    labels::traffic::Rules,
     model::{Attachment, Labels},
-    traffic::Rules,
 };
 
 /// What has a table of backends.

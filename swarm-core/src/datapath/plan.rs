@@ -25,8 +25,8 @@ use swarm_common::{
 use super::{balancing::balancing, shortcuts::shortcuts};
 use crate::{
     dispatch::{Assignment, AssignmentKey, Assignments, EndpointInfo, Peer, ServiceInfo},
+    feature_level,
     id::{NetworkId, NodeId, TaskId},
-    level,
     model::{Subnet, Task},
 };
 
@@ -149,7 +149,7 @@ pub fn plan(assignments: &Assignments, facts: &LocalFacts) -> DesiredMaps {
     shortcuts(&view, &mut maps);
     for peer in view.peers.values() {
         let node = Addr::from(peer.data_path_addr);
-        let merges = peer.feature_level >= level::MERGING;
+        let merges = peer.feature_level >= feature_level::MERGING;
         let secure = view.facts.secure.get(&peer.node);
         let value = PeerValue {
             flags: if merges { PEER_MERGES } else { 0 },

@@ -25,10 +25,10 @@ use super::{
 };
 use crate::{
     dispatch::ServiceInfo,
+    feature_level,
     id::{NodeId, ServiceId},
-    level,
+    labels::traffic::{Rules, in_both},
     model::{Labels, PortConfig, Protocol, PublishMode, Subnet, Task},
-    traffic::{Rules, in_both},
 };
 
 /// Plans the published ports and their allow-lists.
@@ -260,7 +260,7 @@ fn sites(view: &View<'_>, service: u32, mut nodes: BTreeSet<&NodeId>, maps: &mut
     let peers = nodes.iter().filter_map(|node| view.peers.get(node));
     if peers
         .clone()
-        .all(|peer| peer.feature_level >= level::SEARCHING)
+        .all(|peer| peer.feature_level >= feature_level::SEARCHING)
     {
         for (position, peer) in (0..).zip(peers) {
             let node = Addr::from(peer.data_path_addr);

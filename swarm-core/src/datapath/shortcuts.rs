@@ -16,7 +16,7 @@ use super::plan::{DesiredMaps, View};
 use crate::{
     dispatch::{self, Assignment, AssignmentKey, Assignments, ServiceInfo},
     id::{NetworkId, ServiceId, TaskId},
-    traffic::Rules,
+    labels::traffic::Rules,
 };
 
 fn has_shortcut(service: &ServiceInfo) -> bool {

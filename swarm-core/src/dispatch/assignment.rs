@@ -153,7 +153,7 @@ pub struct ServiceInfo {
     pub virtual_ips: Vec<Attachment>,
     /// Published ports.
     pub ports: Vec<PortConfig>,
-    /// The labels that concern its connections, see [`crate::traffic`].
+    /// The labels that concern its connections, see [`crate::labels::traffic`].
     pub labels: Labels,
     /// The stack that it belongs to, or empty.
     pub stack: String,

@@ -5,14 +5,14 @@ use core::net::Ipv4Addr;
 
 use super::{Assignment, EndpointInfo, FileInfo, Peer, ServiceInfo};
 use crate::{
-    expansion::Context,
     id::{NetworkId, NodeId, ServiceId},
+    labels::traffic,
     model::{
         Attachment, EndpointMode, Meta, Network, Node, NodeState, PublishMode, Service, StoredFile,
         Task, TaskState,
     },
+    spec_templates::Context,
     store::{ObjectId, Store},
-    traffic,
 };
 
 /// Digits of a container's ID that Docker shows and resolves.

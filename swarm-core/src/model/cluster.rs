@@ -6,7 +6,11 @@ use core::{net::Ipv4Addr, time::Duration};
 use serde::{Deserialize, Serialize};
 
 use super::{Annotations, FIRST_VNI, LogDriver, Meta};
-use crate::{id::ClusterId, lock::ManagerLock, model::FIRST_DYNAMIC_PORT, model::RemovedNodes};
+use crate::{
+    autolock::ManagerLock,
+    id::ClusterId,
+    model::{FIRST_DYNAMIC_PORT, RemovedNodes},
+};
 
 /// Default pool from which overlay subnets are allocated (Docker's default).
 pub const DEFAULT_ADDRESS_POOL: Subnet = Subnet {
@@ -59,7 +63,7 @@ pub struct Cluster {
 }
 
 /// The newest stored format that managers may write. Each release that adds to the format raises the number (see
-/// [`crate::level`]).
+/// [`crate::feature_level`]).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct FeatureLevel(pub u32);

@@ -159,7 +159,7 @@ pub struct NodeDescription {
     /// What an operator should know about the host. `node inspect` shows it in the status.
     pub warnings: Vec<String>,
     /// With which other nodes encrypt what they send to this one on encrypted networks, one for each epoch
-    /// ([`crate::encryption`]).
+    /// ([`crate::network_encryption`]).
     pub tunnel_keys: Vec<TunnelKey>,
     /// The host reboots or powers off. Its tasks are stopped, and it gets no new ones.
     pub shutting_down: bool,

@@ -11,8 +11,8 @@ use super::{
 };
 use crate::{
     constraint::Constraint,
-    home,
     id::{NodeId, Random, ServiceId, TaskId},
+    labels::node_wait,
     model::{Meta, Service, Task, TaskState, TaskStatus, UpdateState, UpdateStatus},
     store::Draft,
 };
@@ -141,7 +141,7 @@ fn make_task(
 
 /// The node that has the data of each slot, if the service's tasks wait for it.
 fn pinned_nodes(draft: &Draft<'_>, service: &Service) -> BTreeMap<u64, NodeId> {
-    let Ok(Some(wait)) = home::wait(&service.spec.annotations.labels) else {
+    let Ok(Some(wait)) = node_wait::wait(&service.spec.annotations.labels) else {
         return BTreeMap::new();
     };
     let tasks = draft.tasks_of_service(&service.id);
@@ -156,7 +156,7 @@ fn pinned_nodes(draft: &Draft<'_>, service: &Service) -> BTreeMap<u64, NodeId> {
     pinned_nodes.retain(|_, id| {
         draft.node(id).is_some_and(|node| {
             constraints.iter().all(|found| found.matches(node))
-                && home::is_home(node, wait, draft.now())
+                && node_wait::is_home(node, wait, draft.now())
         })
     });
     pinned_nodes

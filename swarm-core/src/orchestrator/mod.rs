@@ -24,8 +24,8 @@ pub use update::is_task_dirty;
 pub(crate) use update::is_updating;
 
 use crate::{
-    home,
     id::{NodeId, Random, ServiceId, TaskId},
+    labels::node_wait,
     model::{Service, ServiceMode, TaskState, UpdateStatus},
     scheduler::Placements,
     store::Draft,
@@ -194,7 +194,7 @@ fn decide(
         service,
         placements,
         constraints: &constraints,
-        wait: home::wait(&service.spec.annotations.labels).unwrap_or_default(),
+        wait: node_wait::wait(&service.spec.annotations.labels).unwrap_or_default(),
         now: draft.now(),
     };
     if let Some(tracker) = tracker {

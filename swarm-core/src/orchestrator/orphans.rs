@@ -6,8 +6,8 @@ use core::time::Duration;
 
 use super::dirty_slots::{self, SlotSubset};
 use crate::{
-    home,
     id::{ServiceId, TaskId},
+    labels::node_wait,
     model::{
         NodeState, TaskState,
         transition::{self, Component},
@@ -29,7 +29,7 @@ pub(super) fn mark_orphaned(
     let labels = draft
         .service(id)
         .map(|found| &found.spec.annotations.labels);
-    let wait = labels.and_then(|labels| home::wait(labels).unwrap_or_default());
+    let wait = labels.and_then(|labels| node_wait::wait(labels).unwrap_or_default());
     let mut lost: Vec<TaskId> = Vec::new();
     let mut wakes = Vec::new();
     for task in dirty_slots::tasks(draft, id, part) {
@@ -42,7 +42,8 @@ pub(super) fn mark_orphaned(
         let lost_at = match draft.node(&task.node) {
             None => now,
             Some(node) if node.status.state == NodeState::Down => {
-                let wait = wait.filter(|wait| task.is_wanted() && home::is_home(node, *wait, now));
+                let wait =
+                    wait.filter(|wait| task.is_wanted() && node_wait::is_home(node, *wait, now));
                 if let Some(wait) = wait {
                     wakes.push(node.status.since + wait);
                     continue;

@@ -18,8 +18,8 @@ use super::{
     update::{is_paused, is_task_dirty},
 };
 use crate::{
-    home,
     id::NodeId,
+    labels::node_wait,
     model::{Availability, NodeState, RestartCondition, RestartPolicy, Task, TaskState},
 };
 
@@ -102,7 +102,7 @@ fn loss(context: Context<'_>, task: &Task) -> Option<Loss> {
     };
     let is_waited_for = || {
         let wait = context.wait;
-        wait.is_some_and(|wait| home::is_home(node, wait, context.now))
+        wait.is_some_and(|wait| node_wait::is_home(node, wait, context.now))
     };
     let is_down = node.status.state == NodeState::Down && !is_waited_for();
     // A replacement that is bound to the node stays pending until the node is back.

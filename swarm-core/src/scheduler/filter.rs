@@ -5,8 +5,8 @@ use alloc::{string::String, vec::Vec};
 use super::{explain::Reason, placements::Usage};
 use crate::{
     constraint::Constraint,
+    feature_level,
     id::ServiceId,
-    level,
     model::{FeatureLevel, GenericResource, Node, Platform, PortConfig, Resources, Task},
     network_options,
     store::Draft,
@@ -32,9 +32,9 @@ impl Filters {
         // An agent that does not know of encryption would do without.
         let network =
             if networks.any(|network| network_options::is_encrypted(&network.spec.options)) {
-                level::ENCRYPTION
+                feature_level::ENCRYPTION
             } else {
-                level::FIRST
+                feature_level::FIRST
             };
         Self {
             service: task.service.clone(),
@@ -44,9 +44,9 @@ impl Filters {
             platforms: placement.platforms.clone(),
             host_ports: super::placements::host_ports(task).cloned().collect(),
             max_replicas: placement.max_replicas,
-            level: level::needed_on_node(&task.spec)
+            level: feature_level::needed_on_node(&task.spec)
                 .max(network)
-                .max(level::needed_for_logs(task.log_driver.as_ref())),
+                .max(feature_level::needed_for_logs(task.log_driver.as_ref())),
         }
     }
 

@@ -75,7 +75,7 @@ fn a_task_with_a_secret_waits_for_a_node_that_knows_secrets() {
     let mut cluster = Cluster::new(&["n1"]);
     let key = cluster.create_file(FileKind::Secret, "key");
     cluster.edit_node("n1", |node| {
-        node.description.as_mut().unwrap().feature_level = crate::level::FIRST;
+        node.description.as_mut().unwrap().feature_level = crate::feature_level::FIRST;
     });
     let spec = spec(1, |spec| spec.task.container.secrets.push(key));
     let id = cluster.create(spec).unwrap();

@@ -7,8 +7,8 @@
 use core::time::Duration;
 
 use crate::{
+    labels::traffic,
     model::{DEFAULT_STOP_GRACE_PERIOD, Task},
-    traffic,
 };
 
 /// A notification is sent after half a second and repeated a second later. The rest is for the

@@ -5,7 +5,7 @@ use std::io::{self, Read, Write};
 
 use serde::{Deserialize, Serialize};
 use swarm_core::{
-    level::{self, TooNew},
+    feature_level::{self, TooNew},
     store::{Object, Store},
 };
 
@@ -49,7 +49,7 @@ pub fn read_store(mut input: impl Read) -> io::Result<Store> {
         let object: Object = ciborium::from_reader(&mut input).map_err(unread)?;
         store.restore(object);
     }
-    level::check_state(&store).map_err(too_new)?;
+    feature_level::check_state(&store).map_err(too_new)?;
     Ok(store)
 }
 

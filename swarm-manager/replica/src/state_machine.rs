@@ -11,7 +11,7 @@ use openraft::{
 use swarm_core::{
     ca::RemovedNodes,
     control::ControlError,
-    level,
+    feature_level,
     store::{Change, ObjectId, Store, Transaction, size_of},
 };
 
@@ -106,7 +106,7 @@ impl<S: Snapshots> StateMachine<S> {
             .map(|events| self.shared.publish(now, events))
             .map_err(ControlError::from);
         // If the feature level is too high for this release, it may misread the entries that follow.
-        level::check_state(&self.shared.read()).map_err(too_new)?;
+        feature_level::check_state(&self.shared.read()).map_err(too_new)?;
         if let Some(now) = removes
             && reply.is_ok()
             && self.shared.merge_applied_removals(now)

@@ -7,8 +7,8 @@ use std::{
 
 use swarm_core::{
     ca::RemovedNodes,
-    compaction::LogSizes,
     id::NodeId,
+    log_compaction::LogSizes,
     model::FeatureLevel,
     store::{Event, Store},
     time::Timestamp,

@@ -15,7 +15,9 @@ use std::io::{self, BufRead, Read, Write};
 
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
-use swarm_core::{level, lock::SecretKey, model::FeatureLevel, store::Store, time::Timestamp};
+use swarm_core::{
+    autolock::SecretKey, feature_level, model::FeatureLevel, store::Store, time::Timestamp,
+};
 
 use crate::raft::storage::snapshot::{read_store, write_store};
 
@@ -85,7 +87,7 @@ pub(crate) fn write(
     let header = Header {
         created_at: swarm_api::json::rfc3339(now),
         written_by: env!("CARGO_PKG_VERSION").to_owned(),
-        level: level::of(store),
+        level: feature_level::of(store),
         key_check: hex::encode(seal(key, KEY_CHECK, &[])?),
     };
     let lines = format!("{MAGIC}{VERSION}\n{}\n", serde_json::to_string(&header)?);
@@ -106,7 +108,7 @@ pub(crate) fn read(mut input: impl BufRead, key: &SecretKey) -> Result<Store, Ba
     let (header, sum) = read_header(&mut input)?;
     let key_check = hex::decode(&header.key_check).unwrap_or_default();
     swarm_cipher::unseal(key.bytes(), KEY_CHECK, &key_check).ok_or(BackupError::WrongKey)?;
-    if header.level > level::CURRENT {
+    if header.level > feature_level::CURRENT {
         return Err(BackupError::Newer {
             level: header.level.0,
             written_by: header.written_by,

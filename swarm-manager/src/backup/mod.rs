@@ -7,8 +7,8 @@ mod tests;
 
 use futures::{Stream, StreamExt as _, stream::BoxStream};
 use swarm_core::{
+    autolock::SecretKey,
     control::{Code, ControlError},
-    lock::SecretKey,
     store::Store,
 };
 use tokio::sync::mpsc;

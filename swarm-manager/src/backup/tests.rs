@@ -1,8 +1,8 @@
 use std::{fs, path::Path};
 
 use swarm_core::{
-    level,
-    lock::SecretKey,
+    autolock::SecretKey,
+    feature_level,
     model::{Annotations, FeatureLevel, FileSpec, StoredFile},
     store::{Object, Store},
     time::Timestamp,
@@ -101,7 +101,7 @@ fn chunks_cannot_be_moved_left_out_or_taken_from_another_backup() {
 #[test]
 fn a_backup_of_a_later_release_is_refused_with_the_version_that_it_needs() {
     let (mut store, mut cluster) = (Store::new(), fixture::cluster());
-    let level = level::CURRENT.0 + 1;
+    let level = feature_level::CURRENT.0 + 1;
     cluster.feature_level = FeatureLevel(level);
     store.restore(Object::Cluster(cluster));
     let version = env!("CARGO_PKG_VERSION");

@@ -1,13 +1,13 @@
-//! Keeps the encryption of this manager's disk in step with the cluster's lock. `swarm_core::lock` decides each step, and this
+//! Keeps the encryption of this manager's disk in step with the cluster's lock. `swarm_core::autolock` decides each step, and this
 //! module executes it. It also gives the agent the key that encrypts the node's private key. The key file contains the
 //! cluster's feature level, too.
 
 use std::{io, sync::Arc, time::Duration};
 
 use futures::{Stream, StreamExt as _, future};
-pub(crate) use swarm_core::lock::{LOCKED, NOT_LOCKED};
+pub(crate) use swarm_core::autolock::{LOCKED, NOT_LOCKED};
 use swarm_core::{
-    lock::{Held, KeyId, ManagerLock, NodeKeySeal, Step, next_step},
+    autolock::{Held, KeyId, ManagerLock, NodeKeySeal, Step, next_step},
     model::{Cluster, FeatureLevel},
 };
 use swarm_proto::tls::NodeKeys;
@@ -215,7 +215,7 @@ async fn read_disk_state(db: &StateDb, node_key: Option<NodeKeySeal>) -> io::Res
 async fn replace(
     db: &StateDb,
     lock: ManagerLock,
-    ring: swarm_core::lock::KeyRing,
+    ring: swarm_core::autolock::KeyRing,
 ) -> io::Result<()> {
     let sealer = db.sealer().clone();
     blocking(move || sealer.replace(lock, ring).map_err(io::Error::other)).await

@@ -25,10 +25,10 @@ use bytes::Bytes;
 use futures::{Stream, StreamExt as _};
 use openraft::{Instant as _, async_runtime::watch::WatchReceiver as _};
 use swarm_core::{
+    autolock::SecretKey,
     control::{Code, ControlError, Reason},
     dispatch::Feed,
     id::NodeId,
-    lock::SecretKey,
     model::{Node, Reachability},
     store::Store,
 };

@@ -3,7 +3,7 @@
 
 use std::{io, path::Path};
 
-use swarm_core::lock::SecretKey;
+use swarm_core::autolock::SecretKey;
 use swarm_disk::Survives;
 
 use super::{RecoverError, plan::plan};

@@ -17,7 +17,7 @@ use std::{
 
 use clap::Parser;
 use redb::Database;
-use swarm_core::{id::NodeId, lock::SecretKey};
+use swarm_core::{autolock::SecretKey, id::NodeId};
 use swarm_manager_replica::new_raft_id;
 use swarm_proto::tls::{Credentials, Identity, NodeKeys};
 

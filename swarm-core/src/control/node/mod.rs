@@ -15,13 +15,13 @@ use super::{
 };
 use crate::{
     id::NodeId,
+    labels::traffic,
     model::{
         Annotations, Availability, ManagerStatus, Meta, Node, NodeSpec, NodeState, NodeStatus,
         Role, Task, TaskState, Version,
     },
     store::{Draft, Object, ObjectId, Store, Transaction},
     time::Timestamp,
-    traffic,
 };
 
 /// A node that joins.

@@ -5,7 +5,7 @@
 use alloc::collections::BTreeSet;
 
 use crate::{
-    home,
+    labels::node_wait,
     model::{Node, NodeState, Service, ServiceMode, Task, TaskState},
     store::Store,
     time::Timestamp,
@@ -64,8 +64,8 @@ fn is_lost(store: &Store, task: &Task, now: Timestamp) -> bool {
         return !task.node.is_empty();
     };
     let is_waited_for = |service: &Service| {
-        let wait = home::wait(&service.spec.annotations.labels).unwrap_or_default();
-        wait.is_some_and(|wait| home::is_home(node, wait, now))
+        let wait = node_wait::wait(&service.spec.annotations.labels).unwrap_or_default();
+        wait.is_some_and(|wait| node_wait::is_home(node, wait, now))
     };
     !is_up(node) && !store.service(&task.service).is_some_and(is_waited_for)
 }

@@ -5,8 +5,8 @@ use core::net::IpAddr;
 
 use crate::control::{Code, ControlError};
 use crate::{
-    expansion,
     model::{ContainerSpec, HOST_GATEWAY, ServiceSpec},
+    spec_templates,
 };
 
 /// A service that an earlier release has `stored` with the same fault can still be updated.
@@ -14,7 +14,11 @@ pub(in crate::control) fn service(
     spec: &ServiceSpec,
     stored: Option<&ServiceSpec>,
 ) -> Result<(), ControlError> {
-    let fault = |spec| expansion::example(spec).and_then(|it| check(&it)).err();
+    let fault = |spec| {
+        spec_templates::example(spec)
+            .and_then(|it| check(&it))
+            .err()
+    };
     match fault(spec) {
         Some(text) if stored.and_then(fault).as_ref() != Some(&text) => {
             Err(ControlError::new(Code::InvalidArgument, text))

@@ -15,16 +15,16 @@ use core::time::Duration;
 use super::{Code, ControlError};
 use crate::{
     constraint::Constraint,
-    expansion, home,
-    image::ImageReference,
-    logs,
+    image_reference::ImageReference,
+    labels::{node_wait, traffic},
+    logs::driver,
     model::{
         ClusterSpec, ContainerSpec, EndpointMode, EndpointSpec, FileKind, FileSpec,
         GenericResource, Healthcheck, IpamConfig, Labels, LogDriver, NetworkSpec, NodeNetwork,
         PortConfig, PublishMode, ResourceRequirements, Resources, ServiceMode, ServiceSpec, Subnet,
         TaskSpec, UpdateConfig,
     },
-    network_options, traffic,
+    network_options, spec_templates,
 };
 
 /// Longest name of a service or network.
@@ -75,7 +75,7 @@ pub(in crate::control) fn labels(labels: &Labels) -> Result<(), ControlError> {
 pub(in crate::control) fn service_spec(spec: &ServiceSpec) -> Result<(), ControlError> {
     name(&spec.annotations.name)?;
     labels(&spec.annotations.labels)?;
-    container(&expansion::example(spec).map_err(invalid)?)?;
+    container(&spec_templates::example(spec).map_err(invalid)?)?;
     task_spec(&spec.task)?;
     let endpoint = spec.endpoint.clone().unwrap_or_default();
     endpoint_spec(&endpoint)?;
@@ -85,7 +85,7 @@ pub(in crate::control) fn service_spec(spec: &ServiceSpec) -> Result<(), Control
     traffic::check(spec)
         .and_then(|()| traffic::check_container(&spec.task.container.labels))
         .map_err(|error| invalid(format!("{error}")))?;
-    home::wait(&spec.annotations.labels).map_err(|error| invalid(format!("{error}")))?;
+    node_wait::wait(&spec.annotations.labels).map_err(|error| invalid(format!("{error}")))?;
     mode(spec)?;
     for update in spec.update.iter().chain(&spec.rollback) {
         update_config(update)?;
@@ -144,7 +144,7 @@ fn task_spec(spec: &TaskSpec) -> Result<(), ControlError> {
 }
 
 fn log_driver(driver: &LogDriver) -> Result<(), ControlError> {
-    logs::LogPlan::of(Some(driver)).map_err(|refusal| invalid(refusal.to_string()))?;
+    driver::LogPlan::of(Some(driver)).map_err(|refusal| invalid(refusal.to_string()))?;
     Ok(())
 }
 
@@ -251,7 +251,7 @@ pub(in crate::control) fn file_spec(kind: FileKind, spec: &FileSpec) -> Result<(
     }
     labels(&spec.annotations.labels)?;
     if spec.is_template {
-        expansion::check_file(&spec.data).map_err(invalid)?;
+        spec_templates::check_file(&spec.data).map_err(invalid)?;
     }
     let limit = match kind {
         FileKind::Secret => 500 * 1024,

@@ -6,10 +6,9 @@ use alloc::{collections::BTreeSet, format, string::String};
 use crate::control::{Code, ControlError};
 use crate::{
     id::ServiceId,
-    model::DYNAMIC_PORTS,
-    model::{PortConfig, Protocol, PublishMode, ServiceSpec},
+    labels::traffic::Rules,
+    model::{DYNAMIC_PORTS, PortConfig, Protocol, PublishMode, ServiceSpec},
     store::{Conflict, Store},
-    traffic::Rules,
 };
 
 /// Most ports of one service. The service and each of its tasks store every port of a range, and

@@ -22,13 +22,13 @@ use super::{
 };
 use crate::{
     id::{NetworkId, NodeId, TaskId},
+    labels::traffic,
     model::{
         Node, NodeState, Task, TaskState, TaskStatus,
         transition::{self, Component},
     },
     store::Draft,
     time::Timestamp,
-    traffic,
 };
 
 /// Begin of the error in the status of a task that was stopped before all nodes had acknowledged.

@@ -1,7 +1,7 @@
 //! Nodes that are down and return, and services whose tasks wait for them.
 
 use super::*;
-use crate::{home, model::Task, time::Timestamp};
+use crate::{labels::node_wait, model::Task, time::Timestamp};
 
 /// Tasks that run go on, and others never get ready.
 fn stuck(task: &Task, _now: Timestamp) -> TaskState {
@@ -57,7 +57,7 @@ fn a_returning_node_goes_on_with_its_task_of_a_global_service() {
 fn waiting(wait: &str) -> (Cluster, ServiceId) {
     let mut cluster = Cluster::new(&["n1", "n2"]);
     let mut spec = service_spec("db", 1);
-    spec.annotations.labels = [(home::WAIT.into(), wait.into())].into();
+    spec.annotations.labels = [(node_wait::WAIT.into(), wait.into())].into();
     cluster.edit_node("n1", |node| node.spec.availability = Availability::Pause);
     let id = cluster.create(spec).unwrap();
     cluster.run();
@@ -102,7 +102,7 @@ fn a_task_that_waits_for_its_node_is_restarted_there() {
 fn a_wait_that_cannot_be_read_is_refused() {
     let mut cluster = Cluster::new(&["n1"]);
     let mut spec = service_spec("db", 1);
-    spec.annotations.labels = [(home::WAIT.into(), "soon".into())].into();
+    spec.annotations.labels = [(node_wait::WAIT.into(), "soon".into())].into();
     let refused = cluster.create(spec).unwrap_err().message;
     assert!(refused.contains("swarm.node.wait"), "{refused}");
 }

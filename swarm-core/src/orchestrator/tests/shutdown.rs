@@ -24,7 +24,7 @@ fn announce(cluster: &mut Cluster, shutting_down: bool) {
 }
 
 fn waits(spec: &mut ServiceSpec) {
-    let label = (crate::home::WAIT.into(), "1m".into());
+    let label = (crate::labels::node_wait::WAIT.into(), "1m".into());
     spec.annotations.labels.extend([label]);
 }
 

@@ -10,8 +10,8 @@ use std::time::Duration;
 use openraft::{async_runtime::watch::WatchReceiver as _, type_config::TypeConfigExt as _};
 use swarm_core::{
     control::{self, Code, ControlError, MemberFix},
+    feature_level,
     leader::{Leader, Report},
-    level,
     store::Transaction,
 };
 use tokio::sync::{mpsc, watch};
@@ -262,21 +262,21 @@ impl<P: Platform> Drive<P> {
             let seen = levels.borrow();
             let members = self.raft.members().into_keys();
             let reads = members.map(|id| {
-                let own = (id == this).then_some(level::CURRENT);
+                let own = (id == this).then_some(feature_level::CURRENT);
                 own.or_else(|| seen.get(&id).copied())
             });
-            level::raise(&store.read(), reads, self.raft.now())
+            feature_level::raise(&store.read(), reads, self.raft.now())
         };
         let Some(raised) = raised else {
             return;
         };
         match self.raft.propose(raised).await {
             Ok(()) => {
-                let level = level::of(&store.read());
+                let level = feature_level::of(&store.read());
                 tracing::info!(
                     level = level.0,
                     "every manager is of version {} or later: its features can be used",
-                    level::release(level)
+                    feature_level::release(level)
                 );
             }
             Err(error) => tracing::warn!(%error, "cannot raise the feature level; retrying"),

@@ -13,7 +13,7 @@ use ciborium::Value;
 use serde::{Serialize, de::DeserializeOwned};
 use swarm_core::{
     control::{Code, ControlError},
-    level,
+    feature_level,
     model::FeatureLevel,
     store::{Change, Object, Store, Transaction},
 };
@@ -21,18 +21,18 @@ use swarm_core::{
 use crate::types::{decode, encode};
 
 /// The known fields of the specifications, one entry per feature level below the current one, starting with level 1.
-const KNOWN: [&str; level::CURRENT.0 as usize - 1] = [
+const KNOWN: [&str; feature_level::CURRENT.0 as usize - 1] = [
     include_str!("../../../../releases/0.1.0/raft/specs.json"),
     include_str!("../../../../releases/0.2.0/raft/specs.json"),
 ];
 
 /// Refuses a transaction that some member may not be able to read completely.
 pub(crate) fn check(store: &Store, transaction: &Transaction) -> Result<(), ControlError> {
-    let level = level::of(store);
-    if level >= level::CURRENT {
+    let level = feature_level::of(store);
+    if level >= feature_level::CURRENT {
         return Ok(());
     }
-    level::check_write(store, transaction)?;
+    feature_level::check_write(store, transaction)?;
     let unreadable = |error: io::Error| ControlError::new(Code::Unknown, error.to_string());
     let known = known(level).map_err(unreadable)?;
     for change in &transaction.changes {
@@ -40,7 +40,7 @@ pub(crate) fn check(store: &Store, transaction: &Transaction) -> Result<(), Cont
             continue;
         };
         if let Some(field) = unknown(object, &known).map_err(unreadable)? {
-            return Err(level::not_yet(&field, FeatureLevel(level.0 + 1)));
+            return Err(feature_level::not_yet(&field, FeatureLevel(level.0 + 1)));
         }
     }
     Ok(())
@@ -190,7 +190,7 @@ mod tests {
     /// The fields that a release knows may have any value.
     #[test]
     fn fields_that_the_first_release_knows_are_never_refused() {
-        let known = known(level::FIRST).unwrap();
+        let known = known(feature_level::FIRST).unwrap();
         for mut spec in samples::<ServiceSpec>().unwrap() {
             let mut value: Value = decode(&encode(&spec).unwrap()).unwrap();
             strip_unknown(&mut value, &known["service"]);
@@ -214,7 +214,7 @@ mod tests {
             monitor_left_out: true,
             ..UpdateConfig::default()
         });
-        let known = known(level::FIRST).unwrap();
+        let known = known(feature_level::FIRST).unwrap();
         assert_eq!(lost(&spec, known.get("service")).unwrap(), None);
     }
 
@@ -225,7 +225,10 @@ mod tests {
             kind: MountKind::default(),
             ..Mount::default()
         }];
-        let all: Value = known(level::FIRST).unwrap().remove("service").unwrap();
+        let all: Value = known(feature_level::FIRST)
+            .unwrap()
+            .remove("service")
+            .unwrap();
         assert_eq!(lost(&spec, Some(&all)).unwrap(), None);
         // `image` has a value and would be lost. `hostname` has its default and may be unknown.
         for (field, expected) in [("image", Some("image".to_owned())), ("hostname", None)] {

@@ -4,8 +4,8 @@ use std::net::SocketAddr;
 
 use swarm_core::{
     control::{self, Code, ControlError},
+    feature_level,
     id::{NodeId, Random},
-    level,
     model::{FeatureLevel, ManagerStatus, Role},
     store::Store,
 };
@@ -36,7 +36,7 @@ impl<P: Platform> RaftNode<P> {
     ) -> Result<RaftId, ControlError> {
         self.linearize().await?;
         self.check_wanted(node)?;
-        level::check_join(&self.store().read(), reads)?;
+        feature_level::check_join(&self.store().read(), reads)?;
         if raft_id == 0 {
             return Ok(new_raft_id(&mut self.platform().random()));
         }

@@ -6,8 +6,8 @@ use std::{collections::BTreeMap, str::FromStr};
 use openraft::EntryPayload;
 use serde::de::DeserializeOwned;
 use swarm_core::{
+    feature_level::CURRENT,
     id::ServiceId,
-    level::CURRENT,
     model::{
         Cluster, FileReference, Network, NetworkAttachmentConfig, Node, Role, Service, StoredFile,
         Task, TaskProgress, Version,

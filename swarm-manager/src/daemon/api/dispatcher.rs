@@ -15,9 +15,9 @@ use swarm_core::{
     ca::{issuer, trust_bundle},
     control::{Code, ControlError, Reason},
     dispatch::{Cursor, Delta, Progress},
+    feature_level,
     id::{NodeId, Random as _},
     leader::{HeartbeatTimes, Left, SessionId},
-    level,
     model::{Availability, CertificateIssuer, Role},
 };
 use swarm_manager_replica::drive::{DriveHandle, Event, Registration};
@@ -105,7 +105,7 @@ impl Dispatcher for DispatcherApi {
         running.raft.linearize().await.map_err(refuse)?;
         let session = new_session();
         // An agent of the first release ends its session when it gets a message that it does not know.
-        let answers_heartbeats = hello.description.feature_level > level::FIRST;
+        let answers_heartbeats = hello.description.feature_level > feature_level::FIRST;
         running
             .drive
             .register(|reply| Registration {

@@ -4,8 +4,8 @@ use std::{io, net::SocketAddr, pin::Pin, sync::Arc};
 
 use futures::{Stream, StreamExt as _, TryStreamExt as _};
 use swarm_core::{
+    autolock::{InvalidUnlockKey, KeyId, SecretKey},
     control::{Code, ControlError},
-    lock::{InvalidUnlockKey, KeyId, SecretKey},
     model::Availability,
 };
 use swarm_proto::{

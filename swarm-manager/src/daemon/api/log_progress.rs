@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use swarm_core::{
     id::{NodeId, TaskId},
-    output::LogQuery,
+    logs::query::LogQuery,
     time::Timestamp,
 };
 use swarm_proto::logs::LogMessage;
@@ -88,7 +88,7 @@ impl Delivered {
 
 #[cfg(test)]
 mod tests {
-    use swarm_core::{id::ID_LEN, output::LogSource};
+    use swarm_core::{id::ID_LEN, logs::query::LogSource};
 
     use super::*;
 

@@ -12,8 +12,8 @@ use futures::Stream;
 use swarm_core::{
     control::{Code, ControlError, Reason},
     id::{NodeId, Random as _},
+    logs::query::{LogQuery, LogSource},
     model::{NodeState, Task},
-    output::{LogQuery, LogSource},
     store::Store,
     time::Timestamp,
 };

@@ -14,8 +14,8 @@ use openraft::{
 use serde::{Serialize, de::DeserializeOwned};
 use swarm_core::{
     control::{Code, ControlError},
+    feature_level,
     id::NodeId,
-    level,
     model::FeatureLevel,
 };
 use swarm_manager_replica::{
@@ -122,7 +122,7 @@ fn reply<T: Serialize>(value: &T) -> Result<Response<RaftMessage>, Status> {
     Ok(Response::new(RaftMessage {
         target: 0,
         body,
-        feature_level: level::CURRENT.0,
+        feature_level: feature_level::CURRENT.0,
     }))
 }
 
@@ -144,7 +144,7 @@ impl raft_server::Raft for RaftApi {
         let addr = SocketAddr::from_wire(request.addr).map_err(malformed)?;
         // The change runs in a task of its own: if it were dropped with this call, Raft would need two majorities until somebody finished it.
         let joining = Arc::clone(&running);
-        let reads = level::told(request.feature_level);
+        let reads = feature_level::told(request.feature_level);
         let join = async move { join(&joining, &node, addr, request.raft_id, reads).await };
         let joined = tokio::spawn(join).await;
         let joined = joined.map_err(|error| Status::internal(error.to_string()))?;

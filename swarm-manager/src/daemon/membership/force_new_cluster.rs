@@ -4,8 +4,8 @@
 use std::{net::SocketAddr, path::Path, sync::Arc, time::Duration};
 
 use swarm_core::{
+    autolock::SecretKey,
     control::{Code, ControlError},
-    lock::SecretKey,
 };
 use swarm_manager_replica::new_raft_id;
 use swarm_proto::client::{InitRequest, Initialized};

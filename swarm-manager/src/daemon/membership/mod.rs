@@ -9,8 +9,8 @@ use std::{net::SocketAddr, sync::Arc, time::Duration};
 use swarm_core::{
     ca::RemovedNodes,
     control::{self, Code, ControlError, NewNode},
+    feature_level,
     id::NodeId,
-    level,
     model::{Cluster, Role},
     store::{Change, Object, Transaction},
 };
@@ -297,7 +297,7 @@ async fn announce(running: &Running, this: &ThisMember) -> Result<(), ControlErr
     let leader = match running.raft.leadership() {
         Leadership::Here { .. } => {
             let node = running.node_id();
-            let joined = join_as_member(running, &node, addr, this.raft_id, level::CURRENT);
+            let joined = join_as_member(running, &node, addr, this.raft_id, feature_level::CURRENT);
             return joined.await.map(drop);
         }
         Leadership::Elsewhere(member) => Some(member),
@@ -431,7 +431,7 @@ async fn call_join(
     let request = wire::JoinRequest {
         addr: advertise_addr.to_string(),
         raft_id,
-        feature_level: level::CURRENT.0,
+        feature_level: feature_level::CURRENT.0,
     };
     let reply = call_remote(remote.join(request)).await?;
     let removed = RemovedNodes::from_wire(reply.removed.unwrap_or_default());

@@ -10,9 +10,9 @@ use std::{
 
 use futures::StreamExt as _;
 use swarm_core::{
+    autolock::SecretKey,
     control::{self, Code, ControlError, NewNode},
     id::NodeId,
-    lock::SecretKey,
     model::Role,
     store::Store,
 };

@@ -27,7 +27,7 @@ use redb::{
     Builder, Database, ReadTransaction, ReadableDatabase as _, ReadableTable as _, TableDefinition,
 };
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
-use swarm_core::{ca::RemovedNodes, level};
+use swarm_core::{ca::RemovedNodes, feature_level};
 
 pub(crate) use self::{dir_lock::DirLock, error::StateError};
 use self::{
@@ -300,7 +300,7 @@ impl StateDb {
         let sealed = entries.iter().map(seal).collect::<io::Result<Vec<_>>>()?;
         let mut journal = self.journal();
         // The first release does not read the journal, and a host may return to it until the level rises.
-        if journal.device.is_none() && self.sealer.level() > level::FIRST {
+        if journal.device.is_none() && self.sealer.level() > feature_level::FIRST {
             if !journal.entries().is_empty() {
                 self.commit(&mut journal, |_, _| Ok(()))?;
             }

@@ -3,7 +3,7 @@
 use std::{fs, io, path::Path, sync::Arc};
 
 use redb::Database;
-use swarm_core::lock::SecretKey;
+use swarm_core::autolock::SecretKey;
 
 use super::{
     DirLock, FILE, StateDb, StateError, builder,

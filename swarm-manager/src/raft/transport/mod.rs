@@ -22,7 +22,7 @@ use openraft::{
     },
 };
 use serde::{Serialize, de::DeserializeOwned};
-use swarm_core::{id::NodeId, level, store::size_of};
+use swarm_core::{feature_level, id::NodeId, store::size_of};
 use swarm_manager_replica::{
     SharedStore, appends,
     timing::{APPEND_TIMEOUT, STALL},
@@ -232,7 +232,7 @@ impl Connection {
             self.catch_up().await;
             self.check_wanted()?; // the removal may have become known during the call
             let reply = reply.into_inner();
-            let reads = level::told(reply.feature_level);
+            let reads = feature_level::told(reply.feature_level);
             io::Result::Ok((decode::<A>(&reply.body)?, reads))
         };
         let exchanged = match tokio::time::timeout(limit, exchange).await {

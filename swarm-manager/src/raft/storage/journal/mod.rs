@@ -164,7 +164,7 @@ fn unusable(why: &dyn fmt::Display) -> io::Error {
 
 #[cfg(test)]
 mod tests {
-    use swarm_core::level;
+    use swarm_core::feature_level;
 
     use super::*;
     use crate::raft::storage::{StateDb, database_file, tests::fixture};
@@ -261,7 +261,7 @@ mod tests {
     fn nothing_goes_there_while_the_first_release_may_return() {
         let dir = tempfile::tempdir().unwrap();
         let db = StateDb::open(dir.path()).unwrap();
-        assert_eq!(db.sealer().level(), level::FIRST);
+        assert_eq!(db.sealer().level(), feature_level::FIRST);
         db.append(&[fixture::entry(0)]).unwrap();
         assert!(!dir.path().join(JOURNAL_FILE).exists());
     }

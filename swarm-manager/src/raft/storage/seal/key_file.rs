@@ -8,8 +8,8 @@ use std::{
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 use swarm_core::{
-    level,
-    lock::{InvalidUnlockKey, KeyRing, ManagerLock, SecretKey},
+    autolock::{InvalidUnlockKey, KeyRing, ManagerLock, SecretKey},
+    feature_level,
     model::FeatureLevel,
 };
 use swarm_disk::Survives;
@@ -127,8 +127,8 @@ pub(super) fn read(path: &Path, unlock: Option<&SecretKey>) -> Result<Keys, KeyE
     };
     let file = parse(path, &text)?;
     let level = match file.needs {
-        None => level::FIRST,
-        Some(Needs { level, .. }) if level <= level::CURRENT => level,
+        None => feature_level::FIRST,
+        Some(Needs { level, .. }) if level <= feature_level::CURRENT => level,
         Some(Needs { release, .. }) => {
             return Err(KeyError::Newer {
                 path: path.to_owned(),
@@ -191,7 +191,7 @@ pub(super) fn create(path: &Path) -> Result<Keys, KeyError> {
     let keys = Keys {
         lock: ManagerLock::default(),
         ring: KeyRing::new(&mut SystemRandom),
-        level: level::FIRST,
+        level: feature_level::FIRST,
     };
     write(path, &keys)?;
     Ok(keys)
@@ -213,9 +213,9 @@ pub(super) fn write(path: &Path, keys: &Keys) -> Result<(), KeyError> {
             (Kept::Unlock, hex::encode(sealed.ok_or_else(refused)?))
         }
     };
-    let needs = (*level > level::FIRST).then(|| Needs {
+    let needs = (*level > feature_level::FIRST).then(|| Needs {
         level: *level,
-        release: level::release(*level).to_owned(),
+        release: feature_level::release(*level).to_owned(),
     });
     let mut file = KeyFile {
         version: if needs.is_some() {

@@ -1,6 +1,6 @@
 //! Encryption of everything that is written to disk ("sealing"): XChaCha20-Poly1305 with a random nonce per value. Each value
 //! is bound to the place where it is stored, so that values cannot be swapped. A sealed value begins with the identifier of its
-//! key, because keys are replaced while old values still exist. The keys are in `seal.key` ([`key_file`]). `swarm_core::lock`
+//! key, because keys are replaced while old values still exist. The keys are in `seal.key` ([`key_file`]). `swarm_core::autolock`
 //! decides when a key is made or deleted.
 
 mod key_file;
@@ -17,7 +17,7 @@ use std::{
 use arc_swap::ArcSwap;
 pub(crate) use key_file::KeyError;
 use swarm_core::{
-    lock::{KeyId, KeyRing, ManagerLock, SecretKey},
+    autolock::{KeyId, KeyRing, ManagerLock, SecretKey},
     model::FeatureLevel,
 };
 use swarm_proto::tls::NodeKeys;

@@ -1,6 +1,6 @@
 use std::{collections::BTreeSet, fs, os::unix::fs::PermissionsExt as _};
 
-use swarm_core::level;
+use swarm_core::feature_level;
 
 use super::*;
 use crate::clock::SystemRandom;
@@ -150,20 +150,22 @@ fn an_earlier_release_refuses_a_state_with_a_higher_feature_level() {
     let sealer = Sealer::open(dir.path(), true, None).unwrap();
     let written = || fs::read_to_string(dir.path().join(KEY_FILE)).unwrap();
     assert!(written().starts_with("{\"version\":2,"));
-    sealer.raise(level::CURRENT).unwrap();
+    sealer.raise(feature_level::CURRENT).unwrap();
     assert!(written().starts_with("{\"version\":3,"));
     let again = Sealer::open(dir.path(), false, None).unwrap();
     assert_eq!(
         (again.held(), again.level()),
-        (sealer.held(), level::CURRENT)
+        (sealer.held(), feature_level::CURRENT)
     );
     again.replace(locked_with(1), sealer.held().1).unwrap();
     assert_eq!(
         again.level(),
-        level::CURRENT,
+        feature_level::CURRENT,
         "replacing the keys keeps the level"
     );
-    again.raise(FeatureLevel(level::CURRENT.0 + 1)).unwrap();
+    again
+        .raise(FeatureLevel(feature_level::CURRENT.0 + 1))
+        .unwrap();
     let refused = Sealer::open(dir.path(), false, None).unwrap_err();
     assert!(matches!(refused, KeyError::Newer { .. }), "{refused}");
 }

@@ -216,7 +216,9 @@ pub(crate) fn observe(db: &StateDb) -> io::Result<Expected> {
 /// Opens a new state of a member whose swarm has no manager of the first release.
 pub(crate) fn open_with_journal(dir: &std::path::Path) -> StateDb {
     let db = StateDb::open(dir).unwrap();
-    db.sealer().raise(swarm_core::level::CURRENT).unwrap();
+    db.sealer()
+        .raise(swarm_core::feature_level::CURRENT)
+        .unwrap();
     db.put_meta(key::MEMBER, &this_member()).unwrap();
     db
 }

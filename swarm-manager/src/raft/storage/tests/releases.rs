@@ -3,7 +3,7 @@
 
 use std::path::Path;
 
-use swarm_core::{ca::RemovedNodes, lock::KeyRing};
+use swarm_core::{autolock::KeyRing, ca::RemovedNodes};
 use swarm_samples::{demands, releases};
 
 use super::{

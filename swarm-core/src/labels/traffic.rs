@@ -179,7 +179,8 @@ impl Rules {
                 None if name == TRANSLATE => return Err(InvalidRule::Translation(value.clone())),
                 None if name == DRAIN_TIMEOUT => {
                     let invalid = || InvalidRule::DrainTimeout(value.clone());
-                    rules.drain_timeout = Some(crate::home::duration(value).ok_or_else(invalid)?);
+                    rules.drain_timeout =
+                        Some(crate::labels::node_wait::duration(value).ok_or_else(invalid)?);
                 }
                 None if name == ALLOW => rules.common = Some(sources(label, value)?),
                 Some((ALLOW, port)) => {

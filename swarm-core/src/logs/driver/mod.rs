@@ -8,8 +8,8 @@ use regex::Regex;
 use serde::{Deserialize, Serialize};
 
 use crate::{
+    byte_size,
     model::{Labels, LogDriver},
-    size,
 };
 
 mod tag;
@@ -384,7 +384,7 @@ fn buffer_bytes(option: Options<'_, '_>) -> Result<Option<u64>, LogRefusal> {
         ("blocking", Some(_)) => Err(LogRefusal::value(SIZE, "it needs mode=non-blocking")),
         ("non-blocking", None) => Ok(Some(DEFAULT_BUFFER)),
         ("non-blocking", Some(text)) => {
-            let bytes = size::parse(text).map_err(|reason| LogRefusal::value(SIZE, reason))?;
+            let bytes = byte_size::parse(text).map_err(|reason| LogRefusal::value(SIZE, reason))?;
             Ok(Some(u64::try_from(bytes).unwrap_or(DEFAULT_BUFFER)))
         }
         (other, _) => {
@@ -497,7 +497,7 @@ fn max_size(option: &str, text: &str) -> Result<u64, LogRefusal> {
     if text == "-1" {
         return Ok(0);
     }
-    let bytes = size::parse(text).map_err(|reason| LogRefusal::value(option, reason))?;
+    let bytes = byte_size::parse(text).map_err(|reason| LogRefusal::value(option, reason))?;
     let positive = u64::try_from(bytes).ok().filter(|bytes| *bytes > 0);
     positive.ok_or_else(|| LogRefusal::value(option, "max-size must be a positive number"))
 }

@@ -13,7 +13,7 @@ use alloc::format;
 
 use crate::{
     error::{Code, ControlError},
-    logs,
+    logs::driver,
     model::{
         FeatureLevel, FileKind, FileReference, LogDriver, Mount, MountKind, Privileges,
         ReadOnlyBelow, TaskSpec,
@@ -109,7 +109,7 @@ fn needed_for_options(task: &TaskSpec) -> FeatureLevel {
 
 /// The level that managers and agents need for the options of a log driver.
 pub fn needed_for_logs(driver: Option<&LogDriver>) -> FeatureLevel {
-    if driver.is_none_or(logs::is_known_before_level_3) {
+    if driver.is_none_or(driver::is_known_before_level_3) {
         FIRST
     } else {
         MORE_OPTIONS

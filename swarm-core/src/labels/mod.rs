@@ -1,0 +1,4 @@
+//! TODO
+
+pub mod node_wait;
+pub mod traffic;
