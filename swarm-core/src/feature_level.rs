@@ -42,7 +42,7 @@ const FILES: FeatureLevel = FeatureLevel(2);
 /// [`swarm_common::maps::PEER_MERGES`].
 pub const MERGING: FeatureLevel = FeatureLevel(2);
 
-/// The first level whose nodes tell each other which task has a connection, see [`swarm_common::mac::Search`].
+/// The first level whose nodes probe each other for the task of a connection, see [`swarm_common::mac::Search`].
 pub const SEARCHING: FeatureLevel = FeatureLevel(2);
 
 /// The first level with encrypted networks.
@@ -117,7 +117,7 @@ pub fn needed_for_logs(driver: Option<&LogDriver>) -> FeatureLevel {
 }
 
 /// The level that a manager or agent reports; 0 stands for a release that reports none.
-pub fn told(level: u32) -> FeatureLevel {
+pub fn from_wire(level: u32) -> FeatureLevel {
     FeatureLevel(level).max(FIRST)
 }
 
@@ -239,11 +239,11 @@ mod tests {
     }
 
     #[test]
-    fn a_manager_that_reads_less_is_told_which_version_it_needs() {
+    fn the_refusal_of_an_older_manager_names_the_version_it_needs() {
         let world = world(CURRENT);
         assert_eq!(check_join(&world.store, CURRENT), Ok(()));
-        assert_eq!(check_join(&world.store, told(CURRENT.0 + 1)), Ok(()));
-        let refused = check_join(&world.store, told(0)).unwrap_err().message;
+        assert_eq!(check_join(&world.store, from_wire(CURRENT.0 + 1)), Ok(()));
+        let refused = check_join(&world.store, from_wire(0)).unwrap_err().message;
         assert!(
             refused.contains("Install version 0.3.0 on this host"),
             "{refused}"

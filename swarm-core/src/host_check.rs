@@ -6,7 +6,7 @@ use alloc::{
     vec::Vec,
 };
 
-use crate::model::{HeldPort, LEAST_MTU, Protocol, Subnet};
+use crate::model::{HeldPort, MIN_UNDERLAY_MTU, Protocol, Subnet};
 
 /// How much a finding matters.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -209,10 +209,10 @@ fn mtu(host: &Host) -> Outcome {
         return outcome(Verdict::Warning, "no default route", advice);
     };
     let found = format!("{mtu} on {name}");
-    if *mtu >= LEAST_MTU {
+    if *mtu >= MIN_UNDERLAY_MTU {
         return ok(found);
     }
-    let advice = format!("raise it to {LEAST_MTU} or more, or use another --data-path-addr");
+    let advice = format!("raise it to {MIN_UNDERLAY_MTU} or more, or use another --data-path-addr");
     outcome(Verdict::Failure, found, advice)
 }
 

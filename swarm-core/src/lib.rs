@@ -7,6 +7,17 @@
 //! A decision is a function of (state, event, now) that returns changes or commands; the shells in `swarm-manager` and
 //! `swarm-agent` carry them out and report outcomes as new events. The crate is `no_std`: there is no clock, socket,
 //! thread or randomly seeded map inside, and the compiler proves it.
+//!
+//! Modules import only from their own row and the rows below it:
+//!
+//! | layer | modules |
+//! |---|---|
+//! | leader's loop, agent | `leader`, `worker`, `datapath`, `network_encryption`, `host_check` |
+//! | requests and sessions | `control`, `dispatch` |
+//! | controllers | `orchestrator`, `scheduler`, `allocator`, `ca`, `log_compaction` |
+//! | rules of specs | `feature_level`, `constraint`, `labels`, `logs`, `spec_templates` |
+//! | helpers | `template`, `limits`, `network_options`, `image_reference`, `byte_size`, `error` |
+//! | replicated state | `store`, `model`, `autolock`, `id`, `time` |
 #![no_std]
 #![forbid(unsafe_code)]
 

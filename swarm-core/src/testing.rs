@@ -134,7 +134,7 @@ pub(crate) struct Cluster {
     pub(crate) silent: Vec<NodeId>,
     /// Nodes whose kernels are not programmed.
     pub(crate) stuck: Vec<NodeId>,
-    /// Whether the leader looks at all slots of a service in every step.
+    /// Whether the leader examines all slots of a service in every step.
     pub(crate) is_forgetful: bool,
 }
 
@@ -219,7 +219,7 @@ impl Cluster {
     /// The leader's next transaction, which is not committed.
     pub(crate) fn propose(&mut self) -> Option<Transaction> {
         if self.is_forgetful {
-            self.leader.focus.clear();
+            self.leader.tracker.clear();
         }
         let (store, now, uptime) = (&self.store, self.now, self.uptime);
         self.leader

@@ -95,7 +95,7 @@ fn assert_secret(what: &str, bytes: &[u8], key: &SecretKey) {
 /// The cluster is locked from the beginning. The restarted manager answers no requests, only its key unlocks it, and then
 /// nothing is missing.
 #[tokio::test]
-async fn a_restarted_manager_answers_nothing_until_it_is_unlocked() {
+async fn a_restarted_manager_serves_nothing_until_it_is_unlocked() {
     let mut host = Host::start().await;
     let made = host.try_init(locked_spec()).await.unwrap();
     let key = host.control().unlock_key().await.unwrap().unwrap();

@@ -1,4 +1,4 @@
-//! Every file that a manager reads at its start is missing, empty and cut short in turn.
+//! Every file that a manager reads at its start is missing, empty and truncated in turn.
 
 use std::{
     collections::BTreeMap,

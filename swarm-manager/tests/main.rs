@@ -1,4 +1,5 @@
-//! Tests of the real binary, one program with a module per subject: a second program would only take longer to link.
+//! Tests of the real binary, with a module per subject: a second test binary would only take longer
+//! to link.
 
 #![expect(
     clippy::unwrap_used,

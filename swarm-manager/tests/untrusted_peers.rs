@@ -305,7 +305,7 @@ async fn without_certificate(
 
 /// A connection without a certificate that asks for nothing would keep the manager as busy as one that does.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_stranger_cannot_send_pings_without_end() {
+async fn an_anonymous_client_cannot_send_pings_without_end() {
     let mut host = Host::start().await;
     host.init().await;
     let root = host.control().cluster().await.unwrap().root_ca.cert_pem;

@@ -124,7 +124,7 @@ fn a_published_service_has_the_ingress_address_first() {
 }
 
 #[test]
-fn plain_dns_has_no_virtual_address() {
+fn plain_dns_has_no_vip() {
     let mut cluster = Cluster::new(&["n1"]);
     let network = cluster.create_network("app");
     let mut spec = service_spec("web", 1);

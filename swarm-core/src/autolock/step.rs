@@ -50,7 +50,7 @@ impl KeyRing {
 
 /// The state of a manager's disk.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Held {
+pub struct DiskKeys {
     /// The lock that `seal.key` was written for.
     pub lock: ManagerLock,
     /// The content of `seal.key`.
@@ -65,7 +65,7 @@ pub struct Held {
 /// The key that seals a node's private key; `None` if that is stored in plain text.
 pub type NodeKeySeal = Option<KeyId>;
 
-impl Held {
+impl DiskKeys {
     /// The key with which the agent must seal the node's private key; `None` for plain text.
     pub fn node_key_wanted(&self) -> Option<KeyId> {
         let locked = self.lock.key.is_some();
@@ -98,7 +98,7 @@ pub enum Step {
 /// make progress first.
 ///
 /// A wanted lock counts only if it is newer than the held one: a restarted manager sees old locks while it replays its log.
-pub fn next_step(held: &Held, wanted: &ManagerLock) -> Option<Step> {
+pub fn next_step(held: &DiskKeys, wanted: &ManagerLock) -> Option<Step> {
     if wanted.version > held.lock.version {
         // Without a lock the keys are on the disk in plain text, so new ones would protect nothing.
         let renew = wanted.key.is_some() && wanted.key != held.lock.key;
@@ -123,7 +123,7 @@ pub fn next_step(held: &Held, wanted: &ManagerLock) -> Option<Step> {
 }
 
 /// The node keys that are no longer needed: all but the wanted one, once the agent has reported that it uses that.
-fn unneeded_node_keys(held: &Held) -> BTreeSet<KeyId> {
+fn unneeded_node_keys(held: &DiskKeys) -> BTreeSet<KeyId> {
     let wanted = held.node_key_wanted();
     if held.node_key != Some(wanted) {
         return BTreeSet::new();

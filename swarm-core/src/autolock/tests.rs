@@ -70,7 +70,7 @@ fn the_lock_follows_updates_of_the_cluster() {
 
 /// A manager with its disk. It carries out steps and may restart after any of them.
 struct Disk {
-    held: Held,
+    held: DiskKeys,
     /// How the node's private key is sealed.
     node_key: Option<KeyId>,
     rng: SeededRandom,
@@ -82,7 +82,7 @@ impl Disk {
         let ring = KeyRing::new(&mut rng);
         let in_use = Some(BTreeSet::from([ring.data[0].id]));
         Self {
-            held: Held {
+            held: DiskKeys {
                 lock: ManagerLock::default(),
                 ring,
                 in_use,

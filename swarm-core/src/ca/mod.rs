@@ -10,11 +10,11 @@ use core::{fmt, str::FromStr};
 
 pub use crate::model::RemovedNodes;
 use hex::FromHex as _;
-pub use removed::{Disowned, forget_ended, standing};
+pub use removed::{Rejection, check_node_role, forget_ended};
 pub use renewal::{Renewal, Validity};
 pub use rotation::{
-    RootWish, Signer, SigningRoot, ends_too_soon, is_issued_by, is_waited_for, issuer, root_wish,
-    settle_rotation, signer, trust_bundle,
+    RootAction, Signer, SigningRoot, ends_too_soon, finish_rotation, is_issued_by, is_waited_for,
+    issuer, root_action, signer, trust_bundle,
 };
 
 use crate::{

@@ -21,7 +21,7 @@ pub fn forget_ended(cluster: &Cluster, now: Timestamp) -> Option<Cluster> {
 
 /// Why a node with a valid certificate is refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Disowned {
+pub enum Rejection {
     /// The node was removed, or never joined.
     #[error("is not a member of this swarm")]
     NoMember,
@@ -31,10 +31,10 @@ pub enum Disowned {
 }
 
 /// Whether the list of nodes accepts a certificate of this node and role. Only the leader always has the current list.
-pub fn standing(store: &Store, node: &NodeId, role: Role) -> Result<(), Disowned> {
-    let known = store.node(node).ok_or(Disowned::NoMember)?;
+pub fn check_node_role(store: &Store, node: &NodeId, role: Role) -> Result<(), Rejection> {
+    let known = store.node(node).ok_or(Rejection::NoMember)?;
     if role == Role::Manager && known.spec.role == Role::Worker {
-        return Err(Disowned::Demoted);
+        return Err(Rejection::Demoted);
     }
     Ok(())
 }
@@ -47,6 +47,7 @@ mod tests {
 
     use super::*;
     use crate::model::RemovedNodes;
+    use crate::model::removed_nodes::CLOCK_SKEW_MARGIN;
     use crate::{
         control::{
             ClusterUpdate, RootChange, TokenRotation, add_node, force_new_cluster, remove_node,
@@ -174,8 +175,8 @@ mod tests {
             world.settle();
             let node = id::<NodeId>("n2");
             assert_eq!(
-                standing(&world.store, &node, Role::Worker),
-                Err(Disowned::NoMember)
+                check_node_role(&world.store, &node, Role::Worker),
+                Err(Rejection::NoMember)
             );
             assert_eq!(removed(&world).iter().collect::<Vec<_>>(), [(&node, end)]);
             assert_eq!(removed(&world).next_end(), Some(end));
@@ -232,12 +233,12 @@ mod tests {
             ("n1", Role::Manager, Ok(())),
             ("n1", Role::Worker, Ok(())),
             ("n2", Role::Worker, Ok(())),
-            ("n2", Role::Manager, Err(Disowned::Demoted)),
-            ("n3", Role::Manager, Err(Disowned::NoMember)),
-            ("n3", Role::Worker, Err(Disowned::NoMember)),
+            ("n2", Role::Manager, Err(Rejection::Demoted)),
+            ("n3", Role::Manager, Err(Rejection::NoMember)),
+            ("n3", Role::Worker, Err(Rejection::NoMember)),
         ] {
             assert_eq!(
-                standing(&world.store, &id(name), role),
+                check_node_role(&world.store, &id(name), role),
                 expected,
                 "{name} {role:?}"
             );

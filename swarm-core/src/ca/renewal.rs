@@ -80,7 +80,7 @@ impl Renewal {
 
     /// Asks for a renewal soon: the managers want certificates of another issuer, or the key was stored in plain text. May be
     /// called again and again; that does not cut the pause after a failure short.
-    pub fn ask(&mut self, now: Timestamp, rng: &mut dyn Random) {
+    pub fn request_early(&mut self, now: Timestamp, rng: &mut dyn Random) {
         if core::mem::replace(&mut self.requested, true) {
             return;
         }
@@ -140,12 +140,12 @@ mod tests {
         let now = at(HOUR);
         let mut renewal = Renewal::new(validity(), now, &mut rng);
         assert!(renewal.due() >= at(50 * HOUR));
-        renewal.ask(now, &mut rng);
+        renewal.request_early(now, &mut rng);
         assert!(renewal.due() >= now + MIN_INTERVAL, "it is quite new");
         assert!(renewal.due() < now + MIN_INTERVAL + JITTER);
         let mut renewal = Renewal::new(validity(), now, &mut rng);
         let now = now + MIN_INTERVAL;
-        renewal.ask(now, &mut rng);
+        renewal.request_early(now, &mut rng);
         assert!(renewal.due() < now + JITTER);
         for failures in 0..12u32 {
             renewal.fail(now, &mut rng);
@@ -153,7 +153,7 @@ mod tests {
             assert!(renewal.due() >= now + RETRY_BASE, "{failures}");
             assert!(renewal.due() < now + most, "{failures}");
             let before = renewal;
-            renewal.ask(now, &mut rng);
+            renewal.request_early(now, &mut rng);
             assert_eq!(renewal, before, "who is asked again waits no less");
         }
     }

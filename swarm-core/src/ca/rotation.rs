@@ -1,7 +1,7 @@
 //! Rotation of the root certificate, as SwarmKit does it.
 //!
 //! During a rotation the new root signs all node certificates. Each is handed out with an intermediate certificate, the new
-//! root's key signed by the old root, so nodes that trust only the old root accept it. Nodes are told to trust both roots and to
+//! root's key signed by the old root, so nodes that trust only the old root accept it. Nodes are instructed to trust both roots and to
 //! renew their certificates. When every node has a certificate of the new root, the old root is dropped and the join tokens
 //! change. The state of the rotation is in the cluster object, so a new leader continues it.
 
@@ -88,7 +88,7 @@ pub fn is_waited_for(rotation: &RootRotation, node: &Node) -> bool {
 
 /// What an update of the cluster does to its root.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum RootWish {
+pub enum RootAction {
     /// Nothing.
     Keep,
     /// Rotate to a new root that the manager makes.
@@ -96,20 +96,20 @@ pub enum RootWish {
     /// Rotate to the root that the operator supplied.
     Adopt,
     /// The operator supplied the present root, which cancels a running rotation.
-    CallOff,
+    Cancel,
 }
 
 /// What an update does to the root. `force` is the counter in the new settings, `given` the digest (64 hex digits) of a root
 /// certificate that the operator supplied.
-pub fn root_wish(cluster: &Cluster, force: u64, given: Option<&str>) -> RootWish {
+pub fn root_action(cluster: &Cluster, force: u64, given: Option<&str>) -> RootAction {
     let root = &cluster.root_ca;
     let target = root.rotation.as_ref().map(|found| &*found.cert_digest);
     match given {
-        None if force == cluster.spec.ca_force_rotate => RootWish::Keep,
-        None => RootWish::Generate,
-        Some(given) if target == Some(given) => RootWish::Keep,
-        Some(given) if given == root.cert_digest => RootWish::CallOff,
-        Some(_) => RootWish::Adopt,
+        None if force == cluster.spec.ca_force_rotate => RootAction::Keep,
+        None => RootAction::Generate,
+        Some(given) if target == Some(given) => RootAction::Keep,
+        Some(given) if given == root.cert_digest => RootAction::Cancel,
+        Some(_) => RootAction::Adopt,
     }
 }
 
@@ -120,7 +120,7 @@ pub fn ends_too_soon(not_after: Timestamp, now: Timestamp) -> bool {
 
 /// The cluster after its rotation has ended, with the new root and new join tokens. `None` if no rotation runs or some node still
 /// has a certificate of the old root.
-pub fn settle_rotation<'a>(
+pub fn finish_rotation<'a>(
     cluster: &Cluster,
     mut nodes: impl Iterator<Item = &'a Node>,
     rng: &mut dyn Random,
@@ -228,18 +228,22 @@ mod tests {
         let (idle, busy) = (with_root(root(None)), with_root(root(Some(rotation()))));
         let (old, new, third) = ("11".repeat(32), "22".repeat(32), "33".repeat(32));
         for (cluster, force, given, wish) in [
-            (&idle, 3, None, RootWish::Keep),
-            (&idle, 4, None, RootWish::Generate),
-            (&idle, 3, Some(&third), RootWish::Adopt),
-            (&idle, 3, Some(&old), RootWish::CallOff),
-            (&busy, 3, None, RootWish::Keep),
-            (&busy, 4, None, RootWish::Generate),
-            (&busy, 3, Some(&new), RootWish::Keep),
-            (&busy, 3, Some(&old), RootWish::CallOff),
-            (&busy, 3, Some(&third), RootWish::Adopt),
+            (&idle, 3, None, RootAction::Keep),
+            (&idle, 4, None, RootAction::Generate),
+            (&idle, 3, Some(&third), RootAction::Adopt),
+            (&idle, 3, Some(&old), RootAction::Cancel),
+            (&busy, 3, None, RootAction::Keep),
+            (&busy, 4, None, RootAction::Generate),
+            (&busy, 3, Some(&new), RootAction::Keep),
+            (&busy, 3, Some(&old), RootAction::Cancel),
+            (&busy, 3, Some(&third), RootAction::Adopt),
         ] {
             let given = given.map(|text| &**text);
-            assert_eq!(root_wish(cluster, force, given), wish, "{force} {given:?}");
+            assert_eq!(
+                root_action(cluster, force, given),
+                wish,
+                "{force} {given:?}"
+            );
         }
     }
 
@@ -265,7 +269,7 @@ mod tests {
         let mut cluster = World::new(&["n1"]).store.cluster().unwrap().clone();
         let mut rng = SeededRandom::new(5);
         let mut settled = |cluster: &Cluster, nodes: &[Node]| {
-            settle_rotation(cluster, nodes.iter(), &mut rng).map(|next| next.root_ca)
+            finish_rotation(cluster, nodes.iter(), &mut rng).map(|next| next.root_ca)
         };
         cluster.root_ca = root(None);
         assert_eq!(settled(&cluster, &[]), None, "nothing to end");

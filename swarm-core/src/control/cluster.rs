@@ -23,7 +23,7 @@ pub struct TokenRotation {
     pub unlock_key: bool,
 }
 
-/// What an update does to the root certificate; decided with [`crate::ca::root_wish`].
+/// What an update does to the root certificate; decided with [`crate::ca::root_action`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum RootChange {
     /// Nothing.
@@ -32,7 +32,7 @@ pub enum RootChange {
     /// Start a rotation to this root, in place of a running one.
     Rotate(RootRotation),
     /// Cancel a running rotation: the present root signs again.
-    CallOff,
+    Cancel,
 }
 
 /// What `swarm update` and `swarm ca --rotate` ask for.
@@ -71,7 +71,7 @@ pub fn update_cluster(
     match update.root {
         RootChange::Keep => {}
         RootChange::Rotate(rotation) => cluster.root_ca.rotation = Some(rotation),
-        RootChange::CallOff => cluster.root_ca.rotation = None,
+        RootChange::Cancel => cluster.root_ca.rotation = None,
     }
     if update.rotate.worker {
         cluster.root_ca.worker_secret = new_secret(rng);

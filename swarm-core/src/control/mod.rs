@@ -28,7 +28,7 @@ pub use node::restore::{REJOIN_GRACE, restore};
 pub use node::{NewNode, add_node, force_new_cluster, remove_node, set_manager, update_node};
 pub use secrets_configs::{create_file, remove_file, update_file};
 pub use service::{create_service, remove_service, update_service};
-pub use status::port_conflicts::{HeldPorts, port_warnings, with_held_ports};
+pub use status::port_conflicts::{PortConflicts, port_warnings, with_port_conflicts};
 pub use status::task_counts::{TaskCounts, shown_task, task_counts};
 
 use crate::model::{Meta, Version};

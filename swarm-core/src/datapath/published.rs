@@ -27,7 +27,7 @@ use crate::{
     dispatch::ServiceInfo,
     feature_level,
     id::{NodeId, ServiceId},
-    labels::traffic::{Rules, in_both},
+    labels::traffic::{Rules, intersection},
     model::{Labels, PortConfig, Protocol, PublishMode, Subnet, Task},
 };
 
@@ -183,7 +183,7 @@ impl Planner<'_, '_> {
         let sources = match (of_service, self.view.facts.allowed_sources.as_deref()) {
             (None, None) => return 0,
             (Some(some), None) | (None, Some(some)) => some.to_vec(),
-            (Some(one), Some(other)) => in_both(one, other),
+            (Some(one), Some(other)) => intersection(one, other),
         };
         let next = u32::try_from(self.lists.len() + 1).unwrap_or(u32::MAX);
         *self.lists.entry(sources).or_insert(next)

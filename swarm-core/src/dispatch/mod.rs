@@ -13,7 +13,7 @@ pub use assignment::{
 };
 pub use delta::{apply, key_of, snapshot};
 pub use feed::{Cursor, Feed, assignments_for};
-pub use notifications::{Heard, Notice, withdraw};
+pub use notifications::{Notification, PeerNotifications, withdraw};
 pub use progress::Progress;
 
 mod delta;

@@ -17,14 +17,14 @@ const VALID_FOR: Duration = Duration::from_secs(30);
 
 /// What a node sends to its peers.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Notice {
+pub struct Notification {
     /// Its tasks that have ended and still get connections.
     pub tasks: BTreeSet<TaskId>,
     /// The other nodes' addresses on the ingress network.
     pub receivers: Vec<Ipv4Addr>,
 }
 
-impl Notice {
+impl Notification {
     /// The notification of the node with these assignments. It is empty once the managers know of
     /// every ended task.
     pub fn of(set: &Assignments, has_ended: impl Fn(&TaskId) -> bool) -> Self {
@@ -39,12 +39,12 @@ impl Notice {
 
 /// Ended tasks of other nodes, each with the uptime of the last notification about it.
 #[derive(Debug, Default)]
-pub struct Heard(BTreeMap<TaskId, Duration>);
+pub struct PeerNotifications(BTreeMap<TaskId, Duration>);
 
-impl Heard {
+impl PeerNotifications {
     /// Handles a notification. A node is trusted only about its own tasks. Returns whether one of
     /// them has to be withdrawn from load balancing.
-    pub fn hear(
+    pub fn receive(
         &mut self,
         set: &Assignments,
         sender: Ipv4Addr,
@@ -146,20 +146,20 @@ mod tests {
     }
 
     #[test]
-    fn a_node_tells_its_peers_of_an_end_until_the_assignments_have_it() {
+    fn a_node_notifies_its_peers_of_an_end_until_the_assignments_have_it() {
         let has_ended = |task: &TaskId| *task == id("t1");
-        let expected = Notice {
+        let expected = Notification {
             tasks: [id("t1")].into(),
             receivers: [address(2)].into(),
         };
-        assert_eq!(Notice::of(&assignments(), has_ended), expected);
+        assert_eq!(Notification::of(&assignments(), has_ended), expected);
         let known = withdraw(&assignments(), has_ended);
         assert_eq!(serving(&known).count(), 1);
-        assert_eq!(Notice::of(&known, has_ended), Notice::default());
+        assert_eq!(Notification::of(&known, has_ended), Notification::default());
     }
 
     #[test]
-    fn a_node_speaks_only_for_its_own_tasks() {
+    fn a_node_is_trusted_only_about_its_own_tasks() {
         for (sender, task, counts) in [
             (2, "t2", true),
             (2, "t1", false),
@@ -167,8 +167,9 @@ mod tests {
             (12, "t2", false),
             (99, "t2", false),
         ] {
-            let mut heard = Heard::default();
-            let is_news = heard.hear(&assignments(), address(sender), &[id(task)], Duration::ZERO);
+            let mut heard = PeerNotifications::default();
+            let is_news =
+                heard.receive(&assignments(), address(sender), &[id(task)], Duration::ZERO);
             assert_eq!(
                 (is_news, heard.has_ended(&id(task))),
                 (counts, counts),
@@ -178,10 +179,10 @@ mod tests {
     }
 
     #[test]
-    fn a_notice_counts_as_long_as_it_is_repeated() {
-        let (mut heard, tasks) = (Heard::default(), [id("t2")]);
-        assert!(heard.hear(&assignments(), address(2), &tasks, Duration::ZERO));
-        assert!(!heard.hear(&assignments(), address(2), &tasks, VALID_FOR / 2));
+    fn a_notification_counts_as_long_as_it_is_repeated() {
+        let (mut heard, tasks) = (PeerNotifications::default(), [id("t2")]);
+        assert!(heard.receive(&assignments(), address(2), &tasks, Duration::ZERO));
+        assert!(!heard.receive(&assignments(), address(2), &tasks, VALID_FOR / 2));
         assert!(!heard.expire(VALID_FOR));
         assert!(heard.expire(VALID_FOR * 2));
         assert!(!heard.has_ended(&tasks[0]));

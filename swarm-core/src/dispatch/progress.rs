@@ -34,7 +34,7 @@ impl Progress {
     /// The index that the node's kernel has programmed, if the leader's loop waits for it and does
     /// not know it. The loop waits for nodes to reach `awaited` at most. Most changes of the store
     /// cause no wait, and then no session reports anything.
-    pub fn news(&mut self, awaited: u64) -> Option<u64> {
+    pub fn take_update(&mut self, awaited: u64) -> Option<u64> {
         let reached = self.reached();
         let is_news = self.reported < awaited.min(reached);
         is_news.then(|| {
@@ -61,12 +61,12 @@ mod tests {
         let mut progress = Progress::default();
         progress.sent(10);
         progress.unchanged(12);
-        assert_eq!(progress.news(100), None, "nothing is acknowledged");
+        assert_eq!(progress.take_update(100), None, "nothing is acknowledged");
         progress.acknowledged(10);
-        assert_eq!(progress.news(100), Some(12));
+        assert_eq!(progress.take_update(100), Some(12));
         progress.unchanged(15);
-        assert_eq!(progress.news(100), Some(15));
-        assert_eq!(progress.news(100), None, "no news");
+        assert_eq!(progress.take_update(100), Some(15));
+        assert_eq!(progress.take_update(100), None, "no news");
     }
 
     /// The store moves on while an older delta is still on its way.
@@ -76,24 +76,28 @@ mod tests {
         progress.sent(10);
         progress.sent(20);
         progress.acknowledged(10);
-        assert_eq!(progress.news(100), Some(10));
+        assert_eq!(progress.take_update(100), Some(10));
         progress.unchanged(25);
-        assert_eq!(progress.news(100), None, "20 is not acknowledged");
+        assert_eq!(progress.take_update(100), None, "20 is not acknowledged");
         progress.acknowledged(20);
-        assert_eq!(progress.news(100), Some(25));
+        assert_eq!(progress.take_update(100), Some(25));
     }
 
     #[test]
-    fn only_what_somebody_waits_for_is_reported() {
+    fn only_an_awaited_index_is_reported() {
         let mut progress = Progress::default();
         progress.sent(10);
         progress.acknowledged(10);
-        assert_eq!(progress.news(0), None, "nobody waits");
-        assert_eq!(progress.news(12), Some(10), "another wait may need 10");
+        assert_eq!(progress.take_update(0), None, "nobody waits");
+        assert_eq!(
+            progress.take_update(12),
+            Some(10),
+            "another wait may need 10"
+        );
         progress.unchanged(14);
-        assert_eq!(progress.news(12), Some(14));
+        assert_eq!(progress.take_update(12), Some(14));
         progress.unchanged(20);
-        assert_eq!(progress.news(12), None, "12 was reported");
-        assert_eq!(progress.news(18), Some(20));
+        assert_eq!(progress.take_update(12), None, "12 was reported");
+        assert_eq!(progress.take_update(18), Some(20));
     }
 }

@@ -230,7 +230,7 @@ fn an_unhealthy_task_gets_no_new_connections_while_it_is_stopped() {
 }
 
 #[test]
-fn a_node_that_is_down_is_nobodys_peer() {
+fn a_node_that_is_down_is_not_a_peer() {
     let mut cluster = published_and_private();
     cluster.silent.push(id("n2"));
     cluster.pass(core::time::Duration::from_secs(3));
@@ -249,7 +249,7 @@ fn a_node_that_is_down_is_nobodys_peer() {
 }
 
 #[test]
-fn aliases_stand_for_tasks_where_there_is_no_virtual_address() {
+fn aliases_stand_for_tasks_where_there_is_no_vip() {
     let mut cluster = Cluster::new(&["n1"]);
     let network = cluster.create_network("app");
     let mut spec = service_spec("web", 1);
@@ -334,7 +334,7 @@ fn essence(set: &Assignments) -> Assignments {
 
 /// Each of them costs the node a sync of its disk and a new plan of its data path.
 #[test]
-fn a_node_is_not_told_the_states_that_it_has_reported() {
+fn a_node_is_not_sent_the_states_that_it_has_reported() {
     let mut cluster = Cluster::new(&["n1"]);
     cluster.conduct = |task, _now| task.status.state;
     let service = cluster.create(service_spec("alone", 1)).unwrap();
@@ -357,7 +357,7 @@ fn a_node_is_not_told_the_states_that_it_has_reported() {
 }
 
 #[test]
-fn only_nodes_that_can_see_a_change_are_told() {
+fn only_nodes_that_can_see_a_change_get_a_delta() {
     let mut cluster = published_and_private();
     let mut feed = Feed::new(Assignment::clone);
     let names = ["n1", "n2", "n3"];

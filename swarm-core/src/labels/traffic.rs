@@ -325,7 +325,7 @@ pub fn source(text: &str) -> Result<Subnet, InvalidSubnet> {
 }
 
 /// The addresses that are in both lists: of two subnets that overlap, one is inside the other.
-pub fn in_both(one: &[Subnet], other: &[Subnet]) -> Vec<Subnet> {
+pub fn intersection(one: &[Subnet], other: &[Subnet]) -> Vec<Subnet> {
     let pairs = one.iter().flat_map(|a| other.iter().map(move |b| (*a, *b)));
     let mut common: Vec<Subnet> = pairs
         .filter(|(a, b)| a.overlaps(*b))
@@ -485,7 +485,7 @@ mod tests {
         ) {
             let address = [10, 0, third, last].into();
             let is_in = |list: &[Subnet]| list.iter().any(|subnet| subnet.contains(address));
-            prop_assert_eq!(is_in(&in_both(&one, &other)), is_in(&one) && is_in(&other));
+            prop_assert_eq!(is_in(&intersection(&one, &other)), is_in(&one) && is_in(&other));
         }
     }
 

@@ -24,7 +24,7 @@ pub use reports::{Decided, Pace, Report};
 pub use session::{HeartbeatTimes, Left, Lost, Opening, SessionId};
 
 use crate::{
-    ca::{forget_ended, settle_rotation},
+    ca::{finish_rotation, forget_ended},
     id::{NodeId, Random, ServiceId, TaskId},
     orchestrator::{Programmed, SlotTracker, Wait},
     scheduler::Placements,
@@ -136,7 +136,7 @@ impl Leader {
             self.note_node(store, &node.id);
         }
         if let Some(cluster) = draft.cluster()
-            && let Some(next) = settle_rotation(cluster, draft.nodes(), rng)
+            && let Some(next) = finish_rotation(cluster, draft.nodes(), rng)
         {
             draft.put_cluster(next);
         }

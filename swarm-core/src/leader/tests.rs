@@ -295,7 +295,7 @@ fn a_host_that_refuses_connections_has_the_time_of_a_restarting_agent() {
 
 /// Agents that return to a new leader are served one after the other.
 #[test]
-fn nobody_is_down_while_others_return_to_a_new_leader() {
+fn no_node_is_down_while_others_return_to_a_new_leader() {
     let names: Vec<alloc::string::String> = (10..30).map(|n| alloc::format!("m{n}x")).collect();
     let names: Vec<&str> = names.iter().map(alloc::string::String::as_str).collect();
     let mut cluster = Cluster::new(&names);
@@ -325,7 +325,7 @@ fn a_restarting_agent_keeps_its_time_when_the_leader_changes() {
 
 /// Heartbeats that arrived while the leader was suspended, or waited for its disk, are read only afterwards.
 #[test]
-fn a_leader_that_did_not_listen_takes_nobody_for_dead() {
+fn a_leader_that_was_paused_marks_no_node_as_down() {
     let mut cluster = Cluster::new(&["n1", "n2"]);
     for _ in 0..5 {
         cluster.uptime += 10 * SECOND;

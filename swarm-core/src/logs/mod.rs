@@ -1,4 +1,4 @@
-//! TODO
+//! Task logs: the drivers that write them, and the queries that read them.
 
 pub mod driver;
 pub mod query;

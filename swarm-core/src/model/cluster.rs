@@ -27,7 +27,7 @@ pub const INGRESS_SUBNET: Subnet = Subnet {
 pub const DEFAULT_SUBNET_SIZE: u8 = 24;
 /// The least MTU between nodes: the least path MTU that Linux accepts (`net.ipv4.route.min_pmtu`,
 /// 552), 50 bytes for VXLAN and 80 for encryption.
-pub const LEAST_MTU: u32 = 682;
+pub const MIN_UNDERLAY_MTU: u32 = 682;
 /// Default UDP port of the overlay's data path (RFC 7348 section 8).
 pub const DEFAULT_DATA_PATH_PORT: u16 = 4789;
 

@@ -77,7 +77,7 @@ pub struct NetworkAllocation {
     pub vni: u32,
     /// The network's subnet.
     pub subnet: Subnet,
-    /// Gateway address inside the subnet. The data path answers for it.
+    /// Gateway address inside the subnet. The data path replies for it.
     pub gateway: Ipv4Addr,
     /// Host part where the next search for a free address starts. A released address is used again only after the search has
     /// wrapped around.

@@ -74,17 +74,17 @@ pub enum Step {
 
 /// The state from which a node decides.
 #[derive(Debug, Default)]
-pub struct Situation {
+pub struct RotationState {
     /// Its peers.
     pub needs: Needs,
     /// The epochs of its interfaces, with their age.
     pub own: BTreeMap<u64, Duration>,
     /// The peers that have completed a handshake, by epoch.
-    pub answered: BTreeSet<(u64, NodeId)>,
+    pub handshakes: BTreeSet<(u64, NodeId)>,
     /// After what time keys are replaced.
     pub period: Duration,
     /// Whether an operator wants new keys.
-    pub is_asked: bool,
+    pub is_requested: bool,
 }
 
 /// Which of a node's two interfaces an epoch uses: they alternate.
@@ -92,7 +92,7 @@ pub fn turn(epoch: u64) -> u8 {
     u8::from(!epoch.is_multiple_of(2))
 }
 
-impl Situation {
+impl RotationState {
     /// The next step; `None` if everything is as it should be.
     pub fn next(&self) -> Option<Step> {
         let oldest = self.own.keys().next().copied();
@@ -110,7 +110,7 @@ impl Situation {
             let over = over.or_else(|| is_alone.then_some(*newest));
             return over.map(Step::Remove);
         }
-        let is_due = self.is_asked || *age >= self.period;
+        let is_due = self.is_requested || *age >= self.period;
         let peer_epochs = self.peer_epochs().into_iter().find(|epoch| epoch > newest);
         let wanted = peer_epochs.or_else(|| is_due.then(|| newest.saturating_add(1)))?;
         // A node that has missed a change has its only interface where the next one belongs.
@@ -144,13 +144,13 @@ impl Situation {
     fn all_live_in(&self, epoch: u64) -> bool {
         let mut others = self.needs.others.iter();
         others.all(|other| {
-            other.tunnel_keys.is_empty() || self.answered.contains(&(epoch, other.node.clone()))
+            other.tunnel_keys.is_empty() || self.handshakes.contains(&(epoch, other.node.clone()))
         })
     }
 
     /// Whether the interface of the earlier epoch can go. `age` is that of the later one.
     fn is_over(&self, earlier: u64, age: Duration) -> bool {
-        let answers = |epoch: u64, node: &NodeId| self.answered.contains(&(epoch, node.clone()));
+        let answers = |epoch: u64, node: &NodeId| self.handshakes.contains(&(epoch, node.clone()));
         let stays = |node: &NodeId| {
             let later = self.own.keys().filter(|epoch| **epoch > earlier);
             answers(earlier, node) && !later.into_iter().any(|epoch| answers(*epoch, node))
@@ -163,15 +163,16 @@ impl Situation {
 
     /// The epoch that the node uses with each peer that has a key: the latest one with a completed
     /// handshake, or at first the latest one that both have.
-    pub fn ways(&self) -> BTreeMap<NodeId, u64> {
+    pub fn epoch_by_peer(&self) -> BTreeMap<NodeId, u64> {
         let way = |other: &Peer| {
             let keys = other.tunnel_keys.iter().map(|key| key.epoch);
             let common: BTreeSet<u64> = keys.filter(|epoch| self.own.contains_key(epoch)).collect();
-            let answered = |epoch: &&u64| self.answered.contains(&(**epoch, other.node.clone()));
+            let handshakes =
+                |epoch: &&u64| self.handshakes.contains(&(**epoch, other.node.clone()));
             let epoch = common
                 .iter()
                 .rev()
-                .find(answered)
+                .find(handshakes)
                 .or_else(|| common.last())?;
             Some((other.node.clone(), *epoch))
         };

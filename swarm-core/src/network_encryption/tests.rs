@@ -26,10 +26,10 @@ fn other(letter: char, epochs: &[u64]) -> Peer {
     }
 }
 
-fn situation(own: &[(u64, u64)], others: &[&[u64]], answered: &[(u64, char)]) -> Situation {
+fn situation(own: &[(u64, u64)], others: &[&[u64]], handshakes: &[(u64, char)]) -> RotationState {
     let names = ['b', 'c', 'd'];
     let others = names.iter().zip(others);
-    Situation {
+    RotationState {
         needs: Needs {
             is_needed: true,
             others: others.map(|(name, epochs)| other(*name, epochs)).collect(),
@@ -38,19 +38,19 @@ fn situation(own: &[(u64, u64)], others: &[&[u64]], answered: &[(u64, char)]) ->
             .iter()
             .map(|(epoch, age_s)| (*epoch, Duration::from_secs(*age_s)))
             .collect(),
-        answered: answered
+        handshakes: handshakes
             .iter()
             .map(|(epoch, name)| (*epoch, id(*name)))
             .collect(),
         period: PERIOD,
-        is_asked: false,
+        is_requested: false,
     }
 }
 
 /// In seconds.
 const DAY: u64 = 86_400;
 
-fn decides<const N: usize>(cases: [(&str, Situation, Option<Step>); N]) {
+fn decides<const N: usize>(cases: [(&str, RotationState, Option<Step>); N]) {
     for (name, situation, expected) in cases {
         assert_eq!(situation.next(), expected, "{name}");
     }
@@ -59,8 +59,8 @@ fn decides<const N: usize>(cases: [(&str, Situation, Option<Step>); N]) {
 #[test]
 fn a_key_is_made_when_it_is_needed_or_old_or_another_node_has_a_later_one() {
     let settled = || situation(&[(8, 60)], &[&[8]], &[(8, 'b')]);
-    let asked = Situation {
-        is_asked: true,
+    let asked = RotationState {
+        is_requested: true,
         ..settled()
     };
     let old = situation(&[(8, DAY)], &[&[8]], &[(8, 'b')]);
@@ -84,7 +84,7 @@ fn a_key_is_made_when_it_is_needed_or_old_or_another_node_has_a_later_one() {
 
 #[test]
 fn a_key_is_removed_when_no_node_needs_it_any_more() {
-    let unneeded = Situation {
+    let unneeded = RotationState {
         needs: Needs::default(),
         ..situation(&[(8, 60)], &[], &[])
     };
@@ -95,7 +95,7 @@ fn a_key_is_removed_when_no_node_needs_it_any_more() {
         &[&[8, 9], &[8]],
         &[(9, 'b'), (8, 'c')],
     );
-    let answered = situation(&[(8, DAY), (9, 60)], &[&[8, 9], &[]], &[(9, 'b')]);
+    let handshakes = situation(&[(8, DAY), (9, 60)], &[&[8, 9], &[]], &[(9, 'b')]);
     let under_way = situation(&[(8, DAY), (9, 5)], &[&[8, 9]], &[(9, 'b')]);
     let never = situation(&[(8, DAY), (9, 3600)], &[&[8]], &[(8, 'b')]);
     decides([
@@ -103,23 +103,23 @@ fn a_key_is_removed_when_no_node_needs_it_any_more() {
         ("one change was missed", missed, Some(Step::Remove(8))),
         ("two steps behind", behind, Some(Step::Remove(7))),
         ("one has not answered", waiting, None),
-        ("all have answered", answered, Some(Step::Remove(8))),
+        ("all have answered", handshakes, Some(Step::Remove(8))),
         ("packets are under way", under_way, None),
         ("one never answers", never, Some(Step::Remove(8))),
     ]);
 }
 
 #[test]
-fn a_node_is_spoken_to_in_the_latest_epoch_in_which_it_has_answered() {
+fn a_peer_is_reached_in_the_latest_epoch_with_a_handshake() {
     let changing = situation(
         &[(8, 600), (9, 5)],
         &[&[8, 9], &[8, 9], &[7]],
         &[(8, 'b'), (8, 'c'), (9, 'c')],
     );
     let expected = BTreeMap::from([(id('b'), 8), (id('c'), 9)]);
-    assert_eq!(changing.ways(), expected);
+    assert_eq!(changing.epoch_by_peer(), expected);
     let first = situation(&[(8, 5)], &[&[8]], &[]);
-    assert_eq!(first.ways(), BTreeMap::from([(id('b'), 8)]));
+    assert_eq!(first.epoch_by_peer(), BTreeMap::from([(id('b'), 8)]));
 }
 
 /// Three nodes that hear of each other's keys late or not at all.
@@ -129,7 +129,7 @@ struct Swarm {
     own: [BTreeMap<u64, Duration>; 3],
     /// What each node has heard of each other.
     heard: [[Vec<u64>; 3]; 3],
-    is_asked: [bool; 3],
+    is_requested: [bool; 3],
 }
 
 /// What can happen, to one node and from another.
@@ -142,7 +142,7 @@ enum Event {
 }
 
 impl Swarm {
-    fn situation(&self, node: usize) -> Situation {
+    fn situation(&self, node: usize) -> RotationState {
         let names = ['b', 'c', 'd'];
         let others = (0..3).filter(|other| *other != node);
         let answers = |epoch: &u64, other: usize| {
@@ -152,8 +152,8 @@ impl Swarm {
         };
         let epochs = self.own[node].keys();
         let pairs = epochs.flat_map(|epoch| others.clone().map(move |other| (*epoch, other)));
-        let answered = pairs.filter(|(epoch, other)| answers(epoch, *other));
-        Situation {
+        let handshakes = pairs.filter(|(epoch, other)| answers(epoch, *other));
+        RotationState {
             needs: Needs {
                 is_needed: true,
                 others: others
@@ -165,11 +165,11 @@ impl Swarm {
                 .iter()
                 .map(|(epoch, at)| (*epoch, self.now.saturating_sub(*at)))
                 .collect(),
-            answered: answered
+            handshakes: handshakes
                 .map(|(epoch, other)| (epoch, id(names[other])))
                 .collect(),
             period: PERIOD,
-            is_asked: self.is_asked[node],
+            is_requested: self.is_requested[node],
         }
     }
 
@@ -181,7 +181,7 @@ impl Swarm {
                 let mut present = self.own[node].keys();
                 assert!(present.all(|other| turn(*other) != turn(epoch)));
                 self.own[node].insert(epoch, self.now);
-                self.is_asked[node] = false;
+                self.is_requested[node] = false;
             }
             Some(Step::Remove(epoch)) => assert!(self.own[node].remove(&epoch).is_some()),
             None => {}
@@ -197,7 +197,7 @@ impl Swarm {
         match event {
             Event::Hears => self.hears(node, other),
             Event::Acts => drop(self.acts(node)),
-            Event::Asked => self.is_asked[node] = true,
+            Event::Asked => self.is_requested[node] = true,
             Event::Waits => self.now += Duration::from_secs(3),
         }
     }

@@ -29,15 +29,15 @@ struct Seen {
 
 /// The recently bound ports, and the last report.
 #[derive(Debug, Default)]
-pub struct HeldPortReports {
+pub struct HostPortReporter {
     seen: BTreeMap<HeldPort, Seen>,
     reported: Vec<HeldPort>,
     reported_at: Option<Timestamp>,
 }
 
-impl HeldPortReports {
+impl HostPortReporter {
     /// Takes the ports that are bound now. Returns the new report, if one is due.
-    pub fn look(&mut self, held: &BTreeSet<HeldPort>, now: Timestamp) -> Option<Vec<HeldPort>> {
+    pub fn observe(&mut self, held: &BTreeSet<HeldPort>, now: Timestamp) -> Option<Vec<HeldPort>> {
         for port in held {
             let seen = self.seen.entry(*port).or_insert(Seen {
                 first: now,
@@ -82,20 +82,20 @@ mod tests {
         numbers.iter().map(port).collect()
     }
 
-    /// At which second of a course of looks something is told, and what.
+    /// At which second of a series of scans something is reported, and what.
     fn reported(course: impl Fn(u64) -> BTreeSet<HeldPort>, seconds: u64) -> Vec<(u64, Vec<u16>)> {
-        let mut reports = HeldPortReports::default();
+        let mut reports = HostPortReporter::default();
         let looks = (0..seconds).step_by(2);
         looks
             .filter_map(|second| {
-                let reported = reports.look(&course(second), at(second))?;
+                let reported = reports.observe(&course(second), at(second))?;
                 Some((second, reported.iter().map(|held| held.port).collect()))
             })
             .collect()
     }
 
     #[test]
-    fn a_port_is_told_when_a_process_keeps_it_and_when_it_is_free_again() {
+    fn a_port_is_reported_when_a_process_keeps_it_and_when_it_is_free_again() {
         let course = |second| match second {
             20..40 => ports(&[22, 8080]),
             _ => ports(&[22]),
@@ -105,13 +105,13 @@ mod tests {
     }
 
     #[test]
-    fn a_process_that_restarts_again_and_again_is_told_once() {
+    fn a_process_that_restarts_again_and_again_is_reported_once() {
         let course = |second: u64| ports(if second % 8 < 4 { &[8080] } else { &[] });
         assert_eq!(reported(course, 600), [(0, vec![8080])]);
     }
 
     #[test]
-    fn a_port_that_is_used_for_a_moment_is_not_told() {
+    fn a_port_that_is_used_for_a_moment_is_not_reported() {
         let course = |second| ports(if second == 6 { &[5353] } else { &[] });
         assert_eq!(reported(course, 100), [(0, Vec::new())]);
     }

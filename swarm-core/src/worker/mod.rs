@@ -11,8 +11,8 @@ mod task_step;
 pub use health::{
     Health, HealthPlan, HealthStatus, MAX_PROBE_OUTPUT, Probe, probe_output, timeout_output,
 };
-pub use host_ports::HeldPortReports;
+pub use host_ports::HostPortReporter;
 pub use host_shutdown::{ShutdownStep, shutdown_step};
-pub use readiness::{Listening, Look, OpenPorts};
-pub use socket_drain::{Patience, Pending, Unfinished};
+pub use readiness::{OpenPorts, Readiness, ReadinessCheck};
+pub use socket_drain::{Pending, SocketDrain, Unfinished};
 pub use task_step::{Action, ContainerState, Outcome, adopt, conclude, task_step};

@@ -47,7 +47,7 @@ impl OpenPorts<'_> {
 
 /// The ports that a task should listen on.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Listening {
+pub struct ReadinessCheck {
     /// The published ports of the service outside of pools. If there are none, then any port will do.
     published: BTreeSet<(Protocol, u16)>,
     /// The pools among the published ports.
@@ -63,17 +63,17 @@ type Run = (Protocol, RangeInclusive<u16>);
 
 /// The result of a readiness check.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Look {
+pub enum Readiness {
     /// The task serves.
-    Serves,
+    Ready,
     /// It may serve later. The text tells the user what it waits for; it is empty at first.
     NotYet(String),
     /// The wait timed out. The text names the published ports that are closed; it is empty if there
     /// are none.
-    TooLate(String),
+    TimedOut(String),
 }
 
-impl Listening {
+impl ReadinessCheck {
     /// What to wait for; `None` if no connections are sent to the task, or if its sockets are not its own.
     pub fn of(task: &Task) -> Option<Self> {
         let on_host = task.spec.node_network == Some(NodeNetwork::Host);
@@ -106,7 +106,7 @@ impl Listening {
     }
 
     /// Checks the ports that are open after this time.
-    pub fn look(&mut self, open: OpenPorts<'_>, waited: Duration) -> Look {
+    pub fn check(&mut self, open: OpenPorts<'_>, waited: Duration) -> Readiness {
         let closed: Vec<_> = self
             .published
             .iter()
@@ -122,7 +122,7 @@ impl Listening {
             closed.len() < self.published.len()
         };
         if some && closed.is_empty() {
-            return Look::Serves;
+            return Readiness::Ready;
         }
         if some {
             self.first.get_or_insert(waited);
@@ -136,13 +136,13 @@ impl Listening {
             problem(&runs(closed))
         };
         if waited >= end {
-            Look::TooLate(text)
+            Readiness::TimedOut(text)
         } else if waited >= REPORT_AFTER && text.is_empty() {
-            Look::NotYet(format!("{NO_LISTENER} any port, as in earlier tasks"))
+            Readiness::NotYet(format!("{NO_LISTENER} any port, as in earlier tasks"))
         } else if waited >= REPORT_AFTER {
-            Look::NotYet(text)
+            Readiness::NotYet(text)
         } else {
-            Look::NotYet(String::new())
+            Readiness::NotYet(String::new())
         }
     }
 }
@@ -209,22 +209,22 @@ mod tests {
         }
     }
 
-    /// The results of looks at these moments, in milliseconds, with these open TCP ports.
+    /// The results of checks at these moments, in milliseconds, with these open TCP ports.
     fn looks(task: &Task, looks: &[(u64, &[u16])]) -> Vec<String> {
-        let mut listening = Listening::of(task).unwrap();
-        let look = |(at, tcp): &(u64, &[u16])| {
+        let mut listening = ReadinessCheck::of(task).unwrap();
+        let check = |(at, tcp): &(u64, &[u16])| {
             let (tcp, udp) = (tcp.iter().copied().collect(), BTreeSet::new());
             let open = OpenPorts {
                 tcp: &tcp,
                 udp: &udp,
             };
-            match listening.look(open, Duration::from_millis(*at)) {
-                Look::Serves => "serves".into(),
-                Look::NotYet(text) => format!("waits {text}"),
-                Look::TooLate(text) => format!("too late {text}"),
+            match listening.check(open, Duration::from_millis(*at)) {
+                Readiness::Ready => "serves".into(),
+                Readiness::NotYet(text) => format!("waits {text}"),
+                Readiness::TimedOut(text) => format!("too late {text}"),
             }
         };
-        looks.iter().map(look).collect()
+        looks.iter().map(check).collect()
     }
 
     #[test]
@@ -297,27 +297,34 @@ mod tests {
 
     #[test]
     fn a_socket_of_a_udp_client_is_no_server() {
-        for (port, look) in [(53, Look::Serves), (40_000, Look::NotYet(String::new()))] {
+        for (port, check) in [
+            (53, Readiness::Ready),
+            (40_000, Readiness::NotYet(String::new())),
+        ] {
             let (tcp, udp) = (BTreeSet::new(), BTreeSet::from([port]));
             let open = OpenPorts {
                 tcp: &tcp,
                 udp: &udp,
             };
-            let mut listening = Listening::of(&on_network(false)).unwrap();
-            assert_eq!(listening.look(open, Duration::ZERO), look, "{port}");
+            let mut listening = ReadinessCheck::of(&on_network(false)).unwrap();
+            assert_eq!(listening.check(open, Duration::ZERO), check, "{port}");
         }
     }
 
     #[test]
     fn nothing_is_waited_for_where_no_connections_are_sent() {
-        assert_eq!(Listening::of(&task("t")), None);
+        assert_eq!(ReadinessCheck::of(&task("t")), None);
         let job = Task {
             job_iteration: Some(Version(1)),
             ..on_network(false)
         };
-        assert_eq!(Listening::of(&job), None);
+        assert_eq!(ReadinessCheck::of(&job), None);
         let mut on_host = published(&[80]);
         on_host.spec.node_network = Some(NodeNetwork::Host);
-        assert_eq!(Listening::of(&on_host), None, "sockets of the whole node");
+        assert_eq!(
+            ReadinessCheck::of(&on_host),
+            None,
+            "sockets of the whole node"
+        );
     }
 }

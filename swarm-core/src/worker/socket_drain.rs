@@ -10,11 +10,11 @@
 
 use core::time::Duration;
 
-use super::Listening;
+use super::ReadinessCheck;
 use crate::model::{DEFAULT_STOP_GRACE_PERIOD, Task, TaskState};
 
 /// Long enough for one lost segment of a handshake, which is repeated after a second (RFC 6298). The waits need a limit, because a
-/// client may never answer, and because the last task of a service goes on getting new connections.
+/// client may never reply, and because the last task of a service goes on getting new connections.
 const STALL_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// What a task's sockets may have left.
@@ -28,16 +28,17 @@ pub enum Unfinished {
 
 /// How long the stop of one task may wait.
 #[derive(Clone, Copy, Debug)]
-pub struct Patience {
+pub struct SocketDrain {
     grace: Duration,
 }
 
-impl Patience {
+impl SocketDrain {
     /// `None` if no connections are sent to a task in this state.
     pub fn of(task: &Task, state: TaskState) -> Option<Self> {
         let grace = task.spec.container.stop_grace_period;
         let grace = grace.unwrap_or(DEFAULT_STOP_GRACE_PERIOD);
-        (state == TaskState::Running && Listening::of(task).is_some()).then_some(Self { grace })
+        (state == TaskState::Running && ReadinessCheck::of(task).is_some())
+            .then_some(Self { grace })
     }
 
     /// The wait before the stop signal. Whoever gives a task a short grace period wants it to end quickly.
@@ -46,7 +47,7 @@ impl Patience {
     }
 
     /// The wait after the end of the processes, which have `used` a part of the grace period.
-    pub fn for_answers(self, used: Duration) -> Pending {
+    pub fn for_unacked_bytes(self, used: Duration) -> Pending {
         Pending::new(Unfinished::Bytes, self.grace.saturating_sub(used))
     }
 }
@@ -68,7 +69,7 @@ impl Pending {
     }
 
     /// Whether the wait goes on when this much is left. It ends early if the rest has stopped shrinking.
-    pub fn goes_on(&mut self, left: usize, waited: Duration) -> bool {
+    pub fn keep_waiting(&mut self, left: usize, waited: Duration) -> bool {
         if left < self.least.0 {
             self.least = (left, waited);
         }
@@ -88,23 +89,23 @@ mod tests {
         task
     }
 
-    fn patience(grace_ms: Option<u64>) -> Patience {
-        Patience::of(&on_network(grace_ms), TaskState::Running).unwrap()
+    fn patience(grace_ms: Option<u64>) -> SocketDrain {
+        SocketDrain::of(&on_network(grace_ms), TaskState::Running).unwrap()
     }
 
-    /// When a wait ends that looks every 100 ms, and finds `left` of that time.
+    /// When a wait ends that polls every 100 ms, and finds `left` of that time.
     fn end_ms(mut pending: Pending, left: fn(usize) -> usize) -> usize {
         let at = |ms: usize| Duration::from_millis(ms as u64);
         let mut looks = (0..).step_by(100);
         looks
-            .find(|ms| !pending.goes_on(left(*ms), at(*ms)))
+            .find(|ms| !pending.keep_waiting(left(*ms), at(*ms)))
             .unwrap()
     }
 
     #[test]
     fn only_tasks_that_get_connections_are_waited_for() {
-        assert!(Patience::of(&on_network(None), TaskState::Starting).is_none());
-        assert!(Patience::of(&task("unattached"), TaskState::Running).is_none());
+        assert!(SocketDrain::of(&on_network(None), TaskState::Starting).is_none());
+        assert!(SocketDrain::of(&task("unattached"), TaskState::Running).is_none());
     }
 
     #[test]
@@ -118,12 +119,12 @@ mod tests {
     }
 
     #[test]
-    fn answers_get_the_rest_of_the_grace_period_while_clients_take_them() {
-        let pending = patience(None).for_answers(Duration::from_secs(3));
+    fn responses_get_the_rest_of_the_grace_period_while_clients_take_them() {
+        let pending = patience(None).for_unacked_bytes(Duration::from_secs(3));
         assert_eq!(end_ms(pending, |ms| 4000_usize.saturating_sub(ms)), 4000);
         assert_eq!(end_ms(pending, |ms| 100_000 - ms), 7000);
         assert_eq!(end_ms(pending, |ms| 100_000 - ms.min(1000)), 3000);
-        let killed = patience(None).for_answers(Duration::from_secs(11));
+        let killed = patience(None).for_unacked_bytes(Duration::from_secs(11));
         assert_eq!(end_ms(killed, |_| 1), 0);
     }
 }

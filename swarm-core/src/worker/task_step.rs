@@ -28,7 +28,7 @@ pub enum Outcome {
     /// The action succeeded.
     Done,
     /// The container runs, but its published ports stay closed. The text names them.
-    Deaf(String),
+    NotListening(String),
     /// The container ended by itself.
     Exited {
         /// Its exit code.
@@ -97,7 +97,7 @@ pub fn task_step(observed: TaskState, desired: TaskState) -> Action {
 /// The state, message and error after `action` ended with `outcome`. `None` if nothing is to be reported.
 pub fn conclude(action: Action, outcome: Outcome) -> Option<(TaskState, &'static str, String)> {
     let text = |outcome: Outcome| match outcome {
-        Outcome::Failed(text) | Outcome::Deaf(text) => text,
+        Outcome::Failed(text) | Outcome::NotListening(text) => text,
         Outcome::Exited { code } => format!("task: non-zero exit ({code})"),
         Outcome::OutOfMemory {
             code,
@@ -114,7 +114,7 @@ pub fn conclude(action: Action, outcome: Outcome) -> Option<(TaskState, &'static
     };
     let failed = !matches!(
         outcome,
-        Outcome::Done | Outcome::Deaf(_) | Outcome::Exited { code: 0 }
+        Outcome::Done | Outcome::NotListening(_) | Outcome::Exited { code: 0 }
     );
     let ok = |state, message| Some((state, message, String::new()));
     match action {
@@ -198,7 +198,7 @@ mod tests {
     ];
 
     #[test]
-    fn every_step_of_a_running_wish() {
+    fn every_step_towards_the_desired_state_running() {
         for (observed, action) in [
             (Assigned, Action::Advance(Accepted)),
             (Accepted, Action::Advance(Preparing)),

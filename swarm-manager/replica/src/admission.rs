@@ -81,7 +81,7 @@ impl Admission {
     }
 
     /// Whether any message of node `sender` may be accepted. If not, its messages are not even decoded.
-    pub(crate) fn may_speak(&self, sender: &NodeId) -> bool {
+    pub(crate) fn admits_sender(&self, sender: &NodeId) -> bool {
         let is_named = || {
             let mut members = self.membership.nodes();
             members.any(|(_, member)| member.node_id == sender.as_str())
@@ -146,8 +146,8 @@ mod tests {
                 let case = format!("{sender} as {number}, silence {silence}, removed {removed}");
                 assert_eq!(heard, expected, "{case}");
                 let any = expected.contains(&true);
-                assert!(!any || admission.may_speak(&sender), "{case}");
-                assert!(!removed || !admission.may_speak(&sender), "{case}");
+                assert!(!any || admission.admits_sender(&sender), "{case}");
+                assert!(!removed || !admission.admits_sender(&sender), "{case}");
             }
         }
         let admission = Admission {
@@ -155,6 +155,6 @@ mod tests {
             silence: false,
             removed: false,
         };
-        assert!(!admission.may_speak(&node("c")));
+        assert!(!admission.admits_sender(&node("c")));
     }
 }

@@ -24,7 +24,7 @@ use crate::types::Types;
 const LINGER: Duration = Duration::from_millis(2);
 
 /// A follower's replies, in openraft's form.
-pub type Answers<'s, C> =
+pub type Replies<'s, C> =
     BoxFuture<'s, Result<BoxStream<'s, Result<StreamAppendResult<C>, RPCError<C>>>, RPCError<C>>>;
 
 /// Sends the messages that are needed, each after the reply to the one before.
@@ -32,7 +32,7 @@ pub fn send<C: Types>(
     follower: &mut impl RaftNetworkV2<C>,
     messages: impl Stream<Item = AppendEntriesRequest<C>> + Send + Unpin + 'static,
     option: RPCOption,
-) -> Answers<'_, C> {
+) -> Replies<'_, C> {
     stream_append_sequential(follower, without_superseded(messages), option)
 }
 

@@ -36,7 +36,7 @@ pub struct SharedStore {
     applied: Arc<watch::Sender<u64>>,
     changes: broadcast::Sender<Applied>,
     /// Removed nodes that this manager knows about for certain, as they are on the disk: it applied the removal before a
-    /// restart, or was told when it joined. The store may not contain them yet.
+    /// restart, or got the list when it joined. The store may not contain them yet.
     confirmed: Arc<RwLock<RemovedNodes>>,
     /// Removed nodes that other managers reported after this one was offline. They are less certain, because a reporting
     /// manager may itself have been removed.
@@ -72,7 +72,7 @@ impl SharedStore {
     }
 
     /// Stores the feature level that a member can read. `None` if the member does not reply.
-    pub fn hear_level(&self, member: RaftId, level: Option<FeatureLevel>) {
+    pub fn set_member_level(&self, member: RaftId, level: Option<FeatureLevel>) {
         self.levels.send_if_modified(|levels| {
             let before = match level {
                 Some(level) => levels.insert(member, level),
@@ -83,7 +83,7 @@ impl SharedStore {
     }
 
     /// Stores whether a member's host refused the last connection: the host is alive, but no manager listens there.
-    pub fn hear_refusal(&self, member: RaftId, is_refused: bool) {
+    pub fn set_connection_refused(&self, member: RaftId, is_refused: bool) {
         let mut refusing = self.refusing.lock().unwrap_or_else(PoisonError::into_inner);
         if is_refused {
             refusing.insert(member);
@@ -122,7 +122,7 @@ impl SharedStore {
         confirmed.contains(node) || applied.is_some_and(|removed| removed.contains(node))
     }
 
-    /// Whether messages from a node must be refused: this manager knows that it was removed, or was told so.
+    /// Whether messages from a node must be refused: this manager knows that it was removed, or another one reported it.
     pub fn was_removed(&self, node: &NodeId) -> bool {
         let reported = || self.reported.read().unwrap_or_else(PoisonError::into_inner);
         self.knows_removed(node) || reported().contains(node)
@@ -142,7 +142,7 @@ impl SharedStore {
     }
 
     /// The removed nodes that other managers reported.
-    pub fn told_removed(&self) -> RemovedNodes {
+    pub fn reported_removals(&self) -> RemovedNodes {
         self.reported
             .read()
             .unwrap_or_else(PoisonError::into_inner)
@@ -150,7 +150,7 @@ impl SharedStore {
     }
 
     /// Adds removed nodes that another manager reported. Returns whether some were new.
-    pub fn hear_of_removed(&self, removed: &RemovedNodes) -> bool {
+    pub fn add_reported_removals(&self, removed: &RemovedNodes) -> bool {
         let mut reported = self
             .reported
             .write()

@@ -37,15 +37,15 @@ pub const LEADER_SILENCE: Duration = Duration::from_millis(350);
 /// unknown members. This is far longer than any election.
 pub const NON_MEMBER_SILENCE: Duration = Duration::from_secs(10);
 /// A manager that has had no contact with a known leader for this long may have missed the removal
-/// of a member. This is longer than an election, because elections must not wait for the answers of
+/// of a member. This is longer than an election, because elections must not wait for the replies of
 /// other managers.
 pub const AWAY_AFTER: Duration = Duration::from_secs(3);
 /// How long a manager that was offline waits for the others' lists of removed nodes before it votes or accepts messages.
-pub const NEWS_TIMEOUT: Duration = Duration::from_secs(1);
+pub const REMOVAL_SYNC_TIMEOUT: Duration = Duration::from_secs(1);
 /// For how long these lists need not be requested again. This is enough for an election.
-pub const NEWS_HOLD: Duration = Duration::from_secs(2);
+pub const REMOVAL_SYNC_TTL: Duration = Duration::from_secs(2);
 /// How long a request waits for the election of a leader.
-pub const LEADER_PATIENCE: Duration = Duration::from_secs(5);
+pub const LEADER_WAIT_TIMEOUT: Duration = Duration::from_secs(5);
 /// A manager that has been silent for this long counts as unreachable.
 pub const UNREACHABLE_AFTER: Duration = Duration::from_secs(3);
 /// Agents whose sessions were forwarded by a manager that has been silent for this long need time to open others. Shorter than the

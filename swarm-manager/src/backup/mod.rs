@@ -17,7 +17,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use crate::clock::now;
 
 /// A backup as it arrives.
-pub(crate) type Pieces = BoxStream<'static, std::io::Result<Vec<u8>>>;
+pub(crate) type Chunks = BoxStream<'static, std::io::Result<Vec<u8>>>;
 
 /// Chunks of a backup that may be queued between the thread that handles them and the connection.
 const QUEUED_CHUNKS: usize = 2;

@@ -11,4 +11,4 @@ mod supplied_root;
 pub(crate) use node_certificate::{NodeSubject, SignError, sign};
 pub(crate) use root::new_root;
 pub(crate) use rotation::root_change;
-pub(crate) use supplied_root::given_root;
+pub(crate) use supplied_root::supplied_root;

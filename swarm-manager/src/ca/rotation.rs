@@ -1,7 +1,7 @@
 //! The effect of an update on the root certificate. `swarm-core` decides; the keys are made here.
 
 use swarm_core::{
-    ca::{RootWish, SigningRoot, root_wish},
+    ca::{RootAction, SigningRoot, root_action},
     control::{Code, ControlError, RootChange},
     model::Cluster,
 };
@@ -19,11 +19,11 @@ pub(crate) fn root_change(
     given: Option<&SigningRoot>,
 ) -> Result<RootChange, ControlError> {
     let digest = given.map(|root| tls::digest_hex(&root.cert_pem));
-    let new = match (root_wish(cluster, force, digest.as_deref()), given) {
-        (RootWish::Adopt, Some(given)) => given.clone(),
-        (RootWish::Generate, _) => new_root().map_err(|error| refused(&error.into()))?,
-        (RootWish::CallOff, _) => return Ok(RootChange::CallOff),
-        (RootWish::Keep | RootWish::Adopt, _) => return Ok(RootChange::Keep),
+    let new = match (root_action(cluster, force, digest.as_deref()), given) {
+        (RootAction::Adopt, Some(given)) => given.clone(),
+        (RootAction::Generate, _) => new_root().map_err(|error| refused(&error.into()))?,
+        (RootAction::Cancel, _) => return Ok(RootChange::Cancel),
+        (RootAction::Keep | RootAction::Adopt, _) => return Ok(RootChange::Keep),
     };
     let rotation = rotation_to(new, &cluster.root_ca).map_err(|error| refused(&error))?;
     Ok(RootChange::Rotate(rotation))

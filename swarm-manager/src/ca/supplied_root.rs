@@ -52,7 +52,7 @@ pub(crate) enum SuppliedRootError {
 }
 
 /// The root from these texts in a uniform format. `None` if both are empty.
-pub(crate) fn given_root(
+pub(crate) fn supplied_root(
     cert: &str,
     key: &str,
     now: Timestamp,
@@ -149,12 +149,14 @@ mod tests {
     fn a_given_root_is_stored_in_a_uniform_format() {
         let root = new_root().unwrap();
         let around = format!("comment\n{}\r\n\n", root.cert_pem.replace('\n', "\r\n"));
-        let given = given_root(&around, &root.key_pem, now()).unwrap().unwrap();
+        let given = supplied_root(&around, &root.key_pem, now())
+            .unwrap()
+            .unwrap();
         assert_eq!(
             given.cert_pem.lines().collect::<Vec<_>>(),
             root.cert_pem.lines().collect::<Vec<_>>()
         );
-        assert_eq!(given_root("", " ", now()).unwrap().map(drop), None);
+        assert_eq!(supplied_root("", " ", now()).unwrap().map(drop), None);
     }
 
     #[test]
@@ -179,7 +181,7 @@ mod tests {
             (&ending.0, &ending.1, SuppliedRootError::TooSoon),
             (&ending.0, &other.key_pem, SuppliedRootError::Mismatch),
         ] {
-            let found = given_root(cert, key, now()).map(drop);
+            let found = supplied_root(cert, key, now()).map(drop);
             assert_eq!(found, Err(error));
         }
     }
@@ -203,7 +205,7 @@ mod tests {
                 String::from_utf8_lossy(&out.stderr)
             );
             let text = String::from_utf8(out.stdout).unwrap();
-            let given = given_root(&text, &text, now()).unwrap().unwrap();
+            let given = supplied_root(&text, &text, now()).unwrap().unwrap();
             let present = new_root().unwrap();
             let present = swarm_core::model::RootCa {
                 cert_pem: present.cert_pem,

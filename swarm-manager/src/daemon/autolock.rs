@@ -7,7 +7,7 @@ use std::{io, sync::Arc, time::Duration};
 use futures::{Stream, StreamExt as _, future};
 pub(crate) use swarm_core::autolock::{LOCKED, NOT_LOCKED};
 use swarm_core::{
-    autolock::{Held, KeyId, ManagerLock, NodeKeySeal, Step, next_step},
+    autolock::{DiskKeys, KeyId, ManagerLock, NodeKeySeal, Step, next_step},
     model::{Cluster, FeatureLevel},
 };
 use swarm_proto::tls::NodeKeys;
@@ -69,7 +69,7 @@ impl NodeKeyChannel {
 /// Follows the cluster's lock until it is cancelled.
 pub(crate) async fn keep(manager: Arc<Manager>, running: Arc<Running>) {
     let db = running.raft.db();
-    let channel = &manager.channel;
+    let channel = &manager.node_keys;
     let mut applied = running.raft.store().watch();
     let mut sealed = channel.sealed.subscribe();
     loop {
@@ -104,7 +104,7 @@ pub(crate) async fn keep(manager: Arc<Manager>, running: Arc<Running>) {
 /// be waiting, too.
 pub(crate) async fn followed(manager: &Manager, running: &Running) {
     let version = wanted(&running.raft).lock.version;
-    let mut followed = manager.channel.followed.subscribe();
+    let mut followed = manager.node_keys.followed.subscribe();
     let reached = followed.wait_for(|followed| *followed >= version);
     if tokio::time::timeout(FIRST_LOCK, reached).await.is_err() {
         tracing::warn!("the state on disk is not locked yet");
@@ -196,7 +196,7 @@ async fn advance(
     Ok(Progress::Step)
 }
 
-async fn read_disk_state(db: &StateDb, node_key: Option<NodeKeySeal>) -> io::Result<Held> {
+async fn read_disk_state(db: &StateDb, node_key: Option<NodeKeySeal>) -> io::Result<DiskKeys> {
     let (lock, ring) = db.sealer().held();
     let in_use = if let [only] = &ring.data[..] {
         Some([only.id].into())
@@ -204,7 +204,7 @@ async fn read_disk_state(db: &StateDb, node_key: Option<NodeKeySeal>) -> io::Res
         let db = db.clone();
         blocking(move || db.keys_in_use()).await?
     };
-    Ok(Held {
+    Ok(DiskKeys {
         lock,
         ring,
         in_use,

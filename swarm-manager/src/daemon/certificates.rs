@@ -1,4 +1,4 @@
-//! The node's certificate in the manager. The agent owns the files and tells the manager when they have changed.
+//! The node's certificate in the manager. The agent owns the files and notifies the manager when they have changed.
 
 use std::sync::Arc;
 

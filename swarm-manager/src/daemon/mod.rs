@@ -59,7 +59,7 @@ use crate::{
             listener::{Remote, accept_remote},
             logs::Broker,
         },
-        autolock::{self, NodeKeyChannel},
+        autolock::NodeKeyChannel,
     },
     raft::{
         node::{Leadership, RaftNode, StartError},
@@ -201,15 +201,15 @@ impl Running {
             return node;
         };
         manager.leader = metrics.current_leader == Some(manager.raft_id);
-        let heard = metrics
+        let last_reply = metrics
             .heartbeat
             .as_ref()
             .and_then(|all| all.get(&manager.raft_id));
-        let answers = heard.is_some_and(|last| {
+        let responds = last_reply.is_some_and(|last| {
             last.as_ref()
                 .is_some_and(|moment| moment.elapsed() < UNREACHABLE_AFTER)
         });
-        manager.reachability = if manager.leader || answers {
+        manager.reachability = if manager.leader || responds {
             Reachability::Reachable
         } else {
             Reachability::Unreachable
@@ -240,7 +240,7 @@ pub(crate) struct Manager {
     /// Whether the state on disk is locked and waits for the unlock key.
     locked: AtomicBool,
     /// Passes the key that encrypts the node's private key to the agent, and the agent's confirmations back.
-    pub(crate) desk: NodeKeyChannel,
+    pub(crate) node_keys: NodeKeyChannel,
     error: Mutex<Option<String>>,
     /// Why the process has to stop, if it does.
     failure: tokio::sync::watch::Sender<Option<String>>,
@@ -256,7 +256,7 @@ impl Manager {
             running: ArcSwapOption::empty(),
             changing: tokio::sync::Mutex::new(()),
             locked: AtomicBool::new(false),
-            desk: NodeKeyChannel::default(),
+            node_keys: NodeKeyChannel::default(),
             error: Mutex::new(None),
             failure: tokio::sync::watch::Sender::new(None),
             servers: TaskTracker::new(),
@@ -311,7 +311,7 @@ impl Manager {
             leader_addr: match leadership {
                 Leadership::Here { .. } => this.member.addr.parse().ok(),
                 Leadership::Elsewhere(member) => member.addr.parse().ok(),
-                Leadership::Nobody => None,
+                Leadership::Unknown => None,
             },
             error: error.clone(),
             raft_term: log.term,
@@ -326,7 +326,7 @@ impl Manager {
     pub(crate) fn watch_node_keys(
         &self,
     ) -> impl Stream<Item = Result<wire::NodeKeys, Status>> + use<> {
-        self.desk
+        self.node_keys
             .watch()
             .map(|keys| Ok(keys.to_wire()))
             .take_until(self.stop.clone().cancelled_owned())
@@ -510,7 +510,7 @@ impl Manager {
             running.stop.cancel();
             running.raft.stop().await;
         }
-        self.desk.close();
+        self.node_keys.close();
         if !forget {
             return;
         }

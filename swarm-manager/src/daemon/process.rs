@@ -121,7 +121,7 @@ pub(crate) async fn run(
     let outcome = tokio::select! {
         ended = &mut serving => ended.map_err(DaemonError::from),
         outcome = until_end(&manager, &stop) => {
-            // Also after a failure, because the answers to the open calls name its reason.
+            // Also after a failure, because the responses to the open calls name its reason.
             closing.cancel();
             manager.servers.close();
             let answered = async { tokio::join!(&mut serving, manager.servers.wait()) };
@@ -143,19 +143,19 @@ async fn until_end(manager: &Manager, stop: &CancellationToken) -> Result<(), Da
     tokio::select! {
         reason = manager.failed() => Err(reason),
         () = stop.cancelled() => {
-            hand_over(manager).await;
+            transfer_leadership(manager).await;
             Ok(())
         }
     }
 }
 
 /// Hands over the leadership before the process stops, so that the cluster need not wait for an election.
-async fn hand_over(manager: &Manager) {
+async fn transfer_leadership(manager: &Manager) {
     let Some(running) = manager.running.load_full() else {
         return;
     };
     if matches!(running.raft.leadership(), Leadership::Here { .. })
-        && let Some(successor) = running.raft.hand_over().await
+        && let Some(successor) = running.raft.transfer_leadership().await
     {
         tracing::info!(raft_id = successor, "leadership handed over");
     }

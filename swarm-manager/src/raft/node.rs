@@ -32,7 +32,7 @@ pub(crate) struct RaftNode {
     node: swarm_manager_replica::RaftNode<Process>,
     this: ThisMember,
     db: StateDb,
-    news: Arc<RemovalSync>,
+    removal_sync: Arc<RemovalSync>,
 }
 
 impl Deref for RaftNode {
@@ -52,7 +52,7 @@ impl RaftNode {
     ) -> Result<Self, StartError> {
         let machine = StateMachine::open(db.clone())?;
         let store = machine.shared();
-        store.hear_of_removed(&db.told_removed()?);
+        store.add_reported_removals(&db.reported_removals()?);
         let transport = Transport::new(Arc::clone(&identity), store.clone());
         let raft = openraft::Raft::new(
             this.raft_id,
@@ -66,13 +66,13 @@ impl RaftNode {
         let (id, member) = (this.raft_id, this.member.clone());
         let node = swarm_manager_replica::RaftNode::new(Process, raft, store, id, member).await;
         let node = node.map_err(|error| StartError::Raft(error.to_string()))?;
-        let news = RemovalSync::new(node.clone(), db.clone(), identity);
-        transport.set_removal_sync(&news);
+        let removal_sync = RemovalSync::new(node.clone(), db.clone(), identity);
+        transport.set_removal_sync(&removal_sync);
         Ok(Self {
             node,
             this,
             db: db.clone(),
-            news,
+            removal_sync,
         })
     }
 
@@ -87,8 +87,8 @@ impl RaftNode {
     }
 
     /// Finds out which nodes were removed while this manager was offline.
-    pub(crate) fn news(&self) -> &Arc<RemovalSync> {
-        &self.news
+    pub(crate) fn removal_sync(&self) -> &Arc<RemovalSync> {
+        &self.removal_sync
     }
 
     pub(crate) fn this(&self) -> &ThisMember {

@@ -47,7 +47,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_majority_of_the_remaining_members_must_answer() {
+    fn a_majority_of_the_remaining_members_must_respond() {
         let set = |members: &[u64]| members.iter().copied().collect::<BTreeSet<_>>();
         for (members, answering, gone, allowed) in [
             (&[1, 2, 3][..], &[1, 2, 3][..], 2, true),

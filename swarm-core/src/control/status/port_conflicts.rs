@@ -24,11 +24,11 @@ const LISTED: usize = 8;
 
 /// Ports of the routing mesh that host processes have bound, with the names of the nodes.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct HeldPorts {
+pub struct PortConflicts {
     nodes: BTreeMap<HeldPort, Vec<String>>,
 }
 
-impl HeldPorts {
+impl PortConflicts {
     /// Finds them.
     pub fn find(store: &Store) -> Self {
         let mut found = Self::default();
@@ -74,7 +74,7 @@ impl HeldPorts {
 }
 
 /// The node with its port conflicts in its status message.
-pub fn with_held_ports(store: &Store, mut node: Node) -> Node {
+pub fn with_port_conflicts(store: &Store, mut node: Node) -> Node {
     let mut of_tasks: BTreeMap<HeldPort, Option<&String>> =
         of_node(&node).iter().map(|held| (*held, None)).collect();
     let here = store.tasks_of_node(&node.id).filter(|task| {
@@ -226,7 +226,7 @@ mod tests {
     }
 
     fn errors(cluster: &Cluster) -> Vec<String> {
-        let held = HeldPorts::find(&cluster.store);
+        let held = PortConflicts::find(&cluster.store);
         let mut tasks: Vec<Task> = cluster.store.tasks().cloned().collect();
         tasks.sort_by_key(|task| task.node.clone());
         let shown = tasks.into_iter();
@@ -254,7 +254,7 @@ mod tests {
             let cluster = cluster(mode);
             let message = |name| {
                 let node = cluster.store.node(&id(name)).unwrap().clone();
-                with_held_ports(&cluster.store, node).status.message
+                with_port_conflicts(&cluster.store, node).status.message
             };
             let text = "a process of this node has published port 8080/tcp of service web";
             assert_eq!([message("n1"), message("n2")], ["", text]);

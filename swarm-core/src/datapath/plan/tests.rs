@@ -351,7 +351,10 @@ fn the_kernel_merges_only_once_every_other_node_can_cope_with_it() {
     let facts = facts();
     let mut assignments = Assignments::new();
     assert!(plan(&assignments, &facts).may_merge());
-    for (node, level, expected) in [('b', level::MERGING, true), ('c', level::FIRST, false)] {
+    for (node, level, expected) in [
+        ('b', feature_level::MERGING, true),
+        ('c', feature_level::FIRST, false),
+    ] {
         let (key, mut info) = peer(node, [192, 168, 0, 9]);
         let Assignment::Peer(told) = &mut info else {
             panic!("a peer");

@@ -60,7 +60,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_log_tells_what_changed_as_far_back_as_it_reaches() {
+    fn a_log_lists_what_changed_as_far_back_as_it_reaches() {
         let mut topic = Topic::new(10);
         topic.set(11, "a", Some(1));
         topic.set(12, "b", Some(1));

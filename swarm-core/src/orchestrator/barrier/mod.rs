@@ -38,7 +38,7 @@ pub const NOT_ACKNOWLEDGED: &str = "stopped while it may still have got new conn
 #[derive(Debug)]
 pub(super) struct Barrier<'p> {
     programmed: &'p Programmed,
-    /// The nodes of a network that have not reached an index. Tasks that began to drain together share the answer, so removing a large service
+    /// The nodes of a network that have not reached an index. Tasks that began to drain together share the result, so removing a large service
     /// does not cost the square of its size.
     waits: BTreeMap<(NetworkId, u64), Option<Wait>>,
     /// When the first task is stopped in any case.

@@ -98,7 +98,7 @@ proptest! {
 }
 
 #[test]
-fn an_update_looks_at_few_slots_of_a_large_service() {
+fn an_update_examines_few_slots_of_a_large_service() {
     let mut cluster = Cluster::new(&NODES);
     let service = cluster.create(service_spec("web", 200)).unwrap();
     cluster.run();

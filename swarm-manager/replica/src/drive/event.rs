@@ -101,7 +101,7 @@ impl DriveHandle {
     }
 
     /// The highest index of the store that the loop waits for nodes' kernels to reflect. A session reports what its node's reflects up to
-    /// that, see [`swarm_core::dispatch::Progress::news`].
+    /// that, see [`swarm_core::dispatch::Progress::take_update`].
     pub fn awaited(&self) -> watch::Receiver<u64> {
         self.awaited.clone()
     }
@@ -111,19 +111,19 @@ impl DriveHandle {
         &self,
         make: impl FnOnce(oneshot::Sender<Result<(), ControlError>>) -> Registration,
     ) -> Result<(), ControlError> {
-        let (reply, answer) = oneshot::channel();
+        let (reply, response) = oneshot::channel();
         self.send(Event::Register(Box::new(make(reply)))).await?;
-        answer.await.map_err(|_| ControlError::no_leader())?
+        response.await.map_err(|_| ControlError::no_leader())?
     }
 
     /// Counts a heartbeat and returns whether the session is still the current one.
     pub async fn heartbeat(&self, node: NodeId, session: SessionId) -> bool {
-        let (current, answer) = oneshot::channel();
+        let (current, response) = oneshot::channel();
         let event = Event::Heartbeat {
             node,
             session,
             current,
         };
-        self.send(event).await.is_ok() && answer.await.unwrap_or(false)
+        self.send(event).await.is_ok() && response.await.unwrap_or(false)
     }
 }

@@ -290,7 +290,7 @@ impl<P: Platform> Drive<P> {
         );
         match fix {
             // The next leader removes this manager from Raft.
-            MemberFix::HandOver => match self.raft.hand_over().await {
+            MemberFix::HandOver => match self.raft.transfer_leadership().await {
                 Some(_target) => Ok(()),
                 None => Err(ControlError::new(
                     Code::Unavailable,

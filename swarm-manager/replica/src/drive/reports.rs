@@ -1,6 +1,6 @@
 //! Reports of agents that have not been committed yet. One transaction carries all waiting reports: first the beginnings and ends of
 //! sessions, then the others, each in the order of their arrival. After a change of leader all agents register and report all their tasks;
-//! an agent that waited behind the tasks of the others would be taken for dead. It gets its answer once its registration is committed.
+//! an agent that waited behind the tasks of the others would be taken for dead. It gets its response once its registration is committed.
 
 use std::collections::VecDeque;
 
@@ -114,12 +114,12 @@ impl Reports {
         let done: Vec<Waiting> = done.chain(self.others.drain(..others)).collect();
         for (one, outcome) in done.into_iter().zip(decided.outcomes) {
             let outcome = outcome.and_then(|()| written.clone());
-            self.answer(raft, leader, one, outcome);
+            self.response(raft, leader, one, outcome);
         }
     }
 
-    /// Answers an agent that registered. If the agent no longer waits for the answer, its session is closed.
-    fn answer<P: Platform>(
+    /// Responds to an agent that registered. If the agent no longer waits for the response, its session is closed.
+    fn response<P: Platform>(
         &mut self,
         raft: &RaftNode<P>,
         leader: &mut Leader,

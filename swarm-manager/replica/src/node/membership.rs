@@ -158,8 +158,8 @@ impl<P: Platform> RaftNode<P> {
     /// This leader and the members that replied recently.
     fn responsive(&self) -> BTreeSet<RaftId> {
         let heartbeat = self.raft().metrics().borrow_watched().heartbeat.clone();
-        let heard = heartbeat.into_iter().flatten();
-        let others = heard.filter_map(|(id, last)| {
+        let last_reply = heartbeat.into_iter().flatten();
+        let others = last_reply.filter_map(|(id, last)| {
             let lately = last.is_some_and(|moment| moment.elapsed() < UNREACHABLE_AFTER);
             lately.then_some(id)
         });
@@ -178,7 +178,7 @@ impl<P: Platform> RaftNode<P> {
     ///
     /// Writes under way are finished first, and new ones are refused until the end. A write that
     /// meets the transfer itself would leave its caller without a response.
-    pub async fn hand_over(&self) -> Option<RaftId> {
+    pub async fn transfer_leadership(&self) -> Option<RaftId> {
         self.transfer_target()?;
         let alone = Arc::clone(&self.writing).write_owned();
         let finished = P::Types::timeout(WRITE_DRAIN_TIMEOUT, alone).await;
@@ -211,9 +211,9 @@ impl<P: Platform> RaftNode<P> {
         let metrics = self.raft().metrics().borrow_watched().clone();
         let last = metrics.last_log_index.unwrap_or(0);
         let (replication, heartbeat) = (metrics.replication?, metrics.heartbeat?);
-        let answers = |id: &RaftId| {
-            let heard = heartbeat.get(id).copied().flatten();
-            heard.is_some_and(|moment| moment.elapsed() < TRANSFER_TARGET_CONTACT)
+        let responds = |id: &RaftId| {
+            let last_reply = heartbeat.get(id).copied().flatten();
+            last_reply.is_some_and(|moment| moment.elapsed() < TRANSFER_TARGET_CONTACT)
         };
         let matched = |id: &RaftId| {
             let matched = replication.get(id).copied().flatten();
@@ -221,7 +221,7 @@ impl<P: Platform> RaftNode<P> {
         };
         let voters = metrics.membership_config.voter_ids();
         voters
-            .filter(|id| *id != self.raft_id() && answers(id))
+            .filter(|id| *id != self.raft_id() && responds(id))
             .filter(|id| last.saturating_sub(matched(id)) < MAX_TRANSFER_LAG)
             .max_by_key(matched)
     }

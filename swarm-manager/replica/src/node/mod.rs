@@ -34,16 +34,13 @@ use swarm_core::{
 
 use crate::{
     admission::{Admission, Message},
-    node::{
-        compatibility,
-        errors::{moving, refused, timed_out, unreadable},
-    },
+    node::errors::{moving, refused, timed_out, unreadable},
     platform::{Platform, Raft, SnapshotOf},
     store::SharedStore,
     timing::{
-        AWAY_AFTER, ELECTION_MAX_MS, ELECTION_MIN_MS, HEARTBEAT_MS, LEADER_PATIENCE,
-        LEADER_SILENCE, METRICS_PAUSE, NEWS_HOLD, NON_MEMBER_SILENCE, QUORUM_CHECK,
-        QUORUM_PROBE_MS, QUORUM_SILENCE, WRITE_TIMEOUT,
+        AWAY_AFTER, ELECTION_MAX_MS, ELECTION_MIN_MS, HEARTBEAT_MS, LEADER_SILENCE,
+        LEADER_WAIT_TIMEOUT, METRICS_PAUSE, NON_MEMBER_SILENCE, QUORUM_CHECK, QUORUM_PROBE_MS,
+        QUORUM_SILENCE, REMOVAL_SYNC_TTL, WRITE_TIMEOUT,
     },
     types::{Command, Member, Membership, RaftId, Vote},
 };
@@ -78,7 +75,7 @@ pub enum Leadership {
     /// Another manager is the leader.
     Elsewhere(Member),
     /// No leader is known.
-    Nobody,
+    Unknown,
 }
 
 /// How far this manager's log is: the term, and indexes of entries.
@@ -224,7 +221,7 @@ impl<P: Platform> RaftNode<P> {
     pub fn leadership(&self) -> Leadership {
         let metrics = self.raft.server_metrics().borrow_watched().clone();
         let Some(leader) = metrics.current_leader else {
-            return Leadership::Nobody;
+            return Leadership::Unknown;
         };
         if leader == self.raft_id {
             return match metrics.state {
@@ -235,13 +232,13 @@ impl<P: Platform> RaftNode<P> {
                 | openraft::ServerState::Learner
                 | openraft::ServerState::Follower
                 | openraft::ServerState::Candidate
-                | openraft::ServerState::Shutdown => Leadership::Nobody,
+                | openraft::ServerState::Shutdown => Leadership::Unknown,
             };
         }
         let member = metrics.membership_config.membership().get_node(&leader);
         member
             .cloned()
-            .map_or(Leadership::Nobody, Leadership::Elsewhere)
+            .map_or(Leadership::Unknown, Leadership::Elsewhere)
     }
 
     /// How far this manager's log is.
@@ -297,11 +294,11 @@ impl<P: Platform> RaftNode<P> {
     }
 
     /// Waits for a leader that sends heartbeats. A silent leader is about to be replaced, and requests sent to it may be lost.
-    pub async fn await_speaking_leader(&self, limit: Duration) -> Leadership {
+    pub async fn await_live_leader(&self, limit: Duration) -> Leadership {
         self.await_leader_if(limit, |leadership| match leadership {
             Leadership::Here { .. } => true,
             Leadership::Elsewhere(_) => self.has_recent_contact(),
-            Leadership::Nobody => false,
+            Leadership::Unknown => false,
         })
         .await
     }
@@ -316,7 +313,7 @@ impl<P: Platform> RaftNode<P> {
         let wait = async {
             loop {
                 let leadership = self.leadership();
-                if leadership != Leadership::Nobody && good(&leadership) {
+                if leadership != Leadership::Unknown && good(&leadership) {
                     return leadership;
                 }
                 let open = tokio::select! {
@@ -325,13 +322,13 @@ impl<P: Platform> RaftNode<P> {
                     changed = contact.changed() => changed.is_ok(),
                 };
                 if !open {
-                    return Leadership::Nobody;
+                    return Leadership::Unknown;
                 }
             }
         };
         P::Types::timeout(limit, wait)
             .await
-            .unwrap_or(Leadership::Nobody)
+            .unwrap_or(Leadership::Unknown)
     }
 
     /// Returns when `leader` is no longer the leader, as far as this manager knows.
@@ -395,10 +392,10 @@ impl<P: Platform> RaftNode<P> {
         entries: AppendEntriesRequest<P::Types>,
     ) -> Result<AppendEntriesResponse<P::Types>, ControlError> {
         let leader = entries.vote.leader_id.node_id;
-        let answer = self.raft.append_entries(entries).await;
+        let response = self.raft.append_entries(entries).await;
         let failed = |error| ControlError::new(Code::Unavailable, format!("raft: {error}"));
-        let answer = answer.map_err(|error| failed(error.to_string()))?;
-        match answer {
+        let response = response.map_err(|error| failed(error.to_string()))?;
+        match response {
             AppendEntriesResponse::HigherVote(_) => {}
             AppendEntriesResponse::Success
             | AppendEntriesResponse::PartialSuccess(_)
@@ -411,7 +408,7 @@ impl<P: Platform> RaftNode<P> {
                 self.note_member_leader(leader);
             }
         }
-        Ok(answer)
+        Ok(response)
     }
 
     /// Handles the announcement of a leader that hands over.
@@ -425,11 +422,11 @@ impl<P: Platform> RaftNode<P> {
         self.raft.handle_transfer_leader(transfer).await
     }
 
-    /// Whether `leader` has just announced a leadership transfer. It still answers the calls that
+    /// Whether `leader` has just announced a leadership transfer. It still serves the calls that
     /// it has received.
-    pub fn is_retiring(&self, leader: &Member) -> bool {
+    pub fn is_transferring(&self, leader: &Member) -> bool {
         self.retiring().as_ref().is_some_and(|contact| {
-            contact.at.elapsed() < LEADER_PATIENCE
+            contact.at.elapsed() < LEADER_WAIT_TIMEOUT
                 && self.membership().get_node(&contact.leader) == Some(leader)
         })
     }
@@ -464,25 +461,25 @@ impl<P: Platform> RaftNode<P> {
     /// Whether the other managers must be asked for the removed nodes before this one accepts
     /// messages or requests votes (rule 9). This is so if no leader that this manager knows has
     /// been in contact since its start, or recently.
-    pub fn wants_news(&self) -> bool {
+    pub fn needs_removal_sync(&self) -> bool {
         let silence = *self.silence();
         let was_away = !silence.had_contact || silence.contact_at.elapsed() >= AWAY_AFTER;
-        let is_fresh = |asked: InstantOf<P::Types>| asked.elapsed() < NEWS_HOLD;
+        let is_fresh = |asked: InstantOf<P::Types>| asked.elapsed() < REMOVAL_SYNC_TTL;
         was_away
             && !silence.queried_at.is_some_and(is_fresh)
             && !matches!(self.leadership(), Leadership::Here { .. })
     }
 
     /// Stores the removed nodes that other managers reported. Returns whether some were new and have to be written to disk.
-    pub fn take_news(&self, removed: &RemovedNodes) -> bool {
-        let is_new = self.store.hear_of_removed(removed);
+    pub fn finish_removal_sync(&self, removed: &RemovedNodes) -> bool {
+        let is_new = self.store.add_reported_removals(removed);
         self.silence().queried_at = Some(P::Types::now());
         is_new
     }
 
     /// Whether any message from this node may be accepted.
-    pub fn may_speak(&self, sender: &NodeId) -> bool {
-        self.admission(sender).may_speak(sender)
+    pub fn admits_sender(&self, sender: &NodeId) -> bool {
+        self.admission(sender).admits_sender(sender)
     }
 
     /// Whether this message is accepted from node `sender`, which sends it as Raft member `number`.

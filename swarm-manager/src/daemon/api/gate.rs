@@ -16,13 +16,13 @@ use std::{
 use bytes::Bytes;
 use http_body_util::BodyExt as _;
 use swarm_core::{
-    ca::{Disowned, Method, may_call, standing},
+    ca::{Method, Rejection, check_node_role, may_call},
     control::{Code, ControlError, Reason},
     id::NodeId,
     model::Role,
     store::Store,
 };
-use swarm_manager_replica::{SharedStore, timing::LEADER_PATIENCE};
+use swarm_manager_replica::{SharedStore, timing::LEADER_WAIT_TIMEOUT};
 use swarm_proto::tls;
 use tonic::{body::Body, transport::Channel};
 use tower::{Layer, Service};
@@ -167,7 +167,7 @@ impl GateLayer {
     where
         S: Service<http::Request<Body>, Response = http::Response<Body>, Error = Infallible>,
     {
-        match self.decide(route, &mut request, LEADER_PATIENCE).await {
+        match self.decide(route, &mut request, LEADER_WAIT_TIMEOUT).await {
             Ok(Way::Here) => inner.call(request).await,
             Ok(Way::Leader(channel, leader)) => Ok(self.passed_on(channel, leader, request).await),
             Err(refusal) => Ok(refuse(refusal).into_http()),
@@ -196,7 +196,7 @@ impl GateLayer {
         }
         let running = self.manager.running()?;
         check_removed(running.raft.store(), &caller, route)?;
-        match running.raft.await_speaking_leader(patience).await {
+        match running.raft.await_live_leader(patience).await {
             Leadership::Here { term } => {
                 await_lead(&running, term, patience).await?;
                 check_membership(&running.raft.store().read(), &caller, route)?;
@@ -209,7 +209,7 @@ impl GateLayer {
                 Ok(Way::Leader(channel, member))
             }
             // A manager that does not know of the new leader yet forwarded the call to this one.
-            Leadership::Elsewhere(_) | Leadership::Nobody => Err(leaderless(&running)),
+            Leadership::Elsewhere(_) | Leadership::Unknown => Err(leaderless(&running)),
         }
     }
 
@@ -267,20 +267,20 @@ fn check_removed(store: &SharedStore, caller: &Caller, route: Route) -> Result<(
         Who::Local | Who::Anonymous => None,
     };
     if let Some(id) = own.filter(|id| store.knows_removed(id)) {
-        return Err(disowned(id, Disowned::NoMember));
+        return Err(disowned(id, Rejection::NoMember));
     }
     // The caller itself was not removed, so the refusal names the manager that forwarded the call.
     match caller.via.as_ref().filter(|via| store.knows_removed(via)) {
-        Some(via) => Err(disowned(via, Disowned::Demoted)),
+        Some(via) => Err(disowned(via, Rejection::Demoted)),
         None => Ok(()),
     }
 }
 
-fn disowned(id: &NodeId, why: Disowned) -> ControlError {
+fn disowned(id: &NodeId, why: Rejection) -> ControlError {
     let denied = denied(&format!("node {id} {why}"));
     match why {
-        Disowned::NoMember => denied.because(Reason::NotMember),
-        Disowned::Demoted => denied,
+        Rejection::NoMember => denied.because(Reason::NotMember),
+        Rejection::Demoted => denied,
     }
 }
 
@@ -293,9 +293,9 @@ fn check_membership(store: &Store, caller: &Caller, route: Route) -> Result<(), 
     };
     if let Some(via) = &caller.via
         && who.is_none_or(|(id, _)| id != via)
-        && standing(store, via, Role::Manager).is_err()
+        && check_node_role(store, via, Role::Manager).is_err()
     {
-        return Err(disowned(via, Disowned::Demoted));
+        return Err(disowned(via, Rejection::Demoted));
     }
     let Some((id, role)) = who else {
         return Ok(());
@@ -304,9 +304,9 @@ fn check_membership(store: &Store, caller: &Caller, route: Route) -> Result<(), 
     let as_worker = route
         .method
         .is_some_and(|m| may_call(Some(Role::Worker), m));
-    match standing(store, id, role) {
+    match check_node_role(store, id, role) {
         Ok(()) => Ok(()),
-        Err(Disowned::Demoted) if leaving || as_worker => Ok(()),
+        Err(Rejection::Demoted) if leaving || as_worker => Ok(()),
         Err(why) => Err(disowned(id, why)),
     }
 }

@@ -102,7 +102,7 @@ impl Manager {
 
 /// Waits until the only member of a new cluster is its leader.
 pub(crate) async fn await_election(running: &Running) -> Result<(), ControlError> {
-    if running.raft.await_leader(ELECTION).await == Leadership::Nobody {
+    if running.raft.await_leader(ELECTION).await == Leadership::Unknown {
         return Err(ControlError::new(
             Code::DeadlineExceeded,
             "the only member of the new cluster did not become the leader in time",

@@ -40,7 +40,7 @@ use crate::{
 
 /// How long a new cluster may take to elect its only member.
 const FIRST_ELECTION: Duration = Duration::from_secs(10);
-/// Pause between attempts to tell the other managers a new address.
+/// Pause between attempts to announce a new address to the other managers.
 const ANNOUNCE_PAUSE: Duration = Duration::from_secs(1);
 /// How long another manager may take to respond.
 const REMOTE_TIMEOUT: Duration = Duration::from_secs(25);
@@ -216,7 +216,7 @@ impl Manager {
     async fn leave_members(&self) -> Result<(), ControlError> {
         let running = self.running()?;
         if matches!(running.raft.leadership(), Leadership::Here { .. })
-            && running.raft.hand_over().await.is_none()
+            && running.raft.transfer_leadership().await.is_none()
         {
             return Err(ControlError::new(
                 Code::Unavailable,
@@ -301,7 +301,7 @@ async fn announce(running: &Running, this: &ThisMember) -> Result<(), ControlErr
             return joined.await.map(drop);
         }
         Leadership::Elsewhere(member) => Some(member),
-        Leadership::Nobody => None,
+        Leadership::Unknown => None,
     };
     let others = running.raft.voters().into_values();
     let others = others.filter(|member| member.node_id != this.member.node_id);
@@ -319,7 +319,7 @@ async fn announce(running: &Running, this: &ThisMember) -> Result<(), ControlErr
 /// Starts a new cluster and commits its first objects, once its only member is the leader.
 async fn begin(raft: &RaftNode, first: Transaction) -> Result<(), ControlError> {
     raft.initialize().await?;
-    if raft.await_leader(FIRST_ELECTION).await == Leadership::Nobody {
+    if raft.await_leader(FIRST_ELECTION).await == Leadership::Unknown {
         return Err(ControlError::new(
             Code::DeadlineExceeded,
             "the only member of the new cluster did not become the leader in time",

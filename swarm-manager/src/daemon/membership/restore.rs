@@ -25,7 +25,7 @@ use tokio::{runtime::Handle, task::spawn_blocking, time::timeout};
 
 use crate::backup::file;
 use crate::{
-    backup::Pieces,
+    backup::Chunks,
     clock::{SystemRandom, now},
     daemon::{
         Manager,
@@ -51,7 +51,7 @@ impl Manager {
     pub(crate) async fn restore(
         self: &Arc<Self>,
         request: RestoreRequest,
-        chunks: Pieces,
+        chunks: Chunks,
     ) -> Result<NodeCertificate, ControlError> {
         let _alone = self.changing.lock().await;
         self.check_idle()?;
@@ -131,7 +131,7 @@ fn store_state(
 }
 
 /// Reads and authenticates a whole backup.
-async fn receive(chunks: Pieces, key: SecretKey) -> Result<Store, ControlError> {
+async fn receive(chunks: Chunks, key: SecretKey) -> Result<Store, ControlError> {
     let input = ChunkReader {
         chunks,
         chunk: io::Cursor::default(),
@@ -148,7 +148,7 @@ fn invalid(text: &str) -> ControlError {
 
 /// Reads chunks on a thread that may block.
 struct ChunkReader {
-    chunks: Pieces,
+    chunks: Chunks,
     chunk: io::Cursor<Vec<u8>>,
     runtime: Handle,
 }

@@ -151,7 +151,7 @@ impl StateDb {
     }
 
     /// The stored removed nodes that other managers reported.
-    pub(crate) fn told_removed(&self) -> io::Result<RemovedNodes> {
+    pub(crate) fn reported_removals(&self) -> io::Result<RemovedNodes> {
         Ok(self.meta(key::REPORTED)?.unwrap_or_default())
     }
 

@@ -232,7 +232,7 @@ impl Connection {
             self.catch_up().await;
             self.check_wanted()?; // the removal may have become known during the call
             let reply = reply.into_inner();
-            let reads = feature_level::told(reply.feature_level);
+            let reads = feature_level::from_wire(reply.feature_level);
             io::Result::Ok((decode::<A>(&reply.body)?, reads))
         };
         let exchanged = match tokio::time::timeout(limit, exchange).await {
@@ -240,9 +240,11 @@ impl Connection {
             Err(elapsed) => Err(elapsed.into()),
         };
         let reads = exchanged.as_ref().ok().map(|(_, level)| *level);
-        self.all.store.hear_level(self.target, reads);
+        self.all.store.set_member_level(self.target, reads);
         let is_refused = exchanged.as_ref().is_err_and(is_refusal);
-        self.all.store.hear_refusal(self.target, is_refused);
+        self.all
+            .store
+            .set_connection_refused(self.target, is_refused);
         let reply = exchanged.map(|(reply, _)| reply);
         reply.map_err(|error: io::Error| unreachable(&error))
     }
@@ -315,7 +317,7 @@ impl RaftNetworkV2<TypeConfig> for Connection {
         &mut self,
         messages: S,
         option: RPCOption,
-    ) -> appends::Answers<'_, TypeConfig>
+    ) -> appends::Replies<'_, TypeConfig>
     where
         S: futures::Stream<Item = AppendEntriesRequest<TypeConfig>> + Send + Unpin + 'static,
     {

@@ -10,7 +10,7 @@ use swarm_core::{
     control::{Code, ControlError},
     id::NodeId,
 };
-use swarm_manager_replica::timing::NEWS_TIMEOUT;
+use swarm_manager_replica::timing::REMOVAL_SYNC_TIMEOUT;
 use swarm_proto::{
     Wire as _,
     client::within,
@@ -58,7 +58,7 @@ impl RemovalSync {
     /// caller stops waiting. A vote request has a shorter timeout than these, and the next one then
     /// finds the result.
     pub(crate) async fn catch_up(self: &Arc<Self>) {
-        if !self.requester.node.wants_news() {
+        if !self.requester.node.needs_removal_sync() {
             return;
         }
         let (requester, removals) = (self.requester.clone(), Arc::downgrade(self));
@@ -77,18 +77,18 @@ impl RemovalSync {
 
     async fn note(&self) -> io::Result<()> {
         let (db, store) = (self.db.clone(), self.requester.node.store().clone());
-        blocking(move || db.note_reported(|| store.told_removed())).await
+        blocking(move || db.note_reported(|| store.reported_removals())).await
     }
 }
 
 impl Requester {
-    /// Asks all other managers and returns whether an answer contained something new. Managers that
+    /// Queries all other managers and returns whether a reply contained something new. Managers that
     /// are known to be removed are not asked, because they could name others wrongly. A manager
     /// that does not respond in time is skipped: if one of three managers fails, the other two must
     /// be able to continue with each other.
     async fn query_all(&self) -> bool {
         let _one_at_a_time = self.one_at_a_time.lock().await;
-        if !self.node.wants_news() {
+        if !self.node.needs_removal_sync() {
             return false; // the previous caller has asked
         }
         let this = self.node.raft_id();
@@ -106,7 +106,7 @@ impl Requester {
                 }
             }
         }
-        self.node.take_news(&removed)
+        self.node.finish_removal_sync(&removed)
     }
 
     fn was_removed(&self, member: &Member) -> bool {
@@ -128,7 +128,11 @@ impl Requester {
         let channel = tls::exact_node(member.addr.clone(), &node, &self.identity)
             .map_err(|error| unusable(error.to_string()))?;
         let mut remote = RaftClient::new(channel);
-        let removed = within(NEWS_TIMEOUT, remote.get_removed_nodes(wire::Empty {})).await?;
+        let removed = within(
+            REMOVAL_SYNC_TIMEOUT,
+            remote.get_removed_nodes(wire::Empty {}),
+        )
+        .await?;
         RemovedNodes::from_wire(removed).map_err(|error| unusable(error.to_string()))
     }
 }

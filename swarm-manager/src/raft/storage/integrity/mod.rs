@@ -12,10 +12,8 @@ use std::{
 
 use redb::Database;
 
-use super::{
-    self, FILE, StateDb, ThisMember, integrity::copy_on_write::CopyOnWrite, key, make_tables,
-    seal::Sealer, snapshot::Stored,
-};
+use self::copy_on_write::CopyOnWrite;
+use super::{FILE, StateDb, ThisMember, builder, key, make_tables, seal::Sealer, snapshot::Stored};
 use crate::raft::types::{LogId, Vote};
 
 /// Advice that most problems have in common.
@@ -104,7 +102,7 @@ fn open_layer(file: &Path) -> io::Result<Database> {
         return Err(damaged("the file is empty"));
     }
     let overlay = CopyOnWrite::open(file)?;
-    let mut database = super::builder()
+    let mut database = builder()
         .create_with_backend(overlay)
         .map_err(|error| damaged(error.to_string()))?;
     let sound = database
@@ -123,7 +121,7 @@ fn check_records(db: &StateDb, file: &Path, found: &mut IntegrityReport) -> io::
     found.member = or_note(db.meta(key::MEMBER), &mut damaged);
     found.vote = or_note(db.meta(key::VOTE), &mut damaged);
     found.purged = or_note(db.meta(key::PURGED), &mut damaged);
-    for removed in [db.removed(), db.told_removed()] {
+    for removed in [db.removed(), db.reported_removals()] {
         or_note(removed, &mut damaged);
     }
     let snapshots = or_note(db.snapshots(), &mut damaged);
