@@ -219,7 +219,7 @@ impl Cluster {
     /// The leader's next transaction, which is not committed.
     pub(crate) fn propose(&mut self) -> Option<Transaction> {
         if self.is_forgetful {
-            self.leader.focus.clear();
+            self.leader.tracker.clear();
         }
         let (store, now, uptime) = (&self.store, self.now, self.uptime);
         self.leader

@@ -47,6 +47,7 @@ mod tests {
 
     use super::*;
     use crate::model::RemovedNodes;
+    use crate::model::removed_nodes::CLOCK_SKEW_MARGIN;
     use crate::{
         control::{
             ClusterUpdate, RootChange, TokenRotation, add_node, force_new_cluster, remove_node,

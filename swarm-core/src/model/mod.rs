@@ -9,7 +9,7 @@ mod mount;
 pub mod network;
 pub mod node;
 mod privileges;
-mod removed_nodes;
+pub(crate) mod removed_nodes;
 mod resources;
 pub mod service;
 mod subnet;

@@ -11,7 +11,7 @@ use crate::{id::NodeId, time::Timestamp};
 /// How much longer an entry stays than the certificate is valid by the clock of the manager that removes the node. The clocks of two
 /// managers may differ by half an hour (see `control::check_clock`). That difference counts twice: the manager that signed may be
 /// ahead of the one that removes the node, and the one that checks a certificate behind the one that drops the entry.
-const CLOCK_SKEW_MARGIN: Duration = Duration::from_hours(1);
+pub(crate) const CLOCK_SKEW_MARGIN: Duration = Duration::from_hours(1);
 
 /// The removed nodes, each kept until its last certificate has expired.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

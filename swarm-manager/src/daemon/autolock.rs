@@ -69,7 +69,7 @@ impl NodeKeyChannel {
 /// Follows the cluster's lock until it is cancelled.
 pub(crate) async fn keep(manager: Arc<Manager>, running: Arc<Running>) {
     let db = running.raft.db();
-    let channel = &manager.channel;
+    let channel = &manager.desk;
     let mut applied = running.raft.store().watch();
     let mut sealed = channel.sealed.subscribe();
     loop {
@@ -104,7 +104,7 @@ pub(crate) async fn keep(manager: Arc<Manager>, running: Arc<Running>) {
 /// be waiting, too.
 pub(crate) async fn followed(manager: &Manager, running: &Running) {
     let version = wanted(&running.raft).lock.version;
-    let mut followed = manager.channel.followed.subscribe();
+    let mut followed = manager.desk.followed.subscribe();
     let reached = followed.wait_for(|followed| *followed >= version);
     if tokio::time::timeout(FIRST_LOCK, reached).await.is_err() {
         tracing::warn!("the state on disk is not locked yet");

@@ -59,7 +59,7 @@ use crate::{
             listener::{Remote, accept_remote},
             logs::Broker,
         },
-        autolock::{self, NodeKeyChannel},
+        autolock::NodeKeyChannel,
     },
     raft::{
         node::{Leadership, RaftNode, StartError},

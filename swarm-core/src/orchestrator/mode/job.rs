@@ -7,10 +7,7 @@ use crate::orchestrator::{
     Context, NewTask, Plan, restart,
     slots::{Slot, SlotKey, Slots, is_of_current_run},
 };
-use crate::{
-    limits,
-    model::{Task, TaskState},
-};
+use crate::{limits, model::TaskState};
 
 pub(in crate::orchestrator) fn remove_earlier_runs(context: Context<'_>, plan: &mut Plan) {
     for task in context.draft.tasks_of_service(&context.service.id) {

@@ -34,10 +34,7 @@ use swarm_core::{
 
 use crate::{
     admission::{Admission, Message},
-    node::{
-        compatibility,
-        errors::{moving, refused, timed_out, unreadable},
-    },
+    node::errors::{moving, refused, timed_out, unreadable},
     platform::{Platform, Raft, SnapshotOf},
     store::SharedStore,
     timing::{

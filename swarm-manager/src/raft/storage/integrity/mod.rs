@@ -12,10 +12,8 @@ use std::{
 
 use redb::Database;
 
-use super::{
-    self, FILE, StateDb, ThisMember, integrity::copy_on_write::CopyOnWrite, key, make_tables,
-    seal::Sealer, snapshot::Stored,
-};
+use self::copy_on_write::CopyOnWrite;
+use super::{FILE, StateDb, ThisMember, builder, key, make_tables, seal::Sealer, snapshot::Stored};
 use crate::raft::types::{LogId, Vote};
 
 /// Advice that most problems have in common.
@@ -104,7 +102,7 @@ fn open_layer(file: &Path) -> io::Result<Database> {
         return Err(damaged("the file is empty"));
     }
     let overlay = CopyOnWrite::open(file)?;
-    let mut database = super::builder()
+    let mut database = builder()
         .create_with_backend(overlay)
         .map_err(|error| damaged(error.to_string()))?;
     let sound = database

@@ -3,6 +3,6 @@
 mod corruption;
 mod crash;
 pub(crate) mod fixture;
-mod memory;
+pub(super) mod memory;
 mod openraft_suite;
 mod releases;
