@@ -199,7 +199,7 @@ fn a_transfer_with_a_missing_reordered_or_damaged_chunk_is_refused_and_leaves_no
 fn transferring_a_state_needs_memory_for_a_few_chunks() {
     let megabytes = std::env::var("SWARM_SNAPSHOT_MB").unwrap_or_else(|_| "32".to_owned());
     let told = alone(
-        "raft::snapshot::tests::measured",
+        "raft::storage::snapshot::tests::measured",
         "SWARM_MEASURED_MB",
         &megabytes,
     );

@@ -6,7 +6,7 @@ use super::fixture::fill;
 use crate::raft::storage::StateDb;
 
 /// Runs one test of this program alone, with a variable that tells it so. Returns what it printed.
-pub(super) fn alone(test: &str, variable: &str, value: &str) -> String {
+pub(crate) fn alone(test: &str, variable: &str, value: &str) -> String {
     let run = Command::new(env::current_exe().unwrap())
         .args(["--exact", test, "--nocapture"])
         .env(variable, value)
@@ -19,7 +19,7 @@ pub(super) fn alone(test: &str, variable: &str, value: &str) -> String {
 }
 
 /// Peak memory use of this process since its start, or since 5 was written to `clear_refs`.
-pub(super) fn peak_kilobytes() -> u64 {
+pub(crate) fn peak_kilobytes() -> u64 {
     let status = fs::read_to_string("/proc/self/status").unwrap();
     let line = status.lines().find(|line| line.starts_with("VmHWM"));
     let digits: String = line.unwrap().chars().filter(char::is_ascii_digit).collect();
