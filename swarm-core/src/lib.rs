@@ -7,6 +7,17 @@
 //! A decision is a function of (state, event, now) that returns changes or commands; the shells in `swarm-manager` and
 //! `swarm-agent` carry them out and report outcomes as new events. The crate is `no_std`: there is no clock, socket,
 //! thread or randomly seeded map inside, and the compiler proves it.
+//!
+//! Modules import only from their own row and the rows below it:
+//!
+//! | layer | modules |
+//! |---|---|
+//! | leader's loop, agent | `leader`, `worker`, `datapath`, `network_encryption`, `host_check` |
+//! | requests and sessions | `control`, `dispatch` |
+//! | controllers | `orchestrator`, `scheduler`, `allocator`, `ca`, `log_compaction` |
+//! | rules of specs | `feature_level`, `constraint`, `labels`, `logs`, `spec_templates` |
+//! | helpers | `template`, `limits`, `network_options`, `image_reference`, `byte_size`, `error` |
+//! | replicated state | `store`, `model`, `autolock`, `id`, `time` |
 #![no_std]
 #![forbid(unsafe_code)]
 
@@ -15,33 +26,32 @@ extern crate alloc;
 extern crate std;
 
 pub mod allocator;
+pub mod autolock;
+pub mod byte_size;
 pub mod ca;
-pub mod compaction;
 pub mod constraint;
 pub mod control;
 pub mod datapath;
 pub mod dispatch;
-pub mod encryption;
-pub mod expansion;
-pub mod home;
+mod error;
+pub mod feature_level;
 pub mod host_check;
 pub mod id;
-pub mod image;
+pub mod image_reference;
+pub mod labels;
 pub mod leader;
-pub mod level;
 pub mod limits;
-pub mod lock;
+pub mod log_compaction;
 pub mod logs;
 pub mod model;
+pub mod network_encryption;
 pub mod network_options;
 pub mod orchestrator;
-pub mod output;
 pub mod scheduler;
-pub mod size;
+pub mod spec_templates;
 pub mod store;
 pub mod template;
 #[cfg(test)]
 mod testing;
 pub mod time;
-pub mod traffic;
 pub mod worker;

@@ -83,7 +83,7 @@ pub(crate) fn node(name: &str) -> Node {
                 nano_cpus: 4_000_000_000,
                 memory_bytes: 8 << 30,
             },
-            feature_level: crate::level::CURRENT,
+            feature_level: crate::feature_level::CURRENT,
             ..NodeDescription::default()
         }),
         status: NodeStatus {
@@ -130,11 +130,11 @@ pub(crate) struct Cluster {
     pub(crate) tasks_made: u64,
     /// How tasks fare on their nodes.
     pub(crate) conduct: Conduct,
-    /// Nodes whose agents do not answer.
+    /// Nodes whose agents do not respond.
     pub(crate) silent: Vec<NodeId>,
     /// Nodes whose kernels are not programmed.
     pub(crate) stuck: Vec<NodeId>,
-    /// Whether the leader looks at all slots of a service in every step.
+    /// Whether the leader examines all slots of a service in every step.
     pub(crate) is_forgetful: bool,
 }
 
@@ -219,7 +219,7 @@ impl Cluster {
     /// The leader's next transaction, which is not committed.
     pub(crate) fn propose(&mut self) -> Option<Transaction> {
         if self.is_forgetful {
-            self.leader.focus.clear();
+            self.leader.tracker.clear();
         }
         let (store, now, uptime) = (&self.store, self.now, self.uptime);
         self.leader

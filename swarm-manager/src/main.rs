@@ -1,15 +1,12 @@
-//! The entry point. `swarm-manager daemon` runs a manager, `swarm-manager recover` inspects and repairs its state, and
-//! everything else is the command line.
+//! The entry point. `swarm-manager daemon` runs a manager, `swarm-manager recover` inspects and
+//! repairs its state, and everything else is the command line. Modules import only downwards:
+//! `daemon` and `recover`; then `backup`, `ca` and `raft`; then `clock`.
 #![forbid(unsafe_code)]
 
-mod api;
 mod backup;
 mod ca;
 mod clock;
 mod daemon;
-mod lock;
-mod membership;
-mod new_cluster;
 mod raft;
 mod recover;
 
@@ -63,7 +60,7 @@ fn main() -> ExitCode {
     let runtime = match tokio::runtime::Runtime::new() {
         Ok(runtime) => runtime,
         Err(error) => {
-            tracing::error!(%error, "the asynchronous runtime cannot start");
+            tracing::error!(%error, "cannot start the async runtime");
             return ExitCode::FAILURE;
         }
     };

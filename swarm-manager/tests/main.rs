@@ -1,4 +1,5 @@
-//! Tests of the real binary, one program with a module per subject: a second program would only take longer to link.
+//! Tests of the real binary, with a module per subject: a second test binary would only take longer
+//! to link.
 
 #![expect(
     clippy::unwrap_used,
@@ -7,15 +8,15 @@
     reason = "tests and their helpers"
 )]
 
-mod agents;
 mod autolock;
 mod backup;
 mod certificates;
 mod daemon;
+mod damaged_files;
 mod durability;
 mod failover;
+mod fake_agent;
 mod host;
-mod members;
-mod power_cut;
-mod removed;
-mod strangers;
+mod membership;
+mod removed_manager;
+mod untrusted_peers;

@@ -1,5 +1,6 @@
-//! The endpoints of services: published ports and one virtual address per network, the ingress network's first. Nodes get one
-//! address on the ingress network, from which their own processes reach published ports.
+//! Service endpoints: published ports and one VIP per network, the ingress network's first. Each
+//! node gets one address on the ingress network, from which its own processes reach published
+//! ports.
 
 use alloc::vec::Vec;
 
@@ -42,8 +43,9 @@ pub(super) fn meshed(ports: &[crate::model::PortConfig]) -> bool {
     modes.any(|mode| mode == PublishMode::Ingress)
 }
 
-/// Gives a service its ports and virtual addresses; what it has and still needs stays. A failure leaves the draft as it
-/// was: a moved cursor alone would be written to Raft, and each write makes the leader try again.
+/// Gives a service its ports and VIPs; what it has and still needs stays. A failure leaves the
+/// draft as it was: a moved cursor alone would be written to Raft, and each write makes the leader
+/// try again.
 pub(crate) fn allocate_service(
     draft: &mut Draft<'_>,
     id: &ServiceId,
@@ -58,7 +60,9 @@ pub(crate) fn allocate_service(
     let before = service.endpoint.take().unwrap_or_default();
     let mut next_port = draft
         .cluster()
-        .map_or(ports::FIRST_DYNAMIC_PORT, |found| found.next_dynamic_port);
+        .map_or(crate::model::FIRST_DYNAMIC_PORT, |found| {
+            found.next_dynamic_port
+        });
     let ports = ports::assign(draft, id, &spec, &before.ports, &mut next_port)?;
     let mut wanted: Vec<NetworkAttachmentConfig> = Vec::new();
     if spec.mode == EndpointMode::Vip {

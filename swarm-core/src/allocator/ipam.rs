@@ -1,13 +1,14 @@
-//! Subnets of networks, and addresses inside them. Subnets are cut from the cluster's pools in order. Addresses are allocated
-//! in ascending order from a cursor, so a freed address is used again only after the cursor has passed all others.
+//! IP address management (IPAM). Subnets are allocated from the cluster's pools in order. Addresses
+//! are allocated in ascending order from a cursor, so a freed address is reused only after the
+//! cursor has passed all others.
 
 use alloc::vec::Vec;
 use core::net::Ipv4Addr;
 
 use super::{AllocationError, vni};
 use crate::{
+    feature_level,
     id::NetworkId,
-    level,
     model::{
         Cluster, DEFAULT_ADDRESS_POOL, DEFAULT_SUBNET_SIZE, INGRESS_SUBNET, Network,
         NetworkAllocation, NetworkSpec, Subnet,
@@ -21,14 +22,14 @@ pub fn clashing_network<'a>(
     spec: &NetworkSpec,
     subnet: Subnet,
 ) -> Option<&'a Network> {
-    let level = level::of(store);
+    let level = feature_level::of(store);
     store.networks().find(|network| {
         !may_share(level, spec, &network.spec)
             && subnets(network).any(|other| other.overlaps(subnet))
     })
 }
 
-/// Whether no further subnet can be cut from the pools.
+/// Whether no further subnet can be allocated from the pools.
 pub fn pool_is_exhausted(store: &Store) -> bool {
     let taken: Vec<Subnet> = store.networks().flat_map(subnets).collect();
     store
@@ -101,7 +102,7 @@ fn choose_subnet(draft: &Draft<'_>, network: &Network) -> Result<Subnet, Allocat
     if let Some(wanted) = network.spec.ipam.first() {
         let level = draft
             .cluster()
-            .map_or(level::CURRENT, |found| found.feature_level);
+            .map_or(feature_level::CURRENT, |found| found.feature_level);
         let allocated = |other: &&Network| {
             let given = other.allocation.as_ref();
             !may_share(level, &network.spec, &other.spec)

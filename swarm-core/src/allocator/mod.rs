@@ -1,6 +1,7 @@
-//! Gives networks their subnet and VNI, services their virtual addresses and ports, tasks and nodes their addresses.
-//! Allocations are fields of the objects themselves, so they are replicated and survive a change of leader. The store's indexes
-//! say which addresses, identifiers and ports are taken; an address is free when no live object holds it.
+//! The allocator: subnets and VNIs for networks, VIPs and ports for services, addresses for tasks
+//! and nodes. Allocations are fields of the objects themselves, so they are replicated and survive
+//! a leader change. The store's indexes say which addresses, VNIs and ports are in use; an address
+//! is free when no live object holds it.
 
 mod endpoint;
 mod ipam;
@@ -9,12 +10,11 @@ mod ports;
 mod task;
 mod vni;
 
+use crate::model::{FIRST_DYNAMIC_PORT, LAST_DYNAMIC_PORT};
 pub(crate) use endpoint::{allocate_node, allocate_service, is_allocated};
 pub(crate) use ipam::allocate_network;
 pub use ipam::{clashing_network, pool_is_exhausted};
 pub use local::{Exhausted, LocalAllocator, LocalNetwork};
-use ports::LAST_DYNAMIC_PORT;
-pub use ports::{DYNAMIC_PORTS, FIRST_DYNAMIC_PORT};
 pub(crate) use task::allocate_tasks;
 
 use crate::{

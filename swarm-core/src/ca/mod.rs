@@ -1,5 +1,5 @@
-//! Decisions about identity: the form of join tokens, which callers may make which calls, and when a certificate is renewed.
-//! The shells make keys, signatures and hashes.
+//! The policy of the certificate authority: join tokens, authorisation of calls, certificate
+//! renewal and root rotation. The shells make keys, signatures and hashes.
 
 mod removed;
 mod renewal;
@@ -8,12 +8,13 @@ mod rotation;
 use alloc::{borrow::ToOwned as _, string::String, vec::Vec};
 use core::{fmt, str::FromStr};
 
+pub use crate::model::RemovedNodes;
 use hex::FromHex as _;
-pub use removed::{Disowned, RemovedNodes, forget_ended, standing};
+pub use removed::{Rejection, check_node_role, forget_ended};
 pub use renewal::{Renewal, Validity};
 pub use rotation::{
-    RootWish, Signer, SigningRoot, ends_too_soon, is_issued_by, is_waited_for, issuer, root_wish,
-    settle_rotation, signer, trust_bundle,
+    RootAction, Signer, SigningRoot, ends_too_soon, finish_rotation, is_issued_by, is_waited_for,
+    issuer, root_action, signer, trust_bundle,
 };
 
 use crate::{
@@ -151,7 +152,7 @@ fn from_base36(text: &str) -> Option<[u8; 32]> {
 /// Groups of calls that are allowed or refused together.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Method {
-    /// Reading the root certificate. A joining node asks for it before it trusts anybody.
+    /// Reading the root certificate. A joining node requests it before it trusts any peer.
     CaGetRoot,
     /// Getting a first certificate with a join token.
     CaIssue,
@@ -159,7 +160,7 @@ pub enum Method {
     CaRenew,
     /// The session of an agent.
     DispatcherSession,
-    /// Publishing log lines, which agents do when somebody has subscribed to them.
+    /// Publishing log lines, which agents do while a client is subscribed.
     LogsPublish,
     /// Reading log lines of tasks.
     LogsSubscribe,

@@ -1,11 +1,6 @@
-//! Removed nodes whose certificates may still be valid. A certificate names a node and its role, and stays valid after the node
-//! was removed or demoted. A manager that does not have the current list of nodes (it was away, or is joining) refuses the nodes
-//! in this list. An entry is dropped when every certificate of its node has expired, so the list does not grow without bound.
-
-use alloc::collections::BTreeMap;
-use core::time::Duration;
-
-use serde::{Deserialize, Serialize};
+//! Rejects certificates of removed and demoted nodes, which stay valid until they expire. A manager
+//! without the current node list (it was offline, or is joining) uses the blocklist
+//! [`RemovedNodes`](crate::model::RemovedNodes).
 
 use crate::{
     id::NodeId,
@@ -13,75 +8,6 @@ use crate::{
     store::Store,
     time::Timestamp,
 };
-
-/// How much longer an entry stays than the certificate is valid by the clock of the manager that removes the node. The clocks of two
-/// managers may differ by half an hour (see `control::check_clock`). That difference counts twice: the manager that signed may be
-/// ahead of the one that removes the node, and the one that checks a certificate behind the one that drops the entry.
-const CLOCKS_APART: Duration = Duration::from_hours(1);
-
-/// The removed nodes, each kept until its last certificate has expired.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default)]
-pub struct RemovedNodes {
-    nodes: BTreeMap<NodeId, Timestamp>,
-    /// When the certificates that were issued under an earlier lifetime setting have expired.
-    earlier_end: Timestamp,
-}
-
-impl RemovedNodes {
-    /// Whether this node was removed.
-    pub fn contains(&self, node: &NodeId) -> bool {
-        self.nodes.contains_key(node)
-    }
-
-    /// The nodes, each with the moment until which it must be remembered.
-    pub fn iter(&self) -> impl Iterator<Item = (&NodeId, Timestamp)> {
-        self.nodes.iter().map(|(node, until)| (node, *until))
-    }
-
-    /// Notes that a node is removed at `now`. `lifetime` is the present lifetime of new certificates.
-    pub fn add(&mut self, node: NodeId, lifetime: Duration, now: Timestamp) {
-        let until = (now + lifetime + CLOCKS_APART).max(self.earlier_end);
-        self.nodes.insert(node, until);
-    }
-
-    /// Notes that the lifetime of new certificates changes at `now` from `before`.
-    pub fn lifetime_changes(&mut self, before: Duration, now: Timestamp) {
-        self.earlier_end = self.earlier_end.max(now + before + CLOCKS_APART);
-    }
-
-    /// Adds the entries of another list. Returns whether this list changed.
-    pub fn learn(&mut self, other: &Self) -> bool {
-        let mut is_news = false;
-        for (node, until) in other.iter() {
-            let known = self.nodes.entry(node.clone()).or_default();
-            is_news |= *known < until;
-            *known = until.max(*known);
-        }
-        is_news
-    }
-
-    /// Drops the nodes whose last certificate has expired. Returns whether there were any.
-    pub fn forget_ended(&mut self, now: Timestamp) -> bool {
-        let before = self.nodes.len();
-        self.nodes.retain(|_node, until| *until > now);
-        self.nodes.len() != before
-    }
-
-    /// When the next entry can be dropped.
-    pub fn next_end(&self) -> Option<Timestamp> {
-        self.nodes.values().min().copied()
-    }
-}
-
-impl FromIterator<(NodeId, Timestamp)> for RemovedNodes {
-    fn from_iter<I: IntoIterator<Item = (NodeId, Timestamp)>>(nodes: I) -> Self {
-        Self {
-            nodes: nodes.into_iter().collect(),
-            earlier_end: Timestamp::default(),
-        }
-    }
-}
 
 /// The cluster without the entries that can be dropped; `None` if there are none.
 pub fn forget_ended(cluster: &Cluster, now: Timestamp) -> Option<Cluster> {
@@ -95,7 +21,7 @@ pub fn forget_ended(cluster: &Cluster, now: Timestamp) -> Option<Cluster> {
 
 /// Why a node with a valid certificate is refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Disowned {
+pub enum Rejection {
     /// The node was removed, or never joined.
     #[error("is not a member of this swarm")]
     NoMember,
@@ -105,10 +31,10 @@ pub enum Disowned {
 }
 
 /// Whether the list of nodes accepts a certificate of this node and role. Only the leader always has the current list.
-pub fn standing(store: &Store, node: &NodeId, role: Role) -> Result<(), Disowned> {
-    let known = store.node(node).ok_or(Disowned::NoMember)?;
+pub fn check_node_role(store: &Store, node: &NodeId, role: Role) -> Result<(), Rejection> {
+    let known = store.node(node).ok_or(Rejection::NoMember)?;
     if role == Role::Manager && known.spec.role == Role::Worker {
-        return Err(Disowned::Demoted);
+        return Err(Rejection::Demoted);
     }
     Ok(())
 }
@@ -117,11 +43,15 @@ pub fn standing(store: &Store, node: &NodeId, role: Role) -> Result<(), Disowned
 mod tests {
     use alloc::vec::Vec;
 
+    use core::time::Duration;
+
     use super::*;
+    use crate::model::RemovedNodes;
+    use crate::model::removed_nodes::CLOCK_SKEW_MARGIN;
     use crate::{
         control::{
-            ClusterUpdate, RootChange, TokenRotation, add_node, force_new_cluster, forget_newcomer,
-            remove_node, set_manager, update_cluster,
+            ClusterUpdate, RootChange, TokenRotation, add_node, force_new_cluster, remove_node,
+            remove_unjoined_node, set_manager, update_cluster,
         },
         model::ManagerStatus,
         store::Transaction,
@@ -189,7 +119,7 @@ mod tests {
                 .map(|(node, end)| ((*node).clone(), at(*end)))
                 .collect()
         };
-        for (known, told, after, is_news) in [
+        for (known, told, after, changed) in [
             (list(&[]), list(&[]), list(&[]), false),
             (list(&[]), list(&[(&one, 5)]), list(&[(&one, 5)]), true),
             (
@@ -218,7 +148,7 @@ mod tests {
             ),
         ] {
             let mut learned = known.clone();
-            assert_eq!(learned.learn(&told), is_news, "{known:?} {told:?}");
+            assert_eq!(learned.learn(&told), changed, "{known:?} {told:?}");
             assert_eq!(learned, after, "{known:?} {told:?}");
         }
     }
@@ -234,7 +164,7 @@ mod tests {
         let by_operator: Removal =
             |world| remove_node(&world.store, &id("n2"), true, world.now).unwrap();
         let newcomer: Removal =
-            |world| forget_newcomer(&world.store, &id("n2"), world.now).unwrap();
+            |world| remove_unjoined_node(&world.store, &id("n2"), world.now).unwrap();
         for removal in [by_operator, newcomer] {
             let mut world = World::new(&["n1"]);
             let joined = add_node(&world.store, new_node("n2", Role::Worker), world.now);
@@ -245,8 +175,8 @@ mod tests {
             world.settle();
             let node = id::<NodeId>("n2");
             assert_eq!(
-                standing(&world.store, &node, Role::Worker),
-                Err(Disowned::NoMember)
+                check_node_role(&world.store, &node, Role::Worker),
+                Err(Rejection::NoMember)
             );
             assert_eq!(removed(&world).iter().collect::<Vec<_>>(), [(&node, end)]);
             assert_eq!(removed(&world).next_end(), Some(end));
@@ -274,7 +204,7 @@ mod tests {
         world.commit(update);
         let remove = remove_node(&world.store, &id("n2"), true, world.now).unwrap();
         world.commit(remove);
-        let end = changed_at + days(90) + CLOCKS_APART;
+        let end = changed_at + days(90) + CLOCK_SKEW_MARGIN;
         assert_eq!(removed(&world).next_end(), Some(end));
     }
 
@@ -303,12 +233,12 @@ mod tests {
             ("n1", Role::Manager, Ok(())),
             ("n1", Role::Worker, Ok(())),
             ("n2", Role::Worker, Ok(())),
-            ("n2", Role::Manager, Err(Disowned::Demoted)),
-            ("n3", Role::Manager, Err(Disowned::NoMember)),
-            ("n3", Role::Worker, Err(Disowned::NoMember)),
+            ("n2", Role::Manager, Err(Rejection::Demoted)),
+            ("n3", Role::Manager, Err(Rejection::NoMember)),
+            ("n3", Role::Worker, Err(Rejection::NoMember)),
         ] {
             assert_eq!(
-                standing(&world.store, &id(name), role),
+                check_node_role(&world.store, &id(name), role),
                 expected,
                 "{name} {role:?}"
             );

@@ -2,12 +2,17 @@
 
 use alloc::{string::String, vec::Vec};
 
-use super::{ControlError, NewNode, network::ingress_spec, node::new_node, sizes, validate};
+use super::{
+    ControlError, NewNode,
+    network::ingress_spec,
+    node::new_node,
+    validate::{self, sizes},
+};
 use crate::{
+    autolock::ManagerLock,
     ca::{RemovedNodes, new_secret},
+    feature_level,
     id::{ClusterId, NetworkId, Random},
-    level,
-    lock::ManagerLock,
     model::{CertificateIssuer, Cluster, ClusterSpec, FIRST_VNI, Meta, Network, RootCa, Subnet},
     store::{Object, Transaction},
     time::Timestamp,
@@ -20,7 +25,7 @@ pub struct InitRequest {
     pub spec: ClusterSpec,
     /// Pools of overlay subnets; empty means the default pool.
     pub default_address_pools: Vec<Subnet>,
-    /// Prefix length of subnets cut from the pools.
+    /// Prefix length of subnets allocated from the pools.
     pub subnet_size: u8,
     /// UDP port of the data path.
     pub data_path_port: u16,
@@ -67,8 +72,8 @@ pub fn bootstrap(
         subnet_size: request.subnet_size,
         data_path_port: request.data_path_port,
         next_vni: FIRST_VNI,
-        next_dynamic_port: crate::allocator::FIRST_DYNAMIC_PORT,
-        feature_level: level::CURRENT,
+        next_dynamic_port: crate::model::FIRST_DYNAMIC_PORT,
+        feature_level: feature_level::CURRENT,
     };
     let ingress = Network {
         id: NetworkId::random(rng),

@@ -1,6 +1,9 @@
 //! Cluster settings and join tokens.
 
-use super::{Code, ControlError, check_version, sizes, validate};
+use super::{
+    Code, ControlError, check_version,
+    validate::{self, sizes},
+};
 use crate::{
     ca::new_secret,
     id::Random,
@@ -20,7 +23,7 @@ pub struct TokenRotation {
     pub unlock_key: bool,
 }
 
-/// What an update does to the root certificate; decided with [`crate::ca::root_wish`].
+/// What an update does to the root certificate; decided with [`crate::ca::root_action`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum RootChange {
     /// Nothing.
@@ -29,7 +32,7 @@ pub enum RootChange {
     /// Start a rotation to this root, in place of a running one.
     Rotate(RootRotation),
     /// Cancel a running rotation: the present root signs again.
-    CallOff,
+    Cancel,
 }
 
 /// What `swarm update` and `swarm ca --rotate` ask for.
@@ -68,7 +71,7 @@ pub fn update_cluster(
     match update.root {
         RootChange::Keep => {}
         RootChange::Rotate(rotation) => cluster.root_ca.rotation = Some(rotation),
-        RootChange::CallOff => cluster.root_ca.rotation = None,
+        RootChange::Cancel => cluster.root_ca.rotation = None,
     }
     if update.rotate.worker {
         cluster.root_ca.worker_secret = new_secret(rng);

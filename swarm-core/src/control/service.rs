@@ -4,18 +4,20 @@
 use alloc::{borrow::ToOwned as _, boxed::Box, format, vec::Vec};
 use core::mem::discriminant;
 
-use super::{Code, ControlError, check_version, name_files, ports, sizes, validate};
+use super::{
+    Code, ControlError, check_version,
+    validate::{self, etc_files, ports, sizes},
+};
 use crate::{
-    home,
+    feature_level,
     id::{Random, ServiceId},
-    level,
+    labels::{node_wait, traffic},
     model::{
         FeatureLevel, JobStatus, Meta, Network, Service, ServiceSpec, UpdateState, UpdateStatus,
         Version,
     },
     store::{Object, ObjectId, Store, Transaction, check_references, subnets},
     time::Timestamp,
-    traffic,
 };
 
 /// Creates a service.
@@ -27,7 +29,7 @@ pub fn create_service(
 ) -> Result<(ServiceId, Transaction), ControlError> {
     sizes::service(&spec, None)?;
     validate::service_spec(&spec)?;
-    name_files::service(&spec, None)?;
+    etc_files::service(&spec, None)?;
     let name = &spec.annotations.name;
     if store.service_by_name(name).is_some() {
         return Err(ControlError::new(
@@ -75,7 +77,7 @@ pub fn update_service(
     sizes::service(&wanted, Some(&service.spec))?;
     if !rollback {
         validate::service_spec(&wanted)?;
-        name_files::service(&wanted, Some(&service.spec))?;
+        etc_files::service(&wanted, Some(&service.spec))?;
     }
     check_update(&service.spec, &wanted)?;
     check_needs(store, &wanted, Some(id))?;
@@ -145,10 +147,10 @@ fn check_labels(store: &Store, spec: &ServiceSpec) -> Result<(), ControlError> {
     const NEEDED: FeatureLevel = FeatureLevel(2);
     let labels = &spec.annotations.labels;
     let checked = traffic::labels(labels).into_keys();
-    let waits = labels.contains_key(home::WAIT);
-    match checked.chain(waits.then(|| home::WAIT.into())).next() {
-        Some(label) if level::of(store) < NEEDED => {
-            Err(level::not_yet(&format!("label {label}"), NEEDED))
+    let waits = labels.contains_key(node_wait::WAIT);
+    match checked.chain(waits.then(|| node_wait::WAIT.into())).next() {
+        Some(label) if feature_level::of(store) < NEEDED => {
+            Err(feature_level::not_yet(&format!("label {label}"), NEEDED))
         }
         Some(_) | None => Ok(()),
     }

@@ -25,10 +25,10 @@ use super::{
 };
 use crate::{
     dispatch::ServiceInfo,
+    feature_level,
     id::{NodeId, ServiceId},
-    level,
+    labels::traffic::{Rules, intersection},
     model::{Labels, PortConfig, Protocol, PublishMode, Subnet, Task},
-    traffic::{Rules, in_both},
 };
 
 /// Plans the published ports and their allow-lists.
@@ -183,7 +183,7 @@ impl Planner<'_, '_> {
         let sources = match (of_service, self.view.facts.allowed_sources.as_deref()) {
             (None, None) => return 0,
             (Some(some), None) | (None, Some(some)) => some.to_vec(),
-            (Some(one), Some(other)) => in_both(one, other),
+            (Some(one), Some(other)) => intersection(one, other),
         };
         let next = u32::try_from(self.lists.len() + 1).unwrap_or(u32::MAX);
         *self.lists.entry(sources).or_insert(next)
@@ -266,7 +266,7 @@ fn backend_nodes(
     let peers = nodes.iter().filter_map(|node| view.peers.get(node));
     if peers
         .clone()
-        .all(|peer| peer.feature_level >= level::SEARCHING)
+        .all(|peer| peer.feature_level >= feature_level::SEARCHING)
     {
         for (position, peer) in (0..).zip(peers) {
             let node = Addr::from(peer.data_path_addr);

@@ -17,7 +17,7 @@ use super::plan::{DesiredMaps, View};
 use crate::{
     dispatch::{self, Assignment, AssignmentKey, Assignments, ServiceInfo},
     id::{NetworkId, ServiceId, TaskId},
-    traffic::Rules,
+    labels::traffic::Rules,
 };
 
 fn uses_socket_lb(service: &ServiceInfo) -> bool {

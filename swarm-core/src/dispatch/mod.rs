@@ -1,23 +1,22 @@
-//! Assignments: what each node must run and know, sent as a snapshot and deltas. Sessions and heartbeats are in
-//! `leader::Leader`.
+//! The dispatcher's data: the assignments that each node needs, sent as a snapshot and deltas.
+//! `feed` computes them on the leader, `delta` applies them on the agent. Sessions and heartbeats
+//! are in `leader::Leader`.
 
 mod assignment;
-mod diff;
 mod feed;
-mod follow;
-mod notices;
 mod progress;
-mod topic;
 mod view;
 
 pub use assignment::{
     Assignment, AssignmentKey, Assignments, Delta, EndpointInfo, FileInfo, Former, Peer, Phase,
     ServiceInfo, tasks,
 };
-pub use diff::{apply, key_of, snapshot};
+pub use delta::{apply, key_of, snapshot};
 pub use feed::{Cursor, Feed, assignments_for};
-pub use notices::{Heard, Notice, withdraw};
+pub use notifications::{Notification, PeerNotifications, withdraw};
 pub use progress::Progress;
 
+mod delta;
+mod notifications;
 #[cfg(test)]
 mod tests;

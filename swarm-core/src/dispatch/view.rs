@@ -1,18 +1,18 @@
-//! What nodes get to see of the store's objects: the items of which assignment sets consist.
+//! Converts store objects to the items of an assignment set.
 
 use alloc::{collections::BTreeSet, string::String, vec::Vec};
 use core::net::Ipv4Addr;
 
 use super::{Assignment, EndpointInfo, FileInfo, Peer, ServiceInfo};
 use crate::{
-    expansion::Context,
     id::{NetworkId, NodeId, ServiceId},
+    labels::traffic,
     model::{
         Attachment, EndpointMode, Meta, Network, Node, NodeState, PublishMode, Service, StoredFile,
         Task, TaskState,
     },
+    spec_templates::Context,
     store::{ObjectId, Store},
-    traffic,
 };
 
 /// Digits of a container's ID that Docker shows and resolves.

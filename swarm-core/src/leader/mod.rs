@@ -7,13 +7,11 @@
 //!                              └────────────── transaction through Raft, applied by every manager ◄──────────┘
 //! ```
 //!
-//! A dirty object stays dirty until a look at it has nothing to write, so a transaction that was refused is decided again.
+//! A dirty object stays dirty until a pass over it has nothing to write, so a transaction that was
+//! refused is decided again.
 
-mod bounds;
 mod reports;
 mod session;
-mod settle;
-mod sync;
 mod waiting;
 
 use alloc::{
@@ -26,9 +24,9 @@ pub use reports::{Decided, Pace, Report};
 pub use session::{HeartbeatTimes, Left, Lost, Opening, SessionId};
 
 use crate::{
-    ca::{forget_ended, settle_rotation},
+    ca::{finish_rotation, forget_ended},
     id::{NodeId, Random, ServiceId, TaskId},
-    orchestrator::{Focus, Programmed, Wait},
+    orchestrator::{Programmed, SlotTracker, Wait},
     scheduler::Placements,
     store::{Capacity, Draft, Store, Transaction},
     time::Timestamp,
@@ -55,10 +53,10 @@ pub struct Leader {
     unallocated: waiting::Waiting,
     /// Tasks without a node.
     unplaced: waiting::Waiting,
-    turns: settle::Turns,
+    turns: reconcile::Turns,
     proposed: Proposed,
     /// The dirty slots of services. All slots of the other services are dirty.
-    pub(crate) focus: BTreeMap<ServiceId, Focus>,
+    pub(crate) tracker: BTreeMap<ServiceId, SlotTracker>,
     /// The manager's uptime at which to decide about a service again even if nothing changes.
     timers: BTreeMap<ServiceId, Duration>,
     /// What runs where, for the scheduler.
@@ -104,8 +102,9 @@ impl Proposed {
 }
 
 impl Leader {
-    /// The state of a manager that begins to lead. Here and below, `uptime` is the time since any fixed moment by a clock that nobody
-    /// sets. `predecessor` is the uptime at which the previous leader was last heard from, if that was shortly before.
+    /// The state of a manager that becomes the leader. Here and below, `uptime` is read from a
+    /// monotonic clock. `predecessor` is the uptime of the last contact with the previous leader,
+    /// if that was recent.
     pub fn new(uptime: Duration, predecessor: Option<Duration>) -> Self {
         Self {
             sessions: session::Sessions::new(uptime, predecessor),
@@ -130,21 +129,21 @@ impl Leader {
         self.programmed.begin_step(uptime);
         self.sync(store);
         self.expire_timers(uptime);
-        self.look_at_drained();
+        self.mark_drained();
         let mut draft = Draft::with_capacity(store, now, self.capacity);
         let late = self.sessions.detect(&mut draft, uptime);
         for node in draft.touched_nodes() {
             self.note_node(store, &node.id);
         }
         if let Some(cluster) = draft.cluster()
-            && let Some(next) = settle_rotation(cluster, draft.nodes(), rng)
+            && let Some(next) = finish_rotation(cluster, draft.nodes(), rng)
         {
             draft.put_cluster(next);
         }
         if let Some(next) = draft.cluster().and_then(|found| forget_ended(found, now)) {
             draft.put_cluster(next);
         }
-        self.settle(&mut draft, uptime, rng);
+        self.reconcile(&mut draft, uptime, rng);
         self.proposed = Proposed::of(&draft);
         let transaction = Some(draft.into_transaction()).filter(|found| !found.is_empty());
         if transaction.is_none() {
@@ -172,8 +171,8 @@ impl Leader {
     }
 
     /// Marks services as dirty with a task that gets no new connections any more and can be stopped.
-    fn look_at_drained(&mut self) {
-        if !self.programmed.take_news() {
+    fn mark_drained(&mut self) {
+        if !self.programmed.take_advanced() {
             return;
         }
         let is_over = |wait: &Wait| self.programmed.is_over(wait);
@@ -191,5 +190,8 @@ impl Leader {
     }
 }
 
+mod dirty;
+mod reconcile;
+mod report_limits;
 #[cfg(test)]
 mod tests;

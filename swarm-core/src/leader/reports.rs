@@ -1,11 +1,12 @@
-//! Reports of agents. One transaction carries the reports of many nodes, so that ten thousand starting tasks cost a few writes
-//! instead of ten thousand. After a quiet time a few reports are written at once, as many as a starting task makes; then they are collected
-//! and written together every 100 ms. Heartbeats are never written.
+//! Batching of agents' reports. One transaction carries the reports of many nodes, so ten thousand
+//! starting tasks cost a few writes. After an idle period a short burst is written immediately, as
+//! many reports as a starting task makes; then batches are written every 100 ms. Heartbeats are
+//! never written.
 
 use alloc::{collections::BTreeMap, vec::Vec};
 use core::{net::IpAddr, time::Duration};
 
-use super::{Leader, Left, Opening, SessionId, bounds, session};
+use super::{Leader, Left, Opening, SessionId, report_limits, session};
 use crate::{
     control::ControlError,
     id::{NodeId, TaskId},
@@ -15,9 +16,9 @@ use crate::{
 };
 
 /// Time between two writes of reports while there are many.
-const PACE: Duration = Duration::from_millis(100);
+const BATCH_INTERVAL: Duration = Duration::from_millis(100);
 /// Writes that may follow each other without a pause after a quiet time.
-const AT_ONCE: u32 = 5;
+const BURST: u32 = 5;
 /// Most tasks in one report. Reports are not split between transactions, so this bounds the size of a transaction.
 const MAX_TASKS: usize = 256;
 
@@ -56,30 +57,30 @@ impl Report {
     }
 }
 
-/// Decides when collected reports are written: each write uses up one of a few, and every 100 ms give one back.
+/// Rate limit for writes of reports: a token bucket that gains one token every 100 ms.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Pace {
-    /// When all are there again.
+    /// When the bucket is full again.
     full: Option<Timestamp>,
 }
 
 impl Pace {
     /// When to write the reports that wait.
     pub fn due(&self, now: Timestamp) -> Timestamp {
-        let one_left = PACE * (AT_ONCE - 1);
+        let one_left = BATCH_INTERVAL * (BURST - 1);
         now + self.missing(now).saturating_sub(one_left)
     }
 
     /// Notes that reports were written.
     pub fn written(&mut self, now: Timestamp) {
-        self.full = Some(now + self.missing(now) + PACE);
+        self.full = Some(now + self.missing(now) + BATCH_INTERVAL);
     }
 
-    /// The time until all are there again.
+    /// The time until the bucket is full.
     fn missing(&self, now: Timestamp) -> Duration {
         let missing = self.full.map_or(Duration::ZERO, |full| full.since(now));
-        // More than all of them are only missing if the clock was set back.
-        if missing > PACE * AT_ONCE {
+        // More tokens than the bucket holds are missing only if the clock was set back.
+        if missing > BATCH_INTERVAL * BURST {
             Duration::ZERO
         } else {
             missing
@@ -150,7 +151,7 @@ impl Leader {
                 relay,
             } => {
                 let stored = session::find(stored, node)?;
-                let description = bounds::description(description)?;
+                let description = report_limits::description(description)?;
                 let ready = session::registered(stored, *addr, *data_path_addr, draft.now());
                 draft.put_node(described(&ready, description));
                 let opening = Opening {
@@ -167,7 +168,7 @@ impl Leader {
             }
             Report::Described(description) => {
                 if let Some(stored) = stored {
-                    let described = described(stored, bounds::description(description)?);
+                    let described = described(stored, report_limits::description(description)?);
                     draft.put_node(described);
                 }
             }
@@ -325,14 +326,14 @@ mod tests {
     fn a_few_reports_are_written_at_once_and_many_together() {
         let mut pace = Pace::default();
         let start = Timestamp(5_000_000_000);
-        for _ in 0..AT_ONCE {
+        for _ in 0..BURST {
             assert_eq!(pace.due(start), start);
             pace.written(start);
         }
         let soon = start + Duration::from_millis(30);
-        assert_eq!(pace.due(soon), start + PACE);
-        pace.written(start + PACE);
-        assert_eq!(pace.due(start + PACE), start + PACE * 2);
+        assert_eq!(pace.due(soon), start + BATCH_INTERVAL);
+        pace.written(start + BATCH_INTERVAL);
+        assert_eq!(pace.due(start + BATCH_INTERVAL), start + BATCH_INTERVAL * 2);
         let later = start + Duration::from_secs(1);
         assert_eq!(pace.due(later), later);
         let before = Timestamp(1);

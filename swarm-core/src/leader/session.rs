@@ -1,4 +1,5 @@
-//! Sessions of agents: which nodes are connected, and which are late.
+//! Agent sessions and failure detection: which nodes are connected, and which have missed their
+//! heartbeats.
 //!
 //! An agent sends a heartbeat every tenth of the cluster's heartbeat period, but not more often than every 500 ms. A node is
 //! down after five missed heartbeats: 2.5 s with Docker's default period of 5 s. There are five exceptions:
@@ -11,7 +12,7 @@
 //!   session elsewhere, and has twice the usual time for it. This does not apply to a node whose own manager is silent, too: its host
 //!   is gone.
 //! - After a restore, a worker has [`REJOIN_GRACE`] for its first session.
-//! - Time in which the leader did not listen does not count ([`Attention`]).
+//! - Time in which the leader did not listen does not count ([`ActiveClock`]).
 
 use alloc::{
     borrow::ToOwned as _,
@@ -24,7 +25,7 @@ use core::{net::IpAddr, time::Duration};
 
 use serde::{Deserialize, Serialize};
 
-use super::{Leader, bounds};
+use super::{Leader, report_limits};
 use crate::{
     control::{Code, ControlError, REJOIN_GRACE, is_awaited},
     id::{NodeId, TaskId},
@@ -42,12 +43,13 @@ const MIN_HEARTBEAT_INTERVAL: Duration = Duration::from_millis(500);
 const MISSED_HEARTBEATS: u32 = 5;
 /// Heartbeat periods within which a node must reconnect after its session was closed or the leader changed.
 const GRACE_PERIODS: u32 = 3;
-/// How often the leader looks at the sessions, at least.
-const LOOK: Duration = Duration::from_millis(500);
-/// The most time that counts between two looks. Longer than [`LOOK`], so that a busy processor does not slow down the detection.
-const LONGEST_LOOK: Duration = Duration::from_secs(1);
+/// Longest interval between two checks of the sessions.
+const CHECK_INTERVAL: Duration = Duration::from_millis(500);
+/// The most time that counts between two checks. Longer than [`CHECK_INTERVAL`], so that a busy CPU
+/// does not slow down failure detection.
+const MAX_TICK: Duration = Duration::from_secs(1);
 /// An agent that has been starting for so long hangs, or dies again and again. Its tasks are better off elsewhere.
-const LONGEST_START: Duration = Duration::from_mins(2);
+const MAX_STARTUP: Duration = Duration::from_mins(2);
 /// What `node inspect` says after a change of leader (SwarmKit's text).
 const LEADERSHIP_CHANGED: &str =
     "Node moved to \"unknown\" state due to leadership change in cluster";
@@ -98,27 +100,27 @@ pub struct Opening {
     pub relay: Option<NodeId>,
 }
 
-/// Measures the time during which the leader listens. A leader that was suspended, or waited for its disk, has not heard the heartbeats of
-/// that time, and would take every node for dead.
+/// Measures the time during which the leader can receive heartbeats. A leader that was suspended,
+/// or blocked on its disk, has missed those of that time and would mark every node as down.
 #[derive(Clone, Copy, Debug, Default)]
-struct Attention {
-    /// The manager's uptime at the last look.
-    looked: Duration,
+struct ActiveClock {
+    /// The manager's uptime at the last tick.
+    last_tick: Duration,
     /// The time that counts.
     counted: Duration,
 }
 
-impl Attention {
+impl ActiveClock {
     fn new(uptime: Duration) -> Self {
         Self {
-            looked: uptime,
+            last_tick: uptime,
             counted: uptime,
         }
     }
 
-    fn look(&mut self, uptime: Duration) -> Duration {
-        let passed = uptime.saturating_sub(self.looked).min(LONGEST_LOOK);
-        self.looked = self.looked.max(uptime);
+    fn tick(&mut self, uptime: Duration) -> Duration {
+        let passed = uptime.saturating_sub(self.last_tick).min(MAX_TICK);
+        self.last_tick = self.last_tick.max(uptime);
         self.counted = self.counted.saturating_add(passed);
         self.counted
     }
@@ -133,7 +135,7 @@ pub enum Left {
     ForGood,
 }
 
-/// What the leader knows of a manager that does not answer.
+/// What the leader knows of an unresponsive manager.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Lost {
     /// Nothing arrives from its host.
@@ -145,22 +147,24 @@ pub enum Lost {
 /// The nodes that have a session or are expected to open one.
 #[derive(Debug, Default)]
 pub(super) struct Sessions {
-    attention: Attention,
-    /// When this manager began to lead. All times here are by `attention`.
+    clock: ActiveClock,
+    /// When this manager began to lead. All times here are by `clock`.
     began: Duration,
-    /// When the previous leader was last heard from, if that was shortly before.
+    /// When the previous leader was last in contact, if that was shortly before.
     predecessor: Option<Duration>,
-    /// Whether the nodes of the previous leader have been looked at.
+    /// Whether the nodes of the previous leader have been checked.
     took_over: bool,
     /// When the last session was opened.
     last_opened: Duration,
-    /// Nodes whose managers do not answer the leader.
+    /// Nodes whose managers do not respond the leader.
     lost_managers: BTreeMap<NodeId, Lost>,
-    /// Nodes without a session whose hosts have refused a connection to their manager since they were heard from. So they are starting again.
+    /// Nodes without a session whose hosts have refused a connection to their manager since the
+    /// last contact. So they are restarting.
     refused: BTreeSet<NodeId>,
     nodes: BTreeMap<NodeId, Session>,
-    /// No node is late before this time. The leader takes a step after every heartbeat, so a look at all nodes in each would cost their square.
-    calm_until: Duration,
+    /// No deadline expires before this time. The leader takes a step after every heartbeat, so
+    /// checking all nodes in each would have quadratic cost.
+    next_check: Duration,
 }
 
 #[derive(Debug, Default)]
@@ -171,18 +175,18 @@ struct Session {
     relay: Option<NodeId>,
     /// Whether the node had a session with the previous leader until that was lost.
     is_expected: bool,
-    /// Whether the node has got more time because its manager was lost.
-    is_excused: bool,
+    /// Whether the deadline was extended because the node's manager was lost.
+    is_extended: bool,
     /// When an agent first said that it is starting, since the last heartbeat.
     starting_since: Option<Duration>,
-    /// When the node counts as down unless it is heard from.
+    /// When the node is marked as down unless a heartbeat arrives.
     deadline: Duration,
 }
 
 impl Sessions {
     pub(super) fn new(uptime: Duration, predecessor: Option<Duration>) -> Self {
         Self {
-            attention: Attention::new(uptime),
+            clock: ActiveClock::new(uptime),
             began: uptime,
             predecessor,
             ..Self::default()
@@ -200,18 +204,18 @@ impl Sessions {
         self.nodes.remove(node);
     }
 
-    /// Marks late nodes as down. Returns how long it takes until the next look.
+    /// Marks late nodes as down. Returns the time until the next check.
     pub(super) fn detect(&mut self, draft: &mut Draft<'_>, uptime: Duration) -> Option<Duration> {
-        let at = self.attention.look(uptime);
-        if at < self.calm_until {
-            return Some(self.calm_until.saturating_sub(at));
+        let at = self.clock.tick(uptime);
+        if at < self.next_check {
+            return Some(self.next_check.saturating_sub(at));
         }
-        let (changed, next) = self.look_at_all(draft, at);
+        let (changed, next) = self.check_all(draft, at);
         // Only a step with nothing to write proves that the earlier transaction was applied.
         if changed.is_empty() {
             self.took_over = true;
-            // A deadline that is set meanwhile is more than [`LOOK`] away.
-            self.calm_until = at.saturating_add(next.unwrap_or_default());
+            // A deadline that is set meanwhile is more than [`CHECK_INTERVAL`] away.
+            self.next_check = at.saturating_add(next.unwrap_or_default());
         }
         for node in changed {
             if draft.is_full() {
@@ -223,7 +227,7 @@ impl Sessions {
     }
 
     /// The nodes whose state has to change, and the time until the next one may be late.
-    fn look_at_all(&mut self, draft: &Draft<'_>, at: Duration) -> (Vec<Node>, Option<Duration>) {
+    fn check_all(&mut self, draft: &Draft<'_>, at: Duration) -> (Vec<Node>, Option<Duration>) {
         let (now, times) = (draft.now(), HeartbeatTimes::of(draft.cluster()));
         let mut next: Option<Duration> = None;
         let mut changed: Vec<Node> = Vec::new();
@@ -235,12 +239,12 @@ impl Sessions {
                 let missing = self.missing(node, times, at);
                 self.nodes.insert(node.id.clone(), missing);
             }
-            let excuse = self.excuse(&node.id, times, at);
+            let extension = self.extension(&node.id, times, at);
             let Some(session) = self.nodes.get_mut(&node.id) else {
                 continue;
             };
-            if let Some(deadline) = excuse {
-                session.is_excused = true;
+            if let Some(deadline) = extension {
+                session.is_extended = true;
                 session.deadline = deadline;
             }
             if session.deadline <= at {
@@ -256,7 +260,7 @@ impl Sessions {
             if is_new_to_us && session.id.is_none() && known {
                 changed.push(moved(node, NodeState::Unknown, LEADERSHIP_CHANGED, now));
             }
-            let rest = session.deadline.saturating_sub(at).min(LOOK);
+            let rest = session.deadline.saturating_sub(at).min(CHECK_INTERVAL);
             next = Some(next.map_or(rest, |next| next.min(rest)));
         }
         (changed, next)
@@ -266,10 +270,10 @@ impl Sessions {
     fn missing(&self, node: &Node, times: HeartbeatTimes, at: Duration) -> Session {
         let predecessor = self.predecessor.filter(|_| !self.took_over);
         let had_session = node.status.state == NodeState::Ready;
-        if let Some(heard) = predecessor.filter(|_| had_session) {
+        if let Some(last_contact) = predecessor.filter(|_| had_session) {
             return Session {
                 is_expected: true,
-                deadline: heard.saturating_add(times.silence),
+                deadline: last_contact.saturating_add(times.silence),
                 ..Session::default()
             };
         }
@@ -286,18 +290,18 @@ impl Sessions {
     }
 
     /// The new deadline of a late node whose silence may have another cause than its own end; `None` if there is none.
-    fn excuse(&self, node: &NodeId, times: HeartbeatTimes, at: Duration) -> Option<Duration> {
+    fn extension(&self, node: &NodeId, times: HeartbeatTimes, at: Duration) -> Option<Duration> {
         let session = self.nodes.get(node).filter(|late| late.deadline <= at)?;
         match self.lost_managers.get(node) {
             Some(Lost::Silent) => return None, // the whole host is silent
             Some(Lost::Refused) | None => {}
         }
-        if self.refused.contains(node) && !session.is_excused {
-            let heard = session.deadline.saturating_sub(times.silence);
-            return Some(heard.saturating_add(times.grace));
+        if self.refused.contains(node) && !session.is_extended {
+            let last_contact = session.deadline.saturating_sub(times.silence);
+            return Some(last_contact.saturating_add(times.grace));
         }
         let lost_manager = session.is_expected || self.has_lost_relay(node);
-        if lost_manager && !session.is_excused {
+        if lost_manager && !session.is_extended {
             return Some(session.deadline.saturating_add(times.silence));
         }
         // Many agents that return at the same time are served one after the other.
@@ -306,7 +310,7 @@ impl Sessions {
         (session.is_expected && at < others_return.min(give_up)).then_some(others_return)
     }
 
-    /// Whether the manager that forwards the node's session does not answer the leader.
+    /// Whether the manager that forwards the node's session does not respond the leader.
     fn has_lost_relay(&self, node: &NodeId) -> bool {
         let session = self.nodes.get(node);
         let relay = session.and_then(|session| session.relay.as_ref());
@@ -347,7 +351,7 @@ impl Leader {
         uptime: Duration,
     ) {
         let times = HeartbeatTimes::of(cluster);
-        let at = self.sessions.attention.look(uptime);
+        let at = self.sessions.clock.tick(uptime);
         self.sessions.last_opened = at;
         self.sessions.refused.remove(node);
         let entry = self.sessions.nodes.entry(node.clone()).or_default();
@@ -359,7 +363,7 @@ impl Leader {
         };
     }
 
-    /// Takes the nodes whose managers do not answer this leader at present.
+    /// Takes the nodes whose managers do not respond this leader at present.
     pub fn note_lost_managers(&mut self, lost: BTreeMap<NodeId, Lost>) {
         let refused = lost.iter().filter(|(_, lost)| **lost == Lost::Refused);
         let refused = refused.map(|(node, _)| node.clone());
@@ -377,7 +381,7 @@ impl Leader {
         uptime: Duration,
     ) -> bool {
         let times = HeartbeatTimes::of(store.cluster());
-        let at = self.sessions.attention.look(uptime);
+        let at = self.sessions.clock.tick(uptime);
         let stored = store.node(node);
         if stored.is_none_or(|node| node.status.state != NodeState::Ready) {
             return false;
@@ -385,7 +389,7 @@ impl Leader {
         let Some(entry) = self.sessions.current(node, session) else {
             return false;
         };
-        entry.is_excused = false;
+        entry.is_extended = false;
         entry.starting_since = None;
         entry.deadline = at.saturating_add(times.silence);
         self.sessions.refused.remove(node);
@@ -394,10 +398,10 @@ impl Leader {
 
     /// Gives a node whose agent is starting a new grace period. The first heartbeat of its session ends that.
     pub fn starting(&mut self, store: &Store, node: &NodeId, uptime: Duration) {
-        let at = self.sessions.attention.look(uptime);
+        let at = self.sessions.clock.tick(uptime);
         if let Some(entry) = self.sessions.nodes.get_mut(node) {
             let since = *entry.starting_since.get_or_insert(at);
-            let counted = at.min(since.saturating_add(LONGEST_START));
+            let counted = at.min(since.saturating_add(MAX_STARTUP));
             entry.deadline = entry
                 .deadline
                 .max(counted.saturating_add(HeartbeatTimes::of(store.cluster()).grace));
@@ -414,7 +418,7 @@ impl Leader {
         uptime: Duration,
     ) -> bool {
         let times = HeartbeatTimes::of(store.cluster());
-        let at = self.sessions.attention.look(uptime);
+        let at = self.sessions.clock.tick(uptime);
         let lost = self.sessions.has_lost_relay(node);
         let current = self.sessions.current(node, session);
         // The connection to a lost relay breaks some time later. That says nothing about the agent.
@@ -438,7 +442,7 @@ pub(super) fn take_status(draft: &mut Draft<'_>, node: &NodeId, id: &TaskId, sta
     let Some(task) = draft.task(id).filter(|task| task.node == *node) else {
         return;
     };
-    let next = merged(&task.status, bounds::status(task, status));
+    let next = merged(&task.status, report_limits::status(task, status));
     // After a change of leader all agents report all tasks, and hardly any has changed.
     if task.status == next {
         return;
@@ -457,7 +461,7 @@ pub(super) fn take_status(draft: &mut Draft<'_>, node: &NodeId, id: &TaskId, sta
 /// When the task began to run, if its node reports that now.
 fn first_run(task: &Task, next: &TaskStatus, now: Timestamp) -> Option<Started> {
     if task.status.state == TaskState::Running {
-        // An earlier version of the program stored the task's start without noting the time.
+        // An earlier release stored the task's start without noting the time.
         return Some(Started {
             seen: task.meta.updated_at,
             reported: task.status.timestamp,

@@ -6,9 +6,13 @@ use core::{net::Ipv4Addr, time::Duration};
 use serde::{Deserialize, Serialize};
 
 use super::{Annotations, FIRST_VNI, LogDriver, Meta};
-use crate::{allocator::FIRST_DYNAMIC_PORT, ca::RemovedNodes, id::ClusterId, lock::ManagerLock};
+use crate::{
+    autolock::ManagerLock,
+    id::ClusterId,
+    model::{FIRST_DYNAMIC_PORT, RemovedNodes},
+};
 
-/// Default pool from which overlay subnets are cut (Docker's default).
+/// Default pool from which overlay subnets are allocated (Docker's default).
 pub const DEFAULT_ADDRESS_POOL: Subnet = Subnet {
     address: Ipv4Addr::new(10, 0, 0, 0),
     prefix_len: 8,
@@ -23,7 +27,7 @@ pub const INGRESS_SUBNET: Subnet = Subnet {
 pub const DEFAULT_SUBNET_SIZE: u8 = 24;
 /// The least MTU between nodes: the least path MTU that Linux accepts (`net.ipv4.route.min_pmtu`,
 /// 552), 50 bytes for VXLAN and 80 for encryption.
-pub const LEAST_MTU: u32 = 682;
+pub const MIN_UNDERLAY_MTU: u32 = 682;
 /// Default UDP port of the overlay's data path (RFC 7348 section 8).
 pub const DEFAULT_DATA_PATH_PORT: u16 = 4789;
 
@@ -43,9 +47,10 @@ pub struct Cluster {
     pub lock: ManagerLock,
     /// Removed nodes whose certificates may still be valid.
     pub removed: RemovedNodes,
-    /// Pools that overlay subnets are cut from, in order of use. Empty means [`DEFAULT_ADDRESS_POOL`].
+    /// Pools that overlay subnets are allocated from, in order of use. Empty means
+    /// [`DEFAULT_ADDRESS_POOL`].
     pub default_address_pools: Vec<Subnet>,
-    /// Prefix length of the subnets cut from the pools.
+    /// Prefix length of the subnets allocated from the pools.
     pub subnet_size: u8,
     /// UDP port of the data path on every node.
     pub data_path_port: u16,
@@ -58,7 +63,7 @@ pub struct Cluster {
 }
 
 /// The newest stored format that managers may write. Each release that adds to the format raises the number (see
-/// [`crate::level`]).
+/// [`crate::feature_level`]).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct FeatureLevel(pub u32);
@@ -164,7 +169,7 @@ pub struct RootCa {
     /// Root certificate, PEM.
     #[debug(skip)]
     pub cert_pem: String,
-    /// Root key, PEM (PKCS #8). The manager encrypts it on disk and removes it from every answer.
+    /// Root key, PEM (PKCS #8). The manager encrypts it on disk and removes it from every response.
     #[debug(skip)]
     pub key_pem: String,
     /// SHA-256 of the root certificate's PEM text as 64 hex digits; the token's second part encodes it in base 36.

@@ -9,6 +9,7 @@ mod mount;
 pub mod network;
 pub mod node;
 mod privileges;
+pub(crate) mod removed_nodes;
 mod resources;
 pub mod service;
 mod subnet;
@@ -25,6 +26,7 @@ pub use mount::*;
 pub use network::*;
 pub use node::*;
 pub use privileges::*;
+pub use removed_nodes::RemovedNodes;
 pub use resources::*;
 use serde::{Deserialize, Serialize};
 pub use service::*;
@@ -54,9 +56,10 @@ pub struct Meta {
     pub created_at: Timestamp,
     /// When the object was last stored.
     pub updated_at: Timestamp,
-    /// The last version that had another specification: a change that was requested from it, or from an older one, comes too
-    /// late. For a new object, an index before its first version. `None` if an earlier version of the program stored the
-    /// object; then only the current version is known to have the current specification.
+    /// The last version that had another specification: a change that was requested from it, or
+    /// from an older one, comes too late. For a new object, an index before its first version.
+    /// `None` if an earlier release stored the object; then only the current version is known to
+    /// have the current specification.
     pub older_spec: Option<Version>,
 }
 

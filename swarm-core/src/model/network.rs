@@ -58,7 +58,7 @@ pub struct IpamConfig {
     pub gateway: Option<Ipv4Addr>,
     /// The part of the subnet from which tasks and services get their addresses. `None` means all of it.
     pub range: Option<Subnet>,
-    /// Addresses that nobody gets, by the name of their user.
+    /// Addresses that are never allocated, by the name of their user.
     pub reserved: BTreeMap<String, Ipv4Addr>,
 }
 
@@ -77,7 +77,7 @@ pub struct NetworkAllocation {
     pub vni: u32,
     /// The network's subnet.
     pub subnet: Subnet,
-    /// Gateway address inside the subnet. The data path answers for it.
+    /// Gateway address inside the subnet. The data path replies for it.
     pub gateway: Ipv4Addr,
     /// Host part where the next search for a free address starts. A released address is used again only after the search has
     /// wrapped around.

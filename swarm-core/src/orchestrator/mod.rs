@@ -1,48 +1,39 @@
-//! Keeps each service's tasks as its specification wants them. One function per service looks at its tasks (`focus` says at which) and
-//! decides what to create, stop, release and forget. It is level-triggered: called again on the same state it decides
-//! the same, so it does not matter how often or why it runs.
+//! Reconciles each service's tasks with its spec. One pass examines the tasks of a service
+//! (`dirty_slots` says which) and decides what to create, stop, release and delete. It is
+//! level-triggered: the same state gives the same decisions, however often or why it runs. `mode`
+//! has the rules of each service mode, `restart` and `update` replace tasks, `barrier` drains them
+//! before they stop, and `apply` writes the resulting plan.
 //!
 //! A *slot* is one wanted place: a number of a replicated service, or a node of a global one. A slot holds one task after
 //! another, because a restart or an update makes a new task beside the old one.
 
-mod act;
-mod blocked;
-mod enforce;
-mod focus;
-mod global;
-mod job;
-mod leaving;
 mod orphans;
-mod pace;
-mod programmed;
 mod reaper;
-mod replicated;
 mod restart;
 mod slots;
-mod stop;
 mod update;
 
 use alloc::{collections::BTreeSet, vec::Vec};
 use core::time::Duration;
 
-pub use enforce::ENFORCED;
-pub(crate) use focus::Focus;
-pub(crate) use programmed::{Programmed, Wait};
-pub use stop::NOT_ACKNOWLEDGED;
+pub use barrier::NOT_ACKNOWLEDGED;
+pub(crate) use barrier::programmed::{Programmed, Wait};
+pub use constraint_enforcer::ENFORCED;
+pub(crate) use dirty_slots::SlotTracker;
 pub use update::is_task_dirty;
 pub(crate) use update::is_updating;
 
 use crate::{
-    home,
     id::{NodeId, Random, ServiceId, TaskId},
+    labels::node_wait,
     model::{Service, ServiceMode, TaskState, UpdateStatus},
     scheduler::Placements,
     store::Draft,
     time::Timestamp,
 };
-use focus::Part;
+use barrier::Barrier;
+use dirty_slots::SlotSubset;
 use slots::{SlotKey, Slots};
-use stop::Barrier;
 
 /// One decision about a service's tasks.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -89,7 +80,7 @@ impl NewTask {
 #[derive(Debug, Default)]
 struct Plan {
     actions: Vec<Action>,
-    /// When to look at the service again even if nothing happens.
+    /// When to reconcile the service again even if nothing happens.
     wake: Option<Timestamp>,
     /// Slots that get a new task.
     created: BTreeSet<SlotKey>,
@@ -126,7 +117,7 @@ impl Plan {
     }
 }
 
-/// What decisions look at beside the service's tasks.
+/// The inputs of a pass besides the service's tasks.
 #[derive(Clone, Copy)]
 struct Context<'c> {
     draft: &'c Draft<'c>,
@@ -149,40 +140,42 @@ impl Context<'_> {
     }
 }
 
-/// What is left to wait for after a look at a service.
+/// What is left to wait for after a pass.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Settled {
-    /// When to look at the service again even if nothing happens.
+pub(crate) struct Reconciled {
+    /// When to reconcile the service again even if nothing happens.
     pub(crate) wake: Option<Timestamp>,
     /// The nodes that have yet to take tasks out of traffic.
     pub(crate) waits: Vec<Wait>,
 }
 
 /// Decides about one service and carries the decisions out on the draft.
-pub(crate) fn settle_service(
+pub(crate) fn reconcile_service(
     draft: &mut Draft<'_>,
     id: &ServiceId,
-    focus: &mut Option<Focus>,
+    tracker: &mut Option<SlotTracker>,
     programmed: &Programmed,
     placements: &Placements,
     rng: &mut dyn Random,
-) -> Settled {
+) -> Reconciled {
     let mut barrier = Barrier::new(programmed);
     let Some(service) = draft.service(id).cloned() else {
-        act::remove_tasks_of_missing_service(draft, id, &mut barrier);
-        let wake = orphans::give_up(draft, id, None);
+        apply::remove_tasks_of_missing_service(draft, id, &mut barrier);
+        let wake = orphans::mark_orphaned(draft, id, None);
         reaper::reap(draft, id, None, None);
         return barrier.settled(wake);
     };
-    let (plan, part) = decide(draft, &service, placements, focus);
+    let (plan, part) = decide(draft, &service, placements, tracker);
     let (wake, part) = (plan.wake, part.as_ref());
-    act::undrain(draft, &service, part, &plan);
+    apply::undrain(draft, &service, part, &plan);
     if !plan.created.is_empty() {
         // Otherwise a service whose restarts fill every transaction would never lose its history.
         reaper::reap(draft, id, Some(&service), part);
     }
-    act::carry_out(draft, &service, plan, &mut barrier, rng);
-    let wake = wake.into_iter().chain(orphans::give_up(draft, id, part));
+    apply::apply_plan(draft, &service, plan, &mut barrier, rng);
+    let wake = wake
+        .into_iter()
+        .chain(orphans::mark_orphaned(draft, id, part));
     reaper::reap(draft, id, Some(&service), part);
     barrier.settled(wake.min())
 }
@@ -192,8 +185,8 @@ fn decide(
     draft: &Draft<'_>,
     service: &Service,
     placements: &Placements,
-    focus: &mut Option<Focus>,
-) -> (Plan, Option<Part>) {
+    tracker: &mut Option<SlotTracker>,
+) -> (Plan, Option<SlotSubset>) {
     let constraints = &service.spec.task.placement.constraints;
     let constraints = crate::constraint::Constraint::parse_all(constraints);
     let context = Context {
@@ -201,31 +194,31 @@ fn decide(
         service,
         placements,
         constraints: &constraints,
-        wait: home::wait(&service.spec.annotations.labels).unwrap_or_default(),
+        wait: node_wait::wait(&service.spec.annotations.labels).unwrap_or_default(),
         now: draft.now(),
     };
-    if let Some(focus) = focus {
-        let part = focus.part(service);
-        let slots = Slots::of(focus::tasks(draft, &service.id, Some(&part)), service);
-        if let Some(plan) = decide_part(context, &slots, &part) {
-            focus.learn(context, &slots, &plan);
+    if let Some(tracker) = tracker {
+        let part = tracker.part(service);
+        let slots = Slots::of(dirty_slots::tasks(draft, &service.id, Some(&part)), service);
+        if let Some(plan) = decide_subset(context, &slots, &part) {
+            tracker.learn(context, &slots, &plan);
             return (plan, Some(part));
         }
     }
-    let slots = Slots::of(focus::tasks(draft, &service.id, None), service);
+    let slots = Slots::of(dirty_slots::tasks(draft, &service.id, None), service);
     let plan = decide_all(context, &slots);
-    // While a service is scaled, the next look is at all slots again.
+    // While a service is scaled, the next pass covers all slots again.
     let is_worth_it =
         !service.spec.mode.is_job() && plan.created.is_empty() && !plan.changes_service();
-    *focus = is_worth_it.then(|| Focus::new(draft, service));
-    if let Some(focus) = focus {
-        focus.learn(context, &slots, &plan);
+    *tracker = is_worth_it.then(|| SlotTracker::new(draft, service));
+    if let Some(tracker) = tracker {
+        tracker.learn(context, &slots, &plan);
     }
     (plan, None)
 }
 
 /// `None` if the decision depends on the other slots.
-fn decide_part(context: Context<'_>, slots: &Slots<'_>, part: &Part) -> Option<Plan> {
+fn decide_subset(context: Context<'_>, slots: &Slots<'_>, part: &SlotSubset) -> Option<Plan> {
     let mut plan = Plan::default();
     if let ServiceMode::Replicated { replicas } = context.service.spec.mode {
         let filled = slots
@@ -236,30 +229,38 @@ fn decide_part(context: Context<'_>, slots: &Slots<'_>, part: &Part) -> Option<P
         if usize::try_from(replicas) != Ok(filled + part.others) {
             return None;
         }
-        replicated::decide(context, slots, u64::try_from(filled).ok()?, &mut plan);
+        mode::replicated::decide(context, slots, u64::try_from(filled).ok()?, &mut plan);
     } else {
-        global::decide(context, slots, Some(part), &mut plan);
+        mode::global::decide(context, slots, Some(part), &mut plan);
     }
     (!plan.changes_service()).then_some(plan)
 }
 
 fn decide_all(context: Context<'_>, slots: &Slots<'_>) -> Plan {
     let mut plan = Plan::default();
-    job::remove_earlier_runs(context, &mut plan);
+    mode::job::remove_earlier_runs(context, &mut plan);
     match context.service.spec.mode {
         ServiceMode::Replicated { replicas } => {
-            replicated::decide(context, slots, replicas, &mut plan);
+            mode::replicated::decide(context, slots, replicas, &mut plan);
         }
         ServiceMode::ReplicatedJob {
             max_concurrent,
             total_completions,
-        } => job::decide(context, slots, max_concurrent, total_completions, &mut plan),
+        } => mode::job::decide(context, slots, max_concurrent, total_completions, &mut plan),
         ServiceMode::Global | ServiceMode::GlobalJob => {
-            global::decide(context, slots, None, &mut plan);
+            mode::global::decide(context, slots, None, &mut plan);
         }
     }
     plan
 }
 
+mod apply;
+mod backoff;
+mod barrier;
+mod constraint_enforcer;
+mod dirty_slots;
+mod mode;
+mod node_drain;
 #[cfg(test)]
 mod tests;
+mod unschedulable;

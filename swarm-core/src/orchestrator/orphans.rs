@@ -4,10 +4,10 @@
 use alloc::vec::Vec;
 use core::time::Duration;
 
-use super::focus::{self, Part};
+use super::dirty_slots::{self, SlotSubset};
 use crate::{
-    home,
     id::{ServiceId, TaskId},
+    labels::node_wait,
     model::{
         NodeState, TaskState,
         transition::{self, Component},
@@ -19,20 +19,20 @@ use crate::{
 /// How long a node may be down before its tasks are given up.
 const ORPHAN_TIMEOUT: Duration = Duration::from_hours(24);
 
-/// Ends the tasks whose node will not report again. Returns when to look at the others again.
-pub(super) fn give_up(
+/// Orphans the tasks whose node will not report again. Returns when to check the others again.
+pub(super) fn mark_orphaned(
     draft: &mut Draft<'_>,
     id: &ServiceId,
-    part: Option<&Part>,
+    part: Option<&SlotSubset>,
 ) -> Option<Timestamp> {
     let now = draft.now();
     let labels = draft
         .service(id)
         .map(|found| &found.spec.annotations.labels);
-    let wait = labels.and_then(|labels| home::wait(labels).unwrap_or_default());
+    let wait = labels.and_then(|labels| node_wait::wait(labels).unwrap_or_default());
     let mut lost: Vec<TaskId> = Vec::new();
     let mut wakes = Vec::new();
-    for task in focus::tasks(draft, id, part) {
+    for task in dirty_slots::tasks(draft, id, part) {
         let state = task.status.state;
         if state.is_terminal() || task.node.is_empty() {
             continue;
@@ -42,7 +42,8 @@ pub(super) fn give_up(
         let lost_at = match draft.node(&task.node) {
             None => now,
             Some(node) if node.status.state == NodeState::Down => {
-                let wait = wait.filter(|wait| task.is_wanted() && home::is_home(node, *wait, now));
+                let wait =
+                    wait.filter(|wait| task.is_wanted() && node_wait::is_home(node, *wait, now));
                 if let Some(wait) = wait {
                     wakes.push(node.status.since + wait);
                     continue;

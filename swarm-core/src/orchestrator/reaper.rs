@@ -4,7 +4,7 @@
 use alloc::{collections::BTreeMap, vec::Vec};
 
 use super::{
-    focus::{self, Part},
+    dirty_slots::{self, SlotSubset},
     slots::SlotKey,
 };
 use crate::{
@@ -19,9 +19,9 @@ pub(super) fn reap(
     draft: &mut Draft<'_>,
     id: &ServiceId,
     service: Option<&Service>,
-    part: Option<&Part>,
+    part: Option<&SlotSubset>,
 ) {
-    let tasks = focus::tasks(draft, id, part);
+    let tasks = dirty_slots::tasks(draft, id, part);
     if !tasks.iter().any(|task| task.status.state.is_terminal()) {
         return;
     }

@@ -1,12 +1,12 @@
-//! The steps by which an agent brings a task to its desired state, the health of its container, whether it serves, and when the agent tells of its host's
-//! ports.
+//! The agent's decisions about its tasks: the state machine, health checks, readiness and graceful
+//! stops, and when to report the host's bound ports.
 
 mod endpoint;
 mod health;
-mod held_ports;
-mod listening;
-mod shutdown;
-mod stopping;
+mod host_ports;
+mod host_shutdown;
+mod readiness;
+mod socket_drain;
 mod strays;
 mod task_step;
 
@@ -14,9 +14,9 @@ pub use endpoint::{has_resolver, needs_local_address, task_endpoint, uses_host_n
 pub use health::{
     Health, HealthPlan, HealthStatus, MAX_PROBE_OUTPUT, Probe, probe_output, timeout_output,
 };
-pub use held_ports::HeldPortReports;
-pub use listening::{Listening, Look, OpenPorts};
-pub use shutdown::{ShutdownStep, shutdown_step};
-pub use stopping::{Patience, Pending, Unfinished};
+pub use host_ports::HostPortReporter;
+pub use host_shutdown::{ShutdownStep, shutdown_step};
+pub use readiness::{OpenPorts, Readiness, ReadinessCheck};
+pub use socket_drain::{Pending, SocketDrain, Unfinished};
 pub use strays::{Stray, stray};
 pub use task_step::{Action, ContainerState, Outcome, adopt, conclude, task_step};

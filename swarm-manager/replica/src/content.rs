@@ -5,7 +5,7 @@ use std::io::{self, Read, Write};
 
 use serde::{Deserialize, Serialize};
 use swarm_core::{
-    level::{self, TooNew},
+    feature_level::{self, TooNew},
     store::{Object, Store},
 };
 
@@ -39,7 +39,7 @@ pub fn read_store(mut input: impl Read) -> io::Result<Store> {
     let header: ContentHeader = ciborium::from_reader(&mut input).map_err(unread)?;
     if header.version != CONTENT_VERSION {
         let text = format!(
-            "the snapshot has format {}, but this program reads only format {CONTENT_VERSION}; a newer release wrote it",
+            "the snapshot has format {}, but this release reads only format {CONTENT_VERSION}; a newer release wrote it",
             header.version
         );
         return Err(io::Error::new(io::ErrorKind::InvalidData, text));
@@ -49,7 +49,7 @@ pub fn read_store(mut input: impl Read) -> io::Result<Store> {
         let object: Object = ciborium::from_reader(&mut input).map_err(unread)?;
         store.restore(object);
     }
-    level::check_state(&store).map_err(too_new)?;
+    feature_level::check_state(&store).map_err(too_new)?;
     Ok(store)
 }
 

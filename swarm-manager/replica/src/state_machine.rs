@@ -11,7 +11,7 @@ use openraft::{
 use swarm_core::{
     ca::RemovedNodes,
     control::ControlError,
-    level,
+    feature_level,
     store::{Change, ObjectId, Store, Transaction, size_of},
 };
 
@@ -90,9 +90,10 @@ impl<S: Snapshots> StateMachine<S> {
         self.shared.clone()
     }
 
-    /// Applies a transaction to the store. Removed nodes are written to the disk before anybody learns that the transaction is
-    /// applied. After a restart the store is that of the last snapshot, and the messages of nodes removed since then must be
-    /// refused even before the log is replayed.
+    /// Applies a transaction to the store. Removed nodes are synced to the disk before the
+    /// transaction is announced as applied. After a restart the store is that of the last snapshot,
+    /// and the messages of nodes removed since then must be refused even before the log is
+    /// replayed.
     async fn change(&self, index: u64, transaction: Transaction) -> io::Result<Reply> {
         let now = transaction.now;
         let removes = removes_nodes(&transaction).then_some(now);
@@ -102,13 +103,13 @@ impl<S: Snapshots> StateMachine<S> {
         self.shared
             .write(|store| applied = store.apply(index, transaction));
         let reply = applied
-            .map(|events| self.shared.tell(now, events))
+            .map(|events| self.shared.publish(now, events))
             .map_err(ControlError::from);
         // If the feature level is too high for this release, it may misread the entries that follow.
-        level::check_state(&self.shared.read()).map_err(too_new)?;
+        feature_level::check_state(&self.shared.read()).map_err(too_new)?;
         if let Some(now) = removes
             && reply.is_ok()
-            && self.shared.removal_is_news(now)
+            && self.shared.merge_applied_removals(now)
         {
             let shared = self.shared.clone();
             let noted = self.snapshots.note_removed(move || shared.removed_nodes());

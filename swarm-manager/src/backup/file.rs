@@ -15,9 +15,11 @@ use std::io::{self, BufRead, Read, Write};
 
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
-use swarm_core::{level, lock::SecretKey, model::FeatureLevel, store::Store, time::Timestamp};
+use swarm_core::{
+    autolock::SecretKey, feature_level, model::FeatureLevel, store::Store, time::Timestamp,
+};
 
-use crate::raft::snapshot::{read_store, write_store};
+use crate::raft::storage::snapshot::{read_store, write_store};
 
 const MAGIC: &str = "swarm-backup ";
 const VERSION: &str = "1";
@@ -75,7 +77,7 @@ struct Header {
     key_check: String,
 }
 
-/// Writes a backup of `store`, one piece with each call of `send`.
+/// Writes a backup of `store`, one chunk with each call of `send`.
 pub(crate) fn write(
     store: &Store,
     key: &SecretKey,
@@ -85,7 +87,7 @@ pub(crate) fn write(
     let header = Header {
         created_at: swarm_api::json::rfc3339(now),
         written_by: env!("CARGO_PKG_VERSION").to_owned(),
-        level: level::of(store),
+        level: feature_level::of(store),
         key_check: hex::encode(seal(key, KEY_CHECK, &[])?),
     };
     let lines = format!("{MAGIC}{VERSION}\n{}\n", serde_json::to_string(&header)?);
@@ -106,7 +108,7 @@ pub(crate) fn read(mut input: impl BufRead, key: &SecretKey) -> Result<Store, Ba
     let (header, sum) = read_header(&mut input)?;
     let key_check = hex::decode(&header.key_check).unwrap_or_default();
     swarm_cipher::unseal(key.bytes(), KEY_CHECK, &key_check).ok_or(BackupError::WrongKey)?;
-    if header.level > level::CURRENT {
+    if header.level > feature_level::CURRENT {
         return Err(BackupError::Newer {
             level: header.level.0,
             written_by: header.written_by,
@@ -154,8 +156,8 @@ fn read_header(input: &mut impl BufRead) -> Result<(Header, String), BackupError
     Ok((header, sum))
 }
 
-fn seal(key: &SecretKey, place: &[u8], plain: &[u8]) -> io::Result<Vec<u8>> {
-    let sealed = swarm_cipher::seal(key.bytes(), place, plain);
+fn seal(key: &SecretKey, context: &[u8], plain: &[u8]) -> io::Result<Vec<u8>> {
+    let sealed = swarm_cipher::seal(key.bytes(), context, plain);
     sealed.ok_or_else(|| io::Error::other("encryption failed"))
 }
 
@@ -182,8 +184,8 @@ struct Writer<'a, F> {
 
 impl<F: FnMut(Vec<u8>) -> io::Result<()>> Writer<'_, F> {
     fn send_chunk(&mut self) -> io::Result<()> {
-        let place = self.chunks.advance();
-        let sealed = seal(self.chunks.key, place.as_bytes(), &self.buffer)?;
+        let context = self.chunks.advance();
+        let sealed = seal(self.chunks.key, context.as_bytes(), &self.buffer)?;
         self.buffer.clear();
         let length = u32::try_from(sealed.len()).map_err(io::Error::other)?;
         (self.send)([length.to_be_bytes().as_slice(), &sealed].concat())
@@ -217,7 +219,7 @@ struct Reader<'a, R> {
 
 impl<R: Read> Reader<'_, R> {
     fn next_chunk(&mut self) -> io::Result<Vec<u8>> {
-        let place = self.chunks.advance();
+        let context = self.chunks.advance();
         let number = self.chunks.next;
         let damaged = |what| {
             let text = format!("chunk {number} {what}");
@@ -231,7 +233,7 @@ impl<R: Read> Reader<'_, R> {
         }
         let mut sealed = vec![0; length];
         self.input.read_exact(&mut sealed)?;
-        let plain = swarm_cipher::unseal(self.chunks.key.bytes(), place.as_bytes(), &sealed);
+        let plain = swarm_cipher::unseal(self.chunks.key.bytes(), context.as_bytes(), &sealed);
         plain.ok_or_else(|| damaged("fails authentication"))
     }
 }

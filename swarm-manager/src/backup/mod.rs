@@ -1,25 +1,26 @@
-//! Backups: the whole store in one sealed file (`file`), and a new cluster from it (`restore`).
-//! The state is in clear text only in a manager's memory; agent and command line copy sealed bytes.
+//! Backups: the whole store in one sealed file (`file`); `daemon::membership` restores them. The
+//! state is in plaintext only in a manager's memory; agent and command line copy sealed bytes.
 
 pub(crate) mod file;
-mod restore;
 #[cfg(test)]
 mod tests;
 
-use futures::{Stream, StreamExt as _};
+use futures::{Stream, StreamExt as _, stream::BoxStream};
 use swarm_core::{
+    autolock::SecretKey,
     control::{Code, ControlError},
-    lock::SecretKey,
     store::Store,
 };
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 
-pub(crate) use self::restore::Pieces;
 use crate::clock::now;
 
-/// Pieces of a backup that may wait between the thread that handles them and the connection.
-const QUEUED_PIECES: usize = 2;
+/// A backup as it arrives.
+pub(crate) type Chunks = BoxStream<'static, std::io::Result<Vec<u8>>>;
+
+/// Chunks of a backup that may be queued between the thread that handles them and the connection.
+const QUEUED_CHUNKS: usize = 2;
 
 /// Reads the key of a request.
 pub(crate) fn key_of(bytes: Vec<u8>) -> Result<SecretKey, ControlError> {
@@ -27,14 +28,14 @@ pub(crate) fn key_of(bytes: Vec<u8>) -> Result<SecretKey, ControlError> {
         .ok_or_else(|| ControlError::new(Code::InvalidArgument, "the key of a backup has 32 bytes"))
 }
 
-/// A backup of `store`, sealed piece by piece as fast as it is read.
+/// A backup of `store`, sealed chunk by chunk as fast as it is read.
 pub(crate) fn stream(
     store: Store,
     key: SecretKey,
 ) -> impl Stream<Item = Result<Vec<u8>, ControlError>> {
-    let (sender, pieces) = mpsc::channel(QUEUED_PIECES);
+    let (sender, chunks) = mpsc::channel(QUEUED_CHUNKS);
     let writing = tokio::task::spawn_blocking(move || {
-        let send = |piece| sender.blocking_send(piece).map_err(std::io::Error::other);
+        let send = |chunk| sender.blocking_send(chunk).map_err(std::io::Error::other);
         file::write(&store, &key, now(), send)
     });
     // Without this last item, a backup that broke off would look complete to its reader.
@@ -43,5 +44,5 @@ pub(crate) fn stream(
         let text = format!("cannot write the backup: {error}");
         Some(Err(ControlError::new(Code::Unknown, text)))
     });
-    ReceiverStream::new(pieces).map(Ok).chain(failure)
+    ReceiverStream::new(chunks).map(Ok).chain(failure)
 }

@@ -18,7 +18,7 @@ use tonic::transport::Server;
 
 use super::{DaemonError, Manager, Settings};
 use crate::{
-    api::{
+    daemon::api::{
         ca::CaApi,
         control::ControlApi,
         dispatcher::DispatcherApi,
@@ -28,7 +28,7 @@ use crate::{
         logs::LogsApi,
         raft::RaftApi,
     },
-    raft::{database::StateError, node::Leadership},
+    raft::{node::Leadership, storage::StateError},
 };
 
 /// A connection that has been silent for this long is probed. It is closed after the same time without a reply.
@@ -36,17 +36,18 @@ const KEEP_ALIVE: Duration = Duration::from_secs(5);
 /// Maximal number of concurrent calls on one connection. An agent has one session, one log stream and short calls. A follower
 /// forwards the sessions of all agents that are connected to it.
 pub(super) const NODE_CALLS: u32 = 10_000;
-/// The same without a certificate: a joining node asks one thing after the other. Answers that a caller does not read take memory.
-pub(super) const STRANGER_CALLS: u32 = 8;
+/// The same without a certificate: a joining node sends one request at a time. Responses that a
+/// client does not read take memory.
+pub(super) const ANONYMOUS_CALLS: u32 = 8;
 /// Maximal number of streams that a peer has opened and reset at once, as in the attack CVE-2023-44487.
 const MAX_RESET_CALLS: usize = 64;
 /// Maximal size of a call's headers in bytes.
 const MAX_HEADER_BYTES: u32 = 16 * 1024;
 /// How long open calls may continue when the process stops.
-const STOP_PATIENCE: Duration = Duration::from_secs(3);
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Number of connections that may wait to be accepted. Linux takes no more than `net.core.somaxconn` of them, which is 4096 unless it was changed.
-const WAITING: u32 = 4096;
+const BACKLOG: u32 = 4096;
 
 /// Opens the TCP port.
 pub(crate) fn listen(addr: SocketAddr) -> Result<TcpListener, DaemonError> {
@@ -61,7 +62,7 @@ fn open(addr: SocketAddr) -> io::Result<TcpListener> {
     // The port may still have connections of the last process.
     socket.set_reuseaddr(true)?;
     socket.bind(addr)?;
-    socket.listen(WAITING)
+    socket.listen(BACKLOG)
 }
 
 /// Serves calls on one of the sockets until `stop`. `calls`: how many a connection may have at once.
@@ -120,11 +121,11 @@ pub(crate) async fn run(
     let outcome = tokio::select! {
         ended = &mut serving => ended.map_err(DaemonError::from),
         outcome = until_end(&manager, &stop) => {
-            // Also after a failure, because the answers to the open calls name its reason.
+            // Also after a failure, because the responses to the open calls name its reason.
             closing.cancel();
             manager.servers.close();
             let answered = async { tokio::join!(&mut serving, manager.servers.wait()) };
-            if tokio::time::timeout(STOP_PATIENCE, answered).await.is_err() {
+            if tokio::time::timeout(SHUTDOWN_TIMEOUT, answered).await.is_err() {
                 tracing::debug!("open calls were aborted");
             }
             outcome
@@ -132,7 +133,7 @@ pub(crate) async fn run(
     };
     manager.halt(false).await;
     if let Err(error) = fs::remove_file(socket) {
-        tracing::debug!(%error, "the unix socket could not be removed");
+        tracing::debug!(%error, "cannot remove the unix socket");
     }
     outcome
 }
@@ -142,21 +143,21 @@ async fn until_end(manager: &Manager, stop: &CancellationToken) -> Result<(), Da
     tokio::select! {
         reason = manager.failed() => Err(reason),
         () = stop.cancelled() => {
-            hand_over(manager).await;
+            transfer_leadership(manager).await;
             Ok(())
         }
     }
 }
 
 /// Hands over the leadership before the process stops, so that the cluster need not wait for an election.
-async fn hand_over(manager: &Manager) {
+async fn transfer_leadership(manager: &Manager) {
     let Some(running) = manager.running.load_full() else {
         return;
     };
     if matches!(running.raft.leadership(), Leadership::Here { .. })
-        && let Some(heir) = running.raft.hand_over().await
+        && let Some(successor) = running.raft.transfer_leadership().await
     {
-        tracing::info!(raft_id = heir, "leadership handed over");
+        tracing::info!(raft_id = successor, "leadership handed over");
     }
 }
 

@@ -2,40 +2,15 @@
 
 use std::{io, ops::Deref, sync::Arc};
 
-use swarm_core::{id::Random, time::Timestamp};
 pub(crate) use swarm_manager_replica::Leadership;
-use swarm_manager_replica::{Platform, config};
+use swarm_manager_replica::config;
 use swarm_proto::tls;
 
 use super::{
-    database::{StateDb, ThisMember},
-    log_store,
-    news::News,
-    snapshot::SnapshotDir,
-    transport::Transport,
-    types::TypeConfig,
+    platform::{Process, StateMachine},
+    storage::{StateDb, ThisMember, log_store, snapshot::SnapshotDir},
+    transport::{Transport, removed_nodes::RemovalSync},
 };
-use crate::clock::{SystemRandom, now};
-
-/// The state machine with snapshots on disk.
-pub(crate) type StateMachine = swarm_manager_replica::StateMachine<StateDb>;
-
-/// The platform of the manager process: tokio, the host's clock and the kernel's random numbers.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Process;
-
-impl Platform for Process {
-    type Types = TypeConfig;
-    type Machine = StateMachine;
-
-    fn now(&self) -> Timestamp {
-        now()
-    }
-
-    fn random(&self) -> impl Random {
-        SystemRandom
-    }
-}
 
 /// Why Raft could not start.
 #[derive(Debug, thiserror::Error)]
@@ -57,7 +32,7 @@ pub(crate) struct RaftNode {
     node: swarm_manager_replica::RaftNode<Process>,
     this: ThisMember,
     db: StateDb,
-    news: Arc<News>,
+    removal_sync: Arc<RemovalSync>,
 }
 
 impl Deref for RaftNode {
@@ -77,7 +52,7 @@ impl RaftNode {
     ) -> Result<Self, StartError> {
         let machine = StateMachine::open(db.clone())?;
         let store = machine.shared();
-        store.hear_of_removed(&db.told_removed()?);
+        store.add_reported_removals(&db.reported_removals()?);
         let transport = Transport::new(Arc::clone(&identity), store.clone());
         let raft = openraft::Raft::new(
             this.raft_id,
@@ -91,13 +66,13 @@ impl RaftNode {
         let (id, member) = (this.raft_id, this.member.clone());
         let node = swarm_manager_replica::RaftNode::new(Process, raft, store, id, member).await;
         let node = node.map_err(|error| StartError::Raft(error.to_string()))?;
-        let news = News::new(node.clone(), db.clone(), identity);
-        transport.ask_for_news(&news);
+        let removal_sync = RemovalSync::new(node.clone(), db.clone(), identity);
+        transport.set_removal_sync(&removal_sync);
         Ok(Self {
             node,
             this,
             db: db.clone(),
-            news,
+            removal_sync,
         })
     }
 
@@ -112,8 +87,8 @@ impl RaftNode {
     }
 
     /// Finds out which nodes were removed while this manager was offline.
-    pub(crate) fn news(&self) -> &Arc<News> {
-        &self.news
+    pub(crate) fn removal_sync(&self) -> &Arc<RemovalSync> {
+        &self.removal_sync
     }
 
     pub(crate) fn this(&self) -> &ThisMember {

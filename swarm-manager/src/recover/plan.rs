@@ -1,6 +1,9 @@
 //! Decides which parts of a state are usable, before anything is opened for writing.
 
-use crate::raft::{snapshot::Stored, survey::Survey, types::LogId};
+use crate::raft::{
+    storage::{integrity::IntegrityReport, snapshot::Stored},
+    types::LogId,
+};
 
 /// Why a repair is refused.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -51,7 +54,7 @@ pub(crate) struct Plan {
 }
 
 /// Decides which parts are usable. With `consent` the end of the log may be lost.
-pub(crate) fn plan(found: &Survey, consent: bool) -> Result<Plan, Refusal> {
+pub(crate) fn plan(found: &IntegrityReport, consent: bool) -> Result<Plan, Refusal> {
     if !found.readable {
         return Err(Refusal::Unreadable);
     }

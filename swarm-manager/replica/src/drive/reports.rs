@@ -1,6 +1,6 @@
 //! Reports of agents that have not been committed yet. One transaction carries all waiting reports: first the beginnings and ends of
 //! sessions, then the others, each in the order of their arrival. After a change of leader all agents register and report all their tasks;
-//! an agent that waited behind the tasks of the others would be taken for dead. It gets its answer once its registration is committed.
+//! an agent that waited behind the tasks of the others would be taken for dead. It gets its response once its registration is committed.
 
 use std::collections::VecDeque;
 
@@ -85,9 +85,9 @@ impl Reports {
         reports.map(|one| (&one.node, &one.report))
     }
 
-    /// Commits the first reports, as many as fit into one transaction. Reports stay in the queue if a commit fails for a
-    /// passing reason: an agent does not repeat them during a session, and sessions should survive a short loss of the
-    /// majority.
+    /// Commits the first reports, as many as fit into one transaction. Reports stay in the queue if
+    /// a commit fails with a transient error: an agent does not repeat them during a session, and
+    /// sessions should survive a short loss of the majority.
     pub(super) async fn write<P: Platform>(&mut self, raft: &RaftNode<P>, leader: &mut Leader) {
         self.pace.written(raft.now());
         let decided = {
@@ -96,13 +96,13 @@ impl Reports {
         };
         let written = raft.propose(decided.transaction).await;
         if let Err(error) = &written {
-            if is_passing(error) {
-                tracing::debug!(%error, "the reports of agents are not committed yet");
+            if is_transient(error) {
+                tracing::debug!(%error, "cannot commit agent reports; retrying");
                 self.attempts = (self.attempts + 1).min(PAUSES);
                 P::Types::sleep(RETRY_PAUSE / PAUSES * self.attempts).await;
                 return;
             }
-            tracing::warn!(%error, reports = decided.outcomes.len(), "reports of agents were refused");
+            tracing::warn!(%error, reports = decided.outcomes.len(), "cannot commit agent reports; dropping them");
         }
         self.attempts = 0;
         if written.is_ok() {
@@ -114,12 +114,12 @@ impl Reports {
         let done: Vec<Waiting> = done.chain(self.others.drain(..others)).collect();
         for (one, outcome) in done.into_iter().zip(decided.outcomes) {
             let outcome = outcome.and_then(|()| written.clone());
-            self.answer(raft, leader, one, outcome);
+            self.response(raft, leader, one, outcome);
         }
     }
 
-    /// Answers an agent that registered. If the agent no longer waits for the answer, its session is closed.
-    fn answer<P: Platform>(
+    /// Responds to an agent that registered. If the agent no longer waits for the response, its session is closed.
+    fn response<P: Platform>(
         &mut self,
         raft: &RaftNode<P>,
         leader: &mut Leader,
@@ -142,9 +142,9 @@ impl Reports {
     }
 }
 
-/// Whether the same reports can be committed later: another write came first, or no majority replies at the moment. A leader
-/// that is replaced drops its waiting reports and ends all sessions.
-fn is_passing(error: &ControlError) -> bool {
+/// Whether the error is transient: another write came first, or no quorum replies at the moment. A
+/// leader that is replaced drops its waiting reports and ends all sessions.
+fn is_transient(error: &ControlError) -> bool {
     matches!(
         error.code,
         Code::Aborted | Code::Unavailable | Code::DeadlineExceeded

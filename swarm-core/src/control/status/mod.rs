@@ -1,0 +1,4 @@
+//! Status that is computed for each response and never stored.
+
+pub(crate) mod port_conflicts;
+pub(crate) mod task_counts;

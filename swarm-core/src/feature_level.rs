@@ -1,0 +1,303 @@
+//! Feature levels: managers of which releases can be members of one cluster, and what may be written so that all of them
+//! read it. Every release whose stored state an earlier one does not read has a level of its own.
+//!
+//! ```text
+//!   a manager joins                    ─► refused if it reads less than the cluster's level
+//!   every reply reports its level      ─► once all members read a higher level, the leader raises the cluster's
+//!   a write that needs a higher level  ─► refused until then
+//! ```
+//!
+//! `docs/internals/releases.md` says what to do here for a new field, a new kind of object, or a new meaning.
+
+use alloc::format;
+
+use crate::{
+    error::{Code, ControlError},
+    logs::driver,
+    model::{
+        FeatureLevel, FileKind, FileReference, LogDriver, Mount, MountKind, Privileges,
+        ReadOnlyBelow, TaskSpec,
+    },
+    network_options,
+    store::{Change, Kind, Object, Store, Transaction},
+    time::Timestamp,
+};
+
+/// The first release of each level, beginning with level 1. The last one is this release.
+const RELEASES: [&str; 3] = ["0.1.0", "0.2.0", "0.3.0"];
+
+/// The level of the first release, which reports none.
+pub const FIRST: FeatureLevel = FeatureLevel(1);
+/// The highest level that this release reads.
+pub const CURRENT: FeatureLevel = FeatureLevel(3);
+const _: () = assert!(
+    CURRENT.0 as usize == RELEASES.len(),
+    "one row for each level"
+);
+
+/// The first level with secrets and configs, and with the other features that are checked below.
+const FILES: FeatureLevel = FeatureLevel(2);
+
+/// The first level whose agents apply GRO to what other nodes send, see
+/// [`swarm_common::maps::PEER_MERGES`].
+pub const MERGING: FeatureLevel = FeatureLevel(2);
+
+/// The first level whose nodes probe each other for the task of a connection, see [`swarm_common::mac::Search`].
+pub const SEARCHING: FeatureLevel = FeatureLevel(2);
+
+/// The first level with encrypted networks.
+pub const ENCRYPTION: FeatureLevel = FeatureLevel(2);
+
+/// The first level with log options such as `mode` and `compress`, and with `..` in the target of a
+/// secret or config.
+const MORE_OPTIONS: FeatureLevel = FeatureLevel(3);
+
+/// The state is of a later release.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "the swarm uses feature level {}, and this version reads no more than {}: install the version that the other managers have",
+    level.0, CURRENT.0
+)]
+pub struct TooNew {
+    /// The level of the state.
+    pub level: FeatureLevel,
+}
+
+/// The level that an object needs: the table to extend for a new kind of object, or for a new meaning of what was there
+/// before. New fields and variants of specifications are noticed without it.
+fn needed_by(object: &Object) -> FeatureLevel {
+    match object {
+        Object::Network(network) if network_options::is_encrypted(&network.spec.options) => {
+            ENCRYPTION
+        }
+        Object::Service(service) => needed_for_options(&service.spec.task),
+        Object::Cluster(cluster) => needed_for_logs(cluster.spec.task_log_driver.as_ref()),
+        Object::Node(_) | Object::Task(_) | Object::Network(_) => FIRST,
+        Object::File(_) => FILES,
+    }
+}
+
+/// The level that the agent of a node needs to run a task. Agents ignore the assignments and fields that they do not know. That
+/// must neither start a task without its files nor give it more rights, more of the node's files or another network than its user wants.
+pub fn needed_on_node(task: &TaskSpec) -> FeatureLevel {
+    let has_files = task.container.files().next().is_some();
+    let is_limited = task.container.privileges != Privileges::default();
+    let is_partial = |mount: &Mount| match &mount.kind {
+        MountKind::Bind(bind) => {
+            bind.non_recursive || bind.read_only_below == ReadOnlyBelow::Always
+        }
+        MountKind::Volume(volume) => !volume.subpath.is_empty(),
+        MountKind::Tmpfs(_) => false,
+    };
+    let is_limited = is_limited || task.container.mounts.iter().any(is_partial);
+    if has_files || is_limited || task.node_network.is_some() {
+        FILES.max(needed_for_options(task))
+    } else {
+        needed_for_options(task)
+    }
+}
+
+/// The level for values that earlier releases can store, but refuse.
+fn needed_for_options(task: &TaskSpec) -> FeatureLevel {
+    let goes_up =
+        |(_, file): (FileKind, &FileReference)| file.target.split('/').any(|part| part == "..");
+    if task.container.files().any(goes_up) {
+        return MORE_OPTIONS;
+    }
+    needed_for_logs(task.log_driver.as_ref())
+}
+
+/// The level that managers and agents need for the options of a log driver.
+pub fn needed_for_logs(driver: Option<&LogDriver>) -> FeatureLevel {
+    if driver.is_none_or(driver::is_known_before_level_3) {
+        FIRST
+    } else {
+        MORE_OPTIONS
+    }
+}
+
+/// The level that a manager or agent reports; 0 stands for a release that reports none.
+pub fn from_wire(level: u32) -> FeatureLevel {
+    FeatureLevel(level).max(FIRST)
+}
+
+/// The first release that reads a level. Only of levels up to [`CURRENT`].
+pub fn release(level: FeatureLevel) -> &'static str {
+    let position = usize::try_from(level.0).unwrap_or(usize::MAX);
+    let release = RELEASES.get(position.saturating_sub(1));
+    release.copied().unwrap_or("a later one")
+}
+
+/// The cluster's level. Before there is a cluster, this release may write what it likes.
+pub fn of(store: &Store) -> FeatureLevel {
+    store.cluster().map_or(CURRENT, |found| found.feature_level)
+}
+
+/// Whether this release reads the state.
+pub fn check_state(store: &Store) -> Result<(), TooNew> {
+    match of(store) {
+        level if level > CURRENT => Err(TooNew { level }),
+        _ => Ok(()),
+    }
+}
+
+/// Whether a manager that reads this level may join.
+pub fn check_join(store: &Store, reads: FeatureLevel) -> Result<(), ControlError> {
+    let level = of(store);
+    if reads >= level {
+        return Ok(());
+    }
+    let release = release(level);
+    let text = format!(
+        "the managers of this swarm are of version {release} or later, and this one is older: it could not read what they write. Install version {release} on this host and join again"
+    );
+    Err(ControlError::new(Code::FailedPrecondition, text))
+}
+
+/// Whether all members read what a transaction writes, as far as the kinds of objects and their meaning go.
+pub fn check_write(store: &Store, transaction: &Transaction) -> Result<(), ControlError> {
+    let level = of(store);
+    for change in &transaction.changes {
+        let (what, needed) = match change {
+            Change::Put { object, .. } => (object.id().kind(), needed_by(object)),
+            Change::Advance { .. } => (Kind::Task, FILES),
+            Change::Remove { .. } => continue,
+        };
+        if needed > level {
+            return Err(not_yet(&format!("this {what}"), needed));
+        }
+    }
+    Ok(())
+}
+
+/// Refuses something that members of an earlier release do not know.
+pub fn not_yet(what: &str, needed: FeatureLevel) -> ControlError {
+    let release = release(needed);
+    let text = format!(
+        "{what} cannot be used yet: it needs version {release} on every manager, and some managers of this swarm are older"
+    );
+    ControlError::new(Code::FailedPrecondition, text)
+}
+
+/// Raises the cluster's level to the highest one that all `members` support; `None` if that is the
+/// current one, or if a member has not reported its level.
+pub fn raise(
+    store: &Store,
+    members: impl IntoIterator<Item = Option<FeatureLevel>>,
+    now: Timestamp,
+) -> Option<Transaction> {
+    let lowest = members.into_iter().min()??;
+    let cluster = store.cluster()?;
+    let level = lowest.min(CURRENT);
+    if level <= cluster.feature_level {
+        return None;
+    }
+    let mut raised = cluster.clone();
+    raised.feature_level = level;
+    let transaction = Transaction::new(now);
+    Some(transaction.put(Object::Cluster(raised), cluster.meta.version))
+}
+
+#[cfg(test)]
+mod tests {
+    use alloc::vec;
+
+    use super::*;
+    use crate::{
+        model::EndpointSpec,
+        testing::{Cluster as World, port},
+    };
+
+    fn world(level: FeatureLevel) -> World {
+        let mut world = World::new(&["n1"]);
+        let mut cluster = world.store.cluster().unwrap().clone();
+        let version = cluster.meta.version;
+        cluster.feature_level = level;
+        world.commit(Transaction::new(world.now).put(Object::Cluster(cluster), version));
+        world
+    }
+
+    #[test]
+    fn the_level_rises_once_every_member_reads_a_higher_one() {
+        let later = FeatureLevel(CURRENT.0 + 1);
+        for (from, members, to) in [
+            (FIRST, &[Some(CURRENT)][..], Some(CURRENT)),
+            (FIRST, &[Some(CURRENT), Some(FIRST)], None),
+            (FIRST, &[Some(CURRENT), None], None), // it has not answered this leader yet
+            (FIRST, &[Some(later), Some(CURRENT)], Some(CURRENT)),
+            (FIRST, &[Some(later), Some(later)], Some(CURRENT)), // this leader does not know more
+            (CURRENT, &[Some(CURRENT)], None),
+            (CURRENT, &[Some(FIRST)], None), // it never falls
+            (FIRST, &[], None),
+        ] {
+            let mut world = world(from);
+            let raised = raise(&world.store, members.iter().copied(), world.now);
+            assert_eq!(raised.is_some(), to.is_some(), "{from:?} {members:?}");
+            world.commit(raised.unwrap_or_default());
+            assert_eq!(of(&world.store), to.unwrap_or(from));
+        }
+    }
+
+    #[test]
+    fn the_refusal_of_an_older_manager_names_the_version_it_needs() {
+        let world = world(CURRENT);
+        assert_eq!(check_join(&world.store, CURRENT), Ok(()));
+        assert_eq!(check_join(&world.store, from_wire(CURRENT.0 + 1)), Ok(()));
+        let refused = check_join(&world.store, from_wire(0)).unwrap_err().message;
+        assert!(
+            refused.contains("Install version 0.3.0 on this host"),
+            "{refused}"
+        );
+    }
+
+    #[test]
+    fn a_state_of_a_later_release_is_not_read() {
+        assert_eq!(check_state(&Store::new()), Ok(()));
+        assert_eq!(check_state(&world(CURRENT).store), Ok(()));
+        let level = FeatureLevel(CURRENT.0 + 1);
+        assert_eq!(check_state(&world(level).store), Err(TooNew { level }));
+    }
+
+    /// They would store such a label without a check, and their nodes would ignore it.
+    #[test]
+    fn labels_about_traffic_wait_for_the_last_manager_of_an_earlier_release() {
+        for (level, allowed) in [(FIRST, false), (CURRENT, true)] {
+            let mut world = world(level);
+            let mut spec = crate::testing::service_spec("web", 1);
+            let label = ("swarm.traffic.affinity".into(), "client-ip".into());
+            spec.annotations.labels.extend([label]);
+            spec.endpoint = Some(EndpointSpec {
+                ports: vec![port(8080, 80)],
+                ..EndpointSpec::default()
+            });
+            let created = world.create(spec).map_err(|error| error.message);
+            assert_eq!(created.is_ok(), allowed, "{level:?}: {created:?}");
+        }
+    }
+
+    #[test]
+    fn newer_log_options_wait_for_managers_and_nodes_that_know_them() {
+        let mut spec = crate::testing::service_spec("web", 1);
+        spec.task.log_driver = Some(LogDriver {
+            name: "json-file".into(),
+            options: [("mode".into(), "non-blocking".into())].into(),
+        });
+        assert_eq!(needed_on_node(&spec.task), MORE_OPTIONS);
+        let service = Object::Service(alloc::boxed::Box::new(crate::model::Service {
+            spec,
+            ..Default::default()
+        }));
+        let write = Transaction::new(Timestamp(1)).put(service, crate::model::Version(0));
+        let refused = check_write(&world(FILES).store, &write)
+            .unwrap_err()
+            .message;
+        assert!(refused.contains("needs version 0.3.0"), "{refused}");
+        assert_eq!(check_write(&world(CURRENT).store, &write), Ok(()));
+    }
+
+    #[test]
+    fn a_new_cluster_has_the_level_of_its_release() {
+        assert_eq!(of(&World::new(&["n1"]).store), CURRENT);
+        assert_eq!(crate::model::Cluster::default().feature_level, FIRST);
+    }
+}

@@ -1,0 +1,523 @@
+//! The `swarm.traffic.*` labels, which configure a service's load balancing and access control.
+//! Docker has no options for this, and every client can set labels.
+//!
+//! | label | effect |
+//! |---|---|
+//! | `swarm.traffic.affinity=client-ip` | all connections of a client's address reach the same task |
+//! | `swarm.traffic.return=direct` | direct server return (DSR): replies bypass the ingress node |
+//! | `swarm.traffic.prefer=local` | a node gives connections to its own tasks of the service as long as it has one |
+//! | `swarm.traffic.translate=connect` | socket-level load balancing: tasks' TCP sockets connect straight to a backend |
+//! | `swarm.traffic.drain-timeout=30s` | a task is stopped after this time even if some nodes still send it new connections |
+//! | `swarm.traffic.allow=10.0.0.0/8,192.0.2.7` | only these sources reach the service's published ports |
+//! | `swarm.traffic.allow.8080=...`, `swarm.traffic.allow.53/udp=...` | the same for one published port, instead of the list above |
+//!
+//! A node may have the label `swarm.traffic.weight=3`: its tasks then get three times as many connections as others.
+//!
+//! An unknown label with this prefix is refused: a list with a spelling mistake would protect
+//! nothing.
+
+use alloc::{
+    collections::{BTreeMap, BTreeSet},
+    string::String,
+    vec::Vec,
+};
+use core::time::Duration;
+
+use crate::model::{
+    EndpointMode, InvalidSubnet, Labels, NodeNetwork, PortConfig, Protocol, PublishMode,
+    ServiceSpec, Subnet,
+};
+
+/// How all of these labels begin.
+const PREFIX: &str = "swarm.traffic.";
+/// Behind [`PREFIX`]: all connections of a client reach the same task.
+const AFFINITY: &str = "affinity";
+/// Behind [`PREFIX`]: the return path of replies to clients of published ports.
+const RETURN: &str = "return";
+/// The value of [`RETURN`].
+const DIRECT: &str = "direct";
+/// Behind [`PREFIX`]: which tasks get connections first.
+const PREFER: &str = "prefer";
+/// The value of [`PREFER`].
+const LOCAL: &str = "local";
+/// Behind [`PREFIX`]: when the VIP is translated.
+const TRANSLATE: &str = "translate";
+/// The value of [`TRANSLATE`].
+const CONNECT: &str = "connect";
+/// Behind [`PREFIX`], for nodes: how many connections its tasks get.
+const WEIGHT: &str = "weight";
+/// The highest value of [`WEIGHT`]. A table of backends has ten times as many slots.
+const MAX_WEIGHT: u32 = 100;
+/// Behind [`PREFIX`]: the sources that reach published ports.
+const ALLOW: &str = "allow";
+/// Behind [`PREFIX`]: how long a task that is to stop waits for the nodes.
+const DRAIN_TIMEOUT: &str = "drain-timeout";
+/// The value of [`AFFINITY`].
+const CLIENT_IP: &str = "client-ip";
+
+/// Why a label says nothing that can be carried out.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum InvalidRule {
+    /// No label has this name.
+    #[error(
+        "label {0} is not known: labels that begin with \"{PREFIX}\" are {PREFIX}{AFFINITY}, {PREFIX}{PREFER}, {PREFIX}{RETURN}, {PREFIX}{TRANSLATE}, {PREFIX}{DRAIN_TIMEOUT}, {PREFIX}{ALLOW} and {PREFIX}{ALLOW}.PORT[/tcp|/udp]"
+    )]
+    Unknown(String),
+    /// There is one kind of affinity.
+    #[error("label {PREFIX}{AFFINITY}: {0:?} is not supported, only \"{CLIENT_IP}\"")]
+    Affinity(String),
+    /// There is one preference.
+    #[error("label {PREFIX}{PREFER}: {0:?} is not supported, only \"{LOCAL}\"")]
+    Preference(String),
+    /// A node has another label than `swarm.traffic.weight`, or its value is no number in the range.
+    #[error(
+        "label {0} is not supported on a node, only {PREFIX}{WEIGHT} with a number from 1 to {MAX_WEIGHT}"
+    )]
+    OfNode(String),
+    /// The only value is `direct`.
+    #[error("label {PREFIX}{RETURN}: {0:?} is not supported, only \"{DIRECT}\"")]
+    Return(String),
+    /// The only value is `connect`.
+    #[error("label {PREFIX}{TRANSLATE}: {0:?} is not supported, only \"{CONNECT}\"")]
+    Translation(String),
+    /// Clients of published ports have their sockets elsewhere.
+    #[error(
+        "label {PREFIX}{TRANSLATE} needs a network, and can't be used with endpoint mode dnsrr"
+    )]
+    NothingTranslated,
+    /// The value is no duration.
+    #[error("label {PREFIX}{DRAIN_TIMEOUT}: {0:?} is not a duration like 30s or 2m")]
+    DrainTimeout(String),
+    /// A source is no subnet.
+    #[error("label {label}: {given:?} is not an IPv4 address or subnet (a.b.c.d or a.b.c.d/n)")]
+    Source {
+        /// The label.
+        label: String,
+        /// The source.
+        given: String,
+    },
+    /// A port is named that the service does not publish.
+    #[error("label {0} names a port that the service does not publish")]
+    NotPublished(String),
+    /// The service publishes nothing that could be restricted.
+    #[error("label {PREFIX}{ALLOW} needs a published port")]
+    NothingPublished,
+    /// The containers have the label instead of the service.
+    #[error(
+        "label {0} belongs to the service, not to its containers: use --label, or labels below deploy in a stack"
+    )]
+    OfContainer(String),
+    /// DSR applies only to ports of the routing mesh.
+    #[error("label {PREFIX}{RETURN} needs a port that is published with ingress mode")]
+    NothingReturned,
+    /// Without a VIP, clients choose the task themselves.
+    #[error(
+        "label {PREFIX}{0} needs a network or a port that is published with ingress mode, and can't be used with endpoint mode dnsrr"
+    )]
+    NoVip(&'static str),
+    /// Connections to the node's own interfaces do not pass the lists of a service.
+    #[error(
+        "label {PREFIX}{ALLOW} has no effect on the network host: a firewall on the nodes can limit who reaches these tasks"
+    )]
+    HostNetwork,
+}
+
+/// The labels that belong here.
+pub fn labels(all: &Labels) -> Labels {
+    let ours = all.iter().filter(|(name, _)| name.starts_with(PREFIX));
+    ours.map(|(name, value)| (name.clone(), value.clone()))
+        .collect()
+}
+
+/// Longest time that a task of a service with these labels drains before it is stopped.
+pub fn drain_timeout(labels: Option<&Labels>) -> Duration {
+    /// An agent that restarts acknowledges within a second or two. A node that is down is not
+    /// waited for.
+    const DEFAULT: Duration = Duration::from_secs(10);
+    let rules = labels.and_then(|labels| Rules::read(labels).ok());
+    rules
+        .and_then(|rules| rules.drain_timeout)
+        .unwrap_or(DEFAULT)
+}
+
+/// What the labels of a service say.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Rules {
+    /// Whether all connections of a client's address reach the same task.
+    pub by_client: bool,
+    /// Whether a node prefers its own tasks of the service.
+    pub prefer_local: bool,
+    /// Whether published ports use direct server return (DSR).
+    pub direct: bool,
+    /// Whether socket-level load balancing is used: the VIP is translated at `connect`.
+    pub at_connect: bool,
+    /// How long a task that is to stop waits for the nodes to take it out of service, if not the usual time.
+    pub drain_timeout: Option<Duration>,
+    /// Sources that reach the ports without a list of their own. `None`: everybody.
+    common: Option<Vec<Subnet>>,
+    /// Sources of single ports.
+    of_port: BTreeMap<(u16, Protocol), Vec<Subnet>>,
+}
+
+impl Rules {
+    /// Reads the labels of a service; others than ours are skipped.
+    pub fn read(labels: &Labels) -> Result<Self, InvalidRule> {
+        let mut rules = Self::default();
+        for (label, value) in labels {
+            let Some(name) = label.strip_prefix(PREFIX) else {
+                continue;
+            };
+            let unknown = || InvalidRule::Unknown(label.clone());
+            match name.split_once('.') {
+                None if name == AFFINITY && value == CLIENT_IP => rules.by_client = true,
+                None if name == AFFINITY => return Err(InvalidRule::Affinity(value.clone())),
+                None if name == PREFER && value == LOCAL => rules.prefer_local = true,
+                None if name == PREFER => return Err(InvalidRule::Preference(value.clone())),
+                None if name == RETURN && value == DIRECT => rules.direct = true,
+                None if name == RETURN => return Err(InvalidRule::Return(value.clone())),
+                None if name == TRANSLATE && value == CONNECT => rules.at_connect = true,
+                None if name == TRANSLATE => return Err(InvalidRule::Translation(value.clone())),
+                None if name == DRAIN_TIMEOUT => {
+                    let invalid = || InvalidRule::DrainTimeout(value.clone());
+                    rules.drain_timeout =
+                        Some(crate::labels::node_wait::duration(value).ok_or_else(invalid)?);
+                }
+                None if name == ALLOW => rules.common = Some(sources(label, value)?),
+                Some((ALLOW, port)) => {
+                    let (port, protocols) = port_and_protocols(port).ok_or_else(unknown)?;
+                    let sources = sources(label, value)?;
+                    for protocol in protocols {
+                        rules.of_port.insert((port, *protocol), sources.clone());
+                    }
+                }
+                None | Some(_) => return Err(unknown()),
+            }
+        }
+        Ok(rules)
+    }
+
+    /// The sources that reach ports without a list of their own; `None`: everybody.
+    pub fn common_sources(&self) -> Option<&[Subnet]> {
+        self.common.as_deref()
+    }
+
+    /// The sources that reach a published port, if it has a list of its own.
+    pub fn own_sources(&self, port: &PortConfig) -> Option<&[Subnet]> {
+        let own = self.of_port.get(&(port.published_port, port.protocol));
+        own.map(Vec::as_slice)
+    }
+
+    /// How many subnets the lists have together. Equal lists count once.
+    pub fn subnets(&self) -> usize {
+        let lists: BTreeSet<_> = self.common.iter().chain(self.of_port.values()).collect();
+        lists.into_iter().map(Vec::len).sum()
+    }
+}
+
+/// Checks that no container has a label that would have an effect if its service had it.
+pub fn check_container(container: &Labels) -> Result<(), InvalidRule> {
+    match labels(container).into_keys().next() {
+        Some(label) => Err(InvalidRule::OfContainer(label)),
+        None => Ok(()),
+    }
+}
+
+/// How many connections the tasks of a node with these labels get beside those of others. Fails if one of our labels means nothing.
+pub fn weight(node: &Labels) -> Result<u32, InvalidRule> {
+    let mut weight = 1;
+    for (label, value) in labels(node) {
+        let is_weight = label.strip_prefix(PREFIX) == Some(WEIGHT);
+        let given = value.parse().ok().filter(|_| is_weight);
+        let given = given.filter(|given| (1..=MAX_WEIGHT).contains(given));
+        weight = given.ok_or(InvalidRule::OfNode(label))?;
+    }
+    Ok(weight)
+}
+
+/// Checks that the labels of a service can be carried out with its networks and published ports.
+pub fn check(spec: &ServiceSpec) -> Result<(), InvalidRule> {
+    let endpoint = spec.endpoint.as_ref();
+    let ports = endpoint.map_or(&[][..], |endpoint| endpoint.ports.as_slice());
+    let rules = Rules::read(&spec.annotations.labels)?;
+    for (is_set, label) in [(rules.by_client, AFFINITY), (rules.prefer_local, PREFER)] {
+        if is_set && !has_vip(spec) {
+            return Err(InvalidRule::NoVip(label));
+        }
+    }
+    if rules.at_connect && (spec.task.networks.is_empty() || !has_vip(spec)) {
+        return Err(InvalidRule::NothingTranslated);
+    }
+    let mut published = ports.iter().map(|port| port.publish_mode);
+    if rules.direct && !published.any(|mode| mode == PublishMode::Ingress) {
+        return Err(InvalidRule::NothingReturned);
+    }
+    if rules.common.is_some() && ports.is_empty() {
+        return Err(InvalidRule::NothingPublished);
+    }
+    let restricts = rules.common.is_some() || !rules.of_port.is_empty();
+    if restricts && spec.task.node_network == Some(NodeNetwork::Host) {
+        return Err(InvalidRule::HostNetwork);
+    }
+    ports_exist(&spec.annotations.labels, ports)
+}
+
+/// A service has a VIP on each of its networks. Ports in ingress mode are on the ingress network.
+fn has_vip(spec: &ServiceSpec) -> bool {
+    let endpoint = spec.endpoint.as_ref();
+    let mode = endpoint.map_or(EndpointMode::Vip, |endpoint| endpoint.mode);
+    let mut ports = endpoint.iter().flat_map(|endpoint| &endpoint.ports);
+    let on_ingress = ports.any(|port| port.publish_mode == PublishMode::Ingress);
+    mode == EndpointMode::Vip && (on_ingress || !spec.task.networks.is_empty())
+}
+
+/// Checks that the service publishes every port that a label names.
+fn ports_exist(labels: &Labels, ports: &[PortConfig]) -> Result<(), InvalidRule> {
+    let published: BTreeSet<_> = ports.iter().map(PortConfig::published).collect();
+    for label in labels.keys() {
+        let port = label.strip_prefix(PREFIX).and_then(|name| {
+            let (_allow, port) = name.split_once('.')?;
+            port_and_protocols(port)
+        });
+        let Some((port, protocols)) = port else {
+            continue;
+        };
+        if !protocols
+            .iter()
+            .any(|protocol| published.contains(&(*protocol, port)))
+        {
+            return Err(InvalidRule::NotPublished(label.clone()));
+        }
+    }
+    Ok(())
+}
+
+/// `8080` or `53/udp`.
+fn port_and_protocols(text: &str) -> Option<(u16, &'static [Protocol])> {
+    let (port, protocols): (_, &[Protocol]) = match text.split_once('/') {
+        None => (text, &[Protocol::Tcp, Protocol::Udp]),
+        Some((port, "tcp")) => (port, &[Protocol::Tcp]),
+        Some((port, "udp")) => (port, &[Protocol::Udp]),
+        Some(_) => return None,
+    };
+    let port = port.parse().ok().filter(|port| *port != 0)?;
+    Some((port, protocols))
+}
+
+fn sources(label: &str, text: &str) -> Result<Vec<Subnet>, InvalidRule> {
+    let read = |text: &str| {
+        source(text.trim()).map_err(|InvalidSubnet| InvalidRule::Source {
+            label: String::from(label),
+            given: String::from(text.trim()),
+        })
+    };
+    text.split(',').map(read).collect()
+}
+
+/// An address, or a subnet in the form `a.b.c.d/n`.
+pub fn source(text: &str) -> Result<Subnet, InvalidSubnet> {
+    match text.parse() {
+        Ok(address) => Ok(Subnet {
+            address,
+            prefix_len: 32,
+        }),
+        Err(_) => text.parse(),
+    }
+}
+
+/// The addresses that are in both lists: of two subnets that overlap, one is inside the other.
+pub fn intersection(one: &[Subnet], other: &[Subnet]) -> Vec<Subnet> {
+    let pairs = one.iter().flat_map(|a| other.iter().map(move |b| (*a, *b)));
+    let mut common: Vec<Subnet> = pairs
+        .filter(|(a, b)| a.overlaps(*b))
+        .map(|(a, b)| if a.prefix_len >= b.prefix_len { a } else { b })
+        .collect();
+    common.sort_unstable();
+    common.dedup();
+    common
+}
+
+#[cfg(test)]
+mod tests {
+    use alloc::{format, string::ToString, vec};
+
+    use proptest::prelude::*;
+
+    use super::*;
+    use crate::{
+        model::{EndpointSpec, NetworkAttachmentConfig},
+        testing::port,
+    };
+
+    fn labels_of(pairs: &[(&str, &str)]) -> Labels {
+        let pairs = pairs.iter();
+        pairs
+            .map(|(name, value)| ((*name).to_string(), (*value).to_string()))
+            .collect()
+    }
+
+    fn shown(sources: Option<&[Subnet]>) -> String {
+        match sources {
+            None => String::from("everybody"),
+            Some(all) => {
+                let all: Vec<String> = all.iter().map(ToString::to_string).collect();
+                all.join(" ")
+            }
+        }
+    }
+
+    #[test]
+    fn a_port_has_its_own_list_or_the_services() {
+        let rules = Rules::read(&labels_of(&[
+            ("swarm.traffic.allow", "10.0.0.0/8, 192.0.2.7"),
+            ("swarm.traffic.allow.8080/tcp", "10.1.2.3/24"),
+            ("swarm.cronjob.enable", "true"),
+            ("com.example.owner", "me"),
+        ]))
+        .unwrap();
+        assert!(!rules.by_client);
+        assert_eq!(shown(rules.own_sources(&port(8080, 80))), "10.1.2.0/24");
+        let udp = PortConfig {
+            protocol: Protocol::Udp,
+            ..port(8080, 80)
+        };
+        assert_eq!(rules.own_sources(&udp), None);
+        assert_eq!(shown(rules.common_sources()), "10.0.0.0/8 192.0.2.7/32");
+        let none = Rules::read(&Labels::new()).unwrap();
+        assert_eq!(shown(none.common_sources()), "everybody");
+    }
+
+    #[test]
+    #[expect(clippy::too_many_lines, reason = "most of it is a table")]
+    fn what_cannot_be_carried_out_is_refused_with_the_reason() {
+        let service = |label: &str, value: &str, ports: &[PortConfig]| {
+            let mut spec = ServiceSpec::default();
+            spec.annotations.labels = labels_of(&[(&format!("swarm.traffic.{label}"), value)]);
+            spec.endpoint = Some(EndpointSpec {
+                ports: ports.to_vec(),
+                ..EndpointSpec::default()
+            });
+            spec
+        };
+        let web = [port(8080, 80)];
+        let of_node = [PortConfig {
+            publish_mode: PublishMode::Host,
+            ..port(8080, 80)
+        }];
+        let on_host = |label, value| {
+            let mut spec = service(label, value, &of_node);
+            spec.task.node_network = Some(NodeNetwork::Host);
+            spec
+        };
+        let mut dns = service("affinity", "client-ip", &web);
+        dns.endpoint.as_mut().unwrap().mode = EndpointMode::DnsRoundRobin;
+        let mut on_a_network = service("affinity", "client-ip", &[]);
+        on_a_network.task.networks = vec![NetworkAttachmentConfig::default()];
+        for (spec, expected) in vec![
+            (service("affinity", "client-ip", &web), ""),
+            (on_a_network, ""),
+            (service("affinity", "cookie", &web), "only \"client-ip\""),
+            (dns, "dnsrr"),
+            (
+                service("affinity", "client-ip", &of_node),
+                "needs a network",
+            ),
+            (on_host("affinity", "client-ip"), "needs a network"),
+            (service("prefer", "local", &web), ""),
+            (service("prefer", "remote", &web), "only \"local\""),
+            (service("prefer", "local", &of_node), "needs a network"),
+            (service("allow", "10.0.0.0/8", &web), ""),
+            (service("allow", "10.0.0.0/8", &of_node), ""),
+            (
+                service("allow", "10.0.0.0/8", &[]),
+                "needs a published port",
+            ),
+            (
+                on_host("allow", "10.0.0.0/8"),
+                "has no effect on the network host",
+            ),
+            (
+                on_host("allow.8080", "10.0.0.0/8"),
+                "has no effect on the network host",
+            ),
+            (service("allow", "", &web), "\"\" is not an IPv4 address"),
+            (
+                service("allow", "10.0.0.0/33", &web),
+                "\"10.0.0.0/33\" is not",
+            ),
+            (service("allow", "10.0.0.1,::1", &web), "\"::1\" is not"),
+            (service("allow.8080", "10.0.0.1", &web), ""),
+            (service("allow.8081", "10.0.0.1", &web), "does not publish"),
+            (
+                service("allow.8080/udp", "10.0.0.1", &web),
+                "does not publish",
+            ),
+            (service("allow.8080/sctp", "10.0.0.1", &web), "is not known"),
+            (service("allow.http", "10.0.0.1", &web), "is not known"),
+            (service("allow.0", "10.0.0.1", &web), "is not known"),
+            (service("alow", "10.0.0.1", &web), "is not known"),
+            (service("deny.8080", "10.0.0.1", &web), "is not known"),
+        ] {
+            let labels = &spec.annotations.labels;
+            let text = check(&spec).err().map(|error| error.to_string());
+            match text {
+                None => assert_eq!(expected, "", "{labels:?} was accepted"),
+                Some(text) => {
+                    assert!(!expected.is_empty(), "{labels:?}: {text}");
+                    assert!(text.contains(expected), "{labels:?}: {text}");
+                }
+            }
+        }
+    }
+
+    fn subnet() -> impl Strategy<Value = Subnet> {
+        (0..4_u8, 0..4_u8, 22..=32_u8).prop_map(|(third, last, prefix_len)| {
+            format!("10.0.{third}.{last}/{prefix_len}").parse().unwrap()
+        })
+    }
+
+    proptest! {
+        #[test]
+        fn an_address_is_in_both_lists_if_it_is_in_each(
+            one in prop::collection::vec(subnet(), 0..5),
+            other in prop::collection::vec(subnet(), 0..5),
+            third in 0..4_u8,
+            last in 0..8_u8,
+        ) {
+            let address = [10, 0, third, last].into();
+            let is_in = |list: &[Subnet]| list.iter().any(|subnet| subnet.contains(address));
+            prop_assert_eq!(is_in(&intersection(&one, &other)), is_in(&one) && is_in(&other));
+        }
+    }
+
+    #[test]
+    fn a_label_at_the_wrong_place_is_refused() {
+        let refused = |label| check_container(&labels_of(&[(label, "10.0.0.1")]));
+        assert_eq!(refused("com.example.owner"), Ok(()));
+        let text = refused("swarm.traffic.allow").unwrap_err().to_string();
+        assert!(text.contains("belongs to the service"), "{text}");
+    }
+
+    #[test]
+    fn a_node_says_how_much_its_tasks_get() {
+        for (label, value, expected) in [
+            ("com.example.zone", "a", Some(1)),
+            ("swarm.traffic.weight", "3", Some(3)),
+            ("swarm.traffic.weight", "0", None),
+            ("swarm.traffic.weight", "101", None),
+            ("swarm.traffic.weight", "much", None),
+            ("swarm.traffic.wieght", "3", None),
+        ] {
+            let found = weight(&labels_of(&[(label, value)]));
+            assert_eq!(found.ok(), expected, "{label}={value}");
+        }
+    }
+
+    #[test]
+    fn only_our_labels_are_sent_to_nodes() {
+        let all = labels_of(&[("swarm.traffic.allow", "10.0.0.1"), ("other", "x")]);
+        assert_eq!(
+            labels(&all).keys().collect::<Vec<_>>(),
+            vec!["swarm.traffic.allow"]
+        );
+    }
+}

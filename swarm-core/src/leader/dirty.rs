@@ -1,0 +1,128 @@
+//! Marks objects as dirty after changes of the store. A changed task makes its service dirty; a changed node makes the services with
+//! tasks on it dirty, and all global services.
+
+use super::{Leader, waiting::Waiting};
+use crate::{
+    id::{NodeId, ServiceId, TaskId},
+    model::{ServiceMode, TaskState},
+    store::{ObjectId, Store, Touched},
+};
+
+impl Leader {
+    /// Reads everything that was applied since the last step.
+    pub(super) fn sync(&mut self, store: &Store) {
+        let proposed = core::mem::take(&mut self.proposed);
+        for id in &proposed.nodes {
+            self.note_node(store, id);
+        }
+        for (id, service) in &proposed.tasks {
+            self.note_task(store, id, service);
+        }
+        let changes = self.seen.and_then(|seen| store.changes_since(seen));
+        match changes {
+            Some(changes) => {
+                for touched in changes {
+                    self.note(store, touched);
+                }
+            }
+            None => self.note_everything(store),
+        }
+        self.seen = Some(store.index());
+    }
+
+    fn note(&mut self, store: &Store, touched: &Touched) {
+        match &touched.id {
+            ObjectId::Cluster(_) => {
+                self.dirty.networks = true;
+                self.dirty.addresses = true;
+                self.tracker.clear();
+            }
+            ObjectId::Network(_) => {
+                self.dirty.networks = true;
+                self.dirty.addresses = true;
+            }
+            ObjectId::File(..) => {} // services refer only to existing ones
+            ObjectId::Service(id) => {
+                self.tracker.remove(id);
+                self.dirty.addresses = true;
+                self.dirty.room |= store.service(id).is_none();
+                self.dirty.services.insert(id.clone());
+            }
+            ObjectId::Node(id) => self.note_node(store, id),
+            ObjectId::Task(id) => {
+                let Some(service) = &touched.service else {
+                    return;
+                };
+                if let Some(tracker) = self.tracker.get_mut(service) {
+                    let node = touched.node.clone().unwrap_or_default();
+                    tracker.note_task(id, (touched.slot, &node), store.task(id).is_some());
+                }
+                self.note_task(store, id, service);
+            }
+        }
+    }
+
+    pub(super) fn note_node(&mut self, store: &Store, id: &NodeId) {
+        self.dirty.nodes.insert(id.clone());
+        self.dirty.room = true;
+        for task in store.tasks_of_node(id) {
+            self.dirty.services.insert(task.service.clone());
+            if let Some(tracker) = self.tracker.get_mut(&task.service) {
+                tracker.note_task(&task.id, (task.slot, id), true);
+            }
+        }
+        for service in store.services() {
+            match service.spec.mode {
+                ServiceMode::Global | ServiceMode::GlobalJob => {
+                    self.dirty.services.insert(service.id.clone());
+                    if let Some(tracker) = self.tracker.get_mut(&service.id) {
+                        tracker.note_node(id);
+                    }
+                }
+                ServiceMode::Replicated { .. } | ServiceMode::ReplicatedJob { .. } => {}
+            }
+        }
+        if store.node(id).is_none() {
+            self.dirty.addresses = true;
+            self.sessions.forget(id);
+            self.programmed.forget(id);
+        }
+    }
+
+    fn note_task(&mut self, store: &Store, id: &TaskId, service: &ServiceId) {
+        let task = store.task(id);
+        self.dirty.services.insert(service.clone());
+        self.programmed.note_task(id, task);
+        let wanted = task.filter(|task| task.is_wanted());
+        let is = |state| wanted.is_some_and(|task| task.status.state == state);
+        self.unallocated.note(service, id, is(TaskState::New));
+        self.unplaced.note(service, id, is(TaskState::Pending));
+        self.dirty.addresses |= task.is_none_or(|task| task.status.state.is_terminal());
+        self.dirty.room |= match task {
+            Some(task) => self.placements.account(task),
+            None => self.placements.forget(id),
+        };
+    }
+
+    /// Marks everything as dirty: at the first step of a leader, and when the store no longer remembers all changes since the
+    /// last step.
+    fn note_everything(&mut self, store: &Store) {
+        self.tracker.clear();
+        self.programmed.forget_deleted_tasks(store);
+        self.placements = crate::scheduler::Placements::default();
+        self.unallocated = Waiting::default();
+        self.unplaced = Waiting::default();
+        self.dirty.networks = true;
+        self.dirty
+            .nodes
+            .extend(store.nodes().map(|node| node.id.clone()));
+        let services = store.services().map(|service| service.id.clone());
+        self.dirty.services.extend(services);
+        self.dirty
+            .services
+            .extend(store.services_with_tasks().cloned());
+        for task in store.tasks() {
+            self.note_task(store, &task.id, &task.service);
+        }
+    }
+}

@@ -1,0 +1,5 @@
+//! The service modes: replicated and global services, and jobs.
+
+pub(crate) mod global;
+pub(crate) mod job;
+pub(crate) mod replicated;

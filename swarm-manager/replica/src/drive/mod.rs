@@ -1,0 +1,315 @@
+//! The leader's event loop: it takes events, lets `swarm-core` decide, and commits the decisions.
+//! All of its inputs are in the replicated store or in `swarm_core::leader::Leader`, which each new
+//! leader creates afresh.
+
+mod event;
+mod reports;
+
+use std::time::Duration;
+
+use openraft::{async_runtime::watch::WatchReceiver as _, type_config::TypeConfigExt as _};
+use swarm_core::{
+    control::{self, Code, ControlError, MemberFix},
+    feature_level,
+    leader::{Leader, Report},
+    store::Transaction,
+};
+use tokio::sync::{mpsc, watch};
+
+pub use self::event::{DriveHandle, Event, Registration};
+use self::reports::Reports;
+use crate::{
+    node::{Leadership, RaftNode},
+    platform::Platform,
+    timing::{AWAY_AFTER, QUORUM_CHECK, RETRY_PAUSE},
+};
+
+/// Maximal number of events that wait during a commit.
+const QUEUE: usize = 4096;
+
+/// Makes the loop, which has to run until the manager stops, and the handle for sending events to it.
+pub fn new<P: Platform>(raft: RaftNode<P>) -> (DriveHandle, Drive<P>) {
+    let (sender, events) = mpsc::channel(QUEUE);
+    let (leads, leading) = watch::channel(false);
+    let (awaits, awaited) = watch::channel(0);
+    let handle = DriveHandle {
+        events: sender,
+        leading,
+        awaited,
+    };
+    let drive = Drive {
+        raft,
+        events,
+        leads,
+        awaits,
+    };
+    (handle, drive)
+}
+
+/// The loop of one manager. It does nothing while another manager is the leader.
+#[derive(Debug)]
+pub struct Drive<P: Platform> {
+    raft: RaftNode<P>,
+    events: mpsc::Receiver<Event>,
+    leads: watch::Sender<bool>,
+    /// See [`DriveHandle::awaited`].
+    awaits: watch::Sender<u64>,
+}
+
+/// Why the loop runs its next round.
+enum Wake {
+    Changed,
+    Event(Event),
+    Ended,
+}
+
+impl<P: Platform> Drive<P> {
+    /// Runs until Raft stops.
+    pub async fn run(mut self) {
+        // When this manager last led.
+        let mut led: Option<Duration> = None;
+        while let Some(term) = self.await_leadership().await {
+            tracing::info!(term, "this manager is the leader");
+            let predecessor = self.raft.last_leader_contact().max(led);
+            if let Err(error) = self.raft.linearize().await {
+                tracing::warn!(%error, "cannot confirm the leadership with a quorum; waiting for an election");
+                P::Types::sleep(RETRY_PAUSE).await;
+                continue;
+            }
+            self.leads.send_replace(true);
+            let raft = self.raft.clone();
+            tokio::select! {
+                biased;
+                () = raft.until_deposed(term) => {}
+                () = self.lead(predecessor) => {}
+            }
+            led = Some(self.raft.uptime());
+            self.leads.send_replace(false);
+            tracing::info!(term, "this manager is no longer the leader");
+        }
+    }
+
+    /// Waits until this manager is the leader and returns the term. Events that arrive before then are dropped, which ends the
+    /// sessions they belong to.
+    async fn await_leadership(&mut self) -> Option<u64> {
+        let mut metrics = self.raft.raft().server_metrics();
+        loop {
+            // A Raft that has failed still names its last leader.
+            if self.raft.failure().is_some() {
+                return None;
+            }
+            if let Leadership::Here { term } = self.raft.leadership() {
+                return Some(term);
+            }
+            tokio::select! {
+                biased;
+                changed = metrics.changed() => changed.ok()?,
+                event = self.events.recv() => drop(event?),
+                // A leader may get its majority back.
+                () = P::Types::sleep(QUORUM_CHECK) => {}
+            }
+        }
+    }
+
+    /// Decides and commits. The caller drops this future when the manager is no longer the leader, even while a commit still
+    /// waits for a majority.
+    async fn lead(&mut self, predecessor: Option<Duration>) {
+        let began = self.raft.uptime();
+        let lately = |seen: &Duration| began.saturating_sub(*seen) < AWAY_AFTER;
+        let mut leader = Leader::new(began, predecessor.filter(lately))
+            .with_capacity(self.raft.platform().capacity());
+        let mut reports = Reports::default();
+        let mut applied = self.raft.store().watch();
+        let mut metrics = self.raft.raft().server_metrics();
+        let mut levels = self.raft.store().levels();
+        loop {
+            applied.mark_unchanged();
+            self.take_events(&mut leader, &mut reports);
+            let now = self.raft.now();
+            if reports.due(now).is_some_and(|due| due <= now) {
+                reports.write(&self.raft, &mut leader).await;
+                // A step follows even if more reports are due, or a storm of them would hold up all decisions.
+                self.take_events(&mut leader, &mut reports);
+            }
+            leader.note_lost_managers(self.raft.lost_managers(began));
+            let step = self.step(&mut leader);
+            let awaited = leader.awaited();
+            self.awaits
+                .send_if_modified(|index| std::mem::replace(index, awaited) != awaited);
+            if let Some(transaction) = step.transaction {
+                self.commit(transaction).await;
+                continue;
+            }
+            self.reconcile_members().await;
+            let now = self.raft.now();
+            let due = reports.due(now).map(|due| due.since(now));
+            let rest = [step.rest, due].into_iter().flatten().min();
+            let wake = tokio::select! {
+                biased;
+                event = self.events.recv(), if !reports.is_full() => {
+                    event.map_or(Wake::Ended, Wake::Event)
+                }
+                changed = applied.changed() => changed.map_or(Wake::Ended, |()| Wake::Changed),
+                changed = metrics.changed() => changed.map_or(Wake::Ended, |()| Wake::Changed),
+                changed = levels.changed() => changed.map_or(Wake::Ended, |()| Wake::Changed),
+                () = sleep::<P>(rest) => Wake::Changed,
+            };
+            match wake {
+                Wake::Changed => {}
+                Wake::Event(event) => self.handle(&mut leader, &mut reports, event),
+                Wake::Ended => return,
+            }
+        }
+    }
+
+    /// Handles the events that wait, heartbeats among them.
+    fn take_events(&mut self, leader: &mut Leader, reports: &mut Reports) {
+        while !reports.is_full()
+            && let Ok(event) = self.events.try_recv()
+        {
+            self.handle(leader, reports, event);
+        }
+    }
+
+    fn step(&self, leader: &mut Leader) -> swarm_core::leader::Step {
+        let mut random = self.raft.platform().random();
+        let (now, uptime) = (self.raft.now(), self.raft.uptime());
+        leader.step(&self.raft.store().read(), now, uptime, &mut random)
+    }
+
+    /// Commits a transaction of the controllers. If it is refused, they decide again. It is normal that another write came
+    /// first.
+    async fn commit(&self, transaction: Transaction) {
+        let Err(error) = self.raft.propose(transaction).await else {
+            return;
+        };
+        if error.code == Code::Aborted {
+            tracing::debug!(%error, "dropping a transaction of the leader: version conflict");
+        } else {
+            tracing::warn!(%error, "cannot commit a transaction of the leader; retrying");
+        }
+        P::Types::sleep(RETRY_PAUSE).await;
+    }
+
+    /// Handles an event. Changes to the store wait for the next write.
+    fn handle(&self, leader: &mut Leader, reports: &mut Reports, event: Event) {
+        let (store, uptime) = (self.raft.store(), self.raft.uptime());
+        match event {
+            Event::Starting(node) => leader.starting(&store.read(), &node, uptime),
+            Event::Register(registration) => reports.register(*registration),
+            Event::Heartbeat {
+                node,
+                session,
+                current,
+            } => {
+                let known = leader.heartbeat(&store.read(), &node, &session, uptime);
+                if current.send(known).is_err() {
+                    tracing::debug!(%node, "a session ended before its heartbeat was answered");
+                }
+            }
+            Event::Closed { node, session, why } => {
+                if leader.close_session(&store.read(), &node, &session, uptime) {
+                    reports.add(node, Report::Left(why));
+                }
+            }
+            Event::Statuses { node, reports: all } => {
+                for report in Report::tasks(all) {
+                    reports.add(node.clone(), report);
+                }
+            }
+            Event::Description { node, description } => {
+                reports.add(node, Report::Described(*description));
+            }
+            Event::Programmed { node, index } => leader.programmed(&node, index),
+        }
+    }
+
+    /// Removes demoted managers from Raft, and completes or undoes membership changes that a crash interrupted. If a manager is
+    /// joining at the moment, nothing happens; this function is called again afterwards.
+    async fn reconcile_members(&self) {
+        let Ok(_alone) = self.raft.changing.try_lock() else {
+            return;
+        };
+        if let Err(error) = self.raft.leave_joint_config().await {
+            tracing::warn!(%error, "an interrupted membership change could not be completed");
+            P::Types::sleep(RETRY_PAUSE).await;
+            return;
+        }
+        let fixes = {
+            let members = match self.raft.members_for_core() {
+                Ok(members) => members,
+                Err(error) => {
+                    tracing::warn!(%error, "cannot reconcile the Raft membership with the nodes");
+                    return;
+                }
+            };
+            control::member_fixes(&self.raft.store().read(), &members, self.raft.raft_id())
+        };
+        for fix in fixes {
+            if let Err(error) = self.fix_member(&fix).await {
+                tracing::warn!(?fix, %error, "cannot correct the Raft membership; retrying");
+                P::Types::sleep(RETRY_PAUSE).await;
+            }
+        }
+        self.raise_level().await;
+    }
+
+    /// Raises the feature level to the highest one that all managers can read. No manager can join meanwhile.
+    async fn raise_level(&self) {
+        let (store, this) = (self.raft.store(), self.raft.raft_id());
+        let raised = {
+            let levels = store.levels();
+            let seen = levels.borrow();
+            let members = self.raft.members().into_keys();
+            let reads = members.map(|id| {
+                let own = (id == this).then_some(feature_level::CURRENT);
+                own.or_else(|| seen.get(&id).copied())
+            });
+            feature_level::raise(&store.read(), reads, self.raft.now())
+        };
+        let Some(raised) = raised else {
+            return;
+        };
+        match self.raft.propose(raised).await {
+            Ok(()) => {
+                let level = feature_level::of(&store.read());
+                tracing::info!(
+                    level = level.0,
+                    "every manager is of version {} or later: its features can be used",
+                    feature_level::release(level)
+                );
+            }
+            Err(error) => tracing::warn!(%error, "cannot raise the feature level; retrying"),
+        }
+    }
+
+    async fn fix_member(&self, fix: &MemberFix) -> Result<(), ControlError> {
+        tracing::info!(
+            ?fix,
+            "the Raft membership does not match the nodes and is corrected"
+        );
+        match fix {
+            // The next leader removes this manager from Raft.
+            MemberFix::HandOver => match self.raft.transfer_leadership().await {
+                Some(_target) => Ok(()),
+                None => Err(ControlError::new(
+                    Code::Unavailable,
+                    "cannot transfer the leadership of this demoted manager: no other voter is up to date",
+                )),
+            },
+            MemberFix::Remove { raft_id } => self.raft.remove_member(*raft_id).await,
+            MemberFix::Record { node, manager } => {
+                let (store, now) = (self.raft.store(), self.raft.now());
+                let recorded = control::set_manager(&store.read(), node, manager.clone(), now)?;
+                self.raft.propose(recorded).await
+            }
+        }
+    }
+}
+
+async fn sleep<P: Platform>(rest: Option<Duration>) {
+    match rest {
+        Some(rest) => P::Types::sleep(rest).await,
+        None => std::future::pending().await,
+    }
+}

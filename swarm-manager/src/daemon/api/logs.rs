@@ -1,0 +1,545 @@
+//! The logs service. The leader tells agents which output is wanted, and merges what they send. It stores nothing; a slow reader slows
+//! the agents down.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    pin::Pin,
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    time::Duration,
+};
+
+use futures::Stream;
+use swarm_core::{
+    control::{Code, ControlError, Reason},
+    id::{NodeId, Random as _},
+    logs::query::{LogQuery, LogSource},
+    model::{NodeState, Task},
+    store::Store,
+    time::Timestamp,
+};
+use swarm_proto::{
+    Wire,
+    convert::required,
+    logs::{LogBatch, LogMessage, LogPublication, LogSelector, LogSubscription},
+    wire::{self, logs_server::Logs},
+};
+use tokio::sync::mpsc;
+use tokio_stream::wrappers::ReceiverStream;
+use tokio_util::sync::CancellationToken;
+use tonic::{Request, Response, Status, Streaming};
+
+use super::{caller, log_progress::Progress, malformed, refuse};
+use crate::{
+    clock::{SystemRandom, now},
+    daemon::{Manager, Running},
+};
+
+/// Number of batches that may wait for a slow reader.
+const READER_QUEUE: usize = 16;
+/// Number of requests that may wait for a slow agent.
+const AGENT_QUEUE: usize = 256;
+/// How long an agent may take to send its first output.
+const FIRST_ANSWER: Duration = Duration::from_secs(5);
+/// How often a log that is followed is checked for nodes that are down.
+const GAP_CHECK: Duration = Duration::from_secs(1);
+
+/// The requests of this leader and the agents that listen. Cheap to clone.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Broker {
+    state: Arc<Mutex<State>>,
+}
+
+#[derive(Debug, Default)]
+struct State {
+    agents: BTreeMap<NodeId, Agent>,
+    requests: BTreeMap<String, LogRequest>,
+    next_agent: u64,
+}
+
+#[derive(Clone, Debug)]
+struct Agent {
+    /// Number of the stream, which tells it from an older stream of the same node that ends later.
+    number: u64,
+    sender: mpsc::Sender<Result<wire::LogSubscription, Status>>,
+}
+
+#[derive(Debug)]
+struct LogRequest {
+    subscription: LogSubscription,
+    /// Nodes that have not sent all of their output yet.
+    open: BTreeSet<NodeId>,
+    /// Nodes that have not sent anything yet.
+    silent: BTreeSet<NodeId>,
+    reader: mpsc::Sender<Result<wire::LogBatch, Status>>,
+    /// Cancelled when the request is over, so that its stream ends.
+    over: CancellationToken,
+    opened: Timestamp,
+    /// Nodes whose agents know of the request, or knew of it before they were restarted.
+    asked: BTreeSet<NodeId>,
+    progress: Progress,
+}
+
+impl LogRequest {
+    /// What an agent is asked that has just connected. It may have sent output before it was restarted.
+    fn resumed(&mut self, node: &NodeId) -> LogSubscription {
+        if self.asked.insert(node.clone()) {
+            return self.subscription.clone();
+        }
+        let options = &self.subscription.options;
+        let options = self.progress.resume(node, options, self.opened);
+        LogSubscription {
+            options,
+            ..self.subscription.clone()
+        }
+    }
+}
+
+impl Broker {
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Removes an agent whose stream has ended, and returns the open requests. An agent that has connected again stays.
+    fn forget(&self, node: &NodeId, number: u64) -> Vec<String> {
+        let mut state = self.state();
+        let agent = state.agents.get(node);
+        if agent.is_none_or(|agent| agent.number != number) {
+            return Vec::new();
+        }
+        state.agents.remove(node);
+        state.requests.keys().cloned().collect()
+    }
+
+    /// Ends a request and tells the agents to stop sending.
+    fn end(&self, id: &str) {
+        let mut state = self.state();
+        let Some(request) = state.requests.remove(id) else {
+            return;
+        };
+        request.over.cancel();
+        let close = LogSubscription {
+            close: true,
+            ..request.subscription
+        };
+        for (node, agent) in &state.agents {
+            // An agent whose queue is full does not hear of it. It stops because nobody reads its output any more.
+            if agent.sender.try_send(Ok(close.to_wire())).is_err() {
+                tracing::debug!(%node, "agent was not told that nobody listens any more");
+            }
+        }
+    }
+
+    /// Notes that a node has gone before it had sent everything. A reader that follows the logs gets the rest when the agent is
+    /// back; any other is told that output is missing.
+    async fn lost(&self, id: &str, node: &NodeId) {
+        let waiting = {
+            let state = self.state();
+            let request = state.requests.get(id);
+            let request = request.filter(|request| {
+                request.open.contains(node) && !request.subscription.options.follow
+            });
+            request.map(|request| request.reader.clone())
+        };
+        if let Some(reader) = waiting {
+            let text = format!("node {node} was disconnected before it had sent all of its output");
+            send_warning(&reader, text).await;
+        }
+        self.finished(id, node);
+    }
+
+    /// Notes that a node has sent everything. Unless it follows the logs, the request ends with the last node.
+    fn finished(&self, id: &str, node: &NodeId) {
+        let mut state = self.state();
+        let Some(request) = state.requests.get_mut(id) else {
+            return;
+        };
+        request.open.remove(node);
+        request.silent.remove(node);
+        let done = request.open.is_empty() && !request.subscription.options.follow;
+        drop(state);
+        if done {
+            self.end(id);
+        }
+    }
+}
+
+/// The logs service.
+#[derive(Clone, Debug)]
+pub(crate) struct LogsApi {
+    manager: Arc<Manager>,
+}
+
+impl LogsApi {
+    pub(crate) fn new(manager: Arc<Manager>) -> Self {
+        Self { manager }
+    }
+}
+
+fn tasks_of<'a>(store: &'a Store, selector: &'a LogSelector) -> impl Iterator<Item = &'a Task> {
+    let services = selector
+        .services
+        .iter()
+        .flat_map(|service| store.tasks_of_service(service));
+    let tasks = selector.tasks.iter().filter_map(|task| store.task(task));
+    services.chain(tasks)
+}
+
+/// The nodes with output of the selected tasks.
+fn nodes_of(store: &Store, selector: &LogSelector) -> BTreeSet<NodeId> {
+    let placed = tasks_of(store, selector).map(|task| task.node.clone());
+    let asked = selector.nodes.iter().chain(&selector.connections_of);
+    placed
+        .chain(asked.chain(&selector.services_of).cloned())
+        .filter(|node| !node.is_empty())
+        .collect()
+}
+
+#[tonic::async_trait]
+impl Logs for LogsApi {
+    type SubscribeStream = Pin<Box<dyn Stream<Item = Result<wire::LogBatch, Status>> + Send>>;
+    type ListenStream = Pin<Box<dyn Stream<Item = Result<wire::LogSubscription, Status>> + Send>>;
+
+    async fn subscribe(
+        &self,
+        request: Request<wire::LogRequest>,
+    ) -> Result<Response<Self::SubscribeStream>, Status> {
+        let running = self.manager.running().map_err(refuse)?;
+        let request = request.into_inner();
+        let selector: LogSelector = required(request.selector, "selector").map_err(malformed)?;
+        let options: LogQuery = required(request.options, "options").map_err(malformed)?;
+        running.raft.linearize().await.map_err(refuse)?;
+        let nodes = nodes_of(&running.raft.store().read(), &selector);
+        let (reader, receiver) = mpsc::channel(READER_QUEUE);
+        let mut bytes = [0; 12];
+        SystemRandom.fill(&mut bytes);
+        let id = hex::encode(bytes);
+        let broker = running.logs.clone();
+        let over = CancellationToken::new();
+        let followed = (options.follow && options.stderr).then(|| selector.clone());
+        let subscription = LogSubscription {
+            id: id.clone(),
+            selector,
+            options,
+            close: false,
+        };
+        let absent = open_request(&broker, subscription, &nodes, reader.clone(), over.clone());
+        let stop = running.stop.clone();
+        tokio::spawn(async move {
+            // There may be more of them than the reader's queue holds, and it is read only after this call has returned.
+            for warning in absent {
+                send_warning(&reader, warning).await;
+            }
+            tokio::select! {
+                () = state_gaps(&running, followed, &reader) => broker.end(&id),
+                () = watch_request(&broker, &id, &reader) => {}
+                () = over.cancelled() => {}
+                () = deposed(&running) => broker.end(&id),
+                () = stop.cancelled() => broker.end(&id),
+            }
+        });
+        Ok(Response::new(Box::pin(ReceiverStream::new(receiver))))
+    }
+
+    async fn listen(
+        &self,
+        request: Request<wire::ListenRequest>,
+    ) -> Result<Response<Self::ListenStream>, Status> {
+        let running = self.manager.running().map_err(refuse)?;
+        let node = caller::node_of(&request)?;
+        let (sender, receiver) = mpsc::channel(AGENT_QUEUE);
+        let broker = running.logs.clone();
+        let number = {
+            let mut state = broker.state();
+            state.next_agent += 1;
+            let number = state.next_agent;
+            for request in state.requests.values_mut() {
+                // The queue is empty and has room for all open requests.
+                if sender
+                    .try_send(Ok(request.resumed(&node).to_wire()))
+                    .is_err()
+                {
+                    tracing::warn!(%node, "too many log requests for one agent");
+                }
+            }
+            let sender = sender.clone();
+            state.agents.insert(node.clone(), Agent { number, sender });
+            number
+        };
+        let stop = running.stop.clone();
+        tokio::spawn(async move {
+            tokio::select! {
+                () = sender.closed() => {}
+                () = stop.cancelled() => {}
+                () = deposed(&running) => {
+                    let moved = ControlError::new(Code::Unavailable, "this manager no longer leads");
+                    if sender.try_send(Err(refuse(moved))).is_err() {
+                        tracing::debug!(%node, "the agent was gone already");
+                    }
+                }
+                () = removed(&running, &node) => {
+                    let refusal = Err(refuse(not_a_member(&node)));
+                    if sender.try_send(refusal).is_err() {
+                        tracing::debug!(%node, "the removed node was gone already");
+                    }
+                }
+            }
+            for id in broker.forget(&node, number) {
+                broker.lost(&id, &node).await;
+            }
+        });
+        Ok(Response::new(Box::pin(ReceiverStream::new(receiver))))
+    }
+
+    async fn publish(
+        &self,
+        request: Request<Streaming<wire::LogPublication>>,
+    ) -> Result<Response<wire::PublishReply>, Status> {
+        let running = self.manager.running().map_err(refuse)?;
+        let node = caller::node_of(&request)?;
+        let mut incoming = request.into_inner();
+        let mut id = String::new();
+        let result = loop {
+            match incoming.message().await {
+                Ok(Some(message)) => {
+                    if running.raft.store().read().node(&node).is_none() {
+                        break Err(refuse(not_a_member(&node)));
+                    }
+                    let publication = match LogPublication::from_wire(message) {
+                        Ok(publication) => publication,
+                        Err(error) => break Err(malformed(error)),
+                    };
+                    id.clone_from(&publication.subscription);
+                    let last = publication.last;
+                    let delivered = deliver(&running.logs, &node, publication).await;
+                    if last || delivered.is_err() {
+                        running.logs.finished(&id, &node);
+                        break delivered;
+                    }
+                }
+                Ok(None) => break Ok(()),
+                Err(error) => break Err(error),
+            }
+        };
+        running.logs.lost(&id, &node).await;
+        result.map(|()| Response::new(wire::PublishReply {}))
+    }
+}
+
+/// Resolves when this manager no longer leads. Requests for logs go to the leader, so the agents have to subscribe to the new one.
+async fn deposed(running: &Running) {
+    let mut leading = running.drive.leading();
+    if leading.wait_for(|leads| !leads).await.is_err() {
+        tracing::debug!("the manager stops");
+    }
+}
+
+/// Resolves when the node is removed from the cluster, or when the store is closed.
+async fn removed(running: &Running, node: &NodeId) {
+    let mut applied = running.raft.store().watch();
+    while running.raft.store().read().node(node).is_some() {
+        if applied.changed().await.is_err() {
+            return;
+        }
+    }
+}
+
+fn not_a_member(node: &NodeId) -> ControlError {
+    let text = format!("node {node} is not a member of this swarm");
+    ControlError::new(Code::PermissionDenied, text).because(Reason::NotMember)
+}
+
+/// Opens a request and sends it to the agents concerned. Returns a warning for each node without a connection.
+fn open_request(
+    broker: &Broker,
+    subscription: LogSubscription,
+    nodes: &BTreeSet<NodeId>,
+    reader: mpsc::Sender<Result<wire::LogBatch, Status>>,
+    over: CancellationToken,
+) -> Vec<String> {
+    let mut state = broker.state();
+    let mut open = BTreeSet::new();
+    let mut asked = BTreeSet::new();
+    let mut absent = Vec::new();
+    for node in nodes {
+        match state.agents.get(node) {
+            Some(agent) if agent.sender.try_send(Ok(subscription.to_wire())).is_ok() => {
+                open.insert(node.clone());
+            }
+            Some(_) | None => absent.push(format!("node {node} is not available")),
+        }
+    }
+    if subscription.options.follow {
+        // New tasks may start on other nodes later.
+        for (node, agent) in &state.agents {
+            if nodes.contains(node) {
+                continue;
+            }
+            if agent.sender.try_send(Ok(subscription.to_wire())).is_ok() {
+                asked.insert(node.clone());
+            } else {
+                absent.push(format!("node {node} is not available"));
+            }
+        }
+    }
+    asked.extend(open.iter().cloned());
+    let id = subscription.id.clone();
+    let request = LogRequest {
+        subscription,
+        silent: open.clone(),
+        open,
+        reader,
+        over,
+        opened: now(),
+        asked,
+        progress: Progress::default(),
+    };
+    state.requests.insert(id, request);
+    absent
+}
+
+/// Waits until nobody reads the output any more or every node has finished. Nodes that send nothing in time are no longer waited for.
+async fn watch_request(
+    broker: &Broker,
+    id: &str,
+    reader: &mpsc::Sender<Result<wire::LogBatch, Status>>,
+) {
+    let nothing_to_wait_for = broker
+        .state()
+        .requests
+        .get(id)
+        .is_some_and(|request| request.open.is_empty() && !request.subscription.options.follow);
+    if nothing_to_wait_for {
+        broker.end(id);
+        return;
+    }
+    if tokio::time::timeout(FIRST_ANSWER, reader.closed())
+        .await
+        .is_ok()
+    {
+        broker.end(id);
+        return;
+    }
+    let silent: Vec<NodeId> = {
+        let state = broker.state();
+        let silent = state.requests.get(id).map(|request| &request.silent);
+        silent.into_iter().flatten().cloned().collect()
+    };
+    for node in silent {
+        let follows = broker
+            .state()
+            .requests
+            .get(id)
+            .is_some_and(|request| request.subscription.options.follow);
+        if !follows {
+            send_warning(reader, format!("node {node} did not answer")).await;
+        }
+        broker.finished(id, &node);
+    }
+    reader.closed().await;
+    broker.end(id);
+}
+
+/// Says which nodes of a followed log are down, once for each time, until nobody reads any more. Docker's clients stop reading at an
+/// error, and take only lines of tasks. So this is a line on the standard error of the node's newest task.
+async fn state_gaps(
+    running: &Running,
+    followed: Option<LogSelector>,
+    reader: &mpsc::Sender<Result<wire::LogBatch, Status>>,
+) {
+    let Some(selector) = followed else {
+        return reader.closed().await;
+    };
+    let mut stated = BTreeSet::new();
+    loop {
+        let batch = LogBatch {
+            messages: new_gaps(&running.raft.store().read(), &selector, &mut stated),
+            warning: None,
+        };
+        if !batch.messages.is_empty() && reader.send(Ok(batch.to_wire())).await.is_err() {
+            return;
+        }
+        tokio::time::sleep(GAP_CHECK).await;
+    }
+}
+
+/// A line for each node with selected tasks that is down and not among the `stated` ones.
+fn new_gaps(
+    store: &Store,
+    selector: &LogSelector,
+    stated: &mut BTreeSet<NodeId>,
+) -> Vec<LogMessage> {
+    let is_down = |node: &NodeId| {
+        let node = store.node(node);
+        node.is_some_and(|node| node.status.state == NodeState::Down)
+    };
+    stated.retain(is_down);
+    let mut tasks: Vec<&Task> = tasks_of(store, selector)
+        .filter(|task| is_down(&task.node))
+        .collect();
+    tasks.sort_by_key(|task| std::cmp::Reverse(task.meta.created_at));
+    tasks.retain(|task| stated.insert(task.node.clone()));
+    let line = |task: &Task| {
+        let node = task.node.clone();
+        let text = format!(
+            "warning: incomplete log stream. node {node} is down, and the output of its tasks is missing\n"
+        );
+        LogMessage {
+            service: task.service.clone(),
+            task: task.id.clone(),
+            node,
+            timestamp: now(),
+            stream: LogSource::Stderr,
+            data: text.into_bytes(),
+            attributes: BTreeMap::new(),
+        }
+    };
+    tasks.into_iter().map(line).collect()
+}
+
+async fn send_warning(reader: &mpsc::Sender<Result<wire::LogBatch, Status>>, warning: String) {
+    let batch = LogBatch {
+        messages: Vec::new(),
+        warning: Some(warning),
+    };
+    if reader.send(Ok(batch.to_wire())).await.is_err() {
+        tracing::debug!("nobody reads the warning of a log any more");
+    }
+}
+
+/// Forwards output to its reader. Refuses lines that name another node as their origin.
+async fn deliver(
+    broker: &Broker,
+    node: &NodeId,
+    mut publication: LogPublication,
+) -> Result<(), Status> {
+    if publication.messages.iter().any(|line| line.node != *node) {
+        return Err(refuse(ControlError::new(
+            Code::PermissionDenied,
+            "a node publishes only its own tasks' output",
+        )));
+    }
+    let reader = {
+        let mut state = broker.state();
+        let request = state.requests.get_mut(&publication.subscription);
+        request.map(|request| {
+            request.silent.remove(node);
+            request.progress.take(&mut publication.messages);
+            request.reader.clone()
+        })
+    };
+    let gone = || {
+        refuse(ControlError::new(
+            Code::NotFound,
+            "nobody listens to this log",
+        ))
+    };
+    let reader = reader.ok_or_else(gone)?;
+    if publication.messages.is_empty() && publication.error.is_none() {
+        return Ok(());
+    }
+    let batch = LogBatch {
+        messages: publication.messages,
+        warning: publication.error,
+    };
+    reader.send(Ok(batch.to_wire())).await.map_err(|_| gone())
+}
