@@ -25,7 +25,7 @@ const ELSEWHERE: [(&str, &str); 6] = [
         "LogSelector LogMessage LogBatch LogSubscription LogPublication",
     ),
     (
-        "swarm_core::output",
+        "swarm_core::logs::query",
         "LogOptions=LogQuery LogStream=LogSource",
     ),
     (

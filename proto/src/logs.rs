@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use swarm_core::{
     control::{Code, ControlError},
     id::{NodeId, ServiceId, TaskId},
-    output::{LogQuery, LogSource},
+    logs::query::{LogQuery, LogSource},
     time::Timestamp,
 };
 use tokio::sync::mpsc;

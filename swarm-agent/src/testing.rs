@@ -15,8 +15,8 @@ use rcgen::{
 };
 use swarm_agent_net::Netlink;
 use swarm_core::{
+    autolock::{KeyId, NamedKey, SecretKey},
     id::NodeId,
-    lock::{KeyId, NamedKey, SecretKey},
     model::Role,
 };
 use swarm_fake_executor::FakeExecutor;

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
-pub use swarm_core::output::{LogQuery, LogSource};
+pub use swarm_core::logs::query::{LogQuery, LogSource};
 use swarm_core::{
     id::{NodeId, ServiceId, TaskId},
     time::Timestamp,

@@ -43,7 +43,7 @@ pub(crate) fn cargo(verb: &str) -> Command {
         .args([verb, "--package", "swarm-ebpf", "--target", TARGET])
         .args(["-Z", "build-std=core"])
         .arg("--target-dir")
-        .arg(workspace::ebpf_folder());
+        .arg(workspace::ebpf_directory());
     cargo
 }
 

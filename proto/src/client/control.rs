@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 
 use futures::{StreamExt as _, stream::BoxStream};
 use swarm_core::{
+    autolock::SecretKey,
     ca::SigningRoot,
     control::{ControlError, Preview, TokenRotation},
     id::{FileId, NetworkId, NodeId, ServiceId},
-    lock::SecretKey,
     model::{
         Cluster, ClusterSpec, FileKind, FileSpec, Network, NetworkSpec, Node, NodeSpec, Service,
         ServiceSpec, StoredFile, Task, Version,

@@ -7,9 +7,9 @@ use futures::{
     stream::{self, BoxStream},
 };
 use swarm_core::{
+    autolock::{KeyId, SecretKey},
     control::ControlError,
     id::NodeId,
-    lock::{KeyId, SecretKey},
     model::{Availability, ClusterSpec, Subnet},
 };
 use tonic::transport::Channel;

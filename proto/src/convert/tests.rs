@@ -3,9 +3,9 @@ use std::fmt::Debug;
 use prost::Message;
 use serde::de::DeserializeOwned;
 use swarm_core::{
+    autolock::ManagerLock,
     dispatch::{Assignment, AssignmentKey},
     id::NodeId,
-    lock::ManagerLock,
     model::{
         Cluster, Network, Node, PortConfig, Service, ServiceSpec, StoredFile, Task, TaskSpec,
         TaskState,

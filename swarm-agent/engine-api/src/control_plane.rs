@@ -15,9 +15,9 @@ use swarm_api::{
 };
 pub use swarm_core::control::TokenRotation;
 use swarm_core::{
+    autolock::SecretKey,
     control::{ControlError, Preview},
     id::{FileId, NetworkId, NodeId, ServiceId, TaskId},
-    lock::SecretKey,
     model::{
         ClusterSpec, FileKind, FileSpec, Network, NetworkSpec, Node, NodeSpec, Service,
         ServiceSpec, StoredFile, Task, Version,

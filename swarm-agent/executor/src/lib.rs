@@ -57,7 +57,7 @@ pub use spec::{
     ContainerFile, ContainerId, ContainerSetup, ExecSpec, LogRotation, PullRequest,
     RegistryCredentials,
 };
-pub use swarm_core::{image::ImageReference, time::Timestamp};
+pub use swarm_core::{image_reference::ImageReference, time::Timestamp};
 pub use volumes::Volume;
 
 /// The checks and defaults that every [`Executor`] applies, for implementations in other crates.

@@ -3,7 +3,7 @@
 
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
-use swarm_agent_net::{Changes, Netlink};
+use swarm_agent_net::{Netlink, NetlinkMonitor};
 use swarm_core::model::Role;
 use tokio::{
     sync::watch,
@@ -69,7 +69,7 @@ pub(crate) async fn moved(
 
 /// What the kernel reports about interfaces and addresses, and a clock for when it reports nothing.
 #[derive(Debug, Default)]
-pub(crate) struct NetlinkEvents(Option<Changes>);
+pub(crate) struct NetlinkEvents(Option<NetlinkMonitor>);
 
 impl NetlinkEvents {
     /// Waits until something has changed, or for a while. The first call returns at once, so that nothing is missed before it.
@@ -79,7 +79,7 @@ impl NetlinkEvents {
             None => false,
         };
         if !is_open {
-            self.0 = Changes::open().ok();
+            self.0 = NetlinkMonitor::open().ok();
             if self.0.is_none() {
                 sleep(POLL_INTERVAL).await;
             }

@@ -233,7 +233,7 @@ impl Renewer {
             }
             sealed.mark_unchanged();
             if issuer.is_some_and(|issuer| self.is_of_another(&issuer)) || self.key_was_exposed() {
-                renewal.ask(now(), &mut SystemRandom);
+                renewal.request_early(now(), &mut SystemRandom);
             }
             if renewal.due() <= now() {
                 if let Err(error) = self.renew().await {

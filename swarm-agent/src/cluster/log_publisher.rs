@@ -9,7 +9,7 @@ use swarm_agent_executor::{Container, Error, Event, Executor, LogLine};
 use swarm_core::{
     control::ControlError,
     id::{NodeId, ServiceId, TaskId},
-    output::LogSource,
+    logs::query::LogSource,
 };
 use swarm_proto::{
     client::{LogMessage, LogPublisher, LogSelector, LogSubscription, LogsClient},

@@ -246,7 +246,7 @@ impl NodeKey {
 
 #[cfg(test)]
 mod tests {
-    use swarm_core::lock::KeyId;
+    use swarm_core::autolock::KeyId;
 
     use super::*;
     use crate::testing::{self, FakeManager, keys};

@@ -1,5 +1,5 @@
 //! The WireGuard tunnels in which packets of encrypted networks travel to other nodes, and the
-//! rotation of their keys. `swarm_core::encryption` decides.
+//! rotation of their keys. `swarm_core::network_encryption` decides.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -9,13 +9,13 @@ use std::{
     time::Duration,
 };
 
-use swarm_agent_encryption::{Remote, Tunnel, TunnelError};
-use swarm_agent_net::{NetError, Netlink, tunnel::SECURE_NAME};
+use swarm_agent_encryption::{Tunnel, TunnelError, WireGuardPeer};
+use swarm_agent_net::{NetError, Netlink, vxlan::WIREGUARD_PREFIX};
 use swarm_core::{
     dispatch::Peer,
-    encryption::{Needs, Situation, Step, turn},
     id::NodeId,
     model::TunnelKey,
+    network_encryption::{Needs, RotationState, Step, turn},
 };
 use tokio::{
     sync::watch,
@@ -194,10 +194,11 @@ impl Encryption {
         }
         for (epoch, device) in &mut self.tunnels {
             let remotes = situation.needs.others.iter();
-            let remotes: Vec<Remote> = remotes.filter_map(|other| remote(other, *epoch)).collect();
-            device.tunnel.set_remotes(&remotes).await?;
+            let remotes: Vec<WireGuardPeer> =
+                remotes.filter_map(|other| remote(other, *epoch)).collect();
+            device.tunnel.set_peers(&remotes).await?;
         }
-        let ways = situation.ways().into_iter();
+        let ways = situation.epoch_by_peer().into_iter();
         let ways = ways.filter_map(|(node, epoch)| Some((node, self.tunnels.get(&epoch)?.ifindex)));
         let ways: BTreeMap<NodeId, u32> = ways.collect();
         if self.ways != ways {
@@ -207,10 +208,10 @@ impl Encryption {
         Ok(POLL_INTERVALS[usize::from(situation.is_settled())])
     }
 
-    async fn observe(&mut self, needs: Needs) -> Situation {
+    async fn observe(&mut self, needs: Needs) -> RotationState {
         let mut answered = BTreeSet::new();
         for epoch in self.tunnels.keys().copied().collect::<Vec<u64>>() {
-            let answering = match self.tunnels[&epoch].tunnel.answering().await {
+            let answering = match self.tunnels[&epoch].tunnel.live_peers().await {
                 Ok(answering) => answering,
                 Err(error) => {
                     warn!(%error, epoch, "cannot read a WireGuard tunnel; it is recreated if it is still needed");
@@ -226,12 +227,12 @@ impl Encryption {
         }
         let ages = self.tunnels.iter();
         let ages = ages.map(|(epoch, device)| (*epoch, device.at.elapsed()));
-        Situation {
+        RotationState {
             needs,
             own: ages.collect(),
-            answered,
+            handshakes: answered,
             period: self.settings.period,
-            is_asked: self.is_asked,
+            is_requested: self.is_asked,
         }
     }
 
@@ -239,7 +240,7 @@ impl Encryption {
         let turn = turn(epoch);
         let settings = &self.settings;
         let port = settings.port + u16::from(turn);
-        let name = format!("{SECURE_NAME}{turn}{}", settings.suffix);
+        let name = format!("{WIREGUARD_PREFIX}{turn}{}", settings.suffix);
         let tunnel = Tunnel::open(&name, port, self.key_file(epoch)).await?;
         let link = self.netlink.link_by_name(&name).await?;
         let link = link.ok_or(NetError::Vanished { object: name })?;
@@ -271,9 +272,9 @@ impl Encryption {
 }
 
 /// Another node in an epoch, if it has a key for it.
-fn remote(other: &Peer, epoch: u64) -> Option<Remote> {
+fn remote(other: &Peer, epoch: u64) -> Option<WireGuardPeer> {
     let key = other.tunnel_keys.iter().find(|key| key.epoch == epoch)?;
-    Some(Remote {
+    Some(WireGuardPeer {
         key: key.key.clone(),
         endpoint: SocketAddr::new(other.data_path_addr, key.port),
     })

@@ -13,7 +13,7 @@ use clap::{Args, value_parser};
 use sha2::{Digest as _, Sha256};
 use swarm_agent_datapath::{IngressHook, SnatRange};
 use swarm_agent_executor::{InsecureRegistry, Mirror, Proxies, Registries};
-use swarm_core::{model::Subnet, traffic};
+use swarm_core::{labels::traffic, model::Subnet};
 use swarm_proto::{client::LocalClient, tls};
 use tonic::transport::Channel;
 use tracing_subscriber::EnvFilter;
@@ -274,7 +274,7 @@ fn log_filter(text: &str) -> Result<String, tracing_subscriber::filter::ParseErr
 }
 
 fn size(text: &str) -> Result<u64, String> {
-    swarm_core::size::parse(text).map(i64::cast_unsigned)
+    swarm_core::byte_size::parse(text).map(i64::cast_unsigned)
 }
 
 impl Options {

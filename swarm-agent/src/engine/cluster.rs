@@ -17,10 +17,10 @@ use swarm_api::{
     system::events::Event,
 };
 use swarm_core::{
+    autolock::SecretKey,
     ca::join_token,
     control::{Code, ControlError, Preview},
     id::{FileId, NetworkId, NodeId, ServiceId},
-    lock::SecretKey,
     model::{
         CertificateIssuer, ClusterSpec, FileKind, FileSpec, Network, NetworkSpec, Node, NodeSpec,
         NodeTls, Role, Service, ServiceSpec, StoredFile, Task, Version,

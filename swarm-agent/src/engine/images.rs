@@ -28,7 +28,7 @@ use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 
 use super::LocalHost;
-use crate::{cluster::membership::failed, worker::spec::credentials};
+use crate::{cluster::membership::failed, worker::registry_auth::credentials};
 
 /// Messages about a pull that a slow client may be behind. Further ones wait.
 const BACKLOG: usize = 64;

@@ -2,7 +2,7 @@
 
 use std::{path::Path, time::Duration};
 
-use swarm_agent_datapath::{Counters, DataPath, DataPathError, fill::Fills};
+use swarm_agent_datapath::{Counters, DataPath, DataPathError, inspect::map_usage::UsageTable};
 use swarm_agent_engine_api::HostError;
 use swarm_api::system::metrics::{Kind, Metrics};
 use swarm_common::{maps::ServiceStats, verdict::DropReason};
@@ -73,7 +73,10 @@ pub(super) async fn add(member: &Member, metrics: &mut Metrics) -> Result<(), Ho
     Ok(())
 }
 
-fn read(bpffs: &Path, directory: &Directory) -> Result<(Counters, Fills, Backends), DataPathError> {
+fn read(
+    bpffs: &Path,
+    directory: &Directory,
+) -> Result<(Counters, UsageTable, Backends), DataPathError> {
     let observer = DataPath::attach_existing(bpffs)?;
     let counted = directory.counted(&observer)?.into_iter();
     let backends = counted.map(|((on, backend_be), stats)| {
@@ -86,7 +89,11 @@ fn read(bpffs: &Path, directory: &Directory) -> Result<(Counters, Fills, Backend
         ];
         (labels, stats)
     });
-    Ok((observer.counters()?, observer.fills()?, backends.collect()))
+    Ok((
+        observer.counters()?,
+        observer.map_usage()?,
+        backends.collect(),
+    ))
 }
 
 fn add_packets(counters: &Counters, metrics: &mut Metrics) {
@@ -147,7 +154,7 @@ fn add_services(backends: &Backends, metrics: &mut Metrics) {
     );
 }
 
-fn add_map_usage(fills: &Fills, metrics: &mut Metrics) {
+fn add_map_usage(fills: &UsageTable, metrics: &mut Metrics) {
     let label = |map: &str| [("map", map.to_owned())];
     metrics.add(
         Kind::Gauge,

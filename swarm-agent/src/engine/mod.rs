@@ -7,7 +7,6 @@ mod cluster;
 mod containers;
 mod images;
 mod local_host;
-pub(crate) mod manager_error;
 mod metrics;
 mod networks;
 mod swarm;

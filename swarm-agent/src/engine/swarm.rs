@@ -12,14 +12,15 @@ use swarm_api::{
     system::facts::{Membership, MembershipState},
 };
 use swarm_core::{
+    autolock::{InvalidUnlockKey, NOT_LOCKED, SecretKey},
     control::Code,
     id::NodeId,
-    lock::{InvalidUnlockKey, NOT_LOCKED, SecretKey},
 };
 use swarm_proto::client::Phase;
 use tokio::sync::mpsc;
 
-use super::{LocalHost, manager_error};
+use super::LocalHost;
+use crate::cluster::manager_process::failure;
 use crate::cluster::membership::failed;
 
 #[async_trait]
@@ -34,10 +35,10 @@ impl Swarm for LocalHost {
                     if manager.phase == Phase::Locked {
                         membership.state = MembershipState::Locked;
                     }
-                    membership.error = manager_error::of_running(options, manager);
+                    membership.error = failure::of_running(options, manager);
                 }
                 Err(error) if membership.error.is_empty() => {
-                    let reported = manager_error::of_ended(options);
+                    let reported = failure::of_ended(options);
                     membership.error = reported.unwrap_or_else(|| error.to_string());
                 }
                 // The supervisor knows why no manager runs.

@@ -4,11 +4,11 @@ use std::{fs, io, path::Path};
 
 use nix::sys::{sysinfo::sysinfo, utsname::uname};
 use sha2::{Digest, Sha256};
-use swarm_agent_datapath::{IngressHook, cards};
-use swarm_agent_net::sandbox::is_of_overlay;
+use swarm_agent_datapath::{IngressHook, xdp_nics};
+use swarm_agent_net::sandbox::is_overlay_interface;
 use swarm_api::system::facts;
 use swarm_core::{
-    level,
+    feature_level,
     model::{GenericResource, Labels, NodeDescription, NodeTls, Platform, Resources},
     time::Timestamp,
 };
@@ -72,7 +72,7 @@ impl HostFacts {
         Ok(Self {
             engine,
             started_at: swarm_proto::now(),
-            engine_labels: ingress_hook(options.ingress_hook, cards(options.ingress_hook)),
+            engine_labels: ingress_hook(options.ingress_hook, xdp_nics(options.ingress_hook)),
         })
     }
 
@@ -98,7 +98,7 @@ impl HostFacts {
             engine_labels: self.engine_labels.clone(),
             warnings: Vec::new(),
             tls,
-            feature_level: level::CURRENT,
+            feature_level: feature_level::CURRENT,
             held_ports: Vec::new(),
             tunnel_keys: Vec::new(),
             shutting_down: false,
@@ -108,7 +108,9 @@ impl HostFacts {
 
 /// Where packets for published ports are forwarded, and why. A driver that refuses the program is named in the node's warnings.
 fn ingress_hook(hook: IngressHook, cards: Vec<(String, String)>) -> Labels {
-    let cards = cards.into_iter().filter(|(name, _)| !is_of_overlay(name));
+    let cards = cards
+        .into_iter()
+        .filter(|(name, _)| !is_overlay_interface(name));
     let cards: Vec<_> = cards
         .map(|(name, driver)| format!("{name} ({driver})"))
         .collect();

@@ -8,14 +8,16 @@ use std::{
 
 use swarm_agent_net::{
     NetError, Netlink,
-    addr::{InterfaceAddress, Underlay},
-    link::{Framing, Link},
-    sandbox::is_of_overlay,
-    tunnel::SECURE_NAME,
+    netlink::{
+        addr::{InterfaceAddress, Underlay},
+        link::{Framing, Link},
+    },
+    sandbox::is_overlay_interface,
+    vxlan::WIREGUARD_PREFIX,
 };
 use swarm_core::{
     datapath::{HostNetwork, Nic},
-    model::LEAST_MTU,
+    model::MIN_UNDERLAY_MTU,
 };
 
 use super::route::{default_source, source_towards};
@@ -40,7 +42,9 @@ pub(crate) enum UnderlayError {
     )]
     Framing(String),
     /// Too little would be left for tasks.
-    #[error("interface {name} has an MTU of {mtu}, and traffic between tasks needs {LEAST_MTU}")]
+    #[error(
+        "interface {name} has an MTU of {mtu}, and traffic between tasks needs {MIN_UNDERLAY_MTU}"
+    )]
     MtuTooSmall {
         /// The interface.
         name: String,
@@ -132,7 +136,7 @@ fn usable(underlay: Underlay) -> Result<Underlay, UnderlayError> {
     if underlay.framing == Framing::Other {
         return Err(UnderlayError::Framing(name.clone()));
     }
-    if *mtu < LEAST_MTU {
+    if *mtu < MIN_UNDERLAY_MTU {
         let (name, mtu) = (name.clone(), *mtu);
         return Err(UnderlayError::MtuTooSmall { name, mtu });
     }
@@ -153,7 +157,11 @@ pub(crate) async fn read(netlink: &Netlink, own: IpAddr) -> Result<HostNetwork, 
 }
 
 fn classify(links: &[Link], addresses: &[InterfaceAddress], own: IpAddr) -> HostNetwork {
-    let outside = || links.iter().filter(|link| !is_of_overlay(&link.name));
+    let outside = || {
+        links
+            .iter()
+            .filter(|link| !is_overlay_interface(&link.name))
+    };
     let on = |link: &Link| {
         let index = link.index;
         let of_link = addresses.iter().filter(move |found| found.ifindex == index);
@@ -162,7 +170,7 @@ fn classify(links: &[Link], addresses: &[InterfaceAddress], own: IpAddr) -> Host
     let reachable = |ip: &IpAddr| ip.is_ipv4() && !ip.is_loopback();
     // Linux replies to ARP through a macvlan and its parent alike, so other nodes may send to either.
     let own_links = links.iter().filter(|link| on(link).any(|ip| ip == own));
-    let own_wires: Vec<u32> = own_links.map(|link| link.wire).collect();
+    let own_wires: Vec<u32> = own_links.map(|link| link.lower_index).collect();
     let nic = |link: &Link| Nic {
         ifindex: link.index,
         address: on(link).find_map(|ip| match ip {
@@ -171,8 +179,8 @@ fn classify(links: &[Link], addresses: &[InterfaceAddress], own: IpAddr) -> Host
         }),
         mtu: link.mtu,
         has_ethernet: link.framing == Framing::Ethernet,
-        is_secure: link.name.starts_with(SECURE_NAME),
-        is_apart: !own_wires.contains(&link.wire)
+        is_secure: link.name.starts_with(WIREGUARD_PREFIX),
+        is_apart: !own_wires.contains(&link.lower_index)
             && (link.is_virtual || is_elsewhere(link, addresses, own)),
     };
     let receives =
@@ -192,7 +200,7 @@ fn is_elsewhere(link: &Link, addresses: &[InterfaceAddress], own: IpAddr) -> boo
     // Packets for an address that belongs to no subnet, such as one on a dummy interface, may come through any interface.
     is_in_subnet(addresses, own)
         && of_link.peek().is_some()
-        && !of_link.any(|found| found.is_beside(own))
+        && !of_link.any(|found| found.shares_subnet_with(own))
 }
 
 /// Whether other hosts share a subnet with this address of the host.
@@ -217,7 +225,7 @@ mod tests {
             is_virtual: false,
             is_veth: false,
             peer_index: None,
-            wire: index,
+            lower_index: index,
         }
     }
 

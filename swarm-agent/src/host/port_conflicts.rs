@@ -5,13 +5,13 @@ use std::{collections::BTreeSet, time::Duration};
 
 use swarm_agent_net::{
     NetError,
-    sockets::{Receiving, Sockets},
+    netlink::sock_diag::{ListeningPorts, Sockets},
     sysctl,
 };
 use swarm_common::notices;
 use swarm_core::{
     model::{HeldPort, Protocol},
-    worker::HeldPortReports,
+    worker::HostPortReporter,
 };
 use swarm_proto::now;
 use tokio::{sync::watch, time::sleep};
@@ -31,7 +31,7 @@ pub(crate) async fn follow() -> watch::Receiver<Vec<HeldPort>> {
             return ports;
         }
     };
-    let mut reports = HeldPortReports::default();
+    let mut reports = HostPortReporter::default();
     // The first message of the node to a manager contains the ports, so they must be known before this function returns.
     poll(&sockets, &mut reports, &reported).await;
     tokio::spawn(async move {
@@ -45,12 +45,12 @@ pub(crate) async fn follow() -> watch::Receiver<Vec<HeldPort>> {
 
 async fn poll(
     sockets: &Sockets,
-    reports: &mut HeldPortReports,
+    reports: &mut HostPortReporter,
     reported: &watch::Sender<Vec<HeldPort>>,
 ) {
     match bound(sockets).await {
         Ok(bound) => {
-            if let Some(ports) = reports.look(&bound, now()) {
+            if let Some(ports) = reports.observe(&bound, now()) {
                 info!(ports = ports.len(), "ports of this host's processes");
                 reported.send_replace(ports);
             }
@@ -61,7 +61,7 @@ async fn poll(
 
 async fn bound(sockets: &Sockets) -> Result<BTreeSet<HeldPort>, NetError> {
     let outgoing = first_outgoing_port(&sysctl::read("net.ipv4.ip_local_port_range")?);
-    Ok(of_servers(&sockets.receiving().await?, outgoing))
+    Ok(of_servers(&sockets.listening_ports().await?, outgoing))
 }
 
 /// The first port that the kernel gives to sockets whose process asks for none.
@@ -72,7 +72,7 @@ fn first_outgoing_port(range: &str) -> u16 {
 
 /// Selects the ports that belong to a service of the host. A UDP socket with a port that the kernel has chosen belongs to a client,
 /// and closes after the reply.
-fn of_servers(receiving: &Receiving, first_outgoing: u16) -> BTreeSet<HeldPort> {
+fn of_servers(receiving: &ListeningPorts, first_outgoing: u16) -> BTreeSet<HeldPort> {
     let bound = |protocol| {
         move |port: &u16| HeldPort {
             port: *port,
@@ -92,7 +92,7 @@ mod tests {
 
     #[test]
     fn the_ports_of_udp_clients_are_no_conflicts() {
-        let receiving = Receiving {
+        let receiving = ListeningPorts {
             tcp: [22, 40_000].into(),
             udp: [53, 40_001].into(),
         };

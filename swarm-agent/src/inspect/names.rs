@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use swarm_agent_datapath::{
     DataPathError, Observer,
-    tables::{Published, Services},
+    maps::tables::{Published, Services},
 };
 use swarm_common::{
     Addr,

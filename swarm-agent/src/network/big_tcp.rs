@@ -3,13 +3,13 @@
 
 use std::net::IpAddr;
 
-use swarm_agent_datapath::longest_send;
-use swarm_agent_net::{Changes, NetError, Netlink, Sandboxes};
+use swarm_agent_datapath::gso_max_size;
+use swarm_agent_net::{NetError, Netlink, NetlinkMonitor, Sandboxes};
 use tracing::{debug, info, warn};
 
 /// Follows the interface for packets between nodes, whose offloads an operator may change at any time.
 pub(crate) async fn follow(netlink: Netlink, sandboxes: Sandboxes, own: IpAddr) {
-    let mut changes = match Changes::open() {
+    let mut changes = match NetlinkMonitor::open() {
         Ok(changes) => changes,
         Err(error) => {
             return warn!(%error, "cannot subscribe to netlink events; tasks keep the default GSO size");
@@ -28,8 +28,8 @@ pub(crate) async fn follow(netlink: Netlink, sandboxes: Sandboxes, own: IpAddr) 
 
 async fn adapt(netlink: &Netlink, sandboxes: &Sandboxes, own: IpAddr) -> Result<(), NetError> {
     let underlay = netlink.underlay(own).await?;
-    let bytes = longest_send(&underlay.name);
-    if sandboxes.limit_sends(bytes).await? {
+    let bytes = gso_max_size(&underlay.name);
+    if sandboxes.set_gso_max_size(bytes).await? {
         info!(bytes, interface = underlay.name, "GSO size of tasks");
     }
     Ok(())

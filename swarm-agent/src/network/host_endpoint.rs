@@ -8,7 +8,7 @@ use std::{
 };
 
 use swarm_agent_net::{
-    Changes, Netlink,
+    Netlink, NetlinkMonitor,
     host_pair::{self, HostPair, HostPairIndexes},
 };
 use swarm_core::datapath::{LocalInterface, Owner, host_interface};
@@ -94,7 +94,7 @@ impl Network {
             plane: self.plane.clone(),
             address: self.host_address.clone(),
         };
-        let changes = Changes::open()?;
+        let changes = NetlinkMonitor::open()?;
         let indexes = keeper.connect().await?;
         Ok(Some(HostEndpoint {
             spec,
@@ -135,7 +135,7 @@ impl Keeper {
         Ok(indexes)
     }
 
-    async fn run(self, mut indexes: HostPairIndexes, mut changes: Changes) {
+    async fn run(self, mut indexes: HostPairIndexes, mut changes: NetlinkMonitor) {
         loop {
             self.until_damaged(indexes, &mut changes).await;
             warn!(
@@ -157,7 +157,7 @@ impl Keeper {
     }
 
     /// Keeps the routes as long as the interface is intact.
-    async fn until_damaged(&self, indexes: HostPairIndexes, changes: &mut Changes) {
+    async fn until_damaged(&self, indexes: HostPairIndexes, changes: &mut NetlinkMonitor) {
         let (netlink, pair) = (&self.netlink, self.pair());
         let (gateway, node) = (self.spec.interface.gateway, self.spec.node);
         loop {

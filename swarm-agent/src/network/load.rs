@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, net::IpAddr, sync::Arc};
 
 use swarm_agent_datapath::{AttachMode, DataPath, DataPathConfig};
-use swarm_agent_net::{NetError, addr::Underlay, host_pair, netns::current_cookie, tunnel};
+use swarm_agent_net::{NetError, host_pair, netlink::addr::Underlay, netns::current_cookie, vxlan};
 use swarm_common::{Addr, config::Config};
 use swarm_core::{
     datapath::{HostNetwork, LocalFacts, container_mtu},
@@ -150,7 +150,7 @@ impl Network {
 
     /// Removes the VXLAN and WireGuard devices. Returns why that failed.
     pub(super) async fn remove_tunnels(&self) -> Option<String> {
-        let error = tunnel::remove(&self.netlink).await.err()?;
+        let error = vxlan::remove(&self.netlink).await.err()?;
         Some(format!("the tunnel devices: {error}"))
     }
 }

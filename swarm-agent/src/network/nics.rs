@@ -3,8 +3,8 @@
 
 use std::{net::IpAddr, time::Duration};
 
-use swarm_agent_datapath::allow_questions;
-use swarm_agent_net::{Changes, Netlink};
+use swarm_agent_datapath::enable_fib_lookup;
+use swarm_agent_net::{Netlink, NetlinkMonitor};
 use swarm_core::datapath::HostNetwork;
 use tokio::time::{sleep, timeout};
 use tracing::{info, warn};
@@ -19,7 +19,7 @@ const RETRY: Duration = Duration::from_secs(1);
 pub(crate) async fn follow(netlink: Netlink, plane: DataPlane, own: IpAddr, advertised: IpAddr) {
     let mut watcher = Watcher::new(plane, advertised);
     loop {
-        match Changes::open() {
+        match NetlinkMonitor::open() {
             Ok(changes) => {
                 if watcher.follow(&netlink, own, changes).await.is_err() {
                     return;
@@ -57,10 +57,10 @@ impl Watcher {
         &mut self,
         netlink: &Netlink,
         own: IpAddr,
-        mut changes: Changes,
+        mut changes: NetlinkMonitor,
     ) -> Result<(), DataPlaneError> {
         loop {
-            allow_questions();
+            enable_fib_lookup();
             let updated = match interfaces::read(netlink, own).await {
                 Ok(network) => self.update(network).await,
                 Err(error) => Err(DataPlaneError::Kernel(error.to_string())),

@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use swarm_agent_net::addr::Underlay;
+use swarm_agent_net::netlink::addr::Underlay;
 use swarm_core::{datapath::Owner, dispatch::Assignments};
 
 use super::{Network, NetworkError, datapath::DataPlaneError, load::Loaded, lock};

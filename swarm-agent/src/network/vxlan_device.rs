@@ -1,13 +1,13 @@
 //! The node's VXLAN device, with which the kernel applies GRO to the packets of other nodes.
 
-use swarm_agent_net::{Netlink, tunnel};
+use swarm_agent_net::{Netlink, vxlan};
 use tracing::{info, warn};
 
 use crate::network::datapath::DataPlane;
 
 /// Creates the interface and returns its index. Without it the node works, but bulk transfers take more CPU time.
 pub(crate) async fn create(netlink: &Netlink, port: u16) -> Option<u32> {
-    let made = tunnel::ensure(netlink, port).await;
+    let made = vxlan::ensure(netlink, port).await;
     made.inspect_err(|error| {
         warn!(%error, "cannot create the VXLAN device; bulk transfers between nodes are slower, and tunnels of tasks do not work");
     })
@@ -26,7 +26,7 @@ pub(crate) async fn follow(netlink: Netlink, plane: DataPlane, ifindex: u32) {
     loop {
         let wanted = *gro.borrow_and_update();
         if let Some(active) = wanted {
-            match tunnel::set_active(&netlink, active).await {
+            match vxlan::set_active(&netlink, active).await {
                 Ok(()) => info!(active, "GRO for VXLAN"),
                 Err(error) => warn!(%error, "cannot set the VXLAN device up or down"),
             }

@@ -8,6 +8,7 @@ mod adoption;
 mod names;
 mod notifications;
 mod persist;
+pub(crate) mod registry_auth;
 mod runner;
 mod shutdown;
 pub(crate) mod spec;
@@ -20,11 +21,13 @@ use std::{collections::BTreeMap, net::Ipv4Addr, path::PathBuf, sync::Arc, time::
 use persist::Persister;
 use shutdown::Shutdown;
 use swarm_agent_executor::{Container, Executor};
-use swarm_agent_net::{dns::SharedNames, sockets::abort_connections};
+use swarm_agent_net::{dns::SharedNames, netlink::sock_diag::abort_connections};
 pub(crate) use swarm_agent_session::WorkerCommand as Command;
 use swarm_core::{
     datapath::{self, Owner},
-    dispatch::{self, Assignment, AssignmentKey, Assignments, Delta, Heard, Notice},
+    dispatch::{
+        self, Assignment, AssignmentKey, Assignments, Delta, Notification, PeerNotifications,
+    },
     id::TaskId,
     model::{NodeDescription, Task, TaskState},
 };
@@ -104,13 +107,13 @@ pub(crate) struct Worker {
     reports: mpsc::UnboundedSender<Report>,
     session: Option<mpsc::UnboundedSender<AgentEvent>>,
     /// The tasks of this node that have ended without the managers' knowledge.
-    notice: watch::Sender<Notice>,
+    notice: watch::Sender<Notification>,
     /// Those of other nodes.
-    heard: Heard,
+    heard: PeerNotifications,
     /// Exchanges both with the other nodes.
     _exchange: AbortOnDropHandle<()>,
     started: Instant,
-    shortcuts: datapath::Shortcuts,
+    shortcuts: datapath::SocketLbBackends,
     /// The sweep that is under way, or was last.
     sweep: Option<AbortOnDropHandle<()>>,
     /// Notified when the last runner has ended.
@@ -146,10 +149,10 @@ impl Worker {
             reports,
             session: None,
             notice,
-            heard: Heard::default(),
+            heard: PeerNotifications::default(),
             _exchange: AbortOnDropHandle::new(tokio::spawn(exchange)),
             started: Instant::now(),
-            shortcuts: datapath::Shortcuts::default(),
+            shortcuts: datapath::SocketLbBackends::default(),
             sweep: None,
             clearing: None,
             shutdown: None,
@@ -305,7 +308,9 @@ impl Worker {
     ) {
         let (mut has_changed, uptime) = (false, self.started.elapsed());
         for (sender, tasks) in notifications {
-            has_changed |= self.heard.hear(&self.assignments, sender, &tasks, uptime);
+            has_changed |= self
+                .heard
+                .receive(&self.assignments, sender, &tasks, uptime);
         }
         if has_changed {
             self.follow().await;
@@ -367,7 +372,7 @@ impl Worker {
         let is_ending = |task: &LocalTask| self.shutdown.is_some() || is_finished(task);
         let has_ended = |task: &TaskId| self.local.get(task).is_some_and(is_ending);
         self.notice
-            .send_replace(Notice::of(&self.assignments, has_ended));
+            .send_replace(Notification::of(&self.assignments, has_ended));
         dispatch::withdraw(&self.assignments, |task| {
             has_ended(task) || self.heard.has_ended(task)
         })

@@ -9,9 +9,9 @@ use std::{
 };
 
 use swarm_agent_executor::ContainerId;
-use swarm_agent_net::{
-    dns::{NameTable, NetworkNames, Servers},
-    files::{self, ResolvConf},
+use swarm_agent_net::dns::{
+    NameTable, NetworkNames, Servers,
+    etc_files::{self, ResolvConf},
 };
 use swarm_core::{
     allocator::LocalNetwork,
@@ -60,10 +60,10 @@ impl HostNames {
         };
         let hosts = if on_host {
             // The first line with a name wins.
-            files::host_lines(&extra_hosts(&spec.hosts, Ipv4Addr::LOCALHOST)) + &self.hosts
+            etc_files::host_lines(&extra_hosts(&spec.hosts, Ipv4Addr::LOCALHOST)) + &self.hosts
         } else {
             let gateway = LocalNetwork::DEFAULT.gateway;
-            files::hosts(&hostname, own, &extra_hosts(&spec.hosts, gateway))
+            etc_files::hosts(&hostname, own, &extra_hosts(&spec.hosts, gateway))
         };
         let dns = &spec.dns;
         let mut resolv_conf =

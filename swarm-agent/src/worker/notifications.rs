@@ -12,7 +12,7 @@ use futures::future::OptionFuture;
 use swarm_agent_net::host_pair;
 use swarm_common::notices::PORT;
 use swarm_core::{
-    dispatch::Notice,
+    dispatch::Notification,
     id::{ID_LEN, TaskId},
 };
 use tokio::{
@@ -37,7 +37,7 @@ pub(super) type Received = (Ipv4Addr, Vec<TaskId>);
 /// Exchanges notifications at the host's address on the ingress network, whichever that is.
 pub(super) async fn run(
     mut address: watch::Receiver<Option<Ipv4Addr>>,
-    own: watch::Receiver<Notice>,
+    own: watch::Receiver<Notification>,
     received: mpsc::Sender<Received>,
 ) {
     loop {
@@ -58,7 +58,7 @@ pub(super) async fn run(
 
 async fn exchange(
     address: Ipv4Addr,
-    own: watch::Receiver<Notice>,
+    own: watch::Receiver<Notification>,
     received: &mpsc::Sender<Received>,
 ) {
     let served = async {
@@ -75,7 +75,7 @@ async fn exchange(
     }
 }
 
-async fn send(socket: &UdpSocket, mut own: watch::Receiver<Notice>) {
+async fn send(socket: &UdpSocket, mut own: watch::Receiver<Notification>) {
     while own
         .wait_for(|notice| !notice.tasks.is_empty())
         .await

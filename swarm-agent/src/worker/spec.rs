@@ -1,26 +1,20 @@
 //! The container of a task: what the managers describe, completed with what only this node knows.
 
-use std::{net::Ipv4Addr, path::PathBuf};
+use std::path::PathBuf;
 
-use base64::{Engine as _, engine::general_purpose::URL_SAFE, prelude::BASE64_STANDARD};
-use swarm_agent_executor::{ContainerFile, ContainerSetup, PullRequest, RegistryCredentials};
-pub(crate) use swarm_core::worker::uses_host_network;
+use swarm_agent_executor::{ContainerFile, ContainerSetup, PullRequest};
 use swarm_core::{
-    allocator::LocalNetwork,
     dispatch::{Assignment, AssignmentKey, Assignments},
-    expansion::Context,
     id::FileId,
     model::{self, NodeDescription, Task},
+    spec_templates::Context,
+    worker::uses_host_network,
 };
 
-use super::names::NameFiles;
+use super::{names::NameFiles, registry_auth::credentials};
 
 /// Container label that names the task; the agent finds its containers by it after a restart.
 pub(crate) use swarm_api::container::TASK_ID_LABEL as TASK_LABEL;
-/// Gateway of the node-local network of tasks that are on no overlay.
-pub(crate) const LOCAL_GATEWAY: Ipv4Addr = LocalNetwork::DEFAULT.gateway;
-/// Prefix length of that network.
-pub(crate) const LOCAL_PREFIX_LEN: u8 = LocalNetwork::DEFAULT.subnet.prefix_len;
 
 /// The container of a task in the network namespace at `netns`.
 pub(crate) fn container_spec(task: &Task, netns: PathBuf, names: NameFiles) -> ContainerSetup {
@@ -109,32 +103,6 @@ fn labels(task: &Task) -> [(String, String); 6] {
     .map(|(name, value)| (name.to_owned(), value))
 }
 
-/// Decodes what the docker client sends as X-Registry-Auth; without a user name or a token the registry is asked anonymously.
-pub(crate) fn credentials(encoded: &str) -> Option<RegistryCredentials> {
-    let bytes = URL_SAFE
-        .decode(encoded)
-        .or_else(|_| BASE64_STANDARD.decode(encoded))
-        .ok()?;
-    let fields: serde_json::Value = serde_json::from_slice(&bytes).ok()?;
-    // Go reads names in any capitals, and clients rely on it.
-    let text = |name: &str| {
-        let mut fields = fields.as_object()?.iter();
-        let (_, value) = fields.find(|(field, _)| field.eq_ignore_ascii_case(name))?;
-        value
-            .as_str()
-            .filter(|text| !text.is_empty())
-            .map(str::to_owned)
-    };
-    if let Some(token) = text("registrytoken") {
-        return Some(RegistryCredentials::AccessToken(token));
-    }
-    if let Some(token) = text("identitytoken") {
-        return Some(RegistryCredentials::IdentityToken(token));
-    }
-    let password = text("password").unwrap_or_default();
-    Some(RegistryCredentials::of_user(text("username")?, password))
-}
-
 #[cfg(test)]
 mod tests {
     use swarm_core::{
@@ -216,18 +184,5 @@ mod tests {
             log_driver: None,
             generic_resources: Vec::new(),
         }
-    }
-
-    #[test]
-    fn tokens_go_before_the_password() {
-        let sent = |json: &str| credentials(&URL_SAFE.encode(json));
-        let token = Some(RegistryCredentials::IdentityToken("t".to_owned()));
-        assert_eq!(sent(r#"{"username":"u","identitytoken":"t"}"#), token);
-        assert_eq!(sent(r#"{"IdentityToken":"t"}"#), token);
-        let user = sent(r#"{"Username":"u","Password":"p","identitytoken":""}"#).unwrap();
-        assert_eq!(user, RegistryCredentials::of_user("u".into(), "p".into()));
-        let access = Some(RegistryCredentials::AccessToken("a".to_owned()));
-        assert_eq!(sent(r#"{"identitytoken":"t","registrytoken":"a"}"#), access);
-        assert_eq!(sent("{}"), None);
     }
 }

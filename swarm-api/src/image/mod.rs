@@ -7,7 +7,7 @@ pub mod pull;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use swarm_core::{
-    image::ImageReference,
+    image_reference::ImageReference,
     model::{Labels, Platform},
     time::Timestamp,
 };

@@ -1,6 +1,6 @@
 //! The messages that the engine sends while it pulls an image.
 
-use swarm_core::image::ImageReference;
+use swarm_core::image_reference::ImageReference;
 use swarm_derive::docker;
 
 /// What happens to a layer of an image that is being pulled.

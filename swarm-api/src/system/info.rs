@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
-use swarm_core::{logs::drivers, time::Timestamp};
+use swarm_core::{logs::driver::drivers, time::Timestamp};
 
 use crate::{
     container::runtime_name,

@@ -1,7 +1,7 @@
 //! Plans the data path of one node: computes the content of every map from the node's assignments and its interfaces.
 //!
 //! Endpoints of this node are taken from its interfaces instead of its assignments. So they are reachable before the managers have
-//! told other nodes about them, and never point at a removed interface.
+//! advertised them to other nodes, and never point at a removed interface.
 
 use alloc::{
     collections::{BTreeMap, BTreeSet},
@@ -63,7 +63,7 @@ pub struct DesiredMaps {
 }
 
 impl DesiredMaps {
-    /// Whether this node's kernel may merge what arrives through the tunnel: all others mark what must stay as it is.
+    /// Whether this node's kernel may use GRO for VXLAN: all peers mark the packets that must not be merged.
     pub fn may_merge(&self) -> bool {
         let mut peers = self.peers.values();
         peers.all(|peer| peer.flags & PEER_MERGES != 0)
@@ -81,16 +81,16 @@ pub struct LocalFacts {
     pub interfaces: Vec<LocalInterface>,
     /// The interface that encrypts what is sent to each other node.
     pub secure: BTreeMap<NodeId, u32>,
-    /// The only sources that reach published ports on this node. `None`: everybody that their services allow.
+    /// The only sources that reach published ports on this node. `None`: every source that their services allow.
     pub allowed_sources: Option<Vec<Subnet>>,
 }
 
 /// The host's network outside the overlay.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct HostNetwork {
-    /// The addresses on which published ports answer, with the indexes of their interfaces.
+    /// The addresses on which published ports are reachable, with the indexes of their interfaces.
     pub addresses: Vec<(IpAddr, u32)>,
-    /// The interfaces through which clients and other nodes may speak to this one.
+    /// The interfaces through which clients and other nodes reach this one.
     pub nics: Vec<Nic>,
 }
 
@@ -101,7 +101,7 @@ pub struct Nic {
     pub ifindex: u32,
     /// Its first address.
     pub address: Option<Ipv4Addr>,
-    /// Longest IP packet that it takes.
+    /// Its MTU.
     pub mtu: u32,
     /// Whether packets have an Ethernet header. Those of most VPNs have none.
     pub has_ethernet: bool,

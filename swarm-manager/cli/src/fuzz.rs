@@ -59,7 +59,7 @@ pub fn flag_values(bytes: &[u8]) {
         shell::split(text),
         ulimit::parse(text),
     ));
-    drop(swarm_core::size::parse(text));
+    drop(swarm_core::byte_size::parse(text));
     drop(since::parse(text, Timestamp::UNIX_EPOCH, &TimeZone::UTC));
     let row = serde_json::json!({"Name": "wé b", "Ports": [80, 443], "Labels": {"a": "b"}});
     drop(Template::parse(text).and_then(|format| format.execute(&row, Mode::Strict)));

@@ -8,12 +8,11 @@ mod record;
 use std::net::IpAddr;
 
 use hickory_proto::op::Message;
-use swarm_agent_net::{
-    dns::{self, Decision, NameTable, NetworkNames, Transport},
-    files::ResolvConf,
+use swarm_agent_net::dns::{
+    self, Decision, NameTable, NetworkNames, Transport, etc_files::ResolvConf,
 };
 use swarm_api::{filters::Filters, swarm::service_spec::ServiceSpec};
-use swarm_core::{constraint::Constraint, expansion, image::ImageReference, model};
+use swarm_core::{constraint::Constraint, image_reference::ImageReference, model, spec_templates};
 
 /// The body of `POST /services/create`, and the small languages of other requests. A specification
 /// that was accepted is accepted again as `inspect` shows it, because updates send it back.
@@ -83,11 +82,11 @@ pub fn template(input: &[u8]) {
     spec.annotations.labels = [("a".to_owned(), "b c".to_owned())].into();
     let text = String::from_utf8_lossy(input);
     spec.task.container.env = vec![format!("A={text}")];
-    let expanded = expansion::example(&spec);
+    let expanded = spec_templates::example(&spec);
     if !text.contains("{{") {
         assert_eq!(expanded, Ok(spec.task.container));
     }
-    drop(expansion::check_file(&input.to_vec().into()));
+    drop(spec_templates::check_file(&input.to_vec().into()));
 }
 
 #[cfg(test)]

@@ -19,7 +19,7 @@ use swarm_testkit::{
     netns::{offload, run},
     wait,
 };
-use swarm_tests_netns::{CONVERGED_AT_MOST, PUBLISHED, Swarm, Task, page};
+use swarm_tests_netns::{CONVERGE_TIMEOUT, PUBLISHED, Swarm, Task, page};
 
 /// A command that runs until it is dropped, with its output in a file.
 struct Running {
@@ -29,7 +29,7 @@ struct Running {
 
 impl Running {
     fn start(swarm: &Swarm, command: &mut Command) -> Self {
-        let output = swarm.lab.folder().join("output");
+        let output = swarm.lab.directory().join("output");
         let file = File::create(&output).unwrap();
         let child = command
             .stderr(file.try_clone().unwrap())
@@ -49,7 +49,7 @@ impl Running {
 
     /// Waits until the output has all of these texts.
     fn until(&self, wanted: &[&str]) -> String {
-        wait::until(&format!("{wanted:?}"), CONVERGED_AT_MOST, || {
+        wait::until(&format!("{wanted:?}"), CONVERGE_TIMEOUT, || {
             let text = fs::read_to_string(&self.output)?;
             ensure!(wanted.iter().all(|part| text.contains(part)), "{text}");
             Ok(text)
@@ -106,7 +106,7 @@ fn a_trace_explains_decisions_and_keeps_to_its_program_and_network() {
     trace.until(&[&format!("> {own}: "), ":80 web.", "table selects backend"]);
     // The programs were replaced since this connection began.
     earlier.write_all(b"GET / HTTP/1.0\r\n\r\n").unwrap();
-    earlier.set_read_timeout(Some(CONVERGED_AT_MOST)).unwrap();
+    earlier.set_read_timeout(Some(CONVERGE_TIMEOUT)).unwrap();
     assert!(
         std::io::read_to_string(earlier)
             .unwrap()
@@ -123,7 +123,7 @@ fn the_agent_ends_the_reports_for_a_trace_that_was_killed_and_the_manager_logs_r
     let traced: Array<_, Traced> = map.try_into().unwrap();
     let is_on = || traced.get(&0, 0).unwrap().wanted != 0;
     let trace = Running::datapath(&swarm, "trace", &[]);
-    wait::until_true("the trace to begin", CONVERGED_AT_MOST, is_on).unwrap();
+    wait::until_true("the trace to begin", CONVERGE_TIMEOUT, is_on).unwrap();
     drop(trace);
 
     let image = swarm.lab.web_image();
@@ -133,7 +133,7 @@ fn the_agent_ends_the_reports_for_a_trace_that_was_killed_and_the_manager_logs_r
     let mut refusals = log.lines().filter(|line| line.contains("is refused"));
     assert!(refusals.any(|line| line.contains("2377")), "{log}");
 
-    wait::until_true("the reports to end", 2 * CONVERGED_AT_MOST, || !is_on()).unwrap();
+    wait::until_true("the reports to end", 2 * CONVERGE_TIMEOUT, || !is_on()).unwrap();
 }
 
 #[test]
@@ -194,7 +194,7 @@ fn top_shows_which_task_is_slow_to_accept() {
         reached.insert(tasks[0].netns().run(|| page(vip)).unwrap().hostname);
     }
     let [quick, slow] =
-        [0, 1].map(|one| wait::until("a row", CONVERGED_AT_MOST, || slowest(&tasks[one])).unwrap());
+        [0, 1].map(|one| wait::until("a row", CONVERGE_TIMEOUT, || slowest(&tasks[one])).unwrap());
     assert!(quick < 20.0 && slow > 20.0, "{}", top.until(&[]));
 }
 
@@ -228,7 +228,7 @@ fn command(swarm: &Swarm, line: &str) -> Option<Command> {
         ["bpftool" | "tcpdump", _, ..] => (host.netns().command("sh"), &["-c", &exec][..]),
         _ => return None,
     };
-    command.args(rest).current_dir(swarm.lab.folder());
+    command.args(rest).current_dir(swarm.lab.directory());
     Some(command)
 }
 
@@ -254,9 +254,9 @@ fn every_command_of_the_debugging_guide_works() {
     assert!(commands.len() > 20, "{commands:?}");
     for (line, mut command) in commands {
         let mut running = Running::start(&swarm, &mut command);
-        wait::until(line, CONVERGED_AT_MOST, || {
+        wait::until(line, CONVERGE_TIMEOUT, || {
             let text = running.until(&[]);
-            let file = fs::metadata(swarm.lab.folder().join("FILE"));
+            let file = fs::metadata(swarm.lab.directory().join("FILE"));
             let captures = line.contains("--write") && file.is_ok_and(|file| file.len() > 0);
             let has_begun = captures || BEGUN.iter().any(|first| text.contains(first));
             ensure!(

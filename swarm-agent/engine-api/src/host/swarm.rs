@@ -6,8 +6,8 @@ use async_trait::async_trait;
 use axum::body::Bytes;
 use swarm_api::{swarm::address::InterfaceAddress, system::facts::Membership};
 use swarm_core::{
+    autolock::SecretKey,
     id::NodeId,
-    lock::SecretKey,
     model::{Availability, ClusterSpec, Subnet},
 };
 use tokio::sync::mpsc;

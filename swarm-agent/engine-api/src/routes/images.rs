@@ -20,7 +20,7 @@ use swarm_api::{
     system::events::Event,
     unsupported_routes,
 };
-use swarm_core::image::ImageReference;
+use swarm_core::image_reference::ImageReference;
 
 use crate::{
     Api, Containers, Images, PullEvent,

@@ -27,7 +27,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use futures::StreamExt;
 use futures::stream::BoxStream;
-use swarm_core::logs::LogPlan;
+use swarm_core::logs::driver::LogPlan;
 use swarm_core::model::Ulimit;
 use swarm_core::worker::Health;
 use tokio::sync::{broadcast, watch};

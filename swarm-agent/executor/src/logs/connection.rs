@@ -7,7 +7,7 @@ use std::os::unix::net::UnixStream;
 use std::time::{Duration, Instant};
 
 use nix::sys::socket::{self, AddressFamily, SockFlag, SockType, UnixAddr};
-use swarm_core::logs::SyslogTls;
+use swarm_core::logs::driver::SyslogTls;
 
 use super::tls::Session;
 

@@ -7,7 +7,7 @@ use std::os::unix::net::UnixDatagram;
 use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
-use swarm_core::logs::{LogPlan, LogTarget, SyslogFormat};
+use swarm_core::logs::driver::{LogPlan, LogTarget, SyslogFormat};
 use swarm_core::model::LogDriver;
 
 use super::connection::{Connection, IO_TIMEOUT};

@@ -25,7 +25,7 @@ pub(crate) mod writer;
 use std::collections::BTreeMap;
 
 use futures::stream::BoxStream;
-pub use swarm_core::output::{LogQuery, LogSource};
+pub use swarm_core::logs::query::{LogQuery, LogSource};
 
 use crate::{Error, Timestamp};
 

@@ -14,7 +14,7 @@ use std::process::ExitCode;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::sys::signal::{SigSet, Signal};
 use serde::{Deserialize, Serialize};
-use swarm_core::logs::LogTarget;
+use swarm_core::logs::driver::LogTarget;
 
 use super::LogSource;
 use super::forward::{Forward, Origin};
@@ -39,7 +39,7 @@ pub(crate) struct LogShimConfig {
     pub(crate) rotation: LogRotation,
     pub(crate) target: LogTarget,
     pub(crate) origin: Origin,
-    /// These three are as in [`swarm_core::logs::LogPlan`].
+    /// These three are as in [`swarm_core::logs::driver::LogPlan`].
     #[serde(default)]
     pub(crate) compress: bool,
     #[serde(default)]

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{PrivateKeyDer, ServerName};
 use rustls::{ClientConfig, ClientConnection, RootCertStore};
-use swarm_core::logs::SyslogTls;
+use swarm_core::logs::driver::SyslogTls;
 
 use super::connection::IO_TIMEOUT;
 use crate::tls::Verifier;

@@ -12,7 +12,7 @@ use std::{
 
 use anyhow::{Context as _, bail};
 use nix::time::{ClockId, clock_gettime};
-use swarm_agent_datapath::steps::Watch;
+use swarm_agent_datapath::inspect::trace::Watch;
 use swarm_common::{
     maps::{FRAME_BYTES, Frame, Traced},
     verdict::Program,

@@ -4,8 +4,8 @@ use std::{collections::BTreeMap, fmt::Write as _};
 
 use swarm_agent_datapath::{
     DataPathError,
-    connections::{Connection, End, Kind, State},
-    tables::Published,
+    inspect::connections::{Address, Connection, Kind, State},
+    maps::tables::Published,
 };
 use swarm_api::traffic::{Changes, Connection as Row};
 
@@ -34,13 +34,13 @@ impl Seen {
         ports: &'a Ports,
     ) -> Option<&'a ServiceOn> {
         match one.kind {
-            Kind::Virtual => self.directory.service(one.asked.vni, one.asked.addr),
-            Kind::Published => ports.get(&(one.proto, one.asked.port)),
-            Kind::Outside => None,
+            Kind::Vip => self.directory.service(one.original.vni, one.original.addr),
+            Kind::Published => ports.get(&(one.proto, one.original.port)),
+            Kind::Outbound => None,
         }
     }
 
-    fn end(&self, end: End) -> String {
+    fn end(&self, end: Address) -> String {
         let name = self.directory.name(end.vni, end.addr);
         let name = name.map_or_else(String::new, |name| format!(" {name}"));
         format!("{}:{}{name}", end.addr, end.port)
@@ -56,7 +56,7 @@ pub(super) fn rows(seen: &Seen, service: Option<&str>) -> Result<Vec<Row>, DataP
         if service.is_some_and(|wanted| on.is_none_or(|on| on.service != wanted)) {
             continue;
         }
-        let mut asks_for = seen.end(one.asked);
+        let mut asks_for = seen.end(one.original);
         if let (Kind::Published, Some(on)) = (one.kind, on) {
             let _infallible = write!(asks_for, " {}", on.service);
         }
@@ -65,7 +65,7 @@ pub(super) fn rows(seen: &Seen, service: Option<&str>) -> Result<Vec<Row>, DataP
             protocol: protocol(one.proto).to_owned(),
             client: seen.end(one.client),
             asks_for,
-            served_by: seen.end(one.served),
+            served_by: seen.end(one.translated),
             state: state(one.state).to_owned(),
             idle: one.idle.as_secs(),
         });

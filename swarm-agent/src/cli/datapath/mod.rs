@@ -22,7 +22,7 @@ use nix::{
         signalfd::SignalFd,
     },
 };
-use swarm_agent_datapath::{DataPath, Drops, Observer, Tables, probe};
+use swarm_agent_datapath::{DataPath, Drops, Dump, Observer, probe};
 use swarm_api::traffic::{Connection, ServiceTraffic};
 
 use crate::{
@@ -57,14 +57,14 @@ pub(crate) fn run(command: DatapathCommand, options: &Options) -> anyhow::Result
             put(format_args!(
                 "{}\n{}",
                 observer.counters()?,
-                observer.fills()?
+                observer.map_usage()?
             ))
         }
         DatapathCommand::Drops => put(drops::table(&Seen::of(options)?)?),
         DatapathCommand::Show => {
             let observer = DataPath::attach_existing(&options.bpffs)
                 .context("is this host a member of a swarm?")?;
-            put(Tables(&observer.contents()?))
+            put(Dump(&observer.contents()?))
         }
         DatapathCommand::Flows { service, follow } => {
             flows::run(options, service.as_deref(), follow)

@@ -6,7 +6,7 @@ use std::{
     io::{IsTerminal as _, stdout},
 };
 
-use swarm_agent_datapath::{DataPathError, connections::State};
+use swarm_agent_datapath::{DataPathError, inspect::connections::State};
 use swarm_api::traffic::ServiceTraffic;
 use swarm_common::maps::ServiceStats;
 
@@ -47,7 +47,7 @@ pub(super) fn read(seen: &Seen) -> Result<Vec<ServiceTraffic>, DataPathError> {
             && let Some(on) = seen.service(&one, &ports)
         {
             *open
-                .entry((on.clone(), one.served.addr.to_be32()))
+                .entry((on.clone(), one.translated.addr.to_be32()))
                 .or_default() += 1;
         }
     }

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use anyhow::{Context as _, bail};
-use swarm_agent_datapath::{reasons::Reasons, steps::Watch};
+use swarm_agent_datapath::inspect::{explain::Explanations, trace::Watch};
 use swarm_common::{
     Addr,
     maps::{FlowKey, Step, Traced},
@@ -30,7 +30,7 @@ pub(super) fn run(options: &Options, between: &Between, explain: bool) -> anyhow
         Traced::REPORTED
     };
     let steps = Watch::<Step>::open(bpffs, chosen(directory, between, wanted)?)?;
-    let mut log = explain.then(|| Reasons::open(bpffs)).transpose()?;
+    let mut log = explain.then(|| Explanations::open(bpffs)).transpose()?;
     put("tracing packets:\n")?;
     let mut first = None;
     follow(&ended, steps, |step| {

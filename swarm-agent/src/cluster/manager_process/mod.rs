@@ -2,6 +2,7 @@
 //! being a manager. The manager outlives the agent on purpose, because every restart of a manager may cost the swarm an election.
 //! An agent that starts beside a running manager adopts it, unless its binary was replaced meanwhile.
 
+pub(crate) mod failure;
 mod user;
 
 use std::{

@@ -17,7 +17,7 @@ use std::{sync::Arc, time::Duration};
 use swarm_agent_engine_api::{HostError, HostInit};
 use swarm_agent_session::{Sessions, WantedRole};
 use swarm_api::{HttpError, system::facts::Membership};
-use swarm_core::{control::ControlError, id::NodeId, lock::SecretKey, model::Role};
+use swarm_core::{autolock::SecretKey, control::ControlError, id::NodeId, model::Role};
 use swarm_proto::{
     client::{ControlClient, LocalClient, LogsClient},
     tls::Credentials,
@@ -34,11 +34,10 @@ use crate::{
         address_change::{NetlinkEvents, successor},
         cleanup,
         context::Parts,
-        manager_process::{ManagerCommand, Supervisor},
+        manager_process::{ManagerCommand, Supervisor, failure},
         membership::phase::{Phase, SharedPhase},
         node::{Node, NodeError},
     },
-    engine::manager_error,
     host::interfaces,
     network::datapath::DataPlane,
     state::{NodeState, make_dir},
@@ -273,7 +272,7 @@ impl Member {
                 Ok(_) => return Ok(()),
                 Err(error) if Instant::now() > deadline => {
                     let log = self.parts.options.state_dir.join("manager.log");
-                    let reason = manager_error::of_ended(&self.parts.options)
+                    let reason = failure::of_ended(&self.parts.options)
                         .unwrap_or_else(|| format!("{error}; see {}", log.display()));
                     return Err(failed_text("starting the manager", &reason));
                 }

@@ -7,8 +7,8 @@ use std::{net::SocketAddr, sync::Arc, time::Duration};
 use swarm_agent_engine_api::HostError;
 use swarm_agent_session::{Backoff, WantedRole};
 use swarm_core::{
+    autolock,
     control::{Code, ControlError},
-    lock,
     model::Role,
 };
 use swarm_proto::client::{ManagerState, Phase as ManagerPhase};
@@ -94,7 +94,7 @@ impl Member {
     async fn stay_manager(&self, node: &Node) -> Result<(), HostError> {
         let state = self.local().status().await?;
         if state.phase == ManagerPhase::Locked {
-            return Err(ControlError::new(Code::Unavailable, lock::LOCKED).into());
+            return Err(ControlError::new(Code::Unavailable, autolock::LOCKED).into());
         }
         if self.is_recorded(&state).await? {
             return Ok(());
@@ -109,7 +109,7 @@ impl Member {
     async fn get_role(&self, node: &Node, role: Role) -> Result<(), HostError> {
         let certificates = node.certificates.borrow().clone();
         let certificates =
-            certificates.ok_or_else(|| failed_text("changing the role", lock::LOCKED))?;
+            certificates.ok_or_else(|| failed_text("changing the role", autolock::LOCKED))?;
         if certificates.identity().this_node().role == role {
             return Ok(());
         }

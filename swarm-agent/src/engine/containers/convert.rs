@@ -8,8 +8,7 @@ use swarm_api::container::{
     Container, ContainerMount, ContainerNetwork, ContainerPaths, ContainerState,
 };
 use swarm_core::model::{Mount, MountKind, Network, NodeNetwork, PortConfig, Task};
-
-use crate::worker::spec::uses_host_network;
+use swarm_core::worker::uses_host_network;
 
 /// The ports of this node that lead to a container. On the node's own network there are none.
 fn host_ports(task: Option<&Task>, state: &ContainerState) -> Vec<PortConfig> {

@@ -27,10 +27,11 @@ use swarm_api::{
     system::events::Event,
 };
 use swarm_core::control::{Code, ControlError};
+use swarm_core::datapath::Owner;
 use tokio::sync::mpsc;
 
 use self::convert::container;
-use super::{LocalHost, networks::on_bridge};
+use super::LocalHost;
 use crate::cluster::membership::failed;
 
 impl LocalHost {
@@ -48,12 +49,14 @@ impl LocalHost {
     /// Containers with what their tasks say about them.
     fn describe(&self, all: Vec<executor::Container>) -> Vec<Container> {
         let (tasks, networks) = self.assigned();
-        let bridge = self.network_id("bridge");
         let describe = |found: executor::Container| {
-            let label = found.spec.labels.get(crate::worker::spec::TASK_LABEL);
+            let label = found.spec.labels.get(swarm_api::container::TASK_ID_LABEL);
             let task = label.and_then(|id| tasks.get(id));
+            let owner = label.and_then(|id| id.parse().ok()).map(Owner::Task);
             let mut shown = container(found, task, &networks);
-            shown.networks.extend(on_bridge(&shown, bridge.clone()));
+            shown
+                .networks
+                .extend(owner.and_then(|owner| self.on_bridge(&shown, &owner)));
             shown
         };
         all.into_iter().map(describe).collect()

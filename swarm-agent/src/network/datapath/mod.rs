@@ -18,8 +18,8 @@ use swarm_agent_datapath::DataPathConfig;
 use swarm_core::{
     datapath::{HostNetwork, LocalFacts, LocalInterface, Owner},
     dispatch::Assignments,
-    encryption::Needs,
     id::NodeId,
+    network_encryption::Needs,
 };
 use tokio::sync::{oneshot, watch};
 use tracing::debug;

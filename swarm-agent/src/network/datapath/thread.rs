@@ -10,11 +10,13 @@ use std::{
     time::{Duration, Instant},
 };
 
-use swarm_agent_datapath::{Crowded, DataPath, DataPathConfig, DataPathError, VerifyReport};
+use swarm_agent_datapath::{DataPath, DataPathConfig, DataPathError, MapPressure, VerifyReport};
 use swarm_core::{
-    datapath::{Chore, DesiredMaps, LocalFacts, LocalInterface, Owner, Upkeep, plan},
+    datapath::{
+        DesiredMaps, LocalFacts, LocalInterface, MaintenanceJob, MaintenanceSchedule, Owner, plan,
+    },
     dispatch::Assignments,
-    encryption::Needs,
+    network_encryption::Needs,
 };
 use tracing::{error, warn};
 
@@ -51,7 +53,7 @@ struct Plane {
     /// Entries that were not as planned since the agent has started.
     repaired: usize,
     /// Maps that are almost full, or too small for the last plan.
-    crowded: Vec<Crowded>,
+    crowded: Vec<MapPressure>,
     outputs: Outputs,
 }
 
@@ -93,12 +95,12 @@ impl Plane {
     /// Returns when the programs are unloaded, or all handles are dropped.
     fn run(mut self, inbox: &Receiver<Request>, verify_period: Duration) {
         let start = Instant::now();
-        let mut upkeep = Upkeep::new(verify_period, Duration::ZERO);
+        let mut upkeep = MaintenanceSchedule::new(verify_period, Duration::ZERO);
         loop {
             while let Some(chore) = upkeep.due(start.elapsed()) {
                 self.run_chore(chore);
             }
-            let first = match inbox.recv_timeout(upkeep.rest(start.elapsed())) {
+            let first = match inbox.recv_timeout(upkeep.until_due(start.elapsed())) {
                 Ok(first) => first,
                 Err(RecvTimeoutError::Timeout) => continue,
                 Err(RecvTimeoutError::Disconnected) => return,
@@ -125,9 +127,9 @@ impl Plane {
         }
     }
 
-    fn run_chore(&mut self, chore: Chore) {
+    fn run_chore(&mut self, chore: MaintenanceJob) {
         match chore {
-            Chore::SweepFlows => {
+            MaintenanceJob::SweepFlows => {
                 if let Err(error) = self.datapath.sweep_flows() {
                     warn!(%error, "cannot sweep the conntrack maps; expired entries stay");
                 }
@@ -136,7 +138,7 @@ impl Plane {
                 }
                 self.warn();
             }
-            Chore::Compare => match self.compare() {
+            MaintenanceJob::Verify => match self.compare() {
                 Ok(report) => report_repairs(&report),
                 Err(DataPlaneError::NothingAssigned) => {}
                 Err(error) => warn!(%error, "cannot verify the data path's maps"),
@@ -172,7 +174,7 @@ impl Plane {
     fn apply(&mut self, waiting: Vec<Reply>) {
         let applied = match self.desired() {
             Some(desired) => self.datapath.apply(&desired).map(|report| {
-                self.crowded = report.crowded;
+                self.crowded = report.pressure;
                 self.warn();
                 let gro = Some(desired.may_merge());
                 self.outputs
@@ -192,8 +194,11 @@ impl Plane {
 
     /// Warns operators which maps are almost full, and which drivers have refused the XDP program.
     fn warn(&self) {
-        let crowded = self.crowded.iter().chain(self.datapath.crowded_flows());
-        let refusals = self.datapath.refusals().cloned();
+        let crowded = self
+            .crowded
+            .iter()
+            .chain(self.datapath.conntrack_pressure());
+        let refusals = self.datapath.xdp_warnings().cloned();
         let warnings: Vec<String> = crowded.map(ToString::to_string).chain(refusals).collect();
         self.outputs.warnings.send_if_modified(|known| {
             let is_new = *known != warnings;

@@ -1,11 +1,11 @@
 //! The readiness of a task without a health check: its sockets are polled from outside of its
-//! namespace, and it gets connections once a process listens. [`Listening`] decides.
+//! namespace, and it gets connections once a process listens. [`ReadinessCheck`] decides.
 
 use std::{io::ErrorKind, time::Duration};
 
-use swarm_agent_net::{NetError, sockets::Sockets};
+use swarm_agent_net::{NetError, netlink::sock_diag::Sockets};
 use swarm_agent_session::Backoff;
-use swarm_core::worker::{Listening, Look, OpenPorts, Outcome};
+use swarm_core::worker::{OpenPorts, Outcome, Readiness, ReadinessCheck};
 use tokio::time::{Instant, sleep};
 use tracing::warn;
 
@@ -20,7 +20,7 @@ const LATER: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(
 impl Runner {
     /// Waits until processes of the task listen, or until that has taken too long.
     pub(super) async fn become_listening(&mut self) -> Outcome {
-        let Some(listening) = Listening::of(&self.task) else {
+        let Some(listening) = ReadinessCheck::of(&self.task) else {
             return Outcome::Done;
         };
         let look = tokio::select! {
@@ -28,9 +28,11 @@ impl Runner {
             look = self.poll(listening) => look,
         };
         match look {
-            Ok(Look::Serves) => self.container_status().listens = true,
-            Ok(Look::TooLate(text)) if !text.is_empty() => return Outcome::Deaf(text),
-            Ok(Look::TooLate(_) | Look::NotYet(_)) => {}
+            Ok(Readiness::Ready) => self.container_status().listens = true,
+            Ok(Readiness::TimedOut(text)) if !text.is_empty() => {
+                return Outcome::NotListening(text);
+            }
+            Ok(Readiness::TimedOut(_) | Readiness::NotYet(_)) => {}
             Err(error) => {
                 warn!(task = %self.task.id, %error, "cannot list the task's sockets; it counts as ready")
             }
@@ -39,19 +41,19 @@ impl Runner {
     }
 
     /// Polls the task's sockets until the wait is over.
-    async fn poll(&self, mut listening: Listening) -> Result<Look, NetError> {
+    async fn poll(&self, mut listening: ReadinessCheck) -> Result<Readiness, NetError> {
         let sockets = self.sockets().await?;
         let (start, mut pauses) = (Instant::now(), STARTING);
         let mut reported = String::new();
         loop {
             match poll(&sockets, &mut listening, start.elapsed()).await? {
-                Look::NotYet(text) => {
+                Readiness::NotYet(text) => {
                     if reported != text {
                         self.report_wait(&text);
                         reported = text;
                     }
                 }
-                result @ (Look::Serves | Look::TooLate(_)) => return Ok(result),
+                result @ (Readiness::Ready | Readiness::TimedOut(_)) => return Ok(result),
             }
             sleep(pauses.pause()).await;
         }
@@ -61,7 +63,7 @@ impl Runner {
     pub(super) async fn watch_listening(&mut self) -> Outcome {
         let container = self.local.status.container.as_ref();
         let listens = container.is_some_and(|container| container.listens);
-        if let Some(listening) = Listening::of(&self.task).filter(|_| !listens) {
+        if let Some(listening) = ReadinessCheck::of(&self.task).filter(|_| !listens) {
             tokio::select! {
                 outcome = self.end() => return outcome,
                 () = self.listens_later(listening) => {}
@@ -74,11 +76,11 @@ impl Runner {
         self.end().await
     }
 
-    async fn listens_later(&self, mut listening: Listening) {
+    async fn listens_later(&self, mut listening: ReadinessCheck) {
         let mut pauses = LATER;
         if let Ok(sockets) = self.sockets().await {
             while let Ok(look) = poll(&sockets, &mut listening, Duration::ZERO).await {
-                if look == Look::Serves {
+                if look == Readiness::Ready {
                     return;
                 }
                 sleep(pauses.pause()).await;
@@ -107,13 +109,13 @@ impl Runner {
 
 async fn poll(
     sockets: &Sockets,
-    listening: &mut Listening,
+    listening: &mut ReadinessCheck,
     waited: Duration,
-) -> Result<Look, NetError> {
-    let open = sockets.receiving().await?;
+) -> Result<Readiness, NetError> {
+    let open = sockets.listening_ports().await?;
     let open = OpenPorts {
         tcp: &open.tcp,
         udp: &open.udp,
     };
-    Ok(listening.look(open, waited))
+    Ok(listening.check(open, waited))
 }

@@ -1,11 +1,11 @@
 //! The graceful stop of a task. Its signal waits until the task has accepted its connections, and
-//! its network stays until the kernel has sent its last replies. [`Patience`] decides for how long.
+//! its network stays until the kernel has sent its last replies. [`SocketDrain`] decides for how long.
 
 use std::time::Duration;
 
 use swarm_agent_net::NetError;
 use swarm_agent_session::Backoff;
-use swarm_core::worker::{Outcome, Patience, Pending, Unfinished};
+use swarm_core::worker::{Outcome, Pending, SocketDrain, Unfinished};
 use tokio::time::{Instant, sleep};
 use tracing::{info, warn};
 
@@ -17,7 +17,7 @@ const PAUSES: Backoff = Backoff::new(Duration::from_millis(10), Duration::from_m
 impl Runner {
     /// Stops the container as the managers want.
     pub(super) async fn shutdown(&mut self) -> Outcome {
-        let patience = Patience::of(&self.task, self.local.status.state);
+        let patience = SocketDrain::of(&self.task, self.local.status.state);
         if let Some(patience) = patience {
             self.wait_for(patience.for_connections()).await;
         }
@@ -26,7 +26,7 @@ impl Runner {
             self.container_status().exit_code = exit_code(&exit);
         }
         if let Some(patience) = patience {
-            self.wait_for(patience.for_answers(signalled.elapsed()))
+            self.wait_for(patience.for_unacked_bytes(signalled.elapsed()))
                 .await;
         }
         Outcome::Done
@@ -50,7 +50,7 @@ impl Runner {
                 Unfinished::Connections => sockets.unaccepted().await?,
                 Unfinished::Bytes => sockets.undelivered().await?,
             };
-            if !pending.goes_on(left, start.elapsed()) {
+            if !pending.keep_waiting(left, start.elapsed()) {
                 return Ok(left);
             }
             if !std::mem::replace(&mut is_logged, true) {

@@ -3,7 +3,7 @@
 use serde_json::Value;
 use swarm_api::image::pull::PullMessage;
 use swarm_api::image::{ImageDeleted, ImageSummary, ImagesPruned};
-use swarm_core::image::ImageReference;
+use swarm_core::image_reference::ImageReference;
 
 use super::prune::{self, Prune};
 use super::service::registry::{credentials, headers};

@@ -9,8 +9,8 @@ mod usage;
 pub(crate) use parse::{FlagError, Matches, parse};
 pub(crate) use usage::usage;
 
+use swarm_core::byte_size;
 use swarm_core::model::FileKind;
-use swarm_core::size;
 
 use crate::values::{attachment, check, cpus, duration, file, go, mount, publish, shell, ulimit};
 
@@ -153,7 +153,7 @@ impl Kind {
         } else if self == Self::Decimal {
             cpus::parse(value)
         } else if self == Self::Bytes || (self == Self::Swap && value != "-1") {
-            size::parse(value)
+            byte_size::parse(value)
         } else {
             go::parse_int(value)
         }

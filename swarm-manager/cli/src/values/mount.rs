@@ -3,7 +3,7 @@
 use swarm_api::container::mount::{
     BindOptions, ImageOptions, Mount, TmpfsOptions, VolumeDriver, VolumeOptions,
 };
-use swarm_core::size;
+use swarm_core::byte_size;
 
 use super::{csv, go, input};
 
@@ -51,7 +51,7 @@ fn set(mount: &mut Mount, key: &str, value: &str, field: &str) -> Result<(), Str
         "volume-driver" => value.clone_into(&mut driver(mount).name),
         "volume-opt" => driver(mount).options.extend(pair(value)),
         "image-subpath" => value.clone_into(&mut image(mount).subpath),
-        "tmpfs-size" => tmpfs(mount).size_bytes = size::parse(value).map_err(|_| invalid())?,
+        "tmpfs-size" => tmpfs(mount).size_bytes = byte_size::parse(value).map_err(|_| invalid())?,
         "tmpfs-mode" => {
             tmpfs(mount).mode = u32::from_str_radix(value, 8).map_err(|_| invalid())?;
         }

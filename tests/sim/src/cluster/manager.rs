@@ -10,15 +10,15 @@ use swarm_core::{
     ca::RemovedNodes,
     control::{Code, ControlError},
     dispatch::{Assignment, Feed},
+    feature_level::CURRENT,
     id::{NodeId, Random},
-    level::CURRENT,
     store::{Capacity, Store, Transaction},
     time::Timestamp,
 };
 use swarm_manager_replica::{
     Leadership, LogStore, Platform, Written, compaction, config,
     drive::{self, DriveHandle},
-    timing::{LEADER_PATIENCE, REACH_TIMEOUT},
+    timing::{LEADER_WAIT_TIMEOUT, REACH_TIMEOUT},
     write,
 };
 
@@ -136,16 +136,16 @@ impl Process {
     pub(crate) fn leads(&self) -> Option<u64> {
         match self.raft.leadership() {
             Leadership::Here { term } if self.is_alive() => Some(term),
-            Leadership::Here { .. } | Leadership::Elsewhere(_) | Leadership::Nobody => None,
+            Leadership::Here { .. } | Leadership::Elsewhere(_) | Leadership::Unknown => None,
         }
     }
 
     /// Waits until this manager knows a leader, and gives the leader's host.
     pub(crate) async fn leader_host(&self) -> Option<HostId> {
-        match self.raft.await_speaking_leader(LEADER_PATIENCE).await {
+        match self.raft.await_live_leader(LEADER_WAIT_TIMEOUT).await {
             Leadership::Here { .. } => Some(self.host),
             Leadership::Elsewhere(member) => self.cluster.host_at(&member),
-            Leadership::Nobody => None,
+            Leadership::Unknown => None,
         }
     }
 
@@ -212,7 +212,7 @@ impl Process {
 
     /// Hands the leadership to another voter that is up to date.
     pub(crate) async fn hand_over(&self) {
-        let successor = self.raft.hand_over().await;
+        let successor = self.raft.transfer_leadership().await;
         let trace = format_args!("{self:?} hands over to {successor:?}");
         self.cluster.env.trace(trace);
     }

@@ -139,7 +139,7 @@ impl Process {
                     delta: None,
                     desired_role,
                 },
-                session.progress.news(awaited),
+                session.progress.take_update(awaited),
             ));
         }
         session.index = Some(index);
@@ -155,7 +155,7 @@ impl Process {
         } else {
             session.progress.unchanged(index);
         }
-        let reached = session.progress.news(awaited);
+        let reached = session.progress.take_update(awaited);
         Some((
             Update {
                 index,
@@ -178,7 +178,7 @@ fn describe(host: &Host) -> NodeDescription {
             nano_cpus: 4_000_000_000,
             memory_bytes: 8 << 30,
         },
-        feature_level: swarm_core::level::CURRENT,
+        feature_level: swarm_core::feature_level::CURRENT,
         ..NodeDescription::default()
     }
 }

@@ -171,7 +171,7 @@ impl RaftNetworkV2<TypeConfig> for Connection {
         &mut self,
         messages: S,
         option: RPCOption,
-    ) -> appends::Answers<'_, TypeConfig>
+    ) -> appends::Replies<'_, TypeConfig>
     where
         S: futures::Stream<Item = AppendEntriesRequest<TypeConfig>> + Send + Unpin + 'static,
     {

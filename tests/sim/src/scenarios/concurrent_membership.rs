@@ -8,7 +8,7 @@ use openraft::AsyncRuntime as _;
 use openraft_rt_sim::SimRuntime;
 use swarm_core::{
     control::{Code, ControlError},
-    level::CURRENT,
+    feature_level::CURRENT,
     model::Role,
 };
 

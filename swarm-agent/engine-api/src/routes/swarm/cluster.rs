@@ -15,8 +15,8 @@ use swarm_api::{
     system::facts::MembershipState,
 };
 use swarm_core::{
+    autolock::{InvalidUnlockKey, NOT_LOCKED, SecretKey},
     control::{Code, ControlError},
-    lock::{InvalidUnlockKey, NOT_LOCKED, SecretKey},
     model::{self, Availability},
 };
 

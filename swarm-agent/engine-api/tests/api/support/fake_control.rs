@@ -17,9 +17,9 @@ use swarm_api::{
     system::events::Event,
 };
 use swarm_core::{
+    autolock::SecretKey,
     control::{self, Code, ControlError, PlacedTasks, Preview, Reason},
     id::{FileId, NetworkId, NodeId, ServiceId},
-    lock::SecretKey,
     model::{
         ClusterSpec, FileKind, FileSpec, JobStatus, Network, NetworkSpec, Node, NodeSpec, Role,
         Service, ServiceMode, ServiceSpec, StoredFile, Task, Version,

@@ -1,6 +1,6 @@
 //! What a start needs on the host: files, volumes, the AppArmor profile and the logger.
 
-use swarm_core::logs::{LogPlan, TagFields};
+use swarm_core::logs::driver::{LogPlan, TagFields};
 use swarm_disk::Survives;
 
 use super::record::Record;

@@ -6,7 +6,7 @@ use jiff::Timestamp;
 use serde_json::{Value, json};
 use swarm_api::container::ContainerMount;
 use swarm_api::container::view::{ContainerSummary, SummaryPort};
-use swarm_core::image::ImageReference;
+use swarm_core::image_reference::ImageReference;
 
 use crate::app::App;
 use crate::commands::{filter_flag, filter_query, list_format};

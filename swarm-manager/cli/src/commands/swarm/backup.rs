@@ -9,8 +9,8 @@ use hyper::body::Incoming;
 use swarm_api::swarm::backup as names;
 use swarm_api::swarm::cluster::Swarm;
 use swarm_api::swarm::node::Node;
+use swarm_core::autolock::SecretKey;
 use swarm_core::control::REJOIN_GRACE;
-use swarm_core::lock::SecretKey;
 
 use super::{address_flags, availability, init::with_hint};
 use crate::app::App;

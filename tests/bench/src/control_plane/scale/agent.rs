@@ -161,7 +161,7 @@ fn hello(identity: &Identity, number: usize) -> Hello {
                 memory_bytes: 256 << 30,
             },
             engine_version: env!("CARGO_PKG_VERSION").to_owned(),
-            feature_level: swarm_core::level::CURRENT,
+            feature_level: swarm_core::feature_level::CURRENT,
             tls: identity.facts(),
             ..NodeDescription::default()
         },

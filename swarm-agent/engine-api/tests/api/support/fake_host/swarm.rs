@@ -9,7 +9,7 @@ use swarm_api::{
     swarm::address::InterfaceAddress,
     system::facts::{Membership, MembershipState},
 };
-use swarm_core::{id::NodeId, lock::SecretKey};
+use swarm_core::{autolock::SecretKey, id::NodeId};
 use tokio::sync::mpsc;
 
 use super::{FakeHost, Result};

@@ -25,7 +25,7 @@ pub(crate) fn of_ended(options: &Options) -> Option<String> {
 
 /// The error of a manager that replies; empty if there is none. Only the agent knows that a
 /// manager with an empty state directory should have a state.
-pub(super) fn of_running(options: &Options, manager: ManagerState) -> String {
+pub(crate) fn of_running(options: &Options, manager: ManagerState) -> String {
     let database = options.manager_state_dir().join("raft.redb");
     match manager.error {
         Some(error) => error,
