@@ -27,6 +27,7 @@ mod names;
 mod neighbours;
 mod networks;
 mod no_loss;
+mod observability;
 mod operating;
 mod outbound;
 mod overlay;
@@ -44,7 +45,6 @@ mod survival;
 mod ugly;
 mod upgrade;
 mod walkthrough;
-mod watching;
 mod wires;
 
 use swarm_testkit::lab::Host;
