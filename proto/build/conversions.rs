@@ -11,7 +11,11 @@ use prost_types::{
 
 /// Core types outside `swarm_core::model`, by module. `message=Type` means that the core type has another name than the
 /// message.
-const ELSEWHERE: [(&str, &str); 6] = [
+const ELSEWHERE: [(&str, &str); 7] = [
+    (
+        "swarm_core::agent_call",
+        "AgentRequest ReplyItem CallFailure Connection ConnectionState ServiceTraffic DropReport Verification MapDifference",
+    ),
     (
         "swarm_core::dispatch",
         "Assignment AssignmentKey EndpointInfo ServiceInfo Peer FileInfo",

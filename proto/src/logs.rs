@@ -31,9 +31,9 @@ pub struct LogSelector {
     pub tasks: Vec<TaskId>,
     /// Select the tasks on these nodes.
     pub nodes: Vec<NodeId>,
-    /// Instead of output, get the connections that pass these nodes.
+    /// Only for release 0.2.0: instead of output, get the connections of these nodes.
     pub connections_of: Vec<NodeId>,
-    /// Instead of output, get what each service got through these nodes.
+    /// Only for release 0.2.0: instead of output, get these nodes' traffic by service.
     pub services_of: Vec<NodeId>,
 }
 

@@ -26,7 +26,7 @@ use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use tracing::error;
 
 use crate::{
-    cli::{Cli, Command, datapath::ReaderGone},
+    cli::{Cli, Command, output::BrokenPipe},
     serve::Ended,
 };
 
@@ -41,7 +41,7 @@ fn main() -> ExitCode {
     logging::start(&cli.options.log);
     match run(cli) {
         Ok(()) => ExitCode::SUCCESS,
-        Err(problem) if problem.is::<ReaderGone>() => ExitCode::from(ENDED_BY_SIGPIPE),
+        Err(problem) if problem.is::<BrokenPipe>() => ExitCode::from(ENDED_BY_SIGPIPE),
         Err(problem) => {
             error!("{problem:#}");
             ExitCode::FAILURE
@@ -53,7 +53,7 @@ fn run(cli: Cli) -> anyhow::Result<()> {
     match cli.command {
         Some(Command::Datapath(command)) => cli::datapath::run(command, &cli.options),
         Some(Command::Check) => cli::check::run(&cli.options),
-        Some(Command::Shutdown) => cli::datapath::ask(&cli.options, engine::admin::SHUT_DOWN),
+        Some(Command::Shutdown) => cli::admin::request(&cli.options, engine::admin::SHUT_DOWN),
         Some(Command::KeepSocket) => api_socket::keep(&cli.options),
         Some(Command::FromContainer) => cli::from_container::run(&cli.options),
         Some(Command::DnsStandby) => network::dns_standby::run(&cli.options),

@@ -44,6 +44,9 @@ pub const MERGING: FeatureLevel = FeatureLevel(2);
 /// The first level whose nodes tell each other which task has a connection, see [`swarm_common::mac::Search`].
 pub const SEARCHING: FeatureLevel = FeatureLevel(2);
 
+/// The first level whose agents serve [`crate::agent_call`].
+pub const AGENT_CALLS: FeatureLevel = FeatureLevel(3);
+
 /// The first level with encrypted networks.
 pub const ENCRYPTION: FeatureLevel = FeatureLevel(2);
 

@@ -14,6 +14,7 @@ extern crate alloc;
 #[cfg(test)]
 extern crate std;
 
+pub mod agent_call;
 pub mod allocator;
 pub mod ca;
 pub mod compaction;

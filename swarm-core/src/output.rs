@@ -1,4 +1,4 @@
-//! The output of tasks: where a line comes from, and which lines somebody wants to read.
+//! The output of tasks: where a line comes from, and which lines a client requests.
 
 use serde::{Deserialize, Serialize};
 

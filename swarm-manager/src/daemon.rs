@@ -50,6 +50,7 @@ pub(crate) use self::{
 };
 use crate::{
     api::{
+        agents::Relay,
         listener::{Remote, accept_remote},
         logs::Broker,
     },
@@ -174,6 +175,7 @@ pub(crate) struct Running {
     pub(crate) drive: DriveHandle,
     pub(crate) identity: Arc<Identity>,
     pub(crate) logs: Broker,
+    pub(crate) agents: Relay,
     /// What the sessions of agents send.
     pub(crate) feed: Mutex<Feed<Bytes>>,
     pub(crate) stop: CancellationToken,
@@ -465,6 +467,7 @@ impl Manager {
             raft,
             identity,
             logs: Broker::default(),
+            agents: Relay::default(),
             feed: Mutex::new(Feed::new(session::encode)),
             stop: stop.clone(),
         });

@@ -7,6 +7,7 @@
     reason = "tests and their helpers"
 )]
 
+mod agent_calls;
 mod agents;
 mod autolock;
 mod backup;

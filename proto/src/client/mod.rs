@@ -1,12 +1,14 @@
 //! Clients with core types as arguments and results, for the Engine API and the agent. Every call has a time limit, and every
 //! failure is a [`ControlError`].
 
+mod agents;
 mod ca;
 mod control;
 mod local;
 
 use std::time::Duration;
 
+pub use agents::{AGENT_CALL_TIMEOUT, AgentsClient, IncomingCall, IncomingCalls};
 pub use ca::{CaClient, NodeCertificate};
 pub use control::{ControlClient, Notice, ServiceCounts};
 pub use local::{InitRequest, Initialized, LocalClient, ManagerState, Phase, RestoreRequest};

@@ -3,6 +3,7 @@ use std::fmt::Debug;
 use prost::Message;
 use serde::de::DeserializeOwned;
 use swarm_core::{
+    agent_call::{AgentRequest, CallFailure, ReplyItem},
     dispatch::{Assignment, AssignmentKey},
     id::NodeId,
     lock::ManagerLock,
@@ -56,6 +57,9 @@ fn every_value_is_received_as_it_was_sent() {
     survives::<LogSubscription>();
     survives::<LogBatch>();
     survives::<LogPublication>();
+    survives::<AgentRequest>();
+    survives::<ReplyItem>();
+    survives::<CallFailure>();
     survives::<InitRequest>();
     survives::<Initialized>();
     survives::<ManagerState>();

@@ -48,7 +48,7 @@ pub use links::AttachMode;
 pub use ports::SnatRange;
 pub use probe::{Probe, probe};
 pub use reconcile::Reconciler;
-pub use report::{ApplyReport, Crowded, Difference, VerifyReport};
+pub use report::{ApplyReport, Crowded, Difference, DifferenceKind, VerifyReport};
 pub use routes::allow_questions;
 pub use store::{MapStore, StoreError};
 pub use swarm_core::datapath::DesiredMaps;

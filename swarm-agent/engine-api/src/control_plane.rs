@@ -1,5 +1,6 @@
-//! The cluster as the API sees it. The agent implements this trait with its connection to a manager, and passes the cluster's errors
-//! on. A `reference` is an identifier, a name or an unambiguous prefix of an identifier.
+//! The cluster as the API sees it. The agent implements this trait with its connection to a manager,
+//! and forwards the cluster's errors. A `reference` is an identifier, a name or an unambiguous
+//! prefix of an identifier.
 
 use std::collections::BTreeMap;
 
@@ -13,6 +14,7 @@ use swarm_api::{
 };
 pub use swarm_core::control::TokenRotation;
 use swarm_core::{
+    agent_call::{AgentRequest, Reply},
     control::{ControlError, Preview},
     id::{FileId, NetworkId, NodeId, ServiceId, TaskId},
     lock::SecretKey,
@@ -36,17 +38,13 @@ pub enum TaskScope {
     Node(NodeId),
 }
 
-/// Whose log is read.
+/// The tasks whose log is read.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum LogSelector {
     /// All tasks of a service.
     Service(ServiceId),
     /// One task.
     Task(TaskId),
-    /// Instead of a log, the connections that pass these nodes: [`swarm_api::traffic::Connection`] as JSON, one a line.
-    Connections(Vec<NodeId>),
-    /// Instead of a log, what services got through these nodes: [`swarm_api::traffic::ServiceTraffic`].
-    Services(Vec<NodeId>),
 }
 
 /// The cluster.
@@ -55,7 +53,8 @@ pub trait ControlPlane: Send + Sync + 'static {
     /// The cluster, its join tokens and the root it trusts.
     async fn cluster(&self) -> Result<ClusterView, ControlError>;
 
-    /// Replaces the settings and, on request, tokens; begins to replace the root if the settings or `root` ask for it.
+    /// Replaces the settings and, on request, tokens; begins to replace the root if the settings
+    /// or `root` require it.
     async fn update_cluster(
         &self,
         version: Version,
@@ -93,10 +92,10 @@ pub trait ControlPlane: Send + Sync + 'static {
     /// One service.
     async fn service(&self, reference: &str) -> Result<Service, ControlError>;
 
-    /// Makes a service.
+    /// Creates a service.
     async fn create_service(&self, spec: ServiceSpec) -> Result<ServiceId, ControlError>;
 
-    /// Says where the tasks of a service would run, without making it.
+    /// Returns where the tasks of a service would run, without creating it.
     async fn preview_service(&self, spec: ServiceSpec) -> Result<Preview, ControlError>;
 
     /// Replaces a service's specification; with `rollback` by its previous one, whatever `spec` says.
@@ -123,7 +122,7 @@ pub trait ControlPlane: Send + Sync + 'static {
     /// One network.
     async fn network(&self, reference: &str) -> Result<Network, ControlError>;
 
-    /// Makes a network.
+    /// Creates a network.
     async fn create_network(&self, spec: NetworkSpec) -> Result<NetworkId, ControlError>;
 
     /// Removes a network that nothing uses.
@@ -133,13 +132,13 @@ pub trait ControlPlane: Send + Sync + 'static {
     /// stops.
     async fn events(&self, tasks: bool) -> Result<BoxStream<'static, Event>, ControlError>;
 
-    /// All secrets or all configs. No answer has the content of a secret.
+    /// All secrets or all configs. No response has the content of a secret.
     async fn files(&self, kind: FileKind) -> Result<Vec<StoredFile>, ControlError>;
 
     /// One secret or config.
     async fn file(&self, kind: FileKind, reference: &str) -> Result<StoredFile, ControlError>;
 
-    /// Makes a secret or config.
+    /// Creates a secret or config.
     async fn create_file(&self, kind: FileKind, spec: FileSpec) -> Result<FileId, ControlError>;
 
     /// Replaces the labels of a secret or config.
@@ -157,4 +156,7 @@ pub trait ControlPlane: Send + Sync + 'static {
     /// The output of tasks on any node. The implementation applies the query, because only the nodes have the lines.
     async fn logs(&self, selector: LogSelector, query: LogQuery)
     -> Result<LogStream, ControlError>;
+
+    /// Calls the agent of any node, and waits for its whole reply.
+    async fn call_agent(&self, node: &NodeId, request: &AgentRequest) -> Reply;
 }

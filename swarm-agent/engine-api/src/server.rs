@@ -235,6 +235,8 @@ fn system_routes() -> Router<Api> {
         .route("/plugins", get(system::plugins))
         .route(api_traffic::CONNECTIONS, get(traffic::connections))
         .route(api_traffic::SERVICES, get(traffic::services))
+        .route(api_traffic::DROPS, get(traffic::drops))
+        .route(api_traffic::VERIFY, post(traffic::verify))
 }
 
 fn swarm_routes() -> Router<Api> {

@@ -1,64 +1,133 @@
-//! `/traffic`: what passes all nodes. It comes the way that logs come.
+//! `/traffic`: calls the agents of the selected nodes, and merges their replies into one report.
+
+use std::collections::BTreeMap;
 
 use axum::extract::State;
-use futures::StreamExt as _;
-use serde::{Serialize, de::DeserializeOwned};
-use swarm_api::{
-    logs::LogQuery,
-    traffic::{Connection, OfNode, Report, ServiceTraffic},
-};
+use futures::{StreamExt as _, stream};
+use serde::Serialize;
+use swarm_api::traffic::{self, Failure, OfNode, Report};
 use swarm_core::{
-    id::NodeId,
+    agent_call::{AgentRequest, ReplyItem},
     model::{Node, NodeState},
 };
 
 use crate::{
-    Api, LogSelector,
-    references::manager,
-    request::{Answer, ok},
+    Api,
+    error::ApiError,
+    references,
+    request::{Answer, Query, ok},
 };
 
-pub(crate) async fn connections(State(api): State<Api>) -> Answer {
-    report::<Connection>(&api, LogSelector::Connections).await
-}
+/// Maximal number of connections in a report. Each node gets an equal part: the conntrack tables
+/// of one node alone can hold more than a million.
+const MAX_CONNECTIONS: usize = 250_000;
+/// Number of nodes that are called at the same time.
+const CONCURRENT_CALLS: usize = 128;
 
-pub(crate) async fn services(State(api): State<Api>) -> Answer {
-    report::<ServiceTraffic>(&api, LogSelector::Services).await
-}
-
-async fn report<T: DeserializeOwned + Serialize>(
-    api: &Api,
-    of: fn(Vec<NodeId>) -> LogSelector,
-) -> Answer {
-    manager(api).await?;
-    let mut nodes = api.control.nodes().await?;
-    nodes.retain(|node| node.status.state == NodeState::Ready);
-    let asked = nodes.iter().map(|node| node.id.clone()).collect();
-    let mut lines = api.control.logs(of(asked), LogQuery::default()).await?;
-    let mut report = Report {
-        rows: Vec::new(),
-        warning: None,
+/// Unwraps the items of one variant of [`ReplyItem`].
+macro_rules! rows_of {
+    ($variant:ident) => {
+        |item| {
+            let ReplyItem::$variant(row) = item else {
+                return None;
+            };
+            Some(row)
+        }
     };
-    while let Some(line) = lines.next().await {
-        match line {
-            Ok(line) => {
-                let from = line.origin.and_then(|origin| name(&nodes, &origin.node));
-                // A later release may tell something else.
-                if let (Some(node), Ok(row)) = (from, serde_json::from_slice::<T>(&line.data)) {
-                    report.rows.push(OfNode { node, row });
-                }
-            }
-            Err(error) => {
-                let reasons = error.message.rsplit_once("reasons: ");
-                let reasons = reasons.map_or(error.message.as_str(), |(_, reasons)| reasons);
-                report.warning = Some(format!("not all nodes have answered: {reasons}"));
+}
+
+pub(crate) async fn connections(State(api): State<Api>, query: Query) -> Answer {
+    let nodes = selected(&api, &query).await?;
+    let request = AgentRequest::Flows {
+        service: parameter(&query, traffic::SERVICE).map(str::to_owned),
+        limit: (MAX_CONNECTIONS / nodes.len().max(1)) as u64,
+    };
+    report(&api, nodes, &request, rows_of!(Connection)).await
+}
+
+pub(crate) async fn services(State(api): State<Api>, query: Query) -> Answer {
+    let nodes = selected(&api, &query).await?;
+    report(&api, nodes, &AgentRequest::Traffic, rows_of!(Traffic)).await
+}
+
+pub(crate) async fn drops(State(api): State<Api>, query: Query) -> Answer {
+    let nodes = selected(&api, &query).await?;
+    report(&api, nodes, &AgentRequest::Drops, rows_of!(Drops)).await
+}
+
+pub(crate) async fn verify(State(api): State<Api>, query: Query) -> Answer {
+    let nodes = selected(&api, &query).await?;
+    report(&api, nodes, &AgentRequest::Verify, rows_of!(Verification)).await
+}
+
+fn parameter<'a>(query: &'a Query, name: &str) -> Option<&'a str> {
+    let value = query.get(name).map(String::as_str);
+    value.filter(|value| !value.is_empty())
+}
+
+/// The nodes that the request names, each once, or else those that are ready.
+async fn selected(api: &Api, query: &Query) -> Result<Vec<Node>, ApiError> {
+    references::manager(api).await?;
+    let Some(names) = parameter(query, traffic::NODES) else {
+        let mut nodes = api.control.nodes().await?;
+        nodes.retain(|node| node.status.state == NodeState::Ready);
+        return Ok(nodes);
+    };
+    let mut nodes = BTreeMap::new();
+    for name in names.split(',') {
+        let node = references::node(api, name).await?;
+        nodes.insert(node.id.clone(), node);
+    }
+    Ok(nodes.into_values().collect())
+}
+
+async fn report<T: Serialize>(
+    api: &Api,
+    nodes: Vec<Node>,
+    request: &AgentRequest,
+    row_of: fn(ReplyItem) -> Option<T>,
+) -> Answer {
+    let calls = stream::iter(nodes).map(|node| async move {
+        let reply = api.control.call_agent(&node.id, request).await;
+        let name = node.description.map(|description| description.hostname);
+        (name.unwrap_or_else(|| node.id.to_string()), reply)
+    });
+    let mut replies: Vec<_> = calls.buffer_unordered(CONCURRENT_CALLS).collect().await;
+    replies.sort_by(|(one, _), (other, _)| one.cmp(other));
+    let (mut rows, mut failures, mut omitted) = (Vec::new(), Vec::new(), 0_u64);
+    for (node, reply) in replies {
+        let items = reply.unwrap_or_else(|failure| {
+            let (node, row) = (node.clone(), failure.into());
+            failures.push(OfNode { node, row });
+            Vec::new()
+        });
+        for item in items {
+            if let ReplyItem::Omitted(count) = item {
+                omitted = omitted.saturating_add(count);
+            } else if let Some(row) = row_of(item) {
+                let node = node.clone();
+                rows.push(OfNode { node, row });
             }
         }
     }
-    ok(&report)
+    let warning = warning(&failures, omitted);
+    ok(&Report {
+        rows,
+        failures,
+        omitted,
+        warning,
+    })
 }
 
-fn name(nodes: &[Node], id: &NodeId) -> Option<String> {
-    let node = nodes.iter().find(|node| node.id == *id)?;
-    Some(node.description.as_ref()?.hostname.clone())
+fn warning(failures: &[OfNode<Failure>], omitted: u64) -> Option<String> {
+    let line =
+        |of: &OfNode<Failure>| format!("no report from node {}: {}", of.node, of.row.message);
+    let mut lines: Vec<String> = failures.iter().map(line).collect();
+    if omitted > 0 {
+        lines.push(format!(
+            "{omitted} more connections are not listed: select a service or fewer nodes, or run \
+             `swarm-agent datapath flows` on a node"
+        ));
+    }
+    (!lines.is_empty()).then(|| lines.join("\n"))
 }

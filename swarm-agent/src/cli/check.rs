@@ -22,7 +22,7 @@ use tabwriter::TabWriter;
 use tokio::time::timeout;
 
 use crate::{
-    cli::datapath::put,
+    cli::output::put,
     config::Options,
     host::interfaces,
     state::{NodeState, StateDir},
@@ -30,7 +30,7 @@ use crate::{
 
 /// Where managers listen unless `--listen-addr` says otherwise.
 const MANAGER_PORT: u16 = 2377;
-/// How long containerd may take to say its version.
+/// How long containerd may take to report its version.
 const CONTAINERD_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Prints the table. Fails if the host cannot be a node.
@@ -130,16 +130,16 @@ fn controllers() -> Vec<String> {
 }
 
 async fn containerd_version(options: &Options) -> Result<String, String> {
-    let asked = async {
+    let request = async {
         let channel = containerd_client::connect(&options.containerd).await.ok()?;
         let reply = VersionClient::new(channel).version(()).await.ok()?;
         Some(reply.into_inner().version)
     };
-    let version = timeout(CONTAINERD_TIMEOUT, asked).await.ok().flatten();
+    let version = timeout(CONTAINERD_TIMEOUT, request).await.ok().flatten();
     version.ok_or_else(|| format!("no reply on {}", options.containerd.display()))
 }
 
-/// The node's ports, and whether something else than the node has each.
+/// The node's ports, and whether another process has bound each.
 fn ports(options: &Options, node: Option<&NodeState>, links: &[Link]) -> Vec<(HeldPort, bool)> {
     let data_path = node.map_or(DEFAULT_DATA_PATH_PORT, |node| node.data_path_port);
     let is_up = |name| {

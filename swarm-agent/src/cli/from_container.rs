@@ -162,7 +162,7 @@ async fn supervise(agent: &Path, cgroups: Vec<File>) -> anyhow::Result<()> {
             biased;
             _ = terminate.recv() => kill(pid, Signal::SIGTERM)?,
             _ = interrupt.recv() => kill(pid, Signal::SIGINT)?,
-            // A log that nobody takes is no reason to end the agent.
+            // A closed log is no reason to end the agent.
             Ok(bytes @ 1..) = log.read(&mut buffer) => drop(io::stderr().write_all(&buffer[..bytes])),
             status = child.wait() => break status?,
         }

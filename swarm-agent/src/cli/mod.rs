@@ -1,12 +1,14 @@
 //! The agent's command line: its subcommands, and the commands that an operator runs beside it.
 
+pub(crate) mod admin;
 pub(crate) mod check;
 pub(crate) mod datapath;
 pub(crate) mod from_container;
+pub(crate) mod output;
 
 use std::path::PathBuf;
 
-use clap::{Parser, Subcommand};
+use clap::{Parser, Subcommand, ValueEnum};
 use swarm_common::verdict::Program;
 
 use crate::config::Options;
@@ -25,17 +27,17 @@ pub(crate) struct Cli {
 /// Everything but running the agent.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
-    /// Look into the pinned eBPF data plane of this host
+    /// Inspect the pinned eBPF data plane of this host
     #[command(subcommand)]
     Datapath(DatapathCommand),
-    /// Check whether this host is fit to be a node, and say what to do where it is not
+    /// Check whether this host meets the requirements of a node, and print how to fix what does not
     Check,
     /// Stop this node's tasks and its manager in order, as before a reboot; the next agent starts the node again
     Shutdown,
     /// Keeps the API socket open while no agent runs, started by the agent
     #[command(hide = true)]
     KeepSocket,
-    /// Answers the tasks' DNS queries while no agent runs, started by the agent
+    /// Replies to the tasks' DNS queries while no agent runs, started by the agent
     #[command(hide = true, alias = "stand-in")]
     DnsStandby,
     /// Runs the agent on the host of this container: the entry point of the agent's image
@@ -53,63 +55,81 @@ pub(crate) enum Command {
 /// Commands about the data plane.
 #[derive(Clone, Debug, Subcommand)]
 pub(crate) enum DatapathCommand {
-    /// Compare the kernel's maps with what they should hold, repair differences, count them
-    Verify,
-    /// Have all nodes change to new keys for encrypted networks
+    /// Compare the eBPF maps with the desired state, and repair and count the differences
+    Verify(Output),
+    /// Rotate the WireGuard keys of encrypted networks on all nodes
     RenewKeys,
-    /// Print what crossed each program, drops with their reasons and per-service counters
+    /// Print the packet counters by program and verdict, by drop reason and by service
     Counters,
     /// Print for each reason how many packets were dropped, the last one, and what to do about it
-    Drops,
-    /// Print what the maps hold
+    Drops(Output),
+    /// Print the contents of the maps
     Show,
-    /// Print the connections that pass this node: who speaks to what, and who answers
+    /// Print the connections in this node's conntrack tables: client, destination and backend
     Flows {
         /// Only those to this service
         #[arg(long, value_name = "NAME")]
         service: Option<String>,
-        /// Go on with connections that begin or change, until interrupted
+        /// Continue with new connections and changes of state, until interrupted
         #[arg(long)]
         follow: bool,
+        #[command(flatten)]
+        output: Output,
     },
-    /// Print every second what the services of this node get, until interrupted
+    /// Print each service's traffic through this node every second, until interrupted
     Top {
-        /// End after so many seconds
+        /// Exit after this many seconds
         #[arg(long, value_name = "SECONDS")]
         readings: Option<u32>,
-        /// Also what each task gets
+        /// Also print each task's traffic
         #[arg(long)]
         tasks: bool,
+        #[command(flatten)]
+        output: Output,
     },
     /// Print every packet that is dropped, with the reason, until interrupted
     Watch,
     /// Print what each program does with packets, until interrupted
     Trace {
         #[command(flatten)]
-        between: Between,
-        /// Also print why a program has decided so
+        filter: PacketFilter,
+        /// Also print the reasons for each program's decision
         #[arg(long)]
         explain: bool,
     },
-    /// Write the packets that each program sees, as they come and as they go on, as pcapng until interrupted
+    /// Write the packets before and after each program as pcapng, until interrupted
     Capture {
         #[command(flatten)]
-        between: Between,
+        filter: PacketFilter,
         /// To this file, and not to standard output
         #[arg(long, value_name = "FILE")]
         write: Option<PathBuf>,
     },
-    /// Print what this kernel offers and what is used instead where it lacks something
+    /// Print this kernel's features, and the fallback for each missing one
     Probe,
 }
 
-/// Which packets are meant.
+/// How a report is printed.
+#[derive(Clone, Copy, Debug, clap::Args)]
+pub(crate) struct Output {
+    /// Print a table, or one JSON object a line
+    #[arg(long, value_name = "FORMAT", default_value = "table")]
+    pub(crate) format: Format,
+}
+
+#[derive(Clone, Copy, Debug, ValueEnum)]
+pub(crate) enum Format {
+    Table,
+    Json,
+}
+
+/// Selects the packets of a trace or capture.
 #[derive(Clone, Debug, clap::Args)]
-pub(crate) struct Between {
-    /// Only packets of this service, task or address, and their answers
+pub(crate) struct PacketFilter {
+    /// Only packets of this service, task or address, and their replies
     #[arg(long, value_name = "NAME|IP")]
     pub(crate) from: Option<String>,
-    /// Only packets to this one, and their answers
+    /// Only packets to this one, and their replies
     #[arg(long, value_name = "NAME|IP")]
     pub(crate) to: Option<String>,
     /// Only packets with an address in the subnet of this network

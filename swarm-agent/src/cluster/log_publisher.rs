@@ -1,27 +1,24 @@
-//! Sends the output of this node's tasks to the manager that a client asked for it (`service logs`). It waits for requests, reads the
-//! containers' logs, and sends lines until the logs end or the client has gone.
+//! Publishes the output of this node's tasks for `service logs`. It waits for the leader's
+//! requests, reads the containers' logs, and sends lines until they end or the client has gone.
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, sync::Arc};
 
 use futures::{StreamExt, stream::SelectAll};
-use serde::Serialize;
 use swarm_agent_executor::{Container, Error, Event, Executor, LogLine};
 use swarm_core::{
     control::ControlError,
     id::{NodeId, ServiceId, TaskId},
-    output::LogSource,
 };
 use swarm_proto::{
     client::{LogMessage, LogPublisher, LogSelector, LogSubscription, LogsClient},
-    tls::{self, Identity},
+    tls::Identity,
 };
-use tokio::{sync::watch, task::AbortHandle, time::sleep};
-use tracing::{debug, warn};
+use tokio::{sync::watch, task::AbortHandle};
+use tracing::debug;
 
-use crate::{cli::datapath, config::Options, state::KnownManager, worker::spec::TASK_LABEL};
+use super::{leader_stream, legacy_reports};
+use crate::{config::Options, state::KnownManager, worker::spec::TASK_LABEL};
 
-/// Pause before listening again after the connection broke.
-const RECONNECT_PAUSE: Duration = Duration::from_secs(1);
 /// Lines sent in one message.
 const BATCH_LINES: usize = 256;
 /// Label that names a container's service.
@@ -38,7 +35,7 @@ pub(crate) struct LogPublishing {
     pub(crate) managers: watch::Receiver<Vec<KnownManager>>,
     /// Reads the containers' logs.
     pub(crate) executor: Arc<dyn Executor>,
-    /// Where the data path is.
+    /// Locates the pinned maps, for [`legacy_reports`].
     pub(crate) options: Options,
 }
 
@@ -56,38 +53,20 @@ impl LogPublishing {
     /// Listens for requests until `stop` becomes true.
     pub(crate) async fn run(self, mut stop: watch::Receiver<bool>) {
         let publishing = Arc::new(self);
+        let listen = |channel| publishing.listen(LogsClient::new(channel));
+        let (identity, managers) = (&publishing.identity, publishing.managers.clone());
         tokio::select! {
-            () = publishing.keep_listening() => {}
+            () = leader_stream::keep_open("logs", identity, managers, listen) => {}
             ended = stop.wait_for(|stop| *stop) => drop(ended),
-        }
-    }
-
-    async fn keep_listening(self: &Arc<Self>) {
-        loop {
-            let manager = self
-                .managers
-                .borrow()
-                .first()
-                .map(|manager| manager.addr.to_string());
-            if let Some(manager) = manager {
-                match tls::any_manager(&manager, &self.identity) {
-                    Ok(channel) => {
-                        let ended = self.listen(LogsClient::new(channel)).await;
-                        debug!(%manager, ?ended, "log requests end");
-                    }
-                    Err(error) => warn!(%error, "certificate cannot be used"),
-                }
-            }
-            sleep(RECONNECT_PAUSE).await;
         }
     }
 
     async fn listen(self: &Arc<Self>, client: LogsClient) -> Result<(), ControlError> {
         let mut requests = client.listen().await?;
-        let mut under_way: BTreeMap<String, AbortHandle> = BTreeMap::new();
+        let mut running: BTreeMap<String, AbortHandle> = BTreeMap::new();
         while let Some(request) = requests.next().await? {
             if request.close {
-                if let Some(publisher) = under_way.remove(&request.id) {
+                if let Some(publisher) = running.remove(&request.id) {
                     publisher.abort();
                 }
                 continue;
@@ -95,10 +74,10 @@ impl LogPublishing {
             let (publishing, client) = (Arc::clone(self), client.clone());
             let id = request.id.clone();
             let task = tokio::spawn(async move { publishing.publish(&client, request).await });
-            under_way.retain(|_, publisher| !publisher.is_finished());
-            under_way.insert(id, task.abort_handle());
+            running.retain(|_, publisher| !publisher.is_finished());
+            running.insert(id, task.abort_handle());
         }
-        for publisher in under_way.values() {
+        for publisher in running.values() {
             publisher.abort();
         }
         Ok(())
@@ -108,18 +87,20 @@ impl LogPublishing {
         let publisher = client.publish(&request.id);
         let problem = self.send_lines(&publisher, &request).await;
         if let Err(error) = publisher.finish(problem).await {
-            debug!(id = request.id, %error, "log request was given up");
+            debug!(id = request.id, %error, "log request was cancelled");
         }
     }
 
-    /// Sends the lines that the request asks for. Returns a text for the client if some could not be read.
+    /// Sends the requested lines. Returns an error for the client if some could not be read.
     async fn send_lines(
         &self,
         publisher: &LogPublisher,
         request: &LogSubscription,
     ) -> Option<String> {
-        if let Some(report) = report(&request.selector) {
-            return self.send_report(publisher, request, report).await;
+        if legacy_reports::is_requested(&request.selector, &self.node) {
+            let options = self.options.clone();
+            let sent = legacy_reports::publish(publisher, &request.selector, &self.node, options);
+            return sent.await.err().map(|error| format!("{error:#}"));
         }
         // Subscribed before the list is made, so that no container that starts meanwhile is missed.
         let mut events = self.executor.events();
@@ -155,45 +136,6 @@ impl LogPublishing {
                 return problem; // the client has gone
             }
         }
-    }
-
-    /// Sends what the data path says. Returns a text for the client if it could not be read.
-    async fn send_report(
-        &self,
-        publisher: &LogPublisher,
-        request: &LogSubscription,
-        report: Report,
-    ) -> Option<String> {
-        let selector = &request.selector;
-        let mut asked = selector.connections_of.iter().chain(&selector.services_of);
-        if !asked.any(|node| *node == self.node) {
-            return None;
-        }
-        let options = self.options.clone();
-        let rows = match tokio::task::spawn_blocking(move || report(&options)).await {
-            Ok(Ok(rows)) => rows,
-            Ok(Err(error)) => return Some(format!("{error:#}")),
-            Err(error) => return Some(error.to_string()),
-        };
-        let now = swarm_proto::now();
-        let rows: Vec<_> = rows
-            .into_iter()
-            .map(|data| LogMessage {
-                service: ServiceId::default(),
-                task: TaskId::default(),
-                node: self.node.clone(),
-                timestamp: now,
-                stream: LogSource::Stdout,
-                data,
-                attributes: BTreeMap::new(),
-            })
-            .collect();
-        for batch in rows.chunks(BATCH_LINES) {
-            if publisher.send(batch.to_vec()).await.is_err() {
-                return None; // the client has gone
-            }
-        }
-        None
     }
 
     /// The lines of a container that has just started, if the request includes it.
@@ -235,24 +177,6 @@ impl LogPublishing {
             data: line.text.into_bytes(),
             attributes: line.attributes,
         }
-    }
-}
-
-/// Reads rows for [`swarm_api::traffic`], each as JSON.
-type Report = fn(&Options) -> anyhow::Result<Vec<Vec<u8>>>;
-
-/// What a request wants to know of the data path; `None` if it is about output.
-fn report(selector: &LogSelector) -> Option<Report> {
-    fn json<T: Serialize>(rows: &[T]) -> anyhow::Result<Vec<Vec<u8>>> {
-        let rows = rows.iter().map(serde_json::to_vec);
-        Ok(rows.collect::<Result<_, _>>()?)
-    }
-    if !selector.connections_of.is_empty() {
-        Some(|options| json(&datapath::connections(options)?))
-    } else if !selector.services_of.is_empty() {
-        Some(|options| json(&datapath::services(options)?))
-    } else {
-        None
     }
 }
 

@@ -2,8 +2,11 @@
 //! the managers, WireGuard tunnels, and on managers the manager's process.
 
 pub(crate) mod address_change;
+pub(crate) mod agent_calls;
 pub(crate) mod certificates;
 pub(crate) mod cleanup;
+mod leader_stream;
+mod legacy_reports;
 pub(crate) mod log_publisher;
 pub(crate) mod manager_process;
 pub(crate) mod membership;

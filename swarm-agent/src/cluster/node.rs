@@ -24,6 +24,7 @@ use tracing::{error, warn};
 use crate::{
     cluster::{
         address_change,
+        agent_calls::CallHandler,
         certificates::{self, CertificateError, Certificates, Renewing},
         log_publisher::LogPublishing,
         manager_process::{ManagerCommand, Supervisor, SupervisorError},
@@ -195,6 +196,7 @@ impl Node {
             opened,
             facts: parts.facts.clone(),
             warnings: plane.warnings(),
+            calls: CallHandler::new(&parts.options, plane.clone()),
             tunnel_keys,
             shutting_down: shutting_down.subscribe(),
             state: state.clone(),
@@ -389,6 +391,7 @@ struct Connection {
     opened: watch::Sender<Option<Arc<Certificates>>>,
     facts: HostFacts,
     warnings: watch::Receiver<Vec<String>>,
+    calls: CallHandler,
     tunnel_keys: watch::Receiver<Vec<TunnelKey>>,
     shutting_down: watch::Receiver<bool>,
     state: NodeState,
@@ -429,6 +432,9 @@ impl Connection {
             options: self.options,
         };
         tokio::spawn(publishing.run(stop.clone()));
+        let managers = self.managers.subscribe();
+        let calls = self.calls.run(Arc::clone(identity), managers);
+        tokio::spawn(until(stop.clone(), calls));
         let (trust, wishes) = watch::channel(None);
         let renewing = Renewing {
             certificates: Arc::clone(&certificates),

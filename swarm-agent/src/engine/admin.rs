@@ -1,5 +1,5 @@
-//! A socket beside the Engine API for commands about the agent itself, which only root may send. A client sends one word, closes its
-//! side and reads text for people.
+//! `maintenance.sock`: a socket beside the Engine API for commands about the agent itself, which
+//! only root may send. A client sends one word, shuts its side down and reads the response.
 
 use std::{io, path::Path, sync::Arc, time::Duration};
 
@@ -10,35 +10,37 @@ use tokio::{
 };
 use tracing::warn;
 
-use crate::cluster::membership::Member;
+use crate::{cluster::membership::Member, inspect::verify};
 
 /// Name of the socket in the run directory.
 pub(crate) const SOCKET: &str = "maintenance.sock";
 /// Compare the kernel's maps with the plan and repair them.
 pub(crate) const VERIFY: &str = "verify";
-/// Change to new keys of encrypted networks.
+/// The same, with a [`Verification`](swarm_core::agent_call::Verification) as JSON.
+pub(crate) const VERIFY_JSON: &str = "verify-json";
+/// Rotate the keys of encrypted networks.
 pub(crate) const RENEW_KEYS: &str = "renew-keys";
-/// Load programs that can log their reasons.
+/// Load programs that log the reasons of their decisions.
 pub(crate) const ENABLE_LOG: &str = "enable-log";
 /// Stop the tasks and the manager, because the host goes down.
 pub(crate) const SHUT_DOWN: &str = "shutdown";
 /// Longest request.
 const MAX_REQUEST_BYTES: u64 = 64;
 /// How long a client may take to send its word.
-const REQUEST_DEADLINE: Duration = Duration::from_secs(5);
-/// First byte of an answer that reports a failure.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
+/// First byte of a response that reports a failure.
 const FAILED: u8 = b'!';
 
-/// The agent's answer.
+/// The agent's response.
 #[derive(Debug)]
-pub(crate) struct Report {
+pub(crate) struct Response {
     /// Whether the request could not be carried out.
     pub(crate) failed: bool,
-    /// The answer.
+    /// The result or the error, as it is printed.
     pub(crate) text: String,
 }
 
-/// Makes the socket. Only root may connect.
+/// Binds the socket. Only root may connect.
 pub(crate) fn bind(path: &Path) -> io::Result<UnixListener> {
     swarm_disk::remove(path)?;
     let listener = UnixListener::bind(path)?;
@@ -52,27 +54,28 @@ pub(crate) async fn serve(member: Arc<Member>, listener: UnixListener) -> io::Re
         let (stream, _) = listener.accept().await?;
         let member = Arc::clone(&member);
         tokio::spawn(async move {
-            if let Err(error) = answer(&member, stream).await {
-                warn!(%error, "maintenance request not answered");
+            if let Err(error) = respond(&member, stream).await {
+                warn!(%error, "cannot respond on the maintenance socket");
             }
         });
     }
 }
 
-async fn answer(member: &Member, mut stream: UnixStream) -> io::Result<()> {
+async fn respond(member: &Member, mut stream: UnixStream) -> io::Result<()> {
     let mut request = String::new();
     let mut word = (&mut stream).take(MAX_REQUEST_BYTES);
-    timeout(REQUEST_DEADLINE, word.read_to_string(&mut request)).await??;
-    let text = match carry_out(member, &request).await {
-        Ok(report) => format!(" {report}"),
+    timeout(REQUEST_TIMEOUT, word.read_to_string(&mut request)).await??;
+    let text = match execute(member, &request).await {
+        Ok(text) => format!(" {text}"),
         Err(error) => format!("{}{error}\n", char::from(FAILED)),
     };
     stream.write_all(text.as_bytes()).await
 }
 
-async fn carry_out(member: &Member, request: &str) -> anyhow::Result<String> {
+async fn execute(member: &Member, request: &str) -> anyhow::Result<String> {
     Ok(match request {
-        VERIFY => member.plane().await?.verify().await?,
+        VERIFY => verify(&member.plane().await?).await?.to_string(),
+        VERIFY_JSON => serde_json::to_string(&verify(&member.plane().await?).await?)? + "\n",
         RENEW_KEYS => member.renew_keys().await?,
         SHUT_DOWN => member.shut_down().await.map(|()| String::new())?,
         ENABLE_LOG => member
@@ -86,13 +89,13 @@ async fn carry_out(member: &Member, request: &str) -> anyhow::Result<String> {
 }
 
 /// Sends a request to the running agent.
-pub(crate) async fn ask(path: &Path, word: &str) -> io::Result<Report> {
+pub(crate) async fn send(path: &Path, word: &str) -> io::Result<Response> {
     let mut stream = UnixStream::connect(path).await?;
     stream.write_all(word.as_bytes()).await?;
     stream.shutdown().await?;
-    let mut answer = String::new();
-    stream.read_to_string(&mut answer).await?;
-    let failed = answer.as_bytes().first() == Some(&FAILED);
-    let text = answer.get(1..).unwrap_or_default().to_owned();
-    Ok(Report { failed, text })
+    let mut response = String::new();
+    stream.read_to_string(&mut response).await?;
+    let failed = response.as_bytes().first() == Some(&FAILED);
+    let text = response.get(1..).unwrap_or_default().to_owned();
+    Ok(Response { failed, text })
 }

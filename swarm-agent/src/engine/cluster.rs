@@ -1,4 +1,4 @@
-//! Passes the Engine API's questions about the cluster on to this host's manager.
+//! Forwards the Engine API's requests about the cluster to this host's manager.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -15,6 +15,7 @@ use swarm_api::{
     swarm::{ClusterView, JoinTokens, SigningRoot},
 };
 use swarm_core::{
+    agent_call::{AgentRequest, CallFailure, Reply},
     ca::join_token,
     control::{Code, ControlError, Preview},
     id::{FileId, NetworkId, NodeId, ServiceId},
@@ -25,10 +26,11 @@ use swarm_core::{
     },
 };
 use swarm_proto::{
-    client::{self, LogMessage, LogReader},
+    client::{self, AgentsClient, LogMessage, LogReader},
     tls::{TlsError, root_issuer},
 };
 
+use super::legacy_reports;
 use crate::cluster::membership::Member;
 
 /// The cluster behind this host's manager.
@@ -245,18 +247,20 @@ impl ControlPlane for Cluster {
                 tasks: vec![task],
                 ..client::LogSelector::default()
             },
-            LogSelector::Connections(connections_of) => client::LogSelector {
-                connections_of,
-                ..client::LogSelector::default()
-            },
-            LogSelector::Services(services_of) => client::LogSelector {
-                services_of,
-                ..client::LogSelector::default()
-            },
         };
         Ok(lines(
             self.member.logs().subscribe(&selector, &query).await?,
         ))
+    }
+
+    async fn call_agent(&self, node: &NodeId, request: &AgentRequest) -> Reply {
+        let agents = AgentsClient::new(self.member.parts().options.manager_channel());
+        match agents.call(node, request).await {
+            Err(CallFailure::Unsupported) => {
+                legacy_reports::request(&self.member.logs(), node, request).await
+            }
+            reply => reply,
+        }
     }
 }
 

@@ -7,6 +7,7 @@ mod events;
 mod exec;
 mod files;
 mod host;
+mod legacy_reports;
 pub(crate) mod manager_error;
 mod measures;
 mod store;

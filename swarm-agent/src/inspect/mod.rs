@@ -1,3 +1,35 @@
-//! Reads the pinned maps and puts the names of services and tasks to their numbers and addresses.
+//! Collects the typed reports of this node's data path, for `swarm-agent datapath` and for calls
+//! of managers. `flows`, `traffic` and `drops` read the pinned maps, and need no running agent.
+//! `names` has the services and tasks behind the maps' numbers and addresses.
 
+mod drops;
+mod flows;
 pub(crate) mod names;
+mod traffic;
+mod verify;
+
+use anyhow::Context as _;
+use swarm_agent_datapath::{DataPath, Observer};
+
+use self::names::Directory;
+pub(crate) use self::{flows::protocol, verify::verify};
+use crate::{config::Options, state::StateDir};
+
+/// The hint for an error when the pinned maps cannot be opened.
+pub(crate) const NO_MAPS: &str = "is this host a member of a swarm?";
+
+/// The pinned maps of this host, and names for what is in them.
+pub(crate) struct Inspector {
+    pub(crate) observer: Observer,
+    pub(crate) names: Directory,
+}
+
+impl Inspector {
+    pub(crate) fn open(options: &Options) -> anyhow::Result<Self> {
+        let observer = DataPath::attach_existing(&options.bpffs).context(NO_MAPS)?;
+        // Without names, the reports still have addresses.
+        let assigned = StateDir::at(&options.state_dir).assignments();
+        let names = Directory::of(&assigned.ok().flatten().unwrap_or_default());
+        Ok(Self { observer, names })
+    }
+}

@@ -1,4 +1,4 @@
-//! Names for the numbers and addresses of the data path, from what this node was last assigned.
+//! Names for the numbers and addresses of the data path, from this node's last assignments.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,7 +8,7 @@ use swarm_agent_datapath::{
 };
 use swarm_common::{
     Addr,
-    maps::{INGRESS_VNI, PublishedKey, ServiceStats},
+    maps::{FlowKey, INGRESS_VNI, PublishedKey, ServiceStats},
 };
 use swarm_core::{
     dispatch::{Assignment, Assignments, EndpointInfo, ServiceInfo},
@@ -24,10 +24,10 @@ pub(crate) struct ServiceOn {
     pub(crate) vni: u32,
 }
 
-/// What the programs have counted, by service and address of the backend (network byte order).
+/// The counters by service and address of the backend (network byte order).
 pub(crate) type Counted = BTreeMap<(ServiceOn, u32), ServiceStats>;
 
-/// Names by network number and address.
+/// Names by VNI and address.
 #[derive(Debug, Default)]
 pub(crate) struct Directory {
     services: BTreeMap<(u32, Addr), ServiceOn>,
@@ -38,14 +38,14 @@ pub(crate) struct Directory {
 impl Directory {
     pub(crate) fn of(assigned: &Assignments) -> Self {
         let networks = networks(assigned);
-        let mut directory = Self::default();
+        let mut names = Self::default();
         for item in assigned.values() {
             match item {
-                Assignment::Service(service) => directory.add_service(service, &networks),
-                Assignment::Endpoint(endpoint) => directory.add_task(endpoint, &networks),
+                Assignment::Service(service) => names.add_service(service, &networks),
+                Assignment::Endpoint(endpoint) => names.add_task(endpoint, &networks),
                 Assignment::Network(network) => {
                     let name = network.spec.annotations.name.clone();
-                    directory
+                    names
                         .subnets
                         .extend(network.allocation.map(|found| (name, found.subnet)));
                 }
@@ -55,7 +55,7 @@ impl Directory {
                 | Assignment::File(_) => {}
             }
         }
-        directory
+        names
     }
 
     fn add_service(&mut self, service: &ServiceInfo, networks: &Networks<'_>) {
@@ -91,7 +91,7 @@ impl Directory {
         self.subnets.get(network).copied()
     }
 
-    /// The service with this virtual address, or the task with this address.
+    /// The service with this VIP, or the task with this address.
     pub(crate) fn name(&self, vni: u32, addr: Addr) -> Option<&str> {
         let service = self.services.get(&(vni, addr));
         let service = service.map(|on| on.service.as_str());
@@ -109,7 +109,7 @@ impl Directory {
     }
 
     /// A name for an address of any network: several may have the same subnet.
-    pub(crate) fn any_name(&self, addr: Addr) -> Option<&str> {
+    fn any_name(&self, addr: Addr) -> Option<&str> {
         let services = self.services.iter();
         let services = services.map(|((_, address), on)| (address, &on.service));
         let tasks = self
@@ -120,6 +120,12 @@ impl Directory {
             .chain(tasks)
             .filter(|(address, _)| **address == addr);
         named.next().map(|(_, name)| name.as_str())
+    }
+
+    /// The source and the destination of a packet, each as a [`label`].
+    pub(crate) fn labels(&self, packet: &FlowKey) -> [String; 2] {
+        [(packet.src, packet.sport_be), (packet.dst, packet.dport_be)]
+            .map(|(addr, port_be)| label(addr, u16::from_be(port_be), self.any_name(addr)))
     }
 
     /// The addresses of a service, those of its tasks included, or of a task.
@@ -134,12 +140,12 @@ impl Directory {
         services.chain(tasks.map(|(key, _)| key.1)).collect()
     }
 
-    /// The service with this virtual address.
+    /// The service with this VIP.
     pub(crate) fn service(&self, vni: u32, addr: Addr) -> Option<&ServiceOn> {
         self.services.get(&(vni, addr))
     }
 
-    /// What was counted for the services. Each has an entry without backend, for what it has refused.
+    /// The counters of the services. Each has an entry without a backend, for refused packets.
     pub(crate) fn counted(&self, observer: &Observer) -> Result<Counted, DataPathError> {
         let numbers = self.numbers(observer)?;
         let idle = numbers
@@ -152,7 +158,7 @@ impl Directory {
         Ok(idle.chain(named).collect())
     }
 
-    /// What the numbers of services stand for by which the programs count.
+    /// The services by their number in the maps, which is a hash.
     pub(crate) fn numbers(
         &self,
         observer: &Observer,
@@ -163,7 +169,7 @@ impl Directory {
                 numbers.insert(value.service, on.clone());
             }
         }
-        // What is left are ports that are published on this node alone.
+        // The remaining ones are ports that are published in host mode.
         for (key, value) in observer.entries::<Published>()? {
             numbers.entry(value.service).or_insert_with(|| ServiceOn {
                 service: port(key),
@@ -175,7 +181,15 @@ impl Directory {
     }
 }
 
-/// Number and name of each network.
+/// An address and a port, followed by a name if there is one.
+pub(super) fn label(addr: Addr, port: u16, name: Option<&str>) -> String {
+    match name {
+        Some(name) => format!("{addr}:{port} {name}"),
+        None => format!("{addr}:{port}"),
+    }
+}
+
+/// VNI and name of each network.
 type Networks<'a> = BTreeMap<&'a NetworkId, (u32, String)>;
 
 fn networks(assigned: &Assignments) -> Networks<'_> {
@@ -232,7 +246,7 @@ mod tests {
             names: vec!["web.1.bqqj5lk3tbps4j0y9m79vtsjg".to_owned()],
             ..EndpointInfo::default()
         };
-        let directory = Directory::of(&Assignments::from([
+        let names = Directory::of(&Assignments::from([
             (
                 AssignmentKey::Endpoint(network.id.clone(), endpoint.address),
                 Assignment::Endpoint(endpoint),
@@ -246,17 +260,17 @@ mod tests {
                 Assignment::Service(service),
             ),
         ]));
-        let name = |last| directory.name(4097, Addr::v4([10, 0, 0, last]));
+        let name = |last| names.name(4097, Addr::v4([10, 0, 0, last]));
         assert_eq!(name(2), Some("web"));
         assert_eq!(name(3), Some("web.1"));
         assert_eq!(name(4), None);
-        assert_eq!(directory.name(4098, Addr::v4([10, 0, 0, 2])), None);
-        let service = directory.addresses("web");
+        assert_eq!(names.name(4098, Addr::v4([10, 0, 0, 2])), None);
+        let service = names.addresses("web");
         assert_eq!(
             service,
             [2, 3].map(|last| Addr::v4([10, 0, 0, last])).into()
         );
-        assert_eq!(directory.addresses("web.1").len(), 1);
-        assert_eq!(directory.any_name(Addr::v4([10, 0, 0, 3])), Some("web.1"));
+        assert_eq!(names.addresses("web.1").len(), 1);
+        assert_eq!(names.any_name(Addr::v4([10, 0, 0, 3])), Some("web.1"));
     }
 }

@@ -57,7 +57,7 @@ enum Change {
 #[derive(Debug)]
 enum Request {
     Change(Change, Reply),
-    Verify(oneshot::Sender<Result<String, DataPlaneError>>),
+    Verify(oneshot::Sender<Result<(VerifyReport, usize), DataPlaneError>>),
     Destroy(Reply),
 }
 
@@ -158,8 +158,9 @@ impl DataPlane {
         self.change(Change::Network(network)).await
     }
 
-    /// Compares the kernel's maps with the plan and repairs them.
-    pub(crate) async fn verify(&self) -> Result<String, DataPlaneError> {
+    /// Compares the kernel's maps with the plan and repairs them. Also returns the number of
+    /// entries that were repaired since the agent started.
+    pub(crate) async fn verify(&self) -> Result<(VerifyReport, usize), DataPlaneError> {
         self.ask(Request::Verify).await
     }
 
@@ -333,12 +334,8 @@ impl Plane {
         Ok(report)
     }
 
-    fn verify(&mut self) -> Result<String, DataPlaneError> {
-        let report = self.compare()?;
-        let repaired = self.repaired;
-        Ok(format!(
-            "{report}\n{repaired} entries repaired since the agent has started\n"
-        ))
+    fn verify(&mut self) -> Result<(VerifyReport, usize), DataPlaneError> {
+        Ok((self.compare()?, self.repaired))
     }
 
     fn desired(&mut self) -> Option<DesiredMaps> {

@@ -10,7 +10,7 @@ use std::{
 
 use futures::Stream;
 use swarm_core::{
-    control::{Code, ControlError, Reason},
+    control::{Code, ControlError},
     id::{NodeId, Random as _},
     model::{NodeState, Task},
     output::{LogQuery, LogSource},
@@ -28,7 +28,12 @@ use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
 use tonic::{Request, Response, Status, Streaming};
 
-use super::{caller, log_progress::Progress, malformed, refuse};
+use super::{
+    agent_stream::{deposed, not_a_member, until_closed},
+    caller,
+    log_progress::Progress,
+    malformed, refuse,
+};
 use crate::{
     clock::{SystemRandom, now},
     daemon::{Manager, Running},
@@ -265,24 +270,8 @@ impl Logs for LogsApi {
             state.agents.insert(node.clone(), Agent { number, sender });
             number
         };
-        let stop = running.stop.clone();
         tokio::spawn(async move {
-            tokio::select! {
-                () = sender.closed() => {}
-                () = stop.cancelled() => {}
-                () = deposed(&running) => {
-                    let moved = ControlError::new(Code::Unavailable, "this manager no longer leads");
-                    if sender.try_send(Err(refuse(moved))).is_err() {
-                        tracing::debug!(%node, "the agent was gone already");
-                    }
-                }
-                () = removed(&running, &node) => {
-                    let refusal = Err(refuse(not_a_member(&node)));
-                    if sender.try_send(refusal).is_err() {
-                        tracing::debug!(%node, "the removed node was gone already");
-                    }
-                }
-            }
+            until_closed(&running, &node, &sender).await;
             for id in broker.forget(&node, number) {
                 broker.lost(&id, &node).await;
             }
@@ -323,29 +312,6 @@ impl Logs for LogsApi {
         running.logs.lost(&id, &node).await;
         result.map(|()| Response::new(wire::PublishReply {}))
     }
-}
-
-/// Resolves when this manager no longer leads. Requests for logs go to the leader, so the agents have to subscribe to the new one.
-async fn deposed(running: &Running) {
-    let mut leading = running.drive.leading();
-    if leading.wait_for(|leads| !leads).await.is_err() {
-        tracing::debug!("the manager stops");
-    }
-}
-
-/// Resolves when the node is removed from the cluster, or when the store is closed.
-async fn removed(running: &Running, node: &NodeId) {
-    let mut applied = running.raft.store().watch();
-    while running.raft.store().read().node(node).is_some() {
-        if applied.changed().await.is_err() {
-            return;
-        }
-    }
-}
-
-fn not_a_member(node: &NodeId) -> ControlError {
-    let text = format!("node {node} is not a member of this swarm");
-    ControlError::new(Code::PermissionDenied, text).because(Reason::NotMember)
 }
 
 /// Opens a request and sends it to the agents concerned. Returns a warning for each node without a connection.

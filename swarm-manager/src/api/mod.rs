@@ -1,6 +1,8 @@
 //! The manager's gRPC services, one in each file. They convert messages and call core. `gate` checks every call first and forwards it to
 //! the leader if necessary.
 
+mod agent_stream;
+pub(crate) mod agents;
 pub(crate) mod ca;
 pub(crate) mod caller;
 pub(crate) mod control;

@@ -8,8 +8,9 @@ use std::{
 use swarm_proto::{
     MAX_MESSAGE_BYTES,
     wire::{
-        ca_server::CaServer, control_server::ControlServer, dispatcher_server::DispatcherServer,
-        local_server::LocalServer, logs_server::LogsServer, raft_server::RaftServer,
+        agents_server::AgentsServer, ca_server::CaServer, control_server::ControlServer,
+        dispatcher_server::DispatcherServer, local_server::LocalServer, logs_server::LogsServer,
+        raft_server::RaftServer,
     },
 };
 use tokio::net::{TcpListener, TcpSocket, UnixListener};
@@ -19,6 +20,7 @@ use tonic::transport::Server;
 use super::{DaemonError, Manager, Settings};
 use crate::{
     api::{
+        agents::AgentsApi,
         ca::CaApi,
         control::ControlApi,
         dispatcher::DispatcherApi,
@@ -95,6 +97,7 @@ where
             LogsServer::new(LogsApi::new(Arc::clone(&manager)))
                 .max_decoding_message_size(MAX_MESSAGE_BYTES),
         )
+        .add_service(AgentsServer::new(AgentsApi::new(Arc::clone(&manager))))
         .add_service(
             RaftServer::new(RaftApi::new(manager)).max_decoding_message_size(MAX_MESSAGE_BYTES),
         )

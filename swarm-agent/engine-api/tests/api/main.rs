@@ -15,4 +15,5 @@ mod metrics;
 mod objects;
 mod storage;
 mod support;
+mod traffic;
 mod versions;

@@ -1,7 +1,7 @@
 //! `swarm-agent datapath capture`: the packets that the programs see, for Wireshark and tcpdump.
 //!
-//! The file has the format pcapng (draft-ietf-opsawg-pcapng). Each program is two interfaces in it: `tc_task_ingress in` has the packets as they came, and
-//! `tc_task_ingress out` as they went on.
+//! The format is pcapng (draft-ietf-opsawg-pcapng). Each program is two interfaces in it:
+//! `tc_task_ingress in` has the packets before the program, and `tc_task_ingress out` after it.
 
 use std::{
     fs::File,
@@ -19,49 +19,53 @@ use swarm_common::{
 };
 
 use super::{
-    ReaderGone, follow, signals,
-    trace::{chosen, ends},
+    interrupt::Interrupt,
+    trace::{kernel_filter, sides},
 };
-use crate::{cli::Between, inspect::names::Directory};
+use crate::{
+    cli::{PacketFilter, output::BrokenPipe},
+    config::Options,
+    inspect::Inspector,
+};
 
 /// The programs that work on packets.
 const PROGRAMS: [Program; 2] = [Program::TaskIngress, Program::UnderlayIngress];
 
 /// Writes until interrupted.
 pub(super) fn run(
-    bpffs: &Path,
-    directory: &Directory,
-    between: &Between,
+    options: &Options,
+    filter: &PacketFilter,
     file: Option<&Path>,
 ) -> anyhow::Result<()> {
-    let ends = ends(directory, between)?;
-    if ends.iter().any(|end| end.len() > 1) {
-        bail!("a capture is of single addresses: name a task, or an address");
+    let (bpffs, names) = (&options.bpffs, &Inspector::open(options)?.names);
+    let sides = sides(names, filter)?;
+    if sides.iter().any(|side| side.len() > 1) {
+        bail!("cannot capture a service with several addresses: name a task or an address");
     }
-    if let Some(other) = between.programs.iter().find(|one| !PROGRAMS.contains(one)) {
+    if let Some(other) = filter.programs.iter().find(|one| !PROGRAMS.contains(one)) {
         bail!("{other} copies no packets; `datapath trace` shows what it decides");
     }
-    let ended = signals()?;
-    let frames = Watch::<Frame>::open(bpffs, chosen(directory, between, Traced::COPIED)?)?;
+    let interrupt = Interrupt::catch()?;
+    let frames = Watch::<Frame>::open(bpffs, kernel_filter(names, filter, Traced::COPIED)?)?;
     let mut out: Box<dyn Write> = match file {
         Some(path) => Box::new(File::create(path).with_context(|| path.display().to_string())?),
         None if io::stdout().is_terminal() => {
-            bail!("packets are no text: name a file with --write, or pipe to `tcpdump -r -`")
+            bail!(
+                "refusing to write pcapng to a terminal: use --write FILE, or pipe to `tcpdump -r -`"
+            )
         }
         None => Box::new(io::stdout().lock()),
     };
     write(&mut out, &header())?;
     let running = Duration::from(clock_gettime(ClockId::CLOCK_MONOTONIC)?);
     let boot = SystemTime::UNIX_EPOCH.elapsed()?.saturating_sub(running);
-    follow(&ended, frames, |frame| {
-        write(&mut out, &packet(&frame, boot))
-    })
+    interrupt.follow(frames, |frame| write(&mut out, &packet(&frame, boot)))
 }
 
 fn write(out: &mut impl Write, bytes: &[u8]) -> anyhow::Result<()> {
     match out.write_all(bytes).and_then(|()| out.flush()) {
-        Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Err(ReaderGone.into()),
-        written => written.context("the capture"),
+        Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Err(BrokenPipe.into()),
+        written => written.context("cannot write the capture"),
     }
 }
 
@@ -74,8 +78,8 @@ fn header() -> Vec<u8> {
     let words = [BYTE_ORDER, VERSION, LENGTH_UNKNOWN, LENGTH_UNKNOWN];
     let mut all = block(SECTION, &words, &[]);
     for program in PROGRAMS {
-        for way in ["in", "out"] {
-            all.extend(interface(&format!("{program} {way}")));
+        for direction in ["in", "out"] {
+            all.extend(interface(&format!("{program} {direction}")));
         }
     }
     all
@@ -116,7 +120,7 @@ fn packet(frame: &Frame, boot: Duration) -> Vec<u8> {
     block(PACKET, &words, frame.bytes.get(..bytes).unwrap_or_default())
 }
 
-/// A block in little-endian byte order: its type and length, its content filled up to four bytes, and its length again.
+/// A block in little-endian byte order: its type and length, its content padded to four bytes, and its length again.
 fn block(kind: u32, words: &[u32], rest: &[u8]) -> Vec<u8> {
     let padded = rest.len().next_multiple_of(4);
     let length = u32::try_from(12 + 4 * words.len() + padded).unwrap_or_default();

@@ -1,4 +1,4 @@
-//! `swarm-agent datapath top`: what each service gets through this node, second by second.
+//! `swarm-agent datapath top`: each service's traffic through this node, second by second.
 
 use std::{
     collections::BTreeMap,
@@ -6,80 +6,54 @@ use std::{
     io::{IsTerminal as _, stdout},
 };
 
-use swarm_agent_datapath::{DataPathError, connections::State};
-use swarm_api::traffic::ServiceTraffic;
-use swarm_common::maps::ServiceStats;
+use swarm_core::agent_call::ServiceTraffic;
 
-use super::{Seen, flows, goes_on, put, signals};
-use crate::{config::Options, inspect::names::ServiceOn};
+use super::interrupt::Interrupt;
+use crate::{
+    cli::{Format, output::put_rows},
+    config::Options,
+    inspect::Inspector,
+};
 
-/// Clears a terminal and goes to its upper left corner.
+/// Clears a terminal and moves the cursor to its upper left corner.
 const CLEAR: &str = "\x1b[2J\x1b[H";
 
-/// Prints until interrupted, or so many readings.
+/// Prints a number of readings, or until interrupted.
 pub(super) fn run(
     options: &Options,
     readings: Option<u32>,
     with_tasks: bool,
+    format: Format,
 ) -> anyhow::Result<()> {
-    let ended = signals()?;
-    let mut before = read(&Seen::of(options)?)?;
+    let interrupt = Interrupt::catch()?;
+    let clear = if stdout().is_terminal() { CLEAR } else { "" };
+    let mut before = Inspector::open(options)?.traffic()?;
     for _ in 0..readings.unwrap_or(u32::MAX) {
-        if !goes_on(&ended)? {
+        if interrupt.within_a_second()? {
             break;
         }
-        let now = read(&Seen::of(options)?)?;
-        let clear = if stdout().is_terminal() { CLEAR } else { "" };
-        put(format_args!("{clear}{}", table(&before, &now, with_tasks)))?;
+        let now = Inspector::open(options)?.traffic()?;
+        let rows = rates(&before, &now, with_tasks);
+        put_rows(format, &rows, |rows| clear.to_owned() + &table(rows))?;
         before = now;
     }
     Ok(())
 }
 
-/// What each backend got through this node until now. A connection counts where its client speaks to the swarm.
-pub(super) fn read(seen: &Seen) -> Result<Vec<ServiceTraffic>, DataPathError> {
-    let mut counted = seen.directory.counted(&seen.observer)?;
-    let ports = flows::ports(seen)?;
-    let mut open: BTreeMap<(ServiceOn, u32), u64> = BTreeMap::new();
-    for one in seen.observer.connections()? {
-        if one.state == State::Open
-            && !one.is_forwarded
-            && let Some(on) = seen.service(&one, &ports)
-        {
-            *open
-                .entry((on.clone(), one.served.addr.to_be32()))
-                .or_default() += 1;
-        }
-    }
-    for key in open.keys() {
-        counted.entry(key.clone()).or_insert(ServiceStats::ZERO);
-    }
-    let reading = counted.into_iter().map(|(key, stats)| {
-        let [task, address] = seen.directory.backend(&key.0, key.1);
-        ServiceTraffic {
-            open: open.get(&key).copied().unwrap_or_default(),
-            service: key.0.service,
-            network: key.0.network,
-            task,
-            address,
-            new: stats.new_flows,
-            packets: stats.packets,
-            bytes: stats.bytes,
-            refused: stats.no_backend,
-            requests: stats.requests,
-            handshakes: stats.handshakes,
-            handshake_ns: stats.handshake_ns,
-        }
-    });
-    Ok(reading.collect())
-}
-
 /// What was added between two readings; the busiest service first.
-fn table(before: &[ServiceTraffic], now: &[ServiceTraffic], with_tasks: bool) -> String {
+fn rates(
+    before: &[ServiceTraffic],
+    now: &[ServiceTraffic],
+    with_tasks: bool,
+) -> Vec<ServiceTraffic> {
     let before: BTreeMap<_, _> = before.iter().map(|one| (one.key(), one)).collect();
     let added = now
         .iter()
         .map(|one| one.since(before.get(&one.key()).copied()));
+    ServiceTraffic::table(added, with_tasks)
+}
+
+fn table(rows: &[ServiceTraffic]) -> String {
     let headers = [
         "OPEN",
         "NEW/S",
@@ -89,7 +63,7 @@ fn table(before: &[ServiceTraffic], now: &[ServiceTraffic], with_tasks: bool) ->
         "REFUSED/S",
     ];
     let mut text = row("SERVICE", "NETWORK", headers, "HANDSHAKE");
-    for one in ServiceTraffic::table(added, with_tasks) {
+    for one in rows {
         let numbers = [
             one.open,
             one.new,
@@ -124,7 +98,7 @@ mod tests {
         };
         let before = [one("db", 3, 900, 90_000)];
         let now = [one("db", 2, 901, 90_100), one("web", 1, 5, 700)];
-        let text = table(&before, &now, false);
+        let text = table(&rates(&before, &now, false));
         let words: Vec<Vec<&str>> = text
             .lines()
             .map(|line| line.split_whitespace().collect())

@@ -10,36 +10,42 @@ use swarm_common::{
     verdict::{DropReason, Program, Verdict},
 };
 
-use super::{Seen, ask, flows::protocol, follow, put, signals};
-use crate::{cli::Between, config::Options, engine::admin, inspect::names::Directory};
+use super::interrupt::Interrupt;
+use crate::{
+    cli::{PacketFilter, admin::request, output::put},
+    config::Options,
+    engine::admin,
+    inspect::{Inspector, names::Directory, protocol},
+};
 
-/// One side of the traced packets: the addresses of a task or service, or a single one. Empty for all.
-pub(super) type End = BTreeSet<Addr>;
+/// One side of the traced packets: the addresses of a task or service, or a single one. Empty
+/// for all.
+pub(super) type Side = BTreeSet<Addr>;
 
 /// Prints until interrupted.
-pub(super) fn run(options: &Options, between: &Between, explain: bool) -> anyhow::Result<()> {
-    let (bpffs, directory) = (&options.bpffs, &Seen::of(options)?.directory);
-    let ends = ends(directory, between)?;
+pub(super) fn run(options: &Options, filter: &PacketFilter, explain: bool) -> anyhow::Result<()> {
+    let (bpffs, names) = (&options.bpffs, &Inspector::open(options)?.names);
+    let sides = sides(names, filter)?;
     if explain {
-        ask(options, admin::ENABLE_LOG)?;
+        request(options, admin::ENABLE_LOG)?;
     }
-    let ended = signals()?;
+    let interrupt = Interrupt::catch()?;
     let wanted = if explain {
         Traced::EXPLAINED
     } else {
         Traced::REPORTED
     };
-    let steps = Watch::<Step>::open(bpffs, chosen(directory, between, wanted)?)?;
+    let steps = Watch::<Step>::open(bpffs, kernel_filter(names, filter, wanted)?)?;
     let mut log = explain.then(|| Reasons::open(bpffs)).transpose()?;
     put("tracing packets:\n")?;
     let mut first = None;
-    follow(&ended, steps, |step| {
+    interrupt.follow(steps, |step| {
         let reasons = log.as_mut().map(|log| log.of(&step)).unwrap_or_default();
-        if !covers(&ends, &step.before) && !covers(&ends, &step.after) {
+        if !covers(&sides, &step.before) && !covers(&sides, &step.after) {
             return Ok(());
         }
         let start = *first.get_or_insert(step.time_ns);
-        put(line(directory, &step, step.time_ns.saturating_sub(start)))?;
+        put(line(names, &step, step.time_ns.saturating_sub(start)))?;
         reasons
             .iter()
             .try_for_each(|reason| put(format_args!("{:17}{reason}\n", "")))
@@ -47,25 +53,25 @@ pub(super) fn run(options: &Options, between: &Between, explain: bool) -> anyhow
 }
 
 /// The addresses on both sides.
-pub(super) fn ends(directory: &Directory, between: &Between) -> anyhow::Result<[End; 2]> {
+pub(super) fn sides(names: &Directory, filter: &PacketFilter) -> anyhow::Result<[Side; 2]> {
     let of = |name: &Option<String>| {
         let name = name.as_deref();
-        name.map_or(Ok(End::new()), |name| end(directory, name))
+        name.map_or(Ok(Side::new()), |name| side(names, name))
     };
-    Ok([of(&between.from)?, of(&between.to)?])
+    Ok([of(&filter.from)?, of(&filter.to)?])
 }
 
-/// The programs look for one address on each side; the rest is left to this process.
-pub(super) fn chosen(
-    directory: &Directory,
-    between: &Between,
+/// The filter for the programs. They match one address on each side; this process does the rest.
+pub(super) fn kernel_filter(
+    names: &Directory,
+    filter: &PacketFilter,
     wanted: u32,
 ) -> anyhow::Result<Traced> {
-    let [one, other] = ends(directory, between)?.map(|end| match end.first() {
-        Some(only) if end.len() == 1 => *only,
+    let [one, other] = sides(names, filter)?.map(|side| match side.first() {
+        Some(only) if side.len() == 1 => *only,
         Some(_) | None => Addr::NONE,
     });
-    let programs = (between.programs.iter()).fold(0, |bits, program| bits | 1 << program.index());
+    let programs = (filter.programs.iter()).fold(0, |bits, program| bits | 1 << program.index());
     let mut traced = Traced {
         wanted,
         one,
@@ -73,21 +79,21 @@ pub(super) fn chosen(
         programs,
         ..Traced::default()
     };
-    if let Some(name) = &between.network {
+    if let Some(name) = &filter.network {
         let unknown =
             || format!("no network {name} is known to this node; it knows those of its tasks");
-        let subnet = directory.subnet(name).with_context(unknown)?;
+        let subnet = names.subnet(name).with_context(unknown)?;
         traced.subnet_be = subnet.address.to_bits().to_be();
         traced.netmask_be = subnet.mask().to_be();
     }
     Ok(traced)
 }
 
-fn end(directory: &Directory, name: &str) -> anyhow::Result<End> {
+fn side(names: &Directory, name: &str) -> anyhow::Result<Side> {
     if let Ok(address) = name.parse::<std::net::Ipv4Addr>() {
-        return Ok(End::from([Addr::from(address)]));
+        return Ok(Side::from([Addr::from(address)]));
     }
-    let found = directory.addresses(name);
+    let found = names.addresses(name);
     if found.is_empty() {
         bail!(
             "no service or task {name} is known to this node; it knows those of its tasks' networks"
@@ -97,13 +103,13 @@ fn end(directory: &Directory, name: &str) -> anyhow::Result<End> {
 }
 
 /// Whether a packet goes from one side to the other, or back.
-fn covers(ends: &[End; 2], packet: &FlowKey) -> bool {
+fn covers(sides: &[Side; 2], packet: &FlowKey) -> bool {
     let touches =
-        |end: &End| end.is_empty() || end.contains(&packet.src) || end.contains(&packet.dst);
-    ends.iter().all(touches)
+        |side: &Side| side.is_empty() || side.contains(&packet.src) || side.contains(&packet.dst);
+    sides.iter().all(touches)
 }
 
-fn line(directory: &Directory, step: &Step, since_ns: u64) -> String {
+fn line(names: &Directory, step: &Step, since_ns: u64) -> String {
     let program = Program::from_index(step.program).map_or("?", Program::text);
     let verdict = Verdict::from_index(step.verdict).map_or("?", Verdict::text);
     let reason = match Verdict::from_index(step.verdict) {
@@ -114,9 +120,9 @@ fn line(directory: &Directory, step: &Step, since_ns: u64) -> String {
     let became = if step.after == step.before {
         String::new()
     } else {
-        format!("; went on as {}", packet(directory, &step.after))
+        format!("; went on as {}", packet(names, &step.after))
     };
-    let before = packet(directory, &step.before);
+    let before = packet(names, &step.before);
     let length = match step.length {
         0 => String::new(), // a socket
         bytes => format!(", {bytes} bytes"),
@@ -126,17 +132,9 @@ fn line(directory: &Directory, step: &Step, since_ns: u64) -> String {
     format!("{millis:>7}.{micros:03} ms {program}: {before}{length}: {verdict}{reason}{became}\n")
 }
 
-/// The ends of a packet, with their names.
-pub(super) fn packet(directory: &Directory, packet: &FlowKey) -> String {
-    let end = |addr: Addr, port_be: u16| {
-        let name = directory.any_name(addr);
-        let name = name.map_or_else(String::new, |name| format!(" {name}"));
-        format!("{addr}:{}{name}", u16::from_be(port_be))
-    };
-    let (from, to) = (
-        end(packet.src, packet.sport_be),
-        end(packet.dst, packet.dport_be),
-    );
+/// The 5-tuple of a packet, with names.
+fn packet(names: &Directory, packet: &FlowKey) -> String {
+    let [from, to] = names.labels(packet);
     format!("{} {from} > {to}", protocol(packet.proto))
 }
 
@@ -145,17 +143,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn both_directions_between_two_ends_are_traced() {
+    fn both_directions_between_two_sides_are_traced() {
         let addr = |last| Addr::v4([10, 0, 0, last]);
         let packet = |src, dst| FlowKey {
             src: addr(src),
             dst: addr(dst),
             ..FlowKey::default()
         };
-        let ends = [End::from([addr(1)]), End::from([addr(2), addr(3)])];
-        assert!(covers(&ends, &packet(1, 3)) && covers(&ends, &packet(2, 1)));
-        assert!(!covers(&ends, &packet(1, 4)) && !covers(&ends, &packet(2, 3)));
-        assert!(covers(&[End::new(), End::new()], &packet(8, 9)));
+        let sides = [Side::from([addr(1)]), Side::from([addr(2), addr(3)])];
+        assert!(covers(&sides, &packet(1, 3)) && covers(&sides, &packet(2, 1)));
+        assert!(!covers(&sides, &packet(1, 4)) && !covers(&sides, &packet(2, 3)));
+        assert!(covers(&[Side::new(), Side::new()], &packet(8, 9)));
     }
 
     #[test]

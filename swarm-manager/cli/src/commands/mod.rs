@@ -207,6 +207,8 @@ pub(crate) const COMMANDS: &[Command] = &[
     system::EVENTS,
     traffic::FLOWS,
     traffic::TOP,
+    traffic::DROPS,
+    traffic::VERIFY,
 ];
 
 const fn no_flags() -> Vec<Flag> {

@@ -1,20 +1,24 @@
-//! `flows` and `top`: what passes all nodes of the swarm. Docker has no such commands.
+//! `flows`, `top`, `drops` and `verify`: reports of the nodes' data paths. Docker has no such
+//! commands.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use serde::{Serialize, de::DeserializeOwned};
 use serde_json::Value;
-use swarm_api::traffic::{self, Changes, Connection, OfNode, Report, ServiceTraffic};
+use swarm_api::traffic::{
+    self, Changes, Connection, DropReport, OfNode, Report, ServiceTraffic, Verification,
+};
 
 use super::{Arguments, Command, handler, leaf, list_format};
 use crate::app::App;
-use crate::error::Outcome;
+use crate::error::{CliError, Outcome};
 use crate::flags::{Flag, Kind, Matches, flag};
 use crate::format::table::{self, Columns, Row, render};
 
 pub(super) const FLOWS: Command = leaf(
     "flows",
-    "List the connections that pass the nodes of the swarm",
+    "List the connections in the nodes' conntrack tables",
     "[OPTIONS]",
     Arguments::None,
     (flows_flags, handler!(flows)),
@@ -22,15 +26,31 @@ pub(super) const FLOWS: Command = leaf(
 
 pub(super) const TOP: Command = leaf(
     "top",
-    "Display what each service gets every second, through all nodes",
+    "Display each service's traffic per second, summed over the nodes",
     "[OPTIONS]",
     Arguments::None,
     (top_flags, handler!(top)),
 );
 
+pub(super) const DROPS: Command = leaf(
+    "drops",
+    "List the packets that the nodes have dropped, by reason",
+    "[OPTIONS]",
+    Arguments::None,
+    (common_flags, handler!(drops)),
+);
+
+pub(super) const VERIFY: Command = leaf(
+    "verify",
+    "Compare the nodes' eBPF maps with the desired state, and repair them",
+    "[OPTIONS]",
+    Arguments::None,
+    (common_flags, handler!(verify)),
+);
+
 /// Time between two readings.
 const PERIOD: Duration = Duration::from_secs(1);
-/// Clears a terminal and goes to its upper left corner.
+/// Clears a terminal and moves the cursor to its upper left corner.
 const CLEAR: &str = "\x1b[2J\x1b[H";
 
 const CONNECTIONS: Columns = Columns {
@@ -66,24 +86,83 @@ const SERVICES: Columns = Columns {
     raw: "",
 };
 
+const DROP_REASONS: Columns = Columns {
+    headers: &[
+        ("Advice", "ADVICE"),
+        ("Age", "AGE"),
+        ("Bytes", "BYTES"),
+        ("Description", "DESCRIPTION"),
+        ("Destination", "DESTINATION"),
+        ("Interface", "INTERFACE"),
+        ("Last", "LAST"),
+        ("Node", "NODE"),
+        ("Packets", "PACKETS"),
+        ("Program", "PROGRAM"),
+        ("Protocol", "PROTOCOL"),
+        ("Reason", "REASON"),
+        ("Source", "SOURCE"),
+    ],
+    table: "table {{.Node}}\\t{{.Packets}}\\t{{.Description}}\\t{{.Last}}",
+    raw: "",
+};
+
+const VERIFICATIONS: Columns = Columns {
+    headers: &[
+        ("Compared", "COMPARED"),
+        ("Differences", "DIFFERENCES"),
+        ("Differing", "DIFFERING"),
+        ("Node", "NODE"),
+        ("Removed", "REMOVED"),
+        ("RepairedTotal", "REPAIRED TOTAL"),
+        ("Written", "WRITTEN"),
+    ],
+    table: "table {{.Node}}\\t{{.Compared}}\\t{{.Differing}}\\t{{.Written}}\\t{{.Removed}}\\t{{.RepairedTotal}}",
+    raw: "",
+};
+
+fn common_flags() -> Vec<Flag> {
+    let node = "Only these nodes (default: all that are ready)";
+    vec![flag("node", Kind::Strings, node), list_format()]
+}
+
 fn flows_flags() -> Vec<Flag> {
     let service = "Only connections to this service";
-    let follow = "Go on with connections that begin or change, until interrupted";
-    vec![
+    let follow = "Continue with new connections and changes of state, until interrupted";
+    let own = vec![
         flag("follow", Kind::Bool, follow),
         flag("service", Kind::Text, service),
-        list_format(),
-    ]
+    ];
+    [own, common_flags()].concat()
 }
 
 fn top_flags() -> Vec<Flag> {
-    let readings = "End after so many tables";
-    let tasks = "Also show what each task gets";
-    vec![
+    let readings = "Exit after this many tables";
+    let tasks = "Also show each task's traffic";
+    let own = vec![
         flag("tasks", Kind::Bool, tasks),
         flag("readings", Kind::Uint, readings),
-        list_format(),
-    ]
+    ];
+    [own, common_flags()].concat()
+}
+
+/// The value of the query parameter for `--node`.
+fn nodes(matches: &Matches) -> String {
+    matches.list("node").join(",")
+}
+
+/// Gets a report of the selected nodes. An empty `service` stands for all.
+async fn fetch<T: DeserializeOwned>(
+    app: &App,
+    matches: &Matches,
+    path: &str,
+    service: &str,
+) -> Result<Report<T>, CliError> {
+    let nodes = nodes(matches);
+    let query = [
+        (traffic::NODES, nodes.as_str()),
+        (traffic::SERVICE, service),
+    ];
+    app.client.get(path, &query).await
 }
 
 async fn flows(app: &mut App, matches: &Matches) -> Outcome {
@@ -94,7 +173,9 @@ async fn flows(app: &mut App, matches: &Matches) -> Outcome {
     let mut changes = Changes::default();
     let mut is_first = true;
     loop {
-        let mut report: Report<Connection> = app.client.get(traffic::CONNECTIONS, &[]).await?;
+        let mut report: Report<Connection> =
+            fetch(app, matches, traffic::CONNECTIONS, service).await?;
+        // An agent of release 0.2.0 ignores the parameter.
         report
             .rows
             .retain(|of| service.is_empty() || of.row.service.as_deref() == Some(service));
@@ -114,14 +195,14 @@ async fn flows(app: &mut App, matches: &Matches) -> Outcome {
 fn connection(of: &OfNode<Connection>) -> Row {
     let one = &of.row;
     table::row([
-        ("AsksFor", one.asks_for.clone()),
+        ("AsksFor", one.destination.clone()),
         ("Client", one.client.clone()),
         ("Idle", format!("{} s", one.idle)),
         ("Node", of.node.clone()),
         ("Protocol", one.protocol.clone()),
-        ("ServedBy", one.served_by.clone()),
+        ("ServedBy", one.backend.clone()),
         ("Service", one.service.clone().unwrap_or_default()),
-        ("State", one.state.clone()),
+        ("State", one.state.name().to_owned()),
     ])
 }
 
@@ -131,14 +212,14 @@ fn warn(app: &mut App, warning: Option<String>) -> Outcome {
 
 async fn top(app: &mut App, matches: &Matches) -> Outcome {
     let readings = matches.uint("readings").unwrap_or(u64::MAX);
-    let mut before: Report<ServiceTraffic> = app.client.get(traffic::SERVICES, &[]).await?;
+    let mut before: Report<ServiceTraffic> = fetch(app, matches, traffic::SERVICES, "").await?;
     for _ in 0..readings {
         tokio::time::sleep(PERIOD).await;
-        let now: Report<ServiceTraffic> = app.client.get(traffic::SERVICES, &[]).await?;
+        let now: Report<ServiceTraffic> = fetch(app, matches, traffic::SERVICES, "").await?;
         if app.terminal.interactive {
             app.put(CLEAR)?;
         }
-        let rows: Vec<Row> = together(&before.rows, &now.rows, matches.on("tasks"))
+        let rows: Vec<Row> = sum_over_nodes(&before.rows, &now.rows, matches.on("tasks"))
             .iter()
             .map(service)
             .collect();
@@ -149,13 +230,13 @@ async fn top(app: &mut App, matches: &Matches) -> Outcome {
     Ok(())
 }
 
-/// What each service got between two readings through all nodes; the busiest first.
-fn together(
+/// Each service's traffic between two readings; the busiest first.
+fn sum_over_nodes(
     before: &[OfNode<ServiceTraffic>],
     now: &[OfNode<ServiceTraffic>],
     with_tasks: bool,
 ) -> Vec<ServiceTraffic> {
-    // A node that has not answered before tells what it has counted since its agent was installed.
+    // A node that is missing in the earlier reading has only totals, which are no rate.
     let known: BTreeSet<&str> = before.iter().map(|of| of.node.as_str()).collect();
     let before: BTreeMap<_, _> = before
         .iter()
@@ -186,9 +267,63 @@ fn service(one: &ServiceTraffic) -> Row {
     ])
 }
 
+async fn drops(app: &mut App, matches: &Matches) -> Outcome {
+    let report: Report<DropReport> = fetch(app, matches, traffic::DROPS, "").await?;
+    let row = |of: &OfNode<DropReport>| {
+        let mut row = fields(of);
+        row.insert("Last".to_owned(), of.row.last_packet().into());
+        row
+    };
+    let rows: Vec<Row> = report.rows.iter().map(row).collect();
+    app.put(&render(
+        &DROP_REASONS,
+        matches.text("format"),
+        false,
+        &rows,
+    )?)?;
+    warn(app, report.warning)
+}
+
+/// Fails if a node was not verified. Differences are no failure, because they were repaired.
+async fn verify(app: &mut App, matches: &Matches) -> Outcome {
+    let nodes = nodes(matches);
+    let query = [(traffic::NODES, nodes.as_str())];
+    let report: Report<Verification> = app.client.post(traffic::VERIFY, &query, &()).await?;
+    let rows: Vec<Row> = report.rows.iter().map(fields).collect();
+    app.put(&render(
+        &VERIFICATIONS,
+        matches.text("format"),
+        false,
+        &rows,
+    )?)?;
+    report.warning.map(CliError::refused).map_or(Ok(()), Err)
+}
+
+/// A row with the fields of the Engine API's JSON.
+fn fields(of: &impl Serialize) -> Row {
+    let fields = serde_json::to_value(of).and_then(serde_json::from_value);
+    fields.unwrap_or_default()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn every_field_of_drops_and_verifications_has_a_header() {
+        fn names<T: Serialize>(row: T, computed: &[&str]) -> BTreeSet<String> {
+            let node = String::new();
+            let fields = fields(&OfNode { node, row }).into_iter();
+            let computed = computed.iter().map(ToString::to_string);
+            fields.map(|(name, _)| name).chain(computed).collect()
+        }
+        for (columns, names) in [
+            (DROP_REASONS, names(DropReport::default(), &["Last"])),
+            (VERIFICATIONS, names(Verification::default(), &[])),
+        ] {
+            assert!(columns.headers.iter().map(|(name, _)| name).eq(&names));
+        }
+    }
 
     #[test]
     fn what_a_service_gets_is_the_sum_over_all_nodes() {
@@ -208,7 +343,7 @@ mod tests {
             of("two", "db", 1, 10),
             of("three", "db", 0, 900),
         ];
-        let sums = together(&before, &now, false);
+        let sums = sum_over_nodes(&before, &now, false);
         let seen: Vec<_> = sums
             .iter()
             .map(|one| (one.service.as_str(), one.open, one.bytes))

@@ -47,8 +47,8 @@ pub(super) fn route(path: &str) -> Option<Route> {
     let (method, leader) = match (service, name) {
         // Every manager tells its own host's agent what it has applied. It could not refuse a manager that was removed meanwhile.
         ("Local", _) | ("Control", "Watch") => (None, false),
-        ("Control", _) => (Some(Method::Control), true),
-        ("Dispatcher", _) => (Some(Method::DispatcherSession), true),
+        ("Control", _) | ("Agents", "Call") => (Some(Method::Control), true),
+        ("Dispatcher" | "Agents", _) => (Some(Method::DispatcherSession), true),
         ("Logs", "Subscribe") => (Some(Method::LogsSubscribe), true),
         ("Logs", _) => (Some(Method::LogsPublish), true),
         ("Ca", "GetRootCertificate") => (Some(Method::CaGetRoot), false),
@@ -60,7 +60,8 @@ pub(super) fn route(path: &str) -> Option<Route> {
     };
     let streams = matches!(
         (service, name),
-        ("Dispatcher", "Session")
+        ("Agents", "Reply")
+            | ("Dispatcher", "Session")
             | ("Local", "Restore")
             | ("Logs", "Publish")
             | ("Raft", "AppendStream" | "InstallSnapshot")
@@ -130,6 +131,9 @@ mod tests {
             ("/swarm.v1.Dispatcher/Session", false, true, true, true),
             ("/swarm.v1.Logs/Publish", false, true, true, true),
             ("/swarm.v1.Logs/Subscribe", false, false, true, true),
+            ("/swarm.v1.Agents/Listen", false, true, true, true),
+            ("/swarm.v1.Agents/Reply", false, true, true, true),
+            ("/swarm.v1.Agents/Call", false, false, true, true),
             ("/swarm.v1.Control/GetCluster", false, false, true, true),
             ("/swarm.v1.Raft/AppendEntries", false, false, true, true),
             ("/swarm.v1.Raft/AppendStream", false, false, true, true),

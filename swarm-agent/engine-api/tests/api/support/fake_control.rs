@@ -15,6 +15,10 @@ use swarm_api::{
     swarm::{ClusterView, JoinTokens, SigningRoot},
 };
 use swarm_core::{
+    agent_call::{
+        AgentRequest, CallFailure, Connection, DropReport, Reply, ReplyItem, ServiceTraffic,
+        Verification,
+    },
     control::{self, Code, ControlError, PlacedTasks, Preview, Reason},
     id::{FileId, NetworkId, NodeId, ServiceId},
     lock::SecretKey,
@@ -24,7 +28,7 @@ use swarm_core::{
     },
 };
 
-use super::world::{Dice, MANAGER_TOKEN, State, WORKER_TOKEN, World, now, tls};
+use super::world::{Dice, MANAGER, MANAGER_TOKEN, State, WORKER_TOKEN, World, now, tls};
 
 pub(crate) struct FakeControl(pub(crate) Arc<World>);
 
@@ -431,9 +435,6 @@ impl ControlPlane for FakeControl {
                 && match &selector {
                     LogSelector::Service(service) => origin.service == *service,
                     LogSelector::Task(task) => origin.task == *task,
-                    LogSelector::Connections(nodes) | LogSelector::Services(nodes) => {
-                        nodes.contains(&origin.node)
-                    }
                 }
         };
         let mut lines: Vec<_> = self
@@ -450,5 +451,35 @@ impl ControlPlane for FakeControl {
         let skip = lines.len().saturating_sub(keep);
         lines.drain(..skip);
         Ok(stream::iter(lines).map(Ok).boxed())
+    }
+
+    /// The manager's node has 300,000 connections and returns one. The worker's agent fails.
+    async fn call_agent(&self, node: &NodeId, request: &AgentRequest) -> Reply {
+        let (items, failure) = match request.clone() {
+            AgentRequest::Flows { service, limit } => {
+                let row = Connection {
+                    service,
+                    ..Connection::default()
+                };
+                let omitted = ReplyItem::Omitted(300_000 - limit);
+                (
+                    vec![ReplyItem::Connection(row), omitted],
+                    CallFailure::Timeout,
+                )
+            }
+            AgentRequest::Traffic => (
+                vec![ReplyItem::Traffic(ServiceTraffic::default())],
+                CallFailure::NotConnected,
+            ),
+            AgentRequest::Drops => (
+                vec![ReplyItem::Drops(DropReport::default())],
+                CallFailure::Unsupported,
+            ),
+            AgentRequest::Verify => (
+                vec![ReplyItem::Verification(Verification::default())],
+                CallFailure::Error("no assignments".to_owned()),
+            ),
+        };
+        (node.as_str() == MANAGER).then_some(items).ok_or(failure)
     }
 }

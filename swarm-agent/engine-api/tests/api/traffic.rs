@@ -1,0 +1,79 @@
+//! The `/traffic` routes, over the fake's two agents: one that replies and one that fails.
+
+use serde_json::{Value, json};
+use swarm_core::id::NodeId;
+
+use crate::support::{
+    Engine, WORKER_TEXT, refused,
+    world::{MANAGER, WORKER, World},
+};
+
+fn hostname(engine: &Engine, id: &str) -> String {
+    let node = engine.world.lock().nodes[&id.parse::<NodeId>().unwrap()].clone();
+    node.description.unwrap().hostname
+}
+
+#[tokio::test]
+async fn a_report_has_the_rows_of_nodes_that_reply_and_the_failures_of_the_others() {
+    let engine = Engine::start(World::manager()).await;
+    let [manager, worker] = [MANAGER, WORKER].map(|id| hostname(&engine, id));
+    for (response, kind) in [
+        (engine.get("/traffic/connections").await, "timeout"),
+        (engine.get("/traffic/services").await, "not-connected"),
+        (engine.get("/traffic/drops").await, "unsupported"),
+        (engine.post("/traffic/verify", Value::Null).await, "error"),
+    ] {
+        let report = response.json();
+        assert_eq!(report["Rows"].as_array().unwrap().len(), 1, "{report}");
+        assert_eq!(report["Rows"][0]["Node"], manager);
+        let message = report["Failures"][0]["Message"].as_str().unwrap();
+        let failure = json!({"Node": worker, "Kind": kind, "Message": message});
+        assert_eq!(report["Failures"], json!([failure]));
+        let warning = report["Warning"].as_str().unwrap();
+        let expected = format!("no report from node {worker}: {message}");
+        assert_eq!(warning.lines().next(), Some(expected.as_str()));
+    }
+}
+
+#[tokio::test]
+async fn rows_keep_the_json_of_release_0_2_0() {
+    let engine = Engine::start(World::manager()).await;
+    let node = hostname(&engine, MANAGER);
+    let flows = engine.get("/traffic/connections?service=web").await.json();
+    let expected = json!([{
+        "Node": node, "Service": "web", "Protocol": "", "Client": "", "AsksFor": "",
+        "ServedBy": "", "State": "opening", "Idle": 0,
+    }]);
+    assert_eq!(flows["Rows"], expected);
+    let expected = json!([{
+        "Node": node, "Service": "", "Network": "", "Task": "", "Address": "", "Open": 0, "New": 0,
+        "Packets": 0, "Bytes": 0, "Refused": 0, "Requests": 0, "Handshakes": 0, "HandshakeNs": 0,
+    }]);
+    assert_eq!(
+        engine.get("/traffic/services").await.json()["Rows"],
+        expected
+    );
+}
+
+#[tokio::test]
+async fn the_selected_nodes_share_the_limit_of_connections() {
+    let engine = Engine::start(World::manager()).await;
+    let all = engine.get("/traffic/connections").await.json();
+    assert_eq!(all["Omitted"], 175_000);
+    let twice = format!("/traffic/connections?nodes=self,{MANAGER}");
+    let one = engine.get(&twice).await.json();
+    assert_eq!(
+        (&one["Omitted"], &one["Failures"]),
+        (&json!(50_000), &json!([]))
+    );
+    let warning = one["Warning"].as_str().unwrap();
+    assert!(warning.starts_with("50000 more connections"), "{warning}");
+    assert_eq!(engine.get("/traffic/drops?nodes=nosuch").await.status, 404);
+}
+
+#[tokio::test]
+async fn a_worker_refuses_to_call_other_nodes() {
+    let engine = Engine::start(World::worker()).await;
+    let response = engine.get("/traffic/drops").await;
+    assert_eq!(response.refusal(), refused(503, WORKER_TEXT));
+}

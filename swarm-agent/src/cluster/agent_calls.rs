@@ -1,0 +1,115 @@
+//! Serves the calls of managers to this node's agent; see [`swarm_core::agent_call`].
+
+use std::sync::Arc;
+
+use swarm_core::{
+    agent_call::{AgentRequest, CallFailure, ReplyItem},
+    control::ControlError,
+};
+use swarm_proto::{client::AgentsClient, tls::Identity};
+use tokio::{
+    sync::{Semaphore, watch},
+    task::JoinSet,
+};
+use tracing::debug;
+
+use super::leader_stream;
+use crate::{
+    config::Options,
+    inspect::{self, Inspector},
+    network::datapath::DataPlane,
+    state::KnownManager,
+};
+
+/// Number of reports that are read at the same time. Each may copy the conntrack tables.
+const CONCURRENT_READS: usize = 2;
+/// Maximal number of differences that a verification lists, so that it fits into one message.
+const MAX_DIFFERENCES: usize = 100;
+
+/// Carries out the requests of managers.
+#[derive(Clone, Debug)]
+pub(crate) struct CallHandler {
+    options: Arc<Options>,
+    plane: DataPlane,
+    reads: Arc<Semaphore>,
+}
+
+impl CallHandler {
+    pub(crate) fn new(options: &Options, plane: DataPlane) -> Self {
+        Self {
+            options: Arc::new(options.clone()),
+            plane,
+            reads: Arc::new(Semaphore::new(CONCURRENT_READS)),
+        }
+    }
+
+    /// Serves calls until the future is dropped.
+    pub(crate) async fn run(
+        self,
+        identity: Arc<Identity>,
+        managers: watch::Receiver<Vec<KnownManager>>,
+    ) {
+        let listen = |channel| self.listen(AgentsClient::new(channel));
+        leader_stream::keep_open("calls", &identity, managers, listen).await;
+    }
+
+    async fn listen(&self, client: AgentsClient) -> Result<(), ControlError> {
+        let mut calls = client.listen().await?;
+        let mut running = JoinSet::new();
+        while let Some(call) = calls.next().await? {
+            while running.try_join_next().is_some() {}
+            let handler = self.clone();
+            let handle = |request| async move {
+                let reply = handler.handle(request).await;
+                reply.map_err(|error| CallFailure::Error(format!("{error:#}")))
+            };
+            running.spawn(async {
+                if let Err(error) = call.serve(handle).await {
+                    debug!(%error, "cannot reply to a manager's call");
+                }
+            });
+        }
+        Ok(())
+    }
+
+    async fn handle(&self, request: AgentRequest) -> anyhow::Result<Vec<ReplyItem>> {
+        Ok(match request {
+            AgentRequest::Flows { service, limit } => {
+                let limit = usize::try_from(limit).unwrap_or(usize::MAX);
+                let flows = self.read(move |maps| Ok(maps.flows(service.as_deref(), limit)?));
+                let flows = flows.await?;
+                let omitted = (flows.omitted > 0).then_some(ReplyItem::Omitted(flows.omitted));
+                let rows = flows.rows.into_iter().map(ReplyItem::Connection);
+                rows.chain(omitted).collect()
+            }
+            AgentRequest::Traffic => {
+                let rows = self.read(|maps| Ok(maps.traffic()?)).await?;
+                rows.into_iter().map(ReplyItem::Traffic).collect()
+            }
+            AgentRequest::Drops => {
+                let rows = self.read(Inspector::drops).await?;
+                rows.into_iter().map(ReplyItem::Drops).collect()
+            }
+            AgentRequest::Verify => {
+                let mut verification = inspect::verify(&self.plane).await?;
+                verification.differences.truncate(MAX_DIFFERENCES);
+                vec![ReplyItem::Verification(verification)]
+            }
+        })
+    }
+
+    /// Reads the maps on a thread that may block. The thread holds the permit, because it cannot
+    /// be cancelled with the call.
+    async fn read<T: Send + 'static>(
+        &self,
+        read: impl FnOnce(&Inspector) -> anyhow::Result<T> + Send + 'static,
+    ) -> anyhow::Result<T> {
+        let permit = Arc::clone(&self.reads).acquire_owned().await?;
+        let options = Arc::clone(&self.options);
+        let thread = tokio::task::spawn_blocking(move || {
+            let _permit = permit;
+            read(&Inspector::open(&options)?)
+        });
+        thread.await?
+    }
+}

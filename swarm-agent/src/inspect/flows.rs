@@ -1,0 +1,105 @@
+//! The connections in the conntrack tables, with the names of their services and tasks.
+
+use std::collections::BTreeMap;
+
+use swarm_agent_datapath::{
+    DataPathError,
+    connections::{self, End, Kind, State},
+    tables::Published,
+};
+use swarm_core::agent_call::{Connection, ConnectionState};
+
+use super::{Inspector, names::ServiceOn};
+
+/// The services of published ports, by protocol and port.
+pub(super) type Ports = BTreeMap<(u8, u16), ServiceOn>;
+
+/// Connections, ordered by their destination.
+#[derive(Debug, Default)]
+pub(crate) struct Flows {
+    pub(crate) rows: Vec<Connection>,
+    /// The number of connections beyond the limit.
+    pub(crate) omitted: u64,
+}
+
+impl Inspector {
+    /// The first `limit` connections, to one service or to any destination.
+    pub(crate) fn flows(
+        &self,
+        service: Option<&str>,
+        limit: usize,
+    ) -> Result<Flows, DataPathError> {
+        let ports = self.ports()?;
+        let mut flows = Flows::default();
+        for entry in self.observer.connections()? {
+            let on = self.service(&entry, &ports);
+            if service.is_some_and(|wanted| on.is_none_or(|on| on.service != wanted)) {
+                continue;
+            }
+            if flows.rows.len() < limit {
+                flows.rows.push(self.row(&entry, on));
+            } else {
+                flows.omitted += 1;
+            }
+        }
+        Ok(flows)
+    }
+
+    /// Which service each published port belongs to.
+    pub(super) fn ports(&self) -> Result<Ports, DataPathError> {
+        let numbers = self.names.numbers(&self.observer)?;
+        let published = self.observer.entries::<Published>()?;
+        let named = published.into_iter().filter_map(|(key, value)| {
+            let on = numbers.get(&value.service)?.clone();
+            Some(((key.proto, u16::from_be(key.port_be)), on))
+        });
+        Ok(named.collect())
+    }
+
+    /// The service that a client connects to.
+    pub(super) fn service<'a>(
+        &'a self,
+        entry: &connections::Connection,
+        ports: &'a Ports,
+    ) -> Option<&'a ServiceOn> {
+        match entry.kind {
+            Kind::Virtual => self.names.service(entry.asked.vni, entry.asked.addr),
+            Kind::Published => ports.get(&(entry.proto, entry.asked.port)),
+            Kind::Outside => None,
+        }
+    }
+
+    fn row(&self, entry: &connections::Connection, on: Option<&ServiceOn>) -> Connection {
+        let mut destination = self.label(entry.asked);
+        if let (Kind::Published, Some(on)) = (entry.kind, on) {
+            destination = format!("{destination} {}", on.service);
+        }
+        Connection {
+            service: on.map(|on| on.service.clone()),
+            protocol: protocol(entry.proto).to_owned(),
+            client: self.label(entry.client),
+            destination,
+            backend: self.label(entry.served),
+            state: match entry.state {
+                State::Opening => ConnectionState::Opening,
+                State::Open => ConnectionState::Open,
+                State::Closing => ConnectionState::Closing,
+            },
+            idle: entry.idle.as_secs(),
+        }
+    }
+
+    fn label(&self, end: End) -> String {
+        super::names::label(end.addr, end.port, self.names.name(end.vni, end.addr))
+    }
+}
+
+/// The name of an IP protocol.
+pub(crate) fn protocol(number: u8) -> &'static str {
+    match number {
+        1 => "icmp",
+        6 => "tcp",
+        17 => "udp",
+        _ => "other",
+    }
+}

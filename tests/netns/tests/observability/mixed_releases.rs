@@ -1,0 +1,68 @@
+//! Reports in a swarm with hosts of release 0.2.0, which sends them as lines of a log.
+
+use std::net::TcpStream;
+
+use anyhow::ensure;
+use swarm_testkit::{
+    lab::{Lab, Plan},
+    wait,
+};
+use swarm_tests_netns::{CONVERGED_AT_MOST, Swarm};
+
+use super::{json_rows, web};
+
+/// Host 1 leads, and `old` has the previous release.
+fn swarm(managers: usize, old: usize) -> Swarm {
+    let mut lab = Lab::start(&Plan::from_environment(2).unwrap()).unwrap();
+    let previous = Plan::of_previous_release(2).unwrap();
+    lab.host_mut(old).install(&previous);
+    Swarm::with_managers(lab, managers).unwrap()
+}
+
+/// Opens a connection on each host, and checks that each of the managers reports both.
+fn check_flows_and_top(swarm: &Swarm, managers: &[usize]) {
+    let (tasks, vip) = web(swarm);
+    let connect = || Ok(TcpStream::connect(vip)?);
+    let streams = [0, 1].map(|task| tasks[task].netns().run(connect).unwrap());
+    for manager in managers.iter().map(|number| swarm.lab.host(*number)) {
+        wait::until("the connections", CONVERGED_AT_MOST, || {
+            let flows = manager.swarm(&["flows", "--service=web"])?;
+            for (node, stream) in ["host1", "host2"].iter().zip(&streams) {
+                let client = stream.local_addr()?.to_string();
+                let is_it = |line: &str| line.starts_with(node) && line.contains(&client);
+                ensure!(flows.lines().any(is_it), "{flows}");
+            }
+            let top = json_rows(&manager.swarm(&["top", "--readings=1", "--format=json"])?);
+            let on_app = top.iter().find(|row| row["Network"] == "app");
+            ensure!(on_app.is_some_and(|row| row["Open"] == "2"), "{top:?}");
+            Ok(())
+        })
+        .unwrap();
+    }
+}
+
+#[test]
+fn an_older_worker_reports_flows_and_is_named_as_too_old_for_drops_and_verify() {
+    const TOO_OLD: &str = "no report from node host2: its agent or the leader is too old";
+    let swarm = swarm(1, 2);
+    check_flows_and_top(&swarm, &[1]);
+    for (command, succeeds) in [("drops", true), ("verify", false)] {
+        let output = swarm
+            .manager()
+            .swarm_command()
+            .arg(command)
+            .output()
+            .unwrap();
+        let errors = String::from_utf8_lossy(&output.stderr);
+        assert!(
+            errors.contains(TOO_OLD) && !errors.contains("host1"),
+            "{output:?}"
+        );
+        assert_eq!(output.status.success(), succeeds, "{output:?}");
+    }
+}
+
+#[test]
+fn under_an_older_leader_managers_of_both_releases_get_the_flows_of_both() {
+    check_flows_and_top(&swarm(2, 1), &[1, 2]);
+}
