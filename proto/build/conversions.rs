@@ -21,11 +21,11 @@ const ELSEWHERE: [(&str, &str); 7] = [
         "Assignment AssignmentKey EndpointInfo ServiceInfo Peer FileInfo",
     ),
     (
-        "crate::session",
+        "crate::client::session",
         "AgentMessage=AgentEvent Hello Welcome ManagerInfo Trust",
     ),
     (
-        "crate::logs",
+        "crate::client::logs",
         "LogSelector LogMessage LogBatch LogSubscription LogPublication",
     ),
     (

@@ -10,9 +10,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 pub mod client;
 pub mod convert;
-pub mod logs;
 mod redacted;
-pub mod session;
 pub mod status;
 pub mod tls;
 

@@ -34,8 +34,7 @@ use swarm_manager_replica::{
 };
 use swarm_proto::{
     Wire as _,
-    client::{ManagerState, Phase},
-    session,
+    client::{ManagerState, Phase, session},
     tls::{CredentialsError, Identity, TlsError},
     wire,
 };

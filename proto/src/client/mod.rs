@@ -5,6 +5,8 @@ mod agents;
 mod ca;
 mod control;
 mod local;
+pub mod logs;
+pub mod session;
 
 use std::time::Duration;
 
@@ -16,8 +18,7 @@ use swarm_core::control::{Code, ControlError};
 pub use swarm_core::{ca::SigningRoot, control::TokenRotation};
 use tonic::{Response, Status, Streaming};
 
-use crate::{ConvertError, Wire, status};
-pub use crate::{
+pub use self::{
     logs::{
         LogBatch, LogMessage, LogPublisher, LogReader, LogSelector, LogSubscription, LogsClient,
     },
@@ -26,6 +27,7 @@ pub use crate::{
         SessionSender, Trust, Welcome,
     },
 };
+use crate::{ConvertError, Wire, status};
 
 /// Time limit for a call that waits for a Raft commit at most.
 pub const CALL_TIMEOUT: Duration = Duration::from_secs(10);

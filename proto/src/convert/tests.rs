@@ -15,12 +15,9 @@ use swarm_core::{
 use swarm_samples::distinct_samples;
 
 use super::*;
-use crate::{
-    client::{
-        AgentEvent, InitRequest, Initialized, LogBatch, LogSubscription, ManagerInfo, ManagerState,
-        NodeCertificate, Notice, ServiceCounts, Trust, Welcome,
-    },
-    logs::LogPublication,
+use crate::client::{
+    AgentEvent, InitRequest, Initialized, LogBatch, LogSubscription, ManagerInfo, ManagerState,
+    NodeCertificate, Notice, ServiceCounts, Trust, Welcome, logs::LogPublication,
 };
 
 /// Converts a core value to a message, encodes it, and converts it back.

@@ -26,7 +26,7 @@ use tower::{Service, service_fn};
 
 use super::{
     Identity, MANAGER_NAME, TlsError,
-    clock::handshake_error,
+    clock_skew::handshake_error,
     verify::{TrustAnybody, client_builder, parse_roots},
 };
 use crate::status;

@@ -8,26 +8,23 @@
 //!
 //! Session resumption is disabled on both sides. Otherwise a removed node could reconnect with its old identity.
 
-mod clock;
+mod clock_skew;
 mod connect;
 mod credentials;
 mod identity;
 mod issuer;
-mod keys;
-mod node_keys;
-mod staged;
 mod verify;
 
-pub use clock::{handshake_error, utc};
+pub use clock_skew::{handshake_error, utc};
 pub(crate) use connect::{NotAManager, first_manager};
 pub use connect::{anonymous, any_manager, exact_node, unix, unverified};
+pub use credentials::csr::{Csr, CsrError, new_csr};
+pub use credentials::node_keys::{NodeKeys, SealedKeyError};
 pub use credentials::{
     CA_FILE, CERT_FILE, Credentials, CredentialsError, KEY_FILE, reseal_key, was_key_exposed,
 };
 pub use identity::{Identity, Peer};
 pub use issuer::{issuer_of, root_issuer};
-pub use keys::{Csr, CsrError, new_csr};
-pub use node_keys::{NodeKeys, SealedKeyError};
 pub use verify::TlsError;
 
 /// DNS name and organisational unit of managers' certificates.

@@ -2,9 +2,9 @@
 //! heartbeats stay without an answer, the next one is opened with whichever manager answers. Decides nothing about tasks.
 
 mod backoff;
+mod heartbeat;
 mod outbox;
-mod pulse;
-mod starting;
+mod startup;
 
 use std::{future::pending, io, net::SocketAddr, sync::Arc, thread, time::Duration};
 
@@ -29,8 +29,8 @@ use tokio::{
 };
 use tracing::{debug, info, warn};
 
-pub use self::{backoff::Backoff, starting::announce_start};
-use self::{outbox::Outbox, pulse::Pulse};
+pub use self::{backoff::Backoff, startup::announce_start};
+use self::{heartbeat::Pulse, outbox::Outbox};
 
 /// Pauses between attempts. SwarmKit waits up to 8 s. A manager that restarts is back in less than one, and its nodes count as
 /// unknown until their agents are connected again.

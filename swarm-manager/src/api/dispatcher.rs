@@ -23,7 +23,7 @@ use swarm_core::{
 use swarm_manager_replica::drive::{DriveHandle, Event, Registration};
 use swarm_proto::{
     Wire,
-    session::{AgentEvent, Hello, ManagerInfo, Trust, Welcome, split_delta},
+    client::session::{AgentEvent, Hello, ManagerInfo, Trust, Welcome, split_delta},
     tls,
     wire::{self, dispatcher_server::Dispatcher},
 };

@@ -23,7 +23,7 @@ use tonic::transport::server::Connected;
 
 use super::{
     caller::Origin,
-    places::{Place, Places},
+    quota::{Place, Places},
 };
 
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);

@@ -7,12 +7,11 @@ pub(crate) mod ca;
 pub(crate) mod caller;
 pub(crate) mod control;
 pub(crate) mod dispatcher;
-pub(crate) mod gate;
 pub(crate) mod listener;
 pub(crate) mod local;
-mod log_progress;
 pub(crate) mod logs;
-mod places;
+pub(crate) mod middleware;
+mod quota;
 pub(crate) mod raft;
 
 use swarm_core::control::ControlError;

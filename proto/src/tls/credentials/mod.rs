@@ -1,5 +1,9 @@
 //! The three files of a node's identity on disk: private key, certificate chain and trusted root.
 
+mod atomic;
+pub(super) mod csr;
+pub(super) mod node_keys;
+
 use std::{
     io,
     path::{Path, PathBuf},
@@ -8,7 +12,7 @@ use std::{
 use swarm_disk::Survives;
 use zeroize::Zeroizing;
 
-use super::{NodeKeys, SealedKeyError, staged};
+use super::{NodeKeys, SealedKeyError};
 
 /// Private key, PKCS #8 PEM. Either in plain text or encrypted by [`NodeKeys::seal`].
 pub const KEY_FILE: &str = "node.key";
@@ -56,7 +60,7 @@ impl Credentials {
     /// Reads the three files in `dir`. The private key may be in plain text or encrypted with one of `keys`. The files always
     /// belong together.
     pub fn load_with(dir: &Path, keys: &NodeKeys) -> Result<Option<Self>, CredentialsError> {
-        let [key, cert, ca] = staged::read_together(dir, [KEY_FILE, CERT_FILE, CA_FILE])?;
+        let [key, cert, ca] = atomic::read_together(dir, [KEY_FILE, CERT_FILE, CA_FILE])?;
         Ok(match (key, cert, ca) {
             (Some(key), Some(cert_chain_pem), Some(ca_pem)) => Some(Self {
                 key_pem: keys.open(&key).map_err(|source| sealed(dir, source))?,
@@ -75,7 +79,7 @@ impl Credentials {
     /// Writes the three files. `keys` determines how the private key is encrypted. Its file has mode 0640, so that the
     /// manager's group can read it. The files change together: a crash leaves either all old or all new ones.
     pub fn save_with(&self, dir: &Path, keys: &NodeKeys) -> Result<(), CredentialsError> {
-        staged::finish(dir)?;
+        atomic::finish(dir)?;
         let before = match read_key(dir) {
             // A file that is not text cannot be a key and is replaced.
             Err(error) if error.source.kind() == io::ErrorKind::InvalidData => None,
@@ -86,7 +90,7 @@ impl Credentials {
             None => keys.seal(&self.key_pem),
         };
         let key = key.map_err(|source| sealed(dir, source))?;
-        staged::replace_together(
+        atomic::replace_together(
             dir,
             &[
                 (KEY_FILE, key.as_str(), 0o640),
@@ -98,14 +102,14 @@ impl Credentials {
 
     /// Completes a change of the files that a crash interrupted. The process that writes the files must call this first.
     pub fn recover(dir: &Path) -> Result<(), CredentialsError> {
-        staged::finish(dir)
+        atomic::finish(dir)
     }
 }
 
 /// Encrypts the private key on disk again as `keys` demands. Returns `false` if there is no key. A crash leaves the key file
 /// either in its old or in its new form.
 pub fn reseal_key(dir: &Path, keys: &NodeKeys) -> Result<bool, CredentialsError> {
-    staged::finish(dir)?;
+    atomic::finish(dir)?;
     let path = dir.join(KEY_FILE);
     let Some(text) = read_key(dir)? else {
         return Ok(false);
@@ -129,7 +133,7 @@ pub fn was_key_exposed(dir: &Path) -> Result<bool, CredentialsError> {
 
 /// Reads the file of the private key without decrypting it.
 fn read_key(dir: &Path) -> Result<Option<Zeroizing<String>>, CredentialsError> {
-    let seen = staged::look(&dir.join(KEY_FILE))?;
+    let seen = atomic::look(&dir.join(KEY_FILE))?;
     Ok(seen.map(|seen| Zeroizing::new(seen.text)))
 }
 

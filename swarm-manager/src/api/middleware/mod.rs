@@ -2,8 +2,8 @@
 //! belongs to the cluster. Calls for the leader that reach a follower are forwarded, streams included, with the identity of the
 //! original caller.
 
-mod passing;
-mod route;
+mod forward;
+mod routes;
 
 use std::{
     convert::Infallible,
@@ -27,10 +27,10 @@ use swarm_proto::tls;
 use tonic::{body::Body, transport::Channel};
 use tower::{Layer, Service};
 
-use self::route::{Route, admit, denied, route};
+use self::routes::{Route, admit, denied, route};
 use super::{
     caller::{Caller, Origin, Who},
-    places::{Place, Places},
+    quota::{Place, Places},
     refuse,
 };
 use crate::{

@@ -12,7 +12,7 @@ use std::{
 
 use swarm_disk::Survives;
 
-use super::credentials::CredentialsError;
+use super::CredentialsError;
 
 /// Name of the file with the new contents.
 const STAGED: &str = "next";

@@ -18,7 +18,7 @@ use tower::{Service, ServiceExt as _};
 
 use super::{
     Answer, GateLayer, Way,
-    route::{Route, is_read},
+    routes::{Route, is_read},
 };
 use crate::{
     api::{NOT_LEADER, refuse},

@@ -1,6 +1,8 @@
 //! The logs service. The leader tells agents which output is wanted, and merges what they send. It stores nothing; a slow reader slows
 //! the agents down.
 
+mod progress;
+
 use std::{
     collections::{BTreeMap, BTreeSet},
     pin::Pin,
@@ -19,8 +21,8 @@ use swarm_core::{
 };
 use swarm_proto::{
     Wire,
+    client::logs::{LogBatch, LogMessage, LogPublication, LogSelector, LogSubscription},
     convert::required,
-    logs::{LogBatch, LogMessage, LogPublication, LogSelector, LogSubscription},
     wire::{self, logs_server::Logs},
 };
 use tokio::sync::mpsc;
@@ -31,7 +33,7 @@ use tonic::{Request, Response, Status, Streaming};
 use super::{
     agent_stream::{deposed, not_a_member, until_closed},
     caller,
-    log_progress::Progress,
+    logs::progress::Progress,
     malformed, refuse,
 };
 use crate::{

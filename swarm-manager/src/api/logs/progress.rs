@@ -8,7 +8,7 @@ use swarm_core::{
     output::LogQuery,
     time::Timestamp,
 };
-use swarm_proto::logs::LogMessage;
+use swarm_proto::client::logs::LogMessage;
 
 /// The delivered output of all tasks.
 #[derive(Debug, Default)]
