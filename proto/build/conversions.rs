@@ -38,7 +38,7 @@ const ELSEWHERE: [(&str, &str); 7] = [
     ),
     (
         "crate::client",
-        "InitRequest InitReply=Initialized ManagerState Phase NodeCertificate ServiceStatus=ServiceCounts Notice",
+        "InitRequest InitReply=Initialized ManagerState Phase NodeCertificate ServiceStatus=ServiceCounts ClusterEvent",
     ),
 ];
 

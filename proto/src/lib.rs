@@ -1,14 +1,18 @@
-//! The protocols between machines. The `.proto` files in `swarm/v1` are the specification. [`convert`] converts their messages
-//! to core types and back. [`client`], [`session`] and [`logs`] let other crates use the protocols without seeing the messages.
-//! [`tls`] authenticates the nodes.
+//! The protocols between machines. The `.proto` files in `swarm/v1` are the specification. This
+//! crate makes no decisions about the cluster. Each layer imports only those below it:
 //!
-//! Only the manager's API uses [`wire`] directly, because it implements the servers. This crate makes no decisions about the
-//! cluster.
+//! | module | content |
+//! |---|---|
+//! | [`client`] | a client for each gRPC service, with core types instead of messages |
+//! | [`tls`] | a node's identity, its key and certificate files, and channels with mutual TLS |
+//! | [`status`] | errors as gRPC statuses and back |
+//! | [`convert`] | messages as core types and back |
+//! | [`wire`] | the generated code; only the manager's API uses it, to implement the servers |
+//! | `clock` | [`now`] |
 #![forbid(unsafe_code)]
 
-use std::time::{SystemTime, UNIX_EPOCH};
-
 pub mod client;
+mod clock;
 pub mod convert;
 mod redacted;
 pub mod status;
@@ -32,14 +36,8 @@ pub mod wire {
     tonic::include_proto!("swarm.v1");
 }
 
+pub use clock::now;
 pub use convert::{ConvertError, Wire};
-use swarm_core::time::Timestamp;
-
-/// The current time by this host's clock. A clock before 1970 counts as 1970.
-pub fn now() -> Timestamp {
-    let since_epoch = SystemTime::now().duration_since(UNIX_EPOCH);
-    Timestamp::default() + since_epoch.unwrap_or_default()
-}
 
 /// Maximal size of a message that either side accepts. Lists are streamed and snapshots are sent in chunks, so the largest
 /// message contains one object or one Raft entry.

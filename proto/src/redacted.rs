@@ -92,7 +92,7 @@ mod tests {
             data: bytes(),
             ..wire::FileInfo::default()
         };
-        let told = wire::ManagerMessage {
+        let sent = wire::ManagerMessage {
             kind: Some(wire::manager_message::Kind::Assignments(
                 wire::AssignmentsPart {
                     upserts: vec![bytes().into()],

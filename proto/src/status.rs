@@ -9,10 +9,15 @@ use swarm_core::{
 };
 use tonic::{Status, metadata::MetadataValue};
 
-use crate::{ConvertError, tls::NotAManager};
+use crate::ConvertError;
 
 /// The header that contains the name of the reason.
 const REASON: &str = "swarm-reason";
+
+/// The peer is not a manager, so another attempt will fail, too.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+pub(crate) struct NotAManager(pub(crate) String);
 
 /// Converts an error to a gRPC status. A long text is shortened, because a header that is too large
 /// ends the call with a protocol error.
@@ -41,12 +46,12 @@ pub fn from_status(status: &Status) -> ControlError {
     };
     // The status was made by the transport and not by the other side. The innermost cause is the most helpful one.
     let mut innermost = source;
-    let mut hopeless = is_no_manager(innermost);
+    let mut is_permanent = is_not_a_manager(innermost);
     while let Some(next) = innermost.source() {
         innermost = next;
-        hopeless |= is_no_manager(innermost);
+        is_permanent |= is_not_a_manager(innermost);
     }
-    if hopeless {
+    if is_permanent {
         return ControlError::new(Code::FailedPrecondition, innermost.to_string());
     }
     let mut code = core_code(status.code());
@@ -60,7 +65,7 @@ pub fn from_status(status: &Status) -> ControlError {
 }
 
 /// Whether the error says that the other side is not a manager.
-fn is_no_manager(error: &(dyn Error + 'static)) -> bool {
+fn is_not_a_manager(error: &(dyn Error + 'static)) -> bool {
     let io = error.downcast_ref::<std::io::Error>();
     io.and_then(std::io::Error::get_ref)
         .is_some_and(<dyn Error + Send + Sync>::is::<NotAManager>)

@@ -18,7 +18,7 @@ use crate::{
     wire,
 };
 
-/// The certificate authority's answer to a request for a certificate.
+/// The certificate authority's response to a request for a certificate.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[cfg_attr(test, derive(serde::Deserialize))]
 pub struct NodeCertificate {
@@ -59,7 +59,8 @@ impl CaClient {
         }
     }
 
-    /// Gets the root certificate from whoever answers. Its digest must be compared before it is trusted.
+    /// Gets the root certificate from an unauthenticated server. Its digest must be compared before
+    /// it is trusted.
     pub async fn root_certificate(&self) -> Result<String, ControlError> {
         Ok(self.root().await?.cert_pem)
     }
@@ -95,9 +96,10 @@ impl CaClient {
         read(within(MEMBERSHIP_TIMEOUT, rpc.renew_node_certificate(request)).await?)
     }
 
-    /// Joins a cluster for the first time. It gets the root certificate from whoever answers at `addr` (`host:port`), compares
-    /// its digest with the one in the token, connects again with only this root trusted, and requests a certificate. No secret
-    /// is sent before the comparison.
+    /// Joins a cluster for the first time. It gets the root certificate from the unauthenticated
+    /// server at `addr` (`host:port`), compares its digest with the one in the token, connects
+    /// again with only this root trusted, and requests a certificate. No secret is sent before the
+    /// comparison.
     pub async fn join(
         addr: &str,
         token: &str,

@@ -37,7 +37,7 @@ pub struct ServiceCounts {
 /// An object was created, changed or removed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[cfg_attr(test, derive(serde::Deserialize))]
-pub struct Notice {
+pub struct ClusterEvent {
     /// Kind of the object: `service`, `node`, ...
     pub kind: String,
     /// `create`, `update` or `remove`.
@@ -189,7 +189,7 @@ impl ControlClient {
         read(within(CALL_TIMEOUT, call).await?)
     }
 
-    /// Says where the tasks of a service would run, without creating it.
+    /// Returns where the tasks of a service would run, without creating it.
     pub async fn preview_service(&self, spec: &ServiceSpec) -> Result<Preview, ControlError> {
         let request = wire::CreateServiceRequest {
             spec: Some(spec.to_wire()),
@@ -326,17 +326,21 @@ impl ControlClient {
         collect(self.rpc().list_tasks(request)).await
     }
 
-    /// What changes from now on: only tasks, or everything but tasks. The stream ends with the manager.
-    pub async fn watch(&self, tasks: bool) -> Result<BoxStream<'static, Notice>, ControlError> {
+    /// The events from now on: only tasks, or everything but tasks. The stream ends with the
+    /// manager.
+    pub async fn watch(
+        &self,
+        tasks: bool,
+    ) -> Result<BoxStream<'static, ClusterEvent>, ControlError> {
         let mut rpc = self.rpc();
-        let notices = within(CALL_TIMEOUT, rpc.watch(wire::WatchRequest { tasks })).await?;
-        let read = |notice: Result<_, _>| {
-            notice
+        let events = within(CALL_TIMEOUT, rpc.watch(wire::WatchRequest { tasks })).await?;
+        let read = |event: Result<_, _>| {
+            event
                 .ok()
-                .and_then(|notice| Notice::from_wire(notice).ok())
+                .and_then(|event| ClusterEvent::from_wire(event).ok())
         };
-        Ok(notices
-            .filter_map(move |notice| std::future::ready(read(notice)))
+        Ok(events
+            .filter_map(move |event| std::future::ready(read(event)))
             .boxed())
     }
 

@@ -101,7 +101,7 @@ pub struct ManagerState {
     pub leader_addr: Option<SocketAddr>,
     /// The last error, as text for users.
     pub error: Option<String>,
-    /// The election that the present leader won, or that is under way.
+    /// The current Raft term.
     pub raft_term: u64,
     /// Index of the last entry in this manager's log.
     pub last_index: u64,

@@ -63,7 +63,7 @@ pub struct LogMessage {
 pub struct LogBatch {
     /// The lines.
     pub messages: Vec<LogMessage>,
-    /// Says that output is missing, as text for users.
+    /// A warning for users that output is missing.
     pub warning: Option<String>,
 }
 
@@ -157,7 +157,7 @@ pub struct LogReader<T: Wire> {
 }
 
 impl<T: Wire> LogReader<T> {
-    /// The next item. `None` at the end. Safe to cancel.
+    /// The next item. `None` at the end. Cancel safe.
     pub async fn next(&mut self) -> Result<Option<T>, ControlError> {
         self.stream
             .message()

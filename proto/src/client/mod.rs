@@ -12,7 +12,7 @@ use std::time::Duration;
 
 pub use agents::{AGENT_CALL_TIMEOUT, AgentsClient, IncomingCall, IncomingCalls};
 pub use ca::{CaClient, NodeCertificate};
-pub use control::{ControlClient, Notice, ServiceCounts};
+pub use control::{ClusterEvent, ControlClient, ServiceCounts};
 pub use local::{InitRequest, Initialized, LocalClient, ManagerState, Phase, RestoreRequest};
 use swarm_core::control::{Code, ControlError};
 pub use swarm_core::{ca::SigningRoot, control::TokenRotation};
@@ -34,15 +34,15 @@ pub const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 /// Time limit for a call that waits for other managers (init, join).
 pub const MEMBERSHIP_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Waits for the result of a call, at most for `deadline`.
+/// Waits for the result of a call, at most for `limit`.
 pub async fn within<T>(
-    deadline: Duration,
+    limit: Duration,
     call: impl Future<Output = Result<Response<T>, Status>>,
 ) -> Result<T, ControlError> {
-    match tokio::time::timeout(deadline, call).await {
+    match tokio::time::timeout(limit, call).await {
         Ok(Ok(response)) => Ok(response.into_inner()),
         Ok(Err(refusal)) => Err(status::from_status(&refusal)),
-        Err(_elapsed) => Err(late(deadline)),
+        Err(_elapsed) => Err(timed_out(limit)),
     }
 }
 
@@ -66,22 +66,22 @@ pub(crate) async fn collect<T: Wire>(
         .map_err(|error| unreadable(&error))
 }
 
-fn late(deadline: Duration) -> ControlError {
+fn timed_out(limit: Duration) -> ControlError {
     ControlError::new(
         Code::DeadlineExceeded,
-        format!("the manager did not answer within {} s", deadline.as_secs()),
+        format!("the manager did not respond within {} s", limit.as_secs()),
     )
 }
 
-/// The error for an answer that cannot be converted. The other side has a different version.
+/// The error for a response that cannot be converted. The other side has a different version.
 pub(crate) fn unreadable(error: &ConvertError) -> ControlError {
     ControlError::new(
         Code::Unknown,
-        format!("the manager's answer cannot be read: {error}"),
+        format!("the manager's response cannot be read: {error}"),
     )
 }
 
-/// Converts an answer.
+/// Converts a response.
 pub(crate) fn read<T: Wire>(message: T::Message) -> Result<T, ControlError> {
     T::from_wire(message).map_err(|error| unreadable(&error))
 }

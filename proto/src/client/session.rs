@@ -53,8 +53,8 @@ pub struct Welcome {
     pub session_id: String,
     /// The interval at which the agent must send heartbeats. After five missed ones the node's state becomes "down".
     pub heartbeat_interval: Duration,
-    /// Whether the leader answers heartbeats. Earlier releases do not.
-    pub answers_heartbeats: bool,
+    /// Whether the leader acknowledges heartbeats. Earlier releases do not.
+    pub acks_heartbeats: bool,
 }
 
 /// The address of a manager.
@@ -134,7 +134,8 @@ impl DispatcherClient {
         }
     }
 
-    /// Connects to the first of these managers that answers, and says which one it is.
+    /// Connects to the first of these managers that accepts the connection, and returns its
+    /// address.
     pub async fn connect(
         managers: &[SocketAddr],
         identity: &Arc<Identity>,
@@ -143,7 +144,7 @@ impl DispatcherClient {
         Ok((manager, Self::new(channel)))
     }
 
-    /// Tells the leader that this node's agent is starting.
+    /// Reports to the leader that this node's agent is starting.
     pub async fn starting(&self) -> Result<(), ControlError> {
         let mut rpc = self.inner.clone();
         within(CALL_TIMEOUT, rpc.starting(wire::Empty {}))
@@ -217,7 +218,7 @@ pub struct SessionReceiver {
 }
 
 impl SessionReceiver {
-    /// The next event. `None` when the manager has closed the session. Safe to cancel.
+    /// The next event. `None` when the manager has closed the session. Cancel safe.
     pub async fn next(&mut self) -> Result<Option<ManagerEvent>, ControlError> {
         loop {
             let message = self
@@ -254,7 +255,7 @@ impl SessionReceiver {
                 Wire::from_wire(change.heartbeat_interval_ns)?,
             )),
             Kind::Trust(trust) => Some(ManagerEvent::Trust(Wire::from_wire(trust)?)),
-            Kind::HeartbeatAnswer(_) => Some(ManagerEvent::HeartbeatAnswered),
+            Kind::HeartbeatAck(_) => Some(ManagerEvent::HeartbeatAnswered),
         })
     }
 }

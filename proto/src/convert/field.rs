@@ -1,5 +1,6 @@
-//! The rules for converting a field of a core type to the field of its message and back. The two types determine the rule. The
-//! last parameter of [`Field`] names it, so that the compiler can tell the implementations apart. It is always inferred.
+//! The rules for converting a field of a core type to the field of its message and back. The two
+//! types determine the rule. The last parameter of [`Field`] names it, so that the compiler can
+//! distinguish the implementations. It is always inferred.
 
 use super::{ConvertError, Wire, from_list, list};
 

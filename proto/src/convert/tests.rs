@@ -16,8 +16,8 @@ use swarm_samples::distinct_samples;
 
 use super::*;
 use crate::client::{
-    AgentEvent, InitRequest, Initialized, LogBatch, LogSubscription, ManagerInfo, ManagerState,
-    NodeCertificate, Notice, ServiceCounts, Trust, Welcome, logs::LogPublication,
+    AgentEvent, ClusterEvent, InitRequest, Initialized, LogBatch, LogSubscription, ManagerInfo,
+    ManagerState, NodeCertificate, ServiceCounts, Trust, Welcome, logs::LogPublication,
 };
 
 /// Converts a core value to a message, encodes it, and converts it back.
@@ -62,7 +62,7 @@ fn every_value_is_received_as_it_was_sent() {
     survives::<ManagerState>();
     survives::<NodeCertificate>();
     survives::<ServiceCounts>();
-    survives::<Notice>();
+    survives::<ClusterEvent>();
 }
 
 #[test]

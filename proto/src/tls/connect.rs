@@ -27,9 +27,9 @@ use tower::{Service, service_fn};
 use super::{
     Identity, MANAGER_NAME, TlsError,
     clock_skew::handshake_error,
-    verify::{TrustAnybody, client_builder, parse_roots},
+    verify::{AcceptAnyServer, client_builder, parse_roots},
 };
-use crate::status;
+use crate::status::{self, NotAManager};
 
 /// Time limit for connecting to a manager, including the handshake.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -39,7 +39,8 @@ const KEEP_ALIVE: Duration = Duration::from_secs(2);
 /// How much earlier each manager is tried than the next one. Connecting takes a few milliseconds unless the manager is gone.
 const HEAD_START: Duration = Duration::from_millis(100);
 
-/// Connects to the first of these managers that answers. One whose host is gone does not delay the others for long.
+/// Connects to the first of these managers that accepts the connection. One whose host is gone does
+/// not delay the others for long.
 pub(crate) async fn first_manager(
     managers: &[SocketAddr],
     identity: &Arc<Identity>,
@@ -68,7 +69,7 @@ pub fn any_manager(addr: impl Into<String>, identity: &Arc<Identity>) -> Result<
     Ok(channel(addr, MANAGER_NAME, identity.client_config()?))
 }
 
-/// A channel to node `node_id` at `addr`. The handshake fails if another node answers.
+/// A channel to node `node_id` at `addr`. The handshake fails if another node responds.
 pub fn exact_node(
     addr: impl Into<String>,
     node_id: &NodeId,
@@ -87,12 +88,12 @@ pub fn anonymous(addr: impl Into<String>, ca_pem: &str) -> Result<Channel, TlsEr
     Ok(channel(addr, MANAGER_NAME, config))
 }
 
-/// A channel to whoever answers at `addr`. Use it only to get the root certificate, whose digest must then be compared with a
-/// token's.
+/// A channel to any server at `addr`. Use it only to get the root certificate, whose digest must
+/// then be compared with a token's.
 pub fn unverified(addr: impl Into<String>) -> Result<Channel, TlsError> {
     let config = client_builder()?
         .dangerous()
-        .with_custom_certificate_verifier(Arc::new(TrustAnybody))
+        .with_custom_certificate_verifier(Arc::new(AcceptAnyServer))
         .with_no_client_auth();
     Ok(channel(addr, MANAGER_NAME, config))
 }
@@ -146,19 +147,14 @@ fn connector(
             let tls = connector
                 .connect(name, tcp)
                 .await
-                .map_err(|error| explained(&addr, error))?;
+                .map_err(|error| with_hint(&addr, error))?;
             Ok(TokioIo::new(tls))
         }
     })
 }
 
-/// The peer is not a manager, so another attempt will fail, too.
-#[derive(Debug, thiserror::Error)]
-#[error("{0}")]
-pub(crate) struct NotAManager(String);
-
 /// Adds a hint to a failed handshake. The most likely cause is a wrong port.
-fn explained(addr: &str, error: io::Error) -> io::Error {
+fn with_hint(addr: &str, error: io::Error) -> io::Error {
     let cause = error.get_ref();
     let cause = cause.and_then(|cause| cause.downcast_ref::<rustls::Error>());
     let is_other = |cause: &rustls::Error| {

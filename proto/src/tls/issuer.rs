@@ -9,7 +9,7 @@ use super::{TlsError, verify::parse_chain};
 pub fn root_issuer(ca_pem: &str) -> Result<CertificateIssuer, TlsError> {
     let chain = parse_chain(ca_pem)?;
     let first = chain.first().ok_or(TlsError::NoCertificate)?;
-    Ok(facts(&parse(first)?))
+    Ok(as_issuer(&parse(first)?))
 }
 
 /// The issuer of the first certificate in a chain. It is either one of the trusted roots or another certificate of the chain.
@@ -21,13 +21,13 @@ pub fn issuer_of(cert_chain_pem: &str, ca_pem: &str) -> Result<CertificateIssuer
         let candidate = parse(candidate)?;
         let signed = leaf.verify_signature(Some(candidate.public_key()));
         if leaf.issuer().as_raw() == candidate.subject().as_raw() && signed.is_ok() {
-            return Ok(facts(&candidate));
+            return Ok(as_issuer(&candidate));
         }
     }
     Err(TlsError::UnknownIssuer)
 }
 
-fn facts(cert: &X509Certificate<'_>) -> CertificateIssuer {
+fn as_issuer(cert: &X509Certificate<'_>) -> CertificateIssuer {
     CertificateIssuer {
         subject: cert.subject().as_raw().to_vec(),
         public_key: cert.public_key().raw.to_vec(),

@@ -7,6 +7,9 @@
 //! make.
 //!
 //! Session resumption is disabled on both sides. Otherwise a removed node could reconnect with its old identity.
+//!
+//! `credentials` has the files on disk, `identity` their form in memory, and `connect` the
+//! channels.
 
 mod clock_skew;
 mod connect;
@@ -16,7 +19,7 @@ mod issuer;
 mod verify;
 
 pub use clock_skew::{handshake_error, utc};
-pub(crate) use connect::{NotAManager, first_manager};
+pub(crate) use connect::first_manager;
 pub use connect::{anonymous, any_manager, exact_node, unix, unverified};
 pub use credentials::csr::{Csr, CsrError, new_csr};
 pub use credentials::node_keys::{NodeKeys, SealedKeyError};

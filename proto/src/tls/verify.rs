@@ -43,8 +43,8 @@ pub enum TlsError {
     Verifier(#[from] rustls::client::VerifierBuilderError),
 }
 
-/// The cryptography provider of this process. Without key exchange by P-384, which costs a server three times as much as the others: whoever reaches a
-/// manager's port could ask for it.
+/// The cryptography provider of this process. Without key exchange by P-384, which costs a server
+/// three times as much as the others: any client that reaches a manager's port could request it.
 pub(super) fn provider() -> &'static Arc<CryptoProvider> {
     static PROVIDER: LazyLock<Arc<CryptoProvider>> = LazyLock::new(|| {
         Arc::new(CryptoProvider {
@@ -82,9 +82,9 @@ pub(super) fn parse_roots(pem: &str) -> Result<RootCertStore, TlsError> {
 
 /// Accepts every server.
 #[derive(Debug)]
-pub(super) struct TrustAnybody;
+pub(super) struct AcceptAnyServer;
 
-impl ServerCertVerifier for TrustAnybody {
+impl ServerCertVerifier for AcceptAnyServer {
     fn verify_server_cert(
         &self,
         _end_entity: &CertificateDer<'_>,

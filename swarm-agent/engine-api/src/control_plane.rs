@@ -1,6 +1,6 @@
-//! The cluster as the API sees it. The agent implements this trait with its connection to a manager,
-//! and forwards the cluster's errors. A `reference` is an identifier, a name or an unambiguous
-//! prefix of an identifier.
+//! The cluster as the API sees it. The agent implements this trait with its connection to a
+//! manager, and forwards the cluster's errors. A `reference` is an identifier, a name or an
+//! unambiguous prefix of an identifier.
 
 use std::collections::BTreeMap;
 

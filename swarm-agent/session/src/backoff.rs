@@ -1,4 +1,4 @@
-//! Pauses between attempts at something that failed.
+//! Exponential backoff between retries.
 
 use std::time::Duration;
 

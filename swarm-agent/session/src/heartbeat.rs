@@ -1,4 +1,4 @@
-//! The heartbeats of a session and their answers.
+//! The heartbeats of a session and their acknowledgements.
 
 use std::time::Duration;
 
@@ -7,32 +7,32 @@ use tokio::{
     time::{Instant, sleep_until},
 };
 
-/// Shortest time between heartbeats, whatever a manager says.
-const SHORTEST: Duration = Duration::from_millis(10);
-/// Half periods without an answer after which the manager counts as silent. The leader waits for five heartbeats, so there is time
-/// for a session with another manager.
-const SILENCE: u32 = 3;
+/// Shortest time between heartbeats, whatever a manager sends.
+const MIN_PERIOD: Duration = Duration::from_millis(10);
+/// Half periods without an acknowledgement after which a heartbeat times out. The leader waits for
+/// five heartbeats, so there is time for a session with another manager.
+const TIMEOUT_HALF_PERIODS: u32 = 3;
 
-/// When heartbeats were sent and answered.
+/// When heartbeats were sent and acknowledged.
 #[derive(Debug)]
-pub(super) struct Pulse(watch::Sender<State>);
+pub(super) struct Heartbeats(watch::Sender<State>);
 
 #[derive(Clone, Copy, Debug)]
 struct State {
-    /// Whether the manager answers heartbeats at all.
-    answers: bool,
+    /// Whether the manager acknowledges heartbeats at all.
+    acks: bool,
     period: Duration,
     /// When the last heartbeat was sent.
     sent: Option<Instant>,
-    /// When the first heartbeat without an answer was sent.
-    unanswered: Option<Instant>,
+    /// When the first heartbeat without an acknowledgement was sent.
+    unacked: Option<Instant>,
 }
 
 impl State {
     fn send(&mut self, now: Instant) {
         self.sent = Some(now);
-        if self.answers {
-            self.unanswered.get_or_insert(now);
+        if self.acks {
+            self.unacked.get_or_insert(now);
         }
     }
 
@@ -41,56 +41,58 @@ impl State {
         self.sent.map(|sent| sent + self.period)
     }
 
-    /// When the manager counts as silent; `None` if it has answered everything.
-    fn is_silent_at(&self) -> Option<Instant> {
-        self.unanswered.map(|sent| sent + self.period / 2 * SILENCE)
+    /// When a heartbeat times out; `None` if all were acknowledged.
+    fn times_out_at(&self) -> Option<Instant> {
+        self.unacked
+            .map(|sent| sent + self.period / 2 * TIMEOUT_HALF_PERIODS)
     }
 }
 
-impl Pulse {
-    /// The pulse of a session that begins. `answers` says whether the manager answers heartbeats at all.
-    pub(super) fn new(period: Duration, answers: bool) -> Self {
+impl Heartbeats {
+    /// The heartbeats of a session that begins. `acks` says whether the manager acknowledges
+    /// heartbeats at all.
+    pub(super) fn new(period: Duration, acks: bool) -> Self {
         Self(watch::Sender::new(State {
-            answers,
-            period: period.max(SHORTEST),
+            acks,
+            period: period.max(MIN_PERIOD),
             sent: None,
-            unanswered: None,
+            unacked: None,
         }))
     }
 
     pub(super) fn set_period(&self, period: Duration) {
-        let period = period.max(SHORTEST);
+        let period = period.max(MIN_PERIOD);
         self.0.send_modify(|state| state.period = period);
     }
 
-    /// Returns when a heartbeat has to be sent: now, and after each period. Safe to cancel.
+    /// Returns when a heartbeat has to be sent: now, and after each period. Cancel safe.
     pub(super) async fn beat(&self) {
         self.until(State::next).await;
         self.0.send_modify(|state| state.send(Instant::now()));
     }
 
-    /// The manager has answered.
-    pub(super) fn answered(&self) {
-        self.0.send_modify(|state| state.unanswered = None);
+    /// The manager has acknowledged a heartbeat.
+    pub(super) fn acked(&self) {
+        self.0.send_modify(|state| state.unacked = None);
     }
 
-    /// Returns when the manager has not answered for too long.
-    pub(super) async fn until_silent(&self) {
+    /// Returns when a heartbeat has timed out.
+    pub(super) async fn until_timed_out(&self) {
         let mut state = self.0.subscribe();
         loop {
-            self.until(State::is_silent_at).await;
-            let waits = state.wait_for(|state| state.unanswered.is_some()).await;
-            if waits.is_ok_and(|state| state.is_silent_at() <= Some(Instant::now())) {
+            self.until(State::times_out_at).await;
+            let waits = state.wait_for(|state| state.unacked.is_some()).await;
+            if waits.is_ok_and(|state| state.times_out_at() <= Some(Instant::now())) {
                 return;
             }
         }
     }
 
-    /// Returns when the manager has answered every heartbeat.
-    pub(super) async fn until_answered(&self) {
+    /// Returns when the manager has acknowledged every heartbeat.
+    pub(super) async fn until_acked(&self) {
         let mut state = self.0.subscribe();
-        let answered = state.wait_for(|state| state.unanswered.is_none());
-        drop(answered.await);
+        let acked = state.wait_for(|state| state.unacked.is_none());
+        drop(acked.await);
     }
 
     /// Waits until a time that may change meanwhile. Returns at once if there is none.
@@ -115,12 +117,12 @@ mod tests {
 
     const PERIOD: Duration = Duration::from_millis(500);
 
-    fn state(answers: bool) -> (State, Instant) {
+    fn state(acks: bool) -> (State, Instant) {
         let state = State {
-            answers,
+            acks,
             period: PERIOD,
             sent: None,
-            unanswered: None,
+            unacked: None,
         };
         (state, Instant::now())
     }
@@ -134,32 +136,33 @@ mod tests {
     }
 
     #[test]
-    fn a_manager_is_silent_some_time_after_the_first_heartbeat_without_an_answer() {
+    fn the_timeout_starts_with_the_first_unacknowledged_heartbeat() {
         let (mut state, now) = state(true);
-        assert_eq!(state.is_silent_at(), None);
+        assert_eq!(state.times_out_at(), None);
         state.send(now);
         state.send(now + PERIOD);
-        assert_eq!(state.is_silent_at(), Some(now + 3 * PERIOD / 2));
-        state.unanswered = None;
-        assert_eq!(state.is_silent_at(), None);
+        assert_eq!(state.times_out_at(), Some(now + 3 * PERIOD / 2));
+        state.unacked = None;
+        assert_eq!(state.times_out_at(), None);
     }
 
-    /// Managers of earlier releases send no answers. The connection's own probes have to do.
+    /// Managers of earlier releases send no acknowledgements. The connection's own probes have to
+    /// do.
     #[test]
-    fn a_manager_that_never_answers_is_not_silent() {
+    fn a_manager_that_never_acknowledges_does_not_time_out() {
         let (mut state, now) = state(false);
         state.send(now);
-        assert_eq!(state.is_silent_at(), None);
+        assert_eq!(state.times_out_at(), None);
     }
 
     #[tokio::test]
-    async fn silence_ends_with_an_answer() {
-        let pulse = Pulse::new(Duration::ZERO, true);
+    async fn an_acknowledgement_ends_a_timeout() {
+        let heartbeats = Heartbeats::new(Duration::ZERO, true);
         for _ in 0..3 {
-            pulse.beat().await;
+            heartbeats.beat().await;
         }
-        pulse.until_silent().await;
-        pulse.answered();
-        pulse.until_answered().await;
+        heartbeats.until_timed_out().await;
+        heartbeats.acked();
+        heartbeats.until_acked().await;
     }
 }

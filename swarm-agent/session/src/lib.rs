@@ -1,5 +1,6 @@
-//! The agent's session with a manager: a stream that brings assignments to the worker and takes its reports back. When it ends, or when
-//! heartbeats stay without an answer, the next one is opened with whichever manager answers. Decides nothing about tasks.
+//! The agent's session with a manager: a stream that brings assignments to the worker and takes its
+//! reports back. When it ends, or when heartbeats are not acknowledged, the next one is opened with
+//! whichever manager responds. Decides nothing about tasks.
 
 mod backoff;
 mod heartbeat;
@@ -30,18 +31,19 @@ use tokio::{
 use tracing::{debug, info, warn};
 
 pub use self::{backoff::Backoff, startup::announce_start};
-use self::{heartbeat::Pulse, outbox::Outbox};
+use self::{heartbeat::Heartbeats, outbox::Outbox};
 
 /// Pauses between attempts. SwarmKit waits up to 8 s. A manager that restarts is back in less than one, and its nodes count as
 /// unknown until their agents are connected again.
 const RECONNECT: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(1));
 
-/// How long a manager may take to open a session, before another one is asked. A manager waits for the election of a leader, and for a
-/// commit. The limit grows, because many nodes may return at the same time.
-const WELCOME: Backoff = Backoff::new(Duration::from_millis(1500), Duration::from_secs(10));
+/// How long a manager may take to open a session, before another one is tried. A manager waits for
+/// the election of a leader, and for a commit. The limit grows, because many nodes may return at
+/// the same time.
+const WELCOME_TIMEOUT: Backoff = Backoff::new(Duration::from_millis(1500), Duration::from_secs(10));
 
-/// How long a manager may take to hear that the node leaves.
-const FAREWELL: Duration = Duration::from_secs(2);
+/// How long a manager may take to receive the goodbye of a node that leaves.
+const GOODBYE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Whether the cluster does not know this node any more.
 fn is_removal(error: &ControlError) -> bool {
@@ -51,37 +53,37 @@ fn is_removal(error: &ControlError) -> bool {
 /// A manager of the cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KnownManager {
-    /// Its node; empty until a session told.
+    /// Its node; empty until a session has reported it.
     pub node_id: NodeId,
     /// Where it is reached.
     pub addr: SocketAddr,
 }
 
-/// What the worker is told.
+/// A command for the worker.
 #[derive(Debug)]
 pub enum WorkerCommand {
     /// A session was opened and takes the reports from now on.
     Connected(mpsc::UnboundedSender<AgentEvent>),
     /// The next change of the assignments.
     Assignments(Delta),
-    /// End and forget every task. The answer comes when the last one has ended.
+    /// End and forget every task. The reply comes when the last one has ended.
     Clear(oneshot::Sender<()>),
     /// The host goes down: stop every task and start none. The reply comes when all have ended.
     ShutDown(oneshot::Sender<()>),
 }
 
-/// How this node's sessions go.
+/// The status of this node's sessions.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Sessions {
     /// Sessions opened since the node was started. A manager opens one only after it is committed that the node is ready.
     pub opened: u64,
-    /// Whether the last one lasts.
+    /// Whether the last one is still open.
     pub open: bool,
-    /// Why there is none; empty while one lasts and before the first attempt.
+    /// Why there is none; empty while one is open and before the first attempt.
     pub trouble: String,
 }
 
-/// What the session tells the membership.
+/// What the session reports to the membership.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum WantedRole {
     /// The operator wants the node to have this role.
@@ -95,26 +97,27 @@ pub enum WantedRole {
 pub struct Session {
     /// Our certificate.
     pub identity: Arc<Identity>,
-    /// What the managers are told of this host.
+    /// The description of this host for the managers.
     pub hello: Hello,
     /// Managers to try, in this order. A manager sends the list whenever it changes.
     pub managers: watch::Sender<Vec<KnownManager>>,
     /// Where assignments go.
     pub worker: mpsc::UnboundedSender<WorkerCommand>,
-    /// What the managers are told of our certificate.
+    /// Our certificate's issuer and root, for the managers.
     pub facts: watch::Receiver<NodeTls>,
-    /// The ports of the host's processes that the managers are told of.
+    /// The ports that the host's processes have bound, for the managers to detect port conflicts.
     pub held_ports: watch::Receiver<Vec<HeldPort>>,
-    /// What operators should know about this host.
+    /// Warnings about this host for operators.
     pub warnings: watch::Receiver<Vec<String>>,
     pub tunnel_keys: watch::Receiver<Vec<TunnelKey>>,
     /// Becomes true when the host reboots or powers off.
     pub shutting_down: watch::Receiver<bool>,
-    /// Takes the roots to trust and the issuer that our certificate must have, as the managers say.
+    /// Takes the roots to trust and the issuer that our certificate must have, as the managers send
+    /// them.
     pub trust: watch::Sender<Option<Trust>>,
     /// Takes changes of the node's role.
     pub roles: mpsc::UnboundedSender<WantedRole>,
-    /// Shows how the sessions go.
+    /// Takes the status of the sessions.
     pub sessions: watch::Sender<Sessions>,
     /// Becomes true when the node leaves the swarm, or has shut down.
     pub stop: watch::Receiver<bool>,
@@ -129,14 +132,14 @@ impl Session {
             .build()?;
         let (done, ended) = oneshot::channel::<()>();
         let mut stop = self.stop.clone();
-        let late = async move {
+        let timed_out = async move {
             drop(stop.wait_for(|stop| *stop).await);
-            sleep(FAREWELL).await;
+            sleep(GOODBYE_TIMEOUT).await;
         };
         let work = async move {
             tokio::select! {
                 () = self.keep_open() => {}
-                () = late => {}
+                () = timed_out => {}
             }
         };
         thread::Builder::new()
@@ -151,36 +154,38 @@ impl Session {
 
     /// The work of [`Self::run`], on the thread of the caller.
     pub async fn keep_open(&self) {
-        let (mut pauses, mut patience) = (RECONNECT, WELCOME);
+        let (mut pauses, mut timeouts) = (RECONNECT, WELCOME_TIMEOUT);
         let mut opened = None;
         let mut last = None;
         loop {
             let next = match opened.take() {
                 Some(next) => Some(next),
-                None => self.open(last, patience.pause()).await,
+                None => self.open(last, timeouts.pause()).await,
             };
             let Some(next) = next else {
                 sleep(pauses.pause()).await;
                 continue;
             };
-            (pauses, patience) = (RECONNECT, WELCOME);
+            (pauses, timeouts) = (RECONNECT, WELCOME_TIMEOUT);
             let manager = next.manager;
             last = Some(manager);
             match self.serve(next).await {
                 End::Moved(other) => opened = Some(*other),
-                // A manager closes the session when it has heard the farewell. After any other end the farewell is repeated.
+                // A manager closes the session when it has received the goodbye. After any other
+                // end the goodbye is repeated.
                 End::Over(error) if *self.stop.borrow() && error == closed() => return,
                 End::Over(error) => {
                     self.sessions.send_modify(|sessions| sessions.open = false);
-                    self.complain(manager, &error);
+                    self.record_failure(manager, &error);
                     sleep(pauses.pause()).await;
                 }
             }
         }
     }
 
-    /// Opens a session with the first manager that answers. The one of the `last` session is tried last, because it may be gone.
-    async fn open(&self, last: Option<SocketAddr>, patience: Duration) -> Option<Opened> {
+    /// Opens a session with the first manager that responds. The one of the `last` session is tried
+    /// last, because it may be gone.
+    async fn open(&self, last: Option<SocketAddr>, limit: Duration) -> Option<Opened> {
         let known = self.managers.borrow().clone();
         let mut managers: Vec<SocketAddr> = known.iter().map(|manager| manager.addr).collect();
         managers.sort_by_key(|manager| Some(*manager) == last);
@@ -192,11 +197,11 @@ impl Session {
             let (manager, client) = match connected {
                 Ok(connected) => connected,
                 Err(error) => {
-                    self.complain(managers[0], &error);
+                    self.record_failure(managers[0], &error);
                     break;
                 }
             };
-            match timeout(patience, client.open(self.hello())).await {
+            match timeout(limit, client.open(self.hello())).await {
                 Ok(Ok((welcome, sender, receiver))) => {
                     return Some(Opened {
                         manager,
@@ -205,11 +210,11 @@ impl Session {
                         receiver,
                     });
                 }
-                Ok(Err(error)) => self.complain(manager, &error),
+                Ok(Err(error)) => self.record_failure(manager, &error),
                 Err(_elapsed) => {
                     let text = "the manager did not open a session in time";
-                    let late = ControlError::new(Code::DeadlineExceeded, text);
-                    self.complain(manager, &late);
+                    let timed_out = ControlError::new(Code::DeadlineExceeded, text);
+                    self.record_failure(manager, &timed_out);
                 }
             }
             managers.retain(|other| *other != manager);
@@ -217,8 +222,8 @@ impl Session {
         None
     }
 
-    /// Notes why there is no session with a manager.
-    fn complain(&self, manager: SocketAddr, error: &ControlError) {
+    /// Logs and records why there is no session with a manager.
+    fn record_failure(&self, manager: SocketAddr, error: &ControlError) {
         let trouble = format!("{manager}: {error}");
         // An outage would otherwise fill the journal with a line a second.
         if self.sessions.borrow().trouble == trouble {
@@ -232,11 +237,11 @@ impl Session {
             }
         });
         if is_removal(error) && self.roles.send(WantedRole::Removed).is_err() {
-            warn!("the node ended before it heard that it was removed");
+            warn!("cannot report the node's removal: the membership has ended");
         }
     }
 
-    /// The introduction, with what is true of our certificate and of the host's processes now.
+    /// The hello, with the current state of our certificate and of the host's ports.
     fn hello(&self) -> Hello {
         let mut hello = self.hello.clone();
         let description = &mut hello.description;
@@ -261,7 +266,8 @@ impl Session {
         });
     }
 
-    /// Serves a session until it ends, or until another one is open because the manager has become silent.
+    /// Serves a session until it ends, or until another one is open because the heartbeats have
+    /// timed out.
     async fn serve(&self, opened: Opened) -> End {
         let Opened {
             manager,
@@ -276,36 +282,36 @@ impl Session {
             sessions.open = true;
             sessions.trouble.clear();
         });
-        let pulse = Pulse::new(welcome.heartbeat_interval, welcome.answers_heartbeats);
+        let heartbeats = Heartbeats::new(welcome.heartbeat_interval, welcome.acks_heartbeats);
         tokio::select! {
-            error = self.speak(&sender, &pulse) => End::Over(error),
-            error = self.listen(receiver, &pulse) => End::Over(error),
-            other = self.replace_silent(manager, &pulse) => End::Moved(Box::new(other)),
+            error = self.send(&sender, &heartbeats) => End::Over(error),
+            error = self.receive(receiver, &heartbeats) => End::Over(error),
+            other = self.fail_over(manager, &heartbeats) => End::Moved(Box::new(other)),
         }
     }
 
-    /// Opens another session once the manager leaves heartbeats unanswered. The present one continues meanwhile, and stays if the
-    /// manager answers after all.
-    async fn replace_silent(&self, manager: SocketAddr, pulse: &Pulse) -> Opened {
-        let (mut pauses, mut patience) = (RECONNECT, WELCOME);
+    /// Opens another session once the manager stops acknowledging heartbeats. The present one
+    /// continues meanwhile, and stays if the manager responds after all.
+    async fn fail_over(&self, manager: SocketAddr, heartbeats: &Heartbeats) -> Opened {
+        let (mut pauses, mut timeouts) = (RECONNECT, WELCOME_TIMEOUT);
         loop {
-            pulse.until_silent().await;
-            warn!(%manager, "the manager does not answer, others are tried");
+            heartbeats.until_timed_out().await;
+            warn!(%manager, "heartbeat timeout; trying other managers");
             tokio::select! {
-                other = self.open(Some(manager), patience.pause()) => match other {
+                other = self.open(Some(manager), timeouts.pause()) => match other {
                     Some(other) => return other,
                     None => sleep(pauses.pause()).await,
                 },
-                () = pulse.until_answered() => {
-                    info!(%manager, "the manager answers again");
-                    (pauses, patience) = (RECONNECT, WELCOME);
+                () = heartbeats.until_acked() => {
+                    info!(%manager, "the manager acknowledges heartbeats again");
+                    (pauses, timeouts) = (RECONNECT, WELCOME_TIMEOUT);
                 }
             }
         }
     }
 
     /// Sends heartbeats, the worker's reports and facts about the host until the session ends.
-    async fn speak(&self, sender: &SessionSender, pulse: &Pulse) -> ControlError {
+    async fn send(&self, sender: &SessionSender, heartbeats: &Heartbeats) -> ControlError {
         let (reports, mut outbox) = Outbox::new();
         let connected = WorkerCommand::Connected(reports);
         if self.worker.send(connected).is_err() {
@@ -316,11 +322,11 @@ impl Session {
         held_ports.mark_unchanged();
         let mut tunnel_keys = self.tunnel_keys.clone();
         let (mut shutting_down, mut stop) = (self.shutting_down.clone(), self.stop.clone());
-        facts.mark_changed(); // the certificate may have changed since the introduction, and the ports as well
+        facts.mark_changed(); // the certificate may have changed since the hello, and the ports as well
         loop {
-            let send = tokio::select! {
-                biased; // the last reports go before the farewell
-                () = pulse.beat() => AgentEvent::Heartbeat,
+            let event = tokio::select! {
+                biased; // the last reports go before the goodbye
+                () = heartbeats.beat() => AgentEvent::Heartbeat,
                 Ok(()) = facts.changed() => AgentEvent::Description(self.hello().description),
                 Ok(()) = held_ports.changed() => AgentEvent::Description(self.hello().description),
                 Ok(()) = warnings.changed() => AgentEvent::Description(self.hello().description),
@@ -331,21 +337,25 @@ impl Session {
                 // An agent that only ends drops the sender, and the node stays a member.
                 Ok(()) = async { stop.wait_for(|stop| *stop).await.map(drop) } => AgentEvent::Goodbye,
             };
-            if let Err(error) = sender.send(&send).await {
+            if let Err(error) = sender.send(&event).await {
                 return error;
             }
-            if send == AgentEvent::Goodbye {
+            if event == AgentEvent::Goodbye {
                 return pending().await; // the manager ends the session
             }
         }
     }
 
     /// Takes the manager's messages until the session ends.
-    async fn listen(&self, mut receiver: SessionReceiver, pulse: &Pulse) -> ControlError {
+    async fn receive(
+        &self,
+        mut receiver: SessionReceiver,
+        heartbeats: &Heartbeats,
+    ) -> ControlError {
         loop {
             match receiver.next().await {
-                Ok(Some(ManagerEvent::HeartbeatChanged(period))) => pulse.set_period(period),
-                Ok(Some(ManagerEvent::HeartbeatAnswered)) => pulse.answered(),
+                Ok(Some(ManagerEvent::HeartbeatChanged(period))) => heartbeats.set_period(period),
+                Ok(Some(ManagerEvent::HeartbeatAnswered)) => heartbeats.acked(),
                 Ok(Some(event)) => self.deliver(event),
                 Ok(None) => return closed(),
                 Err(error) => return error,
@@ -375,14 +385,14 @@ impl Session {
                     self.managers.send_replace(known);
                 }
             }
-            // `listen` handles them.
+            // `receive` handles them.
             ManagerEvent::HeartbeatChanged(_) | ManagerEvent::HeartbeatAnswered => {}
             ManagerEvent::Trust(trust) => {
                 self.trust.send_replace(Some(trust));
             }
             ManagerEvent::NodeChanged { role, .. } => {
                 if self.roles.send(WantedRole::Role(role)).is_err() {
-                    warn!("a wish for another role arrived after the node ended");
+                    warn!("ignoring a role change: the membership has ended");
                 }
             }
         }

@@ -28,7 +28,7 @@ impl Outbox {
         )
     }
 
-    /// The next message; `None` when the worker has ended. Safe to cancel.
+    /// The next message; `None` when the worker has ended. Cancel safe.
     pub(crate) async fn next(&mut self) -> Option<AgentEvent> {
         let mut message = match self.first.take() {
             Some(first) => first,

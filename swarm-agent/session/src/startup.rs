@@ -1,5 +1,5 @@
-//! Signs of life from an agent that is still starting. On a busy host the kernel's verifier alone can take longer than the managers wait, and they would
-//! replace tasks that run.
+//! Heartbeats of an agent that is still starting. On a busy host the kernel's verifier alone can
+//! take longer than the managers wait, and they would replace tasks that run.
 
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
@@ -7,27 +7,28 @@ use swarm_proto::{client::DispatcherClient, tls::Identity};
 use tokio::time::{sleep, timeout};
 use tracing::debug;
 
-/// Pause between two signs of life. The shortest grace period is 2.5 s.
+/// Pause between two heartbeats. The shortest grace period is 2.5 s.
 const PAUSE: Duration = Duration::from_secs(1);
 /// How long a manager may take. One that has lost the others waits for a leader.
-const PATIENCE: Duration = Duration::from_secs(3);
+const TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Tells the managers that this node's agent is starting. The caller drops the future when it opens a session.
+/// Reports to the managers that this node's agent is starting. The caller drops the future when it
+/// opens a session.
 pub async fn announce_start(mut managers: Vec<SocketAddr>, identity: Arc<Identity>) {
     while !managers.is_empty() {
         sleep(PAUSE).await;
-        let tell = async {
+        let announce = async {
             DispatcherClient::connect(&managers, &identity)
                 .await?
                 .1
                 .starting()
                 .await
         };
-        let told = timeout(PATIENCE, tell).await;
-        if !matches!(told, Ok(Ok(()))) {
+        let announced = timeout(TIMEOUT, announce).await;
+        if !matches!(announced, Ok(Ok(()))) {
             debug!(
-                ?told,
-                "the managers have not heard that this agent is starting"
+                ?announced,
+                "cannot report to the managers that this agent is starting"
             );
             managers.rotate_left(1);
         }

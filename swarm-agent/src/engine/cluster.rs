@@ -193,14 +193,14 @@ impl ControlPlane for Cluster {
     }
 
     async fn events(&self, tasks: bool) -> Result<BoxStream<'static, Event>, ControlError> {
-        let notices = self.member.control().watch(tasks).await?;
-        let events = notices.map(|notice| Event {
-            kind: notice.kind,
-            action: notice.action,
-            id: notice.id,
-            attributes: notice.attributes,
+        let changes = self.member.control().watch(tasks).await?;
+        let events = changes.map(|change| Event {
+            kind: change.kind,
+            action: change.action,
+            id: change.id,
+            attributes: change.attributes,
             swarm: true,
-            at: notice.at,
+            at: change.at,
         });
         Ok(events.boxed())
     }

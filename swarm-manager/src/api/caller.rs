@@ -1,6 +1,7 @@
-//! Identifies the caller of a request. The connection says who is at the other end. A follower that forwards a call to the leader
-//! names the original caller in headers. These headers are accepted from managers only, and `gate` checks that the sender still is a
-//! manager, because its certificate stays valid after its removal.
+//! Identifies the caller of a request. The connection identifies the peer. A follower that forwards
+//! a call to the leader names the original caller in headers. These headers are accepted from
+//! managers only, and `middleware` checks that the sender still is a manager, because its
+//! certificate stays valid after its removal.
 
 use std::net::{IpAddr, SocketAddr};
 
@@ -35,7 +36,7 @@ pub(crate) enum Origin {
 /// The caller of a request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Caller {
-    pub(crate) who: Who,
+    pub(crate) principal: Principal,
     /// The address that the call comes from; `None` for this host.
     pub(crate) addr: Option<IpAddr>,
     /// The manager that forwarded the call and vouches for the caller's identity.
@@ -44,7 +45,7 @@ pub(crate) struct Caller {
 
 /// Identity of a caller.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Who {
+pub(crate) enum Principal {
     /// This host's agent.
     Local,
     /// A node with a certificate.
@@ -60,16 +61,16 @@ impl Caller {
             Origin::Local => (None, None),
             Origin::Remote { addr, peer } => (Some(addr.ip()), peer.as_ref()),
         };
-        let node = |peer: &Peer| Who::Node {
+        let node = |peer: &Peer| Principal::Node {
             id: peer.node_id.clone(),
             role: peer.role,
         };
-        let stranger = match origin {
-            Origin::Local => Who::Local,
-            Origin::Remote { .. } => Who::Anonymous,
+        let without_certificate = match origin {
+            Origin::Local => Principal::Local,
+            Origin::Remote { .. } => Principal::Anonymous,
         };
         Self {
-            who: peer.map_or(stranger, node),
+            principal: peer.map_or(without_certificate, node),
             addr,
             via: None,
         }
@@ -78,12 +79,12 @@ impl Caller {
     /// The caller at the other end of the connection, or the one in the headers if the other end is a manager.
     pub(crate) fn of(origin: &Origin, headers: &HeaderMap) -> Self {
         let direct = Self::direct(origin);
-        match direct.who {
-            Who::Node {
+        match direct.principal {
+            Principal::Node {
                 id,
                 role: Role::Manager,
             } if headers.contains_key(FORWARDED) => Self::from_headers(headers, id),
-            Who::Local | Who::Node { .. } | Who::Anonymous => direct,
+            Principal::Local | Principal::Node { .. } | Principal::Anonymous => direct,
         }
     }
 
@@ -96,9 +97,9 @@ impl Caller {
         };
         let id = text(NODE).and_then(|id| id.parse::<NodeId>().ok());
         Self {
-            who: match (id, role) {
-                (Some(id), Some(role)) if !id.is_empty() => Who::Node { id, role },
-                (_, _) => Who::Anonymous,
+            principal: match (id, role) {
+                (Some(id), Some(role)) if !id.is_empty() => Principal::Node { id, role },
+                (_, _) => Principal::Anonymous,
             },
             addr: text(ADDR).and_then(|addr| addr.parse().ok()),
             via: Some(via),
@@ -107,7 +108,7 @@ impl Caller {
 
     /// Names this caller in the headers of a call that is forwarded. The local agent is named as `this_node`, because it acts with its
     /// manager's identity.
-    pub(crate) fn name_in(&self, headers: &mut HeaderMap, this_node: &NodeId) {
+    pub(crate) fn set_forwarded_headers(&self, headers: &mut HeaderMap, this_node: &NodeId) {
         for name in [NODE, ROLE, ADDR, FORWARDED] {
             headers.remove(name);
         }
@@ -117,12 +118,12 @@ impl Caller {
             }
         };
         set(FORWARDED, "1");
-        match &self.who {
-            Who::Local => {
+        match &self.principal {
+            Principal::Local => {
                 set(NODE, this_node.as_str());
                 set(ROLE, "manager");
             }
-            Who::Node { id, role } => {
+            Principal::Node { id, role } => {
                 set(NODE, id.as_str());
                 set(
                     ROLE,
@@ -132,7 +133,7 @@ impl Caller {
                     },
                 );
             }
-            Who::Anonymous => {}
+            Principal::Anonymous => {}
         }
         if let Some(addr) = self.addr {
             set(ADDR, &addr.to_string());
@@ -141,18 +142,18 @@ impl Caller {
 
     /// The role that decides which calls are allowed. The local agent has its manager's role.
     pub(crate) fn role(&self) -> Option<Role> {
-        match &self.who {
-            Who::Local => Some(Role::Manager),
-            Who::Node { role, .. } => Some(*role),
-            Who::Anonymous => None,
+        match &self.principal {
+            Principal::Local => Some(Role::Manager),
+            Principal::Node { role, .. } => Some(*role),
+            Principal::Anonymous => None,
         }
     }
 
     /// The calling node. Refuses callers without a certificate.
     pub(crate) fn node(&self) -> Result<&NodeId, ControlError> {
-        match &self.who {
-            Who::Node { id, .. } => Ok(id),
-            Who::Local | Who::Anonymous => Err(ControlError::new(
+        match &self.principal {
+            Principal::Node { id, .. } => Ok(id),
+            Principal::Local | Principal::Anonymous => Err(ControlError::new(
                 Code::Unauthenticated,
                 "this call needs the certificate of a node",
             )),
@@ -160,13 +161,13 @@ impl Caller {
     }
 }
 
-/// The caller that `gate` attached to the request.
+/// The caller that `middleware` attached to the request.
 pub(crate) fn of_request<T>(request: &Request<T>) -> Result<Caller, Status> {
     request
         .extensions()
         .get::<Caller>()
         .cloned()
-        .ok_or_else(|| Status::internal("the call did not pass the gate"))
+        .ok_or_else(|| Status::internal("the call was not authorized"))
 }
 
 /// The node that makes the request.
@@ -196,7 +197,7 @@ mod tests {
     fn only_managers_may_name_another_caller() {
         let other: NodeId = "b".repeat(25).parse().unwrap();
         let caller = Caller {
-            who: Who::Node {
+            principal: Principal::Node {
                 id: other.clone(),
                 role: Role::Worker,
             },
@@ -205,14 +206,14 @@ mod tests {
         };
         let own: NodeId = "a".repeat(25).parse().unwrap();
         let mut headers = HeaderMap::new();
-        caller.name_in(&mut headers, &NodeId::default());
+        caller.set_forwarded_headers(&mut headers, &NodeId::default());
         let seen = |origin: &Origin| Caller::of(origin, &headers);
-        let passed_on = Caller {
+        let forwarded = Caller {
             via: Some(own.clone()),
             ..caller
         };
-        assert_eq!(seen(&remote(Some(Role::Manager))), passed_on);
+        assert_eq!(seen(&remote(Some(Role::Manager))), forwarded);
         assert_eq!(seen(&remote(Some(Role::Worker))).node(), Ok(&own));
-        assert_eq!(seen(&remote(None)).who, Who::Anonymous);
+        assert_eq!(seen(&remote(None)).principal, Principal::Anonymous);
     }
 }

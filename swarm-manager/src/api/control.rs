@@ -1,5 +1,6 @@
-//! The control service: requests of users. Every call runs on the leader (see `gate`). Reads wait until everything is applied that was
-//! committed before them. Writes are decided by core and committed.
+//! The control service: requests of users. Every call runs on the leader (see `middleware`). Reads
+//! wait until everything is applied that was committed before them. Writes are decided by core and
+//! committed.
 
 use std::{pin::Pin, sync::Arc};
 
@@ -18,7 +19,7 @@ use swarm_core::{
 use swarm_manager_replica::{Applied, write};
 use swarm_proto::{
     Wire,
-    client::{Notice, ServiceCounts},
+    client::{ClusterEvent, ServiceCounts},
     convert::required,
     wire::{self, control_server::Control},
 };
@@ -49,12 +50,12 @@ impl ControlApi {
     /// Reads a state that contains every write acknowledged before the call.
     async fn read<T>(
         &self,
-        look: impl FnOnce(&Store, &Running) -> Result<T, ControlError>,
+        query: impl FnOnce(&Store, &Running) -> Result<T, ControlError>,
     ) -> Result<T, Status> {
         let running = self.manager.running().map_err(refuse)?;
         running.raft.linearize().await.map_err(refuse)?;
         let store = running.raft.store().read();
-        look(&store, &running).map_err(refuse)
+        query(&store, &running).map_err(refuse)
     }
 
     async fn list<T: Wire>(
@@ -105,7 +106,7 @@ impl Control for ControlApi {
     type ListFilesStream = Items<wire::StoredFile>;
     type ListTasksStream = Items<wire::Task>;
     type GetBackupStream = Items<wire::BackupPart>;
-    type WatchStream = Items<wire::Notice>;
+    type WatchStream = Items<wire::ClusterEvent>;
 
     async fn get_cluster(
         &self,
@@ -201,8 +202,8 @@ impl Control for ControlApi {
         let version = Version(request.version);
         let running = self.manager.running().map_err(refuse)?;
         self.write(|store, now| {
-            let silent = running.unreachable_managers(store);
-            control::update_node(store, &id, version, spec.clone(), &silent, now)
+            let unreachable = running.unreachable_managers(store);
+            control::update_node(store, &id, version, spec.clone(), &unreachable, now)
                 .map(|txn| ((), txn))
         })
         .await?;
@@ -463,36 +464,37 @@ impl Control for ControlApi {
     async fn watch(
         &self,
         request: Request<wire::WatchRequest>,
-    ) -> Result<Response<Items<wire::Notice>>, Status> {
+    ) -> Result<Response<Items<wire::ClusterEvent>>, Status> {
         let tasks = request.into_inner().tasks;
         let running = self.manager.running().map_err(refuse)?;
         let applied = BroadcastStream::new(running.raft.store().changes());
-        let notices = applied.flat_map(move |applied| {
+        let stream = applied.flat_map(move |applied| {
             // A listener that is too slow misses some.
-            let notices = applied.map_or_else(|_| Vec::new(), |applied| notices(&applied, tasks));
-            futures::stream::iter(notices)
+            let events =
+                applied.map_or_else(|_| Vec::new(), |applied| cluster_events(&applied, tasks));
+            futures::stream::iter(events)
         });
         let stopped = running.stop.clone().cancelled_owned();
-        Ok(Response::new(Box::pin(notices.map(Ok).take_until(stopped))))
+        Ok(Response::new(Box::pin(stream.map(Ok).take_until(stopped))))
     }
 }
 
-/// What a transaction changed, as `docker events` tells it: only tasks, or everything else.
-fn notices(applied: &Applied, tasks: bool) -> Vec<wire::Notice> {
-    let told = applied.events.iter().filter_map(|event| {
+/// What a transaction changed, as `docker events` shows it: only tasks, or everything else.
+fn cluster_events(applied: &Applied, tasks: bool) -> Vec<wire::ClusterEvent> {
+    let events = applied.events.iter().filter_map(|event| {
         let event = Event::of_cluster(event, applied.at)?;
         (tasks == (event.kind == "task")).then(|| {
-            let notice = Notice {
+            let event = ClusterEvent {
                 kind: event.kind,
                 action: event.action,
                 id: event.id,
                 attributes: event.attributes,
                 at: event.at,
             };
-            notice.to_wire()
+            event.to_wire()
         })
     });
-    told.collect()
+    events.collect()
 }
 
 fn cluster(store: &Store) -> Result<Cluster, ControlError> {

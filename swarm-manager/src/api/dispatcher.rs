@@ -44,16 +44,17 @@ use crate::{
     daemon::{Manager, Running},
 };
 
-/// After a look at the store, a session rests so long for each node of the swarm, and sends the changes of that time together. A message takes the
-/// leader a third of this time, so the sessions leave it time for its decisions however many they are.
-const REST_PER_NODE: Duration = Duration::from_micros(200);
+/// After reading the store, a session pauses this long for each node of the swarm, and sends the
+/// changes of that time together. A message takes the leader a third of this time, so the sessions
+/// leave it time for its decisions however many they are.
+const PAUSE_PER_NODE: Duration = Duration::from_micros(200);
 /// How long a full queue may take to accept the reason why the session ends.
-const LAST_WORDS: Duration = Duration::from_millis(15);
+const CLOSE_TIMEOUT: Duration = Duration::from_millis(15);
 /// Number of messages that may wait for a slow agent.
 const QUEUE: usize = 64;
 /// How long a full queue may take to accept another message. After that the session is closed, and the agent reconnects for a
 /// snapshot.
-const SEND_PATIENCE: Duration = Duration::from_secs(10);
+const SEND_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long an agent may take to send its first message.
 const HELLO_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -105,7 +106,7 @@ impl Dispatcher for DispatcherApi {
         running.raft.linearize().await.map_err(refuse)?;
         let session = new_session();
         // An agent of the first release ends its session when it gets a message that it does not know.
-        let answers_heartbeats = hello.description.feature_level > level::FIRST;
+        let acks_heartbeats = hello.description.feature_level > level::FIRST;
         running
             .drive
             .register(|reply| Registration {
@@ -119,13 +120,13 @@ impl Dispatcher for DispatcherApi {
             })
             .await
             .map_err(refuse)?;
-        tracing::info!(%node, "session of an agent begins");
+        tracing::info!(%node, "agent session opened");
         let (sender, receiver) = mpsc::channel(QUEUE);
         let welcome = Welcome {
             node_id: node,
             session_id: session.0,
             heartbeat_interval: heartbeat_interval(&running),
-            answers_heartbeats,
+            acks_heartbeats,
         };
         let session = Session::new(running, &welcome, sender);
         tokio::spawn(session.run(welcome, incoming));
@@ -136,7 +137,7 @@ impl Dispatcher for DispatcherApi {
 async fn first_message(incoming: &mut Streaming<wire::AgentMessage>) -> Result<Hello, Status> {
     let first = tokio::time::timeout(HELLO_TIMEOUT, incoming.message())
         .await
-        .map_err(|_| Status::deadline_exceeded("the agent did not introduce itself"))??
+        .map_err(|_| Status::deadline_exceeded("the agent sent no hello in time"))??
         .ok_or_else(|| Status::invalid_argument("the agent sent nothing"))?;
     match AgentEvent::from_wire(first).map_err(malformed)? {
         AgentEvent::Hello(hello) => Ok(hello),
@@ -170,21 +171,21 @@ struct Sent {
     cursor: Cursor<Bytes>,
     progress: Progress,
     managers: Vec<ManagerInfo>,
-    /// The last part is the node's number as a member of Raft.
-    wishes: Option<(Role, Availability, Option<u64>)>,
+    /// Role, availability, and the node's number as a member of Raft.
+    desired: Option<(Role, Availability, Option<u64>)>,
     heartbeat: Duration,
     trust: Option<Trust>,
 }
 
 /// What an agent does not know yet.
-struct News {
+struct Update {
     /// Index of the store that this reflects.
     index: u64,
     /// The size of the swarm.
     nodes: u32,
     settings: Option<Settings>,
-    /// See [`Sent::wishes`].
-    wishes: (Role, Availability, Option<u64>),
+    /// See [`Sent::desired`].
+    desired: (Role, Availability, Option<u64>),
     delta: Option<Delta<Bytes>>,
 }
 
@@ -202,16 +203,16 @@ struct Session {
     sender: mpsc::Sender<Result<wire::ManagerMessage, Status>>,
     /// The last heartbeat, until the leader's loop has counted it. The loop may have to wait for the disk.
     heartbeat: Option<JoinHandle<bool>>,
-    answers_heartbeats: bool,
+    acks_heartbeats: bool,
     sent: Sent,
 }
 
 /// Why a session is over.
-enum Over {
+enum End {
     /// The agent closed the session, or its stream ended.
     Agent(Left),
     /// The manager closes the session and sends this reason.
-    Us(ControlError),
+    Manager(ControlError),
 }
 
 impl Session {
@@ -227,7 +228,7 @@ impl Session {
             id: SessionId(welcome.session_id.clone()),
             sender,
             heartbeat: None,
-            answers_heartbeats: welcome.answers_heartbeats,
+            acks_heartbeats: welcome.acks_heartbeats,
             sent: Sent {
                 heartbeat: welcome.heartbeat_interval,
                 ..Sent::default()
@@ -236,20 +237,20 @@ impl Session {
     }
 
     async fn run(mut self, welcome: Welcome, mut incoming: Streaming<wire::AgentMessage>) {
-        let over = match self.serve(welcome, &mut incoming).await {
+        let end = match self.serve(welcome, &mut incoming).await {
             Ok(never) => match never {},
-            Err(over) => over,
+            Err(end) => end,
         };
-        let why = match over {
-            Over::Agent(why) => why,
-            Over::Us(error) => {
-                tracing::info!(node = %self.node, %error, "session of an agent is ended");
-                let told = self
+        let why = match end {
+            End::Agent(why) => why,
+            End::Manager(error) => {
+                tracing::info!(node = %self.node, %error, "closing an agent session");
+                let sent = self
                     .sender
-                    .send_timeout(Err(refuse(error)), LAST_WORDS)
+                    .send_timeout(Err(refuse(error)), CLOSE_TIMEOUT)
                     .await;
-                if told.is_err() {
-                    tracing::debug!(node = %self.node, "the agent was not told why");
+                if sent.is_err() {
+                    tracing::debug!(node = %self.node, "cannot send the agent the reason");
                 }
                 Left::Closed
             }
@@ -268,18 +269,18 @@ impl Session {
         &mut self,
         welcome: Welcome,
         incoming: &mut Streaming<wire::AgentMessage>,
-    ) -> Result<std::convert::Infallible, Over> {
+    ) -> Result<std::convert::Infallible, End> {
         let welcome = wire::manager_message::Kind::Welcome(welcome.to_wire());
-        self.tell(welcome).await?;
+        self.send(welcome).await?;
         let mut leading = self.running.drive.leading();
         let stop = self.running.stop.clone();
         let mut awaited = self.running.drive.awaited();
-        let mut rested = self.update().await?;
+        let mut next_update = self.update().await?;
         loop {
             let wanted = *awaited.borrow_and_update();
             self.report_programmed(wanted).await?;
             tokio::select! {
-                message = incoming.message() => self.hear(message).await?,
+                message = incoming.message() => self.receive(message).await?,
                 is_current = counted(&mut self.heartbeat) => {
                     self.heartbeat = None;
                     if !is_current {
@@ -287,60 +288,61 @@ impl Session {
                     }
                 }
                 changed = awaited.changed() => changed.map_err(|_| stopping())?,
-                changed = changed_after(&mut self.applied, rested) => {
+                changed = changed_after(&mut self.applied, next_update) => {
                     changed?;
-                    rested = self.update().await?;
+                    next_update = self.update().await?;
                 }
                 ended = async { leading.wait_for(|leads| !leads).await.map(drop) } => {
                     ended.map_err(|_| stopping())?;
                     let text = "this manager no longer leads";
-                    return Err(Over::Us(ControlError::new(Code::Unavailable, text)));
+                    return Err(End::Manager(ControlError::new(Code::Unavailable, text)));
                 }
                 () = stop.cancelled() => return Err(stopping()),
             }
         }
     }
 
-    /// Sends the agent everything that has changed for it since the last message. Returns when the next look is due at the earliest.
-    async fn update(&mut self) -> Result<Instant, Over> {
+    /// Sends the agent everything that has changed for it since the last message. Returns the
+    /// earliest time for the next update.
+    async fn update(&mut self) -> Result<Instant, End> {
         let applied = *self.applied.borrow_and_update();
-        let news = self.look()?;
-        if let Some(settings) = news.settings {
-            self.tell_settings(settings).await?;
+        let update = self.collect()?;
+        if let Some(settings) = update.settings {
+            self.send_settings(settings).await?;
         }
-        if self.sent.wishes != Some(news.wishes) {
+        if self.sent.desired != Some(update.desired) {
             let message = wire::NodeChanged {
-                role: news.wishes.0.to_wire(),
-                availability: news.wishes.1.to_wire(),
+                role: update.desired.0.to_wire(),
+                availability: update.desired.1.to_wire(),
             };
-            self.tell(wire::manager_message::Kind::NodeChanged(message))
+            self.send(wire::manager_message::Kind::NodeChanged(message))
                 .await?;
-            self.sent.wishes = Some(news.wishes);
+            self.sent.desired = Some(update.desired);
         }
-        if let Some(delta) = news.delta {
+        if let Some(delta) = update.delta {
             for part in split_delta(delta) {
-                self.pass(part).await?;
+                self.send_message(part).await?;
             }
-            self.sent.progress.sent(news.index);
+            self.sent.progress.sent(update.index);
         } else {
-            self.sent.progress.unchanged(news.index);
+            self.sent.progress.unchanged(update.index);
         }
         self.sent.index = Some(applied);
-        Ok(Instant::now() + REST_PER_NODE * news.nodes)
+        Ok(Instant::now() + PAUSE_PER_NODE * update.nodes)
     }
 
     /// What the agent does not know yet.
-    fn look(&mut self) -> Result<News, Over> {
+    fn collect(&mut self) -> Result<Update, End> {
         let store = self.running.raft.store().read();
         let Some(node) = store.node(&self.node) else {
             let text = format!("node {} was removed from the swarm", self.node);
             let removed = ControlError::new(Code::PermissionDenied, text);
-            return Err(Over::Us(removed.because(Reason::NotMember)));
+            return Err(End::Manager(removed.because(Reason::NotMember)));
         };
         // A node that was demoted and promoted again is no member of Raft. Its agent learns that from the number, and lets the
         // manager join again.
         let member = node.manager.as_ref().map(|manager| manager.raft_id);
-        let wishes = (node.role_now(), node.spec.availability, member);
+        let desired = (node.role_now(), node.spec.availability, member);
         let mut feed = self
             .running
             .feed
@@ -355,23 +357,23 @@ impl Session {
                 issuer: issuer(&cluster.root_ca).clone(),
             }),
         });
-        Ok(News {
+        Ok(Update {
             index: store.index(),
             nodes: u32::try_from(store.nodes().len()).unwrap_or(u32::MAX),
             settings,
-            wishes,
+            desired,
             delta,
         })
     }
 
-    /// Tells what is the same for all agents, as far as it is new for this one.
-    async fn tell_settings(&mut self, settings: Settings) -> Result<(), Over> {
+    /// Sends what is the same for all agents, as far as it is new for this one.
+    async fn send_settings(&mut self, settings: Settings) -> Result<(), End> {
         let Settings { managers, trust } = settings;
         let trust = trust.map(named_issuer).transpose()?;
         if let Some(trust) = trust
             && self.sent.trust.as_ref() != Some(&trust)
         {
-            self.tell(wire::manager_message::Kind::Trust(trust.to_wire()))
+            self.send(wire::manager_message::Kind::Trust(trust.to_wire()))
                 .await?;
             self.sent.trust = Some(trust);
         }
@@ -379,7 +381,7 @@ impl Session {
             let message = wire::Managers {
                 managers: managers.iter().map(Wire::to_wire).collect(),
             };
-            self.tell(wire::manager_message::Kind::Managers(message))
+            self.send(wire::manager_message::Kind::Managers(message))
                 .await?;
             self.sent.managers = managers;
         }
@@ -388,39 +390,40 @@ impl Session {
             let message = wire::HeartbeatChanged {
                 heartbeat_interval_ns: heartbeat.to_wire(),
             };
-            self.tell(wire::manager_message::Kind::HeartbeatChanged(message))
+            self.send(wire::manager_message::Kind::HeartbeatChanged(message))
                 .await?;
             self.sent.heartbeat = heartbeat;
         }
         Ok(())
     }
 
-    /// Tells the leader which state of the store the node's kernel reflects, if the leader waits for it.
-    async fn report_programmed(&mut self, awaited: u64) -> Result<(), Over> {
+    /// Reports to the leader which state of the store the node's kernel reflects, if the leader
+    /// waits for it.
+    async fn report_programmed(&mut self, awaited: u64) -> Result<(), End> {
         let Some(index) = self.sent.progress.news(awaited) else {
             return Ok(());
         };
         let node = self.node.clone();
         let event = Event::Programmed { node, index };
-        self.running.drive.send(event).await.map_err(Over::Us)
+        self.running.drive.send(event).await.map_err(End::Manager)
     }
 
     /// Handles a message of the agent.
-    async fn hear(
+    async fn receive(
         &mut self,
         message: Result<Option<wire::AgentMessage>, Status>,
-    ) -> Result<(), Over> {
+    ) -> Result<(), End> {
         let Ok(Some(message)) = message else {
-            return Err(Over::Agent(Left::Closed));
+            return Err(End::Agent(Left::Closed));
         };
         if message.kind.is_none() {
             return Ok(()); // of a kind that a later release added
         }
         let event = AgentEvent::from_wire(message)
-            .map_err(|error| Over::Us(swarm_proto::status::malformed(&error)))?;
+            .map_err(|error| End::Manager(swarm_proto::status::malformed(&error)))?;
         let (drive, node): (&DriveHandle, NodeId) = (&self.running.drive, self.node.clone());
         let event = match event {
-            AgentEvent::Heartbeat => return self.answer_heartbeat().await,
+            AgentEvent::Heartbeat => return self.ack_heartbeat().await,
             AgentEvent::TaskStatuses(reports) => Event::Statuses { node, reports },
             AgentEvent::Programmed(index) => {
                 self.sent.progress.acknowledged(index);
@@ -430,20 +433,21 @@ impl Session {
                 node,
                 description: Box::new(description),
             },
-            AgentEvent::Goodbye => return Err(Over::Agent(Left::ForGood)),
+            AgentEvent::Goodbye => return Err(End::Agent(Left::ForGood)),
             AgentEvent::Hello(_) => {
                 let text = "a session has one hello";
-                return Err(Over::Us(ControlError::new(Code::InvalidArgument, text)));
+                return Err(End::Manager(ControlError::new(Code::InvalidArgument, text)));
             }
         };
-        drive.send(event).await.map_err(Over::Us)
+        drive.send(event).await.map_err(End::Manager)
     }
 
-    /// Answers a heartbeat at once, so that the agent does not take a leader with a slow disk for lost.
-    async fn answer_heartbeat(&mut self) -> Result<(), Over> {
-        if self.answers_heartbeats {
-            let answer = wire::HeartbeatAnswer {};
-            self.tell(wire::manager_message::Kind::HeartbeatAnswer(answer))
+    /// Acknowledges a heartbeat at once, so that the agent does not take a leader with a slow disk
+    /// for lost.
+    async fn ack_heartbeat(&mut self) -> Result<(), End> {
+        if self.acks_heartbeats {
+            let ack = wire::HeartbeatAck {};
+            self.send(wire::manager_message::Kind::HeartbeatAck(ack))
                 .await?;
         }
         if self.heartbeat.is_none() {
@@ -455,17 +459,21 @@ impl Session {
         Ok(())
     }
 
-    async fn tell(&self, kind: wire::manager_message::Kind) -> Result<(), Over> {
-        self.pass(wire::ManagerMessage { kind: Some(kind) }).await
+    async fn send(&self, kind: wire::manager_message::Kind) -> Result<(), End> {
+        self.send_message(wire::ManagerMessage { kind: Some(kind) })
+            .await
     }
 
-    async fn pass(&self, message: wire::ManagerMessage) -> Result<(), Over> {
-        match self.sender.send_timeout(Ok(message), SEND_PATIENCE).await {
+    async fn send_message(&self, message: wire::ManagerMessage) -> Result<(), End> {
+        match self.sender.send_timeout(Ok(message), SEND_TIMEOUT).await {
             Ok(()) => Ok(()),
-            Err(SendTimeoutError::Closed(_)) => Err(Over::Agent(Left::Closed)),
+            Err(SendTimeoutError::Closed(_)) => Err(End::Agent(Left::Closed)),
             Err(SendTimeoutError::Timeout(_)) => {
-                let text = "the agent does not read what it is sent";
-                Err(Over::Us(ControlError::new(Code::DeadlineExceeded, text)))
+                let text = "timeout sending to the agent: it does not read its session";
+                Err(End::Manager(ControlError::new(
+                    Code::DeadlineExceeded,
+                    text,
+                )))
             }
         }
     }
@@ -473,22 +481,25 @@ impl Session {
 
 /// The issuer that the node's certificate must have. A state that an older version stored does not contain it; then it is read from the
 /// root certificate. Without an issuer the node would renew its certificate again and again.
-fn named_issuer(trust: Trust) -> Result<Trust, Over> {
+fn named_issuer(trust: Trust) -> Result<Trust, End> {
     if trust.issuer != CertificateIssuer::default() {
         return Ok(trust);
     }
     let unreadable = |error: tls::TlsError| {
         let text = format!("the root certificate cannot be read: {error}");
-        Over::Us(ControlError::new(Code::FailedPrecondition, text))
+        End::Manager(ControlError::new(Code::FailedPrecondition, text))
     };
     let issuer = tls::root_issuer(&trust.ca_pem).map_err(unreadable)?;
     Ok(Trust { issuer, ..trust })
 }
 
-/// Returns when the store has changed, but not before a time. Safe to cancel.
-async fn changed_after(applied: &mut watch::Receiver<u64>, rested: Instant) -> Result<(), Over> {
-    if rested > Instant::now() {
-        sleep_until(rested).await;
+/// Returns when the store has changed, but not before a time. Cancel safe.
+async fn changed_after(
+    applied: &mut watch::Receiver<u64>,
+    next_update: Instant,
+) -> Result<(), End> {
+    if next_update > Instant::now() {
+        sleep_until(next_update).await;
     }
     applied.changed().await.map_err(|_| stopping())
 }
@@ -501,13 +512,13 @@ async fn counted(heartbeat: &mut Option<JoinHandle<bool>>) -> bool {
     }
 }
 
-fn replaced() -> Over {
+fn replaced() -> End {
     let text = "another session of this node replaced this one, or the leader changed";
-    Over::Us(ControlError::new(Code::Aborted, text))
+    End::Manager(ControlError::new(Code::Aborted, text))
 }
 
-fn stopping() -> Over {
-    Over::Us(ControlError::new(
+fn stopping() -> End {
+    End::Manager(ControlError::new(
         Code::Unavailable,
         "the manager is stopping",
     ))
@@ -532,7 +543,7 @@ mod tests {
     use crate::ca::new_root;
 
     #[test]
-    fn the_issuer_is_told_also_if_the_state_does_not_name_it() {
+    fn the_issuer_is_sent_also_if_the_state_does_not_name_it() {
         let root = new_root().unwrap().cert_pem;
         let expected = tls::root_issuer(&root).unwrap();
         for issuer in [CertificateIssuer::default(), expected.clone()] {
@@ -540,8 +551,8 @@ mod tests {
                 ca_pem: root.clone(),
                 issuer,
             };
-            let told = named_issuer(trust).map(|trust| trust.issuer);
-            assert!(told.is_ok_and(|issuer| issuer == expected));
+            let sent = named_issuer(trust).map(|trust| trust.issuer);
+            assert!(sent.is_ok_and(|issuer| issuer == expected));
         }
     }
 }

@@ -23,17 +23,18 @@ use tonic::transport::server::Connected;
 
 use super::{
     caller::Origin,
-    quota::{Place, Places},
+    quota::{Quota, Slot},
 };
 
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Number of simultaneous handshakes.
 const MAX_HANDSHAKES: usize = 256;
 /// Number of simultaneous connections without a client certificate. A joining node needs two of them for less than a second.
-const MAX_STRANGERS: usize = 512;
-/// Number of bytes that such a connection may send. A joining node sends less than 4 KiB. Without a limit, a stranger could keep the manager busy with
-/// frames that ask for nothing, such as PING.
-const MAX_STRANGER_BYTES: usize = 16 * 1024;
+const MAX_ANONYMOUS: usize = 512;
+/// Number of bytes that such a connection may send. A joining node sends less than 4 KiB. Without a
+/// limit, an anonymous client could keep the manager busy with frames that request nothing, such as
+/// PING.
+const MAX_ANONYMOUS_BYTES: usize = 16 * 1024;
 /// Number of accepted connections that may wait for the server.
 const BACKLOG: usize = 64;
 /// Pause after accepting a connection failed, for example because no file descriptors are left.
@@ -45,25 +46,25 @@ pub(crate) struct Connection<S> {
     stream: S,
     origin: Origin,
     /// Of a connection without a client certificate.
-    stranger: Option<Stranger>,
+    anonymous: Option<Anonymous>,
 }
 
-/// The place of a connection, and what closes the connection when another one gets it.
+/// The slot of a connection without a certificate. The connection is closed when it is evicted.
 #[derive(Debug)]
-struct Stranger {
-    _place: Place,
-    lost: Pin<Box<WaitForCancellationFutureOwned>>,
+struct Anonymous {
+    _slot: Slot,
+    evicted: Pin<Box<WaitForCancellationFutureOwned>>,
     /// Number of bytes that it may still send.
     bytes: usize,
 }
 
-impl Stranger {
-    fn new(place: Place) -> Self {
-        let lost = Box::pin(place.lost());
+impl Anonymous {
+    fn new(slot: Slot) -> Self {
+        let evicted = Box::pin(slot.evicted());
         Self {
-            _place: place,
-            lost,
-            bytes: MAX_STRANGER_BYTES,
+            _slot: slot,
+            evicted,
+            bytes: MAX_ANONYMOUS_BYTES,
         }
     }
 }
@@ -86,17 +87,17 @@ impl<S: AsyncRead + Unpin> AsyncRead for Connection<S> {
         buf: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
         let Self {
-            stream, stranger, ..
+            stream, anonymous, ..
         } = &mut *self;
-        let Some(stranger) = stranger else {
+        let Some(anonymous) = anonymous else {
             return Pin::new(stream).poll_read(cx, buf);
         };
-        if stranger.bytes == 0 || stranger.lost.as_mut().poll(cx).is_ready() {
+        if anonymous.bytes == 0 || anonymous.evicted.as_mut().poll(cx).is_ready() {
             return Poll::Ready(Err(io::ErrorKind::ConnectionAborted.into()));
         }
         let before = buf.filled().len();
         let read = Pin::new(stream).poll_read(cx, buf);
-        stranger.bytes = stranger.bytes.saturating_sub(buf.filled().len() - before);
+        anonymous.bytes = anonymous.bytes.saturating_sub(buf.filled().len() - before);
         read
     }
 }
@@ -119,8 +120,8 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for Connection<S> {
     }
 }
 
-/// Whether the peer is root, as the agent is, or this process's own user. The socket's mode says
-/// the same, but is set only after the socket exists, and a copy or an ACL may widen it.
+/// Whether the peer is root, as the agent is, or this process's own user. The socket's mode
+/// enforces the same, but is set only after the socket exists, and a copy or an ACL may widen it.
 fn is_trusted(stream: &tokio::net::UnixStream) -> bool {
     let peer = stream.peer_cred().map(|peer| peer.uid());
     peer.is_ok_and(|uid| uid == 0 || uid == nix::unistd::geteuid().as_raw())
@@ -144,7 +145,7 @@ pub(crate) fn accept_local(
                     let connection = Connection {
                         stream,
                         origin,
-                        stranger: None,
+                        anonymous: None,
                     };
                     if sender.send(Ok(connection)).await.is_err() {
                         return;
@@ -177,25 +178,25 @@ pub(crate) fn accept_remote(
 ) -> Result<Remote, TlsError> {
     let acceptor = TlsAcceptor::from(Arc::new(identity.server_config()?));
     let (to_nodes, nodes) = mpsc::channel(BACKLOG);
-    let (to_strangers, others) = mpsc::channel(BACKLOG);
-    let (handshakes, strangers) = (Places::new(MAX_HANDSHAKES), Places::new(MAX_STRANGERS));
+    let (to_anonymous, anonymous) = mpsc::channel(BACKLOG);
+    let (handshakes, quota) = (Quota::new(MAX_HANDSHAKES), Quota::new(MAX_ANONYMOUS));
     tokio::spawn(stop.run_until_cancelled_owned(async move {
         loop {
             match listener.accept().await {
                 Ok((stream, addr)) => {
                     let acceptor = acceptor.clone();
-                    let (to_nodes, to_strangers) = (to_nodes.clone(), to_strangers.clone());
-                    let (turn, strangers) = (handshakes.take(addr), Arc::clone(&strangers));
+                    let (to_nodes, to_anonymous) = (to_nodes.clone(), to_anonymous.clone());
+                    let (slot, quota) = (handshakes.take(addr), Arc::clone(&quota));
                     tokio::spawn(async move {
-                        let made = tokio::select! {
-                            made = handshake(&acceptor, stream, addr, &strangers) => made,
-                            () = turn.lost() => Err(io::Error::other("too many other handshakes")),
+                        let result = tokio::select! {
+                            result = handshake(&acceptor, stream, addr, &quota) => result,
+                            () = slot.evicted() => Err(io::Error::other("too many other handshakes")),
                         };
-                        drop(turn);
-                        match made {
+                        drop(slot);
+                        match result {
                             Ok(connection) => {
-                                let is_node = connection.stranger.is_none();
-                                let sender = if is_node { to_nodes } else { to_strangers };
+                                let is_node = connection.anonymous.is_none();
+                                let sender = if is_node { to_nodes } else { to_anonymous };
                                 if sender.send(Ok(connection)).await.is_err() {
                                     tracing::debug!(%addr, "connection came while stopping");
                                 }
@@ -213,7 +214,7 @@ pub(crate) fn accept_remote(
     }));
     Ok(Remote {
         nodes: ReceiverStream::new(nodes),
-        strangers: ReceiverStream::new(others),
+        strangers: ReceiverStream::new(anonymous),
     })
 }
 
@@ -221,7 +222,7 @@ async fn handshake(
     acceptor: &TlsAcceptor,
     stream: TcpStream,
     addr: SocketAddr,
-    strangers: &Arc<Places>,
+    quota: &Arc<Quota>,
 ) -> io::Result<Connection<TlsStream<TcpStream>>> {
     stream.set_nodelay(true)?;
     let stream = tokio::time::timeout(HANDSHAKE_TIMEOUT, acceptor.accept(stream))
@@ -233,10 +234,10 @@ async fn handshake(
         .map(|leaf| Peer::from_der(leaf))
         .transpose()
         .map_err(io::Error::other)?;
-    let stranger = peer.is_none().then(|| Stranger::new(strangers.take(addr)));
+    let anonymous = peer.is_none().then(|| Anonymous::new(quota.take(addr)));
     Ok(Connection {
         stream,
         origin: Origin::Remote { addr, peer },
-        stranger,
+        anonymous,
     })
 }

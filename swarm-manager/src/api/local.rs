@@ -1,4 +1,5 @@
-//! The local service: the agent of this host tells its manager to create, join or leave a cluster, and reads its state.
+//! The local service: the agent of this host has its manager create, join or leave a cluster, and
+//! reads its state.
 
 use std::{io, net::SocketAddr, pin::Pin, sync::Arc};
 
@@ -60,8 +61,8 @@ impl Local for LocalApi {
             availability: Availability::from_wire(first.availability).map_err(malformed)?,
         };
         let data = parts.map_ok(|part| part.data).map_err(io::Error::other);
-        let pieces: Pieces = data.fuse().boxed();
-        let restored = self.manager.restore(request, pieces).await;
+        let chunks: Pieces = data.fuse().boxed();
+        let restored = self.manager.restore(request, chunks).await;
         Ok(Response::new(restored.map_err(refuse)?.to_wire()))
     }
 

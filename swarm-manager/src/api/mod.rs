@@ -1,5 +1,8 @@
-//! The manager's gRPC services, one in each file. They convert messages and call core. `gate` checks every call first and forwards it to
-//! the leader if necessary.
+//! The manager's gRPC server. `listener` accepts connections, within the `quota` for clients
+//! without a certificate. `middleware` identifies the `caller` of every call, authorizes it, and
+//! forwards it to the leader if necessary. Then one of the services converts the messages and calls
+//! core: `agents`, `ca`, `control`, `dispatcher`, `local`, `logs` or `raft`, as in
+//! `proto/swarm/v1`.
 
 mod agent_stream;
 pub(crate) mod agents;

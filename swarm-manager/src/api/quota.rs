@@ -1,5 +1,6 @@
-//! Places for connections and calls without a certificate: anybody can begin any number of them. If all places are taken, the newest one gets the place of
-//! the oldest one of the party that has most. So whoever begins many only ends their own, and nodes still get in.
+//! The quota for connections and calls without a certificate, of which any client can open any
+//! number. If all slots are taken, a new one evicts the oldest one of the client that has most. So
+//! a flood evicts only its own connections, and nodes can still join.
 
 use std::{
     collections::BTreeMap,
@@ -12,12 +13,12 @@ use tokio_util::sync::{CancellationToken, WaitForCancellationFutureOwned};
 
 /// The processes or the tasks of one machine. The connections of tasks carry their node's address, and ports that the node's own processes do not get.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-struct Party {
+struct Client {
     addr: IpAddr,
     is_task: bool,
 }
 
-impl Party {
+impl Client {
     fn at(addr: SocketAddr) -> Self {
         Self {
             addr: addr.ip(),
@@ -26,10 +27,10 @@ impl Party {
     }
 }
 
-/// A limited number of places.
+/// A limited number of slots.
 #[derive(Debug)]
-pub(super) struct Places {
-    most: usize,
+pub(super) struct Quota {
+    capacity: usize,
     taken: Mutex<Taken>,
 }
 
@@ -37,44 +38,46 @@ pub(super) struct Places {
 struct Taken {
     next: u64,
     /// By age, the oldest first.
-    all: BTreeMap<u64, (Party, CancellationToken)>,
+    all: BTreeMap<u64, (Client, CancellationToken)>,
 }
 
 impl Taken {
-    /// The oldest one of the party that has most.
-    fn least_wanted(&self) -> Option<u64> {
-        let mut of: BTreeMap<Party, (usize, u64)> = BTreeMap::new();
-        for (number, (party, _)) in &self.all {
-            of.entry(*party).or_insert((0, *number)).0 += 1;
+    /// The oldest one of the client that has most.
+    fn victim(&self) -> Option<u64> {
+        let mut of: BTreeMap<Client, (usize, u64)> = BTreeMap::new();
+        for (number, (client, _)) in &self.all {
+            of.entry(*client).or_insert((0, *number)).0 += 1;
         }
-        let most = of.into_values().max_by_key(|(count, _)| *count);
-        most.map(|(_, oldest)| oldest)
+        let largest = of.into_values().max_by_key(|(count, _)| *count);
+        largest.map(|(_, oldest)| oldest)
     }
 }
 
-impl Places {
-    pub(super) fn new(most: usize) -> Arc<Self> {
+impl Quota {
+    pub(super) fn new(capacity: usize) -> Arc<Self> {
         let taken = Mutex::default();
-        Arc::new(Self { most, taken })
+        Arc::new(Self { capacity, taken })
     }
 
-    /// Takes a place for somebody at an address.
-    pub(super) fn take(self: &Arc<Self>, addr: SocketAddr) -> Place {
-        let lost = CancellationToken::new();
+    /// Takes a slot for the client at an address.
+    pub(super) fn take(self: &Arc<Self>, addr: SocketAddr) -> Slot {
+        let evicted = CancellationToken::new();
         let mut taken = self.lock();
-        if taken.all.len() >= self.most
-            && let Some(number) = taken.least_wanted()
+        if taken.all.len() >= self.capacity
+            && let Some(number) = taken.victim()
             && let Some((_, token)) = taken.all.remove(&number)
         {
             token.cancel();
         }
         let number = taken.next;
         taken.next += 1;
-        taken.all.insert(number, (Party::at(addr), lost.clone()));
-        Place {
-            places: Arc::clone(self),
+        taken
+            .all
+            .insert(number, (Client::at(addr), evicted.clone()));
+        Slot {
+            quota: Arc::clone(self),
             number,
-            lost,
+            evicted,
         }
     }
 
@@ -83,24 +86,24 @@ impl Places {
     }
 }
 
-/// The place of a connection or call, until it is dropped.
+/// The slot of a connection or call, until it is dropped.
 #[derive(Debug)]
-pub(super) struct Place {
-    places: Arc<Places>,
+pub(super) struct Slot {
+    quota: Arc<Quota>,
     number: u64,
-    lost: CancellationToken,
+    evicted: CancellationToken,
 }
 
-impl Place {
-    /// Ends when another one has got the place.
-    pub(super) fn lost(&self) -> WaitForCancellationFutureOwned {
-        self.lost.clone().cancelled_owned()
+impl Slot {
+    /// Resolves when the slot is evicted.
+    pub(super) fn evicted(&self) -> WaitForCancellationFutureOwned {
+        self.evicted.clone().cancelled_owned()
     }
 }
 
-impl Drop for Place {
+impl Drop for Slot {
     fn drop(&mut self) {
-        self.places.lock().all.remove(&self.number);
+        self.quota.lock().all.remove(&self.number);
     }
 }
 
@@ -109,29 +112,29 @@ mod tests {
     use super::*;
 
     #[test]
-    fn whoever_has_most_places_loses_the_oldest() {
-        let places = Places::new(4);
+    fn the_client_with_most_slots_loses_its_oldest() {
+        let quota = Quota::new(4);
         let [one, many] = [1, 2].map(|last| SocketAddr::from(([10, 0, 0, last], 40_000)));
-        let first = places.take(one);
-        let mut silent: Vec<Place> = (0..3).map(|_| places.take(many)).collect();
+        let first = quota.take(one);
+        let mut silent: Vec<Slot> = (0..3).map(|_| quota.take(many)).collect();
         for round in 0..3 {
-            silent.push(places.take(many));
-            assert!(silent[round].lost.is_cancelled(), "{round}");
-            assert!(!silent[round + 1].lost.is_cancelled(), "{round}");
+            silent.push(quota.take(many));
+            assert!(silent[round].evicted.is_cancelled(), "{round}");
+            assert!(!silent[round + 1].evicted.is_cancelled(), "{round}");
         }
-        let second = places.take(one);
-        assert!(!first.lost.is_cancelled() && !second.lost.is_cancelled());
+        let second = quota.take(one);
+        assert!(!first.evicted.is_cancelled() && !second.evicted.is_cancelled());
         drop((first, second));
-        assert_eq!(places.lock().all.len(), 2);
+        assert_eq!(quota.lock().all.len(), 2);
         drop(silent);
-        assert!(places.lock().all.is_empty());
+        assert!(quota.lock().all.is_empty());
     }
     #[test]
-    fn the_tasks_of_a_node_take_no_place_from_its_agent() {
-        let places = Places::new(4);
-        let agent = places.take(([10, 0, 0, 1], 40_000).into());
+    fn the_tasks_of_a_node_take_no_slot_from_its_agent() {
+        let quota = Quota::new(4);
+        let agent = quota.take(([10, 0, 0, 1], 40_000).into());
         let port = |number: u16| SocketAddr::from(([10, 0, 0, 1], 10_000 + number));
-        let _tasks: Vec<Place> = (0..20).map(|number| places.take(port(number))).collect();
-        assert!(!agent.lost.is_cancelled());
+        let _tasks: Vec<Slot> = (0..20).map(|number| quota.take(port(number))).collect();
+        assert!(!agent.evicted.is_cancelled());
     }
 }

@@ -59,7 +59,7 @@ impl RaftApi {
     }
 
     /// The Raft node and the caller, unless the caller was removed.
-    async fn hear(&self, caller: Caller) -> Result<(Arc<Running>, NodeId), Status> {
+    async fn authorize(&self, caller: Caller) -> Result<(Arc<Running>, NodeId), Status> {
         let running = self.manager.running().map_err(refuse)?;
         let sender = caller.node().cloned().map_err(refuse)?;
         if running.raft.may_speak(&sender) {
@@ -78,9 +78,9 @@ impl RaftApi {
         request: Request<RaftMessage>,
         what: impl FnOnce(&Q) -> (RaftId, Message),
     ) -> Result<(Arc<Running>, Q), Status> {
-        let (running, sender) = self.hear(caller::of_request(&request)?).await?;
+        let (running, sender) = self.authorize(caller::of_request(&request)?).await?;
         let message = request.into_inner();
-        meant_for_us(&running, message.target)?;
+        check_target(&running, message.target)?;
         let body =
             decode(&message.body).map_err(|error| Status::invalid_argument(error.to_string()))?;
         let (number, what) = what(&body);
@@ -106,7 +106,7 @@ fn admit(running: &Running, sender: &NodeId, number: RaftId, what: Message) -> R
     )))
 }
 
-fn meant_for_us(running: &Running, target: RaftId) -> Result<(), Status> {
+fn check_target(running: &Running, target: RaftId) -> Result<(), Status> {
     let us = running.raft.this().raft_id;
     if target == us {
         return Ok(());
@@ -142,7 +142,8 @@ impl raft_server::Raft for RaftApi {
         let node = caller::node_of(&request)?;
         let request = request.into_inner();
         let addr = SocketAddr::from_wire(request.addr).map_err(malformed)?;
-        // The change runs in a task of its own: if it were dropped with this call, Raft would need two majorities until somebody finished it.
+        // The change runs in a task of its own: if it were dropped with this call, Raft would need
+        // two majorities until another change finished it.
         let joining = Arc::clone(&running);
         let reads = level::told(request.feature_level);
         let join = async move { join(&joining, &node, addr, request.raft_id, reads).await };
@@ -161,11 +162,11 @@ impl raft_server::Raft for RaftApi {
     ) -> Result<Response<wire::RemovedNodes>, Status> {
         let running = self.manager.running().map_err(refuse)?;
         let caller = caller::of_request(&request)?;
-        let asks = caller.node().map_err(refuse)?;
+        let node = caller.node().map_err(refuse)?;
         let mut members = running.raft.members().into_values();
-        let is_member = members.any(|member| member.node_id == asks.as_str());
-        if !is_member || running.raft.store().was_removed(asks) {
-            return Err(refuse(not_a_member(asks)));
+        let is_member = members.any(|member| member.node_id == node.as_str());
+        if !is_member || running.raft.store().was_removed(node) {
+            return Err(refuse(not_a_member(node)));
         }
         let removed = running.raft.store().removed_nodes();
         Ok(Response::new(removed.to_wire()))
@@ -185,11 +186,12 @@ impl raft_server::Raft for RaftApi {
         &self,
         request: Request<RaftMessage>,
     ) -> Result<Response<RaftMessage>, Status> {
-        let what =
-            |entries: &AppendEntriesRequest<TypeConfig>| (speaker(&entries.vote), Message::Entries);
+        let what = |entries: &AppendEntriesRequest<TypeConfig>| {
+            (sender_id(&entries.vote), Message::Entries)
+        };
         let (running, entries) = self.receive(request, what).await?;
-        let answer = running.raft.append_entries(entries).await;
-        reply(&answer.map_err(refuse)?)
+        let response = running.raft.append_entries(entries).await;
+        reply(&response.map_err(refuse)?)
     }
 
     /// Each message is checked like a call of its own, because its sender may have been removed since the stream began.
@@ -198,10 +200,12 @@ impl raft_server::Raft for RaftApi {
         request: Request<Streaming<RaftMessage>>,
     ) -> Result<Response<Self::AppendStreamStream>, Status> {
         let caller = caller::of_request(&request)?;
-        let (running, _sender) = self.hear(caller.clone()).await?;
+        let (running, _sender) = self.authorize(caller.clone()).await?;
         let api = self.clone();
         let messages = stream::try_unfold(request.into_inner(), async |mut messages| {
-            Ok(next_of(&mut messages).await?.map(|next| (next, messages)))
+            Ok(next_message(&mut messages)
+                .await?
+                .map(|next| (next, messages)))
         });
         let replies = messages.and_then(move |message| {
             let (api, mut request) = (api.clone(), Request::new(message));
@@ -215,7 +219,7 @@ impl raft_server::Raft for RaftApi {
     async fn vote(&self, request: Request<RaftMessage>) -> Result<Response<RaftMessage>, Status> {
         let what = |vote: &VoteRequest<TypeConfig>| {
             let by_transfer = vote.leadership_transfer;
-            (speaker(&vote.vote), Message::Vote { by_transfer })
+            (sender_id(&vote.vote), Message::Vote { by_transfer })
         };
         let (running, vote) = self.receive(request, what).await?;
         reply(&running.raft.raft().vote(vote).await.map_err(failed)?)
@@ -225,7 +229,7 @@ impl raft_server::Raft for RaftApi {
         &self,
         request: Request<RaftMessage>,
     ) -> Result<Response<RaftMessage>, Status> {
-        let what = |vote: &VoteRequest<TypeConfig>| (speaker(&vote.vote), Message::PreVote);
+        let what = |vote: &VoteRequest<TypeConfig>| (sender_id(&vote.vote), Message::PreVote);
         let (running, vote) = self.receive(request, what).await?;
         reply(&running.raft.raft().pre_vote(vote).await.map_err(failed)?)
     }
@@ -235,7 +239,7 @@ impl raft_server::Raft for RaftApi {
         request: Request<RaftMessage>,
     ) -> Result<Response<RaftMessage>, Status> {
         let what = |transfer: &TransferLeaderRequest<TypeConfig>| {
-            (speaker(transfer.from_leader()), Message::Transfer)
+            (sender_id(transfer.from_leader()), Message::Transfer)
         };
         let (running, transfer) = self.receive(request, what).await?;
         reply(
@@ -251,22 +255,22 @@ impl raft_server::Raft for RaftApi {
         &self,
         request: Request<Streaming<wire::SnapshotChunk>>,
     ) -> Result<Response<RaftMessage>, Status> {
-        let (running, sender) = self.hear(caller::of_request(&request)?).await?;
+        let (running, sender) = self.authorize(caller::of_request(&request)?).await?;
         let Ok(_only) = self.installing.try_lock() else {
             return Err(Status::resource_exhausted(
-                "another snapshot is just arriving here",
+                "another snapshot is being received",
             ));
         };
         let mut chunks = request.into_inner();
         let mut incoming = Incoming::new(running.raft.snapshot_dir().clone());
-        let mut speaks_as = None;
-        while let Some(chunk) = next_of(&mut chunks).await? {
+        let mut claimed_id = None;
+        while let Some(chunk) = next_message(&mut chunks).await? {
             if let Some(Part::Header(header)) = &chunk.part {
-                meant_for_us(&running, header.target)?;
+                check_target(&running, header.target)?;
                 let vote =
                     vote_of(header).map_err(|error| Status::invalid_argument(error.to_string()))?;
-                admit(&running, &sender, speaker(&vote), Message::Snapshot)?;
-                speaks_as = Some(speaker(&vote));
+                admit(&running, &sender, sender_id(&vote), Message::Snapshot)?;
+                claimed_id = Some(sender_id(&vote));
             }
             incoming = on_disk(move || {
                 incoming.accept(chunk)?;
@@ -276,7 +280,7 @@ impl raft_server::Raft for RaftApi {
         }
         let (vote, meta, snapshot) = on_disk(move || incoming.finish()).await?;
         // The transfer took a while, and the sender may have been removed meanwhile.
-        if let Some(number) = speaks_as {
+        if let Some(number) = claimed_id {
             admit(&running, &sender, number, Message::Snapshot)?;
         }
         let snapshot = Snapshot { meta, snapshot };
@@ -286,15 +290,15 @@ impl raft_server::Raft for RaftApi {
 }
 
 /// The member that a vote names: a leader or a candidate.
-fn speaker(vote: &Vote) -> RaftId {
+fn sender_id(vote: &Vote) -> RaftId {
     vote.leader_id.node_id
 }
 
 /// The next message of a stream. The time for it is limited: half a message holds memory even after its sender's removal, and the
 /// snapshot of another leader may be waiting. A leader opens its stream of appends again when it has more.
-async fn next_of<T>(messages: &mut Streaming<T>) -> Result<Option<T>, Status> {
+async fn next_message<T>(messages: &mut Streaming<T>) -> Result<Option<T>, Status> {
     let next = tokio::time::timeout(STALL, messages.message()).await;
-    next.map_err(|_elapsed| Status::deadline_exceeded("the stream does not go on"))?
+    next.map_err(|_elapsed| Status::deadline_exceeded("timeout waiting for the next message"))?
 }
 
 /// Handles an arriving snapshot on a thread for blocking work.
@@ -305,7 +309,7 @@ async fn on_disk<T: Send + 'static>(
     done.map_err(|error| Status::internal(error.to_string()))?
         .map_err(|error| match &error {
             IncomingError::Disk(source) => {
-                tracing::error!(%source, "an arriving snapshot cannot be kept");
+                tracing::error!(%source, "cannot store a received snapshot");
                 Status::resource_exhausted(error.to_string())
             }
             IncomingError::Order
@@ -328,7 +332,8 @@ pub(crate) async fn join(
     join.await
 }
 
-/// Checks that the joining manager answers at the address that it gave, before it becomes a member.
+/// Checks that the joining manager responds at the address that it gave, before it becomes a
+/// member.
 async fn check_reachable(
     running: &Running,
     node: &NodeId,
@@ -342,10 +347,10 @@ async fn check_reachable(
     };
     let channel = tls::exact_node(addr.to_string(), node, &running.identity)
         .map_err(|error| unreachable(error.to_string()))?;
-    let answer = CaClient::new(channel);
-    match tokio::time::timeout(REACH_TIMEOUT, answer.root_certificate()).await {
+    let client = CaClient::new(channel);
+    match tokio::time::timeout(REACH_TIMEOUT, client.root_certificate()).await {
         Ok(Ok(_pem)) => Ok(()),
         Ok(Err(error)) => Err(unreachable(error.message)),
-        Err(_elapsed) => Err(unreachable("no answer".to_owned())),
+        Err(_elapsed) => Err(unreachable("no response".to_owned())),
     }
 }

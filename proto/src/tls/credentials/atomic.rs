@@ -17,7 +17,7 @@ use super::CredentialsError;
 /// Name of the file with the new contents.
 const STAGED: &str = "next";
 /// Maximal number of attempts to read the files. There are never as many changes in a row.
-const LOOKS: usize = 1000;
+const MAX_READS: usize = 1000;
 /// The first line of that file.
 const HEADER: &str = "swarm-files 1";
 
@@ -36,7 +36,7 @@ pub(super) fn replace_together(
 /// Completes a replacement, if one was interrupted.
 pub(super) fn finish(dir: &Path) -> Result<(), CredentialsError> {
     let path = dir.join(STAGED);
-    let Some(staged) = look(&path)? else {
+    let Some(staged) = read(&path)? else {
         return Ok(());
     };
     for (name, mode, text) in parse(&staged.text).map_err(|source| damaged(&path, source))? {
@@ -53,24 +53,24 @@ pub(super) fn read_together<const N: usize>(
     dir: &Path,
     names: [&str; N],
 ) -> Result<[Option<String>; N], CredentialsError> {
-    let look =
-        || -> Result<_, CredentialsError> { Ok((look(&dir.join(STAGED))?, look_at(dir, names)?)) };
-    let mut seen = look()?;
-    for _ in 0..LOOKS {
-        let again = look()?;
-        if again == seen {
-            let (staged, files) = seen;
+    let read =
+        || -> Result<_, CredentialsError> { Ok((read(&dir.join(STAGED))?, read_all(dir, names)?)) };
+    let mut snapshot = read()?;
+    for _ in 0..MAX_READS {
+        let again = read()?;
+        if again == snapshot {
+            let (staged, files) = snapshot;
             let staged = staged.map_or_else(String::new, |staged| staged.text);
             return overlaid(&staged, names, files)
                 .map_err(|source| damaged(&dir.join(STAGED), source));
         }
-        seen = again;
+        snapshot = again;
     }
     Err(CredentialsError {
         path: dir.to_owned(),
         source: io::Error::new(
             io::ErrorKind::ResourceBusy,
-            "its files are being replaced all the time",
+            "cannot read a consistent set of files: they keep being replaced",
         ),
     })
 }
@@ -79,7 +79,7 @@ pub(super) fn read_together<const N: usize>(
 fn overlaid<const N: usize>(
     staged: &str,
     names: [&str; N],
-    files: [Option<Seen>; N],
+    files: [Option<Snapshot>; N],
 ) -> io::Result<[Option<String>; N]> {
     let mut texts = files.map(|file| file.map(|file| file.text));
     if staged.is_empty() {
@@ -95,38 +95,38 @@ fn overlaid<const N: usize>(
 
 /// A file as it was read. A replaced file has another inode or time of change, even if its text is the same.
 #[derive(PartialEq, Eq)]
-pub(super) struct Seen {
+pub(super) struct Snapshot {
     pub(super) text: String,
     inode: u64,
     changed: (i64, i64),
 }
 
-fn look_at<const N: usize>(
+fn read_all<const N: usize>(
     dir: &Path,
     names: [&str; N],
-) -> Result<[Option<Seen>; N], CredentialsError> {
+) -> Result<[Option<Snapshot>; N], CredentialsError> {
     let mut found = [const { None }; N];
-    for (name, seen) in names.iter().zip(&mut found) {
-        *seen = look(&dir.join(name))?;
+    for (name, snapshot) in names.iter().zip(&mut found) {
+        *snapshot = read(&dir.join(name))?;
     }
     Ok(found)
 }
 
 /// Reads a file. `None` if there is none.
-pub(super) fn look(path: &Path) -> Result<Option<Seen>, CredentialsError> {
-    let open = || -> io::Result<Seen> {
+pub(super) fn read(path: &Path) -> Result<Option<Snapshot>, CredentialsError> {
+    let open = || -> io::Result<Snapshot> {
         let mut file = fs::File::open(path)?;
-        let about = file.metadata()?;
+        let metadata = file.metadata()?;
         let mut text = String::new();
         file.read_to_string(&mut text)?;
-        Ok(Seen {
+        Ok(Snapshot {
             text,
-            inode: about.ino(),
-            changed: (about.ctime(), about.ctime_nsec()),
+            inode: metadata.ino(),
+            changed: (metadata.ctime(), metadata.ctime_nsec()),
         })
     };
     match open() {
-        Ok(seen) => Ok(Some(seen)),
+        Ok(snapshot) => Ok(Some(snapshot)),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
         Err(source) => Err(CredentialsError {
             path: path.to_owned(),

@@ -12,12 +12,12 @@ pub struct Csr {
     pub csr_pem: String,
 }
 
-/// Why a key or request could not be made.
+/// Why a key or request could not be generated.
 #[derive(Debug, thiserror::Error)]
-#[error("cannot make a certificate request: {0}")]
+#[error("cannot create a certificate signing request: {0}")]
 pub struct CsrError(#[from] rcgen::Error);
 
-/// Makes a private key and a certificate request.
+/// Generates a private key and a certificate request.
 pub fn new_csr() -> Result<Csr, CsrError> {
     let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)?;
     let mut params = CertificateParams::default();

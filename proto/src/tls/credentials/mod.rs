@@ -133,7 +133,7 @@ pub fn was_key_exposed(dir: &Path) -> Result<bool, CredentialsError> {
 
 /// Reads the file of the private key without decrypting it.
 fn read_key(dir: &Path) -> Result<Option<Zeroizing<String>>, CredentialsError> {
-    let seen = atomic::look(&dir.join(KEY_FILE))?;
+    let seen = atomic::read(&dir.join(KEY_FILE))?;
     Ok(seen.map(|seen| Zeroizing::new(seen.text)))
 }
 

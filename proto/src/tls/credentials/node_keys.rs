@@ -10,8 +10,9 @@ const BEGIN: &str = "-----BEGIN SEALED PRIVATE KEY-----\nKey: ";
 /// the rest.
 const EXPOSED: &str = "\nExposed: yes";
 const END: &str = "\n-----END SEALED PRIVATE KEY-----\n";
-/// The context that an encrypted private key is bound to, so that it cannot replace another kind of value.
-const PLACE: &[u8] = b"node.key";
+/// The associated data (AEAD) of an encrypted private key, so that it cannot replace another kind
+/// of value.
+const AAD: &[u8] = b"node.key";
 
 /// Why a private key cannot be encrypted or decrypted. No message contains key material.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -45,8 +46,9 @@ impl NodeKeys {
         u64::from_str_radix(id, 16).ok().map(KeyId)
     }
 
-    /// Whether an encrypted private key was in plain text before. Somebody who has read the disk then knows it, so it should be
-    /// replaced. Returns `false` for a private key that is still in plain text.
+    /// Whether an encrypted private key was in plain text before. An attacker who has read the disk
+    /// then knows it, so it should be replaced. Returns `false` for a private key that is still in
+    /// plain text.
     pub fn was_exposed(text: &str) -> bool {
         let header = text.split_once("\n\n").map_or("", |(header, _)| header);
         Self::sealed_with(text).is_some() && header.ends_with(EXPOSED)
@@ -63,16 +65,16 @@ impl NodeKeys {
         key_pem: &str,
         before: &str,
     ) -> Result<Zeroizing<String>, SealedKeyError> {
-        let lay_in_plain = Self::sealed_with(before).is_none() || Self::was_exposed(before);
+        let was_plain = Self::sealed_with(before).is_none() || Self::was_exposed(before);
         let is_same = || self.open(before).is_ok_and(|before| before == key_pem);
-        self.seal_as(key_pem, lay_in_plain && is_same())
+        self.seal_as(key_pem, was_plain && is_same())
     }
 
     fn seal_as(&self, key_pem: &str, exposed: bool) -> Result<Zeroizing<String>, SealedKeyError> {
         let Some(id) = self.seal_with else {
             return Ok(Zeroizing::new(key_pem.to_owned()));
         };
-        let sealed = swarm_cipher::seal(self.key(id)?, &place(exposed), key_pem.as_bytes());
+        let sealed = swarm_cipher::seal(self.key(id)?, &aad(exposed), key_pem.as_bytes());
         let (id, sealed) = (id.0, hex::encode(sealed.ok_or(SealedKeyError::Damaged)?));
         let exposed = if exposed { EXPOSED } else { "" };
         Ok(Zeroizing::new(format!(
@@ -103,10 +105,10 @@ impl NodeKeys {
     }
 }
 
-/// The context that an encrypted text is bound to.
-fn place(exposed: bool) -> Vec<u8> {
+/// The associated data of an encrypted text.
+fn aad(exposed: bool) -> Vec<u8> {
     let exposed = if exposed { EXPOSED } else { "" };
-    [PLACE, exposed.as_bytes()].concat()
+    [AAD, exposed.as_bytes()].concat()
 }
 
 fn open(key: &[u8], text: &str) -> Option<String> {
@@ -117,7 +119,7 @@ fn open(key: &[u8], text: &str) -> Option<String> {
         _ => return None,
     };
     let sealed = hex::decode(body.strip_suffix(END)?).ok()?;
-    String::from_utf8(swarm_cipher::unseal(key, &place(exposed), &sealed)?).ok()
+    String::from_utf8(swarm_cipher::unseal(key, &aad(exposed), &sealed)?).ok()
 }
 
 impl Wire for NodeKeys {
@@ -205,8 +207,8 @@ mod tests {
         for text in [&exposed, &again] {
             assert!(NodeKeys::was_exposed(text));
             assert_eq!(two.open(text).unwrap(), PEM);
-            let washed = text.replace(EXPOSED, "");
-            assert_eq!(two.open(&washed), Err(SealedKeyError::Damaged));
+            let unmarked = text.reaad(EXPOSED, "");
+            assert_eq!(two.open(&unmarked), Err(SealedKeyError::Damaged));
         }
         let rewrapped = two.seal_over(PEM, &fresh).unwrap();
         let replaced = two.seal_over("another", &again).unwrap();
@@ -223,11 +225,11 @@ mod tests {
             for len in BEGIN.len()..sealed.len() {
                 assert!(keys.open(&sealed[..len]).is_err(), "cut at {len}");
             }
-            for place in BEGIN.len()..sealed.len() - END.len() {
+            for offset in BEGIN.len()..sealed.len() - END.len() {
                 let mut flipped = sealed.as_bytes().to_vec();
-                flipped[place] ^= 1;
+                flipped[offset] ^= 1;
                 let text = String::from_utf8(flipped).unwrap();
-                assert!(keys.open(&text).is_err(), "flipped at {place}");
+                assert!(keys.open(&text).is_err(), "flipped at {offset}");
             }
         }
     }

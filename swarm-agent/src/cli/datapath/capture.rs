@@ -120,7 +120,8 @@ fn packet(frame: &Frame, boot: Duration) -> Vec<u8> {
     block(PACKET, &words, frame.bytes.get(..bytes).unwrap_or_default())
 }
 
-/// A block in little-endian byte order: its type and length, its content padded to four bytes, and its length again.
+/// A block in little-endian byte order: its type and length, its content padded to four bytes, and
+/// its length again.
 fn block(kind: u32, words: &[u32], rest: &[u8]) -> Vec<u8> {
     let padded = rest.len().next_multiple_of(4);
     let length = u32::try_from(12 + 4 * words.len() + padded).unwrap_or_default();

@@ -1,5 +1,5 @@
-//! The logs service. The leader tells agents which output is wanted, and merges what they send. It stores nothing; a slow reader slows
-//! the agents down.
+//! The logs service. The leader sends the agents a subscription, and merges what they send. It
+//! stores nothing; a slow reader slows the agents down.
 
 mod progress;
 
@@ -46,9 +46,9 @@ const READER_QUEUE: usize = 16;
 /// Number of requests that may wait for a slow agent.
 const AGENT_QUEUE: usize = 256;
 /// How long an agent may take to send its first output.
-const FIRST_ANSWER: Duration = Duration::from_secs(5);
+const FIRST_OUTPUT_TIMEOUT: Duration = Duration::from_secs(5);
 /// How often a log that is followed is checked for nodes that are down.
-const GAP_CHECK: Duration = Duration::from_secs(1);
+const GAP_CHECK_PERIOD: Duration = Duration::from_secs(1);
 
 /// The requests of this leader and the agents that listen. Cheap to clone.
 #[derive(Clone, Debug, Default)]
@@ -65,7 +65,8 @@ struct State {
 
 #[derive(Clone, Debug)]
 struct Agent {
-    /// Number of the stream, which tells it from an older stream of the same node that ends later.
+    /// Number of the stream, which distinguishes it from an older stream of the same node that ends
+    /// later.
     number: u64,
     sender: mpsc::Sender<Result<wire::LogSubscription, Status>>,
 }
@@ -82,14 +83,15 @@ struct LogRequest {
     over: CancellationToken,
     opened: Timestamp,
     /// Nodes whose agents know of the request, or knew of it before they were restarted.
-    asked: BTreeSet<NodeId>,
+    subscribed: BTreeSet<NodeId>,
     progress: Progress,
 }
 
 impl LogRequest {
-    /// What an agent is asked that has just connected. It may have sent output before it was restarted.
+    /// The subscription for an agent that has just connected. It may have sent output before it was
+    /// restarted.
     fn resumed(&mut self, node: &NodeId) -> LogSubscription {
-        if self.asked.insert(node.clone()) {
+        if self.subscribed.insert(node.clone()) {
             return self.subscription.clone();
         }
         let options = &self.subscription.options;
@@ -117,7 +119,7 @@ impl Broker {
         state.requests.keys().cloned().collect()
     }
 
-    /// Ends a request and tells the agents to stop sending.
+    /// Ends a request and notifies the agents, which stop sending.
     fn end(&self, id: &str) {
         let mut state = self.state();
         let Some(request) = state.requests.remove(id) else {
@@ -129,15 +131,16 @@ impl Broker {
             ..request.subscription
         };
         for (node, agent) in &state.agents {
-            // An agent whose queue is full does not hear of it. It stops because nobody reads its output any more.
+            // An agent whose queue is full is not notified. It stops when its next output is
+            // refused.
             if agent.sender.try_send(Ok(close.to_wire())).is_err() {
-                tracing::debug!(%node, "agent was not told that nobody listens any more");
+                tracing::debug!(%node, "cannot notify the agent that a log request has ended");
             }
         }
     }
 
     /// Notes that a node has gone before it had sent everything. A reader that follows the logs gets the rest when the agent is
-    /// back; any other is told that output is missing.
+    /// back; any other gets a warning that output is missing.
     async fn lost(&self, id: &str, node: &NodeId) {
         let waiting = {
             let state = self.state();
@@ -194,9 +197,9 @@ fn tasks_of<'a>(store: &'a Store, selector: &'a LogSelector) -> impl Iterator<It
 /// The nodes with output of the selected tasks.
 fn nodes_of(store: &Store, selector: &LogSelector) -> BTreeSet<NodeId> {
     let placed = tasks_of(store, selector).map(|task| task.node.clone());
-    let asked = selector.nodes.iter().chain(&selector.connections_of);
+    let named = selector.nodes.iter().chain(&selector.connections_of);
     placed
-        .chain(asked.chain(&selector.services_of).cloned())
+        .chain(named.chain(&selector.services_of).cloned())
         .filter(|node| !node.is_empty())
         .collect()
 }
@@ -237,7 +240,7 @@ impl Logs for LogsApi {
                 send_warning(&reader, warning).await;
             }
             tokio::select! {
-                () = state_gaps(&running, followed, &reader) => broker.end(&id),
+                () = report_gaps(&running, followed, &reader) => broker.end(&id),
                 () = watch_request(&broker, &id, &reader) => {}
                 () = over.cancelled() => {}
                 () = deposed(&running) => broker.end(&id),
@@ -326,7 +329,7 @@ fn open_request(
 ) -> Vec<String> {
     let mut state = broker.state();
     let mut open = BTreeSet::new();
-    let mut asked = BTreeSet::new();
+    let mut subscribed = BTreeSet::new();
     let mut absent = Vec::new();
     for node in nodes {
         match state.agents.get(node) {
@@ -343,13 +346,13 @@ fn open_request(
                 continue;
             }
             if agent.sender.try_send(Ok(subscription.to_wire())).is_ok() {
-                asked.insert(node.clone());
+                subscribed.insert(node.clone());
             } else {
                 absent.push(format!("node {node} is not available"));
             }
         }
     }
-    asked.extend(open.iter().cloned());
+    subscribed.extend(open.iter().cloned());
     let id = subscription.id.clone();
     let request = LogRequest {
         subscription,
@@ -358,14 +361,15 @@ fn open_request(
         reader,
         over,
         opened: now(),
-        asked,
+        subscribed,
         progress: Progress::default(),
     };
     state.requests.insert(id, request);
     absent
 }
 
-/// Waits until nobody reads the output any more or every node has finished. Nodes that send nothing in time are no longer waited for.
+/// Waits until the reader has gone or every node has finished. Nodes that send nothing in time are
+/// no longer waited for.
 async fn watch_request(
     broker: &Broker,
     id: &str,
@@ -380,7 +384,7 @@ async fn watch_request(
         broker.end(id);
         return;
     }
-    if tokio::time::timeout(FIRST_ANSWER, reader.closed())
+    if tokio::time::timeout(FIRST_OUTPUT_TIMEOUT, reader.closed())
         .await
         .is_ok()
     {
@@ -399,7 +403,7 @@ async fn watch_request(
             .get(id)
             .is_some_and(|request| request.subscription.options.follow);
         if !follows {
-            send_warning(reader, format!("node {node} did not answer")).await;
+            send_warning(reader, format!("node {node} did not respond")).await;
         }
         broker.finished(id, &node);
     }
@@ -407,9 +411,10 @@ async fn watch_request(
     broker.end(id);
 }
 
-/// Says which nodes of a followed log are down, once for each time, until nobody reads any more. Docker's clients stop reading at an
-/// error, and take only lines of tasks. So this is a line on the standard error of the node's newest task.
-async fn state_gaps(
+/// Reports the nodes of a followed log that are down, once for each outage, until the reader has
+/// gone. Docker's clients stop reading at an error, and take only lines of tasks. So this is a line
+/// on the standard error of the node's newest task.
+async fn report_gaps(
     running: &Running,
     followed: Option<LogSelector>,
     reader: &mpsc::Sender<Result<wire::LogBatch, Status>>,
@@ -417,35 +422,35 @@ async fn state_gaps(
     let Some(selector) = followed else {
         return reader.closed().await;
     };
-    let mut stated = BTreeSet::new();
+    let mut reported = BTreeSet::new();
     loop {
         let batch = LogBatch {
-            messages: new_gaps(&running.raft.store().read(), &selector, &mut stated),
+            messages: new_gaps(&running.raft.store().read(), &selector, &mut reported),
             warning: None,
         };
         if !batch.messages.is_empty() && reader.send(Ok(batch.to_wire())).await.is_err() {
             return;
         }
-        tokio::time::sleep(GAP_CHECK).await;
+        tokio::time::sleep(GAP_CHECK_PERIOD).await;
     }
 }
 
-/// A line for each node with selected tasks that is down and not among the `stated` ones.
+/// A line for each node with selected tasks that is down and not among the `reported` ones.
 fn new_gaps(
     store: &Store,
     selector: &LogSelector,
-    stated: &mut BTreeSet<NodeId>,
+    reported: &mut BTreeSet<NodeId>,
 ) -> Vec<LogMessage> {
     let is_down = |node: &NodeId| {
         let node = store.node(node);
         node.is_some_and(|node| node.status.state == NodeState::Down)
     };
-    stated.retain(is_down);
+    reported.retain(is_down);
     let mut tasks: Vec<&Task> = tasks_of(store, selector)
         .filter(|task| is_down(&task.node))
         .collect();
     tasks.sort_by_key(|task| std::cmp::Reverse(task.meta.created_at));
-    tasks.retain(|task| stated.insert(task.node.clone()));
+    tasks.retain(|task| reported.insert(task.node.clone()));
     let line = |task: &Task| {
         let node = task.node.clone();
         let text = format!(
@@ -470,7 +475,7 @@ async fn send_warning(reader: &mpsc::Sender<Result<wire::LogBatch, Status>>, war
         warning: Some(warning),
     };
     if reader.send(Ok(batch.to_wire())).await.is_err() {
-        tracing::debug!("nobody reads the warning of a log any more");
+        tracing::debug!("cannot send a warning: the reader of the log has gone");
     }
 }
 
@@ -498,7 +503,7 @@ async fn deliver(
     let gone = || {
         refuse(ControlError::new(
             Code::NotFound,
-            "nobody listens to this log",
+            "the reader of this log has gone",
         ))
     };
     let reader = reader.ok_or_else(gone)?;

@@ -1,5 +1,6 @@
-//! What the reader of a log has got so far. When an agent is restarted it is asked again and sends its output from the beginning;
-//! the reader is to miss nothing and to see nothing twice.
+//! What the reader of a log has got so far. When an agent is restarted it gets the subscription
+//! again and sends its output from the beginning; the reader is to miss nothing and to see nothing
+//! twice.
 
 use std::collections::BTreeMap;
 
@@ -42,8 +43,8 @@ impl Progress {
         });
     }
 
-    /// What to ask of a node whose agent listens again: the output since the last line of any of its tasks. Without such a line,
-    /// the output since the request was `opened`.
+    /// What to request of a node whose agent listens again: the output since the last line of any
+    /// of its tasks. Without such a line, the output since the request was `opened`.
     pub(super) fn resume(
         &mut self,
         node: &NodeId,
@@ -128,8 +129,8 @@ mod tests {
             tail: Some(2),
             ..LogQuery::default()
         };
-        let asked = progress.resume(&id("n"), &options, Timestamp(9));
-        assert_eq!((asked.tail, asked.since), (None, Timestamp(2)));
+        let query = progress.resume(&id("n"), &options, Timestamp(9));
+        assert_eq!((query.tail, query.since), (None, Timestamp(2)));
         let again = [
             ("b", 2, "2"),
             ("a", 3, "3"),
@@ -144,12 +145,12 @@ mod tests {
     }
 
     #[test]
-    fn a_node_that_has_sent_nothing_is_asked_for_what_is_new() {
+    fn a_node_that_has_sent_nothing_resumes_with_new_output() {
         let options = LogQuery {
             tail: Some(0),
             ..LogQuery::default()
         };
-        let asked = Progress::default().resume(&id("n"), &options, Timestamp(9));
-        assert_eq!((asked.tail, asked.since), (None, Timestamp(9)));
+        let query = Progress::default().resume(&id("n"), &options, Timestamp(9));
+        assert_eq!((query.tail, query.since), (None, Timestamp(9)));
     }
 }

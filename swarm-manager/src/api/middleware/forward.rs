@@ -1,4 +1,4 @@
-//! Forwards calls to the leader, and handles a change of the leader while a call is under way.
+//! Forwards calls to the leader, and handles a change of the leader during a call.
 
 use std::{
     convert::Infallible,
@@ -17,7 +17,7 @@ use tonic::{Status, body::Body, transport::Channel};
 use tower::{Service, ServiceExt as _};
 
 use super::{
-    Answer, GateLayer, Way,
+    GateLayer, Outcome, Target,
     routes::{Route, is_read},
 };
 use crate::{
@@ -25,53 +25,55 @@ use crate::{
     raft::{node::Leadership, types::Member},
 };
 
-/// How long to wait for a new leader after a manager has answered that it does not lead.
-const NEWS_PATIENCE: Duration = Duration::from_secs(1);
+/// How long to wait for a new leader after a manager has responded that it does not lead.
+const LEADER_CHANGE_TIMEOUT: Duration = Duration::from_secs(1);
 /// Number of attempts to send a call to leaders that cannot be reached.
 const FORWARD_ATTEMPTS: u32 = 4;
-/// How long to try before the caller is told that there is no leader. Shorter than the timeouts of callers.
-const ANSWER_PATIENCE: Duration = Duration::from_secs(8);
-/// How long to wait for the answer of a leader that was replaced. It may have handed the leadership over and still answer.
-const LAST_WORDS: Duration = Duration::from_millis(100);
-/// The text for a call without an answer.
-const REPLACED: &str = "the leader was replaced before it answered";
+/// How long to try before the call fails with "no leader". Shorter than the timeouts of callers.
+const FORWARD_TIMEOUT: Duration = Duration::from_secs(8);
+/// How long to wait for the response of a leader that was replaced. It may have handed the
+/// leadership over and still respond.
+const REPLACED_GRACE: Duration = Duration::from_millis(100);
+/// The text for a call without a response.
+const REPLACED: &str = "the leader was replaced before it responded";
 /// The text for a stream that ends because the manager between caller and leader stops.
 const STOPPING: &str = "this manager is stopping";
 
 impl GateLayer {
-    /// Answers a call with a single message, or forwards it. If the leader cannot be reached, the call goes to the next one. A write that may
-    /// have reached a leader is not repeated, because it may have taken effect.
-    pub(super) async fn until_answered<S>(
+    /// Serves a call with a single message, or forwards it. If the leader cannot be reached, the
+    /// call goes to the next one. A write that may have reached a leader is not repeated, because
+    /// it may have taken effect.
+    pub(super) async fn unary<S>(
         &self,
         inner: S,
         route: Route,
         request: http::Request<Bytes>,
-    ) -> Answer
+    ) -> Outcome
     where
         S: Service<http::Request<Body>, Response = http::Response<Body>, Error = Infallible>
             + Clone,
     {
-        let give_up = Instant::now() + ANSWER_PATIENCE;
+        let give_up = Instant::now() + FORWARD_TIMEOUT;
         let mut failures = 0;
         loop {
-            let mut try_this = request.clone().map(|body| Body::new(Full::new(body)));
+            let mut attempt = request.clone().map(|body| Body::new(Full::new(body)));
             let left = give_up.saturating_duration_since(Instant::now());
-            let patience = left.min(LEADER_PATIENCE);
-            let (leader, sent) = match self.decide(route, &mut try_this, patience).await {
-                Ok(Way::Here) => (None, Ok(inner.clone().oneshot(try_this).await?)),
-                Ok(Way::Leader(channel, leader)) => {
-                    let sent = self.send(channel, &leader, try_this).await;
+            let timeout = left.min(LEADER_PATIENCE);
+            let (leader, sent) = match self.decide(route, &mut attempt, timeout).await {
+                Ok(Target::Here) => (None, Ok(inner.clone().oneshot(attempt).await?)),
+                Ok(Target::Leader(channel, leader)) => {
+                    let sent = self.send(channel, &leader, attempt).await;
                     (Some(leader), sent)
                 }
                 Err(refusal) => return Ok(refuse(refusal).into_http()),
             };
             let is_late = Instant::now() >= give_up;
-            let news_by = match sent {
-                Ok(answer) => {
-                    if is_late || !answer.headers().contains_key(NOT_LEADER) {
-                        return Ok(answer);
+            let retry_at = match sent {
+                Ok(response) => {
+                    if is_late || !response.headers().contains_key(NOT_LEADER) {
+                        return Ok(response);
                     }
-                    give_up.min(Instant::now() + NEWS_PATIENCE)
+                    give_up.min(Instant::now() + LEADER_CHANGE_TIMEOUT)
                 }
                 Err(error) => {
                     failures += 1;
@@ -82,54 +84,57 @@ impl GateLayer {
                     give_up
                 }
             };
-            self.await_other_leader(leader.as_ref(), news_by).await;
+            self.await_other_leader(leader.as_ref(), retry_at).await;
         }
     }
 
-    /// Forwards a call. Stops waiting for the answer when the leader is replaced.
+    /// Forwards a call. Stops waiting for the response when the leader is replaced.
     async fn send(
         &self,
         channel: Channel,
         leader: &Member,
         request: http::Request<Body>,
-    ) -> Result<http::Response<Body>, Unanswered> {
+    ) -> Result<http::Response<Body>, ForwardError> {
         tokio::select! {
             sent = channel.oneshot(request) => Ok(sent?),
-            () = self.silenced(leader) => Err(Unanswered::Replaced),
+            () = self.abandoned(leader) => Err(ForwardError::Replaced),
         }
     }
 
-    /// Waits until another manager leads than `asked` (`None` for this manager), but not longer than a while.
-    async fn await_other_leader(&self, asked: Option<&Member>, until: Instant) {
+    /// Waits until another manager leads than `tried` (`None` for this manager), at most until
+    /// `until`.
+    async fn await_other_leader(&self, tried: Option<&Member>, until: Instant) {
         *self.leader.lock().unwrap_or_else(PoisonError::into_inner) = None;
         let Ok(running) = self.manager.running() else {
             return;
         };
         let change = async {
-            match (asked, running.raft.leadership()) {
+            match (tried, running.raft.leadership()) {
                 (Some(leader), _) => running.raft.until_replaced(leader).await,
                 (None, Leadership::Here { term }) => running.raft.until_deposed(term).await,
                 (None, Leadership::Elsewhere(_) | Leadership::Nobody) => {}
             }
         };
         if tokio::time::timeout_at(until, change).await.is_err() {
-            tracing::debug!(?asked, "nobody else leads yet");
+            tracing::debug!(?tried, "no other leader yet");
         }
     }
 
-    /// Returns when `leader` was replaced and has had time to send a last answer. A partitioned or frozen leader would never send one.
+    /// Returns when `leader` was replaced and has had time to send a last response. A partitioned
+    /// or frozen leader would never send one.
     fn replaced(&self, leader: &Member) -> impl Future<Output = ()> + Send + use<> {
         let (running, leader) = (self.manager.running(), leader.clone());
         async move {
             if let Ok(running) = running {
                 running.raft.until_replaced(&leader).await;
-                tokio::time::sleep(LAST_WORDS).await;
+                tokio::time::sleep(REPLACED_GRACE).await;
             }
         }
     }
 
-    /// Returns when no answer of `leader` is to be expected any more. A leader that handed over answers everything it has received.
-    async fn silenced(&self, leader: &Member) {
+    /// Returns when no response of `leader` is to be expected any more. A leader that handed over
+    /// responds to everything it has received.
+    async fn abandoned(&self, leader: &Member) {
         self.replaced(leader).await;
         let running = self.manager.running();
         if running.is_ok_and(|running| running.raft.is_retiring(leader)) {
@@ -137,8 +142,9 @@ impl GateLayer {
         }
     }
 
-    /// Returns when a stream that `leader` answers has to end: the leader was replaced, or this manager stops.
-    fn cut(&self, leader: &Member) -> impl Future<Output = &'static str> + Send + use<> {
+    /// Returns when a stream that `leader` serves has to end: the leader was replaced, or this
+    /// manager stops.
+    fn aborted(&self, leader: &Member) -> impl Future<Output = &'static str> + Send + use<> {
         let (replaced, running) = (self.replaced(leader), self.manager.running());
         async move {
             let Ok(running) = running else {
@@ -152,23 +158,23 @@ impl GateLayer {
     }
 
     /// Forwards a stream. It ends when the leader is replaced, so that no session stays with a partitioned leader.
-    pub(super) async fn passed_on(
+    pub(super) async fn forward_stream(
         &self,
         channel: Channel,
         leader: Member,
         request: http::Request<Body>,
     ) -> http::Response<Body> {
-        let cut = self.cut(&leader);
-        tokio::pin!(cut);
-        let answer = tokio::select! {
-            answer = channel.oneshot(request) => answer,
-            why = &mut cut => return Status::unavailable(why).into_http(),
+        let aborted = self.aborted(&leader);
+        tokio::pin!(aborted);
+        let response = tokio::select! {
+            response = channel.oneshot(request) => response,
+            why = &mut aborted => return Status::unavailable(why).into_http(),
         };
-        match answer {
+        match response {
             Ok(response) => response.map(|body| {
-                let until = UntilCut {
+                let until = UntilAborted {
                     body,
-                    cut: Box::pin(self.cut(&leader)),
+                    aborted: Box::pin(self.aborted(&leader)),
                 };
                 Body::new(until)
             }),
@@ -177,13 +183,14 @@ impl GateLayer {
     }
 }
 
-/// The body of a streamed answer. It ends with an error when the leader that sends it is replaced or this manager stops.
-struct UntilCut {
+/// The body of a streamed response. It ends with an error when the leader that sends it is replaced
+/// or this manager stops.
+struct UntilAborted {
     body: Body,
-    cut: Pin<Box<dyn Future<Output = &'static str> + Send>>,
+    aborted: Pin<Box<dyn Future<Output = &'static str> + Send>>,
 }
 
-impl http_body::Body for UntilCut {
+impl http_body::Body for UntilAborted {
     type Data = Bytes;
     type Error = Status;
 
@@ -194,7 +201,7 @@ impl http_body::Body for UntilCut {
         if let Poll::Ready(frame) = Pin::new(&mut self.body).poll_frame(cx) {
             return Poll::Ready(frame);
         }
-        match self.cut.as_mut().poll(cx) {
+        match self.aborted.as_mut().poll(cx) {
             Poll::Ready(why) => Poll::Ready(Some(Err(Status::unavailable(why)))),
             Poll::Pending => Poll::Pending,
         }
@@ -209,21 +216,21 @@ impl http_body::Body for UntilCut {
     }
 }
 
-/// Why a forwarded call has no answer.
+/// Why a forwarded call has no response.
 #[derive(Debug, thiserror::Error)]
-enum Unanswered {
+enum ForwardError {
     #[error(transparent)]
     Connection(#[from] tonic::transport::Error),
     #[error("{REPLACED}")]
     Replaced,
 }
 
-impl Unanswered {
+impl ForwardError {
     /// The refusal for the caller; `None` if the call can be repeated. A write that may have taken effect cannot.
     fn refusal(&self, is_read: bool, is_last: bool) -> Option<Status> {
         if !self.was_not_sent() && !is_read {
             return Some(Status::unavailable(format!(
-                "the connection to the leader broke, look whether the request took effect: {self}"
+                "the connection to the leader broke; check whether the request took effect: {self}"
             )));
         }
         tracing::debug!(error = %self, "the leader was not reached");

@@ -1,4 +1,5 @@
-//! The table of gRPC paths: who may call each, which manager answers it, and how large its message may be.
+//! The table of gRPC paths: who may call each, which manager serves it, and how large its message
+//! may be.
 
 use swarm_core::{
     ca::{Method, may_call},
@@ -6,7 +7,7 @@ use swarm_core::{
 };
 use swarm_proto::MAX_MESSAGE_BYTES;
 
-use crate::api::caller::{Caller, Who};
+use crate::api::caller::{Caller, Principal};
 
 /// Largest message of most calls.
 const MAX_SMALL_BYTES: usize = 64 * 1024;
@@ -18,7 +19,7 @@ const FRAME_BYTES: usize = 5;
 pub(super) struct Route {
     /// The group of calls that it belongs to; `None` if only the local agent may call it.
     pub(super) method: Option<Method>,
-    /// Whether the leader answers it.
+    /// Whether the leader serves it.
     pub(super) leader: bool,
     /// Whether the caller sends a stream of messages.
     pub(super) streams: bool,
@@ -26,11 +27,11 @@ pub(super) struct Route {
 
 impl Route {
     /// Largest message that is accepted from a caller. Only specifications, Raft messages and messages of the local agent are large.
-    pub(super) fn largest(self, caller: &Who) -> usize {
+    pub(super) fn max_message_bytes(self, caller: &Principal) -> usize {
         let large = match self.method {
             Some(Method::Control) => true,
             Some(Method::Raft) => !self.leader,
-            Some(_) | None => *caller == Who::Local,
+            Some(_) | None => *caller == Principal::Local,
         };
         FRAME_BYTES
             + if large {
@@ -41,11 +42,12 @@ impl Route {
     }
 }
 
-/// Looks a path up. The router answers unknown ones with "unimplemented".
+/// Looks a path up. The router responds to unknown ones with "unimplemented".
 pub(super) fn route(path: &str) -> Option<Route> {
     let (service, name) = path.strip_prefix("/swarm.v1.")?.split_once('/')?;
     let (method, leader) = match (service, name) {
-        // Every manager tells its own host's agent what it has applied. It could not refuse a manager that was removed meanwhile.
+        // Every manager reports to its own host's agent what it has applied. It could not refuse a
+        // manager that was removed meanwhile.
         ("Local", _) | ("Control", "Watch") => (None, false),
         ("Control", _) | ("Agents", "Call") => (Some(Method::Control), true),
         ("Dispatcher" | "Agents", _) => (Some(Method::DispatcherSession), true),
@@ -82,18 +84,20 @@ pub(super) fn is_read(path: &str) -> bool {
 /// Refuses calls that the caller's role does not allow.
 pub(super) fn admit(caller: &Caller, route: Route) -> Result<(), ControlError> {
     let allowed = match route.method {
-        None => caller.who == Who::Local,
+        None => caller.principal == Principal::Local,
         Some(method) => may_call(caller.role(), method),
     };
     if allowed {
         return Ok(());
     }
-    Err(match caller.who {
-        Who::Anonymous => ControlError::new(
+    Err(match caller.principal {
+        Principal::Anonymous => ControlError::new(
             Code::Unauthenticated,
             "this call needs the certificate of a node",
         ),
-        Who::Local | Who::Node { .. } => denied("the role of the caller does not allow this call"),
+        Principal::Local | Principal::Node { .. } => {
+            denied("the role of the caller does not allow this call")
+        }
     })
 }
 
@@ -107,9 +111,9 @@ mod tests {
 
     use super::*;
 
-    fn outcome(who: Who, path: &str) -> Result<(), Code> {
+    fn outcome(principal: Principal, path: &str) -> Result<(), Code> {
         let caller = Caller {
-            who,
+            principal,
             addr: None,
             via: None,
         };
@@ -119,12 +123,12 @@ mod tests {
 
     #[test]
     fn every_service_admits_only_its_callers() {
-        let node = |role| Who::Node {
+        let node = |role| Principal::Node {
             id: NodeId::default(),
             role,
         };
         let rows = [
-            // path, nobody, worker, manager, local
+            // path, anonymous, worker, manager, local
             ("/swarm.v1.Ca/GetRootCertificate", true, true, true, true),
             ("/swarm.v1.Ca/IssueNodeCertificate", true, true, true, true),
             ("/swarm.v1.Ca/RenewNodeCertificate", false, true, true, true),
@@ -141,16 +145,16 @@ mod tests {
             ("/swarm.v1.Local/Init", false, false, false, true),
             ("/swarm.v1.Local/Restore", false, false, false, true),
         ];
-        for (path, nobody, worker, manager, local) in rows {
+        for (path, anonymous, worker, manager, local) in rows {
             let seen = [
-                outcome(Who::Anonymous, path).is_ok(),
+                outcome(Principal::Anonymous, path).is_ok(),
                 outcome(node(Role::Worker), path).is_ok(),
                 outcome(node(Role::Manager), path).is_ok(),
-                outcome(Who::Local, path).is_ok(),
+                outcome(Principal::Local, path).is_ok(),
             ];
-            assert_eq!(seen, [nobody, worker, manager, local], "{path}");
+            assert_eq!(seen, [anonymous, worker, manager, local], "{path}");
         }
-        let refusal = outcome(Who::Anonymous, "/swarm.v1.Control/GetCluster");
+        let refusal = outcome(Principal::Anonymous, "/swarm.v1.Control/GetCluster");
         assert_eq!(refusal, Err(Code::Unauthenticated));
     }
 }
