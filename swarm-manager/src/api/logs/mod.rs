@@ -1,6 +1,7 @@
 //! The logs service. The leader sends the agents a subscription, and merges what they send. It
 //! stores nothing; a slow reader slows the agents down.
 
+mod gaps;
 mod progress;
 
 use std::{
@@ -14,14 +15,14 @@ use futures::Stream;
 use swarm_core::{
     control::{Code, ControlError},
     id::{NodeId, Random as _},
-    model::{NodeState, Task},
-    output::{LogQuery, LogSource},
+    model::Task,
+    output::LogQuery,
     store::Store,
     time::Timestamp,
 };
 use swarm_proto::{
     Wire,
-    client::logs::{LogBatch, LogMessage, LogPublication, LogSelector, LogSubscription},
+    client::logs::{LogBatch, LogPublication, LogSelector, LogSubscription},
     convert::required,
     wire::{self, logs_server::Logs},
 };
@@ -47,9 +48,6 @@ const READER_QUEUE: usize = 16;
 const AGENT_QUEUE: usize = 256;
 /// How long an agent may take to send its first output.
 const FIRST_OUTPUT_TIMEOUT: Duration = Duration::from_secs(5);
-/// How often a log that is followed is checked for nodes that are down.
-const GAP_CHECK_PERIOD: Duration = Duration::from_secs(1);
-
 /// The requests of this leader and the agents that listen. Cheap to clone.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Broker {
@@ -240,7 +238,7 @@ impl Logs for LogsApi {
                 send_warning(&reader, warning).await;
             }
             tokio::select! {
-                () = report_gaps(&running, followed, &reader) => broker.end(&id),
+                () = gaps::report_gaps(&running, followed, &reader) => broker.end(&id),
                 () = watch_request(&broker, &id, &reader) => {}
                 () = over.cancelled() => {}
                 () = deposed(&running) => broker.end(&id),
@@ -409,64 +407,6 @@ async fn watch_request(
     }
     reader.closed().await;
     broker.end(id);
-}
-
-/// Reports the nodes of a followed log that are down, once for each outage, until the reader has
-/// gone. Docker's clients stop reading at an error, and take only lines of tasks. So this is a line
-/// on the standard error of the node's newest task.
-async fn report_gaps(
-    running: &Running,
-    followed: Option<LogSelector>,
-    reader: &mpsc::Sender<Result<wire::LogBatch, Status>>,
-) {
-    let Some(selector) = followed else {
-        return reader.closed().await;
-    };
-    let mut reported = BTreeSet::new();
-    loop {
-        let batch = LogBatch {
-            messages: new_gaps(&running.raft.store().read(), &selector, &mut reported),
-            warning: None,
-        };
-        if !batch.messages.is_empty() && reader.send(Ok(batch.to_wire())).await.is_err() {
-            return;
-        }
-        tokio::time::sleep(GAP_CHECK_PERIOD).await;
-    }
-}
-
-/// A line for each node with selected tasks that is down and not among the `reported` ones.
-fn new_gaps(
-    store: &Store,
-    selector: &LogSelector,
-    reported: &mut BTreeSet<NodeId>,
-) -> Vec<LogMessage> {
-    let is_down = |node: &NodeId| {
-        let node = store.node(node);
-        node.is_some_and(|node| node.status.state == NodeState::Down)
-    };
-    reported.retain(is_down);
-    let mut tasks: Vec<&Task> = tasks_of(store, selector)
-        .filter(|task| is_down(&task.node))
-        .collect();
-    tasks.sort_by_key(|task| std::cmp::Reverse(task.meta.created_at));
-    tasks.retain(|task| reported.insert(task.node.clone()));
-    let line = |task: &Task| {
-        let node = task.node.clone();
-        let text = format!(
-            "warning: incomplete log stream. node {node} is down, and the output of its tasks is missing\n"
-        );
-        LogMessage {
-            service: task.service.clone(),
-            task: task.id.clone(),
-            node,
-            timestamp: now(),
-            stream: LogSource::Stderr,
-            data: text.into_bytes(),
-            attributes: BTreeMap::new(),
-        }
-    };
-    tasks.into_iter().map(line).collect()
 }
 
 async fn send_warning(reader: &mpsc::Sender<Result<wire::LogBatch, Status>>, warning: String) {
