@@ -110,7 +110,7 @@ mod tests {
             format!("{node:?}"),
             format!("{create:?}"),
             format!("{assigned:?}"),
-            format!("{told:?}"),
+            format!("{sent:?}"),
         ] {
             assert!(!text.contains("geheim"), "{text}");
             assert!(!text.contains(of_bytes.trim_matches(['[', ']'])), "{text}");

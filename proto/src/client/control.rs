@@ -104,9 +104,9 @@ impl ControlClient {
     /// Gets the key that unlocks managers after a restart. `None` if managers are not locked.
     pub async fn unlock_key(&self) -> Result<Option<SecretKey>, ControlError> {
         let mut rpc = self.rpc();
-        let mut answer = within(CALL_TIMEOUT, rpc.get_unlock_key(wire::Empty {})).await?;
-        let key = SecretKey::from_slice(&answer.unlock_key);
-        answer.unlock_key.zeroize();
+        let mut response = within(CALL_TIMEOUT, rpc.get_unlock_key(wire::Empty {})).await?;
+        let key = SecretKey::from_slice(&response.unlock_key);
+        response.unlock_key.zeroize();
         Ok(key)
     }
 
