@@ -207,7 +207,7 @@ mod tests {
         for text in [&exposed, &again] {
             assert!(NodeKeys::was_exposed(text));
             assert_eq!(two.open(text).unwrap(), PEM);
-            let unmarked = text.reaad(EXPOSED, "");
+            let unmarked = text.replace(EXPOSED, "");
             assert_eq!(two.open(&unmarked), Err(SealedKeyError::Damaged));
         }
         let rewrapped = two.seal_over(PEM, &fresh).unwrap();

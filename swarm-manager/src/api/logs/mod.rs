@@ -39,7 +39,7 @@ use super::{
 };
 use crate::{
     clock::{SystemRandom, now},
-    daemon::{Manager, Running},
+    daemon::Manager,
 };
 
 /// Number of batches that may wait for a slow reader.
