@@ -25,3 +25,23 @@ fn text(rows: &[DropReport]) -> String {
     };
     rows.iter().map(paragraph).collect()
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_reason_is_a_paragraph_with_its_last_packet_and_advice() {
+        let row = DropReport {
+            packets: 7,
+            description: "no route".to_owned(),
+            advice: "Add one.".to_owned(),
+            ..DropReport::default()
+        };
+        let paragraph = format!(
+            "7 packets: no route\n  last: {}\n  Add one.\n",
+            row.last_packet()
+        );
+        assert_eq!(text(&[row.clone(), row]), paragraph.repeat(2));
+    }
+}
