@@ -88,7 +88,7 @@ pub enum ManagerEvent {
     /// The trusted roots or the expected issuer have changed.
     Trust(Trust),
     /// The leader has received a heartbeat.
-    HeartbeatAnswered,
+    HeartbeatAcked,
 }
 
 /// The roots that a node must trust, and the issuer that its certificate must have.
@@ -255,7 +255,7 @@ impl SessionReceiver {
                 Wire::from_wire(change.heartbeat_interval_ns)?,
             )),
             Kind::Trust(trust) => Some(ManagerEvent::Trust(Wire::from_wire(trust)?)),
-            Kind::HeartbeatAck(_) => Some(ManagerEvent::HeartbeatAnswered),
+            Kind::HeartbeatAck(_) => Some(ManagerEvent::HeartbeatAcked),
         })
     }
 }

@@ -74,18 +74,18 @@ pub enum WorkerCommand {
 
 /// The status of this node's sessions.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Sessions {
+pub struct SessionStatus {
     /// Sessions opened since the node was started. A manager opens one only after it is committed that the node is ready.
     pub opened: u64,
     /// Whether the last one is still open.
     pub open: bool,
     /// Why there is none; empty while one is open and before the first attempt.
-    pub trouble: String,
+    pub last_error: String,
 }
 
 /// What the session reports to the membership.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum WantedRole {
+pub enum DesiredRole {
     /// The operator wants the node to have this role.
     Role(Role),
     /// The node was removed from the swarm.
@@ -116,9 +116,9 @@ pub struct Session {
     /// them.
     pub trust: watch::Sender<Option<Trust>>,
     /// Takes changes of the node's role.
-    pub roles: mpsc::UnboundedSender<WantedRole>,
+    pub roles: mpsc::UnboundedSender<DesiredRole>,
     /// Takes the status of the sessions.
-    pub sessions: watch::Sender<Sessions>,
+    pub sessions: watch::Sender<SessionStatus>,
     /// Becomes true when the node leaves the swarm, or has shut down.
     pub stop: watch::Receiver<bool>,
 }
@@ -224,19 +224,19 @@ impl Session {
 
     /// Logs and records why there is no session with a manager.
     fn record_failure(&self, manager: SocketAddr, error: &ControlError) {
-        let trouble = format!("{manager}: {error}");
+        let last_error = format!("{manager}: {error}");
         // An outage would otherwise fill the journal with a line a second.
-        if self.sessions.borrow().trouble == trouble {
+        if self.sessions.borrow().last_error == last_error {
             debug!(%manager, %error, "no session");
         } else {
             warn!(%manager, %error, "no session");
         }
         self.sessions.send_modify(|sessions| {
             if !sessions.open {
-                sessions.trouble = trouble;
+                sessions.last_error = last_error;
             }
         });
-        if is_removal(error) && self.roles.send(WantedRole::Removed).is_err() {
+        if is_removal(error) && self.roles.send(DesiredRole::Removed).is_err() {
             warn!("cannot report the node's removal: the membership has ended");
         }
     }
@@ -280,7 +280,7 @@ impl Session {
         self.sessions.send_modify(|sessions| {
             sessions.opened += 1;
             sessions.open = true;
-            sessions.trouble.clear();
+            sessions.last_error.clear();
         });
         let heartbeats = Heartbeats::new(welcome.heartbeat_interval, welcome.acks_heartbeats);
         tokio::select! {
@@ -355,7 +355,7 @@ impl Session {
         loop {
             match receiver.next().await {
                 Ok(Some(ManagerEvent::HeartbeatChanged(period))) => heartbeats.set_period(period),
-                Ok(Some(ManagerEvent::HeartbeatAnswered)) => heartbeats.acked(),
+                Ok(Some(ManagerEvent::HeartbeatAcked)) => heartbeats.acked(),
                 Ok(Some(event)) => self.deliver(event),
                 Ok(None) => return closed(),
                 Err(error) => return error,
@@ -386,12 +386,12 @@ impl Session {
                 }
             }
             // `receive` handles them.
-            ManagerEvent::HeartbeatChanged(_) | ManagerEvent::HeartbeatAnswered => {}
+            ManagerEvent::HeartbeatChanged(_) | ManagerEvent::HeartbeatAcked => {}
             ManagerEvent::Trust(trust) => {
                 self.trust.send_replace(Some(trust));
             }
             ManagerEvent::NodeChanged { role, .. } => {
-                if self.roles.send(WantedRole::Role(role)).is_err() {
+                if self.roles.send(DesiredRole::Role(role)).is_err() {
                     warn!("ignoring a role change: the membership has ended");
                 }
             }

@@ -12,7 +12,7 @@ use swarm_common::{
 };
 use swarm_core::agent_call::DropReport;
 
-use super::{Inspector, names::Directory, protocol};
+use super::{Inspector, names::Names, protocol};
 
 impl Inspector {
     /// A row for each reason, the most frequent first.
@@ -23,11 +23,7 @@ impl Inspector {
     }
 }
 
-fn rows(
-    drops: BTreeMap<DropReason, DropCount>,
-    names: &Directory,
-    now: Duration,
-) -> Vec<DropReport> {
+fn rows(drops: BTreeMap<DropReason, DropCount>, names: &Names, now: Duration) -> Vec<DropReport> {
     let rows = drops
         .into_iter()
         .map(|(reason, DropCount { packets, last })| {
@@ -166,7 +162,7 @@ mod tests {
             (DropReason::NoFlow, count(1)),
             (DropReason::NoRoute, count(7)),
         ]);
-        let rows = rows(drops, &Directory::default(), Duration::from_secs(12));
+        let rows = rows(drops, &Names::default(), Duration::from_secs(12));
         let counts: Vec<_> = rows.iter().map(|row| (&*row.reason, row.packets)).collect();
         assert_eq!(counts, [("NoRoute", 7), ("NoFlow", 1)]);
         assert_eq!(rows[0].description, "no route to the destination");

@@ -11,7 +11,7 @@ mod verify;
 use anyhow::Context as _;
 use swarm_agent_datapath::{DataPath, Observer};
 
-use self::names::Directory;
+use self::names::Names;
 pub(crate) use self::{flows::protocol, verify::verify};
 use crate::{config::Options, state::StateDir};
 
@@ -21,7 +21,7 @@ pub(crate) const NO_MAPS: &str = "is this host a member of a swarm?";
 /// The pinned maps of this host, and names for what is in them.
 pub(crate) struct Inspector {
     pub(crate) observer: Observer,
-    pub(crate) names: Directory,
+    pub(crate) names: Names,
 }
 
 impl Inspector {
@@ -29,7 +29,7 @@ impl Inspector {
         let observer = DataPath::attach_existing(&options.bpffs).context(NO_MAPS)?;
         // Without names, the reports still have addresses.
         let assigned = StateDir::at(&options.state_dir).assignments();
-        let names = Directory::of(&assigned.ok().flatten().unwrap_or_default());
+        let names = Names::of(&assigned.ok().flatten().unwrap_or_default());
         Ok(Self { observer, names })
     }
 }

@@ -29,13 +29,13 @@ pub(crate) type Counted = BTreeMap<(ServiceOn, u32), ServiceStats>;
 
 /// Names by VNI and address.
 #[derive(Debug, Default)]
-pub(crate) struct Directory {
+pub(crate) struct Names {
     services: BTreeMap<(u32, Addr), ServiceOn>,
     tasks: BTreeMap<(u32, Addr), String>,
     subnets: BTreeMap<String, Subnet>,
 }
 
-impl Directory {
+impl Names {
     pub(crate) fn of(assigned: &Assignments) -> Self {
         let networks = networks(assigned);
         let mut names = Self::default();
@@ -246,7 +246,7 @@ mod tests {
             names: vec!["web.1.bqqj5lk3tbps4j0y9m79vtsjg".to_owned()],
             ..EndpointInfo::default()
         };
-        let names = Directory::of(&Assignments::from([
+        let names = Names::of(&Assignments::from([
             (
                 AssignmentKey::Endpoint(network.id.clone(), endpoint.address),
                 Assignment::Endpoint(endpoint),

@@ -167,7 +167,7 @@ pub(crate) struct Remote {
     /// With a certificate.
     pub(crate) nodes: Incoming<TlsStream<TcpStream>>,
     /// Without.
-    pub(crate) strangers: Incoming<TlsStream<TcpStream>>,
+    pub(crate) anonymous: Incoming<TlsStream<TcpStream>>,
 }
 
 /// Accepts connections on the TCP port.
@@ -214,7 +214,7 @@ pub(crate) fn accept_remote(
     }));
     Ok(Remote {
         nodes: ReceiverStream::new(nodes),
-        strangers: ReceiverStream::new(anonymous),
+        anonymous: ReceiverStream::new(anonymous),
     })
 }
 

@@ -15,7 +15,7 @@ use crate::{
     cli::{PacketFilter, admin::request, output::put},
     config::Options,
     engine::admin,
-    inspect::{Inspector, names::Directory, protocol},
+    inspect::{Inspector, names::Names, protocol},
 };
 
 /// One side of the traced packets: the addresses of a task or service, or a single one. Empty
@@ -53,7 +53,7 @@ pub(super) fn run(options: &Options, filter: &PacketFilter, explain: bool) -> an
 }
 
 /// The addresses on both sides.
-pub(super) fn sides(names: &Directory, filter: &PacketFilter) -> anyhow::Result<[Side; 2]> {
+pub(super) fn sides(names: &Names, filter: &PacketFilter) -> anyhow::Result<[Side; 2]> {
     let of = |name: &Option<String>| {
         let name = name.as_deref();
         name.map_or(Ok(Side::new()), |name| side(names, name))
@@ -63,7 +63,7 @@ pub(super) fn sides(names: &Directory, filter: &PacketFilter) -> anyhow::Result<
 
 /// The filter for the programs. They match one address on each side; this process does the rest.
 pub(super) fn kernel_filter(
-    names: &Directory,
+    names: &Names,
     filter: &PacketFilter,
     wanted: u32,
 ) -> anyhow::Result<Traced> {
@@ -89,7 +89,7 @@ pub(super) fn kernel_filter(
     Ok(traced)
 }
 
-fn side(names: &Directory, name: &str) -> anyhow::Result<Side> {
+fn side(names: &Names, name: &str) -> anyhow::Result<Side> {
     if let Ok(address) = name.parse::<std::net::Ipv4Addr>() {
         return Ok(Side::from([Addr::from(address)]));
     }
@@ -109,7 +109,7 @@ fn covers(sides: &[Side; 2], packet: &FlowKey) -> bool {
     sides.iter().all(touches)
 }
 
-fn line(names: &Directory, step: &Step, since_ns: u64) -> String {
+fn line(names: &Names, step: &Step, since_ns: u64) -> String {
     let program = Program::from_index(step.program).map_or("?", Program::text);
     let verdict = Verdict::from_index(step.verdict).map_or("?", Verdict::text);
     let reason = match Verdict::from_index(step.verdict) {
@@ -133,7 +133,7 @@ fn line(names: &Directory, step: &Step, since_ns: u64) -> String {
 }
 
 /// The 5-tuple of a packet, with names.
-fn packet(names: &Directory, packet: &FlowKey) -> String {
+fn packet(names: &Names, packet: &FlowKey) -> String {
     let [from, to] = names.labels(packet);
     format!("{} {from} > {to}", protocol(packet.proto))
 }
@@ -165,7 +165,7 @@ mod tests {
             length: 60,
             ..Step::default()
         };
-        let line = line(&Directory::default(), &step, 1_234_567);
+        let line = line(&Names::default(), &step, 1_234_567);
         let expected = format!(": {}\n", DropReason::NoRoute.text());
         assert!(
             line.contains("1.234 ms tc_task_ingress") && line.ends_with(&expected),

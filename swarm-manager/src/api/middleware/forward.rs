@@ -17,7 +17,7 @@ use tonic::{Status, body::Body, transport::Channel};
 use tower::{Service, ServiceExt as _};
 
 use super::{
-    GateLayer, Outcome, Target,
+    MiddlewareLayer, Outcome, Target,
     routes::{Route, is_read},
 };
 use crate::{
@@ -39,7 +39,7 @@ const REPLACED: &str = "the leader was replaced before it responded";
 /// The text for a stream that ends because the manager between caller and leader stops.
 const STOPPING: &str = "this manager is stopping";
 
-impl GateLayer {
+impl MiddlewareLayer {
     /// Serves a call with a single message, or forwards it. If the leader cannot be reached, the
     /// call goes to the next one. A write that may have reached a leader is not repeated, because
     /// it may have taken effect.

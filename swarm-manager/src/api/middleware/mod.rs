@@ -46,13 +46,13 @@ const MAX_ANONYMOUS: usize = 128;
 
 /// Puts the middleware before a router.
 #[derive(Clone, Debug)]
-pub(crate) struct GateLayer {
+pub(crate) struct MiddlewareLayer {
     manager: Arc<Manager>,
     leader: Arc<Mutex<Option<(Member, Channel)>>>,
     anonymous: Arc<Quota>,
 }
 
-impl GateLayer {
+impl MiddlewareLayer {
     pub(crate) fn new(manager: Arc<Manager>) -> Self {
         Self {
             manager,
@@ -62,7 +62,7 @@ impl GateLayer {
     }
 }
 
-impl<S> Layer<S> for GateLayer {
+impl<S> Layer<S> for MiddlewareLayer {
     type Service = Middleware<S>;
 
     fn layer(&self, inner: S) -> Middleware<S> {
@@ -76,7 +76,7 @@ impl<S> Layer<S> for GateLayer {
 /// The middleware before a router.
 #[derive(Clone, Debug)]
 pub(crate) struct Middleware<S> {
-    layer: GateLayer,
+    layer: MiddlewareLayer,
     inner: S,
 }
 
@@ -154,7 +154,7 @@ async fn read_body(
     }
 }
 
-impl GateLayer {
+impl MiddlewareLayer {
     /// Limits the simultaneous calls of callers without a certificate, which could use up memory otherwise.
     fn take_slot(&self, request: &http::Request<Body>) -> Option<Slot> {
         match request.extensions().get::<Origin>() {
@@ -190,7 +190,7 @@ enum Target {
     Leader(Channel, Member),
 }
 
-impl GateLayer {
+impl MiddlewareLayer {
     /// Admits or refuses a call, and decides where it is served. Waits up to `timeout` for a
     /// leader.
     async fn decide(
