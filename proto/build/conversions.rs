@@ -11,17 +11,21 @@ use prost_types::{
 
 /// Core types outside `swarm_core::model`, by module. `message=Type` means that the core type has another name than the
 /// message.
-const ELSEWHERE: [(&str, &str); 6] = [
+const ELSEWHERE: [(&str, &str); 7] = [
+    (
+        "swarm_core::agent_call",
+        "AgentRequest ReplyItem CallFailure Connection ConnectionState ServiceTraffic DropReport Verification MapDifference",
+    ),
     (
         "swarm_core::dispatch",
         "Assignment AssignmentKey EndpointInfo ServiceInfo Peer FileInfo",
     ),
     (
-        "crate::session",
+        "crate::client::session",
         "AgentMessage=AgentEvent Hello Welcome ManagerInfo Trust",
     ),
     (
-        "crate::logs",
+        "crate::client::logs",
         "LogSelector LogMessage LogBatch LogSubscription LogPublication",
     ),
     (
@@ -34,7 +38,7 @@ const ELSEWHERE: [(&str, &str); 6] = [
     ),
     (
         "crate::client",
-        "InitRequest InitReply=Initialized ManagerState Phase NodeCertificate ServiceStatus=ServiceCounts Notice",
+        "InitRequest InitReply=Initialized ManagerState Phase NodeCertificate ServiceStatus=ServiceCounts ClusterEvent",
     ),
 ];
 

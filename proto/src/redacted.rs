@@ -92,7 +92,7 @@ mod tests {
             data: bytes(),
             ..wire::FileInfo::default()
         };
-        let told = wire::ManagerMessage {
+        let sent = wire::ManagerMessage {
             kind: Some(wire::manager_message::Kind::Assignments(
                 wire::AssignmentsPart {
                     upserts: vec![bytes().into()],
@@ -110,7 +110,7 @@ mod tests {
             format!("{node:?}"),
             format!("{create:?}"),
             format!("{assigned:?}"),
-            format!("{told:?}"),
+            format!("{sent:?}"),
         ] {
             assert!(!text.contains("geheim"), "{text}");
             assert!(!text.contains(of_bytes.trim_matches(['[', ']'])), "{text}");

@@ -13,7 +13,7 @@
 //! | layer | modules |
 //! |---|---|
 //! | leader's loop, agent | `leader`, `worker`, `datapath`, `network_encryption`, `host_check` |
-//! | requests and sessions | `control`, `dispatch` |
+//! | requests and sessions | `control`, `dispatch`, `agent_call` |
 //! | controllers | `orchestrator`, `scheduler`, `allocator`, `ca`, `log_compaction` |
 //! | rules of specs | `feature_level`, `constraint`, `labels`, `logs`, `spec_templates` |
 //! | helpers | `template`, `limits`, `network_options`, `image_reference`, `byte_size`, `error` |
@@ -25,6 +25,7 @@ extern crate alloc;
 #[cfg(test)]
 extern crate std;
 
+pub mod agent_call;
 pub mod allocator;
 pub mod autolock;
 pub mod byte_size;

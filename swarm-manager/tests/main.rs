@@ -8,6 +8,7 @@
     reason = "tests and their helpers"
 )]
 
+mod agent_calls;
 mod autolock;
 mod backup;
 mod certificates;

@@ -3,6 +3,7 @@ use std::fmt::Debug;
 use prost::Message;
 use serde::de::DeserializeOwned;
 use swarm_core::{
+    agent_call::{AgentRequest, CallFailure, ReplyItem},
     autolock::ManagerLock,
     dispatch::{Assignment, AssignmentKey},
     id::NodeId,
@@ -14,12 +15,9 @@ use swarm_core::{
 use swarm_samples::distinct_samples;
 
 use super::*;
-use crate::{
-    client::{
-        AgentEvent, InitRequest, Initialized, LogBatch, LogSubscription, ManagerInfo, ManagerState,
-        NodeCertificate, Notice, ServiceCounts, Trust, Welcome,
-    },
-    logs::LogPublication,
+use crate::client::{
+    AgentEvent, ClusterEvent, InitRequest, Initialized, LogBatch, LogSubscription, ManagerInfo,
+    ManagerState, NodeCertificate, ServiceCounts, Trust, Welcome, logs::LogPublication,
 };
 
 /// Converts a core value to a message, encodes it, and converts it back.
@@ -56,12 +54,15 @@ fn every_value_is_received_as_it_was_sent() {
     survives::<LogSubscription>();
     survives::<LogBatch>();
     survives::<LogPublication>();
+    survives::<AgentRequest>();
+    survives::<ReplyItem>();
+    survives::<CallFailure>();
     survives::<InitRequest>();
     survives::<Initialized>();
     survives::<ManagerState>();
     survives::<NodeCertificate>();
     survives::<ServiceCounts>();
-    survives::<Notice>();
+    survives::<ClusterEvent>();
 }
 
 #[test]

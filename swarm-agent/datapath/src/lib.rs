@@ -49,5 +49,5 @@ pub use maps::pressure::MapPressure;
 pub use maps::store::MapStore;
 pub use programs::links::AttachMode;
 pub use reconcile::Reconciler;
-pub use reconcile::report::{ApplyReport, Difference, VerifyReport};
+pub use reconcile::report::{ApplyReport, Difference, DifferenceKind, VerifyReport};
 pub use swarm_core::datapath::DesiredMaps;

@@ -11,8 +11,8 @@ use std::{
 
 use anyhow::ensure;
 use containerd_client::services::v1::version_client::VersionClient;
-use swarm_agent_datapath::{IngressHook, has_large_receive_offload, probe, xdp_nics};
-use swarm_agent_net::{Netlink, netlink::link::Link, sandbox::is_overlay_interface, vxlan};
+use swarm_agent_datapath::{IngressHook, cards, has_large_receive_offload, probe};
+use swarm_agent_net::{Netlink, netlink::link::Link, sandbox::is_of_overlay, vxlan};
 use swarm_core::{
     dispatch::Assignment,
     host_check::{Finding, Host, Interface, Verdict, findings},
@@ -22,7 +22,7 @@ use tabwriter::TabWriter;
 use tokio::time::timeout;
 
 use crate::{
-    cli::datapath::put,
+    cli::output::put,
     config::Options,
     host::interfaces,
     state::{NodeState, StateDir},
@@ -30,7 +30,7 @@ use crate::{
 
 /// Where managers listen unless `--listen-addr` says otherwise.
 const MANAGER_PORT: u16 = 2377;
-/// How long containerd may take to say its version.
+/// How long containerd may take to report its version.
 const CONTAINERD_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Prints the table. Fails if the host cannot be a node.
@@ -71,9 +71,7 @@ async fn gather(options: &Options) -> anyhow::Result<Host> {
     let state = StateDir::at(&options.state_dir);
     let node = state.node().ok().flatten();
     let underlay = underlay(&netlink, node.as_ref()).await?;
-    let own = links
-        .iter()
-        .filter(|link| !is_overlay_interface(&link.name));
+    let own = links.iter().filter(|link| !is_of_overlay(&link.name));
     let kernel = probe(&options.bpffs);
     Ok(Host {
         kernel: match kernel.require() {
@@ -113,9 +111,7 @@ fn interface(link: &Link) -> Interface {
         name: link.name.clone(),
         mtu: link.mtu,
         large_receive_offload: has_large_receive_offload(&link.name),
-        gains_by_xdp: xdp_nics(IngressHook::Auto)
-            .iter()
-            .any(|it| it.0 == link.name),
+        gains_by_xdp: cards(IngressHook::Auto).iter().any(|it| it.0 == link.name),
     }
 }
 
@@ -134,16 +130,16 @@ fn controllers() -> Vec<String> {
 }
 
 async fn containerd_version(options: &Options) -> Result<String, String> {
-    let asked = async {
+    let request = async {
         let channel = containerd_client::connect(&options.containerd).await.ok()?;
         let reply = VersionClient::new(channel).version(()).await.ok()?;
         Some(reply.into_inner().version)
     };
-    let version = timeout(CONTAINERD_TIMEOUT, asked).await.ok().flatten();
+    let version = timeout(CONTAINERD_TIMEOUT, request).await.ok().flatten();
     version.ok_or_else(|| format!("no reply on {}", options.containerd.display()))
 }
 
-/// The node's ports, and whether something else than the node has each.
+/// The node's ports, and whether another process has bound each.
 fn ports(options: &Options, node: Option<&NodeState>, links: &[Link]) -> Vec<(HeldPort, bool)> {
     let data_path = node.map_or(DEFAULT_DATA_PATH_PORT, |node| node.data_path_port);
     let is_up = |name| {
@@ -156,12 +152,7 @@ fn ports(options: &Options, node: Option<&NodeState>, links: &[Link]) -> Vec<(He
         let is_taken = !is_ours && interfaces::check_port(port).is_err();
         (HeldPort { port, protocol }, is_taken)
     };
-    let encrypted = |offset| {
-        udp(
-            data_path.saturating_add(offset),
-            is_up(vxlan::WIREGUARD_PREFIX),
-        )
-    };
+    let encrypted = |offset| udp(data_path.saturating_add(offset), is_up(vxlan::SECURE_NAME));
     let (port, protocol) = (
         node.map_or(MANAGER_PORT, |it| it.listen_addr.port()),
         Protocol::Tcp,
@@ -187,7 +178,7 @@ fn routes(table: &str) -> Vec<(Subnet, String)> {
             address: number(*words.get(1)?)?.to_ne_bytes().into(),
             prefix_len: number(*words.get(7)?)?.count_ones().try_into().ok()?,
         };
-        (!is_overlay_interface(words[0])).then(|| (subnet, words[0].to_owned()))
+        (!is_of_overlay(words[0])).then(|| (subnet, words[0].to_owned()))
     };
     table.lines().filter_map(route).collect()
 }

@@ -1,4 +1,4 @@
-//! Passes the Engine API's questions about the cluster on to this host's manager.
+//! Forwards the Engine API's requests about the cluster to this host's manager.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -17,6 +17,7 @@ use swarm_api::{
     system::events::Event,
 };
 use swarm_core::{
+    agent_call::{AgentRequest, CallFailure, Reply},
     autolock::SecretKey,
     ca::join_token,
     control::{Code, ControlError, Preview},
@@ -27,10 +28,11 @@ use swarm_core::{
     },
 };
 use swarm_proto::{
-    client::{self, LogMessage, LogReader},
+    client::{self, AgentsClient, LogMessage, LogReader},
     tls::{TlsError, root_issuer},
 };
 
+use super::legacy_reports;
 use crate::cluster::membership::Member;
 
 /// The cluster behind this host's manager.
@@ -193,14 +195,14 @@ impl ControlPlane for Cluster {
     }
 
     async fn events(&self, tasks: bool) -> Result<BoxStream<'static, Event>, ControlError> {
-        let notices = self.member.control().watch(tasks).await?;
-        let events = notices.map(|notice| Event {
-            kind: notice.kind,
-            action: notice.action,
-            id: notice.id,
-            attributes: notice.attributes,
+        let changes = self.member.control().watch(tasks).await?;
+        let events = changes.map(|change| Event {
+            kind: change.kind,
+            action: change.action,
+            id: change.id,
+            attributes: change.attributes,
             swarm: true,
-            at: notice.at,
+            at: change.at,
         });
         Ok(events.boxed())
     }
@@ -247,18 +249,20 @@ impl ControlPlane for Cluster {
                 tasks: vec![task],
                 ..client::LogSelector::default()
             },
-            LogSelector::Connections(connections_of) => client::LogSelector {
-                connections_of,
-                ..client::LogSelector::default()
-            },
-            LogSelector::Services(services_of) => client::LogSelector {
-                services_of,
-                ..client::LogSelector::default()
-            },
         };
         Ok(lines(
             self.member.logs().subscribe(&selector, &query).await?,
         ))
+    }
+
+    async fn call_agent(&self, node: &NodeId, request: &AgentRequest) -> Reply {
+        let agents = AgentsClient::new(self.member.parts().options.manager_channel());
+        match agents.call(node, request).await {
+            Err(CallFailure::Unsupported) => {
+                legacy_reports::request(&self.member.logs(), node, request).await
+            }
+            reply => reply,
+        }
     }
 }
 

@@ -6,6 +6,7 @@ pub(crate) mod admin;
 mod cluster;
 mod containers;
 mod images;
+mod legacy_reports;
 mod local_host;
 mod metrics;
 mod networks;

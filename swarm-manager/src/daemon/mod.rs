@@ -39,8 +39,7 @@ use swarm_manager_replica::{
 };
 use swarm_proto::{
     Wire as _,
-    client::{ManagerState, Phase},
-    session,
+    client::{ManagerState, Phase, session},
     tls::{CredentialsError, Identity, TlsError},
     wire,
 };
@@ -56,6 +55,7 @@ pub(crate) use self::{
 use crate::{
     daemon::{
         api::{
+            agents::Relay,
             listener::{Remote, accept_remote},
             logs::Broker,
         },
@@ -183,6 +183,7 @@ pub(crate) struct Running {
     pub(crate) drive: DriveHandle,
     pub(crate) identity: Arc<Identity>,
     pub(crate) logs: Broker,
+    pub(crate) agents: Relay,
     /// What the sessions of agents send.
     pub(crate) feed: Mutex<Feed<Bytes>>,
     pub(crate) stop: CancellationToken,
@@ -474,6 +475,7 @@ impl Manager {
             raft,
             identity,
             logs: Broker::default(),
+            agents: Relay::default(),
             feed: Mutex::new(Feed::new(session::encode)),
             stop: stop.clone(),
         });

@@ -12,9 +12,9 @@ mod cluster;
 mod dns;
 mod host;
 mod network;
+mod observability;
 mod service;
 mod stacks;
-mod watching;
 
 use swarm_testkit::lab::Host;
 

@@ -1,5 +1,5 @@
-//! The node's connections to the managers: its session, the renewal of its certificate, and the
-//! publisher of its tasks' logs.
+//! The node's connections to the managers: its session, the renewal of its certificate, the
+//! publisher of its tasks' logs, and the handler of the managers' calls.
 
 use std::sync::Arc;
 
@@ -10,9 +10,10 @@ use swarm_proto::client::Hello;
 use tokio::sync::{mpsc, watch};
 use tracing::error;
 
-use super::NodeError;
+use super::{NodeError, until};
 use crate::{
     cluster::{
+        agent_calls::CallHandler,
         certificates::{Certificates, Renewer},
         log_publisher::LogPublishing,
         node_key::NodeKey,
@@ -30,6 +31,7 @@ pub(super) struct Connection {
     pub(super) opened: watch::Sender<Option<Arc<Certificates>>>,
     pub(super) facts: HostFacts,
     pub(super) warnings: watch::Receiver<Vec<String>>,
+    pub(super) calls: CallHandler,
     pub(super) tunnel_keys: watch::Receiver<Vec<TunnelKey>>,
     pub(super) shutting_down: watch::Receiver<bool>,
     pub(super) state: NodeState,
@@ -70,6 +72,9 @@ impl Connection {
             options: self.options,
         };
         tokio::spawn(publishing.run(stop.clone()));
+        let managers = self.managers.subscribe();
+        let calls = self.calls.run(Arc::clone(identity), managers);
+        tokio::spawn(until(stop.clone(), calls));
         let (trust, desired) = watch::channel(None);
         let renewing = Renewer {
             certificates: Arc::clone(&certificates),

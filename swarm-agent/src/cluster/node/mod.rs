@@ -21,6 +21,7 @@ use self::connection::Connection;
 use crate::{
     cluster::{
         address_change,
+        agent_calls::CallHandler,
         certificates::{self, CertificateError, Certificates},
         context::Parts,
         manager_process::{ManagerCommand, Supervisor, SupervisorError},
@@ -149,6 +150,7 @@ impl Node {
             opened,
             facts: parts.facts.clone(),
             warnings: plane.warnings(),
+            calls: CallHandler::new(&parts.options, plane.clone()),
             tunnel_keys,
             shutting_down: shutting_down.subscribe(),
             state: state.clone(),

@@ -14,7 +14,7 @@ use std::{
     time::Duration,
 };
 
-use swarm_agent_datapath::DataPathConfig;
+use swarm_agent_datapath::{DataPathConfig, VerifyReport};
 use swarm_core::{
     datapath::{HostNetwork, LocalFacts, LocalInterface, Owner},
     dispatch::Assignments,
@@ -59,7 +59,7 @@ enum Change {
 enum Request {
     Load(Box<(DataPathConfig, LocalFacts)>, Reply),
     Change(Change, Reply),
-    Verify(oneshot::Sender<Result<String, DataPlaneError>>),
+    Verify(oneshot::Sender<Result<(VerifyReport, usize), DataPlaneError>>),
     Unload(Reply),
 }
 
@@ -158,8 +158,9 @@ impl DataPlane {
         self.change(Change::Network(network)).await
     }
 
-    /// Compares the kernel's maps with the plan and repairs them.
-    pub(crate) async fn verify(&self) -> Result<String, DataPlaneError> {
+    /// Compares the kernel's maps with the plan and repairs them. Also returns the number of
+    /// entries that were repaired since the programs were loaded.
+    pub(crate) async fn verify(&self) -> Result<(VerifyReport, usize), DataPlaneError> {
         self.call(Request::Verify).await
     }
 

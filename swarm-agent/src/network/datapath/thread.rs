@@ -221,12 +221,8 @@ impl Plane {
         Ok(report)
     }
 
-    fn verify(&mut self) -> Result<String, DataPlaneError> {
-        let report = self.compare()?;
-        let repaired = self.repaired;
-        Ok(format!(
-            "{report}\n{repaired} entries repaired since the agent has started\n"
-        ))
+    fn verify(&mut self) -> Result<(VerifyReport, usize), DataPlaneError> {
+        Ok((self.compare()?, self.repaired))
     }
 
     fn desired(&mut self) -> Option<DesiredMaps> {

@@ -1,5 +1,6 @@
-//! The control service: requests of users. Every call runs on the leader (see `gate`). Reads wait until everything is applied that was
-//! committed before them. Writes are decided by core and committed.
+//! The control service: requests of users. Every call runs on the leader (see `middleware`). Reads
+//! wait until everything is applied that was committed before them. Writes are decided by core and
+//! committed.
 
 use std::{pin::Pin, sync::Arc};
 
@@ -18,7 +19,7 @@ use swarm_core::{
 use swarm_manager_replica::{Applied, write};
 use swarm_proto::{
     Wire,
-    client::{Notice, ServiceCounts},
+    client::{ClusterEvent, ServiceCounts},
     convert::required,
     wire::{self, control_server::Control},
 };
@@ -28,7 +29,7 @@ use tonic::{Request, Response, Status};
 use super::{malformed, refuse};
 use crate::{
     backup,
-    ca::{root_change, supplied_root},
+    ca::{given_root, root_change},
     clock::{SystemRandom, now},
     daemon::{Manager, Running},
 };
@@ -49,12 +50,12 @@ impl ControlApi {
     /// Reads a state that contains every write acknowledged before the call.
     async fn read<T>(
         &self,
-        look: impl FnOnce(&Store, &Running) -> Result<T, ControlError>,
+        query: impl FnOnce(&Store, &Running) -> Result<T, ControlError>,
     ) -> Result<T, Status> {
         let running = self.manager.running().map_err(refuse)?;
         running.raft.linearize().await.map_err(refuse)?;
         let store = running.raft.store().read();
-        look(&store, &running).map_err(refuse)
+        query(&store, &running).map_err(refuse)
     }
 
     async fn list<T: Wire>(
@@ -105,7 +106,7 @@ impl Control for ControlApi {
     type ListFilesStream = Items<wire::StoredFile>;
     type ListTasksStream = Items<wire::Task>;
     type GetBackupStream = Items<wire::BackupPart>;
-    type WatchStream = Items<wire::Notice>;
+    type WatchStream = Items<wire::ClusterEvent>;
 
     async fn get_cluster(
         &self,
@@ -127,7 +128,7 @@ impl Control for ControlApi {
             unlock_key: request.rotate_manager_unlock_key,
         };
         let version = Version(request.version);
-        let given = supplied_root(&request.signing_ca_cert, &request.signing_ca_key, now())
+        let given = given_root(&request.signing_ca_cert, &request.signing_ca_key, now())
             .map_err(|error| ControlError::new(Code::InvalidArgument, error.to_string()))
             .map_err(refuse)?;
         self.write(|store, now| {
@@ -201,8 +202,8 @@ impl Control for ControlApi {
         let version = Version(request.version);
         let running = self.manager.running().map_err(refuse)?;
         self.write(|store, now| {
-            let silent = running.unreachable_managers(store);
-            control::update_node(store, &id, version, spec.clone(), &silent, now)
+            let unreachable = running.unreachable_managers(store);
+            control::update_node(store, &id, version, spec.clone(), &unreachable, now)
                 .map(|txn| ((), txn))
         })
         .await?;
@@ -436,7 +437,7 @@ impl Control for ControlApi {
                 let tasks = store.tasks_of_service(&service);
                 tasks.filter(matching).cloned().collect()
             };
-            let held = control::PortConflicts::find(store);
+            let held = control::HeldPorts::find(store);
             let now = now();
             let tasks = tasks.into_iter();
             let tasks = tasks.map(|task| control::shown_task(store, task, now));
@@ -454,7 +455,7 @@ impl Control for ControlApi {
             .read(|store, _| {
                 let task = control::find_task(store, &reference)?.clone();
                 let task = control::shown_task(store, task, now());
-                Ok(control::PortConflicts::find(store).shown_in(store, task))
+                Ok(control::HeldPorts::find(store).shown_in(store, task))
             })
             .await?;
         Ok(Response::new(task.to_wire()))
@@ -463,36 +464,37 @@ impl Control for ControlApi {
     async fn watch(
         &self,
         request: Request<wire::WatchRequest>,
-    ) -> Result<Response<Items<wire::Notice>>, Status> {
+    ) -> Result<Response<Items<wire::ClusterEvent>>, Status> {
         let tasks = request.into_inner().tasks;
         let running = self.manager.running().map_err(refuse)?;
         let applied = BroadcastStream::new(running.raft.store().changes());
-        let notices = applied.flat_map(move |applied| {
+        let stream = applied.flat_map(move |applied| {
             // A listener that is too slow misses some.
-            let notices = applied.map_or_else(|_| Vec::new(), |applied| notices(&applied, tasks));
-            futures::stream::iter(notices)
+            let events =
+                applied.map_or_else(|_| Vec::new(), |applied| cluster_events(&applied, tasks));
+            futures::stream::iter(events)
         });
         let stopped = running.stop.clone().cancelled_owned();
-        Ok(Response::new(Box::pin(notices.map(Ok).take_until(stopped))))
+        Ok(Response::new(Box::pin(stream.map(Ok).take_until(stopped))))
     }
 }
 
-/// What a transaction changed, as `docker events` tells it: only tasks, or everything else.
-fn notices(applied: &Applied, tasks: bool) -> Vec<wire::Notice> {
-    let told = applied.events.iter().filter_map(|event| {
+/// What a transaction changed, as `docker events` shows it: only tasks, or everything else.
+fn cluster_events(applied: &Applied, tasks: bool) -> Vec<wire::ClusterEvent> {
+    let events = applied.events.iter().filter_map(|event| {
         let event = Event::of_cluster(event, applied.at)?;
         (tasks == (event.kind == "task")).then(|| {
-            let notice = Notice {
+            let event = ClusterEvent {
                 kind: event.kind,
                 action: event.action,
                 id: event.id,
                 attributes: event.attributes,
                 at: event.at,
             };
-            notice.to_wire()
+            event.to_wire()
         })
     });
-    told.collect()
+    events.collect()
 }
 
 fn cluster(store: &Store) -> Result<Cluster, ControlError> {
@@ -506,7 +508,7 @@ fn cluster(store: &Store) -> Result<Cluster, ControlError> {
 
 /// A node with everything that only this manager sees, or that follows from other objects.
 fn shown(store: &Store, running: &Running, node: Node) -> Node {
-    control::with_port_conflicts(store, running.with_live_status(node).with_warnings())
+    control::with_held_ports(store, running.with_live_status(node).with_warnings())
 }
 
 /// The task counts that `service ls` shows.

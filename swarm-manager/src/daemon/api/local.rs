@@ -1,4 +1,5 @@
-//! The local service: the agent of this host tells its manager to create, join or leave a cluster, and reads its state.
+//! The local service: the agent of this host has its manager create, join or leave a cluster, and
+//! reads its state.
 
 use std::{io, net::SocketAddr, pin::Pin, sync::Arc};
 
@@ -18,7 +19,7 @@ use zeroize::Zeroizing;
 
 use super::{malformed, refuse};
 use crate::{
-    backup::{self, Chunks},
+    backup::{self, Pieces},
     daemon::Manager,
 };
 
@@ -60,8 +61,8 @@ impl Local for LocalApi {
             availability: Availability::from_wire(first.availability).map_err(malformed)?,
         };
         let data = parts.map_ok(|part| part.data).map_err(io::Error::other);
-        let pieces: Chunks = data.fuse().boxed();
-        let restored = self.manager.restore(request, pieces).await;
+        let chunks: Pieces = data.fuse().boxed();
+        let restored = self.manager.restore(request, chunks).await;
         Ok(Response::new(restored.map_err(refuse)?.to_wire()))
     }
 
@@ -117,7 +118,7 @@ impl Local for LocalApi {
         request: Request<wire::NodeKeySealedRequest>,
     ) -> Result<Response<wire::Empty>, Status> {
         let with = Some(KeyId(request.into_inner().sealed_with)).filter(|id| id.0 != 0);
-        self.manager.node_keys.sealed(with);
+        self.manager.desk.sealed(with);
         Ok(Response::new(wire::Empty {}))
     }
 

@@ -1,16 +1,20 @@
-//! The manager's gRPC services, one in each file. They convert messages and call core. `gate` checks every call first and forwards it to
-//! the leader if necessary.
+//! The manager's gRPC server. `listener` accepts connections, within the `quota` for clients
+//! without a certificate. `middleware` identifies the `caller` of every call, authorizes it, and
+//! forwards it to the leader if necessary. Then one of the services converts the messages and calls
+//! core: `agents`, `ca`, `control`, `dispatcher`, `local`, `logs` or `raft`, as in
+//! `proto/swarm/v1`.
 
+mod agent_stream;
+pub(crate) mod agents;
 pub(crate) mod ca;
 pub(crate) mod caller;
 pub(crate) mod control;
 pub(crate) mod dispatcher;
-pub(crate) mod gate;
 pub(crate) mod listener;
 pub(crate) mod local;
-mod log_progress;
 pub(crate) mod logs;
-mod places;
+pub(crate) mod middleware;
+mod quota;
 pub(crate) mod raft;
 
 use swarm_core::control::ControlError;

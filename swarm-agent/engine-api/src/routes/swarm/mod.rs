@@ -28,6 +28,8 @@ pub(super) fn routes() -> Router<Api> {
     Router::new()
         .route(api_traffic::CONNECTIONS, get(traffic::connections))
         .route(api_traffic::SERVICES, get(traffic::services))
+        .route(api_traffic::DROPS, get(traffic::drops))
+        .route(api_traffic::VERIFY, post(traffic::verify))
         .route("/swarm", get(cluster::inspect))
         .route("/swarm/init", post(cluster::init))
         .route("/swarm/join", post(cluster::join))

@@ -17,6 +17,10 @@ use swarm_api::{
     system::events::Event,
 };
 use swarm_core::{
+    agent_call::{
+        AgentRequest, CallFailure, Connection, DropReport, Reply, ReplyItem, ServiceTraffic,
+        Verification,
+    },
     autolock::SecretKey,
     control::{self, Code, ControlError, PlacedTasks, Preview, Reason},
     id::{FileId, NetworkId, NodeId, ServiceId},
@@ -26,7 +30,7 @@ use swarm_core::{
     },
 };
 
-use super::world::{MANAGER_TOKEN, OsRandom, State, WORKER_TOKEN, World, now, tls};
+use super::world::{Dice, MANAGER, MANAGER_TOKEN, State, WORKER_TOKEN, World, now, tls};
 
 pub(crate) struct FakeControl(pub(crate) Arc<World>);
 
@@ -401,7 +405,7 @@ impl ControlPlane for FakeControl {
 
     async fn create_file(&self, kind: FileKind, spec: FileSpec) -> Result<FileId> {
         let mut state = self.0.lock();
-        let (id, made) = control::create_file(&state.files, kind, spec, now(), &mut OsRandom)?;
+        let (id, made) = control::create_file(&state.files, kind, spec, now(), &mut Dice)?;
         state.commit(made);
         Ok(id)
     }
@@ -433,9 +437,6 @@ impl ControlPlane for FakeControl {
                 && match &selector {
                     LogSelector::Service(service) => origin.service == *service,
                     LogSelector::Task(task) => origin.task == *task,
-                    LogSelector::Connections(nodes) | LogSelector::Services(nodes) => {
-                        nodes.contains(&origin.node)
-                    }
                 }
         };
         let mut lines: Vec<_> = self
@@ -452,5 +453,35 @@ impl ControlPlane for FakeControl {
         let skip = lines.len().saturating_sub(keep);
         lines.drain(..skip);
         Ok(stream::iter(lines).map(Ok).boxed())
+    }
+
+    /// The manager's node has 300,000 connections and returns one. The worker's agent fails.
+    async fn call_agent(&self, node: &NodeId, request: &AgentRequest) -> Reply {
+        let (items, failure) = match request.clone() {
+            AgentRequest::Flows { service, limit } => {
+                let row = Connection {
+                    service,
+                    ..Connection::default()
+                };
+                let omitted = ReplyItem::Omitted(300_000 - limit);
+                (
+                    vec![ReplyItem::Connection(row), omitted],
+                    CallFailure::Timeout,
+                )
+            }
+            AgentRequest::Traffic => (
+                vec![ReplyItem::Traffic(ServiceTraffic::default())],
+                CallFailure::NotConnected,
+            ),
+            AgentRequest::Drops => (
+                vec![ReplyItem::Drops(DropReport::default())],
+                CallFailure::Unsupported,
+            ),
+            AgentRequest::Verify => (
+                vec![ReplyItem::Verification(Verification::default())],
+                CallFailure::Error("no assignments".to_owned()),
+            ),
+        };
+        (node.as_str() == MANAGER).then_some(items).ok_or(failure)
     }
 }

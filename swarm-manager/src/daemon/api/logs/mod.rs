@@ -1,5 +1,8 @@
-//! The logs service. The leader tells agents which output is wanted, and merges what they send. It stores nothing; a slow reader slows
-//! the agents down.
+//! The logs service. The leader sends the agents a subscription, and merges what they send. It
+//! stores nothing; a slow reader slows the agents down.
+
+mod gaps;
+mod progress;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -10,17 +13,17 @@ use std::{
 
 use futures::Stream;
 use swarm_core::{
-    control::{Code, ControlError, Reason},
+    control::{Code, ControlError},
     id::{NodeId, Random as _},
-    logs::query::{LogQuery, LogSource},
-    model::{NodeState, Task},
+    logs::query::LogQuery,
+    model::Task,
     store::Store,
     time::Timestamp,
 };
 use swarm_proto::{
     Wire,
+    client::logs::{LogBatch, LogPublication, LogSelector, LogSubscription},
     convert::required,
-    logs::{LogBatch, LogMessage, LogPublication, LogSelector, LogSubscription},
     wire::{self, logs_server::Logs},
 };
 use tokio::sync::mpsc;
@@ -28,10 +31,15 @@ use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
 use tonic::{Request, Response, Status, Streaming};
 
-use super::{caller, log_progress::Progress, malformed, refuse};
+use super::{
+    agent_stream::{deposed, not_a_member, until_closed},
+    caller,
+    logs::progress::Progress,
+    malformed, refuse,
+};
 use crate::{
     clock::{SystemRandom, now},
-    daemon::{Manager, Running},
+    daemon::Manager,
 };
 
 /// Number of batches that may wait for a slow reader.
@@ -39,10 +47,7 @@ const READER_QUEUE: usize = 16;
 /// Number of requests that may wait for a slow agent.
 const AGENT_QUEUE: usize = 256;
 /// How long an agent may take to send its first output.
-const FIRST_ANSWER: Duration = Duration::from_secs(5);
-/// How often a log that is followed is checked for nodes that are down.
-const GAP_CHECK: Duration = Duration::from_secs(1);
-
+const FIRST_OUTPUT_TIMEOUT: Duration = Duration::from_secs(5);
 /// The requests of this leader and the agents that listen. Cheap to clone.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Broker {
@@ -58,7 +63,8 @@ struct State {
 
 #[derive(Clone, Debug)]
 struct Agent {
-    /// Number of the stream, which tells it from an older stream of the same node that ends later.
+    /// Number of the stream, which distinguishes it from an older stream of the same node that ends
+    /// later.
     number: u64,
     sender: mpsc::Sender<Result<wire::LogSubscription, Status>>,
 }
@@ -75,14 +81,15 @@ struct LogRequest {
     over: CancellationToken,
     opened: Timestamp,
     /// Nodes whose agents know of the request, or knew of it before they were restarted.
-    asked: BTreeSet<NodeId>,
+    subscribed: BTreeSet<NodeId>,
     progress: Progress,
 }
 
 impl LogRequest {
-    /// What an agent is asked that has just connected. It may have sent output before it was restarted.
+    /// The subscription for an agent that has just connected. It may have sent output before it was
+    /// restarted.
     fn resumed(&mut self, node: &NodeId) -> LogSubscription {
-        if self.asked.insert(node.clone()) {
+        if self.subscribed.insert(node.clone()) {
             return self.subscription.clone();
         }
         let options = &self.subscription.options;
@@ -110,7 +117,7 @@ impl Broker {
         state.requests.keys().cloned().collect()
     }
 
-    /// Ends a request and tells the agents to stop sending.
+    /// Ends a request and notifies the agents, which stop sending.
     fn end(&self, id: &str) {
         let mut state = self.state();
         let Some(request) = state.requests.remove(id) else {
@@ -122,15 +129,16 @@ impl Broker {
             ..request.subscription
         };
         for (node, agent) in &state.agents {
-            // An agent whose queue is full does not hear of it. It stops because nobody reads its output any more.
+            // An agent whose queue is full is not notified. It stops when its next output is
+            // refused.
             if agent.sender.try_send(Ok(close.to_wire())).is_err() {
-                tracing::debug!(%node, "agent was not told that nobody listens any more");
+                tracing::debug!(%node, "cannot notify the agent that a log request has ended");
             }
         }
     }
 
     /// Notes that a node has gone before it had sent everything. A reader that follows the logs gets the rest when the agent is
-    /// back; any other is told that output is missing.
+    /// back; any other gets a warning that output is missing.
     async fn lost(&self, id: &str, node: &NodeId) {
         let waiting = {
             let state = self.state();
@@ -187,9 +195,9 @@ fn tasks_of<'a>(store: &'a Store, selector: &'a LogSelector) -> impl Iterator<It
 /// The nodes with output of the selected tasks.
 fn nodes_of(store: &Store, selector: &LogSelector) -> BTreeSet<NodeId> {
     let placed = tasks_of(store, selector).map(|task| task.node.clone());
-    let asked = selector.nodes.iter().chain(&selector.connections_of);
+    let named = selector.nodes.iter().chain(&selector.connections_of);
     placed
-        .chain(asked.chain(&selector.services_of).cloned())
+        .chain(named.chain(&selector.services_of).cloned())
         .filter(|node| !node.is_empty())
         .collect()
 }
@@ -230,7 +238,7 @@ impl Logs for LogsApi {
                 send_warning(&reader, warning).await;
             }
             tokio::select! {
-                () = state_gaps(&running, followed, &reader) => broker.end(&id),
+                () = gaps::report_gaps(&running, followed, &reader) => broker.end(&id),
                 () = watch_request(&broker, &id, &reader) => {}
                 () = over.cancelled() => {}
                 () = deposed(&running) => broker.end(&id),
@@ -265,24 +273,8 @@ impl Logs for LogsApi {
             state.agents.insert(node.clone(), Agent { number, sender });
             number
         };
-        let stop = running.stop.clone();
         tokio::spawn(async move {
-            tokio::select! {
-                () = sender.closed() => {}
-                () = stop.cancelled() => {}
-                () = deposed(&running) => {
-                    let moved = ControlError::new(Code::Unavailable, "this manager no longer leads");
-                    if sender.try_send(Err(refuse(moved))).is_err() {
-                        tracing::debug!(%node, "the agent was gone already");
-                    }
-                }
-                () = removed(&running, &node) => {
-                    let refusal = Err(refuse(not_a_member(&node)));
-                    if sender.try_send(refusal).is_err() {
-                        tracing::debug!(%node, "the removed node was gone already");
-                    }
-                }
-            }
+            until_closed(&running, &node, &sender).await;
             for id in broker.forget(&node, number) {
                 broker.lost(&id, &node).await;
             }
@@ -325,29 +317,6 @@ impl Logs for LogsApi {
     }
 }
 
-/// Resolves when this manager no longer leads. Requests for logs go to the leader, so the agents have to subscribe to the new one.
-async fn deposed(running: &Running) {
-    let mut leading = running.drive.leading();
-    if leading.wait_for(|leads| !leads).await.is_err() {
-        tracing::debug!("the manager stops");
-    }
-}
-
-/// Resolves when the node is removed from the cluster, or when the store is closed.
-async fn removed(running: &Running, node: &NodeId) {
-    let mut applied = running.raft.store().watch();
-    while running.raft.store().read().node(node).is_some() {
-        if applied.changed().await.is_err() {
-            return;
-        }
-    }
-}
-
-fn not_a_member(node: &NodeId) -> ControlError {
-    let text = format!("node {node} is not a member of this swarm");
-    ControlError::new(Code::PermissionDenied, text).because(Reason::NotMember)
-}
-
 /// Opens a request and sends it to the agents concerned. Returns a warning for each node without a connection.
 fn open_request(
     broker: &Broker,
@@ -358,7 +327,7 @@ fn open_request(
 ) -> Vec<String> {
     let mut state = broker.state();
     let mut open = BTreeSet::new();
-    let mut asked = BTreeSet::new();
+    let mut subscribed = BTreeSet::new();
     let mut absent = Vec::new();
     for node in nodes {
         match state.agents.get(node) {
@@ -375,13 +344,13 @@ fn open_request(
                 continue;
             }
             if agent.sender.try_send(Ok(subscription.to_wire())).is_ok() {
-                asked.insert(node.clone());
+                subscribed.insert(node.clone());
             } else {
                 absent.push(format!("node {node} is not available"));
             }
         }
     }
-    asked.extend(open.iter().cloned());
+    subscribed.extend(open.iter().cloned());
     let id = subscription.id.clone();
     let request = LogRequest {
         subscription,
@@ -390,14 +359,15 @@ fn open_request(
         reader,
         over,
         opened: now(),
-        asked,
+        subscribed,
         progress: Progress::default(),
     };
     state.requests.insert(id, request);
     absent
 }
 
-/// Waits until nobody reads the output any more or every node has finished. Nodes that send nothing in time are no longer waited for.
+/// Waits until the reader has gone or every node has finished. Nodes that send nothing in time are
+/// no longer waited for.
 async fn watch_request(
     broker: &Broker,
     id: &str,
@@ -412,7 +382,7 @@ async fn watch_request(
         broker.end(id);
         return;
     }
-    if tokio::time::timeout(FIRST_ANSWER, reader.closed())
+    if tokio::time::timeout(FIRST_OUTPUT_TIMEOUT, reader.closed())
         .await
         .is_ok()
     {
@@ -431,69 +401,12 @@ async fn watch_request(
             .get(id)
             .is_some_and(|request| request.subscription.options.follow);
         if !follows {
-            send_warning(reader, format!("node {node} did not answer")).await;
+            send_warning(reader, format!("node {node} did not respond")).await;
         }
         broker.finished(id, &node);
     }
     reader.closed().await;
     broker.end(id);
-}
-
-/// Says which nodes of a followed log are down, once for each time, until nobody reads any more. Docker's clients stop reading at an
-/// error, and take only lines of tasks. So this is a line on the standard error of the node's newest task.
-async fn state_gaps(
-    running: &Running,
-    followed: Option<LogSelector>,
-    reader: &mpsc::Sender<Result<wire::LogBatch, Status>>,
-) {
-    let Some(selector) = followed else {
-        return reader.closed().await;
-    };
-    let mut stated = BTreeSet::new();
-    loop {
-        let batch = LogBatch {
-            messages: new_gaps(&running.raft.store().read(), &selector, &mut stated),
-            warning: None,
-        };
-        if !batch.messages.is_empty() && reader.send(Ok(batch.to_wire())).await.is_err() {
-            return;
-        }
-        tokio::time::sleep(GAP_CHECK).await;
-    }
-}
-
-/// A line for each node with selected tasks that is down and not among the `stated` ones.
-fn new_gaps(
-    store: &Store,
-    selector: &LogSelector,
-    stated: &mut BTreeSet<NodeId>,
-) -> Vec<LogMessage> {
-    let is_down = |node: &NodeId| {
-        let node = store.node(node);
-        node.is_some_and(|node| node.status.state == NodeState::Down)
-    };
-    stated.retain(is_down);
-    let mut tasks: Vec<&Task> = tasks_of(store, selector)
-        .filter(|task| is_down(&task.node))
-        .collect();
-    tasks.sort_by_key(|task| std::cmp::Reverse(task.meta.created_at));
-    tasks.retain(|task| stated.insert(task.node.clone()));
-    let line = |task: &Task| {
-        let node = task.node.clone();
-        let text = format!(
-            "warning: incomplete log stream. node {node} is down, and the output of its tasks is missing\n"
-        );
-        LogMessage {
-            service: task.service.clone(),
-            task: task.id.clone(),
-            node,
-            timestamp: now(),
-            stream: LogSource::Stderr,
-            data: text.into_bytes(),
-            attributes: BTreeMap::new(),
-        }
-    };
-    tasks.into_iter().map(line).collect()
 }
 
 async fn send_warning(reader: &mpsc::Sender<Result<wire::LogBatch, Status>>, warning: String) {
@@ -502,7 +415,7 @@ async fn send_warning(reader: &mpsc::Sender<Result<wire::LogBatch, Status>>, war
         warning: Some(warning),
     };
     if reader.send(Ok(batch.to_wire())).await.is_err() {
-        tracing::debug!("nobody reads the warning of a log any more");
+        tracing::debug!("cannot send a warning: the reader of the log has gone");
     }
 }
 
@@ -530,7 +443,7 @@ async fn deliver(
     let gone = || {
         refuse(ControlError::new(
             Code::NotFound,
-            "nobody listens to this log",
+            "the reader of this log has gone",
         ))
     };
     let reader = reader.ok_or_else(gone)?;

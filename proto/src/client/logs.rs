@@ -31,9 +31,9 @@ pub struct LogSelector {
     pub tasks: Vec<TaskId>,
     /// Select the tasks on these nodes.
     pub nodes: Vec<NodeId>,
-    /// Instead of output, get the connections that pass these nodes.
+    /// Only for release 0.2.0: instead of output, get the connections of these nodes.
     pub connections_of: Vec<NodeId>,
-    /// Instead of output, get what each service got through these nodes.
+    /// Only for release 0.2.0: instead of output, get these nodes' traffic by service.
     pub services_of: Vec<NodeId>,
 }
 
@@ -63,7 +63,7 @@ pub struct LogMessage {
 pub struct LogBatch {
     /// The lines.
     pub messages: Vec<LogMessage>,
-    /// Says that output is missing, as text for users.
+    /// A warning for users that output is missing.
     pub warning: Option<String>,
 }
 
@@ -157,7 +157,7 @@ pub struct LogReader<T: Wire> {
 }
 
 impl<T: Wire> LogReader<T> {
-    /// The next item. `None` at the end. Safe to cancel.
+    /// The next item. `None` at the end. Cancel safe.
     pub async fn next(&mut self) -> Result<Option<T>, ControlError> {
         self.stream
             .message()

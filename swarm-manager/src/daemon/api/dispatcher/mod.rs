@@ -1,0 +1,126 @@
+//! The dispatcher service: sessions of agents with the leader. A session sends assignments as a snapshot and deltas, and
+//! receives reports. It ends when the node is removed, the leader changes or a new session of the node replaces it.
+
+mod session;
+
+use std::{pin::Pin, sync::Arc, time::Duration};
+
+use futures::Stream;
+use swarm_core::{feature_level, id::Random as _, leader::SessionId};
+use swarm_manager_replica::drive::{Event, Registration};
+use swarm_proto::{
+    Wire,
+    client::session::{AgentEvent, Hello, Welcome},
+    wire::{self, dispatcher_server::Dispatcher},
+};
+use tokio::sync::mpsc;
+use tokio_stream::wrappers::ReceiverStream;
+use tonic::{Request, Response, Status, Streaming};
+
+use self::session::{Session, heartbeat_interval};
+use super::{caller, malformed, refuse};
+use crate::{clock::SystemRandom, daemon::Manager};
+
+/// Number of messages that may wait for a slow agent.
+const QUEUE: usize = 64;
+/// How long an agent may take to send its first message.
+const HELLO_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The dispatcher service.
+#[derive(Clone, Debug)]
+pub(crate) struct DispatcherApi {
+    manager: Arc<Manager>,
+}
+
+impl DispatcherApi {
+    pub(crate) fn new(manager: Arc<Manager>) -> Self {
+        Self { manager }
+    }
+}
+
+type Outgoing = Pin<Box<dyn Stream<Item = Result<wire::ManagerMessage, Status>> + Send>>;
+
+#[tonic::async_trait]
+impl Dispatcher for DispatcherApi {
+    type SessionStream = Outgoing;
+
+    async fn starting(
+        &self,
+        request: Request<wire::Empty>,
+    ) -> Result<Response<wire::Empty>, Status> {
+        let running = self.manager.running().map_err(refuse)?;
+        let node = caller::of_request(&request)?
+            .node()
+            .map_err(refuse)?
+            .clone();
+        running
+            .drive
+            .send(Event::Starting(node))
+            .await
+            .map_err(refuse)?;
+        Ok(Response::new(wire::Empty {}))
+    }
+
+    async fn session(
+        &self,
+        request: Request<Streaming<wire::AgentMessage>>,
+    ) -> Result<Response<Outgoing>, Status> {
+        let running = self.manager.running().map_err(refuse)?;
+        let caller = caller::of_request(&request)?;
+        let node = caller.node().map_err(refuse)?.clone();
+        let mut incoming = request.into_inner();
+        let hello = first_message(&mut incoming).await?;
+        // A partitioned manager may believe that it still leads. Its state is older than what the agent has already.
+        running.raft.linearize().await.map_err(refuse)?;
+        let session = new_session();
+        // An agent of the first release ends its session when it gets a message that it does not know.
+        let acks_heartbeats = hello.description.feature_level > feature_level::FIRST;
+        running
+            .drive
+            .register(|reply| Registration {
+                node: node.clone(),
+                session: session.clone(),
+                description: hello.description,
+                addr: caller.addr,
+                data_path_addr: hello.data_path_addr.or(caller.addr),
+                relay: caller.via.clone(),
+                reply,
+            })
+            .await
+            .map_err(refuse)?;
+        tracing::info!(%node, "agent session opened");
+        let (sender, receiver) = mpsc::channel(QUEUE);
+        let welcome = Welcome {
+            node_id: node,
+            session_id: session.0,
+            heartbeat_interval: heartbeat_interval(&running),
+            acks_heartbeats,
+        };
+        let session = Session::new(running, &welcome, sender);
+        tokio::spawn(session.run(welcome, incoming));
+        Ok(Response::new(Box::pin(ReceiverStream::new(receiver))))
+    }
+}
+
+async fn first_message(incoming: &mut Streaming<wire::AgentMessage>) -> Result<Hello, Status> {
+    let first = tokio::time::timeout(HELLO_TIMEOUT, incoming.message())
+        .await
+        .map_err(|_| Status::deadline_exceeded("the agent sent no hello in time"))??
+        .ok_or_else(|| Status::invalid_argument("the agent sent nothing"))?;
+    match AgentEvent::from_wire(first).map_err(malformed)? {
+        AgentEvent::Hello(hello) => Ok(hello),
+        AgentEvent::Heartbeat
+        | AgentEvent::TaskStatuses(_)
+        | AgentEvent::Programmed(_)
+        | AgentEvent::Description(_)
+        | AgentEvent::Goodbye => Err(Status::invalid_argument(
+            "the first message of a session must be a hello",
+        )),
+    }
+}
+
+fn new_session() -> SessionId {
+    let mut bytes = [0; 16];
+    SystemRandom.fill(&mut bytes);
+    SessionId(hex::encode(bytes))
+}
