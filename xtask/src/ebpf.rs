@@ -1,6 +1,6 @@
-//! `cargo xtask ebpf`: builds the one eBPF object with the pinned stable toolchain and says how
-//! big each program is. `RUSTC_BOOTSTRAP` lets the stable compiler build `core` for the BPF
-//! target; nothing else in the workspace is built with it.
+//! `cargo xtask ebpf`: builds the eBPF object with the pinned stable toolchain, and prints the
+//! verifier's statistics for each program. `RUSTC_BOOTSTRAP` lets the stable compiler build `core`
+//! for the BPF target; nothing else in the workspace is built with it.
 
 use std::{fs, process::Command};
 
@@ -12,7 +12,18 @@ pub(crate) const TARGET: &str = "bpfel-unknown-none";
 
 pub(crate) fn run() -> anyhow::Result<()> {
     setup::run()?;
-    build()
+    build()?;
+    print_verifier_stats()
+}
+
+/// Runs a binary of `tests/bpf`, because a loader would make xtask slow to compile.
+fn print_verifier_stats() -> anyhow::Result<()> {
+    process::run(
+        process::cargo()
+            .args(["run", "--quiet", "--package", "swarm-tests-bpf"])
+            .args(["--bin", "swarm-bpf-stats", "--"])
+            .arg(workspace::ebpf_object()),
+    )
 }
 
 /// Builds the object; everything needed must be installed.
@@ -32,7 +43,8 @@ pub(crate) fn build() -> anyhow::Result<()> {
     Ok(())
 }
 
-/// `cargo VERB` for the eBPF crate and its target, in a folder of its own: `RUSTC_BOOTSTRAP` would have everything else that is optimised built anew.
+/// `cargo VERB` for the eBPF crate and its target, in its own target directory: `RUSTC_BOOTSTRAP`
+/// would cause a rebuild of everything else that is optimised.
 pub(crate) fn cargo(verb: &str) -> Command {
     let mut cargo = process::cargo();
     cargo
@@ -94,9 +106,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_code_of_this_very_program_is_listed() {
-        let program = fs::read(std::env::current_exe().unwrap()).unwrap();
-        let sections = executable_sections(&program).unwrap();
+    fn the_code_of_this_very_binary_is_listed() {
+        let binary = fs::read(std::env::current_exe().unwrap()).unwrap();
+        let sections = executable_sections(&binary).unwrap();
         assert!(
             sections
                 .iter()

@@ -275,28 +275,28 @@ impl Fixture {
     }
 
     /// The size of a map's entries, as the kernel has it.
-    #[expect(
-        clippy::wildcard_enum_match_arm,
-        reason = "aya's enum; the rest is an error"
-    )]
     pub fn entry_sizes(&self, name: &str) -> Result<(u32, u32)> {
-        let map = self
-            .ebpf
-            .map(name)
-            .ok_or_else(|| anyhow!("no map {name}"))?;
-        let data = match map {
-            Map::HashMap(data)
-            | Map::LruHashMap(data)
-            | Map::PerCpuHashMap(data)
-            | Map::Array(data)
-            | Map::PerCpuArray(data)
-            | Map::LpmTrie(data)
-            | Map::SkStorage(data)
-            | Map::RingBuf(data) => data,
-            other => return Err(anyhow!("unexpected kind of map {name}: {other:?}")),
-        };
-        let info = data.info()?;
+        let info = map_data(&self.ebpf, name)?.info()?;
         Ok((info.key_size(), info.value_size()))
+    }
+}
+
+/// A map of any type.
+#[expect(
+    clippy::wildcard_enum_match_arm,
+    reason = "aya's enum; the rest is an error"
+)]
+pub(crate) fn map_data<'a>(ebpf: &'a Ebpf, name: &str) -> Result<&'a MapData> {
+    match ebpf.map(name).ok_or_else(|| anyhow!("no map {name}"))? {
+        Map::HashMap(data)
+        | Map::LruHashMap(data)
+        | Map::PerCpuHashMap(data)
+        | Map::Array(data)
+        | Map::PerCpuArray(data)
+        | Map::LpmTrie(data)
+        | Map::SkStorage(data)
+        | Map::RingBuf(data) => Ok(data),
+        other => Err(anyhow!("unexpected kind of map {name}: {other:?}")),
     }
 }
 

@@ -14,5 +14,6 @@ pub mod netns;
 pub mod raw;
 pub mod server;
 pub mod stack;
+pub mod verifier;
 
 pub use swarm_tests_engine::{packet, world};

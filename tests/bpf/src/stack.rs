@@ -8,7 +8,7 @@ use aya_obj::Object;
 use aya_obj::generated::bpf_insn;
 
 /// The kernel's limit.
-pub const MOST: u32 = 512;
+pub const LIMIT: u32 = 512;
 const STEP: u32 = 32;
 
 /// `call` (linux/bpf.h), and in its source register that it calls a function of the program.

@@ -5,9 +5,8 @@
 )]
 
 use aya_obj::btf::BtfKind;
-use swarm_common::Addr;
 use swarm_common::allowed::{AllowedKey, AllowedValue};
-use swarm_common::config::{Config, ROUTE_WITH_SOURCE, SkbLayout};
+use swarm_common::config::Config;
 use swarm_common::maps::{
     BackendKey, BackendValue, Connected, Counter, DropCount, EndpointKey, EndpointValue, FlowKey,
     FlowValue, HostFlowKey, HostFlowValue, InterfaceKey, InterfaceValue, LocalAddressKey,
@@ -19,6 +18,7 @@ use swarm_common::maps::{
 use swarm_common::paths::{PathIn, PathOut};
 use swarm_tests_bpf::fixture::{CGROUP, CLASSIFIERS, Fixture, OBJECT};
 use swarm_tests_bpf::stack;
+use swarm_tests_bpf::verifier::{self, INSTRUCTION_LIMIT, Stats};
 
 fn sizes<K, V>() -> (u32, u32) {
     let size = |bytes: usize| u32::try_from(bytes).unwrap();
@@ -85,7 +85,7 @@ fn the_stack_of_old_kernels_suffices() {
     assert_eq!(programs.len(), CLASSIFIERS.len() + CGROUP.len() + 1);
     let too_deep: Vec<_> = programs
         .iter()
-        .filter(|(_, deepest)| deepest.bytes > stack::MOST)
+        .filter(|(_, deepest)| deepest.bytes > stack::LIMIT)
         .collect();
     assert!(too_deep.is_empty(), "{too_deep:#?}");
 }
@@ -169,22 +169,7 @@ fn the_licence_lets_programs_use_every_helper() {
 /// a configuration rules out is not checked.
 #[test]
 fn no_program_takes_more_than_two_fifths_of_the_verifiers_limit() {
-    const LIMIT: u32 = 1_000_000;
-    let addr = Addr::v4([192, 0, 2, 1]);
-    let config = Config {
-        node_addr: addr,
-        announced_addr: addr,
-        host_netns_cookie: 1,
-        route_flags: ROUTE_WITH_SOURCE,
-        tunnel_ifindex: 2,
-        random_ports: 1,
-        logs: 1,
-        kept_ports_end: 32_768,
-        prefers_high_ports: 1,
-        flows_per_client: 1_000,
-        skb: SkbLayout::of_running_kernel().unwrap(),
-        ..Config::UNSET
-    };
+    let config = verifier::full_config().unwrap();
     let fixture = Fixture::load(&config).unwrap().with_all_programs().unwrap();
     for (name, program) in fixture.ebpf.programs() {
         let checked = program
@@ -192,6 +177,42 @@ fn no_program_takes_more_than_two_fifths_of_the_verifiers_limit() {
             .unwrap()
             .verified_instruction_count()
             .unwrap();
-        assert!(checked <= LIMIT / 5 * 2, "{name}: {checked} instructions");
+        assert!(
+            checked <= INSTRUCTION_LIMIT / 5 * 2,
+            "{name}: {checked} instructions"
+        );
     }
+}
+
+#[test]
+fn the_statistics_agree_with_the_kernels_program_info() {
+    let mut fixture = Fixture::load(&verifier::full_config().unwrap()).unwrap();
+    let stats = verifier::stats(OBJECT, &fixture.ebpf).unwrap();
+    assert_eq!(stats.len(), CLASSIFIERS.len() + CGROUP.len() + 1);
+    let info = fixture.program(CGROUP[0]).unwrap().info().unwrap();
+    let Stats {
+        instructions,
+        frame,
+        ..
+    } = stats[CGROUP[0]];
+    assert_eq!(Some(instructions), info.verified_instruction_count());
+    assert!((1..=stack::LIMIT).contains(&frame), "{frame}");
+}
+
+#[test]
+fn the_verifiers_log_is_parsed_with_and_without_the_deepest_call_chain() {
+    let log = |depths| format!("stack depth {depths}\nprocessed 1234 insns (limit 1000000)\n");
+    for (depths, stack) in [
+        ("120", None),
+        ("120+40+0", None),
+        ("max 176\nsubprog 0 (connect4) main stack 120", Some(176)),
+    ] {
+        let expected = Stats {
+            instructions: 1234,
+            frame: 120,
+            stack,
+        };
+        assert_eq!(Stats::parse(&log(depths)), Some(expected), "{depths}");
+    }
+    assert_eq!(Stats::parse("R1 invalid mem access"), None);
 }
