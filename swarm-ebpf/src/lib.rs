@@ -43,45 +43,19 @@
 #[cfg(not(target_arch = "bpf"))]
 extern crate swarm_fake_kernel as aya_ebpf;
 
-mod allowance;
-mod arp;
-mod balance;
-mod checksum;
 pub mod config;
-mod count;
-mod cut;
-mod deliver;
-mod echo;
-mod flows;
-mod followers;
-mod frag_needed;
-mod fragments;
-mod host;
-mod lookup;
+mod conntrack;
+mod forward;
+mod ip;
+mod lb;
 pub mod maps;
-mod masquerade;
-mod opening;
-mod own_node;
+mod nat;
+mod observe;
 mod packet;
-mod parse;
-mod path_mtu;
-mod paths;
-mod ports;
+mod policy;
 pub mod programs;
-mod published;
-mod reasons;
-mod refuse;
-mod resolver;
-mod rewrite;
+mod rate_limit;
+mod reply;
 mod route;
-mod search;
-mod shares;
-#[cfg(target_arch = "bpf")]
-mod shortcut;
-mod sockets;
-mod stats;
-mod trace;
-mod transit;
-mod vip;
-#[cfg(target_arch = "bpf")]
-mod ways;
+mod socket;
+mod socket_lb;

@@ -8,14 +8,14 @@ use aya_ebpf::macros::cgroup_sock_addr;
 use aya_ebpf::programs::SockAddrContext;
 use swarm_common::verdict::Program;
 
-use crate::host::{self, SockAddr};
+use crate::socket_lb::published_ports::{self, SockAddr};
 
 #[cgroup_sock_addr(connect4)]
 pub fn connect4(context: SockAddrContext) -> i32 {
-    host::to_backend(SockAddr::v4(context.sock_addr), Program::Connect4)
+    published_ports::to_backend(SockAddr::v4(context.sock_addr), Program::Connect4)
 }
 
 #[cgroup_sock_addr(connect6)]
 pub fn connect6(context: SockAddrContext) -> i32 {
-    host::to_backend(SockAddr::v6(context.sock_addr), Program::Connect6)
+    published_ports::to_backend(SockAddr::v6(context.sock_addr), Program::Connect6)
 }

@@ -8,16 +8,16 @@ use aya_ebpf::macros::cgroup_sock_addr;
 use aya_ebpf::programs::SockAddrContext;
 use swarm_common::verdict::Program;
 
-use crate::host::{self, SockAddr};
+use crate::socket_lb::published_ports::{self, SockAddr};
 
 #[cgroup_sock_addr(getpeername4)]
 pub fn getpeername4(context: SockAddrContext) -> i32 {
-    host::from_backend(SockAddr::v4(context.sock_addr), Program::Getpeername4);
+    published_ports::from_backend(SockAddr::v4(context.sock_addr), Program::Getpeername4);
     1
 }
 
 #[cgroup_sock_addr(getpeername6)]
 pub fn getpeername6(context: SockAddrContext) -> i32 {
-    host::from_backend(SockAddr::v6(context.sock_addr), Program::Getpeername6);
+    published_ports::from_backend(SockAddr::v6(context.sock_addr), Program::Getpeername6);
     1
 }

@@ -8,9 +8,9 @@ use aya_ebpf::macros::cgroup_sock_addr;
 use aya_ebpf::programs::SockAddrContext;
 use swarm_common::verdict::Program;
 
-use crate::host::{self, SockAddr};
+use crate::socket_lb::published_ports::{self, SockAddr};
 
 #[cgroup_sock_addr(sendmsg4)]
 pub fn sendmsg4(context: SockAddrContext) -> i32 {
-    host::to_backend(SockAddr::v4(context.sock_addr), Program::Sendmsg4)
+    published_ports::to_backend(SockAddr::v4(context.sock_addr), Program::Sendmsg4)
 }

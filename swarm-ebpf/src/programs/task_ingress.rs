@@ -24,12 +24,17 @@ use swarm_common::maps::{
 use swarm_common::paths::Stamp;
 use swarm_common::verdict::{DropReason, Program, Verdict};
 
-use crate::allowance::Asker;
 use crate::packet::Packet;
-use crate::parse::{self, Parsed};
+use crate::packet::parsed::{self, Parsed};
+use crate::rate_limit::Asker;
 use crate::{
-    arp, checksum, count, deliver, echo, followers, maps, masquerade, path_mtu, paths, published,
-    refuse, trace, transit, vip,
+    conntrack::related,
+    forward::{deliver, endpoint_cache, path_mtu},
+    maps,
+    nat::{masquerade, mesh, vip},
+    observe::{counters, trace},
+    policy::{csum_offload, transit},
+    reply::{arp, echo, reject},
 };
 
 #[classifier]
@@ -40,7 +45,7 @@ pub fn tc_task_ingress(context: TcContext) -> i32 {
     trace::enter(packet, Program::TaskIngress);
     let outcome = handle(packet);
     trace::leave(packet, Program::TaskIngress, length, outcome);
-    count::finish(packet, Program::TaskIngress, length, outcome)
+    counters::finish(packet, Program::TaskIngress, length, outcome)
 }
 
 #[inline(always)]
@@ -50,7 +55,7 @@ fn handle(packet: Packet) -> Result<Verdict, DropReason> {
         return Err(DropReason::Protocol);
     }
     let ifindex = packet.ifindex();
-    packet.make_linear(parse::HEADERS);
+    packet.make_linear(parsed::HEADERS);
     let header: EthHdr = packet.load(0)?;
     if header.ether_type_be == eth::ARP_BE {
         return arp::answer(packet, interface(ifindex)?);
@@ -58,13 +63,13 @@ fn handle(packet: Packet) -> Result<Verdict, DropReason> {
     if header.ether_type_be != eth::IPV4_BE {
         return Err(DropReason::Protocol);
     }
-    let parsed = parse::ipv4(packet)?;
-    checksum::check(packet, &parsed)?;
-    if !followers::is_own_error(packet, &parsed) && !is_node(ifindex) {
+    let parsed = parsed::ipv4(packet)?;
+    csum_offload::check(packet, &parsed)?;
+    if !related::is_own_error(packet, &parsed) && !is_node(ifindex) {
         return Err(DropReason::NoFlow);
     }
-    let stamp = paths::stamp();
-    if let Some(path) = paths::out(stamp, ifindex, parsed.tuple.src, parsed.tuple.dst) {
+    let stamp = endpoint_cache::stamp();
+    if let Some(path) = endpoint_cache::out(stamp, ifindex, parsed.tuple.src, parsed.tuple.dst) {
         return deliver::at_once(packet, &parsed, path.vni, path.node, path.mac);
     }
     let interface = interface(ifindex)?;
@@ -151,7 +156,7 @@ fn route(
         }
     } else if is_inside && is_own {
         // A process of the node is connected to a task that is gone.
-        return refuse::answer(packet, parsed, Asker::Task);
+        return reject::answer(packet, parsed, Asker::Task);
     } else if is_inside {
         return Err(DropReason::NoEndpoint);
     }
@@ -159,13 +164,13 @@ fn route(
         return Err(DropReason::Internal);
     }
     if parsed.is_follower() {
-        return followers::outgoing(packet, parsed, source_vni);
+        return related::outgoing(packet, parsed, source_vni);
     }
     if !(is_own && is_to_gateway) {
         if let Some(outcome) = masquerade::incoming(packet, parsed, source_vni) {
             return outcome;
         }
-        if let Some(outcome) = published::reply(packet, parsed, source_vni) {
+        if let Some(outcome) = mesh::reply(packet, parsed, source_vni) {
             return outcome;
         }
         if is_own || (is_to_gateway && addr != Addr::v4(HOST_GATEWAY)) {
@@ -195,7 +200,7 @@ fn to_endpoint(
         // Not for the short way are the node's own packets, as it remembers nothing of a flow, those to guarded endpoints, each of which is
         // checked, and those of encrypted networks.
         if !is_own && endpoint.flags & ENDPOINT_GUARDED == 0 && !is_encrypted(vni) {
-            paths::remember_out(stamp, packet.ifindex(), &parsed.tuple, vni, endpoint);
+            endpoint_cache::remember_out(stamp, packet.ifindex(), &parsed.tuple, vni, endpoint);
         }
         if path_mtu::is_too_long(packet, parsed, vni, endpoint.node)? {
             return path_mtu::refuse(packet, parsed, vni, endpoint.node, Asker::Task);

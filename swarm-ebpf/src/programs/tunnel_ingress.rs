@@ -6,9 +6,9 @@ use aya_ebpf::programs::TcContext;
 use swarm_common::Addr;
 use swarm_common::hdr::{EthHdr, Ipv4Hdr, eth};
 
+use crate::observe::explain::Reason;
 use crate::packet::Packet;
-use crate::reasons::Reason;
-use crate::{config, maps, transit};
+use crate::{config, maps, policy::transit};
 
 #[classifier]
 #[inline(always)]

@@ -19,12 +19,18 @@ use swarm_common::maps::{
 use swarm_common::paths::{Origin, Stamp};
 use swarm_common::verdict::{DropReason, Program, Verdict};
 
+use crate::nat::mesh::probe::{self, Next};
 use crate::packet::Packet;
-use crate::parse::{self, L4, Parsed};
-use crate::search::{self, Next};
+use crate::packet::parsed::{self, L4, Parsed};
 use crate::{
-    config, count, cut, followers, fragments, maps, masquerade, paths, published, route, trace,
-    transit, vip,
+    config,
+    conntrack::{fragments, related},
+    forward::{endpoint_cache, fragment},
+    maps,
+    nat::{masquerade, mesh, vip},
+    observe::{counters, trace},
+    policy::transit,
+    route::fib,
 };
 
 #[classifier]
@@ -35,7 +41,7 @@ pub fn tc_underlay_ingress(context: TcContext) -> i32 {
     trace::enter(packet, Program::UnderlayIngress);
     let outcome = handle(packet);
     trace::leave(packet, Program::UnderlayIngress, length, outcome);
-    count::finish(packet, Program::UnderlayIngress, length, outcome)
+    counters::finish(packet, Program::UnderlayIngress, length, outcome)
 }
 
 #[inline(always)]
@@ -43,15 +49,15 @@ fn handle(packet: Packet) -> Result<Verdict, DropReason> {
     if is_of_vlan(packet)? {
         return Ok(Verdict::Pass);
     }
-    cut::take_rest(packet)?;
-    packet.make_linear(parse::HEADERS);
+    fragment::take_rest(packet)?;
+    packet.make_linear(parsed::HEADERS);
     let Ok(header) = packet.load::<EthHdr>(0) else {
         return Ok(Verdict::Pass);
     };
     if header.ether_type_be != eth::IPV4_BE {
         return Ok(Verdict::Pass);
     }
-    let Ok(parsed) = parse::ipv4(packet) else {
+    let Ok(parsed) = parsed::ipv4(packet) else {
         return transit::check(packet, true);
     };
     let tuple = &parsed.tuple;
@@ -78,7 +84,7 @@ fn handle(packet: Packet) -> Result<Verdict, DropReason> {
 fn to_address(packet: Packet, parsed: &mut Parsed) -> Result<Verdict, DropReason> {
     if maps::is_local_address(parsed.tuple.dst) {
         if parsed.is_follower() {
-            return followers::incoming(packet, parsed);
+            return related::incoming(packet, parsed);
         }
         if let Some(outcome) = masquerade::incoming(packet, parsed, MASQUERADE_VNI) {
             return outcome;
@@ -86,8 +92,8 @@ fn to_address(packet: Packet, parsed: &mut Parsed) -> Result<Verdict, DropReason
     } else if !is_for_new_address(packet, parsed) {
         return Ok(Verdict::Pass);
     }
-    let outcome = match published::lookup(parsed.tuple.proto, parsed.tuple.dport_be) {
-        Some(published) => published::from_client(packet, parsed, &published),
+    let outcome = match mesh::lookup(parsed.tuple.proto, parsed.tuple.dport_be) {
+        Some(published) => mesh::from_client(packet, parsed, &published),
         None => Ok(Verdict::Pass),
     };
     if parsed.fragment && outcome == Ok(Verdict::Pass) {
@@ -113,9 +119,9 @@ fn is_of_vlan(packet: Packet) -> Result<bool, DropReason> {
 /// would refuse it.
 #[inline(always)]
 fn is_for_new_address(packet: Packet, parsed: &Parsed) -> bool {
-    published::is_published(parsed.tuple.proto, parsed.tuple.dport_be)
+    mesh::is_published(parsed.tuple.proto, parsed.tuple.dport_be)
         && packet.is_for_host()
-        && route::is_own(packet, parsed.tuple.dst)
+        && fib::is_own(packet, parsed.tuple.dst)
 }
 
 #[inline(always)]
@@ -124,15 +130,17 @@ fn unwrap(packet: Packet, node: Addr) -> Result<Verdict, DropReason> {
         node,
         ifindex: packet.ifindex(),
     };
-    packet.make_linear(ENCAP_LEN + parse::HEADERS);
-    let stamp = paths::stamp();
+    packet.make_linear(ENCAP_LEN + parsed::HEADERS);
+    let stamp = endpoint_cache::stamp();
     let wrapped = wrapped(packet);
     let known = match &wrapped {
-        Ok(wrapped) => paths::arriving(stamp, from, wrapped.vni, wrapped.src(), wrapped.dst()),
+        Ok(wrapped) => {
+            endpoint_cache::arriving(stamp, from, wrapped.vni, wrapped.src(), wrapped.dst())
+        }
         Err(_) => None,
     };
     // Before anything else is said about what a stranger sends.
-    if known.is_none() && !(maps::is_peer(node) && route::leads_to(packet, node)?) {
+    if known.is_none() && !(maps::is_peer(node) && fib::leads_to(packet, node)?) {
         return Err(DropReason::UnknownPeer);
     }
     let wrapped = wrapped?;
@@ -146,7 +154,7 @@ fn unwrap(packet: Packet, node: Addr) -> Result<Verdict, DropReason> {
         known => known,
     };
     packet.shrink_after_decapsulation()?;
-    let mut parsed = parse::ipv4(packet)?;
+    let mut parsed = parsed::ipv4(packet)?;
     if let Some(endpoint) = endpoint {
         return vip::deliver(packet, &mut parsed, vni, &endpoint);
     }
@@ -154,19 +162,19 @@ fn unwrap(packet: Packet, node: Addr) -> Result<Verdict, DropReason> {
     if vni == INGRESS_FORWARD_VNI {
         return of_client(packet, parsed, Next { node, mac });
     }
-    published::returned(packet, parsed)
+    mesh::returned(packet, parsed)
 }
 
 /// Handles a client's packet that another node has sent, for a task or in search of one.
 #[inline(always)]
 fn of_client(packet: Packet, parsed: &mut Parsed, mut way: Next) -> Result<Verdict, DropReason> {
     if let Some(step) = Search::read(way.mac) {
-        way = search::go_on(packet, parsed, step, way.node)?;
+        way = probe::go_on(packet, parsed, step, way.node)?;
         if !way.node.is_none() {
-            return search::send(packet, parsed, &way);
+            return probe::send(packet, parsed, &way);
         }
     }
-    published::forwarded(packet, parsed, way.mac, way.node)
+    mesh::forwarded(packet, parsed, way.mac, way.node)
 }
 
 /// What a wrapping says about its content.
@@ -252,6 +260,6 @@ fn destination(
             Err(DropReason::NotAllowed)
         };
     }
-    paths::remember_arriving(stamp, from, (vni, src, dst), &endpoint);
+    endpoint_cache::remember_arriving(stamp, from, (vni, src, dst), &endpoint);
     Ok(endpoint)
 }

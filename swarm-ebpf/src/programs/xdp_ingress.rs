@@ -21,14 +21,23 @@ use swarm_common::paths::Stamp;
 use swarm_common::verdict::{DropReason, Program, Verdict};
 use swarm_common::{lb, mac};
 
-use crate::flows::{self, Nat, Port, Scratch};
+use crate::conntrack::{self, Nat, Port, Scratch};
+use crate::forward::xdp_cache::{self, Packets, Way};
+use crate::observe::explain::Reason;
+use crate::packet::parsed::{self, L4, Parsed};
 use crate::packet::{Bytes, Wire};
-use crate::parse::{self, L4, Parsed};
-use crate::reasons::Reason;
-use crate::ways::{self, Packets, Way};
 use crate::{
-    allowance, balance, config, count, deliver, maps, masquerade, path_mtu, published, route,
-    search, sockets, stats, trace,
+    config,
+    forward::{deliver, path_mtu},
+    lb, maps,
+    nat::{
+        masquerade,
+        mesh::{self, probe},
+    },
+    observe::{counters, service_stats, trace},
+    rate_limit,
+    route::fib,
+    socket::sk_lookup,
 };
 
 const PROGRAM: Program = Program::XdpUnderlayIngress;
@@ -44,7 +53,7 @@ pub fn xdp_underlay_ingress(context: XdpContext) -> u32 {
     if let Some(traced) = traced {
         // Whoever watches packets wants to see all of them in the other program, unless this one is named.
         if traced.programs >> PROGRAM.index() & 1 == 0 {
-            count::verdict(PROGRAM, Verdict::Pass, length);
+            counters::verdict(PROGRAM, Verdict::Pass, length);
             return XDP_PASS;
         }
         trace::keep_ends(frame, trace::BEFORE);
@@ -59,7 +68,7 @@ pub fn xdp_underlay_ingress(context: XdpContext) -> u32 {
         let outcome = (verdict.index(), DropReason::Rewrite.index());
         trace::report(PROGRAM, frame.ifindex(), length, outcome);
     }
-    count::verdict(PROGRAM, verdict, length);
+    counters::verdict(PROGRAM, verdict, length);
     action
 }
 
@@ -172,7 +181,7 @@ impl Bytes for Inner {
 fn handle(frame: Frame) -> Result<Verdict, Left> {
     let header: EthHdr = frame.load(0)?;
     only_if(header.ether_type_be == eth::IPV4_BE)?;
-    let parsed = parse::ipv4(frame)?;
+    let parsed = parsed::ipv4(frame)?;
     only_if(!parsed.fragment)?;
     if parsed.tuple.proto == ipv4::UDP && parsed.tuple.dport_be == config::data_path_port_be() {
         return returned(frame, &parsed.tuple);
@@ -194,15 +203,15 @@ fn is_in_the_middle(parsed: &Parsed) -> bool {
 #[inline(always)]
 fn forward(frame: Frame, parsed: Parsed) -> Result<Verdict, Left> {
     let is_edge = !is_in_the_middle(&parsed);
-    if is_edge && !allowance::is_flooded() {
+    if is_edge && !rate_limit::is_flooded() {
         Reason::NotInTheMiddle.note();
         return Err(Left::ToKernel);
     }
     let (length, is_request) = (parsed.ip_len, parsed.is_request);
     let is_new = lb::opens(parsed.tcp_flags);
     let packets = Packets::new(frame.ifindex(), 0, &parsed.tuple);
-    let stamp = ways::stamp();
-    let way = match ways::find(&packets, stamp) {
+    let stamp = xdp_cache::stamp();
+    let way = match xdp_cache::find(&packets, stamp) {
         Some(way) if !is_edge => way,
         _ => find_forward(frame, parsed.keep()?, stamp)?,
     };
@@ -211,7 +220,7 @@ fn forward(frame: Frame, parsed: Parsed) -> Result<Verdict, Left> {
     frame.cut_head(-(ENCAP_LEN as i32))?;
     frame.store(eth::LEN, &OuterHdr::new(&way.encap))?;
     frame.address_to(way)?;
-    stats::packet(way.backend, frame.len(), is_new, is_request);
+    service_stats::packet(way.backend, frame.len(), is_new, is_request);
     Ok(Verdict::PublishedForward)
 }
 
@@ -220,25 +229,25 @@ fn find_forward(frame: Frame, parsed: &Parsed, stamp: Stamp) -> Result<&'static 
     let tuple = &parsed.tuple;
     let packets = Packets::new(frame.ifindex(), 0, tuple);
     only_if(!masquerade::is_in_range(tuple.dport_be) && maps::is_local_address(tuple.dst))?;
-    let published = published::lookup(tuple.proto, tuple.dport_be).ok_or(Left::ToKernel)?;
-    only_if(published::is_allowed(&published, tuple.src))?;
-    let scratch = flows::scratch()?;
+    let published = mesh::lookup(tuple.proto, tuple.dport_be).ok_or(Left::ToKernel)?;
+    only_if(mesh::is_allowed(&published, tuple.src))?;
+    let scratch = conntrack::scratch()?;
     scratch.this.key = tuple.forward_key(INGRESS_FORWARD_VNI);
-    let is_of_flood = allowance::is_flooded() && !flows::find::<Port>(scratch);
+    let is_of_flood = rate_limit::is_flooded() && !conntrack::find::<Port>(scratch);
     let endpoint = if is_of_flood {
         task_of_hash(frame, scratch, parsed, &published)?
     } else {
         task_of_flow(scratch, parsed, &published)?
     };
-    let hop = route::addressed_to_node(frame.context.cast(), endpoint.node)?;
+    let hop = fib::addressed_to_node(frame.context.cast(), endpoint.node)?;
     only_if(hop.ifindex == frame.ifindex())?;
     let mut mac = endpoint.mac;
     if published.flags & DIRECT != 0 {
         mac[0] |= mac::DIRECT;
     }
-    let way = ways::remember(&packets, stamp, hop).ok_or(Left::ToKernel)?;
+    let way = xdp_cache::remember(&packets, stamp, hop).ok_or(Left::ToKernel)?;
     way.longest = path_mtu::fits(endpoint.node, hop);
-    way.backend = stats::key(published.service, endpoint.mac);
+    way.backend = service_stats::key(published.service, endpoint.mac);
     way.encap = deliver::encap(parsed, INGRESS_FORWARD_VNI, endpoint.node, mac);
     if is_of_flood {
         way.use_once();
@@ -253,11 +262,15 @@ fn task_of_flow(
     parsed: &Parsed,
     port: &PublishedValue,
 ) -> Result<EndpointValue, Left> {
-    only_if(is_in_the_middle(parsed) && !search::doubts(scratch, parsed, port.service))?;
-    only_if(flows::forward::<Port>(scratch, parsed, INGRESS_FORWARD_VNI))?;
+    only_if(is_in_the_middle(parsed) && !probe::doubts(scratch, parsed, port.service))?;
+    only_if(conntrack::forward::<Port>(
+        scratch,
+        parsed,
+        INGRESS_FORWARD_VNI,
+    ))?;
     only_if(scratch.this.value.vni == INGRESS_RETURN_VNI)?;
-    let task = published::backend_of(&scratch.this.value).ok_or(Left::ToKernel)?;
-    only_if(published::stays(scratch, parsed, port, &task))?;
+    let task = mesh::backend_of(&scratch.this.value).ok_or(Left::ToKernel)?;
+    only_if(mesh::stays(scratch, parsed, port, &task))?;
     Ok(task)
 }
 
@@ -269,17 +282,21 @@ fn task_of_hash(
     parsed: &Parsed,
     port: &PublishedValue,
 ) -> Result<EndpointValue, Left> {
-    only_if(!lb::accepts(parsed.tcp_flags) && !search::is_under_way(parsed))?;
-    published::check_client(parsed)?;
-    let task = balance::locate(&published::choose(parsed, port)?)?;
+    only_if(!lb::accepts(parsed.tcp_flags) && !probe::is_under_way(parsed))?;
+    mesh::check_client(parsed)?;
+    let task = lb::locate(&mesh::choose(parsed, port)?)?;
     only_if(!task.node.is_none())?;
     let tuple = &parsed.tuple;
     // A task of this node may have sent from the published port, and this is its reply.
     scratch.this.key = tuple.reply_key(MASQUERADE_VNI);
-    only_if(tuple.proto != ipv4::UDP || !flows::find::<Nat>(scratch))?;
-    scratch.ends = sockets::ends(tuple.src, tuple.dst, tuple.sport_be, tuple.dport_be);
+    only_if(tuple.proto != ipv4::UDP || !conntrack::find::<Nat>(scratch))?;
+    scratch.ends = sk_lookup::ends(tuple.src, tuple.dst, tuple.sport_be, tuple.dport_be);
     let context = frame.context.cast();
-    only_if(!sockets::receives(context, tuple.proto, &mut scratch.ends))?;
+    only_if(!sk_lookup::receives(
+        context,
+        tuple.proto,
+        &mut scratch.ends,
+    ))?;
     Ok(task)
 }
 
@@ -288,12 +305,12 @@ fn task_of_hash(
 fn returned(frame: Frame, outer: &FiveTuple) -> Result<Verdict, Left> {
     let vxlan: VxlanHdr = frame.load(L4 + udp::LEN)?;
     only_if(vxlan.vni() == Some(INGRESS_RETURN_VNI) && outer.dst == config::node_addr())?;
-    let parsed = parse::ipv4(Inner(frame))?;
+    let parsed = parsed::ipv4(Inner(frame))?;
     only_if(!parsed.fragment && is_in_the_middle(&parsed))?;
     let length = parsed.ip_len;
     let packets = Packets::new(frame.ifindex(), outer.src.to_be32(), &parsed.tuple);
-    let stamp = ways::stamp();
-    let way = match ways::find(&packets, stamp) {
+    let stamp = xdp_cache::stamp();
+    let way = match xdp_cache::find(&packets, stamp) {
         Some(way) => way,
         None => find_back(frame, outer.src, parsed.keep()?, stamp)?,
     };
@@ -312,14 +329,18 @@ fn find_back(
 ) -> Result<&'static mut Way, Left> {
     let packets = Packets::new(frame.ifindex(), node.to_be32(), &parsed.tuple);
     only_if(maps::is_peer(node))?;
-    let way_back = route::addressed_to_node(frame.context.cast(), node)?;
+    let way_back = fib::addressed_to_node(frame.context.cast(), node)?;
     only_if(way_back.ifindex == frame.ifindex())?;
     let is_to_node =
         parsed.tuple.proto == ipv4::UDP && parsed.tuple.dport_be == config::data_path_port_be();
     only_if(!is_to_node)?;
-    let scratch = flows::scratch()?;
-    only_if(flows::reply::<Port>(scratch, parsed, INGRESS_RETURN_VNI))?;
-    let hop = route::addressed(frame.context.cast(), &parsed.tuple)?;
+    let scratch = conntrack::scratch()?;
+    only_if(conntrack::reply::<Port>(
+        scratch,
+        parsed,
+        INGRESS_RETURN_VNI,
+    ))?;
+    let hop = fib::addressed(frame.context.cast(), &parsed.tuple)?;
     only_if(hop.ifindex == frame.ifindex())?;
-    ways::remember(&packets, stamp, hop).ok_or(Left::ToKernel)
+    xdp_cache::remember(&packets, stamp, hop).ok_or(Left::ToKernel)
 }

@@ -1,0 +1,198 @@
+//! The source port that an outbound flow gets before any of the SNAT range (`ports`) is tried.
+//!
+//! - UDP keeps the task's own port where that is safe, because SIP, RTP and TURN announce it.
+//! - Other flows get a port above the node's ephemeral range while one is free, because stateless
+//!   firewalls admit replies only to ports from 32768 up.
+//!
+//! The functions are global BPF functions for the reason given at [`Kind`].
+
+use aya_ebpf::bindings::__sk_buff;
+use core::hint::black_box;
+use swarm_common::config::FIRST_UNPRIVILEGED_PORT;
+use swarm_common::hdr::ipv4;
+use swarm_common::lb;
+use swarm_common::maps::{
+    EndpointKey, FLOW_FORWARD, FlowValue, INGRESS_FORWARD_VNI, INGRESS_RETURN_VNI, InterfaceKey,
+    MASQUERADE_VNI,
+};
+
+use super::{Kind, Nat, Port, Scratch, collision, now_s, read_established, read_opening, scratch};
+use crate::conntrack::snat_ports::{self, Part};
+use crate::packet::Packet;
+use crate::{
+    config,
+    conntrack::{quota, unconfirmed},
+    maps,
+    nat::mesh,
+    socket::sk_lookup,
+};
+
+/// How many high ports are tried for one flow.
+const HIGH_ATTEMPTS: u32 = 12;
+/// Seconds for which a server remembers a closed connection (`TCP_TIMEWAIT_LEN`, net/tcp.h).
+const TIME_WAIT_S: u32 = 60;
+
+/// Begins the new flow in the scratch memory, and gives it a preferred source port. Returns `false`
+/// if there is none. This is not a part of `nat_open`, which leaves no stack for it.
+#[inline(always)]
+pub(super) fn prepare(packet: Packet) -> bool {
+    prepare_snat(packet.skb()) != 0
+}
+
+#[unsafe(no_mangle)]
+#[inline(never)]
+extern "C" fn prepare_snat(skb: *mut __sk_buff) -> u32 {
+    let skb = black_box(skb);
+    let Ok(scratch) = scratch() else {
+        return 0;
+    };
+    collision::forget::<Nat>(scratch);
+    let proto = scratch.this.key.proto;
+    let is_crowded = proto == ipv4::TCP && quota::begin(scratch);
+    scratch.part = if is_crowded {
+        Part::Crowded
+    } else {
+        Part::Calm
+    };
+    if is_crowded || !leaves_swarm(scratch) {
+        return 0;
+    }
+    let has_port = (proto == ipv4::UDP && keep_source_port(skb) != 0)
+        || (config::prefers_high_ports() && (0..HIGH_ATTEMPTS).any(|_| try_high_port(skb) != 0));
+    has_port.into()
+}
+
+/// Whether the new flow leads out of the swarm. Another node drops datagrams that come from a node
+/// and from a port that it publishes (`mesh::check_client`), except from the SNAT range.
+#[inline(always)]
+fn leaves_swarm(scratch: &Scratch) -> bool {
+    scratch.this.value.vni == MASQUERADE_VNI && !maps::is_peer(scratch.this.key.dst)
+}
+
+#[unsafe(no_mangle)]
+#[inline(never)]
+extern "C" fn keep_source_port(skb: *mut __sk_buff) -> u32 {
+    let packet = Packet::new(black_box(skb));
+    let Ok(scratch) = scratch() else {
+        return 0;
+    };
+    let is_kept = may_keep(packet.ifindex(), scratch.this.key.sport_be)
+        && !collision::is_of_the_node(packet, scratch, false)
+        && !has_client(scratch)
+        && free_reply_direction(scratch);
+    is_kept.into()
+}
+
+/// Whether the task behind an interface may send from this UDP port of the node: the port is
+/// published and leads to the same port of that task, or nothing else gets it by chance.
+#[inline(always)]
+fn may_keep(ifindex: u32, port_be: u16) -> bool {
+    let Some(port) = mesh::lookup(ipv4::UDP, port_be) else {
+        let kept = u32::from(FIRST_UNPRIVILEGED_PORT)..config::kept_ports_end();
+        return kept.contains(&u16::from_be(port_be).into());
+    };
+    let task = maps::INTERFACES.get_ptr(&InterfaceKey { ifindex });
+    // SAFETY: plain data. Should the element be given to another key meanwhile, then this flow is
+    // judged as that task's.
+    let task = task.map(|task| unsafe { &*task });
+    port.target_port_be == port_be
+        && task.is_some_and(|task| {
+            port.service == task.ingress_ports || port.service == task.host_ports
+        })
+}
+
+/// Whether the peer is a client of this published port, and another task serves it.
+#[inline(always)]
+fn has_client(scratch: &mut Scratch) -> bool {
+    scratch.this.reverse_into(&mut scratch.other);
+    scratch.other.key.vni = INGRESS_FORWARD_VNI;
+    scratch.other.key.direction = FLOW_FORWARD;
+    if !is_live::<Port>(scratch) {
+        return false;
+    }
+    let flow = &scratch.other.value;
+    // The flow to a task of another node has no translation.
+    flow.vni == INGRESS_RETURN_VNI || has_task(flow)
+}
+
+/// Returns `false` if another task gets the peer's datagrams to this port. The flow of a task that
+/// is gone is removed, so that its successor gets the port at once.
+#[inline(always)]
+fn free_reply_direction(scratch: &mut Scratch) -> bool {
+    scratch.this.reverse_into(&mut scratch.other);
+    if !is_live::<Nat>(scratch) || scratch.other.value.answers(&scratch.this.key) {
+        return true;
+    }
+    if has_task(&scratch.other.value) {
+        return false;
+    }
+    let _gone = Nat::established().remove(&scratch.other.key);
+    unconfirmed::remove::<Nat>(&scratch.other.key);
+    true
+}
+
+/// Reads the UDP flow with the key in `scratch.other`, unless it has timed out.
+#[inline(always)]
+fn is_live<K: Kind>(scratch: &mut Scratch) -> bool {
+    read_established(K::established(), &mut scratch.other).is_some()
+        || (read_opening(K::opening(), &mut scratch.other).is_some()
+            && !lb::is_void(&scratch.other.value, ipv4::UDP, now_s()))
+}
+
+/// Whether the task to which packets from outside are translated still exists.
+#[inline(always)]
+fn has_task(flow: &FlowValue) -> bool {
+    let (vni, addr) = (flow.vni, flow.dst);
+    maps::ENDPOINTS
+        .get_ptr(&EndpointKey { vni, addr })
+        .is_some()
+}
+
+/// There are few high ports. One that the server may still remember is left alone, so a high rate of
+/// connections to one server spills over into the SNAT range and does not meet TIME_WAIT.
+#[unsafe(no_mangle)]
+#[inline(never)]
+extern "C" fn try_high_port(skb: *mut __sk_buff) -> u32 {
+    let packet = Packet::new(black_box(skb));
+    let Ok(scratch) = scratch() else {
+        return 0;
+    };
+    scratch.set_source_port(snat_ports::high());
+    scratch.this.reverse_into(&mut scratch.other);
+    let is_tcp = scratch.this.key.proto == ipv4::TCP;
+    let is_used = read_opening(Nat::opening(), &mut scratch.other).is_some() && {
+        let now_s = now_s();
+        let former = &scratch.other.value;
+        !lb::gives_way(former, now_s) || (is_tcp && lb::silence_s(former, now_s) <= TIME_WAIT_S)
+    };
+    let is_taken = is_used
+        || Nat::established().get_ptr(&scratch.other.key).is_some()
+        || collision::is_of_the_node(packet, scratch, true);
+    (!is_taken).into()
+}
+
+/// Whether the flow in the scratch memory has kept its port, and a datagram from outside is no
+/// longer for it: its task is gone, and the port may be published for a successor, or a process of
+/// the node has bound the port since.
+#[inline(always)]
+pub fn gives_way(packet: Packet) -> bool {
+    is_superseded(packet.skb()) != 0
+}
+
+#[unsafe(no_mangle)]
+#[inline(never)]
+extern "C" fn is_superseded(skb: *mut __sk_buff) -> u32 {
+    let packet = Packet::new(black_box(skb));
+    let Ok(scratch) = scratch() else {
+        return 0;
+    };
+    let (key, value) = (&scratch.this.key, &scratch.this.value);
+    if key.dport_be != value.dport_be {
+        return 0;
+    }
+    if !has_task(value) {
+        return 1;
+    }
+    scratch.ends = sk_lookup::ends(key.src, key.dst, key.sport_be, key.dport_be);
+    sk_lookup::receives(packet.context(), ipv4::UDP, &mut scratch.ends).into()
+}

@@ -1,0 +1,4 @@
+pub(crate) mod host_access;
+pub(crate) mod masquerade;
+pub(crate) mod mesh;
+pub(crate) mod vip;

@@ -1,0 +1,90 @@
+//! Counters. Every program ends by counting what it has done with the packet.
+
+use aya_ebpf::bindings::tcx_action_base::{TCX_DROP, TCX_NEXT, TCX_REDIRECT};
+use aya_ebpf::helpers::bpf_ktime_get_ns;
+use swarm_common::maps::{FlowKey, META_EVENTS};
+use swarm_common::verdict::{DropReason, Program, Verdict};
+
+use crate::maps::{COUNTERS, DROPS, EVENTS, META};
+use crate::packet::Packet;
+
+/// Counts the outcome of a program and returns the corresponding action for the kernel.
+#[inline(always)]
+pub fn finish(
+    packet: Packet,
+    program: Program,
+    length: u32,
+    outcome: Result<Verdict, DropReason>,
+) -> i32 {
+    match outcome {
+        Ok(Verdict::Pass) => {
+            verdict(program, Verdict::Pass, length);
+            TCX_NEXT
+        }
+        Ok(other) => {
+            verdict(program, other, length);
+            TCX_REDIRECT
+        }
+        Err(reason) => {
+            verdict(program, Verdict::Drop, length);
+            dropped(packet, program, reason);
+            TCX_DROP
+        }
+    }
+}
+
+/// Counts one verdict.
+#[inline(always)]
+pub fn verdict(program: Program, verdict: Verdict, length: u32) {
+    let index = swarm_common::verdict::counter_index(program, verdict);
+    if let Some(counter) = COUNTERS.get_ptr_mut(index) {
+        // SAFETY: this CPU's own element; programs of one CPU do not interrupt each other here.
+        let counter = unsafe { &mut *counter };
+        counter.packets += 1;
+        counter.bytes += u64::from(length);
+    }
+}
+
+/// Counts a reason for which a process was refused to send to an address.
+#[inline(always)]
+pub fn refused(program: Program, reason: DropReason, to: &FlowKey) {
+    let Some(count) = DROPS.get_ptr_mut(reason.index()) else {
+        return;
+    };
+    // SAFETY: this CPU's own element; programs of one CPU do not interrupt each other here.
+    let count = unsafe { &mut *count };
+    count.packets += 1;
+    count.last.flow = *to;
+    // SAFETY: no arguments.
+    count.last.time_ns = unsafe { bpf_ktime_get_ns() };
+    count.last.program = program.index();
+    count.last.reason = reason.index();
+    count.last.ifindex = 0;
+    count.last.length = 0;
+}
+
+/// A function of its own, because the programs that drop packets have no stack left.
+#[inline(never)]
+fn dropped(packet: Packet, program: Program, reason: DropReason) {
+    let Some(count) = DROPS.get_ptr_mut(reason.index()) else {
+        return;
+    };
+    // SAFETY: this CPU's own element; programs of one CPU do not interrupt each other here.
+    let count = unsafe { &mut *count };
+    count.packets += 1;
+    count.last.flow = crate::packet::parsed::ipv4(packet)
+        .map_or_else(|_| FlowKey::default(), |parsed| parsed.tuple.forward_key(0));
+    // SAFETY: no arguments.
+    count.last.time_ns = unsafe { bpf_ktime_get_ns() };
+    count.last.program = program.index();
+    count.last.reason = reason.index();
+    count.last.ifindex = packet.ifindex();
+    count.last.length = packet.len();
+    let is_watched = META
+        .get(0)
+        .is_some_and(|meta| meta.flags & META_EVENTS != 0);
+    if is_watched && let Some(mut slot) = EVENTS.reserve(0) {
+        slot.write(count.last);
+        slot.submit(0);
+    }
+}

@@ -1,0 +1,199 @@
+//! Reports what the programs do with chosen packets, and copies them, while somebody watches (`swarm-agent datapath trace` and `capture`). Otherwise this costs two looks at a
+//! map with one entry.
+
+use core::hint::black_box;
+
+use aya_ebpf::helpers::{bpf_ktime_get_ns, bpf_skb_load_bytes};
+use swarm_common::Addr;
+use swarm_common::maps::{FRAME_BYTES, FlowKey, Step, Traced};
+use swarm_common::verdict::{DropReason, Program, Verdict};
+
+use crate::maps::{ENDS, FRAMES, STEPS, TRACED};
+use crate::packet::{Bytes, Packet};
+use crate::socket_lb::published_ports::SockAddr;
+use crate::{observe::explain, packet::parsed};
+
+/// What somebody watches.
+#[inline(always)]
+pub fn wanted() -> Option<&'static Traced> {
+    TRACED.get(0).filter(|traced| traced.wanted != 0)
+}
+
+/// Remembers a packet as it came.
+#[inline(always)]
+pub fn enter(packet: Packet, program: Program) {
+    if wanted().is_some() {
+        remember(packet, program.index(), BEFORE);
+    }
+}
+
+/// Reports what became of it.
+#[inline(always)]
+pub fn leave(packet: Packet, program: Program, length: u32, outcome: Result<Verdict, DropReason>) {
+    if wanted().is_some() {
+        let (verdict, reason) = match outcome {
+            Ok(verdict) => (verdict.index(), 0),
+            Err(reason) => (Verdict::Drop.index(), reason.index()),
+        };
+        remember(packet, program.index(), AFTER);
+        black_box(report_packet(
+            program.index(),
+            packet.ifindex(),
+            length,
+            verdict,
+            reason,
+        ));
+    }
+}
+
+/// A global function, which the verifier checks once and not for each way through a program.
+#[unsafe(no_mangle)]
+#[inline(never)]
+extern "C" fn report_packet(
+    program: u32,
+    ifindex: u32,
+    length: u32,
+    verdict: u32,
+    reason: u32,
+) -> u32 {
+    let program = if program == Program::TaskIngress.index() {
+        Program::TaskIngress
+    } else {
+        Program::UnderlayIngress
+    };
+    report(program, ifindex, length, (verdict, reason));
+    black_box(0)
+}
+
+/// Reports what a program has done with the address that a socket of `client` has named.
+#[inline(always)]
+pub fn socket(
+    sock: SockAddr,
+    program: Program,
+    client: Addr,
+    (dst, dport_be): (Addr, u16),
+    verdict: Verdict,
+) {
+    if wanted().is_some() {
+        let before = FlowKey {
+            src: client,
+            dst,
+            dport_be,
+            proto: sock.proto(),
+            ..FlowKey::default()
+        };
+        let after = FlowKey {
+            dst: sock.addr(),
+            dport_be: sock.port_be(),
+            ..before
+        };
+        let reason = DropReason::DataPathPort.index(); // the only one for a socket
+        submit(program, [&before, &after], 0, 0, (verdict.index(), reason));
+    }
+}
+
+/// Index in [`ENDS`] of a packet as it came, and as it went on.
+pub const BEFORE: u32 = 0;
+pub const AFTER: u32 = 1;
+
+/// Keeps the addresses and ports of a packet; nothing of one that is no IPv4.
+#[inline(always)]
+pub fn keep_ends(packet: impl Bytes, when: u32) {
+    let ends = parsed::ipv4(packet)
+        .map_or_else(|_| FlowKey::default(), |parsed| parsed.tuple.forward_key(0));
+    if let Some(place) = ENDS.get_ptr_mut(when) {
+        // SAFETY: this CPU's own element; programs of one CPU do not interrupt each other here.
+        unsafe { *place = ends };
+    }
+}
+
+#[inline(always)]
+fn remember(packet: Packet, program: u32, when: u32) {
+    if keep(packet, program, when) {
+        copy(packet, program, when);
+    }
+}
+
+/// Keeps the ends of a packet, and returns whether it is to be copied.
+#[inline(never)]
+fn keep(packet: Packet, program: u32, when: u32) -> bool {
+    packet.make_linear(parsed::HEADERS);
+    keep_ends(packet, when);
+    let (Some(traced), Some(before), Some(now)) = (wanted(), ENDS.get(BEFORE), ENDS.get(when))
+    else {
+        return false;
+    };
+    traced.wanted == Traced::COPIED && traced.selects(program, before, now)
+}
+
+#[inline(never)]
+fn copy(packet: Packet, program: u32, when: u32) {
+    let Some(mut slot) = FRAMES.reserve(0) else {
+        return;
+    };
+    // SAFETY: memory of the kernel's, in which any content is a valid frame. All of it is written below: what the packet does not fill is cleared.
+    let frame = unsafe { slot.assume_init_mut() };
+    frame.length = packet.len();
+    frame.program = program;
+    frame.went_on = when;
+    frame.bytes = [0; FRAME_BYTES];
+    // SAFETY: no arguments.
+    frame.time_ns = unsafe { bpf_ktime_get_ns() };
+    // No packet is empty. Linux 6.1 believes that only of a number that cannot be 0 or too large whatever the length is.
+    let copied = packet.len().min(FRAME_BYTES as u32);
+    let copied = (black_box(copied).wrapping_sub(1) & (FRAME_BYTES as u32 - 1)) + 1;
+    let bytes = frame.bytes.as_mut_ptr().cast();
+    // SAFETY: a valid context; there is room for so many bytes.
+    let missed = unsafe { bpf_skb_load_bytes(packet.context(), 0, bytes, copied) } != 0;
+    frame.copied = if missed { 0 } else { copied };
+    slot.submit(0);
+}
+
+/// Reports the packet whose ends were kept. `outcome`: the numbers of its verdict and of the reason for a drop.
+#[inline(always)]
+pub fn report(program: Program, ifindex: u32, length: u32, outcome: (u32, u32)) {
+    if let (Some(before), Some(after)) = (ENDS.get(BEFORE), ENDS.get(AFTER)) {
+        submit(program, [before, after], ifindex, length, outcome);
+    }
+}
+
+/// Writes a step if it is wanted. Its reasons are logged first, so the reader of the step finds them.
+#[inline(always)]
+fn submit(
+    program: Program,
+    [before, after]: [&FlowKey; 2],
+    ifindex: u32,
+    length: u32,
+    outcome: (u32, u32),
+) {
+    if is_reported(program.index(), before, after)
+        && let Some(mut slot) = STEPS.reserve(0)
+    {
+        // SAFETY: memory of the kernel's, in which any content is a valid step. All of it is written below, field by field to spare the stack.
+        let step: &mut Step = unsafe { slot.assume_init_mut() };
+        // SAFETY: no arguments.
+        step.time_ns = unsafe { bpf_ktime_get_ns() };
+        (step.verdict, step.reason) = outcome;
+        (step.program, step.ifindex, step.length, step.pad) = (program.index(), ifindex, length, 0);
+        copy_ends(step, before, after);
+        #[cfg(target_arch = "bpf")]
+        if program.decides() && crate::config::logs() {
+            explain::log(step.time_ns);
+        }
+        slot.submit(0);
+    }
+    explain::forget();
+}
+
+#[inline(never)]
+fn copy_ends(step: &mut Step, before: &FlowKey, after: &FlowKey) {
+    step.before = *before;
+    step.after = *after;
+}
+
+#[inline(never)]
+fn is_reported(program: u32, before: &FlowKey, after: &FlowKey) -> bool {
+    wanted().is_some_and(|traced| {
+        traced.wanted != Traced::COPIED && traced.selects(program, before, after)
+    })
+}

@@ -1,0 +1,2 @@
+pub(crate) mod csum_offload;
+pub(crate) mod transit;

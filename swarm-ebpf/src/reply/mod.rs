@@ -1,0 +1,3 @@
+pub(crate) mod arp;
+pub(crate) mod echo;
+pub(crate) mod reject;
