@@ -15,8 +15,8 @@ use swarm_common::config::Config;
 use crate::cluster::{Cluster, Event, Fate, Party};
 use crate::node::Node;
 use crate::packet::{ACK, Body, FIN, Ip, RST, SYN, ip, unreachable};
-use crate::seen::{Ends, has_right_checksums};
-use crate::strays;
+use crate::received::{Ends, has_right_checksums};
+use crate::forged;
 use crate::world::{self, CLIENT, NODE_A, NODE_B, PUBLISHED, TARGET};
 
 const SECOND: u64 = 1_000_000_000;
@@ -118,7 +118,7 @@ impl Talks {
     fn happen(&mut self) {
         match self.random.u8(..100) {
             0 => self.change_backends(),
-            1..=10 => strays::send(&mut self.cluster, &mut self.random),
+            1..=10 => forged::send(&mut self.cluster, &mut self.random),
             11..=30 if self.open.len() < MOST => self.begin(),
             _ if self.open.is_empty() => self.begin(),
             31..=35 => self.refuse(),

@@ -8,19 +8,15 @@
 //! Who writes: the agent writes all maps of the first group, programs only read them; programs
 //! write the flow and statistics maps, the agent only reads and removes.
 
-mod counts;
-mod flows;
-mod shortcuts;
-
-pub use counts::{
-    Counter, DropCount, Event, FRAME_BYTES, Frame, ServiceStats, ServiceStatsKey, Step, Traced,
-    Turnover,
-};
-pub use flows::{
+pub use conntrack::{
     FLOW_ANSWERED, FLOW_FIN_FORWARD, FLOW_FIN_REPLY, FLOW_FORWARD, FLOW_REPLY, FLOW_RST,
     FLOW_UNSEEN, FlowKey, FlowValue, HostFlowKey, HostFlowValue, Share, ShareKey,
 };
-pub use shortcuts::{Connected, ShortcutKey, ShortcutValue};
+pub use counters::{
+    Counter, DropCount, Event, FRAME_BYTES, Frame, ServiceStats, ServiceStatsKey, Step, Traced,
+    Turnover,
+};
+pub use socket_lb::{Connected, ShortcutKey, ShortcutValue};
 
 use crate::addr::Addr;
 
@@ -557,6 +553,9 @@ const VIP_CLIENTS_MASK: u32 = 4_095;
 const _: () = assert!(VIP_CLIENTS_MASK as usize + 1 == capacity::VIP_CLIENTS);
 const _: () = assert!(capacity::VIP_CLIENTS.is_power_of_two());
 
+mod conntrack;
+mod counters;
 #[cfg(feature = "user")]
 #[expect(unsafe_code, reason = "aya's marker for plain data")]
 mod pod;
+mod socket_lb;

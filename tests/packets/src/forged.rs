@@ -5,7 +5,7 @@ use swarm_common::maps::INGRESS_VNI;
 
 use crate::cluster::{Cluster, Fate, Party, TASKS};
 use crate::packet::{Body, Ip, ip};
-use crate::seen::Ends;
+use crate::received::Ends;
 use crate::world::{self, CLIENT, NODE_A, NODE_B, PUBLISHED, TARGET};
 
 /// Somebody outside who takes part in nothing else.
