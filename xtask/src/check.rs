@@ -17,7 +17,7 @@ const PURE: [&str; 4] = [
     "swarm-api",
     "swarm-manager-cli",
     "swarm-proto",
-    "swarm-tests-engine",
+    "swarm-tests-packets",
 ];
 
 #[derive(Debug, Args)]

@@ -11,7 +11,7 @@ use swarm_common::maps::{
     Counter, DropCount, Meta, PublishedKey, PublishedValue, VipClient, names, vip_client,
 };
 use swarm_common::verdict::{COUNTERS, DropReason, Program, Verdict};
-use swarm_tests_engine::maps::Maps;
+use swarm_tests_packets::maps::Maps;
 
 /// The object under test.
 pub static OBJECT: &[u8] = aya::include_bytes_aligned!(env!("SWARM_EBPF_OBJECT_PATH"));

@@ -2,7 +2,7 @@
 //! network namespaces.
 //!
 //! [`packet`] builds and explains packets, [`fixture`] loads the programs and runs one packet, [`world`] fills
-//! the maps with a small cluster every table of tests shares (both are in `tests/engine`), [`netns`] builds real hosts,
+//! the maps with a small cluster every table of tests shares (both are in `tests/packets`), [`netns`] builds real hosts,
 //! [`swarm_testkit::connection`] fills them with connections, [`raw`] sends frames the way no socket of a task would.
 
 pub mod cluster;
@@ -16,4 +16,4 @@ pub mod server;
 pub mod stack;
 pub mod verifier;
 
-pub use swarm_tests_engine::{packet, world};
+pub use swarm_tests_packets::{packet, world};

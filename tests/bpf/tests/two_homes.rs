@@ -11,8 +11,8 @@ use swarm_tests_bpf::fixture::Fixture;
 use swarm_tests_bpf::netns::ip;
 use swarm_tests_bpf::packet::diff;
 use swarm_tests_bpf::world;
-use swarm_tests_engine::cluster::{self, Event};
-use swarm_tests_engine::talks::Talks;
+use swarm_tests_packets::cluster::{self, Event};
+use swarm_tests_packets::conversations::Talks;
 
 /// The hardware address of every interface on the host.
 const RECEIVER: &str = "02:00:00:00:00:01";

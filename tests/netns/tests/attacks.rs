@@ -6,8 +6,8 @@ use std::{
 };
 
 use swarm_testkit::{lab::Host, netns::Netns};
-use swarm_tests_engine::packet::{Body, ip};
 use swarm_tests_netns::{CONVERGED_AT_MOST, Swarm, Task};
+use swarm_tests_packets::packet::{Body, ip};
 
 /// Port on which nodes accept VXLAN.
 pub(crate) const DATA_PATH: u16 = 4789;

@@ -11,8 +11,8 @@ use swarm_testkit::{
     tunnel, wait,
 };
 use swarm_tests_bpf::raw::send_frame;
-use swarm_tests_engine::packet::{self, Body};
 use swarm_tests_netns::{APP, CONVERGED_AT_MOST, PUBLISHED, Swarm, Task, fed, page};
+use swarm_tests_packets::packet::{self, Body};
 
 use crate::{
     attacks::{DATA_PATH, REFUSED_AFTER, datagrams, vni},

@@ -13,10 +13,10 @@ use fastrand::Rng;
 use swarm_common::config::Config;
 
 use crate::cluster::{Cluster, Event, Fate, Party};
+use crate::forged;
 use crate::node::Node;
 use crate::packet::{ACK, Body, FIN, Ip, RST, SYN, ip, unreachable};
 use crate::received::{Ends, has_right_checksums};
-use crate::forged;
 use crate::world::{self, CLIENT, NODE_A, NODE_B, PUBLISHED, TARGET};
 
 const SECOND: u64 = 1_000_000_000;

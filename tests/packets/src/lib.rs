@@ -7,10 +7,10 @@
 #![expect(clippy::panic, reason = "a test fails by panicking")]
 
 pub mod cluster;
+pub mod conversations;
+pub mod forged;
 pub mod maps;
 pub mod node;
 pub mod packet;
-pub mod seen;
-pub mod strays;
-pub mod talks;
+pub mod received;
 pub mod world;

@@ -30,7 +30,7 @@ fn by_name(name: &str) -> Result<&'static dyn AnyMap> {
         names::PEERS => &maps::PEERS,
         names::LOCAL_ADDRESSES => &maps::LOCAL_ADDRESSES,
         other => bail!(
-            "no test on the host has filled {other} before: name it in tests/engine/src/maps.rs"
+            "no test on the host has filled {other} before: name it in tests/packets/src/maps.rs"
         ),
     };
     Ok(map)

@@ -1,6 +1,6 @@
-//! A million packets against the rules of [`swarm_tests_engine::talks`].
+//! A million packets against the rules of [`swarm_tests_packets::conversations`].
 //!
-//! A broken rule names the seed of its cluster. `SWARM_ENGINE_SEED=17 cargo test -p swarm-tests-engine` sends the same packets again.
+//! A broken rule names the seed of its cluster. `SWARM_PACKETS_SEED=17 cargo test -p swarm-tests-packets` sends the same packets again.
 
 #![expect(
     clippy::print_stdout,
@@ -16,12 +16,12 @@ use swarm_common::maps::{
     DIRECT, ENDPOINT_RETIRED, EndpointValue, INGRESS_VNI, PublishedKey, PublishedValue, names,
 };
 use swarm_common::{Addr, mac, notices};
-use swarm_tests_engine::cluster::{Cluster, Fate, Party};
-use swarm_tests_engine::maps::Maps as _;
-use swarm_tests_engine::packet::{ACK, Body, FIN, Ip, RST, SYN, ip};
-use swarm_tests_engine::seen::Ends;
-use swarm_tests_engine::talks::Talks;
-use swarm_tests_engine::world::{self, CLIENT, NODE_A, PUBLISHED, VIP_EMPTY};
+use swarm_tests_packets::cluster::{Cluster, Fate, Party};
+use swarm_tests_packets::conversations::Talks;
+use swarm_tests_packets::maps::Maps as _;
+use swarm_tests_packets::packet::{ACK, Body, FIN, Ip, RST, SYN, ip};
+use swarm_tests_packets::received::Ends;
+use swarm_tests_packets::world::{self, CLIENT, NODE_A, PUBLISHED, VIP_EMPTY};
 
 const PACKETS: u64 = 1_000_000;
 /// Steps in one cluster: enough for every port to be used several times.
@@ -34,7 +34,7 @@ fn run(seed: u64) -> u64 {
         let broken = catch_unwind(AssertUnwindSafe(|| talks.step()));
         if let Err(panic) = broken {
             eprintln!(
-                "seed {seed}, step {step}: SWARM_ENGINE_SEED={seed} sends the same packets again"
+                "seed {seed}, step {step}: SWARM_PACKETS_SEED={seed} sends the same packets again"
             );
             resume_unwind(panic);
         }
@@ -44,8 +44,8 @@ fn run(seed: u64) -> u64 {
 
 #[test]
 fn a_million_packets_follow_the_rules() {
-    if let Ok(seed) = std::env::var("SWARM_ENGINE_SEED") {
-        run(seed.parse().expect("SWARM_ENGINE_SEED is a number"));
+    if let Ok(seed) = std::env::var("SWARM_PACKETS_SEED") {
+        run(seed.parse().expect("SWARM_PACKETS_SEED is a number"));
         return;
     }
     let (next, handled) = (AtomicU64::new(0), AtomicU64::new(0));
