@@ -1,4 +1,4 @@
-//! Asks the BPF linker for type information; does nothing for other targets.
+//! Makes the BPF linker emit BTF; does nothing for other targets.
 
 fn main() {
     println!("cargo::rerun-if-changed=build.rs");

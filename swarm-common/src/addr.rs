@@ -49,8 +49,8 @@ impl Addr {
         Self::from_be32(u32::from_ne_bytes(octets))
     }
 
-    /// The IPv4-mapped form of an address as it lies in a packet: `be` is its four bytes read as
-    /// a native integer (network byte order).
+    /// The IPv4-mapped form of an address as it lies in a packet: `be` is its four bytes read as a
+    /// native integer (network byte order).
     #[inline(always)]
     pub const fn from_be32(be: u32) -> Self {
         Self {

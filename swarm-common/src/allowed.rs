@@ -2,7 +2,7 @@
 //!
 //! The map finds the longest prefix that matches. A key begins with the number of a list, which
 //! always counts, so that one map holds all lists. Ports with the same sources share a list, so a
-//! port range costs as much as one port. A port whose list is empty is reached by nobody.
+//! port range costs as much as one port. A port whose list is empty admits no client.
 //!
 //! List 0 has the subnets of this node's tasks. A client outside whose address is also in one of
 //! them is shown to a task as its gateway.

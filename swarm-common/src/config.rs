@@ -12,7 +12,8 @@ pub const CONFIG_GLOBAL: &str = "CONFIG";
 pub const DEFAULT_DATA_PATH_PORT: u16 = 4789;
 /// First source port of masqueraded flows, above the ports of most services.
 pub const DEFAULT_MASQUERADE_PORT_MIN: u16 = 10_000;
-/// Last source port of masqueraded flows, below those that Linux gives to a node's own connections (32768 to 60999).
+/// Last source port of masqueraded flows, below those that Linux gives to a node's own connections
+/// (32768 to 60999).
 pub const DEFAULT_MASQUERADE_PORT_MAX: u16 = 32_767;
 /// First port above those that Linux gives to a node's own connections.
 pub const FIRST_HIGH_PORT: u16 = 61_000;
@@ -23,8 +24,9 @@ pub const FIRST_UNPRIVILEGED_PORT: u16 = 1_024;
 /// also the gateway of the node-local network.
 pub const HOST_GATEWAY: [u8; 4] = [172, 17, 0, 1];
 
-/// [`Config::route_flags`] of kernels from 6.7 on: `BPF_FIB_LOOKUP_SKIP_NEIGH | BPF_FIB_LOOKUP_SRC` (linux/bpf.h). The routing table
-/// then names the source address too; before, the programs take the one of the interface (`nics`).
+/// [`Config::route_flags`] of kernels from 6.7 on: `BPF_FIB_LOOKUP_SKIP_NEIGH | BPF_FIB_LOOKUP_SRC`
+/// (linux/bpf.h). The routing table then names the source address too; before, the programs take
+/// the one of the interface (`nics`).
 pub const ROUTE_WITH_SOURCE: u32 = 4 | 16;
 
 /// Configuration of all programs of one node.
@@ -34,10 +36,10 @@ pub struct Config {
     /// Cookie of the agent's network namespace (`SO_NETNS_COOKIE`): cgroup programs ignore sockets
     /// of every other one.
     pub host_netns_cookie: u64,
-    /// The node's own address for packets between nodes: source of the VXLAN that it sends, destination of what it takes. Behind a
-    /// NAT the others know it by another one.
+    /// The node's own address for packets between nodes: source of the VXLAN that it sends,
+    /// destination of what it takes. Behind a NAT the others know it by another one.
     pub node_addr: Addr,
-    /// How the programs ask the routing table: [`ROUTE_WITH_SOURCE`], or 0.
+    /// Flags of the FIB lookup: [`ROUTE_WITH_SOURCE`], or 0.
     pub route_flags: u32,
     /// UDP port of the overlay, native byte order.
     pub data_path_port: u16,
@@ -45,19 +47,21 @@ pub struct Config {
     pub masquerade_port_min: u16,
     /// Last source port of masqueraded flows, native byte order.
     pub masquerade_port_max: u16,
-    /// Identification of the VXLAN packets that the node sends, a random number. A router that reports a problem with a packet quotes it,
-    /// and a stranger who forges such a report has to guess it.
+    /// Identification of the VXLAN packets that the node sends, a random number. A router that
+    /// reports a problem with a packet quotes it, and an off-path sender who spoofs such a report
+    /// has to guess it.
     pub packet_id: u16,
-    /// Where the kernel's own description of a packet has what programs cannot ask for.
+    /// Offsets of the fields of `struct sk_buff` that the programs' context lacks.
     pub skb: SkbLayout,
-    /// Index of the node's own VXLAN interface, which wraps what the programs cannot wrap; 0 if there is none.
+    /// Index of the node's own VXLAN interface, which encapsulates what the programs cannot
+    /// encapsulate; 0 if there is none.
     pub tunnel_ifindex: u32,
     /// Most established flows that one client has in each of their maps.
     pub flows_per_client: u32,
-    /// The address by which other nodes know this one. It is [`Self::node_addr`] unless a NAT translates that. Encrypted packets carry it,
-    /// because no NAT sees them.
+    /// The address by which other nodes know this one. It is [`Self::node_addr`] unless a NAT
+    /// translates that. Encrypted packets carry it, because no NAT sees them.
     pub announced_addr: Addr,
-    /// Whether flows other than TCP's get random source ports. 0 if somebody compares what two kernels do.
+    /// Whether flows other than TCP's get random source ports. 0 in tests that compare two kernels.
     pub random_ports: u16,
     /// Whether the programs can log their reasons. With 0 the verifier removes that code.
     pub logs: u16,
@@ -68,7 +72,8 @@ pub struct Config {
     pub prefers_high_ports: u32,
 }
 
-/// Offsets in the kernel's `struct sk_buff`, in bits. They differ from kernel to kernel, and the loader reads them from its type information.
+/// Offsets in the kernel's `struct sk_buff`, in bits. They differ from kernel to kernel, and the
+/// loader reads them from its type information.
 #[repr(C)]
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
 pub struct SkbLayout {
@@ -78,7 +83,8 @@ pub struct SkbLayout {
     pub data: u16,
     /// `csum_start`, from the beginning of the buffer; `csum_offset` follows it.
     pub csum_start: u16,
-    /// State of the checksum, two bits. 0: nothing is known, and the place of the checksum is not checked.
+    /// State of the checksum, two bits. 0: nothing is known, and the offset of the checksum is not
+    /// checked.
     pub ip_summed: u16,
 }
 

@@ -63,7 +63,8 @@ mod tests {
             bytes[at..at + 2].copy_from_slice(&to.to_ne_bytes());
             let after = checksum(&bytes);
             let updated = replace(before, from, to);
-            // 0x0000 and 0xffff are the same number; RFC 1624 never turns a sum of other words into the wrong one.
+            // 0x0000 and 0xffff are the same number; RFC 1624 never turns a sum of other words into
+            // the wrong one.
             prop_assert!(updated == after || (bytes.iter().all(|byte| *byte == 0)));
         }
 

@@ -1,10 +1,10 @@
-//! The five-tuple of a packet, its hash, and the two directions of a translated flow.
+//! The 5-tuple of a packet, its hash, and the two directions of a translated flow.
 //!
-//! The hash selects the backend and the outer source port. All nodes must compute the same value, so the hash has no seed and reads
-//! bytes in a fixed order.
+//! The hash selects the backend and the outer source port. All nodes must compute the same value,
+//! so the hash has no seed and reads bytes in a fixed order.
 
 use crate::addr::Addr;
-use crate::hdr::ipv4;
+use crate::hdr::ipproto;
 use crate::maps::{
     FLOW_FORWARD, FLOW_REPLY, FLOW_UNSEEN, FlowKey, FlowValue, INGRESS_FORWARD_VNI, ShareKey,
 };
@@ -51,7 +51,7 @@ impl FiveTuple {
         hash_words([low(self.src), high(self.src), 0, 0], 0)
     }
 
-    /// The tuple of the answer.
+    /// The tuple of the reply.
     #[inline(always)]
     pub const fn reversed(&self) -> Self {
         Self {
@@ -63,13 +63,13 @@ impl FiveTuple {
         }
     }
 
-    /// The key of a packet going the way of the flow's initiator.
+    /// The key of a packet in the initiator's direction.
     #[inline(always)]
     pub const fn forward_key(&self, vni: u32) -> FlowKey {
         self.key(vni, FLOW_FORWARD)
     }
 
-    /// The key of a packet that answers.
+    /// The key of a reply.
     #[inline(always)]
     pub const fn reply_key(&self, vni: u32) -> FlowKey {
         self.key(vni, FLOW_REPLY)
@@ -98,9 +98,10 @@ impl FiveTuple {
     }
 }
 
-/// The port, in network byte order, from which a backend sees a client of a virtual address. Linux gives clients the ports 32768 to 60999
-/// (`ip_local_port_range`), and may give one port to a connection with a virtual address and to one with the backend behind it. To the backend
-/// the two would look the same. So this range is exchanged with the one before it: no two ports become one.
+/// The port, in network byte order, from which a backend sees a client of a VIP. Linux gives
+/// clients the ports 32768 to 60999 (`ip_local_port_range`), and may give one port to a connection
+/// with a VIP and to one with the backend behind it. To the backend the two would look the same. So
+/// this range is exchanged with the one before it: no two ports become one.
 #[inline(always)]
 pub const fn port_apart(port_be: u16) -> u16 {
     const FIRST: u16 = 32_768;
@@ -117,14 +118,16 @@ pub const fn port_apart(port_be: u16) -> u16 {
     apart.to_be()
 }
 
-/// Whose established flow one is. `key` is that of the forward direction, `state` that of the flow. Anybody can give any address as the source of a datagram,
-/// and as that of a connection whose answers are not seen, so all strangers who do count as one.
+/// The client whose quota an established flow counts against. `key` is that of the forward
+/// direction, `state` that of the flow. The source of a datagram can be spoofed, and so can that of
+/// a connection whose replies are not seen (DSR), so all such outside clients count as one.
 #[inline(always)]
 pub const fn share(kind: u32, key: &FlowKey, state: u8) -> ShareKey {
-    let is_proven = key.proto == ipv4::TCP && state & FLOW_UNSEEN == 0;
-    let is_strangers = key.vni == INGRESS_FORWARD_VNI && !is_proven;
-    // A choice between two addresses would become a call of `memset`, for which programs have no stack left.
-    let mask = if is_strangers { 0 } else { u32::MAX };
+    let is_proven = key.proto == ipproto::TCP && state & FLOW_UNSEEN == 0;
+    let is_spoofable = key.vni == INGRESS_FORWARD_VNI && !is_proven;
+    // A choice between two addresses would become a call of `memset`, for which programs have no
+    // stack left.
+    let mask = if is_spoofable { 0 } else { u32::MAX };
     let [a, b, c, d] = key.src.words_be;
     ShareKey {
         kind,
@@ -136,7 +139,7 @@ pub const fn share(kind: u32, key: &FlowKey, state: u8) -> ShareKey {
 }
 
 impl FlowKey {
-    /// The ends of a packet with this key.
+    /// The 5-tuple of a packet with this key.
     #[inline(always)]
     pub const fn tuple(&self) -> FiveTuple {
         FiveTuple {
@@ -149,7 +152,8 @@ impl FlowKey {
     }
 }
 
-/// One direction of a translated flow: the addresses and ports of its packets before and after the translation.
+/// One direction of a translated flow: the addresses and ports of its packets before and after the
+/// translation.
 #[repr(C)]
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
 pub struct Half {
@@ -160,7 +164,8 @@ pub struct Half {
 }
 
 impl Half {
-    /// The opposite direction. Its packets answer the translated ones, and are translated into answers to the original ones.
+    /// The opposite direction. Its packets are replies to the translated ones, and are translated
+    /// into replies to the original ones.
     #[inline(always)]
     pub fn reversed(&self) -> Self {
         let mut other = Self::default();
@@ -168,7 +173,8 @@ impl Half {
         other
     }
 
-    /// Writes the opposite direction into `other`, field by field, because a program's stack has no room for a copy.
+    /// Writes the opposite direction into `other`, field by field, because a program's stack has no
+    /// room for a copy.
     #[inline(always)]
     pub const fn reverse_into(&self, other: &mut Self) {
         other.key.vni = self.value.vni;
@@ -194,7 +200,8 @@ impl Half {
 }
 
 impl FlowValue {
-    /// Whether the translation results in an answer to a packet with this key. This is true for the opposite direction of the same flow.
+    /// Whether the translation results in a reply to a packet with this key. This is true for the
+    /// opposite direction of the same flow.
     #[inline(always)]
     pub fn answers(&self, key: &FlowKey) -> bool {
         self.vni == key.vni
@@ -205,7 +212,8 @@ impl FlowValue {
     }
 }
 
-/// The outer source port for a flow's hash, network byte order. Different ports let the receiver distribute flows over its queues.
+/// The outer source port for a flow's hash, network byte order. Different ports let the receiver
+/// distribute flows over its queues.
 #[inline(always)]
 pub const fn outer_sport_be(hash: u32) -> u16 {
     (OUTER_PORT_BASE | (hash >> 18) as u16).to_be()
@@ -313,7 +321,7 @@ mod tests {
     }
 
     #[test]
-    fn the_answer_to_a_translated_packet_leads_back_to_its_sender() {
+    fn the_reply_to_a_translated_packet_leads_back_to_its_sender() {
         let vip = tuple(1, 40_000);
         let there = Half {
             key: vip.forward_key(4097),
@@ -343,7 +351,7 @@ mod tests {
     }
 
     #[test]
-    fn a_client_of_a_virtual_address_never_shares_a_port_that_linux_gives() {
+    fn a_client_of_a_vip_never_shares_a_port_that_linux_gives() {
         for port in 0..=u16::MAX {
             let apart = port_apart(port.to_be());
             assert_eq!(port_apart(apart), port.to_be(), "{port}");

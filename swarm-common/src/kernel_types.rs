@@ -1,4 +1,5 @@
-//! Reads where members of a struct of the running kernel are, from the kernel's type information (BTF, Documentation/bpf/btf.rst).
+//! Reads where members of a struct of the running kernel are, from the kernel's type information
+//! (BTF, Documentation/bpf/btf.rst).
 
 extern crate std;
 

@@ -1,8 +1,9 @@
 //! Proof that the structs of [`crate::maps`] and [`crate::config`] have no hidden padding, and two
 //! numbers that name their layout: one for the flows, one for everything else.
 //!
-//! The pin directories are named by them, because the loader re-uses a pinned map without looking at its sizes. Flows
-//! have a directory of their own, so that connections outlive an upgrade that changes any other map.
+//! The pin directories are named by them, because the loader re-uses a pinned map without looking
+//! at its sizes. Flows have a directory of their own, so that connections outlive an upgrade that
+//! changes any other map.
 
 use crate::addr::Addr;
 use crate::allowed::{AllowedClient, AllowedKey, AllowedValue};
@@ -19,7 +20,7 @@ use crate::maps::{
 use crate::paths::{PathIn, PathOut, Stamp};
 use crate::verdict;
 
-/// Meaning of the map contents; raise it when a field changes its meaning but not its place.
+/// Meaning of the map contents; raise it when a field changes its meaning but not its offset.
 pub const SCHEMA_VERSION: u32 = 1;
 /// The same for the maps that hold flows.
 pub const FLOW_SCHEMA_VERSION: u32 = 1;

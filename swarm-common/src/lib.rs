@@ -1,10 +1,11 @@
 //! The contract between the kernel programs and user space.
 //!
 //! Everything both sides must agree on is defined here exactly once: the bytes in the maps
-//! ([`maps`], [`allowed`], [`paths`]), the read-only configuration ([`config`]), the reasons and verdicts that are counted
-//! ([`verdict`]), packet headers ([`hdr`]) and the arithmetic over them ([`csum`], [`flow`], [`lb`],
-//! [`mac`]). Apart from `kernel_types`, which user space alone has, no allocation and no I/O; no policy: what a packet should experience is decided by the
-//! planner in `swarm-core`, and carried out by the programs in `swarm-ebpf`.
+//! ([`maps`], [`allowed`], [`paths`]), the read-only configuration ([`config`]), the reasons and
+//! verdicts that are counted ([`verdict`]), packet headers ([`hdr`]) and the arithmetic over them
+//! ([`conntrack`], [`csum`], [`flow`], [`lb`], [`mac`]). Apart from `kernel_types`, which user
+//! space alone has, no allocation and no I/O; no policy: the planner in `swarm-core` fills the
+//! maps, and the programs in `swarm-ebpf` act on them.
 #![no_std]
 #![expect(
     clippy::inline_always,
@@ -14,6 +15,7 @@
 pub mod addr;
 pub mod allowed;
 pub mod config;
+pub mod conntrack;
 pub mod csum;
 pub mod flow;
 pub mod hdr;
@@ -25,6 +27,9 @@ pub mod mac;
 pub mod maps;
 pub mod notices;
 pub mod paths;
+#[cfg(feature = "user")]
+#[expect(unsafe_code, reason = "aya's marker for plain data")]
+mod pod;
 pub mod resolver;
 pub mod verdict;
 

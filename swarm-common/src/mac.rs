@@ -1,4 +1,4 @@
-//! Hardware addresses of the overlay: a function of the address, so nothing has to be distributed.
+//! MAC addresses of the overlay: a function of the address, so nothing has to be distributed.
 
 /// 02:42:a:b:c:d for a.b.c.d (Docker's form).
 #[inline(always)]
@@ -7,10 +7,11 @@ pub const fn of(address: [u8; 4]) -> [u8; 6] {
     [0x02, 0x42, a, b, c, d]
 }
 
-/// A bit of the first byte of the task's address in a client's packet on its way to the task's node: that node may answer the client itself.
+/// A bit in the first byte of the task's MAC address, in a client's packet to the backend node:
+/// that node may reply to the client directly (DSR).
 pub const DIRECT: u8 = 4;
 
-/// The address a hardware address of the overlay stands for.
+/// The address a MAC address of the overlay stands for.
 #[inline(always)]
 pub const fn address(mac: [u8; 6]) -> Option<[u8; 4]> {
     match mac {
@@ -19,19 +20,21 @@ pub const fn address(mac: [u8; 6]) -> Option<[u8; 4]> {
     }
 }
 
-/// A step in the search for the task that has a connection. It stands in the place of the task's hardware address in a client's packet between nodes.
+/// A step of the mesh's probe for the task that has a connection. It replaces the task's MAC
+/// address in a client's packet between nodes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Search {
-    /// Does the receiver have the connection? The number is the position in `sites` at which the sender would go on.
+    /// Does the receiver have the connection? The number is the position in `sites` at which the
+    /// sender would continue.
     Question(u32),
-    /// It does not. The number is that of the question.
+    /// It does not. The number is that of the request.
     Unknown(u32),
     /// The task with this address, in network byte order, has it.
     Found(u32),
 }
 
 impl Search {
-    /// The step that a hardware address stands for.
+    /// The step that a MAC address stands for.
     #[inline(always)]
     pub const fn read([_, kind, number @ ..]: [u8; 6]) -> Option<Self> {
         match kind {
@@ -42,7 +45,7 @@ impl Search {
         }
     }
 
-    /// The hardware address that stands for this step.
+    /// The MAC address that stands for this step.
     #[inline(always)]
     pub const fn mac(self) -> [u8; 6] {
         let (kind, number) = match self {

@@ -1,18 +1,23 @@
-//! A per-CPU cache of map look-ups: where packets between two addresses go.
+//! A per-CPU cache of map lookups: where packets between two addresses go.
 //!
-//! There are two direct-mapped caches, one for each direction. They are per-CPU arrays, which programs read without calling a function of
-//! the kernel. Without the cache a packet between two nodes needs five hash look-ups: sender and destination on the first node; peer,
-//! source and destination on the second. The cache only contains results that depend on the maps alone, never on the packet's content.
+//! There are two direct-mapped caches, one for each direction. They are per-CPU arrays, which
+//! programs read without calling a function of the kernel. Without the cache a packet between two
+//! nodes needs five hash lookups: sender and destination on the first node; peer, source and
+//! destination on the second. The cache only contains results that depend on the maps alone, never
+//! on the packet's payload.
 //!
-//! An entry is valid while its [`Stamp`] is the current one. The stamp has two parts. The agent raises the generation of the maps
-//! ([`crate::maps::Meta::generation`]) after every change. The second part is a slow clock ([`moment`]): it invalidates all entries
-//! every few seconds, in case the maps were changed by hand, or the agent died before it raised the generation. Programs take
-//! the stamp *before* the look-ups. If the maps change in between, the generation is raised afterwards and the entry is not valid.
+//! An entry is valid while its [`Stamp`] is the current one. The stamp has two parts. The agent
+//! raises the generation of the maps ([`crate::maps::Meta::generation`]) after every change. The
+//! second part is a slow clock ([`moment`]): it invalidates all entries every few seconds, in case
+//! the maps were changed by hand, or the agent died before it raised the generation. Programs take
+//! the stamp *before* the lookups. If the maps change in between, the generation is raised
+//! afterwards and the entry is not valid.
 
 use crate::addr::Addr;
 use crate::maps::EndpointValue;
 
-/// Entries of each cache on each CPU (a power of two). Two pairs of addresses with the same index replace each other.
+/// Entries of each cache on each CPU (a power of two). Two pairs of addresses with the same index
+/// replace each other.
 pub const CAPACITY: usize = 1_024;
 const MASK: u32 = 1_023;
 const _: () = assert!(MASK as usize + 1 == CAPACITY && CAPACITY.is_power_of_two());
@@ -27,13 +32,14 @@ pub struct Stamp {
     pub moment: u64,
 }
 
-/// The slow clock for a count of the kernel's ticks: 256 ticks are 0.26 s at 1,000 Hz and 2.56 s at 100 Hz.
+/// The slow clock for a count of the kernel's ticks: 256 ticks are 0.26 s at 1,000 Hz and 2.56 s at
+/// 100 Hz.
 #[inline(always)]
 pub const fn moment(jiffies: u64) -> u64 {
     jiffies >> 8
 }
 
-/// `paths_out` value: the way from a task on this node to an endpoint on another node.
+/// `paths_out` value: the path from a task on this node to an endpoint on another node.
 #[repr(C)]
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
 pub struct PathOut {
@@ -49,14 +55,14 @@ pub struct PathOut {
     pub vni: u32,
     /// Underlay address of the destination's node.
     pub node: Addr,
-    /// Hardware address of the destination.
+    /// MAC address of the destination.
     pub mac: [u8; 6],
     /// Zero.
     pub pad: [u8; 2],
 }
 
 impl PathOut {
-    /// Its place in `paths_out`.
+    /// Its index in `paths_out`.
     #[inline(always)]
     pub const fn index(ifindex: u32, src: Addr, dst: Addr) -> u32 {
         fold([ifindex, host_order(src), host_order(dst)])
@@ -69,7 +75,7 @@ impl PathOut {
     }
 }
 
-/// `paths_in` value: the way from another node to an endpoint on this node.
+/// `paths_in` value: the path from another node to an endpoint on this node.
 #[repr(C)]
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
 pub struct PathIn {
@@ -77,9 +83,9 @@ pub struct PathIn {
     pub stamp: Stamp,
     /// Underlay address of the node that sends, which is a peer.
     pub node: Addr,
-    /// Source address inside the wrapping, an endpoint behind `node`.
+    /// Source address inside the encapsulation, an endpoint behind `node`.
     pub src: Addr,
-    /// Destination address inside the wrapping.
+    /// Destination address inside the encapsulation.
     pub dst: Addr,
     /// The network.
     pub vni: u32,
@@ -89,7 +95,7 @@ pub struct PathIn {
     pub ifindex: u32,
 }
 
-/// Where a wrapped packet comes from.
+/// Where an encapsulated packet comes from.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Origin {
     /// Underlay address of the node.
@@ -99,7 +105,7 @@ pub struct Origin {
 }
 
 impl PathIn {
-    /// Its place in `paths_in`.
+    /// Its index in `paths_in`.
     #[inline(always)]
     pub const fn index(vni: u32, src: Addr, dst: Addr) -> u32 {
         fold([vni, host_order(src), host_order(dst)])
@@ -124,8 +130,9 @@ impl Stamp {
     }
 }
 
-/// Computes an index from three words. They usually differ only in their low bits, and may be correlated, as an interface and its address
-/// are. Each multiplication spreads the differences to the high bits, and each shift brings them back to the low bits for the next step.
+/// Computes an index from three words. They usually differ only in their low bits, and may be
+/// correlated, as an interface and its address are. Each multiplication spreads the differences to
+/// the high bits, and each shift brings them back to the low bits for the next step.
 #[inline(always)]
 const fn fold([a, b, c]: [u32; 3]) -> u32 {
     const GOLDEN: u32 = 0x9e37_79b1; // 2^32 divided by the golden ratio, made odd

@@ -55,13 +55,13 @@ numbered! {
         Connect4 = "connect4",
         /// Datagrams of the node's own processes.
         Sendmsg4 = "sendmsg4",
-        /// Answers to those datagrams.
+        /// Replies to those datagrams.
         Recvmsg4 = "recvmsg4",
         /// The peer address those processes see.
         Getpeername4 = "getpeername4",
         /// Connections of IPv6 sockets.
         Connect6 = "connect6",
-        /// Answers to datagrams of IPv6 sockets.
+        /// Replies to datagrams of IPv6 sockets.
         Recvmsg6 = "recvmsg6",
         /// The peer address that IPv6 sockets see.
         Getpeername6 = "getpeername6",
@@ -95,19 +95,19 @@ numbered! {
         DeliverLocal = "delivered to a local endpoint",
         /// Encapsulated towards another node.
         Encapsulate = "encapsulated to another node",
-        /// To a virtual address: delivered to an endpoint of this node.
+        /// To a VIP: delivered to an endpoint of this node.
         VipLocal = "virtual address to a local backend",
-        /// To a virtual address: encapsulated towards another node.
+        /// To a VIP: encapsulated towards another node.
         VipRemote = "virtual address to a remote backend",
-        /// Answer from a virtual address, translated back and delivered.
+        /// Reply from a VIP, translated back and delivered.
         VipReply = "reply translated back to the virtual address",
         /// Client's packet to a published port, delivered on this node.
         PublishedLocal = "published port to a local backend",
-        /// Client's packet to a published port, forwarded unchanged to the backend's node.
+        /// Client's packet to a published port, forwarded unchanged to the backend node.
         PublishedForward = "published port forwarded to a remote backend",
         /// Forwarded packet for a published port, delivered on this node.
         PublishedDeliver = "forwarded published packet delivered",
-        /// Reply of a published port, sent back through the node the client spoke to.
+        /// Reply of a published port, sent back through the ingress node.
         PublishedReturn = "published reply returned through the ingress node",
         /// Reply of a published port, sent out to the client.
         PublishedReply = "published reply sent to the client",
@@ -115,17 +115,18 @@ numbered! {
         MasqueradeOut = "masqueraded to the outside",
         /// To an address of the task's own node.
         OwnNode = "from a task to its own node",
-        /// Answer from the outside, delivered to the task.
+        /// Reply from the outside, delivered to the task.
         MasqueradeIn = "masqueraded reply delivered",
         /// A node's own connection redirected to a backend.
         HostRewrite = "node's own connection sent to a backend",
         /// Frag-needed sent to the sender.
         FragNeeded = "frag-needed sent to the sender",
-        /// The service has no backend, and the client was told.
+        /// The service has no backend, and the client was sent a reject.
         Refused = "refused: no backend, reset or port unreachable sent",
-        /// Client's packet of an unknown connection, sent to another node with the question for its task, or back with the answer.
+        /// Client's packet of an unknown connection, sent to another node as a probe for its task,
+        /// or back with the result.
         PublishedSearch = "published connection searched on other nodes",
-        /// A task's socket was connected to a backend instead of its virtual address.
+        /// A task's socket was connected to a backend instead of its VIP.
         Shortcut = "virtual address translated at connect",
     }
 }
@@ -171,13 +172,15 @@ numbered! {
         Multicast = "multicast is not carried by the overlay",
         /// Published port: the forwarded packet names a port that is not published here.
         NotPublished = "forwarded packet names a port that is not published",
-        /// UDP that would leave for the port on which nodes accept VXLAN: the receiver would take it for this node's own.
+        /// UDP that would leave for the port on which nodes accept VXLAN: the receiver would take
+        /// it for this node's own.
         DataPathPort = "udp from a task to the data path port",
         /// VXLAN from a peer whose inner source address is not an endpoint behind that peer.
         ForeignSource = "vxlan with a source that is not behind the node that sent it",
-        /// To the node's own interface on the ingress network, which only takes answers to what the node sent.
+        /// To the node's own interface on the ingress network, which only takes replies to what the
+        /// node sent.
         Unasked = "to the node itself, which has not asked",
-        /// The node's routing table has no way to the destination.
+        /// The node's routing table has no route to the destination.
         NoRoute = "no route to the destination",
         /// A client that is not among the sources allowed for the published port.
         NotAllowed = "client is not allowed to reach the published port",
@@ -185,7 +188,7 @@ numbered! {
         Internal = "leaves an internal network",
         /// A reset or an ICMP error would have been sent, but too many were sent in this second.
         Suppressed = "answer suppressed: too many in this second",
-        /// The network card would write the checksum over headers that the programs have checked.
+        /// The NIC would write the checksum over headers that the programs have checked.
         Checksum = "checksum would be written into the headers",
         /// To a node with which no encrypted tunnel exists yet.
         NoTunnel = "no encrypted tunnel to the node yet",

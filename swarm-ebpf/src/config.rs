@@ -44,7 +44,8 @@ macro_rules! read {
     ($field:ident) => {{
         // SAFETY: points into a static that lives for the whole program.
         let field = unsafe { &raw const (*place::config()).$field };
-        // SAFETY: as above, and aligned. Volatile, because the compiler must not use the value it sees: the loader replaces it.
+        // SAFETY: as above, and aligned. Volatile, because the compiler must not use the value it
+        // sees: the loader replaces it.
         unsafe { ptr::read_volatile(field) }
     }};
 }
@@ -61,7 +62,7 @@ pub fn announced_addr() -> Addr {
     read!(announced_addr)
 }
 
-/// How the routing table is asked.
+/// Flags of the FIB lookup.
 #[inline(always)]
 pub fn route_flags() -> u32 {
     read!(route_flags)
@@ -73,7 +74,7 @@ pub fn data_path_port_be() -> u16 {
     read!(data_path_port).to_be()
 }
 
-/// Where the kernel's description of a packet has what programs cannot ask for.
+/// Offsets of the fields of `struct sk_buff` that the programs' context lacks.
 #[inline(always)]
 pub fn skb() -> SkbLayout {
     read!(skb)

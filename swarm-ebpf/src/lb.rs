@@ -1,28 +1,31 @@
-//! Selects the backend of a new flow.
+//! Load balancing: selects the backend of a new flow by the service's Maglev table.
 
-use swarm_common::lb;
+use swarm_common::flow::FiveTuple;
+use swarm_common::lb::maglev_slot;
 use swarm_common::maps::{
-    BackendKey, BackendValue, ENDPOINT_RETIRED, EndpointKey, EndpointValue, MaglevKey, OF_ONE_NODE,
-    PublishedValue,
+    BY_CLIENT, BackendKey, BackendValue, ENDPOINT_RETIRED, EndpointKey, EndpointValue, MaglevKey,
+    OF_ONE_NODE, PublishedValue,
 };
 use swarm_common::verdict::DropReason;
 
 use crate::conntrack::Scratch;
 use crate::maps;
 use crate::observe::explain::Reason;
+use crate::packet::Parsed;
 
-/// The backend that a service's table has for this hash. Nobody gets a new connection where the service is reached no more (`backends` is 0), although others
-/// use the table.
+/// The backend that a service's table has for this hash. A VIP or port whose `backends` is 0
+/// accepts no new connections, although others may use the same table.
 #[inline(always)]
-pub fn choose(service: u32, backends: u32, hash: u32) -> Result<BackendValue, DropReason> {
+pub fn select(service: u32, backends: u32, hash: u32) -> Result<BackendValue, DropReason> {
     if backends == 0 {
         Reason::NoBackend.note();
         return Err(DropReason::NoBackend);
     }
-    // Without `black_box` the compiler merges this computation with the address arithmetic, and the verifier cannot prove that the slot
-    // is inside the table.
-    let slot = core::hint::black_box(lb::maglev_slot(hash)) as usize;
-    // The agent removes a backend right after it has replaced the table. A program that has read the old table finds the new one next time.
+    // Without `black_box` the compiler merges this computation with the address arithmetic, and the
+    // verifier cannot prove that the slot is inside the table.
+    let slot = core::hint::black_box(maglev_slot(hash)) as usize;
+    // The agent removes a backend right after it has replaced the table. A program that has read
+    // the old table finds the new one next time.
     for _ in 0..2 {
         let backend = maps::maglev(&MaglevKey { service }, slot).filter(|backend| *backend != 0);
         let backend = backend.ok_or(DropReason::NoBackend)?;
@@ -36,7 +39,7 @@ pub fn choose(service: u32, backends: u32, hash: u32) -> Result<BackendValue, Dr
 
 /// The endpoint of a backend.
 #[inline(always)]
-pub fn locate(backend: &BackendValue) -> Result<EndpointValue, DropReason> {
+pub fn endpoint_of(backend: &BackendValue) -> Result<EndpointValue, DropReason> {
     maps::endpoint(&EndpointKey {
         vni: backend.vni,
         addr: backend.addr,
@@ -44,15 +47,37 @@ pub fn locate(backend: &BackendValue) -> Result<EndpointValue, DropReason> {
     .ok_or(DropReason::NoBackend)
 }
 
-/// Whether the flow in the scratch memory should get another backend because its own is about to stop. Datagrams have no connection that the task could
-/// close, so their client would go on sending until it is refused. A SYN would be refused at once if the task has closed its listener.
+/// Whether the flow in the scratch memory should get another backend because its own is draining.
+/// Datagrams have no connection that the task could close, so their client would keep sending until
+/// it is refused. A SYN would be refused at once if the task has closed its listener.
 #[inline(always)]
-pub fn is_left(backend: &EndpointValue, scratch: &Scratch) -> bool {
+pub fn should_leave(backend: &EndpointValue, scratch: &Scratch) -> bool {
     scratch.may_move && backend.flags & ENDPOINT_RETIRED != 0
 }
 
-/// Whether a port can lead to another task. A port that was withdrawn cannot, and neither can that of a single task.
+/// Whether a port can lead to another task. A port that was withdrawn cannot, and neither can that
+/// of a single task.
 #[inline(always)]
 pub fn has_choice(port: &PublishedValue) -> bool {
     port.backend_count != 0 && port.flags & OF_ONE_NODE == 0
+}
+
+/// What chooses the backend of a new connection.
+#[inline(always)]
+pub fn hash_published(published: &PublishedValue, tuple: &FiveTuple) -> u32 {
+    if published.flags & BY_CLIENT == 0 {
+        tuple.hash_published()
+    } else {
+        tuple.hash_client()
+    }
+}
+
+/// The backend that the hash of a packet names.
+#[inline(always)]
+pub fn select_published(
+    parsed: &Parsed,
+    published: &PublishedValue,
+) -> Result<BackendValue, DropReason> {
+    let hash = hash_published(published, &parsed.tuple);
+    select(published.service, published.backend_count, hash)
 }

@@ -1,21 +1,45 @@
-//! The kernel side of the data plane: parse, look up, act.
+//! The eBPF programs of the data plane.
 //!
 //! ```text
 //! task --veth--> tc_task_ingress ------> another task's veth (redirect_peer)
-//!                  |  arp, source check, virtual address, masquerade
-//!                  +--VXLAN--> underlay (redirect_neigh)
-//! underlay ------> tc_underlay_ingress -> task's veth | forward to backend's node | client
-//!                  tc_tunnel_ingress comes before it on interfaces without Ethernet,
-//!                  xdp_underlay_ingress in the drivers of network cards: it sends on what only passes this node
-//! node's own processes --> cgroup connect4, sendmsg4, recvmsg4, getpeername4
+//!                  |  ARP, source check, VIP, masquerade
+//!                  +--VXLAN--> underlay
+//! underlay ------> tc_underlay_ingress -> task's veth | backend node | client
+//!                  tc_tunnel_ingress precedes it on interfaces without Ethernet,
+//!                  xdp_underlay_ingress in the NIC's driver forwards what only passes this node
+//! socket calls --> cgroup connect, sendmsg, recvmsg, getpeername: socket-level load balancing
 //! ```
 //!
-//! Endpoints, backends and peers come from the agent. The programs decide what cannot wait for it:
-//! conntrack, SNAT ports, quotas, rate limits and probes for connections on other nodes. Every
-//! packet that is handled moves one counter, every drop has a reason.
+//! The agent decides which endpoints, backends, peers and allow lists exist, and writes them into
+//! maps. The programs decide what cannot wait for it: whether a packet is allowed, the backend of a
+//! new flow (by the agent's Maglev table), conntrack state, SNAT ports, quotas, rate limits, the
+//! path MTU to other nodes, and probes for connections on other nodes. Every packet that is handled
+//! increments one counter, and every drop has a reason.
 //!
-//! The programs have two homes. `cargo xtask ebpf` builds them for the kernel with `aya_ebpf`. For the host the same source is an
-//! ordinary library, in which `swarm_fake_kernel` has the name `aya_ebpf`: tests run the programs without rights.
+//! # Layers
+//!
+//! A module imports only from the rows below it.
+//!
+//! | module | subject |
+//! |---|---|
+//! | `programs` | the entry points, one file for each hook |
+//! | `nat`, `socket_lb` | VIPs, the routing mesh and masquerading: per packet, and per socket |
+//! | `forward` | delivery, VXLAN encapsulation, path MTU, the caches of the fast paths |
+//! | `policy` | access checks and anti-spoofing |
+//! | `lb` | backend selection (Maglev) |
+//! | `conntrack` | flows, TCP state, SNAT ports, quotas, rewriting of packets |
+//! | `reply`, `route` | ARP, echo and reject replies; FIB lookups |
+//! | `observe`, `rate_limit` | counters and traces; limits for replies, new flows and probes |
+//! | `maps`, `socket` | the maps that the agent knows; socket addresses and lookups |
+//! | `ip` | the IP family, and the only place that narrows an address |
+//! | `packet` | bounds-checked access to packet data |
+//! | `config`, `scratch` | load-time constants; the per-CPU scratch maps and their lifetimes |
+//!
+//! # Two builds
+//!
+//! `cargo xtask ebpf` builds the programs for the kernel with `aya_ebpf`. For the host the same
+//! source is an ordinary library, in which `swarm_fake_kernel` has the name `aya_ebpf`, so that
+//! tests run the programs without privileges. The product contains only the first build.
 #![cfg_attr(target_arch = "bpf", no_std)]
 #![expect(
     unsafe_code,
@@ -57,5 +81,6 @@ pub mod programs;
 mod rate_limit;
 mod reply;
 mod route;
+mod scratch;
 mod socket;
 mod socket_lb;

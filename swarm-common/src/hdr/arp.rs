@@ -21,11 +21,11 @@ pub struct ArpHdr {
     pub protocol_len: u8,
     /// Request or reply.
     pub operation_be: u16,
-    /// Sender's hardware address.
+    /// Sender's MAC address.
     pub sender_mac: [u8; 6],
     /// Sender's address.
     pub sender: [u8; 4],
-    /// Target's hardware address.
+    /// Target's MAC address.
     pub target_mac: [u8; 6],
     /// Target's address.
     pub target: [u8; 4],
@@ -34,7 +34,7 @@ pub struct ArpHdr {
 const _: () = assert!(size_of::<ArpHdr>() == LEN);
 
 impl ArpHdr {
-    /// Whether this asks for an IPv4 address over Ethernet.
+    /// Whether this is a request for an IPv4 address over Ethernet.
     #[inline(always)]
     pub const fn is_ipv4_request(&self) -> bool {
         self.hardware_be == 1_u16.to_be()
@@ -44,7 +44,7 @@ impl ArpHdr {
             && self.operation_be == REQUEST_BE
     }
 
-    /// The answer to this request: the target is at `mac`.
+    /// The reply to this request: the target is at `mac`.
     #[inline(always)]
     pub const fn reply(&self, mac: [u8; 6]) -> Self {
         Self {

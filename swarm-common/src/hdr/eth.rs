@@ -4,8 +4,8 @@
 pub const LEN: usize = 14;
 /// IPv4, network byte order.
 pub const IPV4_BE: u16 = 0x0800_u16.to_be();
-/// IPv4 in a tunnel, which the receiving kernel must not merge: it does not know this number (IEEE 802, "local experimental").
-/// Network byte order.
+/// IPv4 in a tunnel, to which the receiving kernel must not apply GRO: it does not know this number
+/// (IEEE 802, "local experimental"). Network byte order.
 pub const IPV4_UNMERGED_BE: u16 = 0x88b5_u16.to_be();
 /// ARP, network byte order.
 pub const ARP_BE: u16 = 0x0806_u16.to_be();

@@ -10,7 +10,7 @@ pub const ID_OFFSET: usize = 4;
 pub const ECHO_REPLY: u8 = 0;
 /// Destination unreachable.
 pub const UNREACHABLE: u8 = 3;
-/// Code of [`UNREACHABLE`]: nobody listens on the port.
+/// Code of [`UNREACHABLE`]: no socket is bound on the port.
 pub const PORT_UNREACHABLE: u8 = 3;
 /// Code of [`UNREACHABLE`]: fragmentation needed and DF set.
 pub const FRAG_NEEDED: u8 = 4;

@@ -1,15 +1,10 @@
 //! IPv4 without options (RFC 791).
 
+pub use super::ipproto::{ICMP, TCP, UDP};
 use crate::csum;
 
 /// Length of the header without options.
 pub const LEN: usize = 20;
-/// ICMP.
-pub const ICMP: u8 = 1;
-/// TCP.
-pub const TCP: u8 = 6;
-/// UDP.
-pub const UDP: u8 = 17;
 /// Offset of the identification.
 pub const ID_OFFSET: usize = 4;
 /// Offset of the checksum in the header.
@@ -117,8 +112,8 @@ impl Ipv4Hdr {
     }
 }
 
-/// Whether packets to this address leave the unicast world (224.0.0.0/4 and the rest above it, which
-/// includes 255.255.255.255).
+/// Whether packets to this address leave the unicast world (224.0.0.0/4 and the rest above it,
+/// which includes 255.255.255.255).
 #[inline(always)]
 pub const fn is_multicast(address: [u8; 4]) -> bool {
     address[0] >= 224

@@ -1,11 +1,13 @@
-//! Packet headers as they lie in memory: one per file, alignment 2, network byte order in the names.
+//! Packet headers as they lie in memory: one per file, alignment 2, network byte order in the
+//! names.
 //!
-//! A field named `*_be` is network byte order read as a native integer. Addresses are byte arrays, so
-//! that a header may start at any even offset (an IPv4 header behind Ethernet does).
+//! A field named `*_be` is network byte order read as a native integer. Addresses are byte arrays,
+//! so that a header may start at any even offset (an IPv4 header behind Ethernet does).
 
 pub mod arp;
 pub mod eth;
 pub mod icmp;
+pub mod ipproto;
 pub mod ipv4;
 pub mod tcp;
 pub mod udp;
@@ -23,14 +25,16 @@ pub use vxlan::VxlanHdr;
 /// and the inner Ethernet header.
 pub const ENCAP_LEN: usize = ipv4::LEN + udp::LEN + vxlan::LEN + eth::LEN;
 
-/// Bytes that encryption between nodes adds: IPv4, UDP, WireGuard's header and tag, and its padding to a multiple of 16.
+/// Bytes that encryption between nodes adds: IPv4, UDP, WireGuard's header and tag, and its padding
+/// to a multiple of 16.
 pub const SECURE_LEN: u32 = 80;
 
 const IP_OVERHEAD: u16 = 20;
 const UDP_OVERHEAD: u16 = 30;
 const _: () = assert!((IP_OVERHEAD + UDP_OVERHEAD) as usize == ENCAP_LEN);
 
-/// Everything between the outer Ethernet header, which the neighbour lookup writes, and the inner IP packet.
+/// Everything between the outer Ethernet header, which the neighbour lookup writes, and the inner
+/// IP packet.
 #[repr(C)]
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct OuterHdr {
@@ -46,7 +50,7 @@ pub struct OuterHdr {
 
 const _: () = assert!(size_of::<OuterHdr>() == ENCAP_LEN);
 
-/// What an encapsulated packet needs besides its content.
+/// What an encapsulated packet needs besides its payload.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Encap {
     /// Underlay address of this node.
@@ -75,11 +79,10 @@ impl OuterHdr {
     /// The header of an encapsulated packet: DF set, time to live 64, UDP checksum 0 (RFC 7348).
     #[inline(always)]
     pub fn new(encap: &Encap) -> Self {
-        // A segmentation-offloaded packet may be 64 KiB long; the kernel writes the real lengths
-        // into every segment.
+        // A GSO packet may be 64 KiB long; the kernel writes the real lengths into every segment.
         let udp_len = encap.inner_len.wrapping_add(UDP_OVERHEAD);
         let ip_len = udp_len.wrapping_add(IP_OVERHEAD);
-        let mut ip = Ipv4Hdr::new(encap.src, encap.dst, ipv4::UDP, ip_len);
+        let mut ip = Ipv4Hdr::new(encap.src, encap.dst, ipproto::UDP, ip_len);
         ip.id_be = encap.id.to_be();
         ip.csum_be = ip.csum();
         Self {

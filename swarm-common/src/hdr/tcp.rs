@@ -19,6 +19,24 @@ pub const PSH: u8 = 0x08;
 /// Flag bits of [`TcpHdr::flags`].
 pub const ACK: u8 = 0x10;
 
+/// Whether a packet with these TCP flags opens a connection.
+#[inline(always)]
+pub const fn is_syn(flags: u8) -> bool {
+    flags & (SYN | ACK) == SYN
+}
+
+/// Whether a packet with these TCP flags accepts a connection that its receiver has opened.
+#[inline(always)]
+pub const fn is_syn_ack(flags: u8) -> bool {
+    flags & (SYN | ACK) == SYN | ACK
+}
+
+/// Whether these flags accept or refuse a new connection.
+#[inline(always)]
+pub const fn is_syn_or_rst(flags: u8) -> bool {
+    flags & (SYN | RST) != 0
+}
+
 /// The header.
 #[repr(C)]
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -46,8 +64,8 @@ pub struct TcpHdr {
 const _: () = assert!(size_of::<TcpHdr>() == LEN);
 
 impl TcpHdr {
-    /// The reset that answers a segment with this header and so many bytes of content (RFC 9293, section 3.10.7.1). Its
-    /// checksum is zero.
+    /// The reset for a segment with this header and so many bytes of payload (RFC 9293, section
+    /// 3.10.7.1). Its checksum is zero.
     #[inline(always)]
     pub const fn reset(&self, content: u16) -> Self {
         let (seq, ack, flags) = if self.flags & ACK == 0 {
@@ -95,7 +113,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_reset_acknowledges_what_it_answers() {
+    fn a_reset_acknowledges_the_segment_that_caused_it() {
         let segment = |flags| TcpHdr {
             sport_be: 4000_u16.to_be(),
             dport_be: 80_u16.to_be(),

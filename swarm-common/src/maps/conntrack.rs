@@ -1,19 +1,19 @@
-//! Entries of the maps that remember flows.
+//! Entries of the conntrack maps, and of the per-client quotas.
 
 use crate::addr::Addr;
 #[cfg(doc)]
 use crate::maps::{INGRESS_FORWARD_VNI, INGRESS_RETURN_VNI, MASQUERADE_VNI};
 
-/// Key of a flow: the five-tuple of a packet as the program meets it, before translation.
+/// Key of a flow: the 5-tuple of a packet as the program meets it, before translation.
 ///
-/// A flow has two entries, one per direction, and each is the reverse of the other ([`crate::flow::Half::reversed`]).
-/// ICMP echo stores the identifier in both ports.
+/// A flow has two entries, one per direction, and each is the reverse of the other
+/// ([`crate::flow::Half::reversed`]). ICMP echo stores the identifier in both ports.
 #[repr(C)]
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
 pub struct FlowKey {
-    /// Network the packet is in, or a reserved number: [`INGRESS_FORWARD_VNI`] for a client's packet
-    /// to a published port, [`INGRESS_RETURN_VNI`] for its answer from another node, [`MASQUERADE_VNI`] for the outside half
-    /// of a masqueraded flow.
+    /// Network the packet is in, or a reserved number: [`INGRESS_FORWARD_VNI`] for a client's
+    /// packet to a published port, [`INGRESS_RETURN_VNI`] for its reply from another node,
+    /// [`MASQUERADE_VNI`] for the outside half of a masqueraded flow.
     pub vni: u32,
     /// Source address.
     pub src: Addr,
@@ -33,7 +33,7 @@ pub struct FlowKey {
 
 /// [`FlowKey::direction`]: as the flow's initiator sends.
 pub const FLOW_FORWARD: u8 = 0;
-/// [`FlowKey::direction`]: as the other side answers.
+/// [`FlowKey::direction`]: as the other side replies.
 pub const FLOW_REPLY: u8 = 1;
 
 /// Value of a flow: what a packet that matches the key becomes.
@@ -50,15 +50,17 @@ pub struct FlowValue {
     pub sport_be: u16,
     /// New destination port, network byte order.
     pub dport_be: u16,
-    /// Published port, underlay address of the other node: on the backend's node the one the client speaks to, on that one
-    /// the backend's. [`Addr::NONE`]: they are the same.
+    /// Published port, underlay address of the other node: of the ingress node on the backend node,
+    /// and the reverse. [`Addr::NONE`]: they are the same.
     pub node: Addr,
-    /// TCP: the last acknowledgement in a packet of this direction. It is the sequence number with which the other direction goes on. With `FLOW_UNSEEN`: the last
-    /// sequence number of this direction.
+    /// TCP: the last acknowledgement in a packet of this direction. It is the sequence number with
+    /// which the other direction continues. With `FLOW_UNSEEN`: the last sequence number of this
+    /// direction.
     pub acked: u32,
     /// When a packet last matched, seconds of the monotonic clock.
     pub seen_s: u32,
-    /// Published port: hardware address of the backend, if it is on another node or the client is a task of this one.
+    /// Published port: MAC address of the backend, if it is on another node or the client is a task
+    /// of this one.
     pub mac: [u8; 6],
     /// `FLOW_ANSWERED`, `FLOW_FIN_FORWARD`, `FLOW_FIN_REPLY`, `FLOW_RST`, `FLOW_UNSEEN`.
     pub state: u8,
@@ -72,9 +74,9 @@ pub const FLOW_FIN_FORWARD: u8 = 1;
 pub const FLOW_FIN_REPLY: u8 = 2;
 /// [`FlowValue::state`]: either side has sent RST.
 pub const FLOW_RST: u8 = 4;
-/// [`FlowValue::state`]: the other side has answered.
+/// [`FlowValue::state`]: the other side has replied.
 pub const FLOW_ANSWERED: u8 = 8;
-/// [`FlowValue::state`]: the answers do not pass this node.
+/// [`FlowValue::state`]: the replies do not pass this node.
 pub const FLOW_UNSEEN: u8 = 16;
 
 /// `host_flows` key: what a socket of the node itself is really connected to.
@@ -93,7 +95,7 @@ pub struct HostFlowKey {
     pub pad: [u8; 5],
 }
 
-/// `host_flows` value: what the process asked for.
+/// `host_flows` value: the destination that the process has passed.
 #[repr(C)]
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
 pub struct HostFlowValue {
@@ -109,11 +111,12 @@ pub struct HostFlowValue {
 #[repr(C)]
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
 pub struct ShareKey {
-    /// Index of the map of established flows in [`names::ESTABLISHED`](super::names::ESTABLISHED), or [`Self::OPENING`].
+    /// Index of the map of established flows in [`names::ESTABLISHED`](super::names::ESTABLISHED),
+    /// or [`Self::OPENING`].
     pub kind: u32,
     /// [`FlowKey::vni`].
     pub vni: u32,
-    /// The client's address. [`Addr::NONE`]: all strangers who send datagrams.
+    /// The client's address. [`Addr::NONE`]: all off-path senders who send datagrams.
     pub addr: Addr,
 }
 
@@ -121,7 +124,7 @@ impl ShareKey {
     /// [`Self::kind`] of connections to the outside that are not established yet.
     pub const OPENING: u32 = 3;
 
-    /// How many flows this client may have, if `one` is the share of a single one.
+    /// How many flows this client may have, if `one` is the quota of a single one.
     #[inline(always)]
     pub const fn most(&self, one: u32) -> u32 {
         const MANY: u32 = 4;

@@ -1,6 +1,5 @@
 //! Entries of the maps that count, and the record of a drop.
 
-use crate::addr::Addr;
 use crate::maps::FlowKey;
 #[cfg(doc)]
 use crate::maps::ServiceValue;
@@ -19,7 +18,7 @@ pub struct ServiceStatsKey {
 #[repr(C)]
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
 pub struct ServiceStats {
-    /// Packets towards backends (a segmentation-offloaded packet counts once).
+    /// Packets towards backends (a GSO packet counts once).
     pub packets: u64,
     /// Bytes of those packets.
     pub bytes: u64,
@@ -29,7 +28,7 @@ pub struct ServiceStats {
     pub no_backend: u64,
     /// Datagrams, and TCP segments that end a write of the client (PSH).
     pub requests: u64,
-    /// SYNs whose answer was timed.
+    /// SYNs whose reply was timed.
     pub handshakes: u64,
     /// Sum of the times from those SYNs to their SYN+ACK, in nanoseconds.
     pub handshake_ns: u64,
@@ -92,101 +91,6 @@ pub struct Turnover {
     pub removed: u64,
 }
 
-/// `traced` value, entry 0: whose packets the programs report.
-#[repr(C)]
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
-pub struct Traced {
-    /// 0 while nobody watches, else [`Self::REPORTED`], [`Self::COPIED`] or [`Self::EXPLAINED`].
-    pub wanted: u32,
-    /// An end of the packets, or [`Addr::NONE`] for all packets.
-    pub one: Addr,
-    /// Their other end, or [`Addr::NONE`].
-    pub other: Addr,
-    /// A bit for the number of each program that reports; 0 for all.
-    pub programs: u32,
-    /// A subnet in which an end must be.
-    pub subnet_be: u32,
-    /// Its mask; 0 for all packets.
-    pub netmask_be: u32,
-}
-
-/// A record of the `steps` ring buffer: what a program did with a packet.
-#[repr(C)]
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
-pub struct Step {
-    /// Nanoseconds of the monotonic clock.
-    pub time_ns: u64,
-    /// [`crate::verdict::Program`] as number.
-    pub program: u32,
-    /// [`crate::verdict::Verdict`] as number.
-    pub verdict: u32,
-    /// [`crate::verdict::DropReason`] as number, if it was dropped.
-    pub reason: u32,
-    /// Interface the program ran on.
-    pub ifindex: u32,
-    /// Length of the packet as it came.
-    pub length: u32,
-    /// The five-tuple of the packet as it came.
-    pub before: FlowKey,
-    /// The same as it went on.
-    pub after: FlowKey,
-    /// Zero.
-    pub pad: u32,
-}
-
-/// Bytes of a packet that are copied at most: all headers of a wrapped packet, and the beginning of what it carries.
-pub const FRAME_BYTES: usize = 256;
-
-/// A record of the `frames` ring buffer: a packet as a program saw it.
-#[repr(C)]
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Frame {
-    /// Nanoseconds of the monotonic clock.
-    pub time_ns: u64,
-    /// [`crate::verdict::Program`] as number.
-    pub program: u32,
-    /// 0: as the packet came; 1: as it went on.
-    pub went_on: u32,
-    /// Length of the packet.
-    pub length: u32,
-    /// Bytes of it in `bytes`.
-    pub copied: u32,
-    /// Its beginning.
-    pub bytes: [u8; FRAME_BYTES],
-}
-
-impl Traced {
-    /// [`Self::wanted`] if packets are copied.
-    pub const COPIED: u32 = 2;
-    /// [`Self::wanted`] if programs report their decisions.
-    pub const REPORTED: u32 = 1;
-    /// [`Self::wanted`] if they log their reasons as well.
-    pub const EXPLAINED: u32 = 3;
-
-    /// Whether the program with this number reports.
-    #[inline(always)]
-    fn has(&self, program: u32) -> bool {
-        self.programs == 0 || self.programs.wrapping_shr(program) & 1 != 0
-    }
-
-    /// Whether a packet is between the two ends, in either direction.
-    #[inline(always)]
-    fn covers(&self, packet: &FlowKey) -> bool {
-        let touches = |end: Addr| end.is_none() || packet.src == end || packet.dst == end;
-        touches(self.one) && touches(self.other)
-    }
-
-    /// Whether a program reports a packet that came as `before` and went on as `after`.
-    #[inline(always)]
-    pub fn selects(&self, program: u32, before: &FlowKey, after: &FlowKey) -> bool {
-        let is_inside = |end: Addr| end.to_be32() & self.netmask_be == self.subnet_be;
-        let has_end_inside = |packet: &FlowKey| is_inside(packet.src) || is_inside(packet.dst);
-        self.has(program)
-            && (self.covers(before) || self.covers(after))
-            && (has_end_inside(before) || has_end_inside(after))
-    }
-}
-
 /// A dropped packet: a record of the `events` ring buffer.
 #[repr(C)]
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
@@ -201,7 +105,7 @@ pub struct Event {
     pub ifindex: u32,
     /// Length of the packet.
     pub length: u32,
-    /// The packet's five-tuple as far as it was parsed.
+    /// The packet's 5-tuple as far as it was parsed.
     pub flow: FlowKey,
     /// Zero.
     pub pad: u32,

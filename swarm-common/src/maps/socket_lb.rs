@@ -1,15 +1,15 @@
-//! Entries for virtual addresses that are translated once, when a task's socket connects.
+//! Entries for VIPs that are translated once, when a task's socket connects.
 
 use super::ServiceValue;
 use crate::addr::Addr;
 
-/// `shortcuts` key: a virtual address as one task knows it.
+/// `shortcuts` key: a VIP as one task knows it.
 #[repr(C)]
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
 pub struct ShortcutKey {
     /// Cookie of the task's network namespace.
     pub netns: u64,
-    /// The virtual address.
+    /// The VIP.
     pub addr: Addr,
 }
 
@@ -27,16 +27,17 @@ pub struct ShortcutValue {
 #[repr(C)]
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
 pub struct Connected {
-    /// The virtual address that the process has named.
+    /// The VIP that the process has named.
     pub asked: Addr,
     /// The address that the socket has got.
     pub backend: Addr,
-    /// The backend that its datagrams had before, which may still answer.
+    /// The backend that its datagrams had before, which may still reply.
     pub former: Addr,
     /// Number of the backend of datagrams.
     pub number: u32,
     /// A slot in which the service's table had that number.
     pub slot: u16,
-    /// The port that the process has named; 0 once its datagrams take no shortcut any more.
+    /// The port that the process has named; 0 once its datagrams are no longer translated in the
+    /// socket.
     pub port_be: u16,
 }

@@ -2,8 +2,8 @@
 
 pub use aya_ebpf_bindings::bindings::*;
 
-/// What a program sees of a packet: the kernel's struct without most fields for sockets. The two addresses of the packet's memory are
-/// as long as the host's pointers.
+/// What a program sees of a packet: the kernel's struct without most fields for sockets. The two
+/// addresses of the packet's memory are as long as the host's pointers.
 #[repr(C)]
 #[derive(Debug, Clone, Copy, Default)]
 pub struct __sk_buff {
@@ -25,10 +25,10 @@ pub struct __sk_buff {
     pub tc_classid: u32,
     /// Address of the first byte.
     pub data: u64,
-    /// Address after the last byte that is in one piece with the first.
+    /// Address after the last byte of the linear part.
     pub data_end: u64,
     pub gso_segs: u32,
-    /// Address of the socket that has sent it. Programs only ask whether there is one.
+    /// Address of the socket that has sent it. Programs only check whether there is one.
     #[expect(
         clippy::pub_underscore_fields,
         reason = "its name in the kernel's bindings"

@@ -36,7 +36,8 @@ const IPV4: usize = 20;
 const ETHER_TYPE_IPV4: u32 = 0x0800_u16.to_be() as u32;
 
 fn packet<'a>(skb: *mut __sk_buff) -> &'a mut Packet {
-    // SAFETY: `run` has given the program a pointer to a whole `Packet`, which nobody else uses meanwhile.
+    // SAFETY: `run` has given the program a pointer to a whole `Packet`, which nothing else uses
+    // meanwhile.
     unsafe { &mut *skb.cast::<Packet>() }
 }
 
@@ -165,7 +166,8 @@ pub unsafe fn bpf_skb_set_tunnel_key(
     EINVAL
 }
 
-/// The routing table of a machine that forwards nothing, as in a new network namespace (`BPF_FIB_LKUP_RET_FWD_DISABLED`).
+/// The routing table of a machine that forwards nothing, as in a new network namespace
+/// (`BPF_FIB_LKUP_RET_FWD_DISABLED`).
 pub unsafe fn bpf_fib_lookup(
     _context: *mut c_void,
     _question: *mut bpf_fib_lookup,
@@ -304,7 +306,8 @@ fn look_up(proto: u8, ends: *mut bpf_sock_tuple) -> *mut bpf_sock {
     }
 }
 
-/// Incremental checksums as the kernel computes them (include/net/checksum.h): which of its two forms zero takes depends on it.
+/// Incremental checksums as the kernel computes them (include/net/checksum.h): which of its two
+/// forms zero takes depends on it.
 mod sum {
     const fn add(one: u32, other: u32) -> u32 {
         let (sum, carry) = one.overflowing_add(other);

@@ -1,4 +1,5 @@
-//! What a test decides for the kernel: time, random numbers, sockets. And machines, each with a kernel of its own.
+//! What a test decides for the kernel: time, random numbers, sockets. And machines, each with a
+//! kernel of its own.
 
 use std::any::Any;
 use std::cell::RefCell;
@@ -22,7 +23,7 @@ pub struct Socket {
     pub peer: Option<(u32, u16)>,
 }
 
-/// Where a program has told the kernel to send a packet.
+/// Where a program has redirected a packet.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Redirect {
     /// Out of an interface as it is.
@@ -31,7 +32,8 @@ pub enum Redirect {
     Arrival(u32),
     /// Into the namespace of a veth's other end.
     Peer(u32),
-    /// Out of an interface with the hardware address of the next hop: this address, or what the routes say.
+    /// Out of an interface with the MAC address of the next hop: this address, or what the routes
+    /// say.
     Neighbour(u32, Option<[u8; 4]>),
 }
 
@@ -44,7 +46,8 @@ struct State {
     redirect: Option<Redirect>,
     netns_cookie: u64,
     socket_cookie: u64,
-    /// Map elements that the running program has removed. The kernel frees them after the program has ended as well.
+    /// Map elements that the running program has removed. The kernel frees them after the program
+    /// has ended as well.
     removed: Vec<Box<dyn Any>>,
 }
 
@@ -88,7 +91,8 @@ impl Default for Machine {
 }
 
 impl Machine {
-    /// Calls a function on this machine: programs, maps and the functions of this module are this machine's meanwhile.
+    /// Calls a function on this machine: programs, maps and the functions of this module are this
+    /// machine's meanwhile.
     pub fn enter<R>(&mut self, function: impl FnOnce() -> R) -> R {
         self.exchange();
         let result = function();
@@ -117,7 +121,8 @@ pub fn open(socket: Socket) {
     with(|state| state.sockets.insert(socket));
 }
 
-/// Says which socket the next calls of a process are about: cookies of its network namespace and of the socket.
+/// Says which socket the next calls of a process are about: cookies of its network namespace and of
+/// the socket.
 pub fn set_cookies(netns: u64, socket: u64) {
     with(|state| (state.netns_cookie, state.socket_cookie) = (netns, socket));
 }
@@ -171,7 +176,8 @@ pub(crate) fn end_program() -> Option<Redirect> {
     redirect
 }
 
-/// Keeps an element until the program has ended, because the program may still hold a pointer to it.
+/// Keeps an element until the program has ended, because the program may still hold a pointer to
+/// it.
 pub(crate) fn free_later(element: Box<dyn Any>) {
     with(|state| state.removed.push(element));
 }

@@ -4,9 +4,9 @@ use crate::bindings::__sk_buff;
 use crate::bindings::tcx_action_base::TCX_REDIRECT;
 use crate::kernel::{self, Redirect};
 
-/// Length of an Ethernet header, which the kernel's drivers always deliver in the first piece.
+/// Length of an Ethernet header, which the kernel's drivers always deliver in the linear part.
 pub(crate) const ETHERNET: usize = 14;
-/// `PACKET_OTHERHOST` (linux/if_packet.h): a frame for another hardware address.
+/// `PACKET_OTHERHOST` (linux/if_packet.h): a frame for another MAC address.
 const OTHER_HOST: u32 = 3;
 
 /// A packet that a program is to see.
@@ -16,21 +16,21 @@ pub struct Frame {
     pub bytes: Vec<u8>,
     /// Interface it arrives on.
     pub ifindex: u32,
-    /// How many of its bytes are in one piece; the others come there when the program asks for them.
-    pub first_piece: usize,
-    /// Whether the sender has left the transport checksum to the hardware, as tasks do (`CHECKSUM_PARTIAL`): its field contains the
-    /// sum of the pseudo header.
+    /// How many of its bytes are linear; the program can pull in the others.
+    pub linear_len: usize,
+    /// Whether the sender has left the transport checksum to the hardware, as tasks do
+    /// (`CHECKSUM_PARTIAL`): its field contains the sum of the pseudo header.
     pub has_partial_checksum: bool,
 }
 
 impl Frame {
-    /// The hardware address of every interface.
+    /// The MAC address of every interface.
     pub const RECEIVER: [u8; 6] = [2, 0, 0, 0, 0, 1];
 
-    /// In one piece, with complete checksums.
+    /// Linear, with complete checksums.
     pub fn new(bytes: Vec<u8>, ifindex: u32) -> Self {
         Self {
-            first_piece: bytes.len(),
+            linear_len: bytes.len(),
             bytes,
             ifindex,
             has_partial_checksum: false,
@@ -79,7 +79,7 @@ pub fn run(program: fn(*mut __sk_buff) -> i32, frame: Frame) -> Outcome {
 pub(crate) struct Packet {
     pub(crate) context: __sk_buff,
     bytes: Vec<u8>,
-    first_piece: usize,
+    linear_len: usize,
     pub(crate) has_partial_checksum: bool,
     copies: Vec<Copied>,
 }
@@ -102,7 +102,7 @@ impl Packet {
                 __bindgen_anon_2: 1, // as in the kernel's test runs
                 ..__sk_buff::default()
             },
-            first_piece: frame.first_piece.max(ETHERNET).min(frame.bytes.len()),
+            linear_len: frame.linear_len.max(ETHERNET).min(frame.bytes.len()),
             bytes: frame.bytes,
             has_partial_checksum: frame.has_partial_checksum,
             copies: Vec::new(),
@@ -111,12 +111,12 @@ impl Packet {
         packet
     }
 
-    /// Tells the program where the packet is now.
+    /// Updates the program's pointers to the packet.
     fn settle(&mut self) {
         let start = self.bytes.as_mut_ptr().expose_provenance();
         self.context.len = u32::try_from(self.bytes.len()).unwrap_or(u32::MAX);
         self.context.data = start as u64;
-        self.context.data_end = (start + self.first_piece) as u64;
+        self.context.data_end = (start + self.linear_len) as u64;
     }
 
     pub(crate) fn len(&self) -> usize {
@@ -128,17 +128,17 @@ impl Packet {
         self.bytes.get(offset..offset + len)
     }
 
-    /// Brings the beginning of the packet into one piece; `false` when the packet is shorter.
+    /// Makes the beginning of the packet linear; `false` when the packet is shorter.
     pub(crate) fn pull(&mut self, bytes: usize) -> bool {
         if bytes > self.bytes.len() {
             return false;
         }
-        self.first_piece = self.first_piece.max(bytes);
+        self.linear_len = self.linear_len.max(bytes);
         self.settle();
         true
     }
 
-    /// A word for a helper to change, in one piece with the beginning like everything that a helper has touched.
+    /// A word for a helper to change, in the linear part like everything that a helper has touched.
     pub(crate) fn word(&mut self, offset: usize) -> Option<&mut [u8; 2]> {
         if !self.pull(offset + 2) {
             return None;
@@ -153,7 +153,7 @@ impl Packet {
         }
         let room = std::iter::repeat_n(0, bytes);
         drop(self.bytes.splice(at..at, room));
-        self.first_piece += bytes;
+        self.linear_len += bytes;
         self.settle();
         true
     }
@@ -164,7 +164,7 @@ impl Packet {
             return false;
         }
         drop(self.bytes.drain(at..at + bytes));
-        self.first_piece -= bytes;
+        self.linear_len -= bytes;
         self.settle();
         true
     }
@@ -179,7 +179,7 @@ impl Packet {
 
     pub(crate) fn resize(&mut self, len: usize) {
         self.bytes.resize(len, 0);
-        self.first_piece = self.first_piece.min(len);
+        self.linear_len = self.linear_len.min(len);
         self.settle();
     }
 }

@@ -1,4 +1,5 @@
-//! How the first fragments of packets were translated, for their later fragments, which have no ports.
+//! How the first fragments of packets were translated, for their later fragments, which have no
+//! ports.
 
 use aya_ebpf::btf_maps::LruHashMap;
 use aya_ebpf::macros::btf_map;
@@ -6,18 +7,20 @@ use core::ptr;
 use swarm_common::flow::Half;
 use swarm_common::maps::{FlowKey, FlowValue, INGRESS_FORWARD_VNI};
 
-use crate::conntrack::{self, Scratch, now_s};
+use super::ct_scratch::{Scratch, scratch};
+use super::{now_s, table};
 use crate::maps;
-use crate::packet::parsed::Parsed;
+use crate::packet::Parsed;
 
 /// The agent does not use this map.
 #[btf_map(name = "fragments")]
 static FRAGMENTS: Fragments = Fragments::new();
 pub type Fragments = LruHashMap<FlowKey, FlowValue, 8_192>;
 
-/// Stores the translation of a packet's first fragment. `kind` is that of the flow ([`conntrack::Kind::NUMBER`]).
+/// Stores the translation of a packet's first fragment. `kind` is that of the flow
+/// ([`flows::Kind::NUMBER`]).
 #[inline(never)]
-pub fn lead(scratch: &mut Scratch, parsed: &Parsed, kind: u32) {
+pub fn store_first(scratch: &mut Scratch, parsed: &Parsed, kind: u32) {
     let Half { key, value } = &scratch.this;
     scratch.other.key = parsed.fragment_key(key.vni);
     // SAFETY: plain data in two places.
@@ -25,7 +28,7 @@ pub fn lead(scratch: &mut Scratch, parsed: &Parsed, kind: u32) {
     scratch.other.value.state = translated_by(kind, key.direction);
     scratch.other.value.seen_s = now_s();
     // A full map evicts.
-    let _full = maps::remember(&FRAGMENTS, &scratch.other.key, &scratch.other.value, 0);
+    let _full = maps::insert_lru(&FRAGMENTS, &scratch.other.key, &scratch.other.value, 0);
 }
 
 /// [`FlowValue::state`] of the translation of a first fragment.
@@ -34,23 +37,24 @@ fn translated_by(kind: u32, direction: u8) -> u8 {
     kind as u8 * 2 + direction
 }
 
-/// Looks up the translation of the first fragment by the key in `scratch.this`. Senders use the same identification again after 65,536
-/// packets, so it is valid as long as Linux waits for fragments (`net.ipv4.ipfrag_time`).
+/// Looks up the translation of the first fragment by the key in `scratch.this`. Senders use the
+/// same identification again after 65,536 packets, so it is valid as long as Linux waits for
+/// fragments (`net.ipv4.ipfrag_time`).
 #[inline(always)]
 pub fn find_first(scratch: &mut Scratch, kind: u32, direction: u8) -> bool {
-    const WAITED_FOR_S: u32 = 30;
-    let is_there = conntrack::read_fragment(&FRAGMENTS, &mut scratch.this).is_some();
+    const TIMEOUT_S: u32 = 30;
+    let is_there = table::read_fragment(&FRAGMENTS, &mut scratch.this).is_some();
     let value = &scratch.this.value;
     is_there
         && value.state == translated_by(kind, direction)
-        && now_s().saturating_sub(value.seen_s) <= WAITED_FOR_S
+        && now_s().saturating_sub(value.seen_s) <= TIMEOUT_S
 }
 
-/// The node's own stack gets this first fragment from outside, and the later ones must follow it. Those of an earlier packet with the same
-/// identification may have gone elsewhere.
+/// The node's own stack gets this first fragment from outside, and the later ones must follow it.
+/// Those of an earlier packet with the same identification may have gone elsewhere.
 #[inline(never)]
-pub fn leave_to_node(parsed: &Parsed) {
-    if let Ok(scratch) = conntrack::scratch() {
+pub fn forget(parsed: &Parsed) {
+    if let Ok(scratch) = scratch() {
         scratch.other.key = parsed.fragment_key(INGRESS_FORWARD_VNI);
         let _none = FRAGMENTS.remove(&scratch.other.key);
     }

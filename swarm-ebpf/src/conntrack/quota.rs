@@ -1,17 +1,20 @@
-//! Limits how many established flows one client has. Their maps evict nothing, so a single client could fill them, and nobody else's new
-//! connections would outlive a flood.
+//! Per-client quotas of established flows. Their maps evict nothing, so a single client could fill
+//! them, and no other client's new connections would outlive a flood.
 //!
-//! The same map has how many connections of a task to the outside are not established yet ([`ShareKey::OPENING`]).
+//! The same map has how many connections of a task to the outside are not established yet
+//! ([`ShareKey::OPENING`]).
 //!
-//! Two CPUs may count at once, and a flow may end without a packet. The agent counts anew every 30 seconds, and halves the number of those that are not established.
+//! Two CPUs may count at once, and a flow may end without a packet. The agent recounts every 30
+//! seconds, and halves the number of those that are not established.
 
 use swarm_common::flow::share;
 use swarm_common::maps::{FLOW_FORWARD, Share, ShareKey};
 
+use super::ct_scratch::Scratch;
+use super::snat_ports;
+use super::table::{Kind, Nat};
 use crate::config;
-use crate::conntrack::snat_ports;
-use crate::conntrack::{Kind as _, Nat, Scratch};
-use crate::maps::{self, SHARES};
+use crate::maps::{self, QUOTAS};
 
 /// Writes the client of the flow in the scratch memory beside it, because the stack has no room.
 #[inline(always)]
@@ -28,57 +31,59 @@ fn client(scratch: &mut Scratch, kind: u32) -> &ShareKey {
     &scratch.client
 }
 
-/// Counts a flow that is to be established. `kind` is [`crate::conntrack::Kind::NUMBER`]. Returns `false` if its client has its share already.
+/// Counts a flow that is to be established. `kind` is `Kind::NUMBER`. Returns `false` if its client
+/// has reached its quota.
 #[inline(never)]
-pub fn take(scratch: &mut Scratch, kind: u32) -> bool {
+pub fn charge(scratch: &mut Scratch, kind: u32) -> bool {
     let client = client(scratch, kind);
-    let Some(share) = SHARES.get_ptr_mut(client) else {
+    let Some(share) = QUOTAS.get_ptr_mut(client) else {
         // A full map evicts.
-        let _full = maps::remember(&SHARES, client, &Share { flows: 1 }, 0);
+        let _full = maps::insert_lru(&QUOTAS, client, &Share { flows: 1 }, 0);
         return true;
     };
     // SAFETY: plain data; the element lives as long as the map.
     let share = unsafe { &mut *share };
-    let mut most = client.most(config::flows_per_client());
+    let mut limit = client.most(config::flows_per_client());
     if kind == Nat::NUMBER {
-        most = most.min(snat_ports::for_one());
+        limit = limit.min(snat_ports::established_limit());
     }
-    let is_left = share.flows < most;
-    if is_left {
+    let is_within_quota = share.flows < limit;
+    if is_within_quota {
         share.flows += 1;
     }
-    is_left
+    is_within_quota
 }
 
 /// Counts that the flow in the scratch memory is no longer established.
 #[inline(never)]
-pub fn give(scratch: &mut Scratch, kind: u32) {
-    if let Some(share) = SHARES.get_ptr_mut(client(scratch, kind)) {
+pub fn release(scratch: &mut Scratch, kind: u32) {
+    if let Some(share) = QUOTAS.get_ptr_mut(client(scratch, kind)) {
         // SAFETY: as above.
         let share = unsafe { &mut *share };
         share.flows = share.flows.saturating_sub(1);
     }
 }
 
-/// Counts a connection to the outside that begins. Returns whether its task has too many that are not established.
+/// Counts a connection to the outside that begins. Returns whether its task has too many that are
+/// not established.
 #[inline(never)]
-pub fn begin(scratch: &mut Scratch) -> bool {
+pub fn charge_half_open(scratch: &mut Scratch) -> bool {
     let client = client(scratch, ShareKey::OPENING);
-    let Some(share) = SHARES.get_ptr_mut(client) else {
-        let _full = maps::remember(&SHARES, client, &Share { flows: 1 }, 0);
+    let Some(share) = QUOTAS.get_ptr_mut(client) else {
+        let _full = maps::insert_lru(&QUOTAS, client, &Share { flows: 1 }, 0);
         return false;
     };
     // SAFETY: as above.
     let share = unsafe { &mut *share };
-    let is_crowded = share.flows >= snat_ports::most_opening();
-    if !is_crowded {
+    let is_over_limit = share.flows >= snat_ports::half_open_limit();
+    if !is_over_limit {
         share.flows += 1;
     }
-    is_crowded
+    is_over_limit
 }
 
 /// Counts that the connection in the scratch memory is established.
 #[inline(always)]
-pub fn completed(scratch: &mut Scratch) {
-    give(scratch, ShareKey::OPENING);
+pub fn release_half_open(scratch: &mut Scratch) {
+    release(scratch, ShareKey::OPENING);
 }

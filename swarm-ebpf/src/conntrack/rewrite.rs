@@ -1,21 +1,21 @@
 //! Changes the addresses and ports of a packet and updates its checksums.
 //!
-//! Checksums are updated only by the kernel's helpers. Packets from tasks usually have a partial checksum, which the network card is to
-//! complete (`CHECKSUM_PARTIAL`). The helpers handle both forms.
+//! Checksums are updated only by the kernel's helpers. Packets from tasks usually have a partial
+//! checksum, which the NIC is to complete (`CHECKSUM_PARTIAL`). The helpers handle both forms.
 
 use aya_ebpf::bindings::__sk_buff;
 use swarm_common::Addr;
 use swarm_common::flow::Half;
-use swarm_common::hdr::{icmp, ipv4, tcp, udp};
+use swarm_common::hdr::{icmp, ipproto, tcp, udp};
 use swarm_common::maps::{FlowValue, is_outside};
 use swarm_common::verdict::DropReason;
 
-use crate::conntrack;
-use crate::packet::parsed::{L3, L4, Parsed};
-use crate::packet::{CsumChange, Packet};
+use super::ct_scratch::scratch;
+use crate::ip::{Family, Ip};
+use crate::packet::{CsumChange, L3, Packet, Parsed};
 
-/// Translates a packet as its flow says. The scratch memory must contain the flow's entry, with the packet's present addresses and ports as
-/// the key.
+/// Translates a packet as its flow says. The scratch memory must contain the flow's entry, with the
+/// packet's present addresses and ports as the key.
 #[inline(always)]
 pub fn translate(packet: Packet, parsed: &mut Parsed, to: &FlowValue) -> Result<(), DropReason> {
     match translate_packet(packet.skb()) {
@@ -37,7 +37,7 @@ const EXPIRED: u32 = 2;
 #[unsafe(no_mangle)]
 #[inline(never)]
 extern "C" fn translate_packet(skb: *mut __sk_buff) -> u32 {
-    let Ok(scratch) = conntrack::scratch() else {
+    let Ok(scratch) = scratch() else {
         return 1;
     };
     let packet = Packet::new(skb);
@@ -50,16 +50,17 @@ extern "C" fn translate_packet(skb: *mut __sk_buff) -> u32 {
 #[inline(always)]
 fn write(packet: Packet, Half { key, value }: &Half) -> Result<(), DropReason> {
     let proto = key.proto;
-    change_address(packet, proto, L3 + ipv4::SRC_OFFSET, key.src, value.src)?;
-    change_address(packet, proto, L3 + ipv4::DST_OFFSET, key.dst, value.dst)?;
-    change_port(packet, proto, L4, key.sport_be, value.sport_be)?;
-    if proto == ipv4::ICMP {
+    Ip::rewrite_addr(packet, proto, L3 + Ip::SRC_OFFSET, key.src, value.src)?;
+    Ip::rewrite_addr(packet, proto, L3 + Ip::DST_OFFSET, key.dst, value.dst)?;
+    change_port(packet, proto, Ip::L4, key.sport_be, value.sport_be)?;
+    if proto == Ip::ICMP {
         return Ok(()); // one identifier stands for both ports
     }
-    change_port(packet, proto, L4 + 2, key.dport_be, value.dport_be)
+    change_port(packet, proto, Ip::L4 + 2, key.dport_be, value.dport_be)
 }
 
-/// Changes the addresses of a packet whose transport checksum does not cover them, or which has no transport header.
+/// Changes the addresses of a packet whose transport checksum does not cover them, or which has no
+/// transport header.
 #[inline(always)]
 pub fn addresses(
     packet: Packet,
@@ -68,8 +69,8 @@ pub fn addresses(
     dst: Addr,
 ) -> Result<(), DropReason> {
     let (from_src, from_dst) = (parsed.tuple.src, parsed.tuple.dst);
-    change_address(packet, ipv4::ICMP, L3 + ipv4::SRC_OFFSET, from_src, src)?;
-    change_address(packet, ipv4::ICMP, L3 + ipv4::DST_OFFSET, from_dst, dst)?;
+    Ip::rewrite_addr(packet, Ip::ICMP, L3 + Ip::SRC_OFFSET, from_src, src)?;
+    Ip::rewrite_addr(packet, Ip::ICMP, L3 + Ip::DST_OFFSET, from_dst, dst)?;
     parsed.tuple.src = src;
     parsed.tuple.dst = dst;
     Ok(())
@@ -80,41 +81,7 @@ pub fn addresses(
 /// Clouds rely on that to keep their instance credentials from containers.
 #[inline(always)]
 pub fn count_hop(packet: Packet, flow: &Half) -> bool {
-    is_outside(flow.key.vni) == is_outside(flow.value.vni) || decrement_ttl(packet).is_ok()
-}
-
-#[inline(always)]
-fn decrement_ttl(packet: Packet) -> Result<(), DropReason> {
-    // The checksum is over 16-bit words, and the protocol follows the TTL.
-    let from: u16 = packet.load(L3 + ipv4::TTL_OFFSET)?;
-    let [ttl, proto] = from.to_ne_bytes();
-    if ttl <= 1 {
-        return Err(DropReason::TtlExpired);
-    }
-    let to = u16::from_ne_bytes([ttl - 1, proto]);
-    packet.replace_l3(L3 + ipv4::CSUM_OFFSET, from.into(), to.into(), 2)?;
-    packet.store(L3 + ipv4::TTL_OFFSET, &to)
-}
-
-#[inline(always)]
-fn change_address(
-    packet: Packet,
-    proto: u8,
-    offset: usize,
-    from: Addr,
-    to: Addr,
-) -> Result<(), DropReason> {
-    let (from, to) = (from.to_be32(), to.to_be32());
-    if from == to {
-        return Ok(());
-    }
-    if proto == ipv4::TCP {
-        packet.replace_l4(L4 + tcp::CSUM_OFFSET, from, to, CsumChange::address(false))?;
-    } else if proto == ipv4::UDP {
-        packet.replace_l4(L4 + udp::CSUM_OFFSET, from, to, CsumChange::address(true))?;
-    }
-    packet.replace_l3(L3 + ipv4::CSUM_OFFSET, from, to, 4)?;
-    packet.store(offset, &to.to_ne_bytes())
+    is_outside(flow.key.vni) == is_outside(flow.value.vni) || Ip::decrement_ttl(packet).is_ok()
 }
 
 #[inline(always)]
@@ -129,20 +96,30 @@ fn change_port(
         return Ok(());
     }
     let (from32, to32) = (u32::from(from), u32::from(to));
-    if proto == ipv4::TCP {
-        packet.replace_l4(L4 + tcp::CSUM_OFFSET, from32, to32, CsumChange::word(false))?;
-        packet.store(offset, &to)
-    } else if proto == ipv4::UDP {
-        packet.replace_l4(L4 + udp::CSUM_OFFSET, from32, to32, CsumChange::word(true))?;
-        packet.store(offset, &to)
-    } else if proto == ipv4::ICMP {
+    if proto == ipproto::TCP {
         packet.replace_l4(
-            L4 + icmp::CSUM_OFFSET,
+            Ip::L4 + tcp::CSUM_OFFSET,
             from32,
             to32,
             CsumChange::word(false),
         )?;
-        packet.store(L4 + icmp::ID_OFFSET, &to)
+        packet.store(offset, &to)
+    } else if proto == ipproto::UDP {
+        packet.replace_l4(
+            Ip::L4 + udp::CSUM_OFFSET,
+            from32,
+            to32,
+            CsumChange::word(true),
+        )?;
+        packet.store(offset, &to)
+    } else if proto == Ip::ICMP {
+        packet.replace_l4(
+            Ip::L4 + icmp::CSUM_OFFSET,
+            from32,
+            to32,
+            CsumChange::word(false),
+        )?;
+        packet.store(Ip::L4 + icmp::ID_OFFSET, &to)
     } else {
         Ok(())
     }

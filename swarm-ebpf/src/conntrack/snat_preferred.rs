@@ -1,4 +1,4 @@
-//! The source port that an outbound flow gets before any of the SNAT range (`ports`) is tried.
+//! The source port that an outbound flow gets before any of the SNAT range (`snat_ports`) is tried.
 //!
 //! - UDP keeps the task's own port where that is safe, because SIP, RTP and TURN announce it.
 //! - Other flows get a port above the node's ephemeral range while one is free, because stateless
@@ -9,33 +9,31 @@
 use aya_ebpf::bindings::__sk_buff;
 use core::hint::black_box;
 use swarm_common::config::FIRST_UNPRIVILEGED_PORT;
-use swarm_common::hdr::ipv4;
-use swarm_common::lb;
+use swarm_common::conntrack::timeout;
+use swarm_common::hdr::ipproto;
 use swarm_common::maps::{
     EndpointKey, FLOW_FORWARD, FlowValue, INGRESS_FORWARD_VNI, INGRESS_RETURN_VNI, InterfaceKey,
     MASQUERADE_VNI,
 };
 
-use super::{Kind, Nat, Port, Scratch, collision, now_s, read_established, read_opening, scratch};
-use crate::conntrack::snat_ports::{self, Part};
+use super::ct_scratch::{Scratch, scratch};
+use super::snat_ports::{self, Pool};
+use super::table::{Kind, Nat, Port, read_established, read_unconfirmed};
+use super::{collision, now_s, quota, unconfirmed};
+use crate::ip::{Family, Ip};
 use crate::packet::Packet;
-use crate::{
-    config,
-    conntrack::{quota, unconfirmed},
-    maps,
-    nat::mesh,
-    socket::sk_lookup,
-};
+use crate::socket::sk_lookup;
+use crate::{config, maps};
 
 /// How many high ports are tried for one flow.
 const HIGH_ATTEMPTS: u32 = 12;
-/// Seconds for which a server remembers a closed connection (`TCP_TIMEWAIT_LEN`, net/tcp.h).
+/// Seconds for which a server keeps a closed connection (`TCP_TIMEWAIT_LEN`, net/tcp.h).
 const TIME_WAIT_S: u32 = 60;
 
 /// Begins the new flow in the scratch memory, and gives it a preferred source port. Returns `false`
 /// if there is none. This is not a part of `nat_open`, which leaves no stack for it.
 #[inline(always)]
-pub(super) fn prepare(packet: Packet) -> bool {
+pub fn prepare(packet: Packet) -> bool {
     prepare_snat(packet.skb()) != 0
 }
 
@@ -46,24 +44,24 @@ extern "C" fn prepare_snat(skb: *mut __sk_buff) -> u32 {
     let Ok(scratch) = scratch() else {
         return 0;
     };
-    collision::forget::<Nat>(scratch);
+    collision::remove_previous::<Nat>(scratch);
     let proto = scratch.this.key.proto;
-    let is_crowded = proto == ipv4::TCP && quota::begin(scratch);
-    scratch.part = if is_crowded {
-        Part::Crowded
+    let is_over_limit = proto == ipproto::TCP && quota::charge_half_open(scratch);
+    scratch.pool = if is_over_limit {
+        Pool::HalfOpen
     } else {
-        Part::Calm
+        Pool::Normal
     };
-    if is_crowded || !leaves_swarm(scratch) {
+    if is_over_limit || !leaves_swarm(scratch) {
         return 0;
     }
-    let has_port = (proto == ipv4::UDP && keep_source_port(skb) != 0)
+    let has_port = (proto == ipproto::UDP && keep_source_port(skb) != 0)
         || (config::prefers_high_ports() && (0..HIGH_ATTEMPTS).any(|_| try_high_port(skb) != 0));
     has_port.into()
 }
 
 /// Whether the new flow leads out of the swarm. Another node drops datagrams that come from a node
-/// and from a port that it publishes (`mesh::check_client`), except from the SNAT range.
+/// and from a port that it publishes (`policy::check_client_source`), except from the SNAT range.
 #[inline(always)]
 fn leaves_swarm(scratch: &Scratch) -> bool {
     scratch.this.value.vni == MASQUERADE_VNI && !maps::is_peer(scratch.this.key.dst)
@@ -77,7 +75,7 @@ extern "C" fn keep_source_port(skb: *mut __sk_buff) -> u32 {
         return 0;
     };
     let is_kept = may_keep(packet.ifindex(), scratch.this.key.sport_be)
-        && !collision::is_of_the_node(packet, scratch, false)
+        && !collision::is_host_port(packet, scratch, false)
         && !has_client(scratch)
         && free_reply_direction(scratch);
     is_kept.into()
@@ -87,7 +85,7 @@ extern "C" fn keep_source_port(skb: *mut __sk_buff) -> u32 {
 /// published and leads to the same port of that task, or nothing else gets it by chance.
 #[inline(always)]
 fn may_keep(ifindex: u32, port_be: u16) -> bool {
-    let Some(port) = mesh::lookup(ipv4::UDP, port_be) else {
+    let Some(port) = maps::published_port(ipproto::UDP, port_be) else {
         let kept = u32::from(FIRST_UNPRIVILEGED_PORT)..config::kept_ports_end();
         return kept.contains(&u16::from_be(port_be).into());
     };
@@ -135,8 +133,8 @@ fn free_reply_direction(scratch: &mut Scratch) -> bool {
 #[inline(always)]
 fn is_live<K: Kind>(scratch: &mut Scratch) -> bool {
     read_established(K::established(), &mut scratch.other).is_some()
-        || (read_opening(K::opening(), &mut scratch.other).is_some()
-            && !lb::is_void(&scratch.other.value, ipv4::UDP, now_s()))
+        || (read_unconfirmed(K::unconfirmed(), &mut scratch.other).is_some()
+            && !timeout::is_stale(&scratch.other.value, ipproto::UDP, now_s()))
 }
 
 /// Whether the task to which packets from outside are translated still exists.
@@ -148,7 +146,7 @@ fn has_task(flow: &FlowValue) -> bool {
         .is_some()
 }
 
-/// There are few high ports. One that the server may still remember is left alone, so a high rate of
+/// There are few high ports. One that the server may still have is left alone, so a high rate of
 /// connections to one server spills over into the SNAT range and does not meet TIME_WAIT.
 #[unsafe(no_mangle)]
 #[inline(never)]
@@ -159,15 +157,16 @@ extern "C" fn try_high_port(skb: *mut __sk_buff) -> u32 {
     };
     scratch.set_source_port(snat_ports::high());
     scratch.this.reverse_into(&mut scratch.other);
-    let is_tcp = scratch.this.key.proto == ipv4::TCP;
-    let is_used = read_opening(Nat::opening(), &mut scratch.other).is_some() && {
+    let is_tcp = scratch.this.key.proto == ipproto::TCP;
+    let is_used = read_unconfirmed(Nat::unconfirmed(), &mut scratch.other).is_some() && {
         let now_s = now_s();
         let former = &scratch.other.value;
-        !lb::gives_way(former, now_s) || (is_tcp && lb::silence_s(former, now_s) <= TIME_WAIT_S)
+        !timeout::is_port_reusable(former, now_s)
+            || (is_tcp && timeout::idle_s(former, now_s) <= TIME_WAIT_S)
     };
     let is_taken = is_used
         || Nat::established().get_ptr(&scratch.other.key).is_some()
-        || collision::is_of_the_node(packet, scratch, true);
+        || collision::is_host_port(packet, scratch, true);
     (!is_taken).into()
 }
 
@@ -175,7 +174,7 @@ extern "C" fn try_high_port(skb: *mut __sk_buff) -> u32 {
 /// longer for it: its task is gone, and the port may be published for a successor, or a process of
 /// the node has bound the port since.
 #[inline(always)]
-pub fn gives_way(packet: Packet) -> bool {
+pub fn is_kept_port_superseded(packet: Packet) -> bool {
     is_superseded(packet.skb()) != 0
 }
 
@@ -193,6 +192,6 @@ extern "C" fn is_superseded(skb: *mut __sk_buff) -> u32 {
     if !has_task(value) {
         return 1;
     }
-    scratch.ends = sk_lookup::ends(key.src, key.dst, key.sport_be, key.dport_be);
-    sk_lookup::receives(packet.context(), ipv4::UDP, &mut scratch.ends).into()
+    scratch.sock_tuple = Ip::sock_tuple(key.src, key.dst, key.sport_be, key.dport_be);
+    sk_lookup::receives(packet.context(), ipproto::UDP, &mut scratch.sock_tuple).into()
 }

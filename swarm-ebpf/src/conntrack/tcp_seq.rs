@@ -1,64 +1,55 @@
-//! The numbers of TCP that flows remember. Strangers can forge addresses and ports, but not these.
+//! TCP sequence tracking in conntrack entries. An off-path sender can spoof the 5-tuple, but must
+//! guess the sequence numbers.
 
-use swarm_common::hdr::{ipv4, tcp};
-use swarm_common::lb;
+use swarm_common::conntrack::tcp_window;
+use swarm_common::hdr::{ipproto, tcp};
 use swarm_common::maps::{FLOW_ANSWERED, FLOW_UNSEEN, FlowValue, INGRESS_VNI};
 
-use super::{Kind, Scratch, read_established};
+use super::ct_scratch::Scratch;
+use super::table::{Kind, read_established};
+use crate::packet::Segment;
 
-/// What a TCP header says about the state of its connection; zero for other protocols.
-#[derive(Clone, Copy)]
-pub struct Segment {
-    pub flags: u8,
-    /// See [`Parsed::is_request`](crate::packet::parsed::Parsed::is_request).
-    pub is_request: bool,
-    pub seq: u32,
-    pub acked: u32,
-}
-
-/// Whether a client's segment can follow the answers that it has got. Strangers who have not seen them could otherwise open or close a connection in its name.
+/// Whether a client's segment can follow the replies that it has got. Off-path senders who have not
+/// seen them could otherwise open or close a connection in its name.
 #[inline(always)]
-pub(super) fn is_answering(scratch: &Scratch, before: u8) -> bool {
+pub fn follows_reply(scratch: &Scratch, before: u8) -> bool {
     let Segment {
         flags, seq, acked, ..
     } = scratch.segment;
-    if scratch.this.key.proto != ipv4::TCP {
+    if scratch.this.key.proto != ipproto::TCP {
         return true;
     }
     if before & FLOW_UNSEEN != 0 {
-        let is_credible = flags & tcp::FIN == 0 || lb::is_credible(seq, scratch.this.value.acked);
+        let is_credible =
+            flags & tcp::FIN == 0 || tcp_window::is_in_window(seq, scratch.this.value.acked);
         return flags & tcp::RST == 0 && is_credible;
     }
     if before & FLOW_ANSWERED == 0 {
-        return flags & tcp::RST == 0; // about a segment that was no answer
+        return flags & tcp::RST == 0; // about a segment that was not a reply
     }
-    flags & tcp::ACK == 0 || lb::is_credible(acked, scratch.this.value.acked)
+    flags & tcp::ACK == 0 || tcp_window::is_in_window(acked, scratch.this.value.acked)
 }
 
-/// Records the number of a SYN in the two entries of a flow that is not established, and whether the SYN may go to another backend. Not inlined: the
-/// callers' stacks have no room.
+/// Records the number of a SYN in the two entries of a flow that is not established, and whether
+/// the SYN may go to another backend. Not inlined: the callers' stacks have no room.
 #[inline(never)]
-pub(super) fn note_syn(
-    scratch: &mut Scratch,
-    there: &mut FlowValue,
-    back: &mut FlowValue,
-    state: u8,
-) {
+pub fn note_syn(scratch: &mut Scratch, forward: &mut FlowValue, reply: &mut FlowValue, state: u8) {
     let seq = scratch.segment.seq;
-    scratch.may_move = lb::is_unaccepted(&scratch.this.value, &scratch.other.value, seq);
-    if back.acked != seq {
-        back.acked = seq;
+    scratch.may_move =
+        tcp_window::is_syn_unaccepted(&scratch.this.value, &scratch.other.value, seq);
+    if reply.acked != seq {
+        reply.acked = seq;
         if state & FLOW_UNSEEN != 0 {
-            there.acked = seq;
+            forward.acked = seq;
         }
     }
 }
 
 /// Records what a packet has acknowledged, or where its own side is, if the other one is not seen.
 #[inline(always)]
-pub(super) fn acknowledge(entry: &mut FlowValue, segment: &Segment) {
+pub fn acknowledge(entry: &mut FlowValue, segment: &Segment) {
     if entry.state & FLOW_UNSEEN != 0 {
-        if lb::is_credible(segment.seq, entry.acked) {
+        if tcp_window::is_in_window(segment.seq, entry.acked) {
             entry.acked = segment.seq;
         }
     } else if segment.flags & tcp::ACK != 0 {
@@ -66,18 +57,19 @@ pub(super) fn acknowledge(entry: &mut FlowValue, segment: &Segment) {
     }
 }
 
-/// Whether neither number of a client's segment fits its established flow. Only the task's node can tell, because it sees every segment.
+/// Whether neither number of a client's segment fits its established flow. Only the task's node can
+/// tell, because it sees every segment.
 #[inline(always)]
-pub(super) fn is_forged<K: Kind>(scratch: &mut Scratch) -> bool {
+pub fn is_forged<K: Kind>(scratch: &mut Scratch) -> bool {
     let Segment {
         flags, seq, acked, ..
     } = scratch.segment;
     if scratch.this.value.vni != INGRESS_VNI
-        || lb::continues(&scratch.this.value, flags, seq, acked)
+        || tcp_window::continues(&scratch.this.value, flags, seq, acked)
     {
         return false;
     }
     scratch.this.reverse_into(&mut scratch.other);
     read_established(K::established(), &mut scratch.other).is_some()
-        && !lb::is_credible(seq, scratch.other.value.acked)
+        && !tcp_window::is_in_window(seq, scratch.other.value.acked)
 }

@@ -1,4 +1,5 @@
-//! The per-CPU cache of routes between pairs of addresses. `swarm_common::paths` explains when an entry is valid.
+//! The per-CPU cache of the tc fast path: where packets between two addresses go.
+//! `swarm_common::paths` explains when an entry is valid.
 
 use aya_ebpf::helpers::bpf_jiffies64;
 use swarm_common::Addr;
@@ -8,7 +9,7 @@ use swarm_common::paths::{Origin, PathIn, PathOut, Stamp, moment};
 
 use crate::maps::{META, PATHS_IN, PATHS_OUT};
 
-/// The stamp for a new cache entry. It must be taken before the look-ups whose results are cached.
+/// The stamp for a new cache entry. It must be taken before the lookups whose results are cached.
 #[inline(always)]
 pub fn stamp() -> Stamp {
     Stamp {
@@ -20,15 +21,16 @@ pub fn stamp() -> Stamp {
 
 /// The valid cache entry for packets that a task sends, if there is one.
 #[inline(always)]
-pub fn out(stamp: Stamp, ifindex: u32, src: Addr, dst: Addr) -> Option<&'static PathOut> {
+pub fn find_out(stamp: Stamp, ifindex: u32, src: Addr, dst: Addr) -> Option<&'static PathOut> {
     PATHS_OUT
         .get(PathOut::index(ifindex, src, dst))
         .filter(|path| path.is_of(stamp, ifindex, src, dst))
 }
 
-/// Caches where packets of a task go. Written field by field: the whole entry would first be built on the stack.
+/// Caches where packets of a task go. Written field by field: the whole entry would first be built
+/// on the stack.
 #[inline(always)]
-pub fn remember_out(
+pub fn insert_out(
     stamp: Stamp,
     ifindex: u32,
     tuple: &FiveTuple,
@@ -51,7 +53,7 @@ pub fn remember_out(
 
 /// The valid cache entry for packets that arrive from another node, if there is one.
 #[inline(always)]
-pub fn arriving(
+pub fn find_in(
     stamp: Stamp,
     from: Origin,
     vni: u32,
@@ -66,7 +68,7 @@ pub fn arriving(
 
 /// Caches where packets from another node go.
 #[inline(always)]
-pub fn remember_arriving(
+pub fn insert_in(
     stamp: Stamp,
     from: Origin,
     (vni, src, dst): (u32, Addr, Addr),

@@ -1,62 +1,66 @@
-//! Fragments packets of clients that are too long for the tunnel to another node, as a router does (RFC 791, section 3.2).
+//! Fragments packets of clients that are too long for the tunnel to another node, as a router does
+//! (RFC 791, section 3.2).
 //!
-//! A program cannot send two packets. Therefore it cuts the packet after the first fragment, and sends a copy of the whole packet through
-//! the same interface again. The copy has a mark with the number of bytes that were sent; the program removes these bytes from it. The copy
-//! may be fragmented again.
+//! A program cannot send two packets. Therefore it truncates the packet after the first fragment,
+//! and sends a copy of the whole packet through the same interface again. The copy has a mark with
+//! the number of bytes that were sent; the program removes these bytes from it. The copy may be
+//! fragmented again.
 
 use aya_ebpf::bindings::__sk_buff;
 use core::hint::black_box;
 use swarm_common::Addr;
-use swarm_common::hdr::{Ipv4Hdr, ipv4, udp};
+use swarm_common::hdr::{Ipv4Hdr, ipproto, ipv4, udp};
 use swarm_common::maps::INGRESS_VNI;
 use swarm_common::verdict::DropReason;
 
-use crate::forward::path_mtu;
-use crate::packet::Packet;
-use crate::packet::parsed::{L3, L4, Parsed};
+use super::path_mtu;
+use crate::ip::{Family, V4};
+use crate::packet::{L3, Packet, Parsed};
 
 /// The upper half of a copy's mark. The lower half is the number of bytes that were sent.
 const MARK: u32 = 0x5357_0000;
-/// The maximum content of a fragment. The kernel removes at most 4,095 bytes at once, and fragments begin at multiples of eight.
-const MOST: u32 = 4_088;
+/// The maximum payload of a fragment. The kernel removes at most 4,095 bytes at once, and fragments
+/// begin at multiples of eight.
+const MAX_PAYLOAD: u32 = 4_088;
 
-/// Cuts the packet to a fragment that fits the path to the node, and sends a copy for the rest.
+/// Truncates the packet to a fragment that fits the path to the node, and sends a copy for the
+/// rest.
 #[inline(always)]
-pub fn first(packet: Packet, parsed: &mut Parsed, node: Addr) -> Result<(), DropReason> {
-    let longest = path_mtu::longest(packet, INGRESS_VNI, node)?;
-    let content = (longest.saturating_sub(ipv4::LEN as u32) & !7).min(MOST);
-    if cut_packet(packet.skb(), content) != 0 {
+pub fn send_first(packet: Packet, parsed: &mut Parsed, node: Addr) -> Result<(), DropReason> {
+    let mtu = path_mtu::inner_mtu(packet, INGRESS_VNI, node)?;
+    let payload = (mtu.saturating_sub(ipv4::LEN as u32) & !7).min(MAX_PAYLOAD);
+    if fragment_packet(packet.skb(), payload) != 0 {
         return Err(DropReason::TooBig);
     }
     parsed.fragment = true;
-    parsed.ip_len = (ipv4::LEN as u32 + content) as u16;
+    parsed.ip_len = (ipv4::LEN as u32 + payload) as u16;
     Ok(())
 }
 
-/// A global BPF function for the reason given at `flows::Kind`.
+/// A global BPF function for the reason given at `conntrack::Kind`.
 #[unsafe(no_mangle)]
 #[inline(never)]
-extern "C" fn cut_packet(skb: *mut __sk_buff, content: u32) -> u32 {
-    u32::from(cut(Packet::new(black_box(skb)), black_box(content)).is_err())
+extern "C" fn fragment_packet(skb: *mut __sk_buff, payload: u32) -> u32 {
+    u32::from(truncate_and_clone(Packet::new(black_box(skb)), black_box(payload)).is_err())
 }
 
 #[inline(always)]
-fn cut(packet: Packet, content: u32) -> Result<(), DropReason> {
+fn truncate_and_clone(packet: Packet, payload: u32) -> Result<(), DropReason> {
     let mark = packet.mark();
-    packet.set_mark(MARK | content);
+    packet.set_mark(MARK | payload);
     let repeated = packet.repeat();
     packet.set_mark(mark);
     repeated?;
-    packet.resize(L4 as u32 + content)?;
-    packet.make_linear(L4 + udp::LEN);
+    packet.resize(V4::L4 as u32 + payload)?;
+    packet.make_linear(V4::L4 + udp::LEN);
     let mut header: Ipv4Hdr = packet.load(L3)?;
-    if header.proto == ipv4::UDP && header.fragment_be & ipv4::FRAGMENT_BE == 0 {
-        // The checksum of the whole datagram may be partial, and the kernel cannot complete it after the cut. UDP allows packets without a
-        // checksum.
-        packet.forget_checksum()?;
-        packet.store(L4 + udp::CSUM_OFFSET, &0_u16)?;
+    if header.proto == ipproto::UDP && header.fragment_be & ipv4::FRAGMENT_BE == 0 {
+        // The checksum of the whole datagram may be partial, and the kernel cannot complete it
+        // after the truncation. UDP allows packets without a checksum.
+        packet.clear_csum_offload()?;
+        packet.store(V4::L4 + udp::CSUM_OFFSET, &0_u16)?;
     }
-    header.len_be = ((ipv4::LEN as u32 + content) as u16).to_be();
+    header.len_be = ((ipv4::LEN as u32 + payload) as u16).to_be();
     header.fragment_be |= ipv4::MORE_BE;
     header.csum_be = header.csum();
     packet.store(L3, &header)
@@ -64,13 +68,13 @@ fn cut(packet: Packet, content: u32) -> Result<(), DropReason> {
 
 /// Removes the bytes that were sent before from the copy of a fragmented packet.
 #[inline(always)]
-pub fn take_rest(packet: Packet) -> Result<(), DropReason> {
+pub fn strip_sent(packet: Packet) -> Result<(), DropReason> {
     let mark = packet.mark();
     if mark & 0xffff_0000 != MARK {
         return Ok(());
     }
     packet.set_mark(0);
-    if rest_of_packet(packet.skb(), mark & 0xffff) != 0 {
+    if strip_sent_bytes(packet.skb(), mark & 0xffff) != 0 {
         return Err(DropReason::Rewrite);
     }
     Ok(())
@@ -79,15 +83,15 @@ pub fn take_rest(packet: Packet) -> Result<(), DropReason> {
 /// A global BPF function for the same reason.
 #[unsafe(no_mangle)]
 #[inline(never)]
-extern "C" fn rest_of_packet(skb: *mut __sk_buff, sent: u32) -> u32 {
-    u32::from(rest(Packet::new(black_box(skb)), black_box(sent)).is_err())
+extern "C" fn strip_sent_bytes(skb: *mut __sk_buff, sent: u32) -> u32 {
+    u32::from(strip(Packet::new(black_box(skb)), black_box(sent)).is_err())
 }
 
 #[inline(always)]
-fn rest(packet: Packet, sent: u32) -> Result<(), DropReason> {
-    packet.make_linear(L4);
+fn strip(packet: Packet, sent: u32) -> Result<(), DropReason> {
+    packet.make_linear(V4::L4);
     let mut header: Ipv4Hdr = packet.load(L3)?;
-    packet.remove_content(sent)?;
+    packet.remove_payload(sent)?;
     let len = u16::from_be(header.len_be).wrapping_sub(sent as u16);
     let fragment = u16::from_be(header.fragment_be).wrapping_add((sent / 8) as u16);
     header.len_be = len.to_be();

@@ -1,6 +1,14 @@
-pub(crate) mod deliver;
-pub(crate) mod endpoint_cache;
-pub(crate) mod fragment;
-pub(crate) mod path_mtu;
+//! Sends a packet on, once its destination is known.
+//!
+//! - `deliver`: to an endpoint of this node, or to the outside;
+//! - `encap`: in VXLAN to another node;
+//! - `path_mtu`, `fragment`: packets that do not fit;
+//! - `endpoint_cache`, `xdp_cache`: the caches of the tc and the XDP fast path.
+
+pub mod deliver;
+pub mod encap;
+pub mod endpoint_cache;
+pub mod fragment;
+pub mod path_mtu;
 #[cfg(target_arch = "bpf")]
-pub(crate) mod xdp_cache;
+pub mod xdp_cache;

@@ -1,12 +1,37 @@
-//! Reads an entry of a hash map that the agent or another CPU may change at the same time.
+//! Lookups in the maps. [`read`] copies an entry of a hash map that the agent or another CPU may
+//! change at the same time.
 //!
-//! The kernel replaces an entry by a new element, and may give the memory of the old one to another key immediately. So a copy is valid only if
-//! the key still has the same element afterwards. If the key has another element by then, it has existed all the time and must not count as missing:
-//! a packet to a published port would be reset by the node's own stack, and a connection would lose its task.
+//! The kernel replaces an entry by a new element, and may give the memory of the old one to another
+//! key immediately. So a copy is valid only if the key still has the same element afterwards. If
+//! the key has another element by then, it has existed all the time and must not count as missing:
+//! a packet to a published port would be reset by the node's own stack, and a connection would lose
+//! its task.
 //!
-//! The kernel's own look-up can still miss a key that is replaced while the look-up passes another key of the same bucket.
+//! The kernel's own lookup can still miss a key that is replaced while the lookup passes another
+//! key of the same bucket. And a copy is another key's if the element goes to that key and back
+//! again between the two lookups.
 
-/// How many elements of one key are tried. The agent writes a key once in a change, so the second is almost always the last.
+use aya_ebpf::btf_maps::lpm_trie::Key;
+use aya_ebpf::btf_maps::{LruHashMap, PerCpuArray};
+use aya_ebpf::macros::btf_map;
+use core::ptr;
+use swarm_common::Addr;
+use swarm_common::allowed::{AllowedClient, CLIENT_BITS};
+use swarm_common::maps::{
+    BackendKey, BackendValue, EndpointKey, EndpointValue, HostFlowKey, HostFlowValue, InterfaceKey,
+    InterfaceValue, LocalAddressKey, LocalAddressValue, MaglevKey, MaglevTable, NIC_SECURE, NicKey,
+    NicValue, PeerKey, PeerValue, PublishedKey, PublishedValue, ServiceKey, ServiceValue, SiteKey,
+    SiteValue, SourceKey, SourceValue, vip_client,
+};
+
+use super::{
+    ALLOWED, BACKEND_NODES, BACKENDS, ENDPOINTS, HOST_FLOWS, INTERFACES, LOCAL_ADDRESSES, MAGLEV,
+    NICS, PEERS, PUBLISHED, SERVICES, SOURCES, VIP_CLIENTS,
+};
+use crate::ip::{Family, Ip, RawAddr};
+
+/// How many elements of one key are tried. The agent writes a key once in a change, so the second
+/// is almost always the last.
 const ELEMENTS: u32 = 3;
 
 /// Copies from the element that `find` returns. Gives that element and what `copy` has returned.
@@ -25,4 +50,153 @@ pub fn read<P: Copy + PartialEq, V>(
         element = present;
     }
     None
+}
+
+macro_rules! getter {
+    ($(#[$meta:meta])* $name:ident, $map:expr, $key:ty, $value:ty) => {
+        $(#[$meta])*
+        #[inline(always)]
+        pub fn $name(key: &$key) -> Option<$value> {
+            // SAFETY: plain data; the element lives as long as the map.
+            let copy = |entry: *const $value| unsafe { *entry };
+            Some(read(|| $map.get_ptr(key), copy)?.1)
+        }
+    };
+}
+
+getter!(endpoint, ENDPOINTS, EndpointKey, EndpointValue);
+getter!(find_interface, INTERFACES, InterfaceKey, InterfaceValue);
+getter!(source, SOURCES, SourceKey, SourceValue);
+getter!(service, SERVICES, ServiceKey, ServiceValue);
+getter!(backend, BACKENDS, BackendKey, BackendValue);
+getter!(published, PUBLISHED, PublishedKey, PublishedValue);
+getter!(
+    local_address,
+    LOCAL_ADDRESSES,
+    LocalAddressKey,
+    LocalAddressValue
+);
+getter!(backend_node, BACKEND_NODES, SiteKey, SiteValue);
+#[cfg(target_arch = "bpf")]
+getter!(
+    socket_lb,
+    super::SOCKET_LB,
+    swarm_common::maps::ShortcutKey,
+    swarm_common::maps::ShortcutValue
+);
+getter!(nic, NICS, NicKey, NicValue);
+getter!(host_flow, HOST_FLOWS, HostFlowKey, HostFlowValue);
+
+#[btf_map(name = "sender")]
+static SENDER: PerCpuArray<InterfaceValue, 1> = PerCpuArray::new();
+
+/// The sender behind an interface. The copy is in a map of its own, because the stack has no room
+/// for it.
+#[inline(always)]
+pub fn interface(key: &InterfaceKey) -> Option<&'static InterfaceValue> {
+    let place = SENDER.get_ptr_mut(0)?;
+    // SAFETY: plain data in two maps; the element lives as long as its map.
+    let copy = |entry| unsafe { ptr::copy_nonoverlapping(entry, place, 1) };
+    read(|| INTERFACES.get_ptr(key), copy)?;
+    // SAFETY: this CPU's own element; programs of one CPU do not interrupt each other here, and
+    // each looks up one interface.
+    Some(unsafe { &*place })
+}
+
+/// The backend's number in one slot of a service's table.
+#[inline(always)]
+pub fn maglev(key: &MaglevKey, slot: usize) -> Option<u32> {
+    let copy = |table: *const MaglevTable| {
+        // SAFETY: as in `getter`.
+        let backends = unsafe { &(*table).backends };
+        // SAFETY: the caller's slot is below the table's length; the verifier proves it again.
+        unsafe { *backends.get_unchecked(slot) }
+    };
+    Some(read(|| MAGLEV.get_ptr(key), copy)?.1)
+}
+
+/// Whether a client is on a list of `allowed`. Not inlined: the callers' stacks have no room for
+/// the key.
+#[inline(never)]
+pub fn is_on_list(list: u32, client_be: RawAddr) -> bool {
+    let client = AllowedClient {
+        list,
+        addr: Ip::widen(client_be),
+    };
+    ALLOWED.get(&Key::new(CLIENT_BITS, client)).is_some()
+}
+
+/// Whether an interface belongs to an encrypted tunnel.
+#[inline(never)]
+pub fn is_wireguard(ifindex: u32) -> bool {
+    nic(&NicKey { ifindex }).is_some_and(|nic| nic.flags & NIC_SECURE != 0)
+}
+
+/// How packets are sent to another node.
+#[inline(always)]
+pub fn peer(node: Addr) -> PeerValue {
+    let peer = PEERS.get_ptr(&PeerKey { node });
+    // SAFETY: plain data. An element that is given to another node meanwhile costs one packet.
+    peer.map_or_else(PeerValue::default, |peer| unsafe { *peer })
+}
+
+/// Whether VXLAN packets from this address are accepted.
+#[inline(always)]
+pub fn is_peer(node: Addr) -> bool {
+    PEERS.get_ptr(&PeerKey { node }).is_some()
+}
+
+/// Whether the task behind an interface has ever sent to a VIP.
+#[inline(always)]
+pub fn is_vip_client(ifindex: u32) -> bool {
+    VIP_CLIENTS
+        .get(vip_client(ifindex))
+        .is_some_and(|client| client.used != 0)
+}
+
+/// Records that the task behind an interface has sent to a VIP.
+#[inline(always)]
+pub fn note_vip_client(ifindex: u32) {
+    if let Some(client) = VIP_CLIENTS.get_ptr_mut(vip_client(ifindex)) {
+        // SAFETY: inside the map's value; volatile, as other CPUs read and write it meanwhile, all
+        // of them the same value.
+        let used = unsafe { &raw mut (*client).used };
+        // Written only once, because all CPUs read this cache line.
+        // SAFETY: as above.
+        if unsafe { ptr::read_volatile(used) } == 0 {
+            // SAFETY: as above.
+            unsafe { ptr::write_volatile(used, 1) };
+        }
+    }
+}
+
+/// Writes an entry of an LRU map and reads it at once. The kernel prefers to evict entries that
+/// nothing has read since it last scanned them. While a flood reads all others, the newest entry is
+/// the only such one, and it would be gone before the reply that needs it.
+#[inline(always)]
+pub fn insert_lru<K: Copy + Ord + 'static, V: Copy + 'static, const N: usize>(
+    map: &LruHashMap<K, V, N>,
+    key: &K,
+    value: &V,
+    flags: u64,
+) -> Result<(), i32> {
+    map.insert(key, value, flags)?;
+    let _read = map.get_ptr(key);
+    Ok(())
+}
+
+/// What a port of this cluster leads to.
+#[inline(always)]
+pub fn published_port(proto: u8, port_be: u16) -> Option<PublishedValue> {
+    published(&PublishedKey {
+        port_be,
+        proto,
+        pad: 0,
+    })
+}
+
+/// Whether a port is published. Not inlined: the callers' stacks have no room for the key.
+#[inline(never)]
+pub fn is_published(proto: u8, port_be: u16) -> bool {
+    published_port(proto, port_be).is_some()
 }

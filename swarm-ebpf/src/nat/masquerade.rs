@@ -1,35 +1,29 @@
-//! Masquerading: packets from tasks to the outside get the node's address as source. Supported are TCP, UDP and ICMP echo.
+//! Masquerading: packets from tasks to the outside get the node's address as source. Supported are
+//! TCP, UDP and ICMP echo.
 //!
-//! The source address is the one that the node's own packets to the same destination have. The source port is from a range that Linux does
-//! not use for the node's own connections, unless UDP keeps its own (`conntrack::snat`).
-//! Packets to the node's own addresses are masqueraded as well (see `own_node`).
+//! The source address is the one that the node's own packets to the same destination have. The
+//! source port is from a range that Linux does not use for the node's own connections, unless UDP
+//! keeps its own (`snat_preferred`). Packets to the node's own addresses are masqueraded as well
+//! (see `host_access`).
 
 use aya_ebpf::bindings::__sk_buff;
 use core::hint::black_box;
-use swarm_common::config::{
-    DEFAULT_MASQUERADE_PORT_MAX, DEFAULT_MASQUERADE_PORT_MIN, FIRST_HIGH_PORT,
-};
 use swarm_common::flow::Half;
-use swarm_common::hdr::{icmp, ipv4};
-use swarm_common::lb;
-use swarm_common::maps::{FlowValue, INGRESS_VNI, MASQUERADE_VNI};
+use swarm_common::hdr::{icmp, ipproto, tcp};
+use swarm_common::maps::{FLOW_REPLY, FlowValue, INGRESS_VNI, MASQUERADE_VNI};
 use swarm_common::verdict::{DropReason, Verdict};
 
-use crate::conntrack::{self, Nat, Scratch};
-use crate::packet::Packet;
-use crate::packet::parsed::Parsed;
-use crate::rate_limit::Asker;
-use crate::{
-    config,
-    conntrack::{related, rewrite},
-    forward::{deliver, path_mtu},
-    maps,
-    nat::{host_access, mesh},
-    reply::reject,
-    route::fib,
-};
+use super::host_access;
+use crate::conntrack::{self, Nat, Scratch, related, rewrite, snat_ports, snat_preferred};
+use crate::forward::{deliver, path_mtu};
+use crate::ip::{Family, Ip};
+use crate::packet::{Packet, Parsed};
+use crate::rate_limit::Sender;
+use crate::reply::reject;
+use crate::{maps, policy, route};
 
-/// Handles a packet from a task to the outside, or from a process of this node to a published port (`is_own`).
+/// Handles a packet from a task to the outside, or from a process of this node to a published port
+/// (`is_own`).
 #[inline(always)]
 pub fn outgoing(
     packet: Packet,
@@ -38,34 +32,35 @@ pub fn outgoing(
     is_own: bool,
 ) -> Result<Verdict, DropReason> {
     let proto = parsed.tuple.proto;
-    let carried = proto == ipv4::TCP
-        || proto == ipv4::UDP
-        || (proto == ipv4::ICMP && parsed.icmp_kind == icmp::ECHO_REQUEST);
+    let carried = proto == ipproto::TCP
+        || proto == ipproto::UDP
+        || (proto == Ip::ICMP && parsed.icmp_kind == icmp::ECHO_REQUEST);
     if !carried {
         return Err(DropReason::Protocol);
     }
-    if parsed.ttl <= 1 && !host_access::has(parsed.tuple.dst) {
-        return Err(DropReason::TtlExpired); // before anything of it is remembered
+    if parsed.ttl <= 1 && !maps::is_own_node(parsed.tuple.dst) {
+        return Err(DropReason::TtlExpired); // before a flow is created
     }
     let scratch = conntrack::scratch()?;
-    let opens = proto != ipv4::TCP || lb::opens(parsed.tcp_flags);
-    let is_remembered = conntrack::forward::<Nat>(scratch, parsed, vni);
+    let opens = proto != ipproto::TCP || tcp::is_syn(parsed.tcp_flags);
+    let is_remembered = conntrack::lookup_forward::<Nat>(scratch, parsed, vni);
     let is_known = is_remembered
         && is_outdated(packet.skb(), opens.into()) == 0
         && !(opens && is_rerouted(packet, parsed, &scratch.this.value));
     if !is_known {
-        if !opens && (is_remembered || asks_own_node(parsed, is_own)) {
-            return reject::answer(packet, parsed, Asker::Task);
+        if !opens && (is_remembered || is_for_own_published_port(parsed, is_own)) {
+            return reject::send(packet, parsed, Sender::Task);
         }
         if !opens {
-            // The connection is unknown, so its former source port is unknown too. With another port the server would answer with a reset.
+            // The connection is unknown, so its former source port is unknown too. With another
+            // port the server would reply with a reset.
             return Err(DropReason::NoFlow);
         }
-        match choose(packet, scratch, parsed, is_own) {
-            Err(DropReason::NoBackend) => return reject::answer(packet, parsed, Asker::Task),
+        match prepare_flow(packet, scratch, parsed, is_own) {
+            Err(DropReason::NoBackend) => return reject::send(packet, parsed, Sender::Task),
             chosen => chosen?,
         }
-        conntrack::open::<Nat>(packet, scratch, parsed)?;
+        conntrack::create::<Nat>(packet, scratch, parsed)?;
     }
     let value = &scratch.this.value;
     if value.vni != MASQUERADE_VNI {
@@ -74,27 +69,29 @@ pub fn outgoing(
         }
         let to = host_access::destination(value)?;
         if !to.node.is_none() && path_mtu::is_too_long(packet, parsed, INGRESS_VNI, to.node)? {
-            return path_mtu::refuse(packet, parsed, INGRESS_VNI, to.node, Asker::Task);
+            return path_mtu::reject(packet, parsed, INGRESS_VNI, to.node, Sender::Task);
         }
         rewrite::translate(packet, parsed, value)?;
         return host_access::deliver(packet, parsed, value.vni, &to);
     }
     rewrite::translate(packet, parsed, value)?;
-    deliver::out(packet, parsed, Verdict::MasqueradeOut)
+    deliver::to_outside(packet, parsed, Verdict::MasqueradeOut)
 }
 
-/// Whether a packet is for a published port of this node. Without a flow its connection has lost its backend, or is from before an upgrade.
+/// Whether a packet is for a published port of this node. Without a flow its connection has lost
+/// its backend, or is from before an upgrade.
 #[inline(always)]
-fn asks_own_node(parsed: &Parsed, is_own: bool) -> bool {
+fn is_for_own_published_port(parsed: &Parsed, is_own: bool) -> bool {
     let tuple = &parsed.tuple;
     if is_own {
-        return !is_in_range(tuple.dport_be); // otherwise a process answers a task
+        return !snat_ports::is_in_range(tuple.dport_be); // otherwise a process replies to a task
     }
-    host_access::has(tuple.dst) && mesh::is_published(tuple.proto, tuple.dport_be)
+    maps::is_own_node(tuple.dst) && maps::is_published(tuple.proto, tuple.dport_be)
 }
 
-/// Whether the known flow in the scratch memory leads nowhere any more: its backend is gone, or an address has moved to this node or away from
-/// it. `opens`: the packet may begin a new flow. A global BPF function, so that it has a stack frame of its own.
+/// Whether the known flow in the scratch memory leads nowhere any more: its backend is gone, or an
+/// address has moved to this node or away from it. `opens`: the packet may begin a new flow. A
+/// global BPF function, so that it has a stack frame of its own.
 #[unsafe(no_mangle)]
 #[inline(never)]
 extern "C" fn is_outdated(skb: *mut __sk_buff, opens: u32) -> u32 {
@@ -111,60 +108,55 @@ extern "C" fn is_outdated(skb: *mut __sk_buff, opens: u32) -> u32 {
     u32::from(is_lost || maps::is_local_address(key.dst))
 }
 
-/// Whether the node would send the packet from another address than the flow has, because the way to its destination has changed. The
-/// next router may refuse the old address. A TCP connection cannot change its address, so this is only for packets that may begin a flow.
+/// Whether the node would send the packet from another address than the flow has, because the route
+/// to its destination has changed. The next router may refuse the old address. A TCP connection
+/// cannot change its address, so this is only for packets that may begin a flow.
 #[inline(always)]
 fn is_rerouted(packet: Packet, parsed: &Parsed, value: &FlowValue) -> bool {
     value.vni == MASQUERADE_VNI
-        && fib::source(packet, &parsed.tuple).is_ok_and(|src| src != value.src)
+        && route::source(packet, &parsed.tuple).is_ok_and(|src| src != value.src)
 }
 
 /// Writes the translation of a new flow into the scratch memory.
 #[inline(always)]
-fn choose(
+fn prepare_flow(
     packet: Packet,
     scratch: &mut Scratch,
     parsed: &Parsed,
     is_own: bool,
 ) -> Result<(), DropReason> {
-    if is_own || host_access::has(parsed.tuple.dst) {
-        return host_access::choose(packet);
+    if is_own || maps::is_own_node(parsed.tuple.dst) {
+        return host_access::prepare_flow(packet);
     }
     let tuple = &parsed.tuple;
-    // The node has a way there, and would be taken for the sender. The task has none, because it is not on that network.
-    if maps::is_on_ingress_network(tuple.dst.to_be32()) {
-        return Err(DropReason::NoRoute);
-    }
-    let src = fib::source(packet, tuple)?;
+    policy::check_masquerade_destination(tuple.dst)?;
+    let src = route::source(packet, tuple)?;
     let ports_be = (tuple.sport_be, tuple.dport_be);
     scratch.translate_to(MASQUERADE_VNI, (src, tuple.dst), ports_be);
     Ok(())
 }
 
-/// Handles a packet that answers a masqueraded flow. Returns `None` if it does not answer one. `vni` is [`MASQUERADE_VNI`] for packets from
-/// the outside; for others it is the network of the task or node that answers.
+/// Handles a reply in a masqueraded flow. Returns `None` if the packet is not one. `vni` is
+/// [`MASQUERADE_VNI`] for packets from the outside; for others it is the network of the task or
+/// node that replies.
 #[inline(always)]
-pub fn incoming(
-    packet: Packet,
-    parsed: &mut Parsed,
-    vni: u32,
-) -> Option<Result<Verdict, DropReason>> {
-    if parsed.is_follower() {
-        return related::masqueraded(packet, parsed, vni);
+pub fn reply(packet: Packet, parsed: &mut Parsed, vni: u32) -> Option<Result<Verdict, DropReason>> {
+    if parsed.is_related() {
+        return related_reply(packet, parsed, vni);
     }
     let port_be = parsed.tuple.dport_be;
-    let may_be_kept = vni == MASQUERADE_VNI && parsed.tuple.proto == ipv4::UDP;
-    if !(may_be_kept || may_be_given(port_be)) || !parsed.has_ends() {
+    let may_be_kept = vni == MASQUERADE_VNI && parsed.tuple.proto == ipproto::UDP;
+    if !(may_be_kept || snat_ports::may_be_allocated(port_be)) || !parsed.has_ports() {
         return None;
     }
     let scratch = match conntrack::scratch() {
         Ok(scratch) => scratch,
         Err(reason) => return Some(Err(reason)),
     };
-    if !conntrack::reply::<Nat>(scratch, parsed, vni) {
+    if !conntrack::lookup_reply::<Nat>(scratch, parsed, vni) {
         return None;
     }
-    if may_be_kept && conntrack::snat::gives_way(packet) {
+    if may_be_kept && snat_preferred::is_kept_port_superseded(packet) {
         return None;
     }
     let translated = rewrite::translate(packet, parsed, &scratch.this.value);
@@ -172,20 +164,17 @@ pub fn incoming(
     Some(delivered.map(|()| Verdict::MasqueradeIn))
 }
 
-/// Whether a flow may have been given this port. That includes the default ports, because
-/// connections outlive a restart of the agent with another range.
+/// Translates an ICMP error or a later fragment that belongs to the replies of a masqueraded flow,
+/// and delivers it to the task. Returns `None` if the flow is unknown.
 #[inline(always)]
-fn may_be_given(port_be: u16) -> bool {
-    let port = u16::from_be(port_be);
-    is_in_range(port_be)
-        || port >= FIRST_HIGH_PORT
-        || (DEFAULT_MASQUERADE_PORT_MIN..=DEFAULT_MASQUERADE_PORT_MAX).contains(&port)
-}
-
-/// Whether a port is one of those that masqueraded flows get.
-#[inline(always)]
-pub fn is_in_range(port_be: u16) -> bool {
-    let (min, max) = config::masquerade_ports();
-    let port = u16::from_be(port_be);
-    port >= min && port <= max
+pub fn related_reply(
+    packet: Packet,
+    parsed: &mut Parsed,
+    vni: u32,
+) -> Option<Result<Verdict, DropReason>> {
+    match related::translate::<Nat>(packet, parsed, vni, FLOW_REPLY) {
+        Ok(false) => None,
+        Ok(true) => Some(deliver::to_task(packet).map(|()| Verdict::MasqueradeIn)),
+        Err(reason) => Some(Err(reason)),
+    }
 }

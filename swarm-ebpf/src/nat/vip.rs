@@ -1,35 +1,33 @@
-//! Virtual addresses: the client's node chooses, remembers and translates both ways.
+//! Per-packet load balancing for VIPs: the client's node selects a backend, tracks the flow and
+//! translates both directions.
 //!
-//! The client's port becomes another one ([`flow::port_apart`]), because Linux gives the same port to a connection with the backend itself. It is
-//! always the same other port (unless two flows of a client to one backend would look alike), so a packet in the middle of a flow that is
-//! not remembered can be given the backend its hash stands for: the same, unless the service has changed meanwhile.
+//! The client's port becomes another one ([`flow::port_apart`]), because Linux gives the same port
+//! to a connection with the backend itself. It is always the same other port (unless two flows of a
+//! client to one backend would look alike), so a packet in the middle of a flow that is not tracked
+//! can be given the backend its hash stands for: the same, unless the service has changed
+//! meanwhile.
 //!
-//! What the node itself sends on the ingress network is remembered here as well, translated into itself: behind the node's
-//! address is the whole host with every listener on 0.0.0.0, past the host's firewall, so nothing comes in but answers, and the notices
-//! of other agents.
+//! What the node itself sends on the ingress network is tracked here as well, translated into
+//! itself: behind the node's address is the whole host with every listener on 0.0.0.0, past the
+//! host's firewall, so nothing comes in but replies, and the notifications of other agents.
 
-use swarm_common::hdr::ipv4;
+use swarm_common::flow;
 use swarm_common::maps::{
-    BY_CLIENT, ENDPOINT_GUARDED, ENDPOINT_HOST, EndpointKey, EndpointValue, FLOW_REPLY,
-    InterfaceValue, ServiceValue,
+    BY_CLIENT, ENDPOINT_HOST, EndpointKey, EndpointValue, FLOW_FORWARD, FLOW_REPLY, InterfaceValue,
+    ServiceValue,
 };
 use swarm_common::verdict::{DropReason, Verdict};
-use swarm_common::{flow, notices};
 
-use crate::conntrack::{self, Scratch, Vip};
-use crate::packet::Packet;
-use crate::packet::parsed::Parsed;
-use crate::rate_limit::Asker;
-use crate::{
-    conntrack::{related, rewrite},
-    forward::{deliver, path_mtu},
-    lb, maps,
-    nat::masquerade,
-    observe::service_stats,
-    reply::reject,
-};
+use super::masquerade;
+use crate::conntrack::{self, Scratch, Vip, related, rewrite};
+use crate::forward::{deliver, encap, path_mtu};
+use crate::observe::service_stats;
+use crate::packet::{Packet, Parsed};
+use crate::rate_limit::Sender;
+use crate::reply::reject;
+use crate::{lb, maps, policy};
 
-/// A packet from a client to a virtual address.
+/// A packet from a client to a VIP.
 #[inline(always)]
 pub fn to_backend(
     packet: Packet,
@@ -37,23 +35,23 @@ pub fn to_backend(
     interface: &InterfaceValue,
     service: &ServiceValue,
 ) -> Result<Verdict, DropReason> {
-    if parsed.is_follower() {
-        return related::to_backend(packet, parsed, interface.vni);
+    if parsed.is_related() {
+        return related_to_backend(packet, parsed, interface.vni);
     }
-    if !parsed.has_ends() {
+    if !parsed.has_ports() {
         return Err(DropReason::NoFlow);
     }
     let scratch = conntrack::scratch()?;
-    let known = known(scratch, parsed, interface.vni)
-        .filter(|task| service.backend_count == 0 || !lb::is_left(task, scratch));
+    let known = known_backend(scratch, parsed, interface.vni)
+        .filter(|task| service.backend_count == 0 || !lb::should_leave(task, scratch));
     let (endpoint, is_new) = match known {
         Some(endpoint) => (endpoint, false),
-        None => match open(packet, scratch, parsed, interface, service) {
+        None => match create_flow(packet, scratch, parsed, interface, service) {
             Ok(endpoint) => (endpoint, true),
             Err(reason) => {
-                service_stats::refused(service.service);
+                service_stats::no_backend(service.service);
                 if service.backend_count == 0 {
-                    return reject::answer(packet, parsed, Asker::Task);
+                    return reject::send(packet, parsed, Sender::Task);
                 }
                 return Err(reason);
             }
@@ -64,7 +62,7 @@ pub fn to_backend(
     if !endpoint.node.is_none()
         && path_mtu::is_too_long(packet, parsed, interface.vni, endpoint.node)?
     {
-        return path_mtu::refuse(packet, parsed, interface.vni, endpoint.node, Asker::Task);
+        return path_mtu::reject(packet, parsed, interface.vni, endpoint.node, Sender::Task);
     }
     maps::note_vip_client(packet.ifindex());
     let vni = scratch.this.value.vni;
@@ -73,15 +71,15 @@ pub fn to_backend(
         deliver::local(packet, parsed, &endpoint)?;
         Ok(Verdict::VipLocal)
     } else {
-        deliver::remote(packet, parsed, vni, endpoint.node, endpoint.mac)?;
+        encap::to_node(packet, parsed, vni, endpoint.node, endpoint.mac)?;
         Ok(Verdict::VipRemote)
     }
 }
 
-/// The remembered backend, unless the flow starts anew or the backend is gone.
+/// The backend of a tracked flow, unless the connection is reopened or the backend is gone.
 #[inline(always)]
-fn known(scratch: &mut Scratch, parsed: &Parsed, vni: u32) -> Option<EndpointValue> {
-    if !conntrack::forward::<Vip>(scratch, parsed, vni) {
+fn known_backend(scratch: &mut Scratch, parsed: &Parsed, vni: u32) -> Option<EndpointValue> {
+    if !conntrack::lookup_forward::<Vip>(scratch, parsed, vni) {
         return None;
     }
     let value = &scratch.this.value;
@@ -90,11 +88,11 @@ fn known(scratch: &mut Scratch, parsed: &Parsed, vni: u32) -> Option<EndpointVal
         addr: value.dst,
     });
     // If the service was restricted meanwhile, `open` refuses the packet.
-    endpoint.filter(|endpoint| endpoint.flags & ENDPOINT_GUARDED == 0)
+    endpoint.filter(|endpoint| !policy::is_restricted(endpoint))
 }
 
 #[inline(always)]
-fn open(
+fn create_flow(
     packet: Packet,
     scratch: &mut Scratch,
     parsed: &Parsed,
@@ -106,11 +104,9 @@ fn open(
     } else {
         parsed.tuple.hash_client()
     };
-    let backend = lb::choose(service.service, service.backend_count, hash)?;
-    let endpoint = lb::locate(&backend)?;
-    if endpoint.flags & ENDPOINT_GUARDED != 0 {
-        return Err(DropReason::NotAllowed);
-    }
+    let backend = lb::select(service.service, service.backend_count, hash)?;
+    let endpoint = lb::endpoint_of(&backend)?;
+    policy::check_vip_backend(&endpoint)?;
     // A client that is the backend itself would drop a packet from its own address.
     let src = if backend.addr == interface.addr {
         interface.gateway
@@ -124,27 +120,27 @@ fn open(
     };
     let ports_be = (sport_be, parsed.tuple.dport_be);
     scratch.translate_to(backend.vni, (src, backend.addr), ports_be);
-    conntrack::open::<Vip>(packet, scratch, parsed)?;
+    conntrack::create::<Vip>(packet, scratch, parsed)?;
     Ok(endpoint)
 }
 
-/// Remembers a packet that the node itself sends to an endpoint.
+/// Tracks a packet that the node itself sends to an endpoint.
 #[inline(always)]
 pub fn from_node(packet: Packet, parsed: &mut Parsed, vni: u32) -> Result<(), DropReason> {
-    if !parsed.has_ends() {
+    if !parsed.has_ports() {
         return Ok(());
     }
     let scratch = conntrack::scratch()?;
-    if !conntrack::forward::<Vip>(scratch, parsed, vni) {
+    if !conntrack::lookup_forward::<Vip>(scratch, parsed, vni) {
         let tuple = &parsed.tuple;
         let ports_be = (tuple.sport_be, tuple.dport_be);
         scratch.translate_to(vni, (tuple.src, tuple.dst), ports_be);
-        conntrack::open::<Vip>(packet, scratch, parsed)?;
+        conntrack::create::<Vip>(packet, scratch, parsed)?;
     }
     rewrite::translate(packet, parsed, &scratch.this.value)
 }
 
-/// To a task of this node (`endpoint`), which may be the client of a virtual address, or to the node itself.
+/// To a task of this node (`endpoint`), which may be the client of a VIP, or to the node itself.
 #[inline(always)]
 pub fn deliver(
     packet: Packet,
@@ -154,11 +150,13 @@ pub fn deliver(
 ) -> Result<Verdict, DropReason> {
     let addr = parsed.tuple.src;
     if endpoint.flags & ENDPOINT_HOST != 0 {
-        // A task may have asked in the node's name (`own_node`).
-        if let Some(outcome) = masquerade::incoming(packet, parsed, vni) {
+        // A task may have connected with the node's address (`host_access`).
+        if let Some(outcome) = masquerade::reply(packet, parsed, vni) {
             return outcome;
         }
-        to_node(packet, parsed, vni)?;
+        if !translate_reply(packet, parsed, vni)? {
+            policy::check_unsolicited_to_node(parsed)?;
+        }
     } else if maps::is_vip_client(endpoint.ifindex) {
         translate_reply(packet, parsed, vni)?;
     }
@@ -170,45 +168,25 @@ pub fn deliver(
     })
 }
 
-/// Lets only answers to the node itself pass, errors about what it has sent, and notices.
-#[inline(always)]
-fn to_node(packet: Packet, parsed: &mut Parsed, vni: u32) -> Result<(), DropReason> {
-    // A later fragment is worth nothing without the first one.
-    if translate_reply(packet, parsed, vni)? || parsed.is_later_fragment || is_notice(parsed) {
-        Ok(())
-    } else {
-        Err(DropReason::Unasked)
-    }
-}
-
-/// Whether the agent of another node sends this packet to the agent of this one.
-#[inline(always)]
-fn is_notice(parsed: &Parsed) -> bool {
-    let tuple = &parsed.tuple;
-    tuple.proto == ipv4::UDP
-        && tuple.sport_be == notices::PORT.to_be()
-        && tuple.dport_be == notices::PORT.to_be()
-        && maps::is_node(tuple.src.to_be32())
-}
-
-/// Gives an answer its virtual source address back. `false`: the packet answers no flow.
+/// Restores the VIP as the source of a reply. `false`: the packet is not a reply in any flow.
 #[inline(always)]
 fn translate_reply(packet: Packet, parsed: &mut Parsed, vni: u32) -> Result<bool, DropReason> {
-    if parsed.is_follower() {
+    if parsed.is_related() {
         return related::translate::<Vip>(packet, parsed, vni, FLOW_REPLY);
     }
-    if !parsed.has_ends() {
+    if !parsed.has_ports() {
         return Ok(false);
     }
     let scratch = conntrack::scratch()?;
-    if !conntrack::reply::<Vip>(scratch, parsed, vni) {
+    if !conntrack::lookup_reply::<Vip>(scratch, parsed, vni) {
         return Ok(false);
     }
     rewrite::translate(packet, parsed, &scratch.this.value)?;
     Ok(true)
 }
 
-/// A packet to the gateway that answers a connection of a task to itself: back to its sender, from the virtual address.
+/// A packet to the gateway that is a reply in a connection of a task to itself: back to its sender,
+/// from the VIP.
 #[inline(always)]
 pub fn hairpin_reply(
     packet: Packet,
@@ -223,4 +201,25 @@ pub fn hairpin_reply(
     let endpoint = maps::endpoint(&EndpointKey { vni, addr }).ok_or(DropReason::NoEndpoint)?;
     deliver::local(packet, parsed, &endpoint)?;
     Ok(Verdict::VipReply)
+}
+
+/// Handles a packet from a client to a VIP.
+#[inline(always)]
+pub fn related_to_backend(
+    packet: Packet,
+    parsed: &mut Parsed,
+    vni: u32,
+) -> Result<Verdict, DropReason> {
+    if !related::translate::<Vip>(packet, parsed, vni, FLOW_FORWARD)? {
+        return Err(related::drop_reason(parsed));
+    }
+    let addr = parsed.tuple.dst;
+    let endpoint = maps::endpoint(&EndpointKey { vni, addr }).ok_or(DropReason::NoFlow)?;
+    if endpoint.node.is_none() {
+        deliver::local(packet, parsed, &endpoint)?;
+        Ok(Verdict::VipLocal)
+    } else {
+        encap::to_node(packet, parsed, vni, endpoint.node, endpoint.mac)?;
+        Ok(Verdict::VipRemote)
+    }
 }

@@ -5,6 +5,7 @@ use aya_ebpf::helpers::bpf_ktime_get_ns;
 use swarm_common::maps::{FlowKey, META_EVENTS};
 use swarm_common::verdict::{DropReason, Program, Verdict};
 
+use crate::ip::{Family, Ip};
 use crate::maps::{COUNTERS, DROPS, EVENTS, META};
 use crate::packet::Packet;
 
@@ -47,7 +48,7 @@ pub fn verdict(program: Program, verdict: Verdict, length: u32) {
 
 /// Counts a reason for which a process was refused to send to an address.
 #[inline(always)]
-pub fn refused(program: Program, reason: DropReason, to: &FlowKey) {
+pub fn socket_dropped(program: Program, reason: DropReason, to: &FlowKey) {
     let Some(count) = DROPS.get_ptr_mut(reason.index()) else {
         return;
     };
@@ -72,8 +73,8 @@ fn dropped(packet: Packet, program: Program, reason: DropReason) {
     // SAFETY: this CPU's own element; programs of one CPU do not interrupt each other here.
     let count = unsafe { &mut *count };
     count.packets += 1;
-    count.last.flow = crate::packet::parsed::ipv4(packet)
-        .map_or_else(|_| FlowKey::default(), |parsed| parsed.tuple.forward_key(0));
+    count.last.flow =
+        Ip::parse(packet).map_or_else(|_| FlowKey::default(), |parsed| parsed.tuple.forward_key(0));
     // SAFETY: no arguments.
     count.last.time_ns = unsafe { bpf_ktime_get_ns() };
     count.last.program = program.index();

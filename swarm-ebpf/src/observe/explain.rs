@@ -1,7 +1,9 @@
-//! Why a program has decided as it has, in words (`aya-log`), for `swarm-agent datapath trace --explain`.
+//! Why a program has decided as it has, in words (`aya-log`), for
+//! `swarm-agent datapath trace --explain`.
 //!
-//! The places that decide have no stack left for a message. They note two numbers, and the messages are written when the program ends. One statement
-//! writes all of them, because each statement of `aya-log` costs the verifier some ten thousand steps. A message has the time of its
+//! The code that decides has no stack left for a message. It notes two numbers, and the messages
+//! are written when the program ends. One statement writes all of them, because each statement of
+//! `aya-log` costs the verifier some ten thousand steps. A message has the time of its
 //! [`Step`](swarm_common::maps::Step), the two numbers, and a text with `#` in their places.
 
 use aya_ebpf::btf_maps::PerCpuArray;
@@ -28,15 +30,15 @@ macro_rules! reasons {
 
 reasons! {
     Framed = "tc_tunnel_ingress has added an Ethernet header",
-    NotInTheMiddle = "the packet is not in the middle of a TCP or UDP flow",
+    NotMidFlow = "the packet is not in the middle of a TCP or UDP flow",
     Forged = "neither sequence number # nor acknowledgement # fits the flow",
     OwnSocket = "a socket of the node has this port",
     NoBackend = "no task of the service takes new connections",
     Selected = "slot # of the service's table selects backend #",
     Opened = "a new flow begins, and goes on from port #",
-    Flood = "too many flows begin in this second: this one gets no entry",
+    Flood = "new flows exceed their rate limit: this one gets no entry",
     Established = "the flow is established",
-    NoShare = "the client has its share of flows: a flood can evict this one",
+    OverQuota = "the client has reached its quota: a flood can evict this flow",
     Closed = "the flow is closed",
     TooLong = "segments have # bytes, and the path takes #",
 }
@@ -84,7 +86,7 @@ struct Notes {
     numbers: [[u32; 2]; COUNT],
 }
 
-#[btf_map(name = "notes")]
+#[btf_map(name = "trace_reasons")]
 static NOTES: PerCpuArray<Notes, 1> = PerCpuArray::new();
 
 #[inline(always)]
@@ -95,12 +97,13 @@ fn notes() -> Option<&'static mut Notes> {
     TRACED
         .get(0)
         .filter(|traced| traced.wanted == Traced::EXPLAINED)?;
-    // SAFETY: this CPU's own element. A packet that interrupts a program for sockets may take its notes.
+    // SAFETY: this CPU's own element. A packet that interrupts a program for sockets may take its
+    // notes.
     NOTES.get_ptr_mut(0).map(|notes| unsafe { &mut *notes })
 }
 
 impl Reason {
-    /// Notes this for the current packet, if somebody wants explanations.
+    /// Notes this for the current packet, if explanations are enabled.
     #[inline(always)]
     pub fn note(self) {
         self.note_with(0, 0);
@@ -130,7 +133,7 @@ extern "C" fn note_reason(reason: u32, first: u32, second: u32) -> u32 {
 
 /// Drops the notes, so that the next packet has none.
 #[inline(always)]
-pub fn forget() {
+pub fn clear() {
     if let Some(notes) = notes() {
         notes.noted = 0;
     }

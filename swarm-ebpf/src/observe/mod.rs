@@ -1,4 +1,6 @@
-pub(crate) mod counters;
-pub(crate) mod explain;
-pub(crate) mod service_stats;
-pub(crate) mod trace;
+//! What the programs report: counters, statistics for each service, and traces with explanations.
+
+pub mod counters;
+pub mod explain;
+pub mod service_stats;
+pub mod trace;

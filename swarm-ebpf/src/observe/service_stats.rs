@@ -1,33 +1,34 @@
-//! What each backend of a service gets, and how quickly it accepts connections. The node that balances a flow counts it.
+//! What each backend of a service gets, and how quickly it accepts connections. The node that
+//! balances a flow counts it.
 
 use aya_ebpf::btf_maps::Array;
 use aya_ebpf::helpers::bpf_ktime_get_ns;
 use aya_ebpf::macros::btf_map;
-use swarm_common::lb;
+use swarm_common::hdr::tcp;
 use swarm_common::maps::{ServiceStats, ServiceStatsKey};
 
-use crate::conntrack::Segment;
 use crate::maps::SERVICE_STATS;
+use crate::packet::Segment;
 
-/// A SYN that waits for its answer.
+/// A SYN that waits for its reply.
 struct Handshake {
     of: ServiceStatsKey,
     seq: u32,
-    /// Nanoseconds of the monotonic clock; 0 once it is answered.
+    /// Nanoseconds of the monotonic clock; 0 once the SYN+ACK has arrived.
     sent_ns: u64,
 }
 
-/// Places for waiting SYNs. One that loses its place to another is not timed.
-const WAITING: u32 = 4096;
+/// Slots for waiting SYNs. One that loses its slot to another is not timed.
+const SLOTS: u32 = 4096;
 
-/// All CPUs share it, because the answer may arrive on any of them.
+/// All CPUs share it, because the reply may arrive on any of them.
 #[btf_map(name = "handshakes")]
-static HANDSHAKES: Array<Handshake, { WAITING as usize }> = Array::new();
+static HANDSHAKES: Array<Handshake, { SLOTS as usize }> = Array::new();
 
 /// A static, because the callers' stacks have no room for it.
 static ZERO: ServiceStats = ServiceStats::ZERO;
 
-/// The key for the backend with this hardware address.
+/// The key for the backend with this MAC address.
 #[inline(always)]
 pub fn key(service: u32, [_, _, address @ ..]: [u8; 6]) -> ServiceStatsKey {
     ServiceStatsKey {
@@ -39,7 +40,8 @@ pub fn key(service: u32, [_, _, address @ ..]: [u8; 6]) -> ServiceStatsKey {
 #[inline(always)]
 fn count(key: ServiceStatsKey, change: impl FnOnce(&mut ServiceStats)) {
     let stats = SERVICE_STATS.get_ptr_mut(&key).or_else(|| {
-        // This fails if another CPU was faster, or if the map is full. In that case the backend has no statistics.
+        // This fails if another CPU was faster, or if the map is full. In that case the backend has
+        // no statistics.
         let _full = SERVICE_STATS.insert(&key, &ZERO, 1);
         SERVICE_STATS.get_ptr_mut(&key)
     });
@@ -51,7 +53,7 @@ fn count(key: ServiceStatsKey, change: impl FnOnce(&mut ServiceStats)) {
 
 /// Counts a packet or a socket for which there was no backend.
 #[inline(always)]
-pub fn refused(service: u32) {
+pub fn no_backend(service: u32) {
     count(key(service, [0; 6]), |stats| stats.no_backend += 1);
 }
 
@@ -83,8 +85,8 @@ pub fn packet(key: ServiceStatsKey, length: u32, is_new: bool, is_request: bool)
 pub fn segment(key: ServiceStatsKey, length: u32, is_new: bool, segment: &Segment) {
     packet(key, length, is_new, segment.is_request);
     // A repeated SYN keeps the time of the first one: the client has waited that long.
-    if lb::opens(segment.flags)
-        && let Some(waiting) = place(segment.seq)
+    if tcp::is_syn(segment.flags)
+        && let Some(waiting) = slot(segment.seq)
         && (is_new || waiting.seq != segment.seq)
     {
         waiting.of = key;
@@ -98,7 +100,7 @@ pub fn segment(key: ServiceStatsKey, length: u32, is_new: bool, segment: &Segmen
 #[inline(always)]
 pub fn accepted(acked: u32) {
     let seq = acked.wrapping_sub(1);
-    let Some(waiting) = place(seq).filter(|waiting| waiting.seq == seq) else {
+    let Some(waiting) = slot(seq).filter(|waiting| waiting.seq == seq) else {
         return;
     };
     let sent_ns = core::mem::take(&mut waiting.sent_ns);
@@ -112,8 +114,8 @@ pub fn accepted(acked: u32) {
 }
 
 #[inline(always)]
-fn place(seq: u32) -> Option<&'static mut Handshake> {
-    let waiting = HANDSHAKES.get_ptr_mut(seq % WAITING)?;
+fn slot(seq: u32) -> Option<&'static mut Handshake> {
+    let waiting = HANDSHAKES.get_ptr_mut(seq % SLOTS)?;
     // SAFETY: plain data. Two CPUs that write at once spoil one sample.
     Some(unsafe { &mut *waiting })
 }

@@ -1,29 +1,30 @@
-//! Reports what the programs do with chosen packets, and copies them, while somebody watches (`swarm-agent datapath trace` and `capture`). Otherwise this costs two looks at a
-//! map with one entry.
-
-use core::hint::black_box;
+//! Reports what the programs do with chosen packets, and copies them, while tracing is on
+//! (`swarm-agent datapath trace` and `capture`). Otherwise this costs two lookups in a map with one
+//! entry.
 
 use aya_ebpf::helpers::{bpf_ktime_get_ns, bpf_skb_load_bytes};
+use core::hint::black_box;
 use swarm_common::Addr;
 use swarm_common::maps::{FRAME_BYTES, FlowKey, Step, Traced};
 use swarm_common::verdict::{DropReason, Program, Verdict};
 
-use crate::maps::{ENDS, FRAMES, STEPS, TRACED};
+use super::explain;
+use crate::ip::{Family, Ip};
+use crate::maps::{FRAMES, STEPS, TRACE_TUPLES, TRACED};
 use crate::packet::{Bytes, Packet};
-use crate::socket_lb::published_ports::SockAddr;
-use crate::{observe::explain, packet::parsed};
+use crate::socket::SockAddr;
 
-/// What somebody watches.
+/// The trace filter, if tracing is on.
 #[inline(always)]
 pub fn wanted() -> Option<&'static Traced> {
     TRACED.get(0).filter(|traced| traced.wanted != 0)
 }
 
-/// Remembers a packet as it came.
+/// Records a packet as it arrived.
 #[inline(always)]
 pub fn enter(packet: Packet, program: Program) {
     if wanted().is_some() {
-        remember(packet, program.index(), BEFORE);
+        record(packet, program.index(), BEFORE);
     }
 }
 
@@ -35,7 +36,7 @@ pub fn leave(packet: Packet, program: Program, length: u32, outcome: Result<Verd
             Ok(verdict) => (verdict.index(), 0),
             Err(reason) => (Verdict::Drop.index(), reason.index()),
         };
-        remember(packet, program.index(), AFTER);
+        record(packet, program.index(), AFTER);
         black_box(report_packet(
             program.index(),
             packet.ifindex(),
@@ -46,7 +47,7 @@ pub fn leave(packet: Packet, program: Program, length: u32, outcome: Result<Verd
     }
 }
 
-/// A global function, which the verifier checks once and not for each way through a program.
+/// A global function, which the verifier checks once and not for each path through a program.
 #[unsafe(no_mangle)]
 #[inline(never)]
 extern "C" fn report_packet(
@@ -92,34 +93,35 @@ pub fn socket(
     }
 }
 
-/// Index in [`ENDS`] of a packet as it came, and as it went on.
+/// Index in [`TRACE_TUPLES`] of a packet before and after the program.
 pub const BEFORE: u32 = 0;
 pub const AFTER: u32 = 1;
 
 /// Keeps the addresses and ports of a packet; nothing of one that is no IPv4.
 #[inline(always)]
-pub fn keep_ends(packet: impl Bytes, when: u32) {
-    let ends = parsed::ipv4(packet)
-        .map_or_else(|_| FlowKey::default(), |parsed| parsed.tuple.forward_key(0));
-    if let Some(place) = ENDS.get_ptr_mut(when) {
+pub fn save_tuple(packet: impl Bytes, when: u32) {
+    let tuple =
+        Ip::parse(packet).map_or_else(|_| FlowKey::default(), |parsed| parsed.tuple.forward_key(0));
+    if let Some(element) = TRACE_TUPLES.get_ptr_mut(when) {
         // SAFETY: this CPU's own element; programs of one CPU do not interrupt each other here.
-        unsafe { *place = ends };
+        unsafe { *element = tuple };
     }
 }
 
 #[inline(always)]
-fn remember(packet: Packet, program: u32, when: u32) {
-    if keep(packet, program, when) {
+fn record(packet: Packet, program: u32, when: u32) {
+    if save(packet, program, when) {
         copy(packet, program, when);
     }
 }
 
-/// Keeps the ends of a packet, and returns whether it is to be copied.
+/// Saves the 5-tuple of a packet, and returns whether it is to be copied.
 #[inline(never)]
-fn keep(packet: Packet, program: u32, when: u32) -> bool {
-    packet.make_linear(parsed::HEADERS);
-    keep_ends(packet, when);
-    let (Some(traced), Some(before), Some(now)) = (wanted(), ENDS.get(BEFORE), ENDS.get(when))
+fn save(packet: Packet, program: u32, when: u32) -> bool {
+    packet.make_linear(Ip::HEADERS_END);
+    save_tuple(packet, when);
+    let (Some(traced), Some(before), Some(now)) =
+        (wanted(), TRACE_TUPLES.get(BEFORE), TRACE_TUPLES.get(when))
     else {
         return false;
     };
@@ -131,7 +133,8 @@ fn copy(packet: Packet, program: u32, when: u32) {
     let Some(mut slot) = FRAMES.reserve(0) else {
         return;
     };
-    // SAFETY: memory of the kernel's, in which any content is a valid frame. All of it is written below: what the packet does not fill is cleared.
+    // SAFETY: memory of the kernel's, in which any content is a valid frame. All of it is written
+    // below: what the packet does not fill is cleared.
     let frame = unsafe { slot.assume_init_mut() };
     frame.length = packet.len();
     frame.program = program;
@@ -139,7 +142,8 @@ fn copy(packet: Packet, program: u32, when: u32) {
     frame.bytes = [0; FRAME_BYTES];
     // SAFETY: no arguments.
     frame.time_ns = unsafe { bpf_ktime_get_ns() };
-    // No packet is empty. Linux 6.1 believes that only of a number that cannot be 0 or too large whatever the length is.
+    // No packet is empty. Linux 6.1 believes that only of a number that cannot be 0 or too large
+    // whatever the length is.
     let copied = packet.len().min(FRAME_BYTES as u32);
     let copied = (black_box(copied).wrapping_sub(1) & (FRAME_BYTES as u32 - 1)) + 1;
     let bytes = frame.bytes.as_mut_ptr().cast();
@@ -149,15 +153,17 @@ fn copy(packet: Packet, program: u32, when: u32) {
     slot.submit(0);
 }
 
-/// Reports the packet whose ends were kept. `outcome`: the numbers of its verdict and of the reason for a drop.
+/// Reports the packet whose 5-tuples were saved. `outcome`: the numbers of its verdict and of the
+/// reason for a drop.
 #[inline(always)]
 pub fn report(program: Program, ifindex: u32, length: u32, outcome: (u32, u32)) {
-    if let (Some(before), Some(after)) = (ENDS.get(BEFORE), ENDS.get(AFTER)) {
+    if let (Some(before), Some(after)) = (TRACE_TUPLES.get(BEFORE), TRACE_TUPLES.get(AFTER)) {
         submit(program, [before, after], ifindex, length, outcome);
     }
 }
 
-/// Writes a step if it is wanted. Its reasons are logged first, so the reader of the step finds them.
+/// Writes a step if it is wanted. Its reasons are logged first, so the reader of the step finds
+/// them.
 #[inline(always)]
 fn submit(
     program: Program,
@@ -169,24 +175,25 @@ fn submit(
     if is_reported(program.index(), before, after)
         && let Some(mut slot) = STEPS.reserve(0)
     {
-        // SAFETY: memory of the kernel's, in which any content is a valid step. All of it is written below, field by field to spare the stack.
+        // SAFETY: memory of the kernel's, in which any content is a valid step. All of it is
+        // written below, field by field to spare the stack.
         let step: &mut Step = unsafe { slot.assume_init_mut() };
         // SAFETY: no arguments.
         step.time_ns = unsafe { bpf_ktime_get_ns() };
         (step.verdict, step.reason) = outcome;
         (step.program, step.ifindex, step.length, step.pad) = (program.index(), ifindex, length, 0);
-        copy_ends(step, before, after);
+        copy_tuples(step, before, after);
         #[cfg(target_arch = "bpf")]
         if program.decides() && crate::config::logs() {
             explain::log(step.time_ns);
         }
         slot.submit(0);
     }
-    explain::forget();
+    explain::clear();
 }
 
 #[inline(never)]
-fn copy_ends(step: &mut Step, before: &FlowKey, after: &FlowKey) {
+fn copy_tuples(step: &mut Step, before: &FlowKey, after: &FlowKey) {
     step.before = *before;
     step.after = *after;
 }

@@ -1,16 +1,19 @@
 //! Access to packet data. Every read and write checks the bounds of the packet.
 //!
-//! Headers are read and written directly and as a whole, at constant offsets. The verifier can always prove that such accesses are safe.
-//! Each program first makes the headers contiguous ([`Packet::make_linear`]).
+//! Headers are read and written directly and as a whole, at constant offsets. The verifier can
+//! always prove that such accesses are safe. Each program first makes the headers contiguous
+//! ([`Packet::make_linear`]).
 
-pub(crate) mod parsed;
+mod parsed;
 
+pub use self::parsed::{Parsed, Segment};
+
+use aya_ebpf::bindings::bpf_adj_room_mode::{BPF_ADJ_ROOM_MAC, BPF_ADJ_ROOM_NET};
 use aya_ebpf::bindings::{
     __sk_buff, BPF_F_ADJ_ROOM_ENCAP_L2_ETH, BPF_F_ADJ_ROOM_ENCAP_L3_IPV4,
     BPF_F_ADJ_ROOM_ENCAP_L4_UDP, BPF_F_ADJ_ROOM_FIXED_GSO, BPF_F_DONT_FRAGMENT,
-    BPF_F_MARK_MANGLED_0, BPF_F_PSEUDO_HDR, BPF_F_ZERO_CSUM_TX,
-    bpf_adj_room_mode::{BPF_ADJ_ROOM_MAC, BPF_ADJ_ROOM_NET},
-    bpf_redir_neigh, bpf_redir_neigh__bindgen_ty_1, bpf_tunnel_key as TunnelKey,
+    BPF_F_MARK_MANGLED_0, BPF_F_PSEUDO_HDR, BPF_F_ZERO_CSUM_TX, bpf_redir_neigh,
+    bpf_redir_neigh__bindgen_ty_1, bpf_tunnel_key as TunnelKey,
 };
 use aya_ebpf::btf_maps::PerCpuArray;
 use aya_ebpf::helpers::{
@@ -26,10 +29,16 @@ use swarm_common::hdr::{
 };
 use swarm_common::verdict::DropReason;
 
+use crate::scratch;
+
+/// Offset of the IP header.
+pub const L3: usize = eth::LEN;
+
 /// Values that may be copied out of and into a packet: no padding, every bit pattern valid.
 ///
 /// # Safety
-/// Only for `repr(C)` types of integers and byte arrays without padding, with an alignment of at most 2.
+/// Only for `repr(C)` types of integers and byte arrays without padding, with an alignment of at
+/// most 2.
 pub unsafe trait Wire: Copy {}
 
 macro_rules! wire {
@@ -39,23 +48,24 @@ macro_rules! wire {
     )*};
 }
 wire!(
-    ArpHdr, EthHdr, IcmpHdr, Ipv4Hdr, OuterHdr, TcpHdr, UdpHdr, VxlanHdr, Head, [u8; 4], u16, u8
+    ArpHdr, EthHdr, IcmpHdr, Ipv4Hdr, OuterHdr, TcpHdr, UdpHdr, VxlanHdr, Head, [u8; 4], [u16; 2],
+    u16, u8
 );
 
-/// The beginning of an IP packet, for putting it back ([`Packet::forget_checksum`]).
+/// The beginning of an IP packet, for putting it back ([`Packet::clear_csum_offload`]).
 type Head = [u16; HEAD_LEN / 2];
 /// More than an IP and a UDP header.
 pub const HEAD_LEN: usize = 40;
 
-#[btf_map(name = "head")]
-static HEAD: PerCpuArray<Head, 1> = PerCpuArray::new();
+#[btf_map(name = "saved_head")]
+static SAVED_HEAD: PerCpuArray<Head, 1> = PerCpuArray::new();
 
 /// To the interface's receiving side (`BPF_F_INGRESS`, linux/bpf.h).
 const INGRESS: u64 = 1;
 /// Packet for this host (`PACKET_HOST`, linux/if_packet.h).
 const PACKET_HOST: u32 = 0;
 
-/// Something whose content starts with an Ethernet header.
+/// A packet or an XDP frame. Its data starts with an Ethernet header.
 pub trait Bytes: Copy {
     /// Reads a header at a constant offset.
     fn load<T: Wire>(self, offset: usize) -> Result<T, DropReason>;
@@ -92,7 +102,7 @@ impl Packet {
         self.skb.cast()
     }
 
-    /// Length with the Ethernet header, of the whole segmentation-offloaded packet.
+    /// Length with the Ethernet header, of the whole GSO packet.
     #[inline(always)]
     pub fn len(self) -> u32 {
         // SAFETY: the kernel passes a valid context.
@@ -106,7 +116,7 @@ impl Packet {
         unsafe { (*self.skb).ifindex }
     }
 
-    /// Payload bytes per segment; 0 unless the packet is segmentation-offloaded.
+    /// Payload bytes per segment; 0 unless the packet is GSO.
     #[inline(always)]
     pub fn gso_size(self) -> u32 {
         // SAFETY: the kernel passes a valid context.
@@ -141,14 +151,14 @@ impl Packet {
         (unsafe { (*self.skb).pkt_type }) == PACKET_HOST
     }
 
-    /// Whether a socket has sent the packet. One that a host has forwarded has none, whatever addresses it was given (`ip_forward`,
-    /// net/ipv4/ip_forward.c).
+    /// Whether a socket has sent the packet. One that a host has forwarded has none, whatever
+    /// addresses it was given (`ip_forward`, net/ipv4/ip_forward.c).
     #[inline(always)]
     pub fn has_socket(self) -> bool {
         // SAFETY: the kernel passes a valid context.
-        let place = unsafe { &raw const (*self.skb).__bindgen_anon_2 };
+        let saved = unsafe { &raw const (*self.skb).__bindgen_anon_2 };
         // SAFETY: as above; this pointer is all that the union has.
-        !unsafe { *place.cast::<*const c_void>() }.is_null()
+        !unsafe { *saved.cast::<*const c_void>() }.is_null()
     }
 
     /// EtherType, network byte order.
@@ -173,7 +183,7 @@ impl Packet {
 
     /// The addresses of the first byte and of the end of the contiguous part.
     #[inline(always)]
-    fn first_piece(self) -> (usize, usize) {
+    fn linear_bounds(self) -> (usize, usize) {
         // SAFETY: the kernel passes a valid context.
         let start = unsafe { (*self.skb).data };
         // SAFETY: as above.
@@ -181,11 +191,12 @@ impl Packet {
         (start as usize, end as usize)
     }
 
-    /// Makes the first `bytes` of the packet contiguous, or the whole packet if it is shorter. [`Self::load`] and [`Self::store`] only
-    /// reach the contiguous part. Drivers and the stack usually deliver contiguous headers, so this rarely copies anything.
+    /// Makes the first `bytes` of the packet contiguous, or the whole packet if it is shorter.
+    /// [`Self::load`] and [`Self::store`] only reach the contiguous part. Drivers and the stack
+    /// usually deliver contiguous headers, so this rarely copies anything.
     #[inline(always)]
     pub fn make_linear(self, bytes: usize) {
-        let (start, end) = self.first_piece();
+        let (start, end) = self.linear_bounds();
         if start + bytes <= end {
             return;
         }
@@ -195,33 +206,35 @@ impl Packet {
         let _no_memory = unsafe { bpf_skb_pull_data(self.skb, wanted) };
     }
 
-    /// Reads from the contiguous part of the packet, which takes a tenth of the time of a helper call.
+    /// Reads from the contiguous part of the packet, which takes a tenth of the time of a helper
+    /// call.
     #[inline(always)]
     pub fn load<T: Wire>(self, offset: usize) -> Result<T, DropReason> {
         const { assert!(align_of::<T>() <= 2) }
-        let (start, end) = self.first_piece();
+        let (start, end) = self.linear_bounds();
         let at = start + offset;
         if at + size_of::<T>() > end {
             return Err(DropReason::Truncated);
         }
-        // SAFETY: inside the packet, as the verifier proves again; headers start at even addresses, and
-        // `Wire` accepts any content.
+        // SAFETY: inside the packet, as the verifier proves again; headers start at even addresses,
+        // and `Wire` accepts any content.
         Ok(unsafe { ptr::read(at as *const T) })
     }
 
-    /// Writes into the contiguous part of the packet. For programs that do so, the kernel makes the headers of shared packets writable
-    /// first. Some drivers provide a checksum over the whole frame, which this does not update: each change here replaces a whole header,
-    /// or is compensated by the header's own checksum.
+    /// Writes into the contiguous part of the packet. For programs that do so, the kernel makes the
+    /// headers of shared packets writable first. Some drivers provide a checksum over the whole
+    /// frame, which this does not update: each change here replaces a whole header, or is
+    /// compensated by the header's own checksum.
     #[inline(always)]
     pub fn store<T: Wire>(self, offset: usize, value: &T) -> Result<(), DropReason> {
         const { assert!(align_of::<T>() <= 2) }
-        let (start, end) = self.first_piece();
+        let (start, end) = self.linear_bounds();
         let at = start + offset;
         if at + size_of::<T>() > end {
             return Err(DropReason::Rewrite);
         }
-        // SAFETY: inside the packet, as the verifier proves again; headers start at even addresses, and
-        // `Wire` has no padding.
+        // SAFETY: inside the packet, as the verifier proves again; headers start at even addresses,
+        // and `Wire` has no padding.
         unsafe { ptr::copy_nonoverlapping(value, at as *mut T, 1) };
         Ok(())
     }
@@ -263,12 +276,13 @@ impl Packet {
         })
     }
 
-    /// Makes room for the headers between the outer Ethernet header and the inner IP header. `is_ethernet`: the kernel finds the protocol in
-    /// the inner Ethernet header when it cuts the packet into segments. Otherwise it takes the present one, because it does not know the other.
+    /// Makes room for the headers between the outer Ethernet header and the inner IP header.
+    /// `is_ethernet`: the kernel finds the protocol in the inner Ethernet header when it segments
+    /// the packet (GSO). Otherwise it takes the present one, because it does not know the other.
     #[inline(always)]
     pub fn grow_for_encapsulation(self, is_ethernet: bool) -> Result<(), DropReason> {
-        // The inner Ethernet header alone counts as ENCAP_L2: with the VXLAN header in it the kernel
-        // mis-places the inner headers and drops every large packet in validate_xmit_skb.
+        // The inner Ethernet header alone counts as ENCAP_L2: with the VXLAN header in it the
+        // kernel mis-places the inner headers and drops every large packet in validate_xmit_skb.
         const FLAGS: u64 = BPF_F_ADJ_ROOM_FIXED_GSO as u64
             | BPF_F_ADJ_ROOM_ENCAP_L3_IPV4 as u64
             | BPF_F_ADJ_ROOM_ENCAP_L4_UDP as u64
@@ -283,13 +297,14 @@ impl Packet {
         ok(unsafe { bpf_skb_adjust_room(self.skb, ENCAP_LEN as i32, BPF_ADJ_ROOM_MAC, flags) })
     }
 
-    /// Sends the packet, which begins with the inner Ethernet header, through a VXLAN interface of the node.
+    /// Sends the packet, which begins with the inner Ethernet header, through a VXLAN interface of
+    /// the node.
     #[inline(always)]
-    pub fn send_through_tunnel(self, ifindex: u32, way: &mut TunnelKey) -> Result<(), DropReason> {
+    pub fn send_through_tunnel(self, ifindex: u32, key: &mut TunnelKey) -> Result<(), DropReason> {
         const FLAGS: u64 = BPF_F_ZERO_CSUM_TX as u64 | BPF_F_DONT_FRAGMENT as u64;
         let size = size_of::<TunnelKey>() as u32;
         // SAFETY: valid context; the key is initialised and as long as said.
-        ok(unsafe { bpf_skb_set_tunnel_key(self.skb, way, size, FLAGS) })?;
+        ok(unsafe { bpf_skb_set_tunnel_key(self.skb, key, size, FLAGS) })?;
         Self::redirect(ifindex);
         Ok(())
     }
@@ -303,7 +318,8 @@ impl Packet {
         ok(unsafe { bpf_skb_adjust_room(self.skb, -(ENCAP_LEN as i32), BPF_ADJ_ROOM_MAC, FLAGS) })
     }
 
-    /// Puts an empty Ethernet header before the IP packet, which came through an interface without one.
+    /// Puts an empty Ethernet header before the IP packet, which came through an interface without
+    /// one.
     #[inline(always)]
     pub fn add_ethernet(self) -> Result<(), DropReason> {
         // SAFETY: valid context.
@@ -312,15 +328,16 @@ impl Packet {
 
     /// Takes away the first bytes after the IP header, at most 4,095.
     #[inline(always)]
-    pub fn remove_content(self, bytes: u32) -> Result<(), DropReason> {
+    pub fn remove_payload(self, bytes: u32) -> Result<(), DropReason> {
         let flags = u64::from(BPF_F_ADJ_ROOM_FIXED_GSO);
         // SAFETY: valid context.
         ok(unsafe { bpf_skb_adjust_room(self.skb, -(bytes as i32), BPF_ADJ_ROOM_NET, flags) })
     }
 
-    /// Takes away the first [`HEAD_LEN`] bytes after the Ethernet header. With the transport header the kernel forgets that a checksum is
-    /// unfinished (`CHECKSUM_PARTIAL`, `skb_postpull_rcsum`), as it is in packets from another machine on this host. It would
-    /// finish the sum over whatever the packet has become, and write it where it was.
+    /// Takes away the first [`HEAD_LEN`] bytes after the Ethernet header. With the transport header
+    /// the kernel forgets that a checksum is unfinished (`CHECKSUM_PARTIAL`, `skb_postpull_rcsum`),
+    /// as it is in packets from another machine on this host. It would finish the sum over whatever
+    /// the packet has become, and write it where it was.
     #[inline(always)]
     pub fn remove_head(self) -> Result<(), DropReason> {
         const FLAGS: u64 = BPF_F_ADJ_ROOM_FIXED_GSO as u64;
@@ -330,19 +347,17 @@ impl Packet {
 
     /// Makes the kernel forget an unfinished checksum, and leaves the packet as it is.
     #[inline(always)]
-    pub fn forget_checksum(self) -> Result<(), DropReason> {
+    pub fn clear_csum_offload(self) -> Result<(), DropReason> {
         const FLAGS: u64 = BPF_F_ADJ_ROOM_FIXED_GSO as u64;
-        let place = HEAD.get_ptr_mut(0).ok_or(DropReason::Rewrite)?;
+        let saved = scratch::get(&SAVED_HEAD).ok_or(DropReason::Rewrite)?;
         self.make_linear(eth::LEN + HEAD_LEN);
-        // SAFETY: this CPU's own element; programs of one CPU do not interrupt each other here.
-        let place = unsafe { &mut *place };
-        for (word, kept) in place.iter_mut().enumerate() {
+        for (word, kept) in saved.iter_mut().enumerate() {
             *kept = self.load(eth::LEN + 2 * word)?;
         }
         self.remove_head()?;
         // SAFETY: valid context.
         ok(unsafe { bpf_skb_adjust_room(self.skb, HEAD_LEN as i32, BPF_ADJ_ROOM_MAC, FLAGS) })?;
-        self.store(eth::LEN, place)
+        self.store(eth::LEN, saved)
     }
 
     /// Sends a copy through the programs of the interface that it came from once more.
@@ -359,8 +374,8 @@ impl Packet {
         ok(unsafe { bpf_skb_change_tail(self.skb, len, 0) })
     }
 
-    /// Marks the packet as meant for the receiving host: the receiver of a redirected packet
-    /// would otherwise drop what was addressed to another hardware address.
+    /// Marks the packet as meant for the receiving host: the receiver of a redirected packet would
+    /// otherwise drop what was addressed to another MAC address.
     #[inline(always)]
     pub fn mark_for_host(self) -> Result<(), DropReason> {
         // SAFETY: valid context.
@@ -392,8 +407,8 @@ impl Packet {
         unsafe { bpf_redirect_peer(ifindex, 0) };
     }
 
-    /// Sends out of an interface to a neighbour there: only its hardware address is looked up, no route. An address of a family
-    /// other than IPv4 has four words.
+    /// Sends out of an interface to a neighbour there: only its MAC address is looked up, no route.
+    /// An address of a family other than IPv4 has four words.
     #[inline(always)]
     pub fn redirect_to_neighbour(ifindex: u32, family: u32, neighbour_be: [u32; 4]) {
         let mut next_hop = bpf_redir_neigh {

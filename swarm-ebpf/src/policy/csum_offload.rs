@@ -1,8 +1,9 @@
 //! Checks where the checksum of a task's packet will be written.
 //!
-//! A sender may leave the checksum to the network card, and says where the card writes it. A task that does so with a packet socket can name any
-//! place: the protocol, an address or a port, after the programs have checked them. Programs cannot ask for that place, so it is read from
-//! the kernel's own description of the packet.
+//! A sender may leave the checksum to the NIC, and says where the NIC writes it. A task that does
+//! so with a packet socket can name any offset: the protocol, an address or a port, after the
+//! programs have checked them. The programs' context lacks that offset, so it is read from
+//! `struct sk_buff`.
 
 use aya_ebpf::bindings::__sk_buff;
 use aya_ebpf::btf_maps::PerCpuArray;
@@ -10,64 +11,66 @@ use aya_ebpf::helpers::generated::bpf_probe_read_kernel;
 use aya_ebpf::macros::btf_map;
 use core::hint::black_box;
 use swarm_common::config::SkbLayout;
-use swarm_common::hdr::{icmp, ipv4, tcp, udp};
+use swarm_common::hdr::{icmp, ipproto, tcp, udp};
 use swarm_common::verdict::DropReason;
 
 use crate::config;
-use crate::packet::Packet;
-use crate::packet::parsed::{L4, Parsed};
+use crate::ip::{Family, Ip};
+use crate::packet::{Packet, Parsed};
 
 /// The checksum is not finished (`CHECKSUM_PARTIAL`, linux/skbuff.h).
-const UNFINISHED: u64 = 3;
+const CHECKSUM_PARTIAL: u64 = 3;
 
 /// A `struct sk_buff`, as far as it is read.
 type Words = [u64; SkbLayout::BYTES / 8];
 
-#[btf_map(name = "kernel_packet")]
-static KERNEL_PACKET: PerCpuArray<Words, 1> = PerCpuArray::new();
+#[btf_map(name = "skb_copy")]
+static SKB_COPY: PerCpuArray<Words, 1> = PerCpuArray::new();
 
-/// Refuses a packet whose checksum would be written into its headers, except where it belongs. In the content it does no harm: tunnels
-/// inside tasks have it there.
+/// Refuses a packet whose checksum would be written into its headers, except where it belongs. In
+/// the payload it does no harm: tunnels inside tasks have it there.
 #[inline(always)]
-pub fn check(packet: Packet, parsed: &Parsed) -> Result<(), DropReason> {
+pub fn check_csum_offload(packet: Packet, parsed: &Parsed) -> Result<(), DropReason> {
     let proto = if parsed.is_later_fragment {
         0
     } else {
         parsed.tuple.proto
     };
-    match is_misplaced(packet.skb(), proto.into()) {
+    match is_csum_misplaced(packet.skb(), proto.into()) {
         0 => Ok(()),
         _ => Err(DropReason::Checksum),
     }
 }
 
-/// A global BPF function for the reason given at `flows::Kind`.
+/// A global BPF function for the reason given at `conntrack::Kind`.
 #[unsafe(no_mangle)]
 #[inline(never)]
-extern "C" fn is_misplaced(skb: *mut __sk_buff, proto: u32) -> u32 {
+extern "C" fn is_csum_misplaced(skb: *mut __sk_buff, proto: u32) -> u32 {
     let (skb, proto) = (black_box(skb), black_box(proto) as u8);
     let layout = config::skb();
-    let Some(place) = KERNEL_PACKET.get_ptr_mut(0) else {
+    let Some(copy) = SKB_COPY.get_ptr_mut(0) else {
         return 1;
     };
     if layout.ip_summed == 0 {
         return 0;
     }
-    // The kernel copies word by word, so only those with the members are read. The verifier knows the configuration, and with it these bounds.
+    // The kernel copies word by word, so only those with the members are read. The verifier knows
+    // the configuration, and with it these bounds.
     let first = usize::from(layout.ip_summed.min(layout.csum_start) / 64);
     let length = (usize::from(layout.head.max(layout.data) / 64) + 1).saturating_sub(first) * 8;
     let (to, from) = (
-        place.cast::<u64>().wrapping_add(first),
+        copy.cast::<u64>().wrapping_add(first),
         skb.cast::<u64>().wrapping_add(first),
     );
-    // SAFETY: the element of this CPU contains all members. For the kernel the context is the packet's description.
+    // SAFETY: the element of this CPU contains all members. For the kernel the context is the
+    // packet's description.
     let read = unsafe { bpf_probe_read_kernel(to.cast(), length as u32, from.cast()) };
     // SAFETY: this CPU's own element; programs of one CPU do not interrupt each other here.
-    let words = unsafe { &*place };
+    let words = unsafe { &*copy };
     if read != 0 {
         return 1;
     }
-    if member(words, layout.ip_summed) & 3 != UNFINISHED {
+    if member(words, layout.ip_summed) & 3 != CHECKSUM_PARTIAL {
         return 0;
     }
     let checksum = member(words, layout.csum_start);
@@ -75,12 +78,13 @@ extern "C" fn is_misplaced(skb: *mut __sk_buff, proto: u32) -> u32 {
     let headroom = member(words, layout.data).wrapping_sub(member(words, layout.head));
     let at = (start + offset).wrapping_sub(headroom) as i64;
     let (own, end) = match proto {
-        ipv4::TCP => (L4 + tcp::CSUM_OFFSET, L4 + tcp::LEN),
-        ipv4::UDP => (L4 + udp::CSUM_OFFSET, L4 + udp::LEN),
-        // An error quotes the headers of another packet. Linux leaves no checksum of ICMP to the card.
-        ipv4::ICMP => (L4 + icmp::CSUM_OFFSET, usize::MAX >> 1),
-        0 => (usize::MAX, L4),
-        _ => (usize::MAX, L4 + udp::LEN),
+        ipproto::TCP => (Ip::L4 + tcp::CSUM_OFFSET, Ip::L4 + tcp::LEN),
+        ipproto::UDP => (Ip::L4 + udp::CSUM_OFFSET, Ip::L4 + udp::LEN),
+        // An error quotes the headers of another packet. Linux leaves no checksum of ICMP to the
+        // NIC.
+        Ip::ICMP => (Ip::L4 + icmp::CSUM_OFFSET, usize::MAX >> 1),
+        0 => (usize::MAX, Ip::L4),
+        _ => (usize::MAX, Ip::L4 + udp::LEN),
     };
     u32::from(at != own as i64 && at < end as i64)
 }

@@ -1,2 +1,32 @@
-pub(crate) mod csum_offload;
-pub(crate) mod transit;
+//! Access checks: every decision whether a packet is allowed, as a named function. Callers decide
+//! where a packet goes, and call these before they send it.
+//!
+//! - `source`: anti-spoofing for tasks, clients and returned replies;
+//! - `access`: who may reach a network, a restricted port, or the node itself;
+//! - `vxlan`: which VXLAN packets are accepted, and who may send to the data path port;
+//! - `transit`: what the host may forward for others;
+//! - `csum_offload`: an offloaded checksum must not overwrite headers that were checked.
+
+mod access;
+mod csum_offload;
+mod source;
+mod transit;
+mod vxlan;
+
+#[cfg(target_arch = "bpf")]
+pub use self::access::is_allowed;
+pub use self::access::{
+    check_allow_list, check_leaving_network, check_masquerade_destination,
+    check_peer_to_restricted, check_task_to_endpoint, check_unicast, check_unsolicited_to_node,
+    check_vip_backend, is_allowed_from_own_node, is_restricted,
+};
+pub use self::csum_offload::check_csum_offload;
+pub use self::source::{
+    check_client_source, check_icmp_error, check_probe_result, check_source_network,
+    check_task_source, check_untracked_reply,
+};
+pub use self::transit::{check_transit, is_forwarded_by_host};
+pub use self::vxlan::{
+    check_egress, check_encryption, check_inner_source, check_peer, check_peer_interface,
+    is_data_path_port, is_socket_to_data_path,
+};

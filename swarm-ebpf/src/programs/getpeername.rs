@@ -1,23 +1,26 @@
 //! Shows the address the process had connected to.
 //!
-//! - acts only on sockets of the agent's network namespace, and on questions of tasks to their resolver;
+//! - acts only on sockets of the agent's network namespace, on DNS queries of tasks, and on their
+//!   sockets' connections to VIPs;
 //! - never refuses: 1 is the only result;
-//! - one program for IPv4 sockets and one for IPv6 sockets, with which many runtimes speak IPv4 as well.
+//! - one program for IPv4 sockets and one for IPv6 sockets, which many runtimes use for IPv4 as
+//!   well.
 
 use aya_ebpf::macros::cgroup_sock_addr;
 use aya_ebpf::programs::SockAddrContext;
 use swarm_common::verdict::Program;
 
-use crate::socket_lb::published_ports::{self, SockAddr};
+use crate::socket::SockAddr;
+use crate::socket_lb;
 
 #[cgroup_sock_addr(getpeername4)]
 pub fn getpeername4(context: SockAddrContext) -> i32 {
-    published_ports::from_backend(SockAddr::v4(context.sock_addr), Program::Getpeername4);
+    socket_lb::from_backend(SockAddr::v4(context.sock_addr), Program::Getpeername4);
     1
 }
 
 #[cgroup_sock_addr(getpeername6)]
 pub fn getpeername6(context: SockAddrContext) -> i32 {
-    published_ports::from_backend(SockAddr::v6(context.sock_addr), Program::Getpeername6);
+    socket_lb::from_backend(SockAddr::v6(context.sock_addr), Program::Getpeername6);
     1
 }

@@ -1,4 +1,4 @@
-//! One hook per file; what the programs share lies beside this folder.
+//! The entry points: one hook per file.
 
 mod connect;
 mod getpeername;

@@ -1,16 +1,19 @@
 //! Sends a datagram of an unconnected socket to a backend of the published port it names.
 //!
-//! - acts only on sockets of the agent's network namespace, on questions of tasks to their resolver, and on their shortcuts to services;
+//! - acts only on sockets of the agent's network namespace, on DNS queries of tasks, and on their
+//!   sockets' connections to VIPs;
 //! - refuses datagrams to the data path port of another node, and nothing else;
-//! - IPv6 sockets that send to an IPv4 address come here as well, and the kernel does not let a program change an IPv6 address to one.
+//! - IPv6 sockets that send to an IPv4 address come here as well, and the kernel does not let a
+//!   program change an IPv6 address to one.
 
 use aya_ebpf::macros::cgroup_sock_addr;
 use aya_ebpf::programs::SockAddrContext;
 use swarm_common::verdict::Program;
 
-use crate::socket_lb::published_ports::{self, SockAddr};
+use crate::socket::SockAddr;
+use crate::socket_lb;
 
 #[cgroup_sock_addr(sendmsg4)]
 pub fn sendmsg4(context: SockAddrContext) -> i32 {
-    published_ports::to_backend(SockAddr::v4(context.sock_addr), Program::Sendmsg4)
+    socket_lb::to_backend(SockAddr::v4(context.sock_addr), Program::Sendmsg4)
 }

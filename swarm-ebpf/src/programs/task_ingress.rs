@@ -1,41 +1,37 @@
 //! What a task sends (and the node itself, through `swhost1`).
 //!
 //! - ARP: answered for every address that exists in the network;
-//! - a checksum that the network card would write over the headers is refused;
-//! - a pair of addresses that goes to another node and was met before takes the short way (`paths`);
-//! - the source must be an address of the sender, and what a host forwards must be an answer (`transit`);
-//! - to the gateway: ping is answered, hairpinned replies go back, so do the node's answers to a task of its own, and the node's own
-//!   connections go on to published ports;
-//! - to a virtual address: backend chosen, remembered, translated;
-//! - to an endpoint: delivered here or wrapped to its node; a reply is translated back first;
+//! - a checksum that the NIC would write over the headers is refused;
+//! - a pair of addresses that goes to another node and is cached takes the fast path
+//!   (`endpoint_cache`);
+//! - the source must be an address of the sender, and what a host forwards must be a reply
+//!   (`transit`);
+//! - to the gateway: ping is answered, hairpinned replies go back, so do the node's replies to a
+//!   task of its own, and the node's own connections continue to published ports;
+//! - to a VIP: a backend is selected, and the flow is tracked and translated;
+//! - to an endpoint: delivered here or encapsulated to its node; a reply is translated back first;
 //! - nothing else leaves an internal network;
-//! - anything else: a published port's reply goes back to its client, the rest is masqueraded, to the node's own addresses
-//!   and 172.17.0.1 too.
+//! - anything else: a published port's reply goes back to its client, the rest is masqueraded, to
+//!   the node's own addresses and 172.17.0.1 too.
 
 use aya_ebpf::macros::classifier;
 use aya_ebpf::programs::TcContext;
-use swarm_common::Addr;
-use swarm_common::config::HOST_GATEWAY;
-use swarm_common::hdr::{EthHdr, eth, icmp, ipv4};
+use swarm_common::hdr::{EthHdr, eth, icmp};
 use swarm_common::maps::{
-    ENDPOINT_GUARDED, ENDPOINT_HOST, EndpointKey, EndpointValue, INTERNAL, InterfaceKey,
-    InterfaceValue, ServiceKey, SourceKey, is_encrypted,
+    ENDPOINT_HOST, EndpointKey, EndpointValue, InterfaceKey, InterfaceValue, ServiceKey,
+    is_encrypted,
 };
 use swarm_common::paths::Stamp;
 use swarm_common::verdict::{DropReason, Program, Verdict};
 
-use crate::packet::Packet;
-use crate::packet::parsed::{self, Parsed};
-use crate::rate_limit::Asker;
-use crate::{
-    conntrack::related,
-    forward::{deliver, endpoint_cache, path_mtu},
-    maps,
-    nat::{masquerade, mesh, vip},
-    observe::{counters, trace},
-    policy::{csum_offload, transit},
-    reply::{arp, echo, reject},
-};
+use crate::forward::{encap, endpoint_cache, path_mtu};
+use crate::ip::{Family, Ip};
+use crate::nat::{masquerade, mesh, related_dispatch, vip};
+use crate::observe::{counters, trace};
+use crate::packet::{Packet, Parsed};
+use crate::rate_limit::Sender;
+use crate::reply::{arp, echo, reject};
+use crate::{maps, policy};
 
 #[classifier]
 #[inline(always)]
@@ -55,67 +51,37 @@ fn handle(packet: Packet) -> Result<Verdict, DropReason> {
         return Err(DropReason::Protocol);
     }
     let ifindex = packet.ifindex();
-    packet.make_linear(parsed::HEADERS);
+    packet.make_linear(Ip::HEADERS_END);
     let header: EthHdr = packet.load(0)?;
     if header.ether_type_be == eth::ARP_BE {
-        return arp::answer(packet, interface(ifindex)?);
+        return arp::reply(packet, interface(ifindex)?);
     }
-    if header.ether_type_be != eth::IPV4_BE {
+    if header.ether_type_be != Ip::ETHER_TYPE_BE {
         return Err(DropReason::Protocol);
     }
-    let parsed = parsed::ipv4(packet)?;
-    csum_offload::check(packet, &parsed)?;
-    if !related::is_own_error(packet, &parsed) && !is_node(ifindex) {
-        return Err(DropReason::NoFlow);
-    }
+    let parsed = Ip::parse(packet)?;
+    policy::check_csum_offload(packet, &parsed)?;
+    policy::check_icmp_error(packet, &parsed, ifindex)?;
     let stamp = endpoint_cache::stamp();
-    if let Some(path) = endpoint_cache::out(stamp, ifindex, parsed.tuple.src, parsed.tuple.dst) {
-        return deliver::at_once(packet, &parsed, path.vni, path.node, path.mac);
+    if let Some(path) = endpoint_cache::find_out(stamp, ifindex, parsed.tuple.src, parsed.tuple.dst)
+    {
+        return encap::fast_path(packet, &parsed, path.vni, path.node, path.mac);
     }
     let interface = interface(ifindex)?;
     let parsed = parsed.keep()?;
-    let source_vni = check_source(parsed, ifindex, interface)?;
-    if ipv4::is_multicast(parsed.tuple.dst.v4_octets()) {
-        return Err(DropReason::Multicast);
-    }
-    if interface.flags & ENDPOINT_HOST != 0 && !packet.has_socket() {
-        return transit::into_overlay(packet, parsed, interface.vni);
+    let source_vni = policy::check_task_source(parsed, ifindex, interface)?;
+    policy::check_unicast(parsed)?;
+    if policy::is_forwarded_by_host(packet, interface) {
+        // Only replies pass: the host may have forwarded a task's connection to their sender.
+        let reply = masquerade::reply(packet, parsed, interface.vni);
+        return reply.unwrap_or(Err(DropReason::NotAllowed));
     }
     route(packet, parsed, stamp, interface, source_vni)
-}
-
-/// Whether the node itself sends through this interface. It may be a router for others, and report errors about their packets.
-#[inline(always)]
-fn is_node(ifindex: u32) -> bool {
-    interface(ifindex).is_ok_and(|sender| sender.flags & ENDPOINT_HOST != 0)
 }
 
 #[inline(always)]
 fn interface(ifindex: u32) -> Result<&'static InterfaceValue, DropReason> {
     maps::interface(&InterfaceKey { ifindex }).ok_or(DropReason::UnknownInterface)
-}
-
-/// The network the source address belongs to. The node may speak to the gateway of the ingress network from any of its addresses: it
-/// answers a task there, and asks for published ports (`own_node`). It may not forward what its neighbours send there.
-#[inline(always)]
-fn check_source(
-    parsed: &Parsed,
-    ifindex: u32,
-    interface: &InterfaceValue,
-) -> Result<u32, DropReason> {
-    let addr = parsed.tuple.src;
-    let to_gateway = interface.flags & ENDPOINT_HOST != 0 && parsed.tuple.dst == interface.gateway;
-    if addr == interface.addr || (to_gateway && is_of_the_node(addr)) {
-        return Ok(interface.vni);
-    }
-    maps::source(&SourceKey { ifindex, addr })
-        .map(|source| source.vni)
-        .ok_or(DropReason::SourceSpoofed)
-}
-
-#[inline(always)]
-fn is_of_the_node(addr: Addr) -> bool {
-    ipv4::is_loopback(addr.v4_octets()) || maps::is_local_address(addr)
 }
 
 #[inline(always)]
@@ -127,12 +93,8 @@ fn route(
     source_vni: u32,
 ) -> Result<Verdict, DropReason> {
     let (vni, addr) = (interface.vni, parsed.tuple.dst);
-    let difference = addr.to_be32() ^ interface.addr.to_be32();
-    let is_inside = difference & interface.netmask_be == 0;
-    if is_inside && source_vni != vni {
-        // The task's address on another network means nobody, or somebody else, on this one.
-        return Err(DropReason::SourceSpoofed);
-    }
+    let is_inside = Ip::is_on_link(Ip::narrow(addr), interface);
+    policy::check_source_network(is_inside, source_vni, vni)?;
     if let Some(endpoint) = maps::endpoint(&EndpointKey { vni, addr }) {
         return to_endpoint(packet, parsed, stamp, interface, &endpoint);
     }
@@ -150,30 +112,29 @@ fn route(
     let is_to_gateway = addr == interface.gateway;
     if is_to_gateway {
         match to_gateway(packet, parsed, interface) {
-            // A process of the node asks for a published port, or a task answers a client whose address it does not see.
+            // A host process connects to a published port, or a task replies to a client whose
+            // address it does not see.
             Err(DropReason::NoEndpoint) => {}
             outcome => return outcome,
         }
     } else if is_inside && is_own {
         // A process of the node is connected to a task that is gone.
-        return reject::answer(packet, parsed, Asker::Task);
+        return reject::send(packet, parsed, Sender::Task);
     } else if is_inside {
         return Err(DropReason::NoEndpoint);
     }
-    if interface.flags & INTERNAL != 0 {
-        return Err(DropReason::Internal);
-    }
-    if parsed.is_follower() {
-        return related::outgoing(packet, parsed, source_vni);
+    policy::check_leaving_network(interface)?;
+    if parsed.is_related() {
+        return related_dispatch::from_task(packet, parsed, source_vni);
     }
     if !(is_own && is_to_gateway) {
-        if let Some(outcome) = masquerade::incoming(packet, parsed, source_vni) {
+        if let Some(outcome) = masquerade::reply(packet, parsed, source_vni) {
             return outcome;
         }
-        if let Some(outcome) = mesh::reply(packet, parsed, source_vni) {
+        if let Some(outcome) = mesh::from_task(packet, parsed, source_vni) {
             return outcome;
         }
-        if is_own || (is_to_gateway && addr != Addr::v4(HOST_GATEWAY)) {
+        if is_own || (is_to_gateway && addr != Ip::HOST_GATEWAY) {
             return Err(DropReason::NoEndpoint);
         }
     }
@@ -193,26 +154,26 @@ fn to_endpoint(
     let is_own = interface.flags & ENDPOINT_HOST != 0;
     if is_own {
         vip::from_node(packet, parsed, vni)?;
-    } else if endpoint.flags & ENDPOINT_GUARDED != 0 && !parsed.is_answer() {
-        return Err(DropReason::NotAllowed);
+    } else {
+        policy::check_task_to_endpoint(parsed, endpoint)?;
     }
     if !endpoint.node.is_none() {
-        // Not for the short way are the node's own packets, as it remembers nothing of a flow, those to guarded endpoints, each of which is
-        // checked, and those of encrypted networks.
-        if !is_own && endpoint.flags & ENDPOINT_GUARDED == 0 && !is_encrypted(vni) {
-            endpoint_cache::remember_out(stamp, packet.ifindex(), &parsed.tuple, vni, endpoint);
+        // The fast path tracks no flows and checks nothing. So it is not for the node's own
+        // packets, for restricted endpoints, or for encrypted networks.
+        if !is_own && !policy::is_restricted(endpoint) && !is_encrypted(vni) {
+            endpoint_cache::insert_out(stamp, packet.ifindex(), &parsed.tuple, vni, endpoint);
         }
         if path_mtu::is_too_long(packet, parsed, vni, endpoint.node)? {
-            return path_mtu::refuse(packet, parsed, vni, endpoint.node, Asker::Task);
+            return path_mtu::reject(packet, parsed, vni, endpoint.node, Sender::Task);
         }
-        deliver::remote(packet, parsed, vni, endpoint.node, endpoint.mac)?;
+        encap::to_node(packet, parsed, vni, endpoint.node, endpoint.mac)?;
         return Ok(Verdict::Encapsulate);
     }
     vip::deliver(packet, parsed, vni, endpoint)
 }
 
-/// The gateway answers echo requests. Whatever else is sent to it is the reply to a connection of a task to itself, or of a task to its own
-/// node.
+/// The gateway answers echo requests. Whatever else is sent to it is the reply to a connection of a
+/// task to itself, or of a task to its own node.
 #[inline(always)]
 fn to_gateway(
     packet: Packet,
@@ -220,10 +181,10 @@ fn to_gateway(
     interface: &InterfaceValue,
 ) -> Result<Verdict, DropReason> {
     if parsed.icmp_kind == icmp::ECHO_REQUEST && !parsed.fragment {
-        return echo::answer(packet, parsed, interface);
+        return echo::reply(packet, parsed, interface);
     }
     if interface.flags & ENDPOINT_HOST == 0 {
         return vip::hairpin_reply(packet, parsed, interface);
     }
-    masquerade::incoming(packet, parsed, interface.vni).unwrap_or(Err(DropReason::NoEndpoint))
+    masquerade::reply(packet, parsed, interface.vni).unwrap_or(Err(DropReason::NoEndpoint))
 }

@@ -1,14 +1,15 @@
-//! What arrives through an interface without Ethernet, such as a VPN's, gets an Ethernet header. `tc_underlay_ingress` comes after this program.
+//! What arrives through an interface without Ethernet, such as a VPN's, gets an Ethernet header.
+//! `tc_underlay_ingress` comes after this program.
 
 use aya_ebpf::bindings::tcx_action_base::TCX_NEXT;
 use aya_ebpf::macros::classifier;
 use aya_ebpf::programs::TcContext;
-use swarm_common::Addr;
-use swarm_common::hdr::{EthHdr, Ipv4Hdr, eth};
+use swarm_common::hdr::EthHdr;
 
+use crate::ip::{Family, Ip};
 use crate::observe::explain::Reason;
 use crate::packet::Packet;
-use crate::{config, maps, policy::transit};
+use crate::{config, maps, policy};
 
 #[classifier]
 #[inline(always)]
@@ -16,7 +17,8 @@ pub fn tc_tunnel_ingress(context: TcContext) -> i32 {
     let packet = Packet::new(context.skb.skb);
     // What is for others stays as the programs of others expect it.
     if is_for_next_program(packet) {
-        // Without memory the next program leaves the packet to the kernel, which sends it again if it is one of TCP's.
+        // Without memory the next program leaves the packet to the kernel, which sends it again if
+        // it is one of TCP's.
         let _no_memory = add_ethernet(packet);
         Reason::Framed.note();
     }
@@ -26,14 +28,14 @@ pub fn tc_tunnel_ingress(context: TcContext) -> i32 {
 /// Whether the packet is for this node, or has to be dropped.
 #[inline(always)]
 fn is_for_next_program(packet: Packet) -> bool {
-    if packet.protocol_be() != eth::IPV4_BE {
+    if packet.protocol_be() != Ip::ETHER_TYPE_BE {
         return false;
     }
-    packet.make_linear(size_of::<Ipv4Hdr>());
-    packet.load::<Ipv4Hdr>(0).is_ok_and(|header| {
-        let dst = Addr::v4(header.dst);
+    packet.make_linear(Ip::HEADER_LEN);
+    Ip::load_addr(packet, Ip::DST_OFFSET).is_ok_and(|dst| {
+        let dst = Ip::widen(dst);
         dst == config::announced_addr() || maps::is_local_address(dst)
-    }) || transit::check(packet, false).is_err()
+    }) || policy::check_transit(packet, false).is_err()
 }
 
 #[inline(always)]
@@ -41,7 +43,7 @@ fn add_ethernet(packet: Packet) -> i32 {
     let header = EthHdr {
         dst: [0; 6],
         src: [0; 6],
-        ether_type_be: eth::IPV4_BE,
+        ether_type_be: Ip::ETHER_TYPE_BE,
     };
     let added = packet
         .add_ethernet()

@@ -1,9 +1,10 @@
-//! The short way of packets that only pass this node: clients' packets to published ports whose tasks are elsewhere, and the answers that
-//! come back. The network card's driver sends them on before the kernel has made a socket buffer.
+//! The XDP fast path for packets that only pass this node: clients' packets to published ports
+//! whose tasks are elsewhere, and the replies that come back. The NIC's driver forwards them before
+//! the kernel has made a socket buffer.
 //!
-//! This program begins nothing, ends nothing and drops nothing. It knows the middle of flows that `tc_underlay_ingress` has opened, and it
-//! balances by the hash alone while a flood of new flows leaves no room for entries.
-//! Everything else goes on to that program, which does the same for it and all the rest.
+//! This program opens no flow, closes none and drops nothing. It handles the middle of flows that
+//! `tc_underlay_ingress` has opened, and it balances by the hash alone while new flows exceed their
+//! rate limit. Everything else passes to that program, which handles every case.
 
 use aya_ebpf::bindings::xdp_action::{XDP_ABORTED, XDP_PASS, XDP_TX};
 use aya_ebpf::bindings::xdp_md;
@@ -11,34 +12,25 @@ use aya_ebpf::helpers::bpf_xdp_adjust_head;
 use aya_ebpf::macros::xdp;
 use aya_ebpf::programs::XdpContext;
 use core::ptr;
-use swarm_common::Addr;
 use swarm_common::flow::FiveTuple;
-use swarm_common::hdr::{ENCAP_LEN, EthHdr, OuterHdr, VxlanHdr, eth, ipv4, tcp, udp};
+use swarm_common::hdr::{ENCAP_LEN, EthHdr, OuterHdr, VxlanHdr, eth, ipproto, tcp, udp};
 use swarm_common::maps::{
     DIRECT, EndpointValue, INGRESS_FORWARD_VNI, INGRESS_RETURN_VNI, MASQUERADE_VNI, PublishedValue,
 };
 use swarm_common::paths::Stamp;
 use swarm_common::verdict::{DropReason, Program, Verdict};
-use swarm_common::{lb, mac};
+use swarm_common::{Addr, mac};
 
-use crate::conntrack::{self, Nat, Port, Scratch};
-use crate::forward::xdp_cache::{self, Packets, Way};
+use crate::conntrack::{self, Nat, Port, Scratch, snat_ports};
+use crate::forward::xdp_cache::{self, CacheKey, FastPath};
+use crate::forward::{encap, path_mtu};
+use crate::ip::{Family, Ip, Underlay};
+use crate::nat::mesh::{self, probe};
 use crate::observe::explain::Reason;
-use crate::packet::parsed::{self, L4, Parsed};
-use crate::packet::{Bytes, Wire};
-use crate::{
-    config,
-    forward::{deliver, path_mtu},
-    lb, maps,
-    nat::{
-        masquerade,
-        mesh::{self, probe},
-    },
-    observe::{counters, service_stats, trace},
-    rate_limit,
-    route::fib,
-    socket::sk_lookup,
-};
+use crate::observe::{counters, service_stats, trace};
+use crate::packet::{Bytes, Parsed, Wire};
+use crate::socket::sk_lookup;
+use crate::{config, lb, maps, policy, rate_limit, route};
 
 const PROGRAM: Program = Program::XdpUnderlayIngress;
 
@@ -51,20 +43,20 @@ pub fn xdp_underlay_ingress(context: XdpContext) -> u32 {
     let length = frame.len();
     let traced = trace::wanted();
     if let Some(traced) = traced {
-        // Whoever watches packets wants to see all of them in the other program, unless this one is named.
+        // While tracing, all packets go through the tc program, unless the filter names this one.
         if traced.programs >> PROGRAM.index() & 1 == 0 {
             counters::verdict(PROGRAM, Verdict::Pass, length);
             return XDP_PASS;
         }
-        trace::keep_ends(frame, trace::BEFORE);
+        trace::save_tuple(frame, trace::BEFORE);
     }
     let (verdict, action) = match handle(frame) {
         Ok(verdict) => (verdict, XDP_TX),
-        Err(Left::ToKernel) => (Verdict::Pass, XDP_PASS),
-        Err(Left::Broken) => (Verdict::Drop, XDP_ABORTED),
+        Err(NotSent::ToKernel) => (Verdict::Pass, XDP_PASS),
+        Err(NotSent::Broken) => (Verdict::Drop, XDP_ABORTED),
     };
     if traced.is_some() {
-        trace::keep_ends(frame, trace::AFTER);
+        trace::save_tuple(frame, trace::AFTER);
         let outcome = (verdict.index(), DropReason::Rewrite.index());
         trace::report(PROGRAM, frame.ifindex(), length, outcome);
     }
@@ -73,13 +65,14 @@ pub fn xdp_underlay_ingress(context: XdpContext) -> u32 {
 }
 
 /// Why a frame is not sent on.
-enum Left {
+enum NotSent {
     ToKernel,
-    /// Its headers could not be written after room had been made for them. Cannot happen, but the verifier wants an answer.
+    /// Its headers could not be written after room had been made for them. Cannot happen, but the
+    /// verifier wants a reply.
     Broken,
 }
 
-impl From<DropReason> for Left {
+impl From<DropReason> for NotSent {
     #[inline(always)]
     fn from(_: DropReason) -> Self {
         Self::ToKernel
@@ -88,8 +81,12 @@ impl From<DropReason> for Left {
 
 /// Passes a frame on to the kernel unless something holds.
 #[inline(always)]
-fn only_if(holds: bool) -> Result<(), Left> {
-    if holds { Ok(()) } else { Err(Left::ToKernel) }
+fn only_if(holds: bool) -> Result<(), NotSent> {
+    if holds {
+        Ok(())
+    } else {
+        Err(NotSent::ToKernel)
+    }
 }
 
 /// A frame in the driver's memory.
@@ -99,7 +96,7 @@ struct Frame {
 }
 
 impl Frame {
-    /// First byte, and end of the first piece.
+    /// First byte, and end of the linear part.
     #[inline(always)]
     fn bounds(self) -> (usize, usize) {
         // SAFETY: the kernel passes a valid context.
@@ -109,7 +106,7 @@ impl Frame {
         (start as usize, end as usize)
     }
 
-    /// Length of the first piece, which is the whole frame unless it is a jumbo frame.
+    /// Length of the linear part, which is the whole frame unless it is a jumbo frame.
     #[inline(always)]
     fn len(self) -> u32 {
         let (start, end) = self.bounds();
@@ -123,31 +120,32 @@ impl Frame {
     }
 
     #[inline(always)]
-    fn store<T: Wire>(self, offset: usize, value: &T) -> Result<(), Left> {
+    fn store<T: Wire>(self, offset: usize, value: &T) -> Result<(), NotSent> {
         let (start, end) = self.bounds();
         let at = start + offset;
         if at + size_of::<T>() > end {
-            return Err(Left::Broken);
+            return Err(NotSent::Broken);
         }
-        // SAFETY: inside the frame, as the verifier proves again; headers start at even addresses, and `Wire` has no padding.
+        // SAFETY: inside the frame, as the verifier proves again; headers start at even addresses,
+        // and `Wire` has no padding.
         unsafe { ptr::write(at as *mut T, *value) };
         Ok(())
     }
 
     /// Takes bytes away from the beginning, or adds some if negative.
     #[inline(always)]
-    fn cut_head(self, bytes: i32) -> Result<(), Left> {
+    fn adjust_head(self, bytes: i32) -> Result<(), NotSent> {
         // SAFETY: valid context.
         only_if((unsafe { bpf_xdp_adjust_head(self.context, bytes) }) == 0)
     }
 
     /// Addresses the frame to the next hop.
     #[inline(always)]
-    fn address_to(self, way: &Way) -> Result<(), Left> {
+    fn address_to(self, path: &FastPath) -> Result<(), NotSent> {
         let header = EthHdr {
-            dst: way.dst,
-            src: way.src,
-            ether_type_be: eth::IPV4_BE,
+            dst: path.dst,
+            src: path.src,
+            ether_type_be: Ip::ETHER_TYPE_BE,
         };
         self.store(0, &header)
     }
@@ -161,7 +159,8 @@ impl Bytes for Frame {
         if at + size_of::<T>() > end {
             return Err(DropReason::Truncated);
         }
-        // SAFETY: inside the frame, as the verifier proves again; headers start at even addresses, and `Wire` accepts any content.
+        // SAFETY: inside the frame, as the verifier proves again; headers start at even addresses,
+        // and `Wire` accepts any content.
         Ok(unsafe { ptr::read(at as *const T) })
     }
 }
@@ -178,12 +177,12 @@ impl Bytes for Inner {
 }
 
 #[inline(always)]
-fn handle(frame: Frame) -> Result<Verdict, Left> {
+fn handle(frame: Frame) -> Result<Verdict, NotSent> {
     let header: EthHdr = frame.load(0)?;
-    only_if(header.ether_type_be == eth::IPV4_BE)?;
-    let parsed = parsed::ipv4(frame)?;
+    only_if(header.ether_type_be == Ip::ETHER_TYPE_BE)?;
+    let parsed = Ip::parse(frame)?;
     only_if(!parsed.fragment)?;
-    if parsed.tuple.proto == ipv4::UDP && parsed.tuple.dport_be == config::data_path_port_be() {
+    if parsed.tuple.proto == ipproto::UDP && parsed.tuple.dport_be == config::data_path_port_be() {
         return returned(frame, &parsed.tuple);
     }
     forward(frame, parsed)
@@ -191,46 +190,50 @@ fn handle(frame: Frame) -> Result<Verdict, Left> {
 
 /// Whether a packet is in the middle of its flow, as far as one can see.
 #[inline(always)]
-fn is_in_the_middle(parsed: &Parsed) -> bool {
+fn is_mid_flow(parsed: &Parsed) -> bool {
     match parsed.tuple.proto {
-        ipv4::TCP => parsed.tcp_flags & (tcp::SYN | tcp::FIN | tcp::RST) == 0,
-        ipv4::UDP => true,
+        ipproto::TCP => parsed.tcp_flags & (tcp::SYN | tcp::FIN | tcp::RST) == 0,
+        ipproto::UDP => true,
         _ => false,
     }
 }
 
-/// A client's packet to a published port: on to the backend's node.
+/// A client's packet to a published port: on to the backend node.
 #[inline(always)]
-fn forward(frame: Frame, parsed: Parsed) -> Result<Verdict, Left> {
-    let is_edge = !is_in_the_middle(&parsed);
+fn forward(frame: Frame, parsed: Parsed) -> Result<Verdict, NotSent> {
+    let is_edge = !is_mid_flow(&parsed);
     if is_edge && !rate_limit::is_flooded() {
-        Reason::NotInTheMiddle.note();
-        return Err(Left::ToKernel);
+        Reason::NotMidFlow.note();
+        return Err(NotSent::ToKernel);
     }
     let (length, is_request) = (parsed.ip_len, parsed.is_request);
-    let is_new = lb::opens(parsed.tcp_flags);
-    let packets = Packets::new(frame.ifindex(), 0, &parsed.tuple);
+    let is_new = tcp::is_syn(parsed.tcp_flags);
+    let key = CacheKey::new(frame.ifindex(), Underlay::UNSPECIFIED, &parsed.tuple);
     let stamp = xdp_cache::stamp();
-    let way = match xdp_cache::find(&packets, stamp) {
-        Some(way) if !is_edge => way,
+    let path = match xdp_cache::find(&key, stamp) {
+        Some(path) if !is_edge => path,
         _ => find_forward(frame, parsed.keep()?, stamp)?,
     };
-    only_if(u32::from(length) <= way.longest)?;
-    way.encap.inner_len = length;
-    frame.cut_head(-(ENCAP_LEN as i32))?;
-    frame.store(eth::LEN, &OuterHdr::new(&way.encap))?;
-    frame.address_to(way)?;
-    service_stats::packet(way.backend, frame.len(), is_new, is_request);
+    only_if(u32::from(length) <= path.mtu)?;
+    path.encap.inner_len = length;
+    frame.adjust_head(-(ENCAP_LEN as i32))?;
+    frame.store(eth::LEN, &OuterHdr::new(&path.encap))?;
+    frame.address_to(path)?;
+    service_stats::packet(path.backend, frame.len(), is_new, is_request);
     Ok(Verdict::PublishedForward)
 }
 
 #[inline(always)]
-fn find_forward(frame: Frame, parsed: &Parsed, stamp: Stamp) -> Result<&'static mut Way, Left> {
+fn find_forward(
+    frame: Frame,
+    parsed: &Parsed,
+    stamp: Stamp,
+) -> Result<&'static mut FastPath, NotSent> {
     let tuple = &parsed.tuple;
-    let packets = Packets::new(frame.ifindex(), 0, tuple);
-    only_if(!masquerade::is_in_range(tuple.dport_be) && maps::is_local_address(tuple.dst))?;
-    let published = mesh::lookup(tuple.proto, tuple.dport_be).ok_or(Left::ToKernel)?;
-    only_if(mesh::is_allowed(&published, tuple.src))?;
+    let key = CacheKey::new(frame.ifindex(), Underlay::UNSPECIFIED, tuple);
+    only_if(!snat_ports::is_in_range(tuple.dport_be) && maps::is_local_address(tuple.dst))?;
+    let published = maps::published_port(tuple.proto, tuple.dport_be).ok_or(NotSent::ToKernel)?;
+    only_if(policy::is_allowed(&published, tuple.src))?;
     let scratch = conntrack::scratch()?;
     scratch.this.key = tuple.forward_key(INGRESS_FORWARD_VNI);
     let is_of_flood = rate_limit::is_flooded() && !conntrack::find::<Port>(scratch);
@@ -239,20 +242,20 @@ fn find_forward(frame: Frame, parsed: &Parsed, stamp: Stamp) -> Result<&'static 
     } else {
         task_of_flow(scratch, parsed, &published)?
     };
-    let hop = fib::addressed_to_node(frame.context.cast(), endpoint.node)?;
-    only_if(hop.ifindex == frame.ifindex())?;
+    let route = route::to_node_with_macs(frame.context.cast(), endpoint.node)?;
+    only_if(route.ifindex == frame.ifindex())?;
     let mut mac = endpoint.mac;
     if published.flags & DIRECT != 0 {
         mac[0] |= mac::DIRECT;
     }
-    let way = xdp_cache::remember(&packets, stamp, hop).ok_or(Left::ToKernel)?;
-    way.longest = path_mtu::fits(endpoint.node, hop);
-    way.backend = service_stats::key(published.service, endpoint.mac);
-    way.encap = deliver::encap(parsed, INGRESS_FORWARD_VNI, endpoint.node, mac);
+    let path = xdp_cache::insert(&key, stamp, route).ok_or(NotSent::ToKernel)?;
+    path.mtu = path_mtu::inner_mtu_by_route(endpoint.node, route);
+    path.backend = service_stats::key(published.service, endpoint.mac);
+    path.encap = encap::headers(parsed, INGRESS_FORWARD_VNI, endpoint.node, mac);
     if is_of_flood {
-        way.use_once();
+        path.use_once();
     }
-    Ok(way)
+    Ok(path)
 }
 
 /// The task on another node that a known flow leads to.
@@ -261,86 +264,85 @@ fn task_of_flow(
     scratch: &mut Scratch,
     parsed: &Parsed,
     port: &PublishedValue,
-) -> Result<EndpointValue, Left> {
-    only_if(is_in_the_middle(parsed) && !probe::doubts(scratch, parsed, port.service))?;
-    only_if(conntrack::forward::<Port>(
+) -> Result<EndpointValue, NotSent> {
+    only_if(is_mid_flow(parsed) && !probe::is_flow_doubtful(scratch, parsed, port.service))?;
+    only_if(conntrack::lookup_forward::<Port>(
         scratch,
         parsed,
         INGRESS_FORWARD_VNI,
     ))?;
     only_if(scratch.this.value.vni == INGRESS_RETURN_VNI)?;
-    let task = mesh::backend_of(&scratch.this.value).ok_or(Left::ToKernel)?;
-    only_if(mesh::stays(scratch, parsed, port, &task))?;
+    let task = mesh::backend_of(&scratch.this.value).ok_or(NotSent::ToKernel)?;
+    only_if(mesh::keeps_backend(scratch, parsed, port, &task))?;
     Ok(task)
 }
 
-/// The task on another node that `tc_underlay_ingress` would choose, without remembering it, for a packet that has no flow.
+/// The task on another node that `tc_underlay_ingress` would choose, without tracking it, for a
+/// packet that has no flow.
 #[inline(always)]
 fn task_of_hash(
     frame: Frame,
     scratch: &mut Scratch,
     parsed: &Parsed,
     port: &PublishedValue,
-) -> Result<EndpointValue, Left> {
-    only_if(!lb::accepts(parsed.tcp_flags) && !probe::is_under_way(parsed))?;
-    mesh::check_client(parsed)?;
-    let task = lb::locate(&mesh::choose(parsed, port)?)?;
+) -> Result<EndpointValue, NotSent> {
+    only_if(!tcp::is_syn_ack(parsed.tcp_flags) && !probe::is_mid_connection(parsed))?;
+    policy::check_client_source(parsed)?;
+    let task = lb::endpoint_of(&lb::select_published(parsed, port)?)?;
     only_if(!task.node.is_none())?;
     let tuple = &parsed.tuple;
     // A task of this node may have sent from the published port, and this is its reply.
     scratch.this.key = tuple.reply_key(MASQUERADE_VNI);
-    only_if(tuple.proto != ipv4::UDP || !conntrack::find::<Nat>(scratch))?;
-    scratch.ends = sk_lookup::ends(tuple.src, tuple.dst, tuple.sport_be, tuple.dport_be);
+    only_if(tuple.proto != ipproto::UDP || !conntrack::find::<Nat>(scratch))?;
+    scratch.sock_tuple = Ip::sock_tuple(tuple.src, tuple.dst, tuple.sport_be, tuple.dport_be);
     let context = frame.context.cast();
     only_if(!sk_lookup::receives(
         context,
         tuple.proto,
-        &mut scratch.ends,
+        &mut scratch.sock_tuple,
     ))?;
     Ok(task)
 }
 
-/// An answer from a backend's node: without its wrapping on to the client.
+/// A reply from a backend node: without its encapsulation on to the client.
 #[inline(always)]
-fn returned(frame: Frame, outer: &FiveTuple) -> Result<Verdict, Left> {
-    let vxlan: VxlanHdr = frame.load(L4 + udp::LEN)?;
+fn returned(frame: Frame, outer: &FiveTuple) -> Result<Verdict, NotSent> {
+    let vxlan: VxlanHdr = frame.load(Underlay::L4 + udp::LEN)?;
     only_if(vxlan.vni() == Some(INGRESS_RETURN_VNI) && outer.dst == config::node_addr())?;
-    let parsed = parsed::ipv4(Inner(frame))?;
-    only_if(!parsed.fragment && is_in_the_middle(&parsed))?;
+    let parsed = Ip::parse(Inner(frame))?;
+    only_if(!parsed.fragment && is_mid_flow(&parsed))?;
     let length = parsed.ip_len;
-    let packets = Packets::new(frame.ifindex(), outer.src.to_be32(), &parsed.tuple);
+    let key = CacheKey::new(frame.ifindex(), Underlay::narrow(outer.src), &parsed.tuple);
     let stamp = xdp_cache::stamp();
-    let way = match xdp_cache::find(&packets, stamp) {
-        Some(way) => way,
-        None => find_back(frame, outer.src, parsed.keep()?, stamp)?,
+    let path = match xdp_cache::find(&key, stamp) {
+        Some(path) => path,
+        None => find_return(frame, outer.src, parsed.keep()?, stamp)?,
     };
-    only_if(u32::from(length) <= way.longest)?;
-    frame.cut_head(ENCAP_LEN as i32)?;
-    frame.address_to(way)?;
+    only_if(u32::from(length) <= path.mtu)?;
+    frame.adjust_head(ENCAP_LEN as i32)?;
+    frame.address_to(path)?;
     Ok(Verdict::PublishedReply)
 }
 
 #[inline(always)]
-fn find_back(
+fn find_return(
     frame: Frame,
     node: Addr,
     parsed: &Parsed,
     stamp: Stamp,
-) -> Result<&'static mut Way, Left> {
-    let packets = Packets::new(frame.ifindex(), node.to_be32(), &parsed.tuple);
-    only_if(maps::is_peer(node))?;
-    let way_back = fib::addressed_to_node(frame.context.cast(), node)?;
-    only_if(way_back.ifindex == frame.ifindex())?;
-    let is_to_node =
-        parsed.tuple.proto == ipv4::UDP && parsed.tuple.dport_be == config::data_path_port_be();
-    only_if(!is_to_node)?;
+) -> Result<&'static mut FastPath, NotSent> {
+    let key = CacheKey::new(frame.ifindex(), Underlay::narrow(node), &parsed.tuple);
+    policy::check_peer(node)?;
+    let to_node = route::to_node_with_macs(frame.context.cast(), node)?;
+    only_if(to_node.ifindex == frame.ifindex())?;
+    policy::check_egress(parsed)?;
     let scratch = conntrack::scratch()?;
-    only_if(conntrack::reply::<Port>(
+    only_if(conntrack::lookup_reply::<Port>(
         scratch,
         parsed,
         INGRESS_RETURN_VNI,
     ))?;
-    let hop = fib::addressed(frame.context.cast(), &parsed.tuple)?;
-    only_if(hop.ifindex == frame.ifindex())?;
-    xdp_cache::remember(&packets, stamp, hop).ok_or(Left::ToKernel)
+    let route = route::with_macs(frame.context.cast(), &parsed.tuple)?;
+    only_if(route.ifindex == frame.ifindex())?;
+    xdp_cache::insert(&key, stamp, route).ok_or(NotSent::ToKernel)
 }

@@ -1,35 +1,36 @@
-//! Answers ARP requests of tasks. The hardware address of an endpoint is computed from its IPv4 address.
+//! Answers ARP requests of tasks. The MAC address of an endpoint is computed from its IPv4 address.
 
+use swarm_common::Addr;
 use swarm_common::hdr::{ArpHdr, EthHdr, eth};
 use swarm_common::maps::{EndpointKey, InterfaceValue, ServiceKey};
 use swarm_common::verdict::{DropReason, Verdict};
-use swarm_common::{Addr, mac};
 
+use crate::ip::{Family, V4};
 use crate::maps;
 use crate::packet::Packet;
 
-/// Answers a request for an endpoint, a virtual address or the gateway, not for the asker's own
-/// address (that would break duplicate address detection); drops every other ARP.
+/// Answers a request for an endpoint, a VIP or the gateway, not for the sender's own address (that
+/// would break duplicate address detection); drops every other ARP.
 #[inline(always)]
-pub fn answer(packet: Packet, interface: &InterfaceValue) -> Result<Verdict, DropReason> {
+pub fn reply(packet: Packet, interface: &InterfaceValue) -> Result<Verdict, DropReason> {
     let request: ArpHdr = packet.load(eth::LEN)?;
     if !request.is_ipv4_request() {
         return Err(DropReason::Protocol);
     }
-    let target = Addr::v4(request.target);
+    let target = V4::widen(u32::from_ne_bytes(request.target));
     if target == interface.addr || !exists(interface, target) {
         return Err(DropReason::NoEndpoint);
     }
-    let hardware = mac::of(request.target);
+    let mac = V4::mac(target);
     packet.store(
         0,
         &EthHdr {
             dst: request.sender_mac,
-            src: hardware,
+            src: mac,
             ether_type_be: eth::ARP_BE,
         },
     )?;
-    packet.store(eth::LEN, &request.reply(hardware))?;
+    packet.store(eth::LEN, &request.reply(mac))?;
     Packet::redirect(packet.ifindex());
     Ok(Verdict::Arp)
 }

@@ -1,3 +1,5 @@
-pub(crate) mod arp;
-pub(crate) mod echo;
-pub(crate) mod reject;
+//! Packets that the programs answer themselves: ARP, echo requests to a gateway, and rejections.
+
+pub mod arp;
+pub mod echo;
+pub mod reject;

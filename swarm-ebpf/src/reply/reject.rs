@@ -1,35 +1,36 @@
-//! Answers for a service that has no backend: without them a client learns from silence, after minutes.
+//! Rejects packets to a service that has no backend. Otherwise a client would time out after
+//! minutes.
 //!
-//! TCP gets a reset, UDP "port unreachable" (RFC 1122, section 4.1.3.1), as from a host where nobody listens. The packet itself becomes
-//! the answer, so there is never more to send than was received. `allowance` limits how many there are.
+//! TCP gets a reset, UDP "port unreachable" (RFC 1122, section 4.1.3.1), as from a host whose port
+//! is closed. The packet itself becomes the reply, so there is never more to send than was
+//! received. `rate_limit` limits how many there are.
 
 use aya_ebpf::bindings::__sk_buff;
 use core::hint::black_box;
 use swarm_common::csum;
-use swarm_common::hdr::{EthHdr, Ipv4Hdr, TcpHdr, eth, ipv4, tcp};
+use swarm_common::hdr::{EthHdr, TcpHdr, ipproto, tcp};
 use swarm_common::verdict::{DropReason, Verdict};
 
-use crate::ip::v4::icmp_error;
-use crate::packet::parsed::{L3, L4, Parsed};
-use crate::packet::{CsumChange, Packet};
-use crate::rate_limit::{self, Asker};
+use crate::ip::{Family, Ip};
+use crate::packet::{CsumChange, Packet, Parsed};
+use crate::rate_limit::{self, Sender};
 
 /// The whole reset.
-const LEN: usize = L4 + tcp::LEN;
+const LEN: usize = Ip::L4 + tcp::LEN;
 
-/// Sends the answer instead of the packet, which is as its client has sent it.
+/// Sends the reply instead of the packet, which is as its client has sent it.
 #[inline(always)]
-pub fn answer(packet: Packet, parsed: &Parsed, asker: Asker) -> Result<Verdict, DropReason> {
-    let is_tcp = parsed.tuple.proto == ipv4::TCP;
-    // A reset is never answered, and a ping only by who is there.
-    if parsed.tcp_flags & tcp::RST != 0 || !(is_tcp || parsed.tuple.proto == ipv4::UDP) {
+pub fn send(packet: Packet, parsed: &Parsed, sender: Sender) -> Result<Verdict, DropReason> {
+    let is_tcp = parsed.tuple.proto == ipproto::TCP;
+    // A RST never gets a reply, and a ping only from a backend.
+    if parsed.tcp_flags & tcp::RST != 0 || !(is_tcp || parsed.tuple.proto == ipproto::UDP) {
         return Err(DropReason::NoBackend);
     }
-    rate_limit::take(asker, parsed.tuple.src)?;
+    rate_limit::check_reply(sender, parsed.tuple.src)?;
     let failed = if is_tcp {
         reset_client(packet.skb())
     } else {
-        icmp_error::port_unreachable(packet)
+        Ip::send_port_unreachable(packet)
     };
     if failed == 0 {
         Ok(Verdict::Refused)
@@ -38,7 +39,7 @@ pub fn answer(packet: Packet, parsed: &Parsed, asker: Asker) -> Result<Verdict, 
     }
 }
 
-/// Global, so that the verifier looks at it once (`flows::Kind`).
+/// Global, so that the verifier checks it once (`conntrack::Kind`).
 #[unsafe(no_mangle)]
 #[inline(never)]
 extern "C" fn reset_client(skb: *mut __sk_buff) -> u32 {
@@ -48,11 +49,11 @@ extern "C" fn reset_client(skb: *mut __sk_buff) -> u32 {
 /// Reads each header only where it is replaced: all at once they would not fit the stack.
 #[inline(always)]
 fn reset(packet: Packet) -> Result<(), DropReason> {
-    let mut answer = {
-        let ip: Ipv4Hdr = packet.load(L3)?;
-        let segment: TcpHdr = packet.load(L4)?;
-        let headers = (ipv4::LEN as u16) + u16::from(segment.data_offset >> 4) * 4;
-        segment.reset(u16::from_be(ip.len_be).saturating_sub(headers))
+    let mut reset = {
+        let len = Ip::load_len(packet)?;
+        let segment: TcpHdr = packet.load(Ip::L4)?;
+        let headers = (Ip::HEADER_LEN as u16) + u16::from(segment.data_offset >> 4) * 4;
+        segment.reset(len.saturating_sub(headers))
     };
     packet.resize(LEN as u32)?;
     packet.make_linear(LEN);
@@ -62,33 +63,19 @@ fn reset(packet: Packet) -> Result<(), DropReason> {
         &EthHdr {
             dst: ethernet.src,
             src: ethernet.dst,
-            ether_type_be: eth::IPV4_BE,
+            ether_type_be: Ip::ETHER_TYPE_BE,
         },
     )?;
-    let ip: Ipv4Hdr = packet.load(L3)?;
-    let len = (LEN - L3) as u16;
-    packet.store(L3, &Ipv4Hdr::new(ip.dst, ip.src, ipv4::TCP, len))?;
-    let rest = answer.sum();
-    answer.csum_be = csum::fold(pseudo_header(&ip));
-    packet.store(L4, &answer)?;
-    // A packet whose checksum the sender has left unfinished stays one: its field holds the sum of the pseudo header, and the kernel
-    // ignores the change. Any other packet gets the whole checksum, because this change turns `!s` into `!(!s + 2s + rest)`.
-    let change = csum::fold(u32::from(answer.csum_be) * 2 + rest);
+    let pseudo_header = Ip::write_reply_header(packet, ipproto::TCP, tcp::LEN as u16)?;
+    let rest = reset.sum();
+    reset.csum_be = csum::fold(pseudo_header);
+    packet.store(Ip::L4, &reset)?;
+    // A packet whose checksum the sender has left unfinished stays one: its field holds the sum of
+    // the pseudo header, and the kernel ignores the change. Any other packet gets the whole
+    // checksum, because this change turns `!s` into `!(!s + 2s + rest)`.
+    let change = csum::fold(u32::from(reset.csum_be) * 2 + rest);
     let kind = CsumChange::word(false);
-    packet.replace_l4(L4 + tcp::CSUM_OFFSET, 0, change.into(), kind)?;
+    packet.replace_l4(Ip::L4 + tcp::CSUM_OFFSET, 0, change.into(), kind)?;
     Packet::redirect(packet.ifindex());
     Ok(())
-}
-
-/// Sum of what TCP's checksum covers besides the segment: the same in both directions.
-#[inline(always)]
-fn pseudo_header(ip: &Ipv4Hdr) -> u32 {
-    let [s0, s1, s2, s3] = ip.src;
-    let [d0, d1, d2, d3] = ip.dst;
-    u32::from(u16::from_ne_bytes([s0, s1]))
-        + u32::from(u16::from_ne_bytes([s2, s3]))
-        + u32::from(u16::from_ne_bytes([d0, d1]))
-        + u32::from(u16::from_ne_bytes([d2, d3]))
-        + u32::from(u16::from_ne_bytes([0, ipv4::TCP]))
-        + u32::from((tcp::LEN as u16).to_be())
 }

@@ -1,1 +1,11 @@
-pub(crate) mod fib;
+//! Routes to the outside and to other nodes, from the host's routing tables.
+
+mod fib;
+mod peer_cache;
+
+#[cfg(target_arch = "bpf")]
+pub use self::fib::{Route, with_macs};
+pub use self::fib::{interface_mtu, is_own, loop_back, send, send_anyway, source};
+#[cfg(target_arch = "bpf")]
+pub use self::peer_cache::to_node_with_macs;
+pub use self::peer_cache::{leads_to, send_to_node, to_node};

@@ -1,31 +1,32 @@
-//! Leads the questions of a task for names to the agent's resolver in the task's namespace, which does not listen on the port that is asked. Where no
-//! such resolver listens, as in containers of other engines, nothing is changed.
+//! Redirects a task's DNS queries to the agent's resolver in the task's namespace, which does not
+//! listen on port 53. Where no such resolver listens, as in containers of other engines, nothing is
+//! changed.
 
-use swarm_common::Addr;
-use swarm_common::resolver::{ADDRESS, ASKED_PORT, PORT};
+use swarm_common::resolver::{ASKED_PORT, PORT};
 
-use crate::socket::sk_lookup;
-use crate::socket_lb::published_ports::SockAddr;
+use crate::ip::{Family, Ip};
+use crate::socket::{SockAddr, sk_lookup};
 
-/// Whether a socket speaks to the resolver. Then the program has nothing else to do.
+/// Redirects a query to the resolver's port. Returns `true` if it has, and the program has nothing
+/// else to do.
 #[inline(always)]
-pub fn is_asked(sock: SockAddr) -> bool {
-    let addr = Addr::v4(ADDRESS);
+pub fn redirect_query(sock: SockAddr) -> bool {
+    let addr = Ip::RESOLVER;
     if sock.port_be() != ASKED_PORT.to_be() || sock.addr() != addr {
         return false;
     }
-    let mut ends = sk_lookup::ends(addr, addr, 0, PORT.to_be());
-    if !sk_lookup::receives(sock.context(), sock.proto(), &mut ends) {
+    let mut tuple = Ip::sock_tuple(addr, addr, 0, PORT.to_be());
+    if !sk_lookup::receives(sock.context(), sock.proto(), &mut tuple) {
         return false;
     }
     sock.set_port(PORT.to_be());
     true
 }
 
-/// Whether a socket hears the resolver. It sees the port that it has asked.
+/// Restores port 53 as the source of a reply of the resolver. Returns `true` if it has.
 #[inline(always)]
-pub fn answers(sock: SockAddr) -> bool {
-    if sock.port_be() != PORT.to_be() || sock.addr() != Addr::v4(ADDRESS) {
+pub fn restore_reply(sock: SockAddr) -> bool {
+    if sock.port_be() != PORT.to_be() || sock.addr() != Ip::RESOLVER {
         return false;
     }
     sock.set_port(ASKED_PORT.to_be());

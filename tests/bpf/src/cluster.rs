@@ -30,7 +30,7 @@ pub struct Cluster {
     pub a: Netns,
     /// Namespace of node b.
     pub b: Netns,
-    /// Somebody outside.
+    /// A client outside.
     pub client: Netns,
     /// Task on a.
     pub one: Netns,
@@ -52,7 +52,8 @@ impl Cluster {
         Self::with_mtu(label, 1500)
     }
 
-    /// Builds everything and attaches the programs; tasks may send what fits `underlay_mtu` when wrapped.
+    /// Builds everything and attaches the programs; tasks may send what fits `underlay_mtu` when
+    /// encapsulated.
     pub fn with_mtu(label: &str, underlay_mtu: u32) -> Result<Self> {
         Self::configured(label, underlay_mtu, &Config::UNSET)
     }
@@ -109,8 +110,8 @@ impl Cluster {
         })
     }
 
-    /// Lets the other ends of the machines' interfaces take what a driver sends back, which the kernel would drop, and gives drivers complete checksums,
-    /// as a real wire does.
+    /// Lets the other ends of the machines' interfaces take what a driver sends back, which the
+    /// kernel would drop, and gives drivers complete checksums, as a real wire does.
     pub fn receive_early(&self) -> Result<()> {
         let ports = ["to-a", "to-b", "to-c"];
         let mut ports = ports.iter();
@@ -133,7 +134,7 @@ fn dotted(addr: [u8; 4]) -> String {
 /// How long IP packets may be, in bytes.
 struct Mtu {
     underlay: u32,
-    /// What fits the underlay when wrapped.
+    /// What fits the underlay when encapsulated.
     overlay: String,
 }
 
@@ -244,7 +245,7 @@ fn node(
     };
     fixture.put(names::NICS, NicKey { ifindex: underlay }, nic)?;
     netns.run(|| {
-        // As the agent does, so that programs can ask for routes.
+        // As the agent does, so that programs can look up routes.
         fs::write("/proc/sys/net/ipv4/conf/lo/forwarding", "1")?;
         attach(&mut fixture, "tc_underlay_ingress", underlay)?;
         for attachment in local {
@@ -255,7 +256,7 @@ fn node(
     Ok(fixture)
 }
 
-/// Has a program look at what arrives through an interface of the calling thread's namespace.
+/// Attaches a program to the ingress hook of an interface in the calling thread's namespace.
 pub fn attach(fixture: &mut Fixture, name: &str, ifindex: u32) -> Result<()> {
     let interface = nix::net::if_::if_indextoname(ifindex)?;
     let interface = interface.to_str()?;

@@ -1,4 +1,5 @@
-//! The programs, loaded but attached nowhere: runs one packet and reads verdict, bytes and counters.
+//! The programs, loaded but attached nowhere: runs one packet and reads verdict, bytes and
+//! counters.
 
 use anyhow::{Context as _, Result, anyhow};
 use aya::maps::lpm_trie::{Key, LpmTrie};
@@ -22,7 +23,7 @@ pub const CLASSIFIERS: [&str; 3] = [
     "tc_underlay_ingress",
     "tc_tunnel_ingress",
 ];
-/// The program in network cards' drivers.
+/// The program in NICs' drivers.
 pub const XDP: &str = "xdp_underlay_ingress";
 /// Programs at the root cgroup.
 pub const CGROUP: [&str; 7] = [
@@ -73,7 +74,8 @@ impl Fixture {
         Ok(Self { ebpf })
     }
 
-    /// A program that has passed the verifier. It is loaded at its first use, which takes seconds under emulation.
+    /// A program that has passed the verifier. It is loaded at its first use, which takes seconds
+    /// under emulation.
     pub fn program(&mut self, name: &str) -> Result<&mut aya::programs::Program> {
         let program = self.ebpf.program_mut(name);
         let program = program.ok_or_else(|| anyhow!("no program {name}"))?;
@@ -99,7 +101,8 @@ impl Fixture {
         Ok(self)
     }
 
-    /// Raises the generation, which invalidates the programs' caches, as the agent does after every change.
+    /// Raises the generation, which invalidates the programs' caches, as the agent does after every
+    /// change.
     pub fn raise_generation(&mut self) -> Result<()> {
         let map = self.ebpf.map_mut(names::META).context("no meta")?;
         let mut array: Array<_, Meta> = Array::try_from(map)?;
@@ -158,7 +161,7 @@ impl Fixture {
         Ok(array.set(index, values, 0)?)
     }
 
-    /// Lets only these subnets reach a published port; without any, nobody.
+    /// Lets only these subnets reach a published port; without any, no client.
     pub fn allow(&mut self, key: PublishedKey, sources: &[([u8; 4], u8)]) -> Result<()> {
         const LIST: u32 = 1;
         let mut published = self.map::<PublishedKey, PublishedValue>(names::PUBLISHED)?;
@@ -179,7 +182,7 @@ impl Fixture {
         Ok(())
     }
 
-    /// Tells the programs that a task here is attached to a subnet.
+    /// Records in the maps that a local task is attached to a subnet.
     pub fn has_tasks_in(&mut self, first: [u8; 4], prefix_len: u8) -> Result<()> {
         let map = self.ebpf.map_mut(names::ALLOWED).context("no allowed")?;
         let mut allowed: LpmTrie<_, AllowedClient, AllowedValue> = LpmTrie::try_from(map)?;
@@ -188,7 +191,7 @@ impl Fixture {
         Ok(allowed.insert(&entry, AllowedValue::default(), 0)?)
     }
 
-    /// Marks the endpoint behind an interface as one that has sent to a virtual address.
+    /// Marks the endpoint behind an interface as one that has sent to a VIP.
     pub fn uses_virtual_addresses(&mut self, ifindex: u32) -> Result<()> {
         let map = self
             .ebpf

@@ -20,7 +20,8 @@ pub struct Bench {
     pub program: Program,
 }
 
-/// Stands for hardware addresses that the kernel's neighbour lookup fills in after the program: not compared.
+/// Stands for MAC addresses that the kernel's neighbour lookup fills in after the program: not
+/// compared.
 const NO_HARDWARE_ADDRESSES: [u8; 12] = [0; 12];
 
 /// Local endpoints of node a besides the one that sends (test runs happen on interface 1).
@@ -31,7 +32,8 @@ const LOCAL: [(u32, [u8; 4], u32); 3] = [
 ];
 
 impl Bench {
-    /// Node a of the shared world, in a network namespace of the calling thread's own: programs look for sockets of the node.
+    /// Node a of the shared world, in a network namespace of the calling thread's own: programs
+    /// look for sockets of the node.
     pub fn new(program: Program) -> Self {
         Self::configured(program, world::config(world::NODE_A, 0))
     }
@@ -75,7 +77,8 @@ impl Bench {
         world::add_local(&mut self.fixture, attachment).expect("maps take the endpoint");
     }
 
-    /// Lets the node know an established flow by one of its directions: packets with this key become `expected` in the network `vni`.
+    /// Lets the node know an established flow by one of its directions: packets with this key
+    /// become `expected` in the network `vni`.
     pub fn know(&mut self, map: &str, key: FlowKey, vni: u32, expected: &Ip, node: Addr) {
         let becomes = expected.tuple();
         let half = Half {

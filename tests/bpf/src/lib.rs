@@ -1,9 +1,10 @@
 //! Tests of the eBPF programs: single packets through `BPF_PROG_TEST_RUN`, and real packets between
 //! network namespaces.
 //!
-//! [`packet`] builds and explains packets, [`fixture`] loads the programs and runs one packet, [`world`] fills
-//! the maps with a small cluster every table of tests shares (both are in `tests/packets`), [`netns`] builds real hosts,
-//! [`swarm_testkit::connection`] fills them with connections, [`raw`] sends frames the way no socket of a task would.
+//! [`packet`] builds and explains packets, [`fixture`] loads the programs and runs one packet,
+//! [`world`] fills the maps with a small cluster every table of tests shares (both are in
+//! `tests/packets`), [`netns`] builds real hosts, [`swarm_testkit::connection`] fills them with
+//! connections, [`raw`] sends frames the way no socket of a task would.
 
 pub mod cluster;
 pub mod cookie;

@@ -24,21 +24,22 @@ pub enum Always {
     SendBack = 3,
 }
 
-/// Has an interface do the same with whatever arrives, before the kernel does any work for it, until the program is dropped.
+/// Has an interface do the same with whatever arrives, before the kernel does any work for it,
+/// until the program is dropped.
 pub fn receive(netns: &Netns, interface: &str, action: Always) -> Result<Xdp> {
     let mut program = always(action)?;
     attach(netns, interface, &mut program)?;
     Ok(program)
 }
 
-/// Has a program look at whatever arrives at an interface.
+/// Attaches an XDP program to an interface.
 pub fn attach(netns: &Netns, interface: &str, program: &mut Xdp) -> Result<XdpLinkId> {
     let ifindex = netns.ifindex(interface)?;
     netns.run(|| Ok(program.attach_to_if_index(ifindex, XdpMode::Driver)?))
 }
 
-/// Sends `count` frames through an interface, the given ones in turn. Gives the time that each took, with all that its receivers do for it on this core.
-/// The receiver is woken for each frame.
+/// Sends `count` frames through an interface, the given ones in turn. Gives the time that each
+/// took, with all that its receivers do for it on this core. The receiver is woken for each frame.
 pub fn per_frame(
     netns: &Netns,
     interface: &str,
@@ -48,11 +49,13 @@ pub fn per_frame(
     per_message(netns, interface, raw::PLAIN, frames, count)
 }
 
-/// Frames that a driver takes from a busy card at once (`NAPI_POLL_WEIGHT`). `BPF_F_TEST_XDP_LIVE_FRAMES` makes batches of the same size.
+/// Frames that a driver takes from a busy NIC at once (`NAPI_POLL_WEIGHT`).
+/// `BPF_F_TEST_XDP_LIVE_FRAMES` makes batches of the same size.
 pub const BURST: u32 = 64;
 
-/// The same for one TCP packet that is repeated, when the receiver finds a [`BURST`] of frames each time it is woken. For that, the
-/// kernel cuts a longer packet into segments. The interface must not pass that on whole, and the receiver must not merge them again.
+/// The same for one TCP packet that is repeated, when the receiver finds a [`BURST`] of frames each
+/// time it is woken. For that, the kernel segments a longer packet (GSO). The interface must not
+/// pass that on whole, and the receiver must not apply GRO.
 pub fn per_frame_in_bursts(
     netns: &Netns,
     interface: &str,
@@ -90,7 +93,8 @@ fn per_message(
             if sent >= count {
                 break;
             }
-            // SAFETY: each of the messages names one piece of memory, which lives longer than the loop.
+            // SAFETY: each of the messages names one piece of memory, which lives longer than the
+            // loop.
             let code = unsafe {
                 libc::sendmmsg(
                     socket.as_raw_fd(),
@@ -153,7 +157,8 @@ pub fn always(action: Always) -> Result<Xdp> {
         rest: [0; 3],
     };
     let size = size_of::<Attributes>();
-    // SAFETY: the attributes are as long as said, and what they point to lives until the call has ended.
+    // SAFETY: the attributes are as long as said, and what they point to lives until the call has
+    // ended.
     let code = unsafe { libc::syscall(libc::SYS_bpf, LOAD, &raw const attributes, size) };
     if code < 0 {
         return Err(io::Error::last_os_error()).context("loading a program");

@@ -1,7 +1,7 @@
 //! Real hosts: network namespaces on one bridge, tasks behind veths, programs attached.
 //!
-//! Namespaces are named after the process and removed on drop. Commands go through `ip`; sockets are
-//! opened by threads that have entered the namespace.
+//! Namespaces are named after the process and removed on drop. Commands go through `ip`; sockets
+//! are opened by threads that have entered the namespace.
 
 use std::ops::Deref;
 use std::process::Command;

@@ -1,8 +1,9 @@
-//! Frames past the kernel's protocols: in pieces, or with a checksum that the network card is to finish.
+//! Raw frames: non-linear, or with a checksum that is offloaded to the NIC.
 //!
-//! The stack and drivers deliver a packet's headers in one piece, so ordinary traffic never shows what a program does
-//! otherwise. A packet socket with a virtio header (`PACKET_VNET_HDR`) says how many bytes come in the first piece; the rest
-//! of a frame longer than a page goes into pages of its own (`packet_alloc_skb`, net/packet/af_packet.c).
+//! The stack and drivers deliver a packet's headers in the linear part, so ordinary traffic never
+//! shows what a program does otherwise. A packet socket with a virtio header (`PACKET_VNET_HDR`)
+//! says how many bytes are linear; the rest of a frame longer than a page goes into pages of its
+//! own (`packet_alloc_skb`, net/packet/af_packet.c).
 
 use std::fs::File;
 use std::io::{Error, Write as _};
@@ -27,10 +28,10 @@ const NEEDS_CHECKSUM: u8 = 1;
 const SEGMENT_KIND_AT: usize = 1;
 const SEGMENT_SIZE_AT: usize = 4;
 const TCP_SEGMENTS: u8 = 1;
-/// A shorter frame is always in one piece.
+/// A shorter frame is always linear.
 const PAGE: usize = 4096;
 
-/// Sends an Ethernet frame out of an interface, its first `first_piece` bytes in one piece.
+/// Sends an Ethernet frame out of an interface, with `linear_len` bytes in the linear part.
 pub fn send_in_pieces(
     netns: &Netns,
     interface: &str,
@@ -52,7 +53,8 @@ pub fn send_frame(netns: &Netns, interface: &str, frame: &[u8]) -> Result<()> {
     send(netns, interface, PLAIN, frame)
 }
 
-/// Sends an Ethernet frame whose checksum the network card is to compute from `start` on, and to write `offset` bytes after that.
+/// Sends an Ethernet frame whose checksum the NIC is to compute from `start` on, and to write
+/// `offset` bytes after that.
 pub fn send_with_checksum_at(
     netns: &Netns,
     interface: &str,
@@ -62,7 +64,8 @@ pub fn send_with_checksum_at(
     send(netns, interface, unfinished(start, offset), frame)
 }
 
-/// The header of a TCP packet without IP options that the kernel is to cut into segments with `size` bytes of data.
+/// The header of a TCP packet without IP options that the kernel is to segment (GSO) into `size`
+/// bytes of data.
 pub(crate) fn to_be_cut(size: u16) -> VirtioHeader {
     let mut header = unfinished(14 + 20, 16);
     header[SEGMENT_KIND_AT] = TCP_SEGMENTS;

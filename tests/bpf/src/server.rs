@@ -1,4 +1,4 @@
-//! A server inside a namespace that answers with its name and the client's address.
+//! A server inside a namespace that replies with its name and the client's address.
 
 use std::io::{Read as _, Write as _};
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream, UdpSocket};
@@ -8,7 +8,7 @@ use anyhow::Result;
 use crate::netns::Netns;
 use swarm_testkit::connection::DEADLINE;
 
-/// Answers every TCP connection and every datagram with one line "name client-address"; whatever
+/// Replies to every TCP connection and every datagram with one line "name client-address"; whatever
 /// else a connection sends is read and forgotten. Ends with the process.
 pub fn serve(netns: &Netns, port: u16, name: &'static str) -> Result<()> {
     serve_at(netns, (Ipv4Addr::UNSPECIFIED, port).into(), name)

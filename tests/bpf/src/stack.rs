@@ -1,5 +1,7 @@
-//! How much stack the programs need, as kernels before 6.8 count: the frame of every function takes a multiple of 32 bytes, and those of a chain
-//! of calls at most 512 together (`check_max_stack_depth`, kernel/bpf/verifier.c). A newer kernel counts in steps of 16 and accepts more.
+//! How much stack the programs need, as kernels before 6.8 count: the frame of every function takes
+//! a multiple of 32 bytes, and those of a chain of calls at most 512 together
+//! (`check_max_stack_depth`, kernel/bpf/verifier.c). A newer kernel counts in steps of 16 and
+//! accepts more.
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 

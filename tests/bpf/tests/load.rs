@@ -165,8 +165,8 @@ fn the_licence_lets_programs_use_every_helper() {
     );
 }
 
-/// Verifiers differ from kernel to kernel, and each start of an agent waits for one. With the configuration of a node, because code that
-/// a configuration rules out is not checked.
+/// Verifiers differ from kernel to kernel, and each start of an agent waits for one. With the
+/// configuration of a node, because code that a configuration rules out is not checked.
 #[test]
 fn no_program_takes_more_than_two_fifths_of_the_verifiers_limit() {
     let config = verifier::full_config().unwrap();

@@ -1,7 +1,8 @@
-//! The cluster of [`crate::world`] in this process: two nodes, their tasks, the underlay between them.
+//! The cluster of [`crate::world`] in this process: two nodes, their tasks, the underlay between
+//! them.
 //!
-//! A second network has the same addresses as the first one, on the other node each, so that a packet in the wrong network arrives
-//! somewhere and is seen.
+//! A second network has the same addresses as the first one, on the other node each, so that a
+//! packet in the wrong network arrives somewhere and is seen.
 
 use anyhow::Result;
 use swarm_common::config::Config;
@@ -24,7 +25,7 @@ const DESTINATION: usize = 30;
 /// `swhost1`, behind which are the node's own processes.
 const OWN: u32 = 44;
 
-/// Whoever sends and receives packets.
+/// A sender and receiver of packets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Party {
     /// By its index in [`TASKS`].
@@ -33,7 +34,7 @@ pub enum Party {
     Own(usize),
     /// The stack of a node: what the programs leave to the kernel.
     Stack(usize),
-    /// Somebody on the underlay who is no node.
+    /// A host on the underlay that is not a node.
     Outside([u8; 4]),
 }
 
@@ -84,7 +85,7 @@ pub enum Fate {
 pub struct Cluster {
     pub nodes: [Node; 2],
     pub handled: u64,
-    /// What has happened on the first node, if somebody wants to know.
+    /// What has happened on the first node, if it is being recorded.
     pub events: Option<Vec<Event>>,
 }
 
@@ -98,8 +99,8 @@ pub enum Event {
 }
 
 impl Party {
-    /// The interface a packet of this party enters its node by, the party's address there, and the node; `None` for who has no such
-    /// interface.
+    /// The interface a packet of this party enters its node by, the party's address there, and the
+    /// node; `None` for who has no such interface.
     pub fn attachment(self, dst: [u8; 4]) -> Option<(usize, [u8; 4], u32)> {
         match self {
             Self::Task(task) => {
@@ -136,7 +137,8 @@ impl Cluster {
     /// Sends an IP packet and follows it to its end.
     ///
     /// # Panics
-    /// If a program breaks a rule that holds for every packet: it moves one counter, and its result says what it has done.
+    /// If a program breaks a rule that holds for every packet: it moves one counter, and its result
+    /// says what it has done.
     pub fn send(&mut self, from: Party, packet: &[u8]) -> Fate {
         let dst = *packet[16..].first_chunk().expect("an IPv4 header");
         if let Some((node, addr, ifindex)) = from.attachment(dst) {

@@ -1,13 +1,15 @@
 //! Random conversations through a cluster, and the rules they follow:
 //!
-//! - an answer reaches who has asked, and comes from the address that was asked;
-//! - a conversation stays with who has answered first, also when its service gets other backends;
-//! - a stranger cannot end a confirmed conversation;
-//! - whoever answers can tell its conversations apart: no two of them look the same there;
+//! - a reply reaches the client, and comes from the address to which the client has sent;
+//! - a conversation stays with the server that has replied first, also when its service gets other
+//!   backends;
+//! - an off-path sender cannot end a confirmed conversation;
+//! - a server can tell its conversations apart: no two of them have the same 5-tuple there;
 //! - an ICMP error reaches who has sent the packet that it quotes, and quotes it as it was sent;
 //! - checksums stay right.
 //!
-//! A conversation that was not confirmed may end after a second of silence: a port is then given to another one.
+//! A conversation that was not confirmed may end after an idle second: a port is then given to
+//! another one.
 
 use fastrand::Rng;
 use swarm_common::config::Config;
@@ -22,22 +24,23 @@ use crate::world::{self, CLIENT, NODE_A, NODE_B, PUBLISHED, TARGET};
 const SECOND: u64 = 1_000_000_000;
 /// Conversations at once.
 const MOST: usize = 40;
-/// Somebody else outside.
+/// Another client outside.
 const OTHER_CLIENT: [u8; 4] = [192, 0, 2, 4];
-/// First source port. There are few, so that conversations get in each other's way.
+/// First source port. There are few, so that conversations collide.
 const PORT: u16 = 40_000;
 const PORTS: u16 = 12;
-/// First source port of conversations without a translation. A direct one and a translated one of the same task to the same end, from
-/// the same port, cannot be told apart ("Source-port collisions" in docs/limits.md).
+/// First source port of conversations without a translation. A direct one and a translated one of
+/// the same task to the same end, from the same port, cannot be told apart ("Source-port
+/// collisions" in docs/limits.md).
 const DIRECT_PORT: u16 = 50_000;
 
-/// One five-tuple's packets and their answers.
+/// One 5-tuple's packets and their replies.
 #[derive(Clone, Debug)]
 struct Talk {
     asker: Party,
-    /// As the asker sends.
+    /// As the client sends.
     asked: Ends,
-    /// Who answers, and how the asker's packets look there.
+    /// The server, and the 5-tuple of the client's packets there.
     reached: Option<(Party, Ends)>,
     phase: Phase,
     /// When something was said last.
@@ -49,9 +52,9 @@ struct Talk {
 enum Phase {
     Asked,
     Answered,
-    /// The asker has spoken after the first answer.
+    /// The client has sent a packet after the first reply.
     Confirmed,
-    /// One side has sent FIN: the asker or the other one.
+    /// One side has sent FIN: the client or the server.
     Closing {
         by_asker: bool,
     },
@@ -69,7 +72,8 @@ pub struct Talks {
 }
 
 impl Talks {
-    /// A seed determines every packet. Each fourth cluster has few ports for connections to the outside.
+    /// A seed determines every packet. Each fourth cluster has few ports for connections to the
+    /// outside.
     pub fn new(seed: u64) -> Self {
         const FIRST_PORT: u16 = 61_000;
         let has_few_ports = seed % 4 == 3;
@@ -88,8 +92,8 @@ impl Talks {
         }
     }
 
-    /// Everything that happens on the first node in so many steps, at one moment: the ports for connections to the outside must
-    /// suffice, because random numbers would decide.
+    /// Everything that happens on the first node in so many steps, at one moment: the ports for
+    /// connections to the outside must suffice, because random numbers would decide.
     pub fn record(seed: u64, steps: u32) -> (Vec<Event>, Node) {
         let mut talks = Self::new(seed);
         assert!(!talks.has_few_ports, "seed {seed}");
@@ -137,7 +141,7 @@ impl Talks {
         let now_ns = self.now_ns;
         self.open.retain(|talk| talk.is_sure(now_ns));
         if self.open.len() == MOST {
-            // Its ends are gone without a word.
+            // Its peers disappear without closing it.
             let _abandoned = self.open.swap_remove(self.random.usize(..MOST));
         }
     }
@@ -176,7 +180,7 @@ impl Talks {
         self.ask(self.open.len() - 1, SYN);
     }
 
-    /// Somebody, and what they may ask.
+    /// A random client, and a 5-tuple that it may send.
     fn question(&mut self) -> (Party, Ends) {
         const PUBLISHED_AT_A: ([u8; 4], u16) = (NODE_A, PUBLISHED);
         const PUBLISHED_AT_B: ([u8; 4], u16) = (NODE_B, PUBLISHED);
@@ -250,7 +254,7 @@ impl Talks {
         (asker, asked)
     }
 
-    /// Whoever has its turn speaks.
+    /// The side whose turn it is sends a packet.
     fn go_on(&mut self) {
         let index = self.random.usize(..self.open.len());
         let Talk { asked, phase, .. } = self.open[index];
@@ -302,7 +306,7 @@ impl Talks {
         let _either = self.cluster.send(from, &packet(ends, ACK, true).bytes());
     }
 
-    /// The asker sends, and the packet arrives where its conversation is.
+    /// The client sends, and the packet arrives where its conversation is.
     fn ask(&mut self, index: usize, flags: u8) {
         let talk = self.open[index].clone();
         let sent = packet(talk.asked, flags, true).bytes();
@@ -339,7 +343,7 @@ impl Talks {
         }
     }
 
-    /// Whoever was asked answers, and the answer arrives as one.
+    /// The server replies, and the client receives that as a reply.
     fn answer(&mut self, index: usize, flags: u8) {
         let talk = self.open[index].clone();
         let Some((answerer, seen)) = talk.reached else {
@@ -364,7 +368,7 @@ impl Talks {
         }
     }
 
-    /// Whoever was asked reports that its port is closed.
+    /// The server reports that its port is closed.
     fn refuse(&mut self) {
         let index = self.random.usize(..self.open.len());
         let talk = &self.open[index];
@@ -386,7 +390,8 @@ impl Talks {
         assert_eq!(arrived, expected, "{talk:?}");
     }
 
-    /// A stranger sends a reset or a FIN in the name of an end outside. The stranger knows everything but the sequence numbers.
+    /// An off-path sender spoofs a RST or a FIN of a peer outside. It knows everything but the
+    /// sequence numbers.
     fn forge_end(&mut self) {
         let talk = &self.open[self.random.usize(..self.open.len())];
         let is_confirmed = !matches!(talk.phase, Phase::Asked | Phase::Answered);
@@ -409,7 +414,7 @@ impl Talks {
         let _either = self.cluster.send(Party::Outside(ends.src), &forged.bytes());
     }
 
-    /// The asker sends a datagram in two fragments, and both arrive where its conversation is.
+    /// The client sends a datagram in two fragments, and both arrive where its conversation is.
     fn ask_in_fragments(&mut self) {
         const MORE: u16 = 0x2000;
         let index = self.random.usize(..self.open.len());
@@ -450,14 +455,15 @@ impl Talks {
 }
 
 impl Talk {
-    /// Whether nothing may have taken its place: it was confirmed, or has spoken just now. An echo is never confirmed.
+    /// Whether it cannot have been evicted: it was confirmed, or has sent a packet just now. An
+    /// echo is never confirmed.
     fn is_sure(&self, now_ns: u64) -> bool {
         let is_confirmed = !matches!(self.phase, Phase::Asked | Phase::Answered);
         (is_confirmed && self.asked.proto != 1) || now_ns - self.last_ns < SECOND
     }
 }
 
-/// A packet with these ends; echo requests are questions.
+/// A packet with this 5-tuple. For ICMP, `is_request` selects an echo request or reply.
 fn packet(ends: Ends, flags: u8, is_question: bool) -> Ip {
     let body = match ends.proto {
         1 => Body::Icmp(if is_question { 8 } else { 0 }, ends.sport),

@@ -1,4 +1,5 @@
-//! Packets that belong to no conversation: forged, cut off, damaged. None reaches another network, or a node's own processes.
+//! Packets that belong to no conversation: spoofed, truncated, damaged. None reaches another
+//! network, or a node's own processes.
 
 use fastrand::Rng;
 use swarm_common::maps::INGRESS_VNI;
@@ -8,7 +9,7 @@ use crate::packet::{Body, Ip, ip};
 use crate::received::Ends;
 use crate::world::{self, CLIENT, NODE_A, NODE_B, PUBLISHED, TARGET};
 
-/// Somebody outside who takes part in nothing else.
+/// A host outside that takes part in nothing else.
 const STRANGER: [u8; 4] = [192, 0, 2, 5];
 /// The UDP port on which nodes accept VXLAN.
 const DATA_PATH_PORT: u16 = 4789;
@@ -32,9 +33,10 @@ const ADDRESSES: [[u8; 4]; 16] = [
 ];
 /// Conversations use none of these as the source port.
 const PORTS: [u16; 6] = [0, 7, TARGET, PUBLISHED, DATA_PATH_PORT, 60_000];
-/// A port of the range for connections to the outside. Only a stranger uses it: what others send might be an answer.
+/// A port of the range for connections to the outside. Only an off-path sender uses it: what others
+/// send might be a reply.
 const MASQUERADED: u16 = 61_003;
-/// The source port of a node's own processes, to which nothing here is sent: it would be an answer.
+/// The source port of a node's own processes, to which nothing here is sent: it would be a reply.
 const OWN_PORT: u16 = 1;
 
 /// Sends one, and checks where it arrives.
@@ -93,7 +95,7 @@ fn stray(from: Party, random: &mut Rng) -> Ip {
     }
 }
 
-/// Changes the header before the addresses, or cuts the packet off behind them.
+/// Changes the header before the addresses, or truncates the packet behind them.
 fn damage(bytes: &mut Vec<u8>, random: &mut Rng) {
     const ADDRESSES_AT: usize = 12;
     const HEADER: usize = 20;
@@ -112,7 +114,7 @@ fn may_reach(from: Party, to: Party, ends: Option<Ends>) -> bool {
         ends.is_some_and(|ends| ends.proto == 17 && ends.dport == DATA_PATH_PORT);
     match (from, to) {
         (Party::Task(from), Party::Task(to)) if share_a_network(from, to) => true,
-        // Through a published port, which is open to everybody who can reach a node.
+        // Through a published port, which is open to every host that can reach a node.
         (Party::Task(_), Party::Task(to)) => {
             is_from_a_node && is_published && is_in(to, INGRESS_VNI)
         }
@@ -128,7 +130,7 @@ fn may_reach(from: Party, to: Party, ends: Option<Ends>) -> bool {
             TASKS[from].node == to && !is_for_the_data_path
         }
         (Party::Own(from), Party::Own(to)) if from == to => true,
-        // Later fragments are worth nothing without the first one.
+        // Later fragments are useless without the first one.
         (_, Party::Own(_)) => ends.is_some_and(|ends| ends.sport == 0 && ends.dport == 0),
         (Party::Outside(_), Party::Stack(_) | Party::Outside(_)) => true,
         (Party::Own(_), Party::Outside(_) | Party::Stack(_)) => false,

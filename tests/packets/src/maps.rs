@@ -6,9 +6,9 @@ use swarm_common::maps::names;
 use swarm_ebpf::maps;
 use swarm_fake_kernel::btf_maps::AnyMap;
 
-/// Whoever holds the maps that the agent writes.
+/// The maps that the agent writes.
 pub trait Maps {
-    /// Writes one entry, as the agent does: what programs remember of the tables is void afterwards.
+    /// Writes one entry, as the agent does: the programs' caches are invalid afterwards.
     fn put<K: Pod, V: Pod>(&mut self, name: &str, key: K, value: V) -> Result<()>;
 }
 

@@ -19,7 +19,8 @@ pub struct Node {
     config: Config,
 }
 
-/// What the programs of a node have counted: packets per verdict of each program, and per reason of a drop.
+/// What the programs of a node have counted: packets per verdict of each program, and per reason of
+/// a drop.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Counted {
     pub verdicts: Vec<u64>,
@@ -80,11 +81,11 @@ impl Node {
     pub fn flows(&mut self, map: &str) -> Vec<Half> {
         let entries = self.enter(|| match map {
             names::VIP_FLOWS => maps::VIP_FLOWS.entries(),
-            names::VIP_OPENING => maps::VIP_OPENING.entries(),
+            names::VIP_OPENING => maps::VIP_UNCONFIRMED.entries(),
             names::PORT_FLOWS => maps::PORT_FLOWS.entries(),
-            names::PORT_OPENING => maps::PORT_OPENING.entries(),
+            names::PORT_OPENING => maps::PORT_UNCONFIRMED.entries(),
             names::NAT_FLOWS => maps::NAT_FLOWS.entries(),
-            names::NAT_OPENING => maps::NAT_OPENING.entries(),
+            names::NAT_OPENING => maps::NAT_UNCONFIRMED.entries(),
             other => panic!("{other} holds no flows"),
         });
         let halves = entries.into_iter().map(|(key, value)| Half { key, value });
@@ -96,7 +97,7 @@ impl Node {
         self.enter(|| Counted {
             verdicts: packets(maps::COUNTERS.elements(), |counter| counter.packets),
             drops: packets(maps::DROPS.elements(), |count| count.packets),
-            opening: packets(maps::TURNOVER.elements(), |one| one.added - one.removed),
+            opening: packets(maps::LRU_COUNTERS.elements(), |one| one.added - one.removed),
         })
     }
 }

@@ -28,7 +28,7 @@ pub struct Ip {
     pub src: [u8; 4],
     /// Destination.
     pub dst: [u8; 4],
-    /// Content.
+    /// Payload.
     pub body: Body,
     /// Time to live.
     pub ttl: u8,
@@ -73,7 +73,7 @@ impl Ip {
         Self { dst, ..self }
     }
 
-    /// The same packet with another content.
+    /// The same packet with another payload.
     pub fn with(self, body: Body) -> Self {
         Self { body, ..self }
     }
@@ -161,7 +161,8 @@ impl Ip {
         [self.src, self.dst, [0, self.tuple().proto, high, low]].concat()
     }
 
-    /// A TCP packet as a host gives it to a card that finishes checksums: only the pseudo-header is summed.
+    /// A TCP packet as a host gives it to a NIC that finishes checksums: only the pseudo-header is
+    /// summed.
     pub fn unfinished(&self) -> Vec<u8> {
         const SUM_AT: usize = 14 + 20 + 16;
         let length = u16::try_from(self.transport().len()).expect("test packets are small");
@@ -181,7 +182,7 @@ impl Ip {
         self.sent()
     }
 
-    /// Wrapped for another node, as the program leaves it to the neighbour lookup.
+    /// Encapsulated for another node, as the program leaves it to the neighbour lookup.
     pub fn wrapped(&self, vni: u32, from: [u8; 4], to: [u8; 4], inner_dst: [u8; 4]) -> Vec<u8> {
         let inner = ethernet(mac::of(inner_dst), mac::of(self.src), 0x0800, &self.bytes());
         let sport = u16::from_be(outer_sport_be(self.tuple().hash()));
@@ -193,7 +194,8 @@ impl Ip {
         [&vxlan_header(vni)[..], &self.sent()].concat()
     }
 
-    /// As it arrives from another node at the loopback interface, where test runs take place and whose hardware address is zero.
+    /// As it arrives from another node at the loopback interface, where test runs take place and
+    /// whose MAC address is zero.
     pub fn tunnelled(&self, vni: u32, inner_dst: [u8; 4]) -> Vec<u8> {
         let mut packet = self.wrapped(vni, world::NODE_B, world::NODE_A, inner_dst);
         packet[0..12].copy_from_slice(&[0, 0, 0, 0, 0, 0, 2, 0, 0, 0, 0, 2]);
@@ -206,8 +208,8 @@ pub fn unreachable(src: [u8; 4], dst: [u8; 4], about: &[u8]) -> Vec<u8> {
     error(src, dst, about, (3, 0))
 }
 
-/// The frame that a program sends back for a packet that is too long: "fragmentation needed" and the length that fits, from whoever
-/// the packet is for.
+/// The frame that a program sends back for a packet that is too long: "fragmentation needed" and
+/// the length that fits, from the packet's destination.
 pub fn too_long(packet: &Ip, fits: u16) -> Vec<u8> {
     let message = error(packet.dst, packet.src, &packet.bytes(), (4, fits));
     ethernet(mac::of(packet.src), mac::of(packet.dst), 0x0800, &message)
@@ -244,7 +246,7 @@ fn vxlan_header(vni: u32) -> [u8; 8] {
     [8, 0, 0, 0, a, b, c, 0]
 }
 
-/// A VXLAN packet without hardware addresses.
+/// A VXLAN packet without MAC addresses.
 pub fn vxlan(from: [u8; 4], to: [u8; 4], ports: (u16, u16), vni: u32, inner: &[u8]) -> Vec<u8> {
     let outer = Ip {
         payload: 8 + inner.len(),

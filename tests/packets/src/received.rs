@@ -16,7 +16,7 @@ const QUOTED: usize = 8;
 const FRAGMENT: u16 = 0x3fff;
 const OFFSET: u16 = 0x1fff;
 
-/// The ends and the kind of an IPv4 packet. Time to live and payload are not compared.
+/// The 5-tuple of an IPv4 packet. Time to live and payload are not compared.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Ends {
     pub proto: u8,
@@ -41,7 +41,7 @@ impl fmt::Debug for Ends {
 }
 
 impl Ends {
-    /// Those of an answer.
+    /// Those of a reply.
     pub fn reversed(self) -> Self {
         Self {
             src: self.dst,

@@ -1,4 +1,5 @@
-//! A small cluster every test shares: two nodes, an overlay network, the ingress network, one service.
+//! A small cluster every test shares: two nodes, an overlay network, the ingress network, one
+//! service.
 //!
 //! ```text
 //! node a 192.0.2.1                          node b 192.0.2.2       client 192.0.2.3
@@ -27,7 +28,7 @@ pub const VNI: u32 = 4097;
 pub const NODE_A: [u8; 4] = [192, 0, 2, 1];
 /// Underlay address of node b.
 pub const NODE_B: [u8; 4] = [192, 0, 2, 2];
-/// Somebody outside.
+/// A client outside.
 pub const CLIENT: [u8; 4] = [192, 0, 2, 3];
 /// A task on node a.
 pub const ONE: [u8; 4] = [10, 0, 1, 3];
@@ -37,11 +38,11 @@ pub const TWO: [u8; 4] = [10, 0, 1, 4];
 pub const FAR: [u8; 4] = [10, 0, 1, 5];
 /// The overlay's gateway.
 pub const GATEWAY: [u8; 4] = [10, 0, 1, 1];
-/// Virtual address of service 7.
+/// VIP of service 7.
 pub const VIP: [u8; 4] = [10, 0, 1, 100];
-/// Virtual address of a service without a backend.
+/// VIP of a service without a backend.
 pub const VIP_EMPTY: [u8; 4] = [10, 0, 1, 101];
-/// Virtual address of a service whose only backend is [`ONE`].
+/// VIP of a service whose only backend is [`ONE`].
 pub const VIP_SELF: [u8; 4] = [10, 0, 1, 102];
 /// [`TWO`] on the ingress network.
 pub const TWO_INGRESS: [u8; 4] = [10, 0, 0, 4];
@@ -53,7 +54,7 @@ pub const HOST_A: [u8; 4] = [10, 0, 0, 2];
 pub const HOST_B: [u8; 4] = [10, 0, 0, 3];
 /// Gateway of the ingress network, from which a node sees its own tasks.
 pub const INGRESS_GATEWAY: [u8; 4] = [10, 0, 0, 1];
-/// Interface of a node towards the others, where the kernel's routing table is not asked.
+/// Interface of a node towards the others, where the kernel's routing table is not consulted.
 pub const UNDERLAY: u32 = 2;
 /// Published port.
 pub const PUBLISHED: u16 = 8080;
@@ -196,7 +197,7 @@ pub fn add_local(maps: &mut impl Maps, attachment: Attachment) -> Result<()> {
     maps.put(names::INTERFACES, InterfaceKey { ifindex }, value)
 }
 
-/// A virtual address whose backends take turns in the table.
+/// A VIP whose backends take turns in the table.
 pub fn service(maps: &mut impl Maps, vip: [u8; 4], service: u32, backends: &[u32]) -> Result<()> {
     let key = ServiceKey {
         vni: VNI,

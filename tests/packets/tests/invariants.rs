@@ -1,6 +1,7 @@
 //! A million packets against the rules of [`swarm_tests_packets::conversations`].
 //!
-//! A broken rule names the seed of its cluster. `SWARM_PACKETS_SEED=17 cargo test -p swarm-tests-packets` sends the same packets again.
+//! A broken rule names the seed of its cluster. `SWARM_PACKETS_SEED=17 cargo test -p
+//! swarm-tests-packets` sends the same packets again.
 
 #![expect(
     clippy::print_stdout,
@@ -69,7 +70,7 @@ fn a_million_packets_follow_the_rules() {
 
 const SECOND_NS: u64 = 1_000_000_000;
 
-/// How many of these packets to a service without backends are answered.
+/// How many of these packets to a service without backends get a reject.
 fn refused(cluster: &mut Cluster, from: impl Fn(u16) -> (Party, [u8; 4]), packets: u16) -> u16 {
     let mut answers = 0;
     for number in 0..packets {
@@ -85,7 +86,7 @@ fn refused(cluster: &mut Cluster, from: impl Fn(u16) -> (Party, [u8; 4]), packet
     answers
 }
 
-/// Whoever forges the address of a victim would otherwise have nodes flood it.
+/// An attacker who spoofs the address of a victim could otherwise make nodes flood it.
 #[test]
 fn so_many_refusals_are_sent_in_a_second() {
     let mut cluster = Cluster::new(|config| config);
@@ -113,7 +114,8 @@ fn so_many_refusals_are_sent_in_a_second() {
     }
 }
 
-/// The node that only forwards needs no memory of a flow: its packets lead to the same backend without.
+/// The node that only forwards needs no memory of a flow: its packets lead to the same backend
+/// without.
 #[test]
 fn a_flood_of_new_flows_does_not_displace_those_that_began_before() {
     const REMEMBERED: usize = 10_000;
@@ -137,7 +139,8 @@ fn a_flood_of_new_flows_does_not_displace_those_that_began_before() {
     assert_eq!(flows, 2 * REMEMBERED, "two entries each");
 }
 
-/// The client's side of a connection to a published port, played from outside. Sequence numbers are those of [`ip`].
+/// The client's side of a connection to a published port, played from outside. Sequence numbers are
+/// those of [`ip`].
 struct Outsider {
     cluster: Cluster,
 }
@@ -206,7 +209,7 @@ fn only_who_has_seen_the_answer_establishes_a_connection() {
     }
 }
 
-/// With direct answers, the node that forwards never sees one.
+/// With direct replies, the node that forwards never sees one.
 #[test]
 fn an_idle_connection_with_direct_answers_keeps_its_backend() {
     let mut outsider = Outsider::new(DIRECT);
@@ -216,7 +219,7 @@ fn an_idle_connection_with_direct_answers_keeps_its_backend() {
     // Another task takes its place in the table.
     outsider.cluster.set_backends(9, &[3]);
     assert!(outsider.asks(ACK));
-    // Forged, or the client would not go on.
+    // Spoofed, or the client would not continue.
     outsider.sends(RST, 77);
     outsider.sends(SYN, 77);
     assert!(outsider.asks(ACK));
@@ -229,16 +232,16 @@ fn a_forged_syn_does_not_move_a_connection_to_another_task() {
     outsider.is_answered(SYN | ACK, 1);
     assert!(outsider.asks(ACK) && outsider.asks(FIN | ACK));
     outsider.cluster.set_backends(9, &[3]);
-    // The client waits for the rest of the answer.
+    // The client waits for the rest of the reply.
     outsider.asks(SYN);
     assert!(outsider.asks(ACK));
-    // If its task is about to stop, it is more likely that the client has begun anew.
+    // If its task is draining, it is more likely that the client has opened a new connection.
     assert!(outsider.asks(FIN | ACK));
     retire(&mut outsider.cluster, INGRESS_VNI, world::FAR_INGRESS);
     assert!(!outsider.asks(SYN), "it was sent to a task that stops");
 }
 
-/// Tells the first node that a task of the second one is about to stop.
+/// Marks a task of the second node as draining, on the first node.
 fn retire(cluster: &mut Cluster, vni: u32, addr: [u8; 4]) {
     let value = EndpointValue {
         node: Addr::v4(world::NODE_B),
@@ -263,9 +266,10 @@ fn arrival(cluster: &mut Cluster, from: Party, packet: Ip) -> Option<(Party, End
     }
 }
 
-/// The task that is about to stop, and the one that takes its place.
+/// The task that is draining, and the one that takes its place.
 const OLD_AND_NEW: (Party, Party) = (Party::Task(2), Party::Task(1));
-/// Clients with their address, and the address and port that they ask: a virtual address, a published port, and that port on a task's own node.
+/// Clients with their address, and the address and port to which they connect: a VIP, a published
+/// port, and that port on a task's own node.
 const WAYS: [(Party, [u8; 4], [u8; 4], u16); 3] = [
     (Party::Task(0), world::ONE, world::VIP, world::TARGET),
     (Party::Outside(CLIENT), CLIENT, NODE_A, PUBLISHED),
@@ -280,7 +284,8 @@ fn give_way(cluster: &mut Cluster) {
     retire(cluster, INGRESS_VNI, world::FAR_INGRESS);
 }
 
-/// Who gets a SYN after the task of its flow was retired. The flow has seen one segment of the client, and perhaps an answer.
+/// Who gets a SYN after the task of its flow has begun to drain. The flow has seen one segment of
+/// the client, and perhaps a reply.
 fn gets_syn(way: usize, first: u8, answer: Option<u8>, seq: u32) -> Option<Party> {
     let (client, src, dst, dport) = WAYS[way];
     let cluster = &mut Cluster::new(|config| config);
@@ -332,7 +337,8 @@ fn the_answer_of_a_task_that_a_syn_has_left_is_not_translated() {
     }
 }
 
-/// The last ACK of a connection may come when its flow is gone. It then opens a flow that no FIN ever closes.
+/// The last ACK of a connection may come when its flow is gone. It then opens a flow that no FIN
+/// ever closes.
 #[test]
 fn a_flow_that_a_stray_segment_has_left_leads_no_new_connection_to_a_task_that_is_about_to_stop() {
     // A task's own node refuses a stray segment.

@@ -48,7 +48,8 @@ macro_rules! array {
 
         impl<T: 'static, const MAX_ENTRIES: usize, const FLAGS: usize> $name<T, MAX_ENTRIES, FLAGS> {
             pub fn get(&self, index: u32) -> Option<&T> {
-                // SAFETY: the element stays where it is. All zeros are valid: the kernel begins with them too.
+                // SAFETY: the element stays where it is. All zeros are valid: the kernel begins
+                // with them too.
                 self.get_ptr(index).map(|element| unsafe { &*element })
             }
 
@@ -76,7 +77,8 @@ macro_rules! array {
         {
             pub fn set(&self, index: u32, value: impl Borrow<T>, _flags: u64) -> Result<(), i32> {
                 let element = self.get_ptr_mut(index).ok_or(E2BIG)?;
-                // SAFETY: inside the array. Nobody else uses it: programs do not run at the same time.
+                // SAFETY: inside the array. Nothing else uses it: programs do not run at the same
+                // time.
                 unsafe { *element = *value.borrow() };
                 Ok(())
             }

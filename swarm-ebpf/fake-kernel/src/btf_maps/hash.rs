@@ -86,8 +86,8 @@ impl<K: Ord + Copy, V: 'static> Table<K, V> {
         Ok(())
     }
 
-    /// Removes the entries that were not used for longest, several at once as the kernel does (`LOCAL_FREE_TARGET`,
-    /// kernel/bpf/bpf_lru_list.c).
+    /// Removes the entries that were not used for longest, several at once as the kernel does
+    /// (`LOCAL_FREE_TARGET`, kernel/bpf/bpf_lru_list.c).
     fn evict(&mut self) {
         let count = (self.entries.len() / 2).clamp(1, 128);
         let uses = self.entries.iter().map(|(key, entry)| (entry.used, *key));
@@ -154,7 +154,8 @@ macro_rules! hash_map {
                 self.with(|table| table.find(key.borrow()))
             }
 
-            /// Writes an entry if the flags allow it; fails when the map is full and does not evict.
+            /// Writes an entry if the flags allow it; fails when the map is full and does not
+            /// evict.
             pub fn insert(
                 &self,
                 key: impl Borrow<K>,

@@ -1,4 +1,4 @@
-//! Maps whose look-up finds the entry with the longest prefix of a key.
+//! Maps whose lookup finds the entry with the longest prefix of a key.
 
 use std::any::Any;
 use std::borrow::Borrow;

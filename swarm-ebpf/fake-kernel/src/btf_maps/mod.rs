@@ -33,7 +33,8 @@ pub trait AnyMap {
     fn put(&self, key: &dyn Any, value: &dyn Any) -> Result<(), i32>;
 }
 
-/// The only field of a map that takes room: two statics have different addresses only if they have a size.
+/// The only field of a map that takes room: two statics have different addresses only if they have
+/// a size.
 #[derive(Debug)]
 struct Place(#[expect(dead_code, reason = "its address is what counts")] u8);
 

@@ -1,5 +1,6 @@
-//! A client process for the tests of the cgroup programs: sends one request over TCP and one over unconnected UDP to the given
-//! address, and prints each answer with the address that the kernel names as its sender. With the argument `datagrams` it only sends, in every way.
+//! A client process for the tests of the cgroup programs: sends one request over TCP and one over
+//! unconnected UDP to the given address, and prints each reply with the address that the kernel
+//! names as its sender. With the argument `datagrams` it only sends, in every way.
 
 #![expect(clippy::print_stdout, reason = "the test that started it reads it")]
 

@@ -1,6 +1,6 @@
 //! Marks keys and values as plain data, which aya may copy from and to the kernel.
 
-use super::{
+use crate::maps::{
     BackendKey, BackendValue, Counter, DropCount, EndpointKey, EndpointValue, Event, FlowKey,
     FlowValue, HostFlowKey, HostFlowValue, InterfaceKey, InterfaceValue, LocalAddressKey,
     LocalAddressValue, MaglevKey, MaglevTable, Meta, NicKey, NicValue, PeerKey, PeerValue,

@@ -1,0 +1,248 @@
+use super::tcp_state::{after_forward, after_reply, confirms, initial, is_closed, is_reopened};
+use super::tcp_window::{self, is_syn_unaccepted, is_valid_first_reply};
+use super::timeout::{Expiry, is_port_reusable, is_stale};
+use crate::hdr::{ipproto, tcp};
+use crate::maps::{
+    FLOW_ANSWERED, FLOW_FIN_FORWARD, FLOW_FIN_REPLY, FLOW_RST, FLOW_UNSEEN, FlowValue,
+};
+
+#[test]
+fn only_a_bare_syn_reopens_a_closing_flow() {
+    for (state, flags, of_task, of_outside) in [
+        (0, tcp::SYN, false, false),
+        (FLOW_FIN_FORWARD, tcp::SYN, true, false),
+        (FLOW_FIN_REPLY, tcp::SYN, true, false),
+        (FLOW_FIN_FORWARD | FLOW_FIN_REPLY, tcp::SYN, true, true),
+        (FLOW_FIN_FORWARD | FLOW_UNSEEN, tcp::SYN, true, false),
+        (FLOW_RST, tcp::SYN, true, true),
+        (FLOW_RST, tcp::SYN | tcp::ACK, false, false),
+        (FLOW_FIN_FORWARD | FLOW_FIN_REPLY, tcp::ACK, false, false),
+    ] {
+        let found = [false, true].map(|is_outside| is_reopened(state, flags, is_outside));
+        assert_eq!(found, [of_task, of_outside], "{state} {flags}");
+    }
+}
+
+#[test]
+fn a_syn_is_accepted_only_by_a_reply_that_acknowledges_it() {
+    const OTHER: u32 = 1 << 24;
+    let flow = |state, acked| FlowValue {
+        acked,
+        state,
+        ..FlowValue::default()
+    };
+    for (forward, reply, seq, expected) in [
+        (0, flow(0, 7), 7, true),
+        (0, flow(FLOW_ANSWERED, 8), 7, false),
+        (0, flow(FLOW_ANSWERED, 0), u32::MAX, false),
+        (0, flow(FLOW_ANSWERED, 8), OTHER, true),
+        (FLOW_UNSEEN, flow(FLOW_UNSEEN, 7), 7, false),
+        (FLOW_UNSEEN, flow(FLOW_UNSEEN, 7), OTHER, true),
+        (FLOW_ANSWERED, flow(FLOW_ANSWERED, 8), OTHER, false),
+    ] {
+        let found = is_syn_unaccepted(&flow(forward, 0), &reply, seq);
+        assert_eq!(found, expected, "{forward} {reply:?} {seq}");
+    }
+}
+
+#[test]
+fn a_connection_that_others_have_opened_is_kept() {
+    let state = initial(tcp::SYN | tcp::ACK);
+    assert!(!is_closed(state) && !is_reopened(state, tcp::SYN, false));
+    let value = FlowValue {
+        state,
+        ..FlowValue::default()
+    };
+    assert!(!is_stale(&value, ipproto::TCP, 24 * HOUR));
+    assert_eq!(initial(tcp::SYN), 0);
+}
+
+#[test]
+fn states_accumulate() {
+    let state = after_forward(0, tcp::FIN | tcp::ACK);
+    assert_eq!(state, FLOW_FIN_FORWARD);
+    assert_eq!(
+        after_reply(state, tcp::FIN),
+        FLOW_FIN_FORWARD | FLOW_FIN_REPLY | FLOW_ANSWERED
+    );
+    assert_eq!(after_reply(0, tcp::RST), FLOW_RST | FLOW_ANSWERED);
+    assert_eq!(after_reply(state, tcp::ACK), state | FLOW_ANSWERED);
+}
+
+#[test]
+fn a_flow_is_established_by_the_packet_after_the_first_reply() {
+    for (state, proto, flags, expected) in [
+        (0, ipproto::TCP, tcp::ACK, false),
+        (FLOW_ANSWERED, ipproto::TCP, tcp::SYN, false),
+        (FLOW_ANSWERED, ipproto::TCP, tcp::ACK, true),
+        (FLOW_ANSWERED, ipproto::TCP, 0, false),
+        (FLOW_ANSWERED, ipproto::TCP, tcp::SYN | tcp::ACK, false),
+        (FLOW_ANSWERED | FLOW_RST, ipproto::TCP, tcp::ACK, false),
+        (
+            FLOW_ANSWERED | FLOW_FIN_REPLY,
+            ipproto::TCP,
+            tcp::ACK,
+            false,
+        ),
+        (0, ipproto::UDP, 0, false),
+        (FLOW_ANSWERED, ipproto::UDP, 0, true),
+        (FLOW_ANSWERED, ipproto::ICMP, 0, false),
+    ] {
+        let found = confirms(state, proto, flags);
+        assert_eq!(found, expected, "{state} {proto} {flags}");
+    }
+}
+
+#[test]
+fn only_both_fins_or_a_reset_end_a_connection() {
+    for (state, expected) in [
+        (FLOW_ANSWERED, false),
+        (FLOW_FIN_FORWARD, false),
+        (FLOW_FIN_REPLY, false),
+        (FLOW_FIN_FORWARD | FLOW_FIN_REPLY, true),
+        (FLOW_RST, true),
+    ] {
+        assert_eq!(is_closed(state), expected, "{state}");
+    }
+}
+
+#[test]
+fn a_connection_that_goes_on_was_not_reset() {
+    let state = FLOW_RST | FLOW_ANSWERED;
+    for (flags, expected) in [
+        (tcp::ACK, FLOW_ANSWERED),
+        (tcp::ACK | tcp::FIN, FLOW_ANSWERED | FLOW_FIN_FORWARD),
+        (tcp::ACK | tcp::RST, state),
+        (tcp::SYN, FLOW_ANSWERED),
+    ] {
+        assert_eq!(after_forward(state, flags), expected, "{flags}");
+    }
+}
+
+#[test]
+fn only_sequence_numbers_in_the_window_are_accepted() {
+    for (seq, expected, is_in_window) in [
+        (1000, 1000, true),
+        (999, 1000, true),
+        (1000 + (1 << 22), 1000, true),
+        (1001 + (1 << 22), 1000, false),
+        (5, u32::MAX, true),
+        (u32::MAX, 5, true),
+        (0, 1 << 17, false),
+        (1 << 31, 1000, false),
+    ] {
+        let found = tcp_window::is_in_window(seq, expected);
+        assert_eq!(found, is_in_window, "{seq} {expected}");
+    }
+}
+
+#[test]
+fn the_first_reply_acknowledges_what_was_sent() {
+    for (flags, acked, expected) in [
+        (tcp::SYN | tcp::ACK, 1001, true),
+        (tcp::RST | tcp::ACK, 1001, true),
+        (tcp::RST, 1001, false),
+        (tcp::SYN | tcp::ACK, 1 << 30, false),
+    ] {
+        assert_eq!(
+            is_valid_first_reply(flags, acked, 1000),
+            expected,
+            "{flags} {acked}"
+        );
+    }
+}
+
+const HOUR: u32 = 3600;
+
+#[test]
+fn idle_flows_expire_by_their_kind() {
+    let seen = |state| FlowValue {
+        state,
+        seen_s: 1000,
+        ..FlowValue::default()
+    };
+    for (state, proto, idle_s, idle, stale) in [
+        (FLOW_ANSWERED, ipproto::TCP, 20 * HOUR, false, false),
+        (FLOW_ANSWERED, ipproto::TCP, 25 * HOUR, true, false),
+        (
+            FLOW_ANSWERED | FLOW_FIN_REPLY,
+            ipproto::TCP,
+            301,
+            true,
+            false,
+        ),
+        (0, ipproto::TCP, 121, false, true),
+        (FLOW_ANSWERED, ipproto::UDP, 120, false, false),
+        (FLOW_ANSWERED, ipproto::UDP, 181, true, true),
+    ] {
+        let (value, now_s) = (seen(state), 1000 + idle_s);
+        let connection_s = 24 * HOUR;
+        let expiry = Expiry {
+            now_s,
+            connection_s,
+        };
+        let found = (expiry.ends(&value, proto), is_stale(&value, proto, now_s));
+        assert_eq!(found, (idle, stale), "{state} {proto} {idle_s}");
+    }
+    let short = Expiry {
+        now_s: 1000 + 2 * HOUR,
+        connection_s: HOUR,
+    };
+    assert!(short.ends(&seen(FLOW_ANSWERED), ipproto::TCP));
+}
+
+#[test]
+fn a_closing_connection_is_probed_before_it_is_removed() {
+    let expiry = Expiry {
+        now_s: 1000,
+        connection_s: 24 * HOUR,
+    };
+    for (state, proto, idle_s, expected) in [
+        (FLOW_ANSWERED | FLOW_FIN_REPLY, ipproto::TCP, 241, true),
+        (FLOW_ANSWERED | FLOW_RST, ipproto::TCP, 241, true),
+        (FLOW_ANSWERED | FLOW_FIN_REPLY, ipproto::TCP, 240, false),
+        (FLOW_ANSWERED, ipproto::TCP, 241, false),
+    ] {
+        let value = FlowValue {
+            state,
+            seen_s: 1000 - idle_s,
+            ..FlowValue::default()
+        };
+        assert_eq!(expiry.doubts(&value, proto), expected, "{state} {idle_s}");
+        assert!(!expiry.ends(&value, proto), "too late to probe");
+    }
+}
+
+#[test]
+fn a_port_is_reusable_when_its_connection_is_closed_or_idle() {
+    let seen = |state| FlowValue {
+        state,
+        seen_s: 1000,
+        ..FlowValue::default()
+    };
+    assert!(!is_port_reusable(&seen(0), 1001));
+    assert!(is_port_reusable(&seen(0), 1002));
+    assert!(
+        !is_port_reusable(&seen(FLOW_RST), 1000),
+        "a RST can be spoofed"
+    );
+    assert!(is_port_reusable(
+        &seen(FLOW_FIN_FORWARD | FLOW_FIN_REPLY),
+        1000
+    ));
+}
+
+#[test]
+fn a_flow_with_a_packet_after_the_clock_was_read_is_not_idle() {
+    let value = FlowValue {
+        seen_s: 1001,
+        ..FlowValue::default()
+    };
+    let expiry = Expiry {
+        now_s: 1000,
+        connection_s: 0,
+    };
+    assert!(!expiry.ends(&value, ipproto::TCP));
+    assert!(!is_stale(&value, ipproto::TCP, 1000));
+    assert!(!is_port_reusable(&value, 1000));
+}

@@ -1,0 +1,50 @@
+//! Capacity of each map as built; the loader may resize the hash maps.
+
+/// Entries of `endpoints`.
+pub const ENDPOINTS: usize = 65_536;
+/// Entries of `interfaces`.
+pub const INTERFACES: usize = 4_096;
+/// Entries of `sources`.
+pub const SOURCES: usize = 8_192;
+/// Entries of `services`.
+pub const SERVICES: usize = 16_384;
+/// Entries of `shortcuts`.
+pub const SHORTCUTS: usize = 65_536;
+/// Entries of `backends`.
+pub const BACKENDS: usize = 65_536;
+/// Entries of `maglev`.
+pub const MAGLEV: usize = 16_384;
+/// Entries of `published`: every port of TCP and of UDP.
+pub const PUBLISHED: usize = 2 * 65_536;
+/// Entries of `sites`.
+pub const SITES: usize = ENDPOINTS;
+/// Entries of `allowed`: one for each subnet of each distinct allow-list. A trie takes no memory
+/// for unused capacity.
+pub const ALLOWED: usize = 1_048_576;
+/// Entries of `peers`.
+pub const PEERS: usize = 16_384;
+/// Entries of `local_addresses`.
+pub const LOCAL_ADDRESSES: usize = 1_024;
+/// Entries of `nics`.
+pub const NICS: usize = 4_096;
+/// Entries of each map of established flows, two per flow; the loader raises it with the host's
+/// memory. Memory is used by what exists.
+pub const FLOWS: usize = 262_144;
+/// Entries of each map of other flows. An LRU map evicts before it is full.
+pub const OPENING: usize = 65_536;
+/// Entries of `turnover`.
+pub const TURNOVER: usize = 2 * super::names::OPENING.len();
+/// Entries of `vip_clients` (a power of two).
+pub const VIP_CLIENTS: usize = 4_096;
+/// Entries of `shares`. An LRU map evicts before it is full.
+pub const SHARES: usize = 16_384;
+/// Entries of `host_flows`.
+pub const HOST_FLOWS: usize = 16_384;
+/// Entries of `service_stats`.
+pub const SERVICE_STATS: usize = SERVICES + BACKENDS;
+/// Bytes of `events` (a power of two of pages).
+pub const EVENTS_BYTES: usize = 262_144;
+/// Bytes of `steps` (a power of two of pages).
+pub const STEPS_BYTES: usize = 1_048_576;
+/// Bytes of `frames` (a power of two of pages).
+pub const FRAMES_BYTES: usize = 4_194_304;

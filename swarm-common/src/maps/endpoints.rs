@@ -1,0 +1,100 @@
+//! Entries of the maps that say where overlay addresses are, and which task is behind each veth.
+
+#[cfg(doc)]
+use super::PublishedValue;
+use crate::addr::Addr;
+
+/// `endpoints` key: an address inside one network.
+#[repr(C)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
+pub struct EndpointKey {
+    /// The network.
+    pub vni: u32,
+    /// The address in it.
+    pub addr: Addr,
+}
+
+/// `endpoints` value: where the address lives. Gateways and VIPs are not endpoints.
+#[repr(C)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
+pub struct EndpointValue {
+    /// Underlay address of its node; [`Addr::NONE`] when it is on this node.
+    pub node: Addr,
+    /// Host side of its veth when on this node, else 0.
+    pub ifindex: u32,
+    /// [`ENDPOINT_HOST`], [`ENDPOINT_GUARDED`], [`ENDPOINT_RETIRED`].
+    pub flags: u32,
+    /// Its MAC address (02:42:a:b:c:d).
+    pub mac: [u8; 6],
+    /// Zero.
+    pub pad: [u8; 2],
+}
+
+/// [`EndpointValue::flags`], [`InterfaceValue::flags`]: a node's own attachment, not a task's. That
+/// of this node (`swhost0` behind `swhost1`) gets packets by plain redirect, because both ends are
+/// in one namespace.
+pub const ENDPOINT_HOST: u32 = 1;
+
+/// [`EndpointValue::flags`]: a task whose published ports only some clients may reach. On the
+/// ingress network, which it shares with the tasks of all other published services, only nodes
+/// reach it.
+pub const ENDPOINT_GUARDED: u32 = 4;
+
+/// [`EndpointValue::flags`]: a task that gets no new connections and no datagrams, because it is
+/// draining.
+pub const ENDPOINT_RETIRED: u32 = 8;
+
+/// [`InterfaceValue::flags`]: the network is internal. Packets reach its endpoints and VIPs, and
+/// nothing else.
+pub const INTERNAL: u32 = 2;
+
+/// `interfaces` key: the host side of a veth; 0 for the node's own, whose index the programs do not
+/// know.
+#[repr(C)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
+pub struct InterfaceKey {
+    /// Interface index in the agent's namespace.
+    pub ifindex: u32,
+}
+
+/// `interfaces` value: who sends through this veth.
+#[repr(C)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
+pub struct InterfaceValue {
+    /// The network it is attached to.
+    pub vni: u32,
+    /// [`ENDPOINT_HOST`], [`INTERNAL`].
+    pub flags: u32,
+    /// The address of the attachment.
+    pub addr: Addr,
+    /// The network's gateway (.1); also the source of hairpinned packets.
+    pub gateway: Addr,
+    /// Netmask of the IPv4 subnet in network byte order (255.255.255.0 for a /24).
+    pub netmask_be: u32,
+    /// MAC address of the task's end (02:42:a:b:c:d).
+    pub mac: [u8; 6],
+    /// Zero.
+    pub pad: [u8; 2],
+    /// [`PublishedValue::service`] of the ingress-mode ports that lead to the task; 0 for none.
+    pub ingress_ports: u32,
+    /// The same for its host-mode ports.
+    pub host_ports: u32,
+}
+
+/// `sources` key: a further address the task behind a veth owns (on its other attachments).
+#[repr(C)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
+pub struct SourceKey {
+    /// Host side of the veth the packet is sent through.
+    pub ifindex: u32,
+    /// The address used as source.
+    pub addr: Addr,
+}
+
+/// `sources` value: which attachment the address belongs to.
+#[repr(C)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
+pub struct SourceValue {
+    /// The network of that attachment.
+    pub vni: u32,
+}

@@ -1,0 +1,138 @@
+//! Entries of the maps for load balancing: VIPs, published ports, backends and Maglev tables.
+
+use crate::addr::Addr;
+
+/// Slots of a Maglev table (prime).
+pub const MAGLEV_SIZE: usize = 1021;
+
+/// `services` key: a VIP. `port_be` and `proto` are 0 (any) today.
+#[repr(C)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
+pub struct ServiceKey {
+    /// The network.
+    pub vni: u32,
+    /// The VIP.
+    pub addr: Addr,
+    /// Destination port in network byte order; 0 matches every port.
+    pub port_be: u16,
+    /// IP protocol; 0 matches every protocol.
+    pub proto: u8,
+    /// Zero.
+    pub pad: u8,
+}
+
+/// `services` value.
+#[repr(C)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
+pub struct ServiceValue {
+    /// Key of `maglev` and `service_stats`: one number per (service, network).
+    pub service: u32,
+    /// Backends that take new flows; 0 refuses them.
+    pub backend_count: u32,
+    /// [`BY_CLIENT`].
+    pub flags: u32,
+}
+
+/// [`ServiceValue::flags`], [`PublishedValue::flags`]: all flows of a client's address go to the
+/// same backend.
+pub const BY_CLIENT: u32 = 1;
+
+/// `backends` key; 0 is never used, it marks an empty Maglev slot.
+#[repr(C)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
+pub struct BackendKey {
+    /// Number of the backend, the same on every node.
+    pub backend: u32,
+}
+
+/// `backends` value: the endpoint behind a number.
+#[repr(C)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
+pub struct BackendValue {
+    /// Network of the endpoint.
+    pub vni: u32,
+    /// Address of the endpoint in it.
+    pub addr: Addr,
+    /// Zero.
+    pub flags: u32,
+}
+
+/// `maglev` key.
+#[repr(C)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
+pub struct MaglevKey {
+    /// [`ServiceValue::service`].
+    pub service: u32,
+}
+
+/// `maglev` value: flow hash modulo [`MAGLEV_SIZE`] -> backend number, 0 for none.
+#[repr(C)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
+pub struct MaglevTable {
+    /// Backend numbers.
+    pub backends: [u32; MAGLEV_SIZE],
+}
+
+impl Default for MaglevTable {
+    fn default() -> Self {
+        Self {
+            backends: [0; MAGLEV_SIZE],
+        }
+    }
+}
+
+/// `published` key.
+#[repr(C)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
+pub struct PublishedKey {
+    /// Published port in network byte order.
+    pub port_be: u16,
+    /// IP protocol (6 or 17).
+    pub proto: u8,
+    /// Zero.
+    pub pad: u8,
+}
+
+/// `published` value.
+#[repr(C)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
+pub struct PublishedValue {
+    /// Key of `maglev`; its backends are endpoints on the ingress network. For `mode=host` there is
+    /// one: a task of this node, by an address on any network.
+    pub service: u32,
+    /// Port the task listens on, network byte order.
+    pub target_port_be: u16,
+    /// Zero.
+    pub pad: u16,
+    /// Backends that take new flows; 0 refuses them.
+    pub backend_count: u32,
+    /// [`BY_CLIENT`], [`OF_ONE_NODE`], [`DIRECT`].
+    pub flags: u32,
+    /// Number of the list in `allowed` whose sources reach the port; 0: every source does.
+    pub allow_list: u32,
+}
+
+/// [`PublishedValue::flags`]: only this node publishes the port.
+pub const OF_ONE_NODE: u32 = 4;
+/// [`PublishedValue::flags`]: direct server return (DSR). The backend node sends replies to the
+/// client itself, with the address of the ingress node. That node requests it with each packet
+/// ([`crate::mac::DIRECT`]).
+pub const DIRECT: u32 = 8;
+
+/// `sites` key: a position in the list of the other nodes on which a published service has tasks.
+#[repr(C)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
+pub struct SiteKey {
+    /// [`PublishedValue::service`].
+    pub service: u32,
+    /// From 0, without gaps.
+    pub position: u32,
+}
+
+/// `sites` value.
+#[repr(C)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
+pub struct SiteValue {
+    /// Underlay address of the node.
+    pub node: Addr,
+}

@@ -1,0 +1,70 @@
+//! Entries of the maps about the underlay: other nodes, and this node's addresses and interfaces.
+
+use crate::addr::Addr;
+
+/// `peers` key.
+#[repr(C)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
+pub struct PeerKey {
+    /// Underlay address (data path address) of the other node.
+    pub node: Addr,
+}
+
+/// `peers` value.
+#[repr(C)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
+pub struct PeerValue {
+    /// [`PEER_MERGES`].
+    pub flags: u32,
+    /// The interface that encrypts what is sent to the node; 0 if there is none yet.
+    pub secure_ifindex: u32,
+}
+
+/// The node's kernel may apply GRO to what it receives through the tunnel. Replies that the node
+/// forwards to a client must be marked, so that it does not
+/// ([`crate::hdr::eth::IPV4_UNMERGED_BE`]).
+pub const PEER_MERGES: u32 = 1;
+
+/// `local_addresses` key.
+#[repr(C)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
+pub struct LocalAddressKey {
+    /// An address of this node outside the overlay at which published ports are served.
+    pub addr: Addr,
+}
+
+/// `local_addresses` value.
+#[repr(C)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
+pub struct LocalAddressValue {
+    /// Interface that carries it.
+    pub ifindex: u32,
+}
+
+/// `nics` key: an interface of the node outside of the overlay.
+#[repr(C)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
+pub struct NicKey {
+    /// Its index.
+    pub ifindex: u32,
+}
+
+/// `nics` value.
+#[repr(C)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
+pub struct NicValue {
+    /// The address that packets get as source when the kernel does not name one; [`Addr::NONE`] if
+    /// the interface has none.
+    pub addr: Addr,
+    /// Longest IP packet that it takes.
+    pub mtu: u32,
+    /// [`NIC_APART`], [`NIC_SECURE`].
+    pub flags: u32,
+}
+
+/// [`NicValue::flags`]: the interface does not lead to the nodes' network. Behind it are only
+/// machines on this host, such as containers on a bridge, or it belongs to another network. Clients
+/// may use published ports there, but VXLAN is not accepted on it unless the routes lead there.
+pub const NIC_APART: u32 = 1;
+/// [`NicValue::flags`]: what arrives was encrypted by another node.
+pub const NIC_SECURE: u32 = 2;

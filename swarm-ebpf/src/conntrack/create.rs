@@ -1,0 +1,91 @@
+//! Creates a flow, and allocates a source port for it if it needs one.
+
+use swarm_common::Addr;
+use swarm_common::conntrack::tcp_state;
+use swarm_common::hdr::ipproto;
+use swarm_common::maps::FLOW_UNSEEN;
+use swarm_common::verdict::DropReason;
+
+use super::ct_scratch::Scratch;
+use super::table::Kind;
+use super::{collision, fragments, lookup, now_s, snat_ports, snat_preferred, unconfirmed};
+use crate::observe::explain::Reason;
+use crate::packet::{Packet, Parsed};
+
+/// How many ports are tried for one flow before its packet is dropped.
+const ATTEMPTS: u32 = 48;
+
+/// After so many attempts a new flow takes the port of any flow that is not established. Without
+/// that, a task that opens flows faster than they end would keep all others of its node from a
+/// server. It also takes a published port then, because a published range may cover all SNAT ports.
+const ATTEMPTS_BEFORE_EVICTION: u32 = 24;
+
+/// Creates the flow in `scratch.this`. It gets another source port if its replies could not be told
+/// apart from those of an existing flow.
+#[inline(always)]
+pub fn create<K: Kind>(
+    packet: Packet,
+    scratch: &mut Scratch,
+    parsed: &Parsed,
+) -> Result<(), DropReason> {
+    scratch.this.value.acked = if scratch.this.value.state & FLOW_UNSEEN == 0 {
+        parsed.acked
+    } else {
+        parsed.seq
+    };
+    scratch.note_segment(parsed);
+    if !K::KEEPS_PORT {
+        scratch.has_port = snat_preferred::prepare(packet);
+    }
+    if K::create(packet.skb(), parsed.tcp_flags.into()) == 0 {
+        return Err(DropReason::PortsExhausted);
+    }
+    Reason::Opened.note_with(u16::from_be(scratch.this.value.sport_be).into(), 0);
+    if parsed.fragment {
+        fragments::store_first(scratch, parsed, K::NUMBER);
+    }
+    Ok(())
+}
+
+/// Returns `false` if no port is free.
+#[inline(always)]
+pub fn insert<K: Kind>(packet: Packet, scratch: &mut Scratch, tcp_flags: u8) -> bool {
+    let now_s = now_s();
+    if K::KEEPS_PORT {
+        collision::remove_previous::<K>(scratch); // `snat::prepare` does it for the others
+    }
+    let state = tcp_state::initial(tcp_flags) | scratch.this.value.state & FLOW_UNSEEN;
+    lookup::set(&mut scratch.this.value, state, now_s);
+    let has_port = K::KEEPS_PORT || scratch.has_port;
+    for attempt in 0..ATTEMPTS {
+        let is_chosen = attempt > 0 || !has_port;
+        if is_chosen {
+            let is_tcp = scratch.this.key.proto == ipproto::TCP;
+            let port_be = if is_tcp && !K::KEEPS_PORT {
+                snat_ports::tcp_candidate(attempt, scratch.pool)
+            } else {
+                snat_ports::candidate(attempt, !K::KEEPS_PORT, is_tcp)
+            };
+            scratch.set_source_port(port_be);
+        }
+        let spares_others = attempt < ATTEMPTS_BEFORE_EVICTION;
+        let is_taken =
+            !K::KEEPS_PORT && is_chosen && collision::is_host_port(packet, scratch, spares_others);
+        let judged_at_s = if spares_others { now_s } else { u32::MAX };
+        if !is_taken && collision::claim::<K>(scratch, judged_at_s) {
+            unconfirmed::insert::<K>(&scratch.this);
+            return true;
+        }
+    }
+    false
+}
+
+/// Records that the client of a known flow now sends through another node. The replies must return
+/// through the same node.
+#[inline(always)]
+pub fn set_ingress_node<K: Kind>(scratch: &mut Scratch, node: Addr) {
+    if lookup::find::<K>(scratch) {
+        scratch.this.value.node = node;
+        collision::replace::<K>(scratch);
+    }
+}

@@ -1,0 +1,86 @@
+//! The scratch memory in which conntrack entries are looked up and built.
+
+use aya_ebpf::bindings::bpf_sock_tuple;
+use aya_ebpf::btf_maps::PerCpuArray;
+use aya_ebpf::macros::btf_map;
+use swarm_common::Addr;
+use swarm_common::flow::Half;
+use swarm_common::maps::ShareKey;
+use swarm_common::verdict::DropReason;
+
+use super::snat_ports::Pool;
+use crate::ip::{Family, Ip};
+use crate::packet::{Parsed, Segment};
+use crate::scratch;
+
+/// Keys and values under construction, and the arguments of the global functions. They would take
+/// half of a program's stack of 512 bytes.
+pub struct Scratch {
+    /// The entry for the direction of the current packet. Every lookup writes its key, and a
+    /// successful one or [`Self::translate_to`] its value. Valid until the next lookup.
+    pub this: Half,
+    /// The entry for the opposite direction. Any function of this directory may overwrite it.
+    pub other: Half,
+    /// An older entry for the same direction. Valid only inside one function of `collision`.
+    pub(super) former: Half,
+    /// The argument of a socket lookup, written directly before it.
+    pub sock_tuple: bpf_sock_tuple,
+    /// The flow's client. Valid only inside one function of `quota`.
+    pub(super) client: ShareKey,
+    /// The current packet's TCP header, from [`Self::note_segment`] until the program returns.
+    pub segment: Segment,
+    /// The pool of the new flow's SNAT port. Valid only while the flow is created.
+    pub(super) pool: Pool,
+    /// Whether the new flow has got a preferred SNAT port. Valid only while the flow is created.
+    pub(super) has_port: bool,
+    /// Whether the packet opens a new connection with the 5-tuple of one that was closing. Written
+    /// by every forward lookup.
+    pub is_reopened: bool,
+    /// Whether the packet could go to another backend without harm: it is a datagram, or a SYN that
+    /// its backend has not accepted. Written by every forward lookup.
+    pub may_move: bool,
+}
+
+#[btf_map(name = "ct_scratch")]
+static SCRATCH: PerCpuArray<Scratch, 1> = PerCpuArray::new();
+
+impl Scratch {
+    #[inline(always)]
+    pub fn note_segment(&mut self, parsed: &Parsed) {
+        self.segment.flags = parsed.tcp_flags;
+        self.segment.is_request = parsed.is_request;
+        self.segment.seq = parsed.seq;
+        self.segment.acked = parsed.acked;
+    }
+
+    /// Gives the new flow this source port, or an echo this identifier.
+    #[inline(always)]
+    pub(super) fn set_source_port(&mut self, port_be: u16) {
+        self.this.value.sport_be = port_be;
+        if self.this.key.proto == Ip::ICMP {
+            self.this.value.dport_be = port_be;
+        }
+    }
+
+    /// Writes what the packets of a new flow become: they get these addresses and ports in the
+    /// network `vni`. Field by field, because the whole value would first be built on the stack.
+    #[inline(always)]
+    pub fn translate_to(&mut self, vni: u32, ends: (Addr, Addr), ports_be: (u16, u16)) {
+        let value = &mut self.this.value;
+        value.vni = vni;
+        (value.src, value.dst) = ends;
+        (value.sport_be, value.dport_be) = ports_be;
+        value.node = Addr::NONE;
+        value.acked = 0;
+        value.seen_s = 0;
+        value.mac = [0; 6];
+        value.state = 0;
+        value.pad = 0;
+    }
+}
+
+/// The scratch memory of this CPU.
+#[inline(always)]
+pub fn scratch() -> Result<&'static mut Scratch, DropReason> {
+    scratch::get(&SCRATCH).ok_or(DropReason::NoFlow)
+}

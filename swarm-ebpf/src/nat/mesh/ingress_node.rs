@@ -1,0 +1,223 @@
+//! The mesh on the ingress node: selects a backend for a client's packet, and delivers it here or
+//! forwards it to the backend node.
+
+use swarm_common::hdr::{ipproto, tcp};
+use swarm_common::maps::{
+    DIRECT, EndpointValue, FLOW_UNSEEN, INGRESS_FORWARD_VNI, INGRESS_RETURN_VNI, INGRESS_VNI,
+    MASQUERADE_VNI, PublishedValue,
+};
+use swarm_common::verdict::{DropReason, Verdict};
+use swarm_common::{Addr, mac};
+
+use super::{accepts_reopen, backend_of, client_of, probe, translate_to};
+use crate::conntrack::{self, Kind, Port, Scratch, fragments, rewrite, unconfirmed};
+use crate::forward::{deliver, encap, fragment, path_mtu};
+use crate::ip::{Family, Ip};
+use crate::observe::explain::Reason;
+use crate::observe::service_stats;
+use crate::packet::{Packet, Parsed};
+use crate::rate_limit::{self, Sender};
+use crate::reply::reject;
+use crate::socket::sk_lookup;
+use crate::{lb, policy, route};
+
+/// Whether a socket of the node's own processes would receive this packet.
+#[inline(always)]
+pub fn has_host_socket(packet: Packet, parsed: &Parsed) -> Result<bool, DropReason> {
+    let tuple = &parsed.tuple;
+    let scratch = conntrack::scratch()?;
+    scratch.sock_tuple = Ip::sock_tuple(tuple.src, tuple.dst, tuple.sport_be, tuple.dport_be);
+    Ok(sk_lookup::receives(
+        packet.context(),
+        tuple.proto,
+        &mut scratch.sock_tuple,
+    ))
+}
+
+/// A client's packet to a published port of this node. A process of the node that has the port
+/// keeps it; flows that the mesh has already are not touched.
+#[inline(always)]
+pub fn from_client(
+    packet: Packet,
+    parsed: &mut Parsed,
+    published: &PublishedValue,
+) -> Result<Verdict, DropReason> {
+    let scratch = conntrack::scratch()?;
+    let is_doubtful =
+        published.backend_count != 0 && probe::is_flow_doubtful(scratch, parsed, published.service);
+    let mut is_known =
+        !is_doubtful && conntrack::lookup_forward::<Port>(scratch, parsed, INGRESS_FORWARD_VNI);
+    if is_known && scratch.this.value.vni == MASQUERADE_VNI {
+        if !tcp::is_syn(parsed.tcp_flags) {
+            return Ok(Verdict::Pass);
+        }
+        // A client's SYN. The entry may come from a sender that has spoofed the client's address,
+        // to keep it from the port.
+        is_known = false;
+    }
+    if !is_known && tcp::is_syn(parsed.tcp_flags) {
+        // The new connection may get no entry, and its next packets must not follow that of an
+        // earlier one.
+        unconfirmed::remove::<Port>(&scratch.this.key);
+    }
+    if !is_known && !is_doubtful && has_host_socket(packet, parsed)? {
+        Reason::OwnSocket.note();
+        return Ok(Verdict::Pass);
+    }
+    if !is_known && tcp::is_syn_ack(parsed.tcp_flags) {
+        leave_to_host(packet, scratch, parsed);
+        return Ok(Verdict::Pass);
+    }
+    policy::check_client_source(parsed)?;
+    policy::check_allow_list(parsed, published)?;
+    if !is_known && let Some(probe) = probe::start(parsed, published) {
+        if path_mtu::is_too_long(packet, parsed, INGRESS_VNI, probe.node)? {
+            return path_mtu::reject(packet, parsed, INGRESS_VNI, probe.node, Sender::Client);
+        }
+        return probe::send(packet, parsed, &probe);
+    }
+    serve(packet, scratch, parsed, published, is_known)
+}
+
+/// Brings a client's packet to the task of its flow, or to a new one.
+#[inline(always)]
+fn serve(
+    packet: Packet,
+    scratch: &mut Scratch,
+    parsed: &mut Parsed,
+    published: &PublishedValue,
+    is_known: bool,
+) -> Result<Verdict, DropReason> {
+    let known = if is_known {
+        backend_of(&scratch.this.value)
+    } else {
+        None
+    };
+    let known = known.filter(|task| keeps_backend(scratch, parsed, published, task));
+    let (endpoint, is_new) = match known {
+        Some(endpoint) => (endpoint, false),
+        None => match create_flow(packet, scratch, parsed, published) {
+            Ok(endpoint) => (endpoint, true),
+            Err(reason) => {
+                service_stats::no_backend(published.service);
+                if published.backend_count == 0 {
+                    return reject::send(packet, parsed, Sender::Client);
+                }
+                return Err(reason);
+            }
+        },
+    };
+    let backend = service_stats::key(published.service, endpoint.mac);
+    scratch.note_segment(parsed);
+    service_stats::segment(backend, packet.len(), is_new, &scratch.segment);
+    if endpoint.node.is_none() {
+        if !scratch.this.value.node.is_none() {
+            conntrack::set_ingress_node::<Port>(scratch, Addr::NONE);
+        }
+        rewrite::translate(packet, parsed, &scratch.this.value)?;
+        deliver::local(packet, parsed, &endpoint)?;
+        return Ok(Verdict::PublishedLocal);
+    }
+    forward(packet, scratch, parsed, published, &endpoint)
+}
+
+/// Sends a client's packet unchanged to the node of its task.
+#[inline(always)]
+fn forward(
+    packet: Packet,
+    scratch: &mut Scratch,
+    parsed: &mut Parsed,
+    published: &PublishedValue,
+    endpoint: &EndpointValue,
+) -> Result<Verdict, DropReason> {
+    if path_mtu::is_too_long(packet, parsed, INGRESS_VNI, endpoint.node)? {
+        if parsed.dont_fragment || parsed.tuple.proto == ipproto::TCP {
+            return path_mtu::reject(packet, parsed, INGRESS_VNI, endpoint.node, Sender::Client);
+        }
+        fragment::send_first(packet, parsed, endpoint.node)?;
+        fragments::store_first(scratch, parsed, Port::NUMBER);
+    }
+    let mut mac = endpoint.mac;
+    // Other nodes may not reach a client that came through another interface, such as a container
+    // behind a bridge of this node.
+    if published.flags & DIRECT != 0
+        && route::to_node(packet, endpoint.node)?.ifindex == packet.ifindex()
+    {
+        mac[0] |= mac::DIRECT;
+    }
+    encap::to_node(packet, parsed, INGRESS_FORWARD_VNI, endpoint.node, mac)?;
+    Ok(Verdict::PublishedForward)
+}
+
+/// Whether the known flow in the scratch memory keeps its task.
+#[inline(always)]
+pub fn keeps_backend(
+    scratch: &Scratch,
+    parsed: &Parsed,
+    port: &PublishedValue,
+    task: &EndpointValue,
+) -> bool {
+    if lb::should_leave(task, scratch) {
+        return !lb::has_choice(port);
+    }
+    accepts_reopen(task, &scratch.this.value, parsed)
+}
+
+/// Records that the host's network stack gets the packets of a connection. A machine or container
+/// behind the node has opened it, and the node has given it its own address and, by chance, the
+/// number of a published port.
+#[inline(always)]
+fn leave_to_host(packet: Packet, scratch: &mut Scratch, parsed: &Parsed) {
+    let tuple = &parsed.tuple;
+    let ports_be = (tuple.sport_be, tuple.dport_be);
+    scratch.translate_to(MASQUERADE_VNI, (tuple.src, tuple.dst), ports_be);
+    // Above the rate limit, the next packet finds no flow and goes to the published port.
+    if rate_limit::admits_host_flow() {
+        let _no_port = conntrack::create::<Port>(packet, scratch, parsed);
+    }
+}
+
+/// Chooses a backend. One of this node is translated to here; for another node's the packet stays
+/// as it is.
+#[inline(always)]
+fn create_flow(
+    packet: Packet,
+    scratch: &mut Scratch,
+    parsed: &Parsed,
+    published: &PublishedValue,
+) -> Result<EndpointValue, DropReason> {
+    let backend = lb::select_published(parsed, published)?;
+    let endpoint = lb::endpoint_of(&backend)?;
+    if endpoint.node.is_none() {
+        let client = client_of(parsed, &endpoint);
+        translate_to(scratch, parsed, client, &backend, published);
+        conntrack::create::<Port>(packet, scratch, parsed)?;
+    } else {
+        create_remote_flow(packet, scratch, parsed, published, &endpoint)?;
+    }
+    Ok(endpoint)
+}
+
+/// Creates a flow to a task of another node, unless new flows exceed their rate limit.
+#[inline(always)]
+pub fn create_remote_flow(
+    packet: Packet,
+    scratch: &mut Scratch,
+    parsed: &Parsed,
+    published: &PublishedValue,
+    task: &EndpointValue,
+) -> Result<(), DropReason> {
+    let tuple = &parsed.tuple;
+    let ports_be = (tuple.sport_be, tuple.dport_be);
+    scratch.translate_to(INGRESS_RETURN_VNI, (tuple.src, tuple.dst), ports_be);
+    scratch.this.value.node = task.node;
+    scratch.this.value.mac = task.mac;
+    if published.flags & DIRECT != 0 {
+        scratch.this.value.state = FLOW_UNSEEN;
+    }
+    if !parsed.fragment && !rate_limit::admits_remote_flow() {
+        Reason::Flood.note();
+        return Ok(());
+    }
+    conntrack::create::<Port>(packet, scratch, parsed)
+}

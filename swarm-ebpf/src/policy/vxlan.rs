@@ -1,0 +1,75 @@
+//! Which VXLAN packets a node accepts, and who may send to the port on which it accepts them. A
+//! node trusts the VNI in a packet of a peer, so any sender that can send from a peer's address to
+//! that port reaches every network.
+
+use swarm_common::Addr;
+use swarm_common::hdr::ipproto;
+use swarm_common::maps::{ENDPOINT_HOST, EndpointKey, is_encrypted};
+use swarm_common::verdict::DropReason;
+
+use crate::packet::{Packet, Parsed};
+use crate::socket::SockAddr;
+use crate::{config, maps, route};
+
+/// VXLAN is accepted only from the nodes of the swarm.
+#[inline(always)]
+pub fn check_peer(node: Addr) -> Result<(), DropReason> {
+    if !maps::is_peer(node) {
+        return Err(DropReason::UnknownPeer);
+    }
+    Ok(())
+}
+
+/// VXLAN is accepted only through an interface behind which its sender can be.
+#[inline(always)]
+pub fn check_peer_interface(packet: Packet, node: Addr) -> Result<(), DropReason> {
+    if !route::leads_to(packet, node)? {
+        return Err(DropReason::UnknownPeer);
+    }
+    Ok(())
+}
+
+/// Packets of encrypted networks, and only those, arrive through WireGuard.
+#[inline(always)]
+pub fn check_encryption(vni: u32, ifindex: u32) -> Result<(), DropReason> {
+    if is_encrypted(vni) != maps::is_wireguard(ifindex) {
+        return Err(DropReason::Cleartext);
+    }
+    Ok(())
+}
+
+/// The inner source must be an endpoint behind the node that has sent the packet. Returns whether
+/// it is that node itself.
+#[inline(always)]
+pub fn check_inner_source(vni: u32, src: Addr, node: Addr) -> Result<bool, DropReason> {
+    let source = maps::endpoint(&EndpointKey { vni, addr: src });
+    let source = source.filter(|source| source.node == node);
+    Ok(source.ok_or(DropReason::ForeignSource)?.flags & ENDPOINT_HOST != 0)
+}
+
+/// Whether this is the port on which nodes accept VXLAN.
+#[inline(always)]
+pub fn is_data_path_port(proto: u8, port_be: u16) -> bool {
+    proto == ipproto::UDP && port_be == config::data_path_port_be()
+}
+
+/// Every packet that a task sends with this node's address as source passes this check. Another
+/// node would accept one to the data path port as encapsulated by this node, and the task could
+/// send into any network.
+#[inline(always)]
+pub fn check_egress(parsed: &Parsed) -> Result<(), DropReason> {
+    if is_data_path_port(parsed.tuple.proto, parsed.tuple.dport_be) {
+        return Err(DropReason::DataPathPort);
+    }
+    Ok(())
+}
+
+/// Whether a datagram would reach the port at which another node accepts the traffic between tasks.
+/// That node trusts everything that this one sends there, so a process could send into any network.
+/// What the data path itself sends comes from no socket.
+#[inline(always)]
+pub fn is_socket_to_data_path(sock: SockAddr) -> bool {
+    sock.proto() == ipproto::UDP
+        && sock.port_be() == config::data_path_port_be()
+        && maps::is_peer(sock.addr())
+}
