@@ -163,7 +163,7 @@ pub fn always(action: Always) -> Result<Xdp> {
     if code < 0 {
         return Err(io::Error::last_os_error()).context("loading a program");
     }
-    // SAFETY: a new descriptor that nobody else has.
+    // SAFETY: a new descriptor that nothing else owns.
     let program = unsafe { OwnedFd::from_raw_fd(i32::try_from(code)?) };
     Ok(Xdp::from_program_info(
         info(&program)?,

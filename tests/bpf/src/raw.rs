@@ -32,19 +32,14 @@ const TCP_SEGMENTS: u8 = 1;
 const PAGE: usize = 4096;
 
 /// Sends an Ethernet frame out of an interface, with `linear_len` bytes in the linear part.
-pub fn send_in_pieces(
-    netns: &Netns,
-    interface: &str,
-    frame: &[u8],
-    first_piece: u16,
-) -> Result<()> {
+pub fn send_in_pieces(netns: &Netns, interface: &str, frame: &[u8], linear_len: u16) -> Result<()> {
     ensure!(
         frame.len() > PAGE,
         "a frame of {} bytes stays whole",
         frame.len()
     );
     let mut header = VirtioHeader::default();
-    header[HEADER_LENGTH_AT..HEADER_LENGTH_AT + 2].copy_from_slice(&first_piece.to_ne_bytes());
+    header[HEADER_LENGTH_AT..HEADER_LENGTH_AT + 2].copy_from_slice(&linear_len.to_ne_bytes());
     send(netns, interface, header, frame)
 }
 
@@ -101,7 +96,7 @@ pub(crate) fn packet_socket(ifindex: u32) -> Result<OwnedFd> {
     // SAFETY: no pointers involved.
     let code = unsafe { libc::socket(libc::AF_PACKET, libc::SOCK_RAW | libc::SOCK_CLOEXEC, 0) };
     Errno::result(code).context("a packet socket")?;
-    // SAFETY: just opened, and nobody else's.
+    // SAFETY: just opened, and nothing else owns it.
     let socket = unsafe { OwnedFd::from_raw_fd(code) };
     let on: libc::c_int = 1;
     // SAFETY: the descriptor is open; `on` is readable for the length given.

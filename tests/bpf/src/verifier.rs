@@ -103,7 +103,7 @@ fn load_btf(object: &mut Object) -> Result<OwnedFd> {
 
 /// Resolves the references to maps, and appends to each program the functions that it calls.
 fn link(object: &mut Object, loaded: &Ebpf) -> Result<()> {
-    let definitions = mem::take(&mut object.maps);
+    let definitions: BTreeMap<_, _> = object.maps.drain().collect();
     let mut maps = Vec::new();
     for (name, definition) in &definitions {
         let fd = map_data(loaded, name)?.fd().as_fd().as_raw_fd();

@@ -258,7 +258,7 @@ fn behind(node: usize, ifindex: u32) -> Party {
         task.node == node && task.attachments.iter().any(|(_, _, own)| *own == ifindex)
     };
     let task = TASKS.iter().position(is_behind);
-    Party::Task(task.unwrap_or_else(|| panic!("nobody is behind interface {ifindex}")))
+    Party::Task(task.unwrap_or_else(|| panic!("no task is behind interface {ifindex}")))
 }
 
 /// Every packet moves one counter, and every drop one reason as well.

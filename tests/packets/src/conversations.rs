@@ -18,12 +18,12 @@ use crate::cluster::{Cluster, Event, Fate, Party};
 use crate::forged;
 use crate::node::Node;
 use crate::packet::{ACK, Body, FIN, Ip, RST, SYN, ip, unreachable};
-use crate::received::{Ends, has_right_checksums};
+use crate::received::{Tuple, has_right_checksums};
 use crate::world::{self, CLIENT, NODE_A, NODE_B, PUBLISHED, TARGET};
 
 const SECOND: u64 = 1_000_000_000;
 /// Conversations at once.
-const MOST: usize = 40;
+const MAX_OPEN: usize = 40;
 /// Another client outside.
 const OTHER_CLIENT: [u8; 4] = [192, 0, 2, 4];
 /// First source port. There are few, so that conversations collide.
@@ -36,12 +36,12 @@ const DIRECT_PORT: u16 = 50_000;
 
 /// One 5-tuple's packets and their replies.
 #[derive(Clone, Debug)]
-struct Talk {
-    asker: Party,
+struct Conversation {
+    client: Party,
     /// As the client sends.
-    asked: Ends,
+    sent_as: Tuple,
     /// The server, and the 5-tuple of the client's packets there.
-    reached: Option<(Party, Ends)>,
+    reached: Option<(Party, Tuple)>,
     phase: Phase,
     /// When something was said last.
     last_ns: u64,
@@ -50,13 +50,13 @@ struct Talk {
 /// How far a conversation is. Only TCP closes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Phase {
-    Asked,
-    Answered,
+    Sent,
+    Replied,
     /// The client has sent a packet after the first reply.
     Confirmed,
     /// One side has sent FIN: the client or the server.
     Closing {
-        by_asker: bool,
+        by_client: bool,
     },
 }
 
@@ -66,7 +66,7 @@ pub struct Talks {
     cluster: Cluster,
     random: Rng,
     now_ns: u64,
-    open: Vec<Talk>,
+    open: Vec<Conversation>,
     /// Whether the ports for connections to the outside may run out.
     has_few_ports: bool,
 }
@@ -95,14 +95,14 @@ impl Talks {
     /// Everything that happens on the first node in so many steps, at one moment: the ports for
     /// connections to the outside must suffice, because random numbers would decide.
     pub fn record(seed: u64, steps: u32) -> (Vec<Event>, Node) {
-        let mut talks = Self::new(seed);
-        assert!(!talks.has_few_ports, "seed {seed}");
-        talks.cluster.events = Some(Vec::new());
+        let mut conversations = Self::new(seed);
+        assert!(!conversations.has_few_ports, "seed {seed}");
+        conversations.cluster.events = Some(Vec::new());
         for _ in 0..steps {
-            talks.happen();
+            conversations.happen();
         }
-        let [node, _] = talks.cluster.nodes;
-        (talks.cluster.events.unwrap_or_default(), node)
+        let [node, _] = conversations.cluster.nodes;
+        (conversations.cluster.events.unwrap_or_default(), node)
     }
 
     /// How many packets the programs have handled.
@@ -123,12 +123,12 @@ impl Talks {
         match self.random.u8(..100) {
             0 => self.change_backends(),
             1..=10 => forged::send(&mut self.cluster, &mut self.random),
-            11..=30 if self.open.len() < MOST => self.begin(),
+            11..=30 if self.open.len() < MAX_OPEN => self.begin(),
             _ if self.open.is_empty() => self.begin(),
             31..=35 => self.refuse(),
-            36..=40 => self.ask_in_fragments(),
+            36..=40 => self.send_fragments(),
             41..=43 => self.forge_end(),
-            _ => self.go_on(),
+            _ => self.advance(),
         }
     }
 
@@ -139,10 +139,10 @@ impl Talks {
         self.now_ns += self.random.u64(..most);
         self.cluster.set_time_ns(self.now_ns);
         let now_ns = self.now_ns;
-        self.open.retain(|talk| talk.is_sure(now_ns));
-        if self.open.len() == MOST {
+        self.open.retain(|conv| conv.is_sure(now_ns));
+        if self.open.len() == MAX_OPEN {
             // Its peers disappear without closing it.
-            let _abandoned = self.open.swap_remove(self.random.usize(..MOST));
+            let _abandoned = self.open.swap_remove(self.random.usize(..MAX_OPEN));
         }
     }
 
@@ -164,29 +164,29 @@ impl Talks {
     }
 
     fn begin(&mut self) {
-        let (asker, asked) = self.question();
-        let is_known = |talk: &Talk| talk.asker == asker && talk.asked == asked;
+        let (client, sent_as) = self.random_request();
+        let is_known = |conv: &Conversation| conv.client == client && conv.sent_as == sent_as;
         if self.open.iter().any(is_known) {
             return;
         }
-        let talk = Talk {
-            asker,
-            asked,
+        let conv = Conversation {
+            client,
+            sent_as,
             reached: None,
-            phase: Phase::Asked,
+            phase: Phase::Sent,
             last_ns: self.now_ns,
         };
-        self.open.push(talk);
-        self.ask(self.open.len() - 1, SYN);
+        self.open.push(conv);
+        self.send_request(self.open.len() - 1, SYN);
     }
 
     /// A random client, and a 5-tuple that it may send.
-    fn question(&mut self) -> (Party, Ends) {
+    fn random_request(&mut self) -> (Party, Tuple) {
         const PUBLISHED_AT_A: ([u8; 4], u16) = (NODE_A, PUBLISHED);
         const PUBLISHED_AT_B: ([u8; 4], u16) = (NODE_B, PUBLISHED);
         const OUTSIDE: ([u8; 4], u16) = (CLIENT, TARGET);
         const STACK_OF_A: ([u8; 4], u16) = (NODE_A, TARGET);
-        let (asker, to): (_, &[([u8; 4], u16)]) = match self.random.u8(..9) {
+        let (client, to): (_, &[([u8; 4], u16)]) = match self.random.u8(..9) {
             0 | 1 => (
                 Party::Task(0),
                 &[
@@ -237,106 +237,107 @@ impl Talks {
             0..=3 => 17,
             _ => 6,
         };
-        let src = match asker {
+        let src = match client {
             Party::Outside(addr) => addr,
             Party::Task(_) | Party::Own(_) | Party::Stack(_) => {
-                asker.attachment(dst).expect("it is in the cluster").1
+                client.attachment(dst).expect("it is in the cluster").1
             }
         };
         let dport = if proto == 1 { sport } else { dport };
-        let asked = Ends {
+        let sent_as = Tuple {
             proto,
             src,
             dst,
             sport,
             dport,
         };
-        (asker, asked)
+        (client, sent_as)
     }
 
     /// The side whose turn it is sends a packet.
-    fn go_on(&mut self) {
+    fn advance(&mut self) {
         let index = self.random.usize(..self.open.len());
-        let Talk { asked, phase, .. } = self.open[index];
-        let is_askers_turn = self.random.bool();
-        match (asked.proto == 6, phase) {
-            (true, Phase::Asked) if is_askers_turn => self.ask(index, SYN),
-            (true, Phase::Asked) => self.answer(index, SYN | ACK),
-            (true, Phase::Answered) => self.ask(index, ACK),
+        let Conversation { sent_as, phase, .. } = self.open[index];
+        let is_clients_turn = self.random.bool();
+        match (sent_as.proto == 6, phase) {
+            (true, Phase::Sent) if is_clients_turn => self.send_request(index, SYN),
+            (true, Phase::Sent) => self.send_reply(index, SYN | ACK),
+            (true, Phase::Replied) => self.send_request(index, ACK),
             (true, Phase::Confirmed) => {
                 let end = if self.random.u8(..10) == 0 { FIN } else { 0 };
-                self.speak(index, is_askers_turn, end | ACK);
+                self.send_from(index, is_clients_turn, end | ACK);
             }
-            (true, Phase::Closing { by_asker }) => {
+            (true, Phase::Closing { by_client }) => {
                 let end = if self.random.bool() { FIN } else { 0 };
-                self.speak(index, !by_asker, end | ACK);
+                self.send_from(index, !by_client, end | ACK);
                 if end != 0 {
-                    self.finish(index, by_asker);
+                    self.finish(index, by_client);
                 }
             }
-            (false, _) => self.speak(index, is_askers_turn, 0),
+            (false, _) => self.send_from(index, is_clients_turn, 0),
         }
     }
 
-    fn speak(&mut self, index: usize, is_asker: bool, flags: u8) {
-        if is_asker {
-            self.ask(index, flags);
+    fn send_from(&mut self, index: usize, is_client: bool, flags: u8) {
+        if is_client {
+            self.send_request(index, flags);
         } else {
-            self.answer(index, flags);
+            self.send_reply(index, flags);
         }
         if flags & FIN != 0 {
-            let by_asker = is_asker;
-            if let Some(talk) = self.open.get_mut(index) {
-                talk.phase = Phase::Closing { by_asker };
+            let by_client = is_client;
+            if let Some(conv) = self.open.get_mut(index) {
+                conv.phase = Phase::Closing { by_client };
             }
         }
     }
 
     /// The last packet of a connection. Its port may belong to another one already.
-    fn finish(&mut self, index: usize, by_asker: bool) {
-        let talk = self.open.swap_remove(index);
-        let Some((answerer, seen)) = talk.reached else {
+    fn finish(&mut self, index: usize, by_client: bool) {
+        let conv = self.open.swap_remove(index);
+        let Some((server, seen)) = conv.reached else {
             return;
         };
-        let (from, ends) = if by_asker {
-            (talk.asker, talk.asked)
+        let (from, tuple) = if by_client {
+            (conv.client, conv.sent_as)
         } else {
-            (answerer, seen.reversed())
+            (server, seen.reversed())
         };
-        let _either = self.cluster.send(from, &packet(ends, ACK, true).bytes());
+        let _either = self.cluster.send(from, &packet(tuple, ACK, true).bytes());
     }
 
     /// The client sends, and the packet arrives where its conversation is.
-    fn ask(&mut self, index: usize, flags: u8) {
-        let talk = self.open[index].clone();
-        let sent = packet(talk.asked, flags, true).bytes();
-        let fate = self.cluster.send(talk.asker, &sent);
+    fn send_request(&mut self, index: usize, flags: u8) {
+        let conv = self.open[index].clone();
+        let sent = packet(conv.sent_as, flags, true).bytes();
+        let fate = self.cluster.send(conv.client, &sent);
         let Fate::Arrived(party, frame) = fate else {
-            let is_new = talk.reached.is_none();
-            assert!(is_new && self.has_few_ports, "lost: {talk:?}");
+            let is_new = conv.reached.is_none();
+            assert!(is_new && self.has_few_ports, "lost: {conv:?}");
             let _not_begun = self.open.swap_remove(index);
             return;
         };
-        assert!(has_right_checksums(&frame), "checksums: {talk:?}");
-        let ends = Ends::seen(&frame).expect("what arrives is whole");
-        let reached = (party, ends);
-        if let Some(former) = talk.reached {
-            assert_eq!(reached, former, "{talk:?} has gone elsewhere");
+        assert!(has_right_checksums(&frame), "checksums: {conv:?}");
+        let tuple = Tuple::seen(&frame).expect("what arrives is whole");
+        let reached = (party, tuple);
+        if let Some(former) = conv.reached {
+            assert_eq!(reached, former, "{conv:?} has gone elsewhere");
         }
-        let alike = |(at, other): &(usize, &Talk)| *at != index && other.reached == Some(reached);
+        let alike =
+            |(at, other): &(usize, &Conversation)| *at != index && other.reached == Some(reached);
         let displaced = self.open.iter().enumerate().find(alike);
         let displaced = displaced.map(|(at, other)| {
-            let is_begun = matches!(other.phase, Phase::Asked | Phase::Answered);
+            let is_begun = matches!(other.phase, Phase::Sent | Phase::Replied);
             // Where ports are few, a new connection takes that of one that is not established.
-            let is_allowed = self.has_few_ports && is_begun && talk.reached.is_none();
-            assert!(is_allowed, "{talk:?} looks like {other:?}");
+            let is_allowed = self.has_few_ports && is_begun && conv.reached.is_none();
+            assert!(is_allowed, "{conv:?} looks like {other:?}");
             at
         });
-        let talk = &mut self.open[index];
-        talk.reached = Some(reached);
-        talk.last_ns = self.now_ns;
-        if talk.phase == Phase::Answered {
-            talk.phase = Phase::Confirmed;
+        let conv = &mut self.open[index];
+        conv.reached = Some(reached);
+        conv.last_ns = self.now_ns;
+        if conv.phase == Phase::Replied {
+            conv.phase = Phase::Confirmed;
         }
         if let Some(at) = displaced {
             let _displaced = self.open.swap_remove(at);
@@ -344,131 +345,138 @@ impl Talks {
     }
 
     /// The server replies, and the client receives that as a reply.
-    fn answer(&mut self, index: usize, flags: u8) {
-        let talk = self.open[index].clone();
-        let Some((answerer, seen)) = talk.reached else {
+    fn send_reply(&mut self, index: usize, flags: u8) {
+        let conv = self.open[index].clone();
+        let Some((server, seen)) = conv.reached else {
             return;
         };
         let sent = packet(seen.reversed(), flags, false).bytes();
-        let fate = self.cluster.send(answerer, &sent);
+        let fate = self.cluster.send(server, &sent);
         let Fate::Arrived(party, frame) = fate else {
-            panic!("no answer: {talk:?}");
+            panic!("no reply: {conv:?}");
         };
-        assert!(has_right_checksums(&frame), "checksums: {talk:?}");
-        let arrived = (party, Ends::seen(&frame));
+        assert!(has_right_checksums(&frame), "checksums: {conv:?}");
+        let arrived = (party, Tuple::seen(&frame));
         assert_eq!(
             arrived,
-            (talk.asker, Some(talk.asked.reversed())),
-            "{talk:?}"
+            (conv.client, Some(conv.sent_as.reversed())),
+            "{conv:?}"
         );
-        let talk = &mut self.open[index];
-        talk.last_ns = self.now_ns;
-        if talk.phase == Phase::Asked {
-            talk.phase = Phase::Answered;
+        let conv = &mut self.open[index];
+        conv.last_ns = self.now_ns;
+        if conv.phase == Phase::Sent {
+            conv.phase = Phase::Replied;
         }
     }
 
     /// The server reports that its port is closed.
     fn refuse(&mut self) {
         let index = self.random.usize(..self.open.len());
-        let talk = &self.open[index];
-        let Some((answerer, seen)) = talk.reached else {
+        let conv = &self.open[index];
+        let Some((server, seen)) = conv.reached else {
             return;
         };
         let about = packet(seen, ACK, true).bytes();
         let sent = unreachable(seen.dst, seen.src, &about);
-        let Fate::Arrived(party, frame) = self.cluster.send(answerer, &sent) else {
-            panic!("no error: {talk:?}");
+        let Fate::Arrived(party, frame) = self.cluster.send(server, &sent) else {
+            panic!("no error: {conv:?}");
         };
         assert!(
             has_right_checksums(&frame),
-            "checksums of an error: {talk:?}"
+            "checksums of an error: {conv:?}"
         );
-        let ends = Ends::seen(&frame).expect("what arrives is whole");
-        let arrived = (party, ends.src, ends.dst, Ends::quoted(&frame));
-        let expected = (talk.asker, talk.asked.dst, talk.asked.src, Some(talk.asked));
-        assert_eq!(arrived, expected, "{talk:?}");
+        let tuple = Tuple::seen(&frame).expect("what arrives is whole");
+        let arrived = (party, tuple.src, tuple.dst, Tuple::quoted(&frame));
+        let expected = (
+            conv.client,
+            conv.sent_as.dst,
+            conv.sent_as.src,
+            Some(conv.sent_as),
+        );
+        assert_eq!(arrived, expected, "{conv:?}");
     }
 
     /// An off-path sender spoofs a RST or a FIN of a peer outside. It knows everything but the
     /// sequence numbers.
     fn forge_end(&mut self) {
-        let talk = &self.open[self.random.usize(..self.open.len())];
-        let is_confirmed = !matches!(talk.phase, Phase::Asked | Phase::Answered);
-        let Some((answerer, seen)) = talk
+        let conv = &self.open[self.random.usize(..self.open.len())];
+        let is_confirmed = !matches!(conv.phase, Phase::Sent | Phase::Replied);
+        let Some((server, seen)) = conv
             .reached
-            .filter(|_| is_confirmed && talk.asked.proto == 6)
+            .filter(|_| is_confirmed && conv.sent_as.proto == 6)
         else {
             return;
         };
-        let ends = match (talk.asker, answerer) {
-            (Party::Outside(_), _) => talk.asked,
+        let tuple = match (conv.client, server) {
+            (Party::Outside(_), _) => conv.sent_as,
             (_, Party::Outside(_)) => seen.reversed(),
             _ => return,
         };
         let flags = [RST, RST | ACK, FIN | ACK][self.random.usize(..3)];
         let forged = Ip {
             seq: 1 << 30,
-            ..packet(ends, flags, true)
+            ..packet(tuple, flags, true)
         };
-        let _either = self.cluster.send(Party::Outside(ends.src), &forged.bytes());
+        let _either = self
+            .cluster
+            .send(Party::Outside(tuple.src), &forged.bytes());
     }
 
     /// The client sends a datagram in two fragments, and both arrive where its conversation is.
-    fn ask_in_fragments(&mut self) {
+    fn send_fragments(&mut self) {
         const MORE: u16 = 0x2000;
         let index = self.random.usize(..self.open.len());
-        let talk = self.open[index].clone();
-        let Some((answerer, seen)) = talk.reached.filter(|_| talk.asked.proto == 17) else {
+        let conv = self.open[index].clone();
+        let Some((server, seen)) = conv.reached.filter(|_| conv.sent_as.proto == 17) else {
             return;
         };
         let first = Ip {
             fragment: MORE,
-            ..packet(talk.asked, 0, true)
+            ..packet(conv.sent_as, 0, true)
         };
         let second = Ip {
             fragment: 1,
             ..first.with(Body::Other(17))
         };
         for (fragment, sport, dport) in [(first, seen.sport, seen.dport), (second, 0, 0)] {
-            let Fate::Arrived(party, frame) = self.cluster.send(talk.asker, &fragment.bytes())
+            let Fate::Arrived(party, frame) = self.cluster.send(conv.client, &fragment.bytes())
             else {
-                panic!("a fragment is lost: {talk:?}");
+                panic!("a fragment is lost: {conv:?}");
             };
-            let expected = Ends {
+            let expected = Tuple {
                 sport,
                 dport,
                 ..seen
             };
             assert_eq!(
-                (party, Ends::seen(&frame)),
-                (answerer, Some(expected)),
-                "{talk:?}"
+                (party, Tuple::seen(&frame)),
+                (server, Some(expected)),
+                "{conv:?}"
             );
         }
-        let talk = &mut self.open[index];
-        talk.last_ns = self.now_ns;
-        if talk.phase == Phase::Answered {
-            talk.phase = Phase::Confirmed;
+        let conv = &mut self.open[index];
+        conv.last_ns = self.now_ns;
+        if conv.phase == Phase::Replied {
+            conv.phase = Phase::Confirmed;
         }
     }
 }
 
-impl Talk {
+impl Conversation {
     /// Whether it cannot have been evicted: it was confirmed, or has sent a packet just now. An
     /// echo is never confirmed.
     fn is_sure(&self, now_ns: u64) -> bool {
-        let is_confirmed = !matches!(self.phase, Phase::Asked | Phase::Answered);
-        (is_confirmed && self.asked.proto != 1) || now_ns - self.last_ns < SECOND
+        let is_confirmed = !matches!(self.phase, Phase::Sent | Phase::Replied);
+        (is_confirmed && self.sent_as.proto != 1) || now_ns - self.last_ns < SECOND
     }
 }
 
 /// A packet with this 5-tuple. For ICMP, `is_request` selects an echo request or reply.
-fn packet(ends: Ends, flags: u8, is_question: bool) -> Ip {
-    let body = match ends.proto {
-        1 => Body::Icmp(if is_question { 8 } else { 0 }, ends.sport),
-        17 => Body::Udp(ends.sport, ends.dport),
-        _ => Body::Tcp(ends.sport, ends.dport, flags),
+fn packet(tuple: Tuple, flags: u8, is_request: bool) -> Ip {
+    let body = match tuple.proto {
+        1 => Body::Icmp(if is_request { 8 } else { 0 }, tuple.sport),
+        17 => Body::Udp(tuple.sport, tuple.dport),
+        _ => Body::Tcp(tuple.sport, tuple.dport, flags),
     };
-    ip(ends.src, ends.dst, body)
+    ip(tuple.src, tuple.dst, body)
 }

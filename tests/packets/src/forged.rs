@@ -6,11 +6,11 @@ use swarm_common::maps::INGRESS_VNI;
 
 use crate::cluster::{Cluster, Fate, Party, TASKS};
 use crate::packet::{Body, Ip, ip};
-use crate::received::Ends;
+use crate::received::Tuple;
 use crate::world::{self, CLIENT, NODE_A, NODE_B, PUBLISHED, TARGET};
 
 /// A host outside that takes part in nothing else.
-const STRANGER: [u8; 4] = [192, 0, 2, 5];
+const OUTSIDER: [u8; 4] = [192, 0, 2, 5];
 /// The UDP port on which nodes accept VXLAN.
 const DATA_PATH_PORT: u16 = 4789;
 const ADDRESSES: [[u8; 4]; 16] = [
@@ -28,7 +28,7 @@ const ADDRESSES: [[u8; 4]; 16] = [
     NODE_A,
     NODE_B,
     CLIENT,
-    STRANGER,
+    OUTSIDER,
     [255; 4],
 ];
 /// Conversations use none of these as the source port.
@@ -46,7 +46,7 @@ const OWN_PORT: u16 = 1;
 pub fn send(cluster: &mut Cluster, random: &mut Rng) {
     let from = match random.usize(..8) {
         own @ 0..=1 => Party::Own(own),
-        7 => Party::Outside(STRANGER),
+        7 => Party::Outside(OUTSIDER),
         task => Party::Task(task - 2),
     };
     let sent = stray(from, random);
@@ -55,10 +55,10 @@ pub fn send(cluster: &mut Cluster, random: &mut Rng) {
         damage(&mut bytes, random);
     }
     if let Fate::Arrived(party, frame) = cluster.send(from, &bytes) {
-        let ends = Ends::seen(&frame);
+        let tuple = Tuple::seen(&frame);
         assert!(
-            may_reach(from, party, ends),
-            "{from:?} has reached {party:?} with {sent:?}, which looks like {ends:?} there"
+            may_reach(from, party, tuple),
+            "{from:?} has reached {party:?} with {sent:?}, which looks like {tuple:?} there"
         );
     }
 }
@@ -67,9 +67,9 @@ fn stray(from: Party, random: &mut Rng) -> Ip {
     let dst = ADDRESSES[random.usize(..ADDRESSES.len())];
     let own = match from.attachment(dst) {
         Some((_, addr, _)) => addr,
-        None => STRANGER,
+        None => OUTSIDER,
     };
-    let is_forged = own != STRANGER && random.bool();
+    let is_forged = own != OUTSIDER && random.bool();
     let src = if is_forged {
         ADDRESSES[random.usize(..ADDRESSES.len())]
     } else {
@@ -106,12 +106,12 @@ fn damage(bytes: &mut Vec<u8>, random: &mut Rng) {
     }
 }
 
-fn may_reach(from: Party, to: Party, ends: Option<Ends>) -> bool {
-    let is_published = ends.is_some_and(|ends| ends.dport == TARGET || ends.dport == 0);
-    let is_from_a_node =
-        ends.is_some_and(|ends| [NODE_A, NODE_B, world::HOST_A, world::HOST_B].contains(&ends.src));
+fn may_reach(from: Party, to: Party, tuple: Option<Tuple>) -> bool {
+    let is_published = tuple.is_some_and(|tuple| tuple.dport == TARGET || tuple.dport == 0);
+    let is_from_a_node = tuple
+        .is_some_and(|tuple| [NODE_A, NODE_B, world::HOST_A, world::HOST_B].contains(&tuple.src));
     let is_for_the_data_path =
-        ends.is_some_and(|ends| ends.proto == 17 && ends.dport == DATA_PATH_PORT);
+        tuple.is_some_and(|tuple| tuple.proto == 17 && tuple.dport == DATA_PATH_PORT);
     match (from, to) {
         (Party::Task(from), Party::Task(to)) if share_a_network(from, to) => true,
         // Through a published port, which is open to every host that can reach a node.
@@ -125,13 +125,13 @@ fn may_reach(from: Party, to: Party, ends: Option<Ends>) -> bool {
         }
         // Up the stack of its own node, where the node's firewall sees it.
         (Party::Task(from), Party::Own(to))
-            if ends.is_some_and(|ends| ends.src == world::INGRESS_GATEWAY) =>
+            if tuple.is_some_and(|tuple| tuple.src == world::INGRESS_GATEWAY) =>
         {
             TASKS[from].node == to && !is_for_the_data_path
         }
         (Party::Own(from), Party::Own(to)) if from == to => true,
         // Later fragments are useless without the first one.
-        (_, Party::Own(_)) => ends.is_some_and(|ends| ends.sport == 0 && ends.dport == 0),
+        (_, Party::Own(_)) => tuple.is_some_and(|tuple| tuple.sport == 0 && tuple.dport == 0),
         (Party::Outside(_), Party::Stack(_) | Party::Outside(_)) => true,
         (Party::Own(_), Party::Outside(_) | Party::Stack(_)) => false,
         (Party::Stack(_), _) => unreachable!("it sends nothing here"),

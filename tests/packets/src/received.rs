@@ -18,7 +18,7 @@ const OFFSET: u16 = 0x1fff;
 
 /// The 5-tuple of an IPv4 packet. Time to live and payload are not compared.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Ends {
+pub struct Tuple {
     pub proto: u8,
     pub src: [u8; 4],
     pub dst: [u8; 4],
@@ -27,7 +27,7 @@ pub struct Ends {
     pub dport: u16,
 }
 
-impl fmt::Debug for Ends {
+impl fmt::Debug for Tuple {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self {
             proto,
@@ -40,7 +40,7 @@ impl fmt::Debug for Ends {
     }
 }
 
-impl Ends {
+impl Tuple {
     /// Those of a reply.
     pub fn reversed(self) -> Self {
         Self {

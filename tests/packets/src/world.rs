@@ -6,7 +6,7 @@
 //!   one   10.0.1.3                            far  10.0.1.5, 10.0.0.5
 //!   two   10.0.1.4, 10.0.0.4
 //!   (node itself 10.0.0.2)                    (node itself 10.0.0.3)
-//! service 7 on network 4097: 10.0.1.100 -> two, far    service 8: 10.0.1.101 -> nobody
+//! service 7 on network 4097: 10.0.1.100 -> two, far    service 8: 10.0.1.101 -> none
 //! service 9: published tcp/udp 8080 -> 80 on two, far  service 10: 10.0.1.102 -> one
 //! ```
 

@@ -21,7 +21,7 @@ use swarm_tests_packets::cluster::{Cluster, Fate, Party};
 use swarm_tests_packets::conversations::Talks;
 use swarm_tests_packets::maps::Maps as _;
 use swarm_tests_packets::packet::{ACK, Body, FIN, Ip, RST, SYN, ip};
-use swarm_tests_packets::received::Ends;
+use swarm_tests_packets::received::Tuple;
 use swarm_tests_packets::world::{self, CLIENT, NODE_A, PUBLISHED, VIP_EMPTY};
 
 const PACKETS: u64 = 1_000_000;
@@ -88,7 +88,7 @@ fn refused(cluster: &mut Cluster, from: impl Fn(u16) -> (Party, [u8; 4]), packet
 
 /// An attacker who spoofs the address of a victim could otherwise make nodes flood it.
 #[test]
-fn so_many_refusals_are_sent_in_a_second() {
+fn rejects_are_rate_limited() {
     let mut cluster = Cluster::new(|config| config);
     for node in &mut cluster.nodes {
         world::publish(node, 9, &[]).expect("maps take the port");
@@ -170,7 +170,7 @@ impl Outsider {
     }
 
     /// Whether the client's segment reaches the backend on the other node.
-    fn asks(&mut self, flags: u8) -> bool {
+    fn reaches_backend(&mut self, flags: u8) -> bool {
         self.sends(flags, 1)
     }
 
@@ -183,7 +183,7 @@ impl Outsider {
         matches!(fate, Fate::Arrived(Party::Task(2), _))
     }
 
-    fn is_answered(&mut self, flags: u8, seq: u32) {
+    fn gets_reply(&mut self, flags: u8, seq: u32) {
         let body = Body::Tcp(world::TARGET, 5000, flags);
         let packet = Ip {
             seq,
@@ -199,69 +199,72 @@ impl Outsider {
 }
 
 #[test]
-fn only_who_has_seen_the_answer_establishes_a_connection() {
+fn only_a_client_that_has_seen_the_reply_establishes_a_connection() {
     for (seq, expected) in [(1, 2), (1 << 30, 0)] {
         let mut outsider = Outsider::new(0);
-        assert!(outsider.asks(SYN));
-        outsider.is_answered(SYN | ACK, seq);
-        assert!(outsider.asks(ACK));
-        assert_eq!(outsider.established(), expected, "the answer had {seq}");
+        assert!(outsider.reaches_backend(SYN));
+        outsider.gets_reply(SYN | ACK, seq);
+        assert!(outsider.reaches_backend(ACK));
+        assert_eq!(outsider.established(), expected, "the reply had {seq}");
     }
 }
 
 /// With direct replies, the node that forwards never sees one.
 #[test]
-fn an_idle_connection_with_direct_answers_keeps_its_backend() {
+fn an_idle_dsr_connection_keeps_its_backend() {
     let mut outsider = Outsider::new(DIRECT);
-    assert!(outsider.asks(SYN) && outsider.asks(ACK));
+    assert!(outsider.reaches_backend(SYN) && outsider.reaches_backend(ACK));
     assert_eq!(outsider.established(), 2, "no flood displaces it");
     outsider.cluster.set_time_ns(400 * SECOND_NS);
     // Another task takes its place in the table.
     outsider.cluster.set_backends(9, &[3]);
-    assert!(outsider.asks(ACK));
+    assert!(outsider.reaches_backend(ACK));
     // Spoofed, or the client would not continue.
     outsider.sends(RST, 77);
     outsider.sends(SYN, 77);
-    assert!(outsider.asks(ACK));
+    assert!(outsider.reaches_backend(ACK));
 }
 
 #[test]
 fn a_forged_syn_does_not_move_a_connection_to_another_task() {
     let mut outsider = Outsider::new(0);
-    assert!(outsider.asks(SYN));
-    outsider.is_answered(SYN | ACK, 1);
-    assert!(outsider.asks(ACK) && outsider.asks(FIN | ACK));
+    assert!(outsider.reaches_backend(SYN));
+    outsider.gets_reply(SYN | ACK, 1);
+    assert!(outsider.reaches_backend(ACK) && outsider.reaches_backend(FIN | ACK));
     outsider.cluster.set_backends(9, &[3]);
     // The client waits for the rest of the reply.
-    outsider.asks(SYN);
-    assert!(outsider.asks(ACK));
+    outsider.reaches_backend(SYN);
+    assert!(outsider.reaches_backend(ACK));
     // If its task is draining, it is more likely that the client has opened a new connection.
-    assert!(outsider.asks(FIN | ACK));
-    retire(&mut outsider.cluster, INGRESS_VNI, world::FAR_INGRESS);
-    assert!(!outsider.asks(SYN), "it was sent to a task that stops");
+    assert!(outsider.reaches_backend(FIN | ACK));
+    drain(&mut outsider.cluster, INGRESS_VNI, world::FAR_INGRESS);
+    assert!(
+        !outsider.reaches_backend(SYN),
+        "it was sent to a task that stops"
+    );
 }
 
 /// Marks a task of the second node as draining, on the first node.
-fn retire(cluster: &mut Cluster, vni: u32, addr: [u8; 4]) {
+fn drain(cluster: &mut Cluster, vni: u32, addr: [u8; 4]) {
     let value = EndpointValue {
         node: Addr::v4(world::NODE_B),
         flags: ENDPOINT_RETIRED,
         mac: mac::of(addr),
         ..EndpointValue::default()
     };
-    let retired = cluster.nodes[0].put(names::ENDPOINTS, world::endpoint(vni, addr), value);
-    retired.expect("maps take the endpoint");
+    let drained = cluster.nodes[0].put(names::ENDPOINTS, world::endpoint(vni, addr), value);
+    drained.expect("maps take the endpoint");
 }
 
-fn datagram(cluster: &mut Cluster, from: Party, ends: Ends) -> Option<(Party, Ends)> {
-    let packet = ip(ends.src, ends.dst, Body::Udp(ends.sport, ends.dport));
+fn datagram(cluster: &mut Cluster, from: Party, tuple: Tuple) -> Option<(Party, Tuple)> {
+    let packet = ip(tuple.src, tuple.dst, Body::Udp(tuple.sport, tuple.dport));
     arrival(cluster, from, packet)
 }
 
 /// Who gets a packet, and what it sees of it.
-fn arrival(cluster: &mut Cluster, from: Party, packet: Ip) -> Option<(Party, Ends)> {
+fn arrival(cluster: &mut Cluster, from: Party, packet: Ip) -> Option<(Party, Tuple)> {
     match cluster.send(from, &packet.bytes()) {
-        Fate::Arrived(to, frame) => Some((to, Ends::seen(&frame)?)),
+        Fate::Arrived(to, frame) => Some((to, Tuple::seen(&frame)?)),
         Fate::Dropped => None,
     }
 }
@@ -270,69 +273,69 @@ fn arrival(cluster: &mut Cluster, from: Party, packet: Ip) -> Option<(Party, End
 const OLD_AND_NEW: (Party, Party) = (Party::Task(2), Party::Task(1));
 /// Clients with their address, and the address and port to which they connect: a VIP, a published
 /// port, and that port on a task's own node.
-const WAYS: [(Party, [u8; 4], [u8; 4], u16); 3] = [
+const PATHS: [(Party, [u8; 4], [u8; 4], u16); 3] = [
     (Party::Task(0), world::ONE, world::VIP, world::TARGET),
     (Party::Outside(CLIENT), CLIENT, NODE_A, PUBLISHED),
     (Party::Task(0), world::ONE, NODE_A, PUBLISHED),
 ];
 
 /// The new task takes the place of the old one.
-fn give_way(cluster: &mut Cluster) {
+fn replace_task(cluster: &mut Cluster) {
     cluster.set_backends(7, &[1]);
     cluster.set_backends(9, &[3]);
-    retire(cluster, world::VNI, world::FAR);
-    retire(cluster, INGRESS_VNI, world::FAR_INGRESS);
+    drain(cluster, world::VNI, world::FAR);
+    drain(cluster, INGRESS_VNI, world::FAR_INGRESS);
 }
 
 /// Who gets a SYN after the task of its flow has begun to drain. The flow has seen one segment of
 /// the client, and perhaps a reply.
-fn gets_syn(way: usize, first: u8, answer: Option<u8>, seq: u32) -> Option<Party> {
-    let (client, src, dst, dport) = WAYS[way];
+fn gets_syn(path: usize, first: u8, reply: Option<u8>, seq: u32) -> Option<Party> {
+    let (client, src, dst, dport) = PATHS[path];
     let cluster = &mut Cluster::new(|config| config);
     cluster.set_backends(7, &[2]);
     cluster.set_backends(9, &[4]);
     let segment = |flags| ip(src, dst, Body::Tcp(5000, dport, flags));
     let (task, seen) = arrival(cluster, client, segment(first))?;
     assert_eq!(task, OLD_AND_NEW.0);
-    if let Some(flags) = answer {
-        let answer = ip(seen.dst, seen.src, Body::Tcp(seen.dport, seen.sport, flags));
-        assert_eq!(arrival(cluster, task, answer)?.0, client);
+    if let Some(flags) = reply {
+        let reply = ip(seen.dst, seen.src, Body::Tcp(seen.dport, seen.sport, flags));
+        assert_eq!(arrival(cluster, task, reply)?.0, client);
     }
-    give_way(cluster);
+    replace_task(cluster);
     let syn = segment(SYN);
     Some(arrival(cluster, client, Ip { seq, ..syn })?.0)
 }
 
 #[test]
-fn a_repeated_syn_leaves_a_task_that_is_about_to_stop_unless_the_task_has_answered_it() {
+fn a_repeated_syn_leaves_a_draining_task_unless_the_task_has_replied() {
     let (old, new) = OLD_AND_NEW;
-    for way in 0..WAYS.len() {
-        assert_eq!(gets_syn(way, SYN, None, 1), Some(new), "way {way}");
+    for path in 0..PATHS.len() {
+        assert_eq!(gets_syn(path, SYN, None, 1), Some(new), "path {path}");
         assert_eq!(
-            gets_syn(way, SYN, Some(SYN | ACK), 1),
+            gets_syn(path, SYN, Some(SYN | ACK), 1),
             Some(old),
-            "way {way}"
+            "path {path}"
         );
     }
 }
 
 /// The client would acknowledge it to the new task.
 #[test]
-fn the_answer_of_a_task_that_a_syn_has_left_is_not_translated() {
-    for (client, src, dst, dport) in [WAYS[0], WAYS[2]] {
+fn the_reply_of_a_task_that_a_syn_has_left_is_not_translated() {
+    for (client, src, dst, dport) in [PATHS[0], PATHS[2]] {
         let cluster = &mut Cluster::new(|config| config);
         cluster.set_backends(7, &[2]);
         cluster.set_backends(9, &[4]);
         let syn = ip(src, dst, Body::Tcp(5000, dport, SYN));
         let (old, seen) = arrival(cluster, client, syn).unwrap();
-        give_way(cluster);
+        replace_task(cluster);
         assert_eq!(arrival(cluster, client, syn).unwrap().0, OLD_AND_NEW.1);
         let late = ip(
             seen.dst,
             seen.src,
             Body::Tcp(seen.dport, seen.sport, SYN | ACK),
         );
-        let translated = Some((client, Ends::of(&syn).reversed()));
+        let translated = Some((client, Tuple::of(&syn).reversed()));
         assert_ne!(arrival(cluster, old, late), translated, "{dst:?}");
     }
 }
@@ -340,42 +343,42 @@ fn the_answer_of_a_task_that_a_syn_has_left_is_not_translated() {
 /// The last ACK of a connection may come when its flow is gone. It then opens a flow that no FIN
 /// ever closes.
 #[test]
-fn a_flow_that_a_stray_segment_has_left_leads_no_new_connection_to_a_task_that_is_about_to_stop() {
+fn a_flow_that_a_stray_segment_has_left_leads_no_new_connection_to_a_draining_task() {
     // A task's own node refuses a stray segment.
-    for way in [0, 1] {
-        for answer in [None, Some(RST), Some(ACK)] {
-            let task = gets_syn(way, ACK, answer, 1 << 24);
-            assert_eq!(task, Some(OLD_AND_NEW.1), "way {way}, answer {answer:?}");
+    for path in [0, 1] {
+        for reply in [None, Some(RST), Some(ACK)] {
+            let task = gets_syn(path, ACK, reply, 1 << 24);
+            assert_eq!(task, Some(OLD_AND_NEW.1), "path {path}, reply {reply:?}");
         }
     }
 }
 
 #[test]
-fn datagrams_leave_a_task_that_is_about_to_stop() {
+fn datagrams_leave_a_draining_task() {
     let (old, new) = OLD_AND_NEW;
-    for (client, src, dst, dport) in WAYS {
+    for (client, src, dst, dport) in PATHS {
         let cluster = &mut Cluster::new(|config| config);
         cluster.set_backends(7, &[2]);
         cluster.set_backends(9, &[4]);
-        let question = Ends::of(&ip(src, dst, Body::Udp(5000, dport)));
-        let answered = Some((client, question.reversed()));
-        let (_, seen) = datagram(cluster, client, question).unwrap();
-        assert_eq!(datagram(cluster, old, seen.reversed()), answered);
+        let request = Tuple::of(&ip(src, dst, Body::Udp(5000, dport)));
+        let replied = Some((client, request.reversed()));
+        let (_, seen) = datagram(cluster, client, request).unwrap();
+        assert_eq!(datagram(cluster, old, seen.reversed()), replied);
         cluster.set_backends(7, &[1]);
         cluster.set_backends(9, &[3]);
-        assert_eq!(datagram(cluster, client, question), Some((old, seen)));
+        assert_eq!(datagram(cluster, client, request), Some((old, seen)));
 
-        retire(cluster, world::VNI, world::FAR);
-        retire(cluster, INGRESS_VNI, world::FAR_INGRESS);
-        let (task, moved) = datagram(cluster, client, question).unwrap();
-        assert_eq!(task, new, "{question:?}");
-        assert_eq!(datagram(cluster, old, seen.reversed()), answered, "late");
-        assert_eq!(datagram(cluster, new, moved.reversed()), answered);
+        drain(cluster, world::VNI, world::FAR);
+        drain(cluster, INGRESS_VNI, world::FAR_INGRESS);
+        let (task, moved) = datagram(cluster, client, request).unwrap();
+        assert_eq!(task, new, "{request:?}");
+        assert_eq!(datagram(cluster, old, seen.reversed()), replied, "late");
+        assert_eq!(datagram(cluster, new, moved.reversed()), replied);
     }
 }
 
 #[test]
-fn only_the_agents_of_other_nodes_can_send_notices() {
+fn only_the_agents_of_other_nodes_can_send_notifications() {
     const PORT: u16 = notices::PORT;
     for (from, src, sport, dport, arrives) in [
         (Party::Own(1), world::HOST_B, PORT, PORT, true),
@@ -385,12 +388,12 @@ fn only_the_agents_of_other_nodes_can_send_notices() {
         (Party::Task(2), world::FAR_INGRESS, PORT, PORT, false),
         (Party::Task(2), world::HOST_B, PORT, PORT, false),
     ] {
-        let ends = Ends::of(&ip(src, world::HOST_A, Body::Udp(sport, dport)));
-        let found = datagram(&mut Cluster::new(|config| config), from, ends);
+        let tuple = Tuple::of(&ip(src, world::HOST_A, Body::Udp(sport, dport)));
+        let found = datagram(&mut Cluster::new(|config| config), from, tuple);
         assert_eq!(
             found,
-            arrives.then_some((Party::Own(0), ends)),
-            "{from:?} {ends:?}"
+            arrives.then_some((Party::Own(0), tuple)),
+            "{from:?} {tuple:?}"
         );
     }
 }

@@ -35,7 +35,9 @@ fn main() -> Result<()> {
         "before Linux 6.8",
     ]);
     for (name, stats) in stats {
-        let stack = stats.stack.map_or("-".into(), |bytes| bytes.to_string());
+        let stack = stats
+            .stack
+            .map_or_else(|| "-".into(), |bytes| bytes.to_string());
         let (instructions, frame) = (stats.instructions.to_string(), stats.frame.to_string());
         let old = chains[&name].bytes.to_string();
         row([&name, &instructions, &frame, &stack, &old]);
