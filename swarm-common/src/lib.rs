@@ -3,9 +3,9 @@
 //! Everything both sides must agree on is defined here exactly once: the bytes in the maps
 //! ([`maps`], [`allowed`], [`paths`]), the read-only configuration ([`config`]), the reasons and
 //! verdicts that are counted ([`verdict`]), packet headers ([`hdr`]) and the arithmetic over them
-//! ([`conntrack`], [`csum`], [`flow`], [`lb`], [`mac`]). Apart from `kernel_types`, which user
-//! space alone has, no allocation and no I/O; no policy: the planner in `swarm-core` fills the
-//! maps, and the programs in `swarm-ebpf` act on them.
+//! ([`conntrack`], [`csum`], [`flow`], [`lb`], [`mac`]). There is no allocation, no I/O and no
+//! policy: the planner in `swarm-core` fills the maps, and the programs in `swarm-ebpf` act on
+//! them.
 #![no_std]
 #![expect(
     clippy::inline_always,
@@ -19,8 +19,6 @@ pub mod conntrack;
 pub mod csum;
 pub mod flow;
 pub mod hdr;
-#[cfg(feature = "user")]
-mod kernel_types;
 pub mod layout;
 pub mod lb;
 pub mod mac;

@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use aya::Ebpf;
-use swarm_common::config::{Config, ROUTE_WITH_SOURCE, SkbLayout};
+use swarm_common::config::{Config, ROUTE_WITH_SOURCE};
 use swarm_common::layout::{FLOW_PIN_DIRECTORY, PIN_DIRECTORY};
 use swarm_common::lb::Expiry;
 use swarm_common::maps::names;
@@ -93,8 +93,7 @@ impl DataPath {
         if probe.route_source {
             config.programs.route_flags = ROUTE_WITH_SOURCE;
         }
-        config.programs.skb =
-            SkbLayout::of_running_kernel().map_err(DataPathError::NoKernelTypes)?;
+        config.programs.skb = crate::btf::skb_layout().map_err(DataPathError::NoKernelTypes)?;
         let tcx = match config.attach {
             AttachMode::Auto => probe.tcx,
             AttachMode::Tcx => true,

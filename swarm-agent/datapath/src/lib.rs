@@ -11,6 +11,7 @@
 //! without losing a packet.
 
 mod bpffs;
+pub mod btf;
 mod census;
 pub mod connections;
 pub mod counters;

@@ -6,8 +6,9 @@ use anyhow::{Context as _, Result};
 use aya::programs::LinkOrder;
 use aya::programs::tc::{self, NlOptions, SchedClassifier, TcAttachOptions, TcAttachType};
 use aya::util::KernelVersion;
+use swarm_agent_datapath::btf;
 use swarm_common::Addr;
-use swarm_common::config::{Config, ROUTE_WITH_SOURCE, SkbLayout};
+use swarm_common::config::{Config, ROUTE_WITH_SOURCE};
 use swarm_common::hdr::ENCAP_LEN;
 use swarm_common::maps::{INGRESS_VNI, NicKey, NicValue, names};
 
@@ -229,7 +230,7 @@ fn node(
     let has_sources = KernelVersion::current()? >= ROUTE_SOURCE;
     let mut fixture = Fixture::load(&Config {
         route_flags: if has_sources { ROUTE_WITH_SOURCE } else { 0 },
-        skb: SkbLayout::of_running_kernel()?,
+        skb: btf::skb_layout()?,
         node_addr: Addr::v4(addr),
         announced_addr: Addr::v4(addr),
         host_netns_cookie: cookie,

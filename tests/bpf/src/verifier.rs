@@ -14,8 +14,9 @@ use aya::Ebpf;
 use aya_obj::generated::{bpf_attach_type, bpf_attr, bpf_cmd, bpf_prog_type};
 use aya_obj::{Function, Object, ProgramSection};
 use nix::libc;
+use swarm_agent_datapath::btf;
 use swarm_common::Addr;
-use swarm_common::config::{Config, ROUTE_WITH_SOURCE, SkbLayout};
+use swarm_common::config::{Config, ROUTE_WITH_SOURCE};
 
 use crate::fixture::map_data;
 
@@ -69,7 +70,7 @@ pub fn full_config() -> Result<Config> {
         kept_ports_end: 32_768,
         prefers_high_ports: 1,
         flows_per_client: 1_000,
-        skb: SkbLayout::of_running_kernel()?,
+        skb: btf::skb_layout()?,
         ..Config::UNSET
     })
 }

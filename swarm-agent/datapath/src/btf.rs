@@ -1,12 +1,9 @@
 //! Reads where members of a struct of the running kernel are, from the kernel's type information
 //! (BTF, Documentation/bpf/btf.rst).
 
-extern crate std;
-
 use std::io::{Error, Result};
-use std::vec::Vec;
 
-use crate::config::SkbLayout;
+use swarm_common::config::SkbLayout;
 
 /// The type information of the running kernel.
 const FILE: &str = "/sys/kernel/btf/vmlinux";
@@ -22,14 +19,12 @@ const DATASEC: u32 = 15;
 const DECL_TAG: u32 = 17;
 const ENUM64: u32 = 19;
 
-impl SkbLayout {
-    /// That of the running kernel.
-    pub fn of_running_kernel() -> Result<Self> {
-        let bytes = std::fs::read(FILE)?;
-        let types = Types::new(&bytes);
-        let missing = || Error::other(std::format!("{FILE} does not describe struct sk_buff"));
-        types.and_then(|types| types.skb()).ok_or_else(missing)
-    }
+/// The layout of `struct sk_buff` in the running kernel.
+pub fn skb_layout() -> Result<SkbLayout> {
+    let bytes = std::fs::read(FILE)?;
+    let types = Types::new(&bytes);
+    let missing = || Error::other(format!("{FILE} does not describe struct sk_buff"));
+    types.and_then(|types| types.skb()).ok_or_else(missing)
 }
 
 /// The bytes of all types, and where each one begins.
@@ -159,7 +154,7 @@ mod tests {
 
     #[test]
     fn the_running_kernel_describes_its_packets() {
-        let layout = SkbLayout::of_running_kernel().unwrap();
+        let layout = skb_layout().unwrap();
         assert_eq!((layout.head % 64, layout.data), (0, layout.head + 64));
         assert_eq!(layout.csum_start % 32, 0);
         assert!(layout.ip_summed > 0, "{layout:?}");
