@@ -8,6 +8,7 @@
 use crate::addr::Addr;
 use crate::allowed::{AllowedClient, AllowedKey, AllowedValue};
 use crate::config::{Config, SkbLayout};
+use crate::endpoint_cache::{PathIn, PathOut, Stamp};
 use crate::flow::Half;
 use crate::maps::{
     BackendKey, BackendValue, Connected, Counter, DropCount, EndpointKey, EndpointValue, Event,
@@ -17,7 +18,6 @@ use crate::maps::{
     ServiceStatsKey, ServiceValue, Share, ShareKey, ShortcutKey, ShortcutValue, SiteKey, SiteValue,
     SourceKey, SourceValue, Step, Traced, Turnover, VipClient,
 };
-use crate::paths::{PathIn, PathOut, Stamp};
 use crate::verdict;
 
 /// Meaning of the map contents; raise it when a field changes its meaning but not its offset.

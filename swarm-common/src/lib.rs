@@ -1,7 +1,7 @@
 //! The contract between the kernel programs and user space.
 //!
 //! Everything both sides must agree on is defined here exactly once: the bytes in the maps
-//! ([`maps`], [`allowed`], [`paths`]), the read-only configuration ([`config`]), the reasons and
+//! ([`maps`], [`allowed`], [`endpoint_cache`]), the read-only configuration ([`config`]), the reasons and
 //! verdicts that are counted ([`verdict`]), packet headers ([`hdr`]) and the arithmetic over them
 //! ([`conntrack`], [`csum`], [`flow`], [`lb`], [`mac`]). There is no allocation, no I/O and no
 //! policy: the planner in `swarm-core` fills the maps, and the programs in `swarm-ebpf` act on
@@ -17,14 +17,14 @@ pub mod allowed;
 pub mod config;
 pub mod conntrack;
 pub mod csum;
+pub mod endpoint_cache;
 pub mod flow;
 pub mod hdr;
 pub mod layout;
 pub mod lb;
 pub mod mac;
 pub mod maps;
-pub mod notices;
-pub mod paths;
+pub mod notifications;
 #[cfg(feature = "user")]
 #[expect(unsafe_code, reason = "aya's marker for plain data")]
 mod pod;

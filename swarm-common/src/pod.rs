@@ -61,8 +61,8 @@ pod!(
     crate::allowed::AllowedClient,
     crate::allowed::AllowedKey,
     crate::allowed::AllowedValue,
-    crate::paths::PathIn,
-    crate::paths::PathOut,
+    crate::endpoint_cache::PathIn,
+    crate::endpoint_cache::PathOut,
     crate::config::Config,
     crate::Addr,
 );

@@ -50,7 +50,7 @@ pub struct Meta {
     /// [`crate::layout::LAYOUT_HASH`] of the build that created the maps.
     pub layout_hash: u64,
     /// Number of plans that the agent has applied. A change invalidates the programs' caches
-    /// ([`crate::paths`]).
+    /// ([`crate::endpoint_cache`]).
     pub generation: u64,
     /// [`crate::layout::SCHEMA_VERSION`].
     pub schema_version: u32,

@@ -51,9 +51,9 @@ pub const VIP_CLIENTS: &str = "vip_clients";
 /// `LruHash<ShareKey, Share>`: how many established flows each client has. Programs; the agent
 /// corrects it.
 pub const SHARES: &str = "shares";
-/// `PerCpuArray<PathOut>`, index [`crate::paths::PathOut::index`]: what the tables said. Programs.
+/// `PerCpuArray<PathOut>`, index [`crate::endpoint_cache::PathOut::index`]: what the tables said. Programs.
 pub const PATHS_OUT: &str = "paths_out";
-/// `PerCpuArray<PathIn>`, index [`crate::paths::PathIn::index`]: what the tables said. Programs.
+/// `PerCpuArray<PathIn>`, index [`crate::endpoint_cache::PathIn::index`]: what the tables said. Programs.
 pub const PATHS_IN: &str = "paths_in";
 /// `LruHash<HostFlowKey, HostFlowValue>`: the original destinations of host sockets. Programs.
 pub const HOST_FLOWS: &str = "host_flows";

@@ -1,11 +1,11 @@
 //! The per-CPU cache of the tc fast path: where packets between two addresses go.
-//! `swarm_common::paths` explains when an entry is valid.
+//! `swarm_common::endpoint_cache` explains when an entry is valid.
 
 use aya_ebpf::helpers::bpf_jiffies64;
 use swarm_common::Addr;
+use swarm_common::endpoint_cache::{Origin, PathIn, PathOut, Stamp, moment};
 use swarm_common::flow::FiveTuple;
 use swarm_common::maps::EndpointValue;
-use swarm_common::paths::{Origin, PathIn, PathOut, Stamp, moment};
 
 use crate::maps::{META, PATHS_IN, PATHS_OUT};
 

@@ -8,10 +8,10 @@
 use aya_ebpf::btf_maps::PerCpuArray;
 use aya_ebpf::helpers::bpf_jiffies64;
 use aya_ebpf::macros::btf_map;
+use swarm_common::endpoint_cache::Stamp;
 use swarm_common::flow::FiveTuple;
 use swarm_common::hdr::Encap;
 use swarm_common::maps::ServiceStatsKey;
-use swarm_common::paths::Stamp;
 
 use crate::ip::{Family, Ip, RawAddr, RawNode};
 use crate::maps::META;

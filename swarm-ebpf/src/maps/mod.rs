@@ -20,6 +20,7 @@ use aya_ebpf::btf_maps::lpm_trie::LpmTrie;
 use aya_ebpf::btf_maps::{Array, HashMap, LruHashMap, PerCpuArray, PerCpuHashMap, RingBuf};
 use aya_ebpf::macros::btf_map;
 use swarm_common::allowed::{AllowedClient, AllowedValue};
+use swarm_common::endpoint_cache::{self, PathIn, PathOut};
 use swarm_common::maps::{
     BackendKey, BackendValue, Counter, DropCount, EndpointKey, EndpointValue, Event, FlowKey,
     FlowValue, Frame, HostFlowKey, HostFlowValue, InterfaceKey, InterfaceValue, LocalAddressKey,
@@ -28,7 +29,6 @@ use swarm_common::maps::{
     ShareKey, ShortcutKey, ShortcutValue, SiteKey, SiteValue, SourceKey, SourceValue, Step, Traced,
     Turnover, VipClient, capacity,
 };
-use swarm_common::paths::{self, PathIn, PathOut};
 use swarm_common::verdict;
 
 /// Flags of maps that allocate memory for an entry when it is written. Their capacity is for large
@@ -125,10 +125,10 @@ pub static VIP_CLIENTS: Array<VipClient, { capacity::VIP_CLIENTS }> = Array::new
 pub static QUOTAS: LruHashMap<ShareKey, Share, { capacity::SHARES }> = LruHashMap::new();
 
 #[btf_map(name = "paths_out")]
-pub static PATHS_OUT: PerCpuArray<PathOut, { paths::CAPACITY }> = PerCpuArray::new();
+pub static PATHS_OUT: PerCpuArray<PathOut, { endpoint_cache::CAPACITY }> = PerCpuArray::new();
 
 #[btf_map(name = "paths_in")]
-pub static PATHS_IN: PerCpuArray<PathIn, { paths::CAPACITY }> = PerCpuArray::new();
+pub static PATHS_IN: PerCpuArray<PathIn, { endpoint_cache::CAPACITY }> = PerCpuArray::new();
 
 #[btf_map(name = "host_flows")]
 pub static HOST_FLOWS: LruHashMap<HostFlowKey, HostFlowValue, { capacity::HOST_FLOWS }> =

@@ -5,7 +5,7 @@ use swarm_common::maps::{
     ENDPOINT_GUARDED, EndpointValue, INTERNAL, InterfaceValue, PublishedValue,
 };
 use swarm_common::verdict::DropReason;
-use swarm_common::{Addr, notices};
+use swarm_common::{Addr, notifications};
 
 use crate::ip::{Family, Ip};
 use crate::packet::{L3, Packet, Parsed};
@@ -121,7 +121,7 @@ pub fn is_allowed(published: &PublishedValue, source: Addr) -> bool {
 fn is_notification(parsed: &Parsed) -> bool {
     let tuple = &parsed.tuple;
     tuple.proto == ipproto::UDP
-        && tuple.sport_be == notices::PORT.to_be()
-        && tuple.dport_be == notices::PORT.to_be()
+        && tuple.sport_be == notifications::PORT.to_be()
+        && tuple.dport_be == notifications::PORT.to_be()
         && maps::is_node(Ip::narrow(tuple.src))
 }

@@ -16,12 +16,12 @@
 
 use aya_ebpf::macros::classifier;
 use aya_ebpf::programs::TcContext;
+use swarm_common::endpoint_cache::Stamp;
 use swarm_common::hdr::{EthHdr, eth, icmp};
 use swarm_common::maps::{
     ENDPOINT_HOST, EndpointKey, EndpointValue, InterfaceKey, InterfaceValue, ServiceKey,
     is_encrypted,
 };
-use swarm_common::paths::Stamp;
 use swarm_common::verdict::{DropReason, Program, Verdict};
 
 use crate::forward::{encap, endpoint_cache, path_mtu};

@@ -12,12 +12,12 @@
 use aya_ebpf::macros::classifier;
 use aya_ebpf::programs::TcContext;
 use swarm_common::Addr;
+use swarm_common::endpoint_cache::{Origin, Stamp};
 use swarm_common::hdr::{ENCAP_LEN, EthHdr, VxlanHdr, ipproto, udp};
 use swarm_common::mac::Search;
 use swarm_common::maps::{
     EndpointKey, EndpointValue, INGRESS_FORWARD_VNI, INGRESS_RETURN_VNI, MASQUERADE_VNI,
 };
-use swarm_common::paths::{Origin, Stamp};
 use swarm_common::verdict::{DropReason, Program, Verdict};
 
 use crate::conntrack::fragments;

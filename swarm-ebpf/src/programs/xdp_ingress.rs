@@ -12,12 +12,12 @@ use aya_ebpf::helpers::bpf_xdp_adjust_head;
 use aya_ebpf::macros::xdp;
 use aya_ebpf::programs::XdpContext;
 use core::ptr;
+use swarm_common::endpoint_cache::Stamp;
 use swarm_common::flow::FiveTuple;
 use swarm_common::hdr::{ENCAP_LEN, EthHdr, OuterHdr, VxlanHdr, eth, ipproto, tcp, udp};
 use swarm_common::maps::{
     DIRECT, EndpointValue, INGRESS_FORWARD_VNI, INGRESS_RETURN_VNI, MASQUERADE_VNI, PublishedValue,
 };
-use swarm_common::paths::Stamp;
 use swarm_common::verdict::{DropReason, Program, Verdict};
 use swarm_common::{Addr, mac};
 

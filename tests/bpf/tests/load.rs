@@ -7,6 +7,7 @@
 use aya_obj::btf::BtfKind;
 use swarm_common::allowed::{AllowedKey, AllowedValue};
 use swarm_common::config::Config;
+use swarm_common::endpoint_cache::{PathIn, PathOut};
 use swarm_common::maps::{
     BackendKey, BackendValue, Connected, Counter, DropCount, EndpointKey, EndpointValue, FlowKey,
     FlowValue, HostFlowKey, HostFlowValue, InterfaceKey, InterfaceValue, LocalAddressKey,
@@ -15,7 +16,6 @@ use swarm_common::maps::{
     ShareKey, ShortcutKey, ShortcutValue, SiteKey, SiteValue, SourceKey, SourceValue, Traced,
     Turnover, VipClient, names,
 };
-use swarm_common::paths::{PathIn, PathOut};
 use swarm_tests_bpf::fixture::{CGROUP, CLASSIFIERS, Fixture, OBJECT};
 use swarm_tests_bpf::stack;
 use swarm_tests_bpf::verifier::{self, INSTRUCTION_LIMIT, Stats};

@@ -16,7 +16,7 @@ use std::thread;
 use swarm_common::maps::{
     DIRECT, ENDPOINT_RETIRED, EndpointValue, INGRESS_VNI, PublishedKey, PublishedValue, names,
 };
-use swarm_common::{Addr, mac, notices};
+use swarm_common::{Addr, mac, notifications};
 use swarm_tests_packets::cluster::{Cluster, Fate, Party};
 use swarm_tests_packets::conversations::Talks;
 use swarm_tests_packets::maps::Maps as _;
@@ -379,7 +379,7 @@ fn datagrams_leave_a_draining_task() {
 
 #[test]
 fn only_the_agents_of_other_nodes_can_send_notifications() {
-    const PORT: u16 = notices::PORT;
+    const PORT: u16 = notifications::PORT;
     for (from, src, sport, dport, arrives) in [
         (Party::Own(1), world::HOST_B, PORT, PORT, true),
         (Party::Own(1), world::HOST_B, 5000, PORT, false),
