@@ -6,7 +6,7 @@
 use crate::addr::Addr;
 use crate::hdr::ipproto;
 use crate::maps::{
-    FLOW_FORWARD, FLOW_REPLY, FLOW_UNSEEN, FlowKey, FlowValue, INGRESS_FORWARD_VNI, ShareKey,
+    FLOW_DSR, FLOW_FORWARD, FLOW_REPLY, FlowKey, FlowValue, INGRESS_FORWARD_VNI, QuotaKey,
 };
 
 /// First outer source port; the hash adds 14 bits (RFC 7348 asks for 49152-65535).
@@ -103,7 +103,7 @@ impl FiveTuple {
 /// with a VIP and to one with the backend behind it. To the backend the two would look the same. So
 /// this range is exchanged with the one before it: no two ports become one.
 #[inline(always)]
-pub const fn port_apart(port_be: u16) -> u16 {
+pub const fn vip_client_port(port_be: u16) -> u16 {
     const FIRST: u16 = 32_768;
     const LAST: u16 = 60_999;
     const PORTS: u16 = LAST - FIRST + 1;
@@ -122,14 +122,14 @@ pub const fn port_apart(port_be: u16) -> u16 {
 /// direction, `state` that of the flow. The source of a datagram can be spoofed, and so can that of
 /// a connection whose replies are not seen (DSR), so all such outside clients count as one.
 #[inline(always)]
-pub const fn share(kind: u32, key: &FlowKey, state: u8) -> ShareKey {
-    let is_proven = key.proto == ipproto::TCP && state & FLOW_UNSEEN == 0;
+pub const fn quota_key(kind: u32, key: &FlowKey, state: u8) -> QuotaKey {
+    let is_proven = key.proto == ipproto::TCP && state & FLOW_DSR == 0;
     let is_spoofable = key.vni == INGRESS_FORWARD_VNI && !is_proven;
     // A choice between two addresses would become a call of `memset`, for which programs have no
     // stack left.
     let mask = if is_spoofable { 0 } else { u32::MAX };
     let [a, b, c, d] = key.src.words_be;
-    ShareKey {
+    QuotaKey {
         kind,
         vni: key.vni,
         addr: Addr {
@@ -156,14 +156,14 @@ impl FlowKey {
 /// translation.
 #[repr(C)]
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
-pub struct Half {
+pub struct FlowEntry {
     /// Before the translation.
     pub key: FlowKey,
     /// After the translation.
     pub value: FlowValue,
 }
 
-impl Half {
+impl FlowEntry {
     /// The opposite direction. Its packets are replies to the translated ones, and are translated
     /// into replies to the original ones.
     #[inline(always)]
@@ -203,7 +203,7 @@ impl FlowValue {
     /// Whether the translation results in a reply to a packet with this key. This is true for the
     /// opposite direction of the same flow.
     #[inline(always)]
-    pub fn answers(&self, key: &FlowKey) -> bool {
+    pub fn is_reply_to(&self, key: &FlowKey) -> bool {
         self.vni == key.vni
             && self.sport_be == key.dport_be
             && self.dport_be == key.sport_be
@@ -323,7 +323,7 @@ mod tests {
     #[test]
     fn the_reply_to_a_translated_packet_leads_back_to_its_sender() {
         let vip = tuple(1, 40_000);
-        let there = Half {
+        let there = FlowEntry {
             key: vip.forward_key(4097),
             value: FlowValue {
                 vni: 4098,
@@ -346,15 +346,15 @@ mod tests {
         assert_eq!((back.value.src, back.value.dst), (vip.dst, vip.src));
         assert_eq!(back.value.dport_be, vip.sport_be);
         assert_eq!(back.reversed(), there);
-        assert!(back.value.answers(&there.key) && there.value.answers(&back.key));
-        assert!(!there.value.answers(&there.key));
+        assert!(back.value.is_reply_to(&there.key) && there.value.is_reply_to(&back.key));
+        assert!(!there.value.is_reply_to(&there.key));
     }
 
     #[test]
     fn a_client_of_a_vip_never_shares_a_port_that_linux_gives() {
         for port in 0..=u16::MAX {
-            let apart = port_apart(port.to_be());
-            assert_eq!(port_apart(apart), port.to_be(), "{port}");
+            let apart = vip_client_port(port.to_be());
+            assert_eq!(vip_client_port(apart), port.to_be(), "{port}");
             let is_given = |port_be| (32_768..=60_999).contains(&u16::from_be(port_be));
             assert!(!(is_given(port.to_be()) && is_given(apart)), "{port}");
         }

@@ -9,14 +9,14 @@ use crate::addr::Addr;
 use crate::allowed::{AllowedClient, AllowedKey, AllowedValue};
 use crate::config::{Config, SkbLayout};
 use crate::endpoint_cache::{PathIn, PathOut, Stamp};
-use crate::flow::Half;
+use crate::flow::FlowEntry;
 use crate::maps::{
-    BackendKey, BackendValue, Connected, Counter, DropCount, EndpointKey, EndpointValue, Event,
-    FRAME_BYTES, FlowKey, FlowValue, Frame, HostFlowKey, HostFlowValue, InterfaceKey,
-    InterfaceValue, LocalAddressKey, LocalAddressValue, MAGLEV_SIZE, MaglevKey, MaglevTable, Meta,
-    NicKey, NicValue, PeerKey, PeerValue, PublishedKey, PublishedValue, ServiceKey, ServiceStats,
-    ServiceStatsKey, ServiceValue, Share, ShareKey, ShortcutKey, ShortcutValue, SiteKey, SiteValue,
-    SourceKey, SourceValue, Step, Traced, Turnover, VipClient,
+    BackendKey, BackendNodeKey, BackendNodeValue, BackendValue, Counter, DropCount, EndpointKey,
+    EndpointValue, Event, FRAME_BYTES, FlowKey, FlowValue, Frame, HostFlowKey, HostFlowValue,
+    InterfaceKey, InterfaceValue, LocalAddressKey, LocalAddressValue, LruCounters, MAGLEV_SIZE,
+    MaglevKey, MaglevTable, Meta, NicKey, NicValue, PeerKey, PeerValue, PublishedKey,
+    PublishedValue, QuotaKey, QuotaUsage, ServiceKey, ServiceStats, ServiceStatsKey, ServiceValue,
+    SocketLbKey, SocketLbState, SocketLbValue, SourceKey, SourceValue, Step, Traced, VipClient,
 };
 use crate::verdict;
 
@@ -50,7 +50,7 @@ layout! { FLOW_LAYOUT:
         vni: u32 = 0, src: Addr = 4, dst: Addr = 20, sport_be: u16 = 36, dport_be: u16 = 38, node: Addr = 40,
         acked: u32 = 56, seen_s: u32 = 60, mac: [u8; 6] = 64, state: u8 = 70, pad: u8 = 71,
     } = 72;
-    Half { key: FlowKey = 0, value: FlowValue = 44 } = 116;
+    FlowEntry { key: FlowKey = 0, value: FlowValue = 44 } = 116;
 }
 
 layout! { LAYOUT:
@@ -66,9 +66,9 @@ layout! { LAYOUT:
     SourceValue { vni: u32 = 0 } = 4;
     ServiceKey { vni: u32 = 0, addr: Addr = 4, port_be: u16 = 20, proto: u8 = 22, pad: u8 = 23 } = 24;
     ServiceValue { service: u32 = 0, backend_count: u32 = 4, flags: u32 = 8 } = 12;
-    ShortcutKey { netns: u64 = 0, addr: Addr = 8 } = 24;
-    ShortcutValue { service: ServiceValue = 0, client: Addr = 12 } = 28;
-    Connected { asked: Addr = 0, backend: Addr = 16, former: Addr = 32, number: u32 = 48, slot: u16 = 52, port_be: u16 = 54 } = 56;
+    SocketLbKey { netns: u64 = 0, addr: Addr = 8 } = 24;
+    SocketLbValue { service: ServiceValue = 0, client: Addr = 12 } = 28;
+    SocketLbState { vip: Addr = 0, backend: Addr = 16, former: Addr = 32, number: u32 = 48, slot: u16 = 52, port_be: u16 = 54 } = 56;
     BackendKey { backend: u32 = 0 } = 4;
     BackendValue { vni: u32 = 0, addr: Addr = 4, flags: u32 = 20 } = 24;
     MaglevKey { service: u32 = 0 } = 4;
@@ -78,13 +78,13 @@ layout! { LAYOUT:
         service: u32 = 0, target_port_be: u16 = 4, pad: u16 = 6, backend_count: u32 = 8, flags: u32 = 12,
         allow_list: u32 = 16,
     } = 20;
-    ShareKey { kind: u32 = 0, vni: u32 = 4, addr: Addr = 8 } = 24;
-    Share { flows: u32 = 0 } = 4;
+    QuotaKey { kind: u32 = 0, vni: u32 = 4, addr: Addr = 8 } = 24;
+    QuotaUsage { flows: u32 = 0 } = 4;
     AllowedClient { list: u32 = 0, addr: Addr = 4 } = 20;
     AllowedKey { prefix_len: u32 = 0, client: AllowedClient = 4 } = 24;
     AllowedValue { flags: u32 = 0 } = 4;
-    SiteKey { service: u32 = 0, position: u32 = 4 } = 8;
-    SiteValue { node: Addr = 0 } = 16;
+    BackendNodeKey { service: u32 = 0, position: u32 = 4 } = 8;
+    BackendNodeValue { node: Addr = 0 } = 16;
     PeerKey { node: Addr = 0 } = 16;
     PeerValue { flags: u32 = 0, secure_ifindex: u32 = 4 } = 8;
     LocalAddressKey { addr: Addr = 0 } = 16;
@@ -111,7 +111,7 @@ layout! { LAYOUT:
     } = 56;
     DropCount { packets: u64 = 0, last: Event = 8 } = 80;
     Counter { packets: u64 = 0, bytes: u64 = 8 } = 16;
-    Turnover { added: u64 = 0, removed: u64 = 8 } = 16;
+    LruCounters { added: u64 = 0, removed: u64 = 8 } = 16;
     Event {
         time_ns: u64 = 0, program: u32 = 8, reason: u32 = 12, ifindex: u32 = 16, length: u32 = 20,
         flow: FlowKey = 24, pad: u32 = 68,
@@ -122,7 +122,7 @@ layout! { LAYOUT:
         before: FlowKey = 28, after: FlowKey = 72, pad: u32 = 116,
     } = 120;
     Frame {
-        time_ns: u64 = 0, program: u32 = 8, went_on: u32 = 12, length: u32 = 16, copied: u32 = 20, bytes: [u8; FRAME_BYTES] = 24,
+        time_ns: u64 = 0, program: u32 = 8, is_after: u32 = 12, length: u32 = 16, copied: u32 = 20, bytes: [u8; FRAME_BYTES] = 24,
     } = 280;
     SkbLayout { head: u16 = 0, data: u16 = 2, csum_start: u16 = 4, ip_summed: u16 = 6 } = 8;
     Config {

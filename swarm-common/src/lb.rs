@@ -1,6 +1,5 @@
 //! Load balancing: the backend that a Maglev table selects for a flow's hash.
 
-pub use crate::conntrack::{tcp_state::is_closed, timeout::Expiry};
 use crate::maps::{MAGLEV_SIZE, MaglevTable};
 
 /// Slot of a Maglev table for a flow's hash: always below [`MAGLEV_SIZE`].

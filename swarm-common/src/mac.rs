@@ -9,7 +9,7 @@ pub const fn of(address: [u8; 4]) -> [u8; 6] {
 
 /// A bit in the first byte of the task's MAC address, in a client's packet to the backend node:
 /// that node may reply to the client directly (DSR).
-pub const DIRECT: u8 = 4;
+pub const DSR: u8 = 4;
 
 /// The address a MAC address of the overlay stands for.
 #[inline(always)]
@@ -23,23 +23,23 @@ pub const fn address(mac: [u8; 6]) -> Option<[u8; 4]> {
 /// A step of the mesh's probe for the task that has a connection. It replaces the task's MAC
 /// address in a client's packet between nodes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Search {
+pub enum MeshProbe {
     /// Does the receiver have the connection? The number is the position in `sites` at which the
     /// sender would continue.
-    Question(u32),
+    Request(u32),
     /// It does not. The number is that of the request.
-    Unknown(u32),
+    NotFound(u32),
     /// The task with this address, in network byte order, has it.
     Found(u32),
 }
 
-impl Search {
+impl MeshProbe {
     /// The step that a MAC address stands for.
     #[inline(always)]
     pub const fn read([_, kind, number @ ..]: [u8; 6]) -> Option<Self> {
         match kind {
-            0x50 => Some(Self::Question(u32::from_ne_bytes(number))),
-            0x51 => Some(Self::Unknown(u32::from_ne_bytes(number))),
+            0x50 => Some(Self::Request(u32::from_ne_bytes(number))),
+            0x51 => Some(Self::NotFound(u32::from_ne_bytes(number))),
             0x52 => Some(Self::Found(u32::from_ne_bytes(number))),
             _ => None,
         }
@@ -49,8 +49,8 @@ impl Search {
     #[inline(always)]
     pub const fn mac(self) -> [u8; 6] {
         let (kind, number) = match self {
-            Self::Question(position) => (0x50, position),
-            Self::Unknown(position) => (0x51, position),
+            Self::Request(position) => (0x50, position),
+            Self::NotFound(position) => (0x51, position),
             Self::Found(task_be) => (0x52, task_be),
         };
         let [a, b, c, d] = number.to_ne_bytes();

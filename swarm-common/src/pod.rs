@@ -1,12 +1,12 @@
 //! Marks keys and values as plain data, which aya may copy from and to the kernel.
 
 use crate::maps::{
-    BackendKey, BackendValue, Counter, DropCount, EndpointKey, EndpointValue, Event, FlowKey,
-    FlowValue, HostFlowKey, HostFlowValue, InterfaceKey, InterfaceValue, LocalAddressKey,
-    LocalAddressValue, MaglevKey, MaglevTable, Meta, NicKey, NicValue, PeerKey, PeerValue,
-    PublishedKey, PublishedValue, ServiceKey, ServiceStats, ServiceStatsKey, ServiceValue, Share,
-    ShareKey, ShortcutKey, ShortcutValue, SiteKey, SiteValue, SourceKey, SourceValue, Step, Traced,
-    Turnover, VipClient,
+    BackendKey, BackendNodeKey, BackendNodeValue, BackendValue, Counter, DropCount, EndpointKey,
+    EndpointValue, Event, FlowKey, FlowValue, HostFlowKey, HostFlowValue, InterfaceKey,
+    InterfaceValue, LocalAddressKey, LocalAddressValue, LruCounters, MaglevKey, MaglevTable, Meta,
+    NicKey, NicValue, PeerKey, PeerValue, PublishedKey, PublishedValue, QuotaKey, QuotaUsage,
+    ServiceKey, ServiceStats, ServiceStatsKey, ServiceValue, SocketLbKey, SocketLbValue, SourceKey,
+    SourceValue, Step, Traced, VipClient,
 };
 
 macro_rules! pod {
@@ -47,17 +47,17 @@ pod!(
     ServiceStats,
     ServiceStatsKey,
     ServiceValue,
-    Share,
-    ShareKey,
-    ShortcutKey,
-    ShortcutValue,
-    SiteKey,
-    SiteValue,
+    QuotaUsage,
+    QuotaKey,
+    SocketLbKey,
+    SocketLbValue,
+    BackendNodeKey,
+    BackendNodeValue,
     SourceKey,
     SourceValue,
     Step,
     Traced,
-    Turnover,
+    LruCounters,
     crate::allowed::AllowedClient,
     crate::allowed::AllowedKey,
     crate::allowed::AllowedValue,

@@ -4,7 +4,7 @@
 /// The address in every task's `/etc/resolv.conf`.
 pub const ADDRESS: [u8; 4] = [127, 0, 0, 11];
 /// The port to which a task's processes send queries.
-pub const ASKED_PORT: u16 = 53;
+pub const QUERY_PORT: u16 = 53;
 /// The port on which the resolver listens. It has no other use (IANA lists none below 1024 for it),
 /// and no program gets it by chance.
 pub const PORT: u16 = 1011;

@@ -2,6 +2,8 @@
 //!
 //! Every packet that a program handles moves exactly one entry of `counters`; every drop moves one
 //! entry of `drops` as well.
+//!
+//! The names of the variants are the label values of metrics, so they must not change.
 
 use core::fmt;
 
@@ -96,11 +98,11 @@ numbered! {
         /// Encapsulated towards another node.
         Encapsulate = "encapsulated to another node",
         /// To a VIP: delivered to an endpoint of this node.
-        VipLocal = "virtual address to a local backend",
+        VipLocal = "vip to a local backend",
         /// To a VIP: encapsulated towards another node.
-        VipRemote = "virtual address to a remote backend",
+        VipRemote = "vip to a remote backend",
         /// Reply from a VIP, translated back and delivered.
-        VipReply = "reply translated back to the virtual address",
+        VipReply = "reply translated back to the vip",
         /// Client's packet to a published port, delivered on this node.
         PublishedLocal = "published port to a local backend",
         /// Client's packet to a published port, forwarded unchanged to the backend node.
@@ -125,9 +127,9 @@ numbered! {
         Refused = "refused: no backend, reset or port unreachable sent",
         /// Client's packet of an unknown connection, sent to another node as a probe for its task,
         /// or back with the result.
-        PublishedSearch = "published connection searched on other nodes",
+        PublishedSearch = "published connection probed on other nodes",
         /// A task's socket was connected to a backend instead of its VIP.
-        Shortcut = "virtual address translated at connect",
+        Shortcut = "vip translated in the socket",
     }
 }
 
@@ -135,7 +137,7 @@ numbered! {
     /// Why a packet was dropped.
     DropReason {
         /// Headers do not fit into the packet.
-        Truncated = "headers are cut off",
+        Truncated = "headers are truncated",
         /// IPv4 options are not carried.
         IpOptions = "ip options are not supported",
         /// A later fragment, or the first one of a translated packet.
@@ -179,7 +181,7 @@ numbered! {
         ForeignSource = "vxlan with a source that is not behind the node that sent it",
         /// To the node's own interface on the ingress network, which only takes replies to what the
         /// node sent.
-        Unasked = "to the node itself, which has not asked",
+        Unasked = "unsolicited packet to the node itself",
         /// The node's routing table has no route to the destination.
         NoRoute = "no route to the destination",
         /// A client that is not among the sources allowed for the published port.
@@ -187,13 +189,13 @@ numbered! {
         /// From a task on an internal network to something that is not on that network.
         Internal = "leaves an internal network",
         /// A reset or an ICMP error would have been sent, but too many were sent in this second.
-        Suppressed = "answer suppressed: too many in this second",
+        Suppressed = "reply or probe suppressed by the rate limit",
         /// The NIC would write the checksum over headers that the programs have checked.
         Checksum = "checksum would be written into the headers",
         /// To a node with which no encrypted tunnel exists yet.
         NoTunnel = "no encrypted tunnel to the node yet",
         /// A packet of an encrypted network that was not encrypted, or of another one that was.
-        Cleartext = "not encrypted as its network asks",
+        Cleartext = "encryption does not match the network",
     }
 }
 

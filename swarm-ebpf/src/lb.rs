@@ -3,8 +3,8 @@
 use swarm_common::flow::FiveTuple;
 use swarm_common::lb::maglev_slot;
 use swarm_common::maps::{
-    BY_CLIENT, BackendKey, BackendValue, ENDPOINT_RETIRED, EndpointKey, EndpointValue, MaglevKey,
-    OF_ONE_NODE, PublishedValue,
+    BackendKey, BackendValue, CLIENT_AFFINITY, ENDPOINT_DRAINING, EndpointKey, EndpointValue,
+    HOST_MODE, MaglevKey, PublishedValue,
 };
 use swarm_common::verdict::DropReason;
 
@@ -52,20 +52,20 @@ pub fn endpoint_of(backend: &BackendValue) -> Result<EndpointValue, DropReason> 
 /// it is refused. A SYN would be refused at once if the task has closed its listener.
 #[inline(always)]
 pub fn should_leave(backend: &EndpointValue, scratch: &Scratch) -> bool {
-    scratch.may_move && backend.flags & ENDPOINT_RETIRED != 0
+    scratch.may_move && backend.flags & ENDPOINT_DRAINING != 0
 }
 
 /// Whether a port can lead to another task. A port that was withdrawn cannot, and neither can that
 /// of a single task.
 #[inline(always)]
 pub fn has_choice(port: &PublishedValue) -> bool {
-    port.backend_count != 0 && port.flags & OF_ONE_NODE == 0
+    port.backend_count != 0 && port.flags & HOST_MODE == 0
 }
 
 /// What chooses the backend of a new connection.
 #[inline(always)]
 pub fn hash_published(published: &PublishedValue, tuple: &FiveTuple) -> u32 {
-    if published.flags & BY_CLIENT == 0 {
+    if published.flags & CLIENT_AFFINITY == 0 {
         tuple.hash_published()
     } else {
         tuple.hash_client()

@@ -2,7 +2,7 @@
 //! change it.
 
 use crate::hdr::{ipproto, tcp};
-use crate::maps::{FLOW_ANSWERED, FLOW_FIN_FORWARD, FLOW_FIN_REPLY, FLOW_RST, FLOW_UNSEEN};
+use crate::maps::{FLOW_DSR, FLOW_FIN_FORWARD, FLOW_FIN_REPLY, FLOW_REPLIED, FLOW_RST};
 
 /// All states of a closing connection.
 pub(super) const CLOSING: u8 = FLOW_FIN_FORWARD | FLOW_FIN_REPLY | FLOW_RST;
@@ -12,7 +12,7 @@ pub(super) const CLOSING: u8 = FLOW_FIN_FORWARD | FLOW_FIN_REPLY | FLOW_RST;
 #[inline(always)]
 pub const fn initial(flags: u8) -> u8 {
     if tcp::is_syn_ack(flags) {
-        FLOW_ANSWERED
+        FLOW_REPLIED
     } else {
         after_forward(0, flags)
     }
@@ -27,7 +27,7 @@ pub const fn after_forward(state: u8, flags: u8) -> u8 {
 /// State of a connection after a packet of the other side.
 #[inline(always)]
 pub const fn after_reply(state: u8, flags: u8) -> u8 {
-    advance(state, flags, FLOW_FIN_REPLY) | FLOW_ANSWERED
+    advance(state, flags, FLOW_FIN_REPLY) | FLOW_REPLIED
 }
 
 #[inline(always)]
@@ -53,8 +53,8 @@ const fn advance(state: u8, flags: u8, fin: u8) -> u8 {
 /// What a client's segment says about replies that do not pass this node: it acknowledges one.
 #[inline(always)]
 pub const fn implied_by_ack(state: u8, flags: u8) -> u8 {
-    if state & FLOW_UNSEEN != 0 && flags & (tcp::SYN | tcp::ACK) == tcp::ACK {
-        FLOW_ANSWERED
+    if state & FLOW_DSR != 0 && flags & (tcp::SYN | tcp::ACK) == tcp::ACK {
+        FLOW_REPLIED
     } else {
         0
     }
@@ -71,7 +71,7 @@ pub const fn implied_by_ack(state: u8, flags: u8) -> u8 {
 pub const fn confirms(state: u8, proto: u8, flags: u8) -> bool {
     let is_kept = proto == ipproto::UDP
         || (proto == ipproto::TCP && flags & (tcp::SYN | tcp::ACK) == tcp::ACK);
-    is_kept && state & (FLOW_ANSWERED | CLOSING) == FLOW_ANSWERED
+    is_kept && state & (FLOW_REPLIED | CLOSING) == FLOW_REPLIED
 }
 
 /// Whether a connection has ended: both sides have sent FIN, or one has sent RST. Where the replies
@@ -79,7 +79,7 @@ pub const fn confirms(state: u8, proto: u8, flags: u8) -> bool {
 #[inline(always)]
 pub const fn is_closed(state: u8) -> bool {
     const BOTH: u8 = FLOW_FIN_FORWARD | FLOW_FIN_REPLY;
-    const ONE: u8 = FLOW_FIN_FORWARD | FLOW_UNSEEN;
+    const ONE: u8 = FLOW_FIN_FORWARD | FLOW_DSR;
     state & FLOW_RST != 0 || state & BOTH == BOTH || state & ONE == ONE
 }
 
@@ -89,7 +89,7 @@ pub const fn is_closed(state: u8) -> bool {
 #[inline(always)]
 pub const fn is_reopened(state: u8, flags: u8, is_outside: bool) -> bool {
     let is_over = if is_outside {
-        is_closed(state & !FLOW_UNSEEN)
+        is_closed(state & !FLOW_DSR)
     } else {
         state & CLOSING != 0
     };

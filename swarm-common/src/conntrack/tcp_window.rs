@@ -2,7 +2,7 @@
 //! numbers.
 
 use crate::hdr::tcp;
-use crate::maps::{FLOW_ANSWERED, FLOW_UNSEEN, FlowValue};
+use crate::maps::{FLOW_DSR, FLOW_REPLIED, FlowValue};
 
 /// Whether the sequence number of a FIN or RST is plausible: only the two peers know these numbers.
 /// `expected` is the number that the other peer has acknowledged.
@@ -32,7 +32,7 @@ pub const fn is_valid_first_reply(flags: u8, acked: u32, first: u32) -> bool {
 /// flow may be that of an earlier connection with the same ports.
 #[inline(always)]
 pub const fn continues(flow: &FlowValue, flags: u8, seq: u32, acked: u32) -> bool {
-    if flow.state & FLOW_UNSEEN == 0 {
+    if flow.state & FLOW_DSR == 0 {
         flags & tcp::ACK == 0 || is_in_window(acked, flow.acked)
     } else {
         is_in_window(seq, flow.acked)
@@ -50,8 +50,8 @@ pub const fn continues(flow: &FlowValue, flags: u8, seq: u32, acked: u32) -> boo
 pub const fn is_syn_unaccepted(forward: &FlowValue, reply: &FlowValue, seq: u32) -> bool {
     // The client has continued after a reply, so this may be a live connection, and the SYN may be
     // spoofed.
-    let is_alive = forward.state & FLOW_ANSWERED != 0;
-    let may_have_replied = reply.state & (FLOW_ANSWERED | FLOW_UNSEEN) != 0;
+    let is_alive = forward.state & FLOW_REPLIED != 0;
+    let may_have_replied = reply.state & (FLOW_REPLIED | FLOW_DSR) != 0;
     // The number is that of the first SYN, or the next one once the reply has acknowledged it.
     let is_retransmitted = reply.acked.wrapping_sub(seq) <= 1;
     let is_accepted = may_have_replied && is_retransmitted;

@@ -2,9 +2,7 @@ use super::tcp_state::{after_forward, after_reply, confirms, initial, is_closed,
 use super::tcp_window::{self, is_syn_unaccepted, is_valid_first_reply};
 use super::timeout::{Expiry, is_port_reusable, is_stale};
 use crate::hdr::{ipproto, tcp};
-use crate::maps::{
-    FLOW_ANSWERED, FLOW_FIN_FORWARD, FLOW_FIN_REPLY, FLOW_RST, FLOW_UNSEEN, FlowValue,
-};
+use crate::maps::{FLOW_DSR, FLOW_FIN_FORWARD, FLOW_FIN_REPLY, FLOW_REPLIED, FLOW_RST, FlowValue};
 
 #[test]
 fn only_a_bare_syn_reopens_a_closing_flow() {
@@ -13,7 +11,7 @@ fn only_a_bare_syn_reopens_a_closing_flow() {
         (FLOW_FIN_FORWARD, tcp::SYN, true, false),
         (FLOW_FIN_REPLY, tcp::SYN, true, false),
         (FLOW_FIN_FORWARD | FLOW_FIN_REPLY, tcp::SYN, true, true),
-        (FLOW_FIN_FORWARD | FLOW_UNSEEN, tcp::SYN, true, false),
+        (FLOW_FIN_FORWARD | FLOW_DSR, tcp::SYN, true, false),
         (FLOW_RST, tcp::SYN, true, true),
         (FLOW_RST, tcp::SYN | tcp::ACK, false, false),
         (FLOW_FIN_FORWARD | FLOW_FIN_REPLY, tcp::ACK, false, false),
@@ -33,12 +31,12 @@ fn a_syn_is_accepted_only_by_a_reply_that_acknowledges_it() {
     };
     for (forward, reply, seq, expected) in [
         (0, flow(0, 7), 7, true),
-        (0, flow(FLOW_ANSWERED, 8), 7, false),
-        (0, flow(FLOW_ANSWERED, 0), u32::MAX, false),
-        (0, flow(FLOW_ANSWERED, 8), OTHER, true),
-        (FLOW_UNSEEN, flow(FLOW_UNSEEN, 7), 7, false),
-        (FLOW_UNSEEN, flow(FLOW_UNSEEN, 7), OTHER, true),
-        (FLOW_ANSWERED, flow(FLOW_ANSWERED, 8), OTHER, false),
+        (0, flow(FLOW_REPLIED, 8), 7, false),
+        (0, flow(FLOW_REPLIED, 0), u32::MAX, false),
+        (0, flow(FLOW_REPLIED, 8), OTHER, true),
+        (FLOW_DSR, flow(FLOW_DSR, 7), 7, false),
+        (FLOW_DSR, flow(FLOW_DSR, 7), OTHER, true),
+        (FLOW_REPLIED, flow(FLOW_REPLIED, 8), OTHER, false),
     ] {
         let found = is_syn_unaccepted(&flow(forward, 0), &reply, seq);
         assert_eq!(found, expected, "{forward} {reply:?} {seq}");
@@ -63,30 +61,25 @@ fn states_accumulate() {
     assert_eq!(state, FLOW_FIN_FORWARD);
     assert_eq!(
         after_reply(state, tcp::FIN),
-        FLOW_FIN_FORWARD | FLOW_FIN_REPLY | FLOW_ANSWERED
+        FLOW_FIN_FORWARD | FLOW_FIN_REPLY | FLOW_REPLIED
     );
-    assert_eq!(after_reply(0, tcp::RST), FLOW_RST | FLOW_ANSWERED);
-    assert_eq!(after_reply(state, tcp::ACK), state | FLOW_ANSWERED);
+    assert_eq!(after_reply(0, tcp::RST), FLOW_RST | FLOW_REPLIED);
+    assert_eq!(after_reply(state, tcp::ACK), state | FLOW_REPLIED);
 }
 
 #[test]
 fn a_flow_is_established_by_the_packet_after_the_first_reply() {
     for (state, proto, flags, expected) in [
         (0, ipproto::TCP, tcp::ACK, false),
-        (FLOW_ANSWERED, ipproto::TCP, tcp::SYN, false),
-        (FLOW_ANSWERED, ipproto::TCP, tcp::ACK, true),
-        (FLOW_ANSWERED, ipproto::TCP, 0, false),
-        (FLOW_ANSWERED, ipproto::TCP, tcp::SYN | tcp::ACK, false),
-        (FLOW_ANSWERED | FLOW_RST, ipproto::TCP, tcp::ACK, false),
-        (
-            FLOW_ANSWERED | FLOW_FIN_REPLY,
-            ipproto::TCP,
-            tcp::ACK,
-            false,
-        ),
+        (FLOW_REPLIED, ipproto::TCP, tcp::SYN, false),
+        (FLOW_REPLIED, ipproto::TCP, tcp::ACK, true),
+        (FLOW_REPLIED, ipproto::TCP, 0, false),
+        (FLOW_REPLIED, ipproto::TCP, tcp::SYN | tcp::ACK, false),
+        (FLOW_REPLIED | FLOW_RST, ipproto::TCP, tcp::ACK, false),
+        (FLOW_REPLIED | FLOW_FIN_REPLY, ipproto::TCP, tcp::ACK, false),
         (0, ipproto::UDP, 0, false),
-        (FLOW_ANSWERED, ipproto::UDP, 0, true),
-        (FLOW_ANSWERED, ipproto::ICMP, 0, false),
+        (FLOW_REPLIED, ipproto::UDP, 0, true),
+        (FLOW_REPLIED, ipproto::ICMP, 0, false),
     ] {
         let found = confirms(state, proto, flags);
         assert_eq!(found, expected, "{state} {proto} {flags}");
@@ -96,7 +89,7 @@ fn a_flow_is_established_by_the_packet_after_the_first_reply() {
 #[test]
 fn only_both_fins_or_a_reset_end_a_connection() {
     for (state, expected) in [
-        (FLOW_ANSWERED, false),
+        (FLOW_REPLIED, false),
         (FLOW_FIN_FORWARD, false),
         (FLOW_FIN_REPLY, false),
         (FLOW_FIN_FORWARD | FLOW_FIN_REPLY, true),
@@ -108,12 +101,12 @@ fn only_both_fins_or_a_reset_end_a_connection() {
 
 #[test]
 fn a_connection_that_goes_on_was_not_reset() {
-    let state = FLOW_RST | FLOW_ANSWERED;
+    let state = FLOW_RST | FLOW_REPLIED;
     for (flags, expected) in [
-        (tcp::ACK, FLOW_ANSWERED),
-        (tcp::ACK | tcp::FIN, FLOW_ANSWERED | FLOW_FIN_FORWARD),
+        (tcp::ACK, FLOW_REPLIED),
+        (tcp::ACK | tcp::FIN, FLOW_REPLIED | FLOW_FIN_FORWARD),
         (tcp::ACK | tcp::RST, state),
-        (tcp::SYN, FLOW_ANSWERED),
+        (tcp::SYN, FLOW_REPLIED),
     ] {
         assert_eq!(after_forward(state, flags), expected, "{flags}");
     }
@@ -162,18 +155,18 @@ fn idle_flows_expire_by_their_kind() {
         ..FlowValue::default()
     };
     for (state, proto, idle_s, idle, stale) in [
-        (FLOW_ANSWERED, ipproto::TCP, 20 * HOUR, false, false),
-        (FLOW_ANSWERED, ipproto::TCP, 25 * HOUR, true, false),
+        (FLOW_REPLIED, ipproto::TCP, 20 * HOUR, false, false),
+        (FLOW_REPLIED, ipproto::TCP, 25 * HOUR, true, false),
         (
-            FLOW_ANSWERED | FLOW_FIN_REPLY,
+            FLOW_REPLIED | FLOW_FIN_REPLY,
             ipproto::TCP,
             301,
             true,
             false,
         ),
         (0, ipproto::TCP, 121, false, true),
-        (FLOW_ANSWERED, ipproto::UDP, 120, false, false),
-        (FLOW_ANSWERED, ipproto::UDP, 181, true, true),
+        (FLOW_REPLIED, ipproto::UDP, 120, false, false),
+        (FLOW_REPLIED, ipproto::UDP, 181, true, true),
     ] {
         let (value, now_s) = (seen(state), 1000 + idle_s);
         let connection_s = 24 * HOUR;
@@ -181,14 +174,17 @@ fn idle_flows_expire_by_their_kind() {
             now_s,
             connection_s,
         };
-        let found = (expiry.ends(&value, proto), is_stale(&value, proto, now_s));
+        let found = (
+            expiry.is_expired(&value, proto),
+            is_stale(&value, proto, now_s),
+        );
         assert_eq!(found, (idle, stale), "{state} {proto} {idle_s}");
     }
     let short = Expiry {
         now_s: 1000 + 2 * HOUR,
         connection_s: HOUR,
     };
-    assert!(short.ends(&seen(FLOW_ANSWERED), ipproto::TCP));
+    assert!(short.is_expired(&seen(FLOW_REPLIED), ipproto::TCP));
 }
 
 #[test]
@@ -198,18 +194,22 @@ fn a_closing_connection_is_probed_before_it_is_removed() {
         connection_s: 24 * HOUR,
     };
     for (state, proto, idle_s, expected) in [
-        (FLOW_ANSWERED | FLOW_FIN_REPLY, ipproto::TCP, 241, true),
-        (FLOW_ANSWERED | FLOW_RST, ipproto::TCP, 241, true),
-        (FLOW_ANSWERED | FLOW_FIN_REPLY, ipproto::TCP, 240, false),
-        (FLOW_ANSWERED, ipproto::TCP, 241, false),
+        (FLOW_REPLIED | FLOW_FIN_REPLY, ipproto::TCP, 241, true),
+        (FLOW_REPLIED | FLOW_RST, ipproto::TCP, 241, true),
+        (FLOW_REPLIED | FLOW_FIN_REPLY, ipproto::TCP, 240, false),
+        (FLOW_REPLIED, ipproto::TCP, 241, false),
     ] {
         let value = FlowValue {
             state,
             seen_s: 1000 - idle_s,
             ..FlowValue::default()
         };
-        assert_eq!(expiry.doubts(&value, proto), expected, "{state} {idle_s}");
-        assert!(!expiry.ends(&value, proto), "too late to probe");
+        assert_eq!(
+            expiry.needs_probe(&value, proto),
+            expected,
+            "{state} {idle_s}"
+        );
+        assert!(!expiry.is_expired(&value, proto), "too late to probe");
     }
 }
 
@@ -242,7 +242,7 @@ fn a_flow_with_a_packet_after_the_clock_was_read_is_not_idle() {
         now_s: 1000,
         connection_s: 0,
     };
-    assert!(!expiry.ends(&value, ipproto::TCP));
+    assert!(!expiry.is_expired(&value, ipproto::TCP));
     assert!(!is_stale(&value, ipproto::TCP, 1000));
     assert!(!is_port_reusable(&value, 1000));
 }

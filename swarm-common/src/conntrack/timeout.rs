@@ -2,7 +2,7 @@
 
 use super::tcp_state::CLOSING;
 use crate::hdr::ipproto;
-use crate::maps::{FLOW_ANSWERED, FLOW_FIN_FORWARD, FLOW_FIN_REPLY, FlowValue};
+use crate::maps::{FLOW_FIN_FORWARD, FLOW_FIN_REPLY, FLOW_REPLIED, FlowValue};
 
 /// Decides which established flows have been idle for too long.
 #[derive(Clone, Copy, Debug)]
@@ -17,7 +17,7 @@ pub struct Expiry {
 impl Expiry {
     /// Whether an established flow is removed. Half-closed connections may be idle for five
     /// minutes, and UDP for three.
-    pub const fn ends(&self, value: &FlowValue, proto: u8) -> bool {
+    pub const fn is_expired(&self, value: &FlowValue, proto: u8) -> bool {
         let limit_s = if proto != ipproto::TCP {
             180
         } else if value.state & CLOSING != 0 {
@@ -30,7 +30,7 @@ impl Expiry {
 
     /// Whether a TCP connection that seems to be closing will soon be removed. An off-path sender
     /// may have spoofed the FIN or RST, so one of its peers is probed first.
-    pub const fn doubts(&self, value: &FlowValue, proto: u8) -> bool {
+    pub const fn needs_probe(&self, value: &FlowValue, proto: u8) -> bool {
         const IDLE_S: u32 = 240;
         proto == ipproto::TCP && value.state & CLOSING != 0 && idle_s(value, self.now_s) > IDLE_S
     }
@@ -40,7 +40,7 @@ impl Expiry {
 #[inline(always)]
 pub const fn is_stale(value: &FlowValue, proto: u8, now_s: u32) -> bool {
     const LIMIT_S: u32 = 120;
-    let is_connection = proto == ipproto::TCP && value.state & FLOW_ANSWERED != 0;
+    let is_connection = proto == ipproto::TCP && value.state & FLOW_REPLIED != 0;
     !is_connection && idle_s(value, now_s) > LIMIT_S
 }
 

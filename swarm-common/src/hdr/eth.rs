@@ -6,7 +6,7 @@ pub const LEN: usize = 14;
 pub const IPV4_BE: u16 = 0x0800_u16.to_be();
 /// IPv4 in a tunnel, to which the receiving kernel must not apply GRO: it does not know this number
 /// (IEEE 802, "local experimental"). Network byte order.
-pub const IPV4_UNMERGED_BE: u16 = 0x88b5_u16.to_be();
+pub const IPV4_NO_GRO_BE: u16 = 0x88b5_u16.to_be();
 /// ARP, network byte order.
 pub const ARP_BE: u16 = 0x0806_u16.to_be();
 

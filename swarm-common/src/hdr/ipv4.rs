@@ -1,6 +1,5 @@
 //! IPv4 without options (RFC 791).
 
-pub use super::ipproto::{ICMP, TCP, UDP};
 use crate::csum;
 
 /// Length of the header without options.

@@ -27,7 +27,7 @@ pub const ENCAP_LEN: usize = ipv4::LEN + udp::LEN + vxlan::LEN + eth::LEN;
 
 /// Bytes that encryption between nodes adds: IPv4, UDP, WireGuard's header and tag, and its padding
 /// to a multiple of 16.
-pub const SECURE_LEN: u32 = 80;
+pub const WIREGUARD_LEN: u32 = 80;
 
 const IP_OVERHEAD: u16 = 20;
 const UDP_OVERHEAD: u16 = 30;
@@ -71,7 +71,7 @@ pub struct Encap {
     pub inner_src: [u8; 6],
     /// Total length of the inner IP packet.
     pub inner_len: u16,
-    /// Protocol in the inner Ethernet header: [`eth::IPV4_BE`] or [`eth::IPV4_UNMERGED_BE`].
+    /// Protocol in the inner Ethernet header: [`eth::IPV4_BE`] or [`eth::IPV4_NO_GRO_BE`].
     pub inner_type_be: u16,
 }
 

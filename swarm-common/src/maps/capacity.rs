@@ -9,7 +9,7 @@ pub const SOURCES: usize = 8_192;
 /// Entries of `services`.
 pub const SERVICES: usize = 16_384;
 /// Entries of `shortcuts`.
-pub const SHORTCUTS: usize = 65_536;
+pub const SOCKET_LB: usize = 65_536;
 /// Entries of `backends`.
 pub const BACKENDS: usize = 65_536;
 /// Entries of `maglev`.
@@ -17,7 +17,7 @@ pub const MAGLEV: usize = 16_384;
 /// Entries of `published`: every port of TCP and of UDP.
 pub const PUBLISHED: usize = 2 * 65_536;
 /// Entries of `sites`.
-pub const SITES: usize = ENDPOINTS;
+pub const BACKEND_NODES: usize = ENDPOINTS;
 /// Entries of `allowed`: one for each subnet of each distinct allow-list. A trie takes no memory
 /// for unused capacity.
 pub const ALLOWED: usize = 1_048_576;
@@ -31,13 +31,13 @@ pub const NICS: usize = 4_096;
 /// memory. Memory is used by what exists.
 pub const FLOWS: usize = 262_144;
 /// Entries of each map of other flows. An LRU map evicts before it is full.
-pub const OPENING: usize = 65_536;
+pub const UNCONFIRMED: usize = 65_536;
 /// Entries of `turnover`.
-pub const TURNOVER: usize = 2 * super::names::OPENING.len();
+pub const LRU_COUNTERS: usize = 2 * super::names::UNCONFIRMED.len();
 /// Entries of `vip_clients` (a power of two).
 pub const VIP_CLIENTS: usize = 4_096;
 /// Entries of `shares`. An LRU map evicts before it is full.
-pub const SHARES: usize = 16_384;
+pub const QUOTAS: usize = 16_384;
 /// Entries of `host_flows`.
 pub const HOST_FLOWS: usize = 16_384;
 /// Entries of `service_stats`.

@@ -7,7 +7,7 @@ use crate::maps::{INGRESS_FORWARD_VNI, INGRESS_RETURN_VNI, MASQUERADE_VNI};
 /// Key of a flow: the 5-tuple of a packet as the program meets it, before translation.
 ///
 /// A flow has two entries, one per direction, and each is the reverse of the other
-/// ([`crate::flow::Half::reversed`]). ICMP echo stores the identifier in both ports.
+/// ([`crate::flow::FlowEntry::reversed`]). ICMP echo stores the identifier in both ports.
 #[repr(C)]
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
 pub struct FlowKey {
@@ -54,7 +54,7 @@ pub struct FlowValue {
     /// and the reverse. [`Addr::NONE`]: they are the same.
     pub node: Addr,
     /// TCP: the last acknowledgement in a packet of this direction. It is the sequence number with
-    /// which the other direction continues. With `FLOW_UNSEEN`: the last sequence number of this
+    /// which the other direction continues. With `FLOW_DSR`: the last sequence number of this
     /// direction.
     pub acked: u32,
     /// When a packet last matched, seconds of the monotonic clock.
@@ -62,7 +62,7 @@ pub struct FlowValue {
     /// Published port: MAC address of the backend, if it is on another node or the client is a task
     /// of this one.
     pub mac: [u8; 6],
-    /// `FLOW_ANSWERED`, `FLOW_FIN_FORWARD`, `FLOW_FIN_REPLY`, `FLOW_RST`, `FLOW_UNSEEN`.
+    /// `FLOW_REPLIED`, `FLOW_FIN_FORWARD`, `FLOW_FIN_REPLY`, `FLOW_RST`, `FLOW_DSR`.
     pub state: u8,
     /// Zero.
     pub pad: u8,
@@ -75,9 +75,9 @@ pub const FLOW_FIN_REPLY: u8 = 2;
 /// [`FlowValue::state`]: either side has sent RST.
 pub const FLOW_RST: u8 = 4;
 /// [`FlowValue::state`]: the other side has replied.
-pub const FLOW_ANSWERED: u8 = 8;
+pub const FLOW_REPLIED: u8 = 8;
 /// [`FlowValue::state`]: the replies do not pass this node.
-pub const FLOW_UNSEEN: u8 = 16;
+pub const FLOW_DSR: u8 = 16;
 
 /// `host_flows` key: what a socket of the node itself is really connected to.
 #[repr(C)]
@@ -110,9 +110,9 @@ pub struct HostFlowValue {
 /// `shares` key: a client of flows.
 #[repr(C)]
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
-pub struct ShareKey {
+pub struct QuotaKey {
     /// Index of the map of established flows in [`names::ESTABLISHED`](super::names::ESTABLISHED),
-    /// or [`Self::OPENING`].
+    /// or [`Self::HALF_OPEN`].
     pub kind: u32,
     /// [`FlowKey::vni`].
     pub vni: u32,
@@ -120,13 +120,13 @@ pub struct ShareKey {
     pub addr: Addr,
 }
 
-impl ShareKey {
+impl QuotaKey {
     /// [`Self::kind`] of connections to the outside that are not established yet.
-    pub const OPENING: u32 = 3;
+    pub const HALF_OPEN: u32 = 3;
 
     /// How many flows this client may have, if `one` is the quota of a single one.
     #[inline(always)]
-    pub const fn most(&self, one: u32) -> u32 {
+    pub const fn limit(&self, one: u32) -> u32 {
         const MANY: u32 = 4;
         if self.addr.is_none() {
             one.saturating_mul(MANY)
@@ -139,7 +139,7 @@ impl ShareKey {
 /// `shares` value.
 #[repr(C)]
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
-pub struct Share {
+pub struct QuotaUsage {
     /// Flows of this kind that the client has.
     pub flows: u32,
 }

@@ -84,7 +84,7 @@ pub struct Counter {
 /// `turnover` value, per CPU.
 #[repr(C)]
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
-pub struct Turnover {
+pub struct LruCounters {
     /// Entries added to a map.
     pub added: u64,
     /// Entries removed from it.

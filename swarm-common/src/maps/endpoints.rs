@@ -22,7 +22,7 @@ pub struct EndpointValue {
     pub node: Addr,
     /// Host side of its veth when on this node, else 0.
     pub ifindex: u32,
-    /// [`ENDPOINT_HOST`], [`ENDPOINT_GUARDED`], [`ENDPOINT_RETIRED`].
+    /// [`ENDPOINT_HOST`], [`ENDPOINT_RESTRICTED`], [`ENDPOINT_DRAINING`].
     pub flags: u32,
     /// Its MAC address (02:42:a:b:c:d).
     pub mac: [u8; 6],
@@ -38,11 +38,11 @@ pub const ENDPOINT_HOST: u32 = 1;
 /// [`EndpointValue::flags`]: a task whose published ports only some clients may reach. On the
 /// ingress network, which it shares with the tasks of all other published services, only nodes
 /// reach it.
-pub const ENDPOINT_GUARDED: u32 = 4;
+pub const ENDPOINT_RESTRICTED: u32 = 4;
 
 /// [`EndpointValue::flags`]: a task that gets no new connections and no datagrams, because it is
 /// draining.
-pub const ENDPOINT_RETIRED: u32 = 8;
+pub const ENDPOINT_DRAINING: u32 = 8;
 
 /// [`InterfaceValue::flags`]: the network is internal. Packets reach its endpoints and VIPs, and
 /// nothing else.

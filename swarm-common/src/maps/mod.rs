@@ -20,22 +20,22 @@ mod underlay;
 mod vni;
 
 pub use conntrack::{
-    FLOW_ANSWERED, FLOW_FIN_FORWARD, FLOW_FIN_REPLY, FLOW_FORWARD, FLOW_REPLY, FLOW_RST,
-    FLOW_UNSEEN, FlowKey, FlowValue, HostFlowKey, HostFlowValue, Share, ShareKey,
+    FLOW_DSR, FLOW_FIN_FORWARD, FLOW_FIN_REPLY, FLOW_FORWARD, FLOW_REPLIED, FLOW_REPLY, FLOW_RST,
+    FlowKey, FlowValue, HostFlowKey, HostFlowValue, QuotaKey, QuotaUsage,
 };
-pub use counters::{Counter, DropCount, Event, ServiceStats, ServiceStatsKey, Turnover};
+pub use counters::{Counter, DropCount, Event, LruCounters, ServiceStats, ServiceStatsKey};
 pub use endpoints::{
-    ENDPOINT_GUARDED, ENDPOINT_HOST, ENDPOINT_RETIRED, EndpointKey, EndpointValue, INTERNAL,
+    ENDPOINT_DRAINING, ENDPOINT_HOST, ENDPOINT_RESTRICTED, EndpointKey, EndpointValue, INTERNAL,
     InterfaceKey, InterfaceValue, SourceKey, SourceValue,
 };
 pub use services::{
-    BY_CLIENT, BackendKey, BackendValue, DIRECT, MAGLEV_SIZE, MaglevKey, MaglevTable, OF_ONE_NODE,
-    PublishedKey, PublishedValue, ServiceKey, ServiceValue, SiteKey, SiteValue,
+    BackendKey, BackendNodeKey, BackendNodeValue, BackendValue, CLIENT_AFFINITY, DSR, HOST_MODE,
+    MAGLEV_SIZE, MaglevKey, MaglevTable, PublishedKey, PublishedValue, ServiceKey, ServiceValue,
 };
-pub use socket_lb::{Connected, ShortcutKey, ShortcutValue};
+pub use socket_lb::{SocketLbKey, SocketLbState, SocketLbValue};
 pub use trace::{FRAME_BYTES, Frame, Step, Traced};
 pub use underlay::{
-    LocalAddressKey, LocalAddressValue, NIC_APART, NIC_SECURE, NicKey, NicValue, PEER_MERGES,
+    LocalAddressKey, LocalAddressValue, NIC_UNTRUSTED, NIC_WIREGUARD, NicKey, NicValue, PEER_GRO,
     PeerKey, PeerValue,
 };
 pub use vni::{

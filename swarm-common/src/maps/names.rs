@@ -8,16 +8,17 @@ pub const INTERFACES: &str = "interfaces";
 pub const SOURCES: &str = "sources";
 /// `Hash<ServiceKey, ServiceValue>`: VIPs. Agent.
 pub const SERVICES: &str = "services";
-/// `Hash<ShortcutKey, ShortcutValue>`: VIPs that are translated when a socket connects. Agent.
-pub const SHORTCUTS: &str = "shortcuts";
+/// `Hash<SocketLbKey, SocketLbValue>`: VIPs that are translated when a socket connects. Agent.
+pub const SOCKET_LB: &str = "shortcuts";
 /// `Hash<BackendKey, BackendValue>`: what the numbers in a Maglev table mean. Agent.
 pub const BACKENDS: &str = "backends";
 /// `Hash<MaglevKey, MaglevTable>`, not preallocated: one update swaps a whole table. Agent.
 pub const MAGLEV: &str = "maglev";
 /// `Hash<PublishedKey, PublishedValue>`: published ports of the cluster. Agent.
 pub const PUBLISHED: &str = "published";
-/// `Hash<SiteKey, SiteValue>`: the other nodes with tasks of each published service. Agent.
-pub const SITES: &str = "sites";
+/// `Hash<BackendNodeKey, BackendNodeValue>`: the other nodes with tasks of each published service.
+/// Agent.
+pub const BACKEND_NODES: &str = "sites";
 /// `LpmTrie<AllowedClient, AllowedValue>`: the allow lists of restricted published ports. Agent.
 pub const ALLOWED: &str = "allowed";
 /// `Hash<PeerKey, PeerValue>`: nodes whose VXLAN is accepted. Agent.
@@ -34,31 +35,33 @@ pub const META: &str = "meta";
 pub const VIP_FLOWS: &str = "vip_flows";
 /// `LruHash<FlowKey, FlowValue>`: the same, before they are established and after they have closed.
 /// Programs.
-pub const VIP_OPENING: &str = "vip_opening";
+pub const VIP_UNCONFIRMED: &str = "vip_opening";
 /// `Hash<FlowKey, FlowValue>`: established flows to published ports. Programs.
 pub const PORT_FLOWS: &str = "port_flows";
 /// `LruHash<FlowKey, FlowValue>`: the same, before and after. Programs.
-pub const PORT_OPENING: &str = "port_opening";
+pub const PORT_UNCONFIRMED: &str = "port_opening";
 /// `Hash<FlowKey, FlowValue>`: established flows of tasks to the outside. Programs.
 pub const NAT_FLOWS: &str = "nat_flows";
 /// `LruHash<FlowKey, FlowValue>`: the same, before and after. Programs.
-pub const NAT_OPENING: &str = "nat_opening";
-/// `PerCpuArray<Turnover>`, index in [`OPENING`]: entries added to these maps and removed from
-/// them. Programs; the agent counts its own removals in the entries after these.
-pub const TURNOVER: &str = "turnover";
+pub const NAT_UNCONFIRMED: &str = "nat_opening";
+/// `PerCpuArray<LruCounters>`, index in [`UNCONFIRMED`]: entries added to these maps and removed
+/// from them. Programs; the agent counts its own removals in the entries after these.
+pub const LRU_COUNTERS: &str = "turnover";
 /// `Array<VipClient>`, index [`super::vip_client`]: endpoints of this node that use VIPs. Programs.
 pub const VIP_CLIENTS: &str = "vip_clients";
-/// `LruHash<ShareKey, Share>`: how many established flows each client has. Programs; the agent
+/// `LruHash<QuotaKey, QuotaUsage>`: how many established flows each client has. Programs; the agent
 /// corrects it.
-pub const SHARES: &str = "shares";
-/// `PerCpuArray<PathOut>`, index [`crate::endpoint_cache::PathOut::index`]: what the tables said. Programs.
+pub const QUOTAS: &str = "shares";
+/// `PerCpuArray<PathOut>`, index [`crate::endpoint_cache::PathOut::index`]: what the tables said.
+/// Programs.
 pub const PATHS_OUT: &str = "paths_out";
-/// `PerCpuArray<PathIn>`, index [`crate::endpoint_cache::PathIn::index`]: what the tables said. Programs.
+/// `PerCpuArray<PathIn>`, index [`crate::endpoint_cache::PathIn::index`]: what the tables said.
+/// Programs.
 pub const PATHS_IN: &str = "paths_in";
 /// `LruHash<HostFlowKey, HostFlowValue>`: the original destinations of host sockets. Programs.
 pub const HOST_FLOWS: &str = "host_flows";
-/// `SkStorage<Connected>`: the original destinations of the tasks' sockets. Programs.
-pub const CONNECTED: &str = "connected";
+/// `SkStorage<SocketLbState>`: the original destinations of the tasks' sockets. Programs.
+pub const SOCKET_LB_STATE: &str = "connected";
 /// `PerCpuHash<ServiceStatsKey, ServiceStats>`. Programs.
 pub const SERVICE_STATS: &str = "service_stats";
 /// `PerCpuArray<DropCount>`, index [`crate::verdict::DropReason`]. Programs.
@@ -79,15 +82,15 @@ pub const LOGS: &str = "AYA_LOGS";
 /// The maps that hold established flows.
 pub const ESTABLISHED: [&str; 3] = [VIP_FLOWS, PORT_FLOWS, NAT_FLOWS];
 /// The maps that hold all other flows, and evict.
-pub const OPENING: [&str; 3] = [VIP_OPENING, PORT_OPENING, NAT_OPENING];
+pub const UNCONFIRMED: [&str; 3] = [VIP_UNCONFIRMED, PORT_UNCONFIRMED, NAT_UNCONFIRMED];
 /// Every map that holds flows.
 pub const FLOWS: [&str; 6] = [
     VIP_FLOWS,
-    VIP_OPENING,
+    VIP_UNCONFIRMED,
     PORT_FLOWS,
-    PORT_OPENING,
+    PORT_UNCONFIRMED,
     NAT_FLOWS,
-    NAT_OPENING,
+    NAT_UNCONFIRMED,
 ];
 
 /// Every map, in the order above: what the loader pins.
@@ -96,29 +99,29 @@ pub const ALL: [&str; 35] = [
     INTERFACES,
     SOURCES,
     SERVICES,
-    SHORTCUTS,
+    SOCKET_LB,
     BACKENDS,
     MAGLEV,
     PUBLISHED,
-    SITES,
+    BACKEND_NODES,
     ALLOWED,
     PEERS,
     LOCAL_ADDRESSES,
     NICS,
     META,
     VIP_FLOWS,
-    VIP_OPENING,
+    VIP_UNCONFIRMED,
     PORT_FLOWS,
-    PORT_OPENING,
+    PORT_UNCONFIRMED,
     NAT_FLOWS,
-    NAT_OPENING,
-    TURNOVER,
+    NAT_UNCONFIRMED,
+    LRU_COUNTERS,
     VIP_CLIENTS,
-    SHARES,
+    QUOTAS,
     PATHS_OUT,
     PATHS_IN,
     HOST_FLOWS,
-    CONNECTED,
+    SOCKET_LB_STATE,
     SERVICE_STATS,
     DROPS,
     COUNTERS,

@@ -29,13 +29,13 @@ pub struct ServiceValue {
     pub service: u32,
     /// Backends that take new flows; 0 refuses them.
     pub backend_count: u32,
-    /// [`BY_CLIENT`].
+    /// [`CLIENT_AFFINITY`].
     pub flags: u32,
 }
 
 /// [`ServiceValue::flags`], [`PublishedValue::flags`]: all flows of a client's address go to the
 /// same backend.
-pub const BY_CLIENT: u32 = 1;
+pub const CLIENT_AFFINITY: u32 = 1;
 
 /// `backends` key; 0 is never used, it marks an empty Maglev slot.
 #[repr(C)]
@@ -106,23 +106,23 @@ pub struct PublishedValue {
     pub pad: u16,
     /// Backends that take new flows; 0 refuses them.
     pub backend_count: u32,
-    /// [`BY_CLIENT`], [`OF_ONE_NODE`], [`DIRECT`].
+    /// [`CLIENT_AFFINITY`], [`HOST_MODE`], [`DSR`].
     pub flags: u32,
     /// Number of the list in `allowed` whose sources reach the port; 0: every source does.
     pub allow_list: u32,
 }
 
 /// [`PublishedValue::flags`]: only this node publishes the port.
-pub const OF_ONE_NODE: u32 = 4;
+pub const HOST_MODE: u32 = 4;
 /// [`PublishedValue::flags`]: direct server return (DSR). The backend node sends replies to the
 /// client itself, with the address of the ingress node. That node requests it with each packet
-/// ([`crate::mac::DIRECT`]).
-pub const DIRECT: u32 = 8;
+/// ([`crate::mac::DSR`]).
+pub const DSR: u32 = 8;
 
 /// `sites` key: a position in the list of the other nodes on which a published service has tasks.
 #[repr(C)]
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
-pub struct SiteKey {
+pub struct BackendNodeKey {
     /// [`PublishedValue::service`].
     pub service: u32,
     /// From 0, without gaps.
@@ -132,7 +132,7 @@ pub struct SiteKey {
 /// `sites` value.
 #[repr(C)]
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
-pub struct SiteValue {
+pub struct BackendNodeValue {
     /// Underlay address of the node.
     pub node: Addr,
 }

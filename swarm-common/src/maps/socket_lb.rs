@@ -6,7 +6,7 @@ use crate::addr::Addr;
 /// `shortcuts` key: a VIP as one task knows it.
 #[repr(C)]
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
-pub struct ShortcutKey {
+pub struct SocketLbKey {
     /// Cookie of the task's network namespace.
     pub netns: u64,
     /// The VIP.
@@ -16,7 +16,7 @@ pub struct ShortcutKey {
 /// `shortcuts` value.
 #[repr(C)]
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
-pub struct ShortcutValue {
+pub struct SocketLbValue {
     /// As in `services`.
     pub service: ServiceValue,
     /// The task's address on the service's network.
@@ -26,9 +26,9 @@ pub struct ShortcutValue {
 /// `connected` value, which the kernel keeps with a socket.
 #[repr(C)]
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
-pub struct Connected {
+pub struct SocketLbState {
     /// The VIP that the process has named.
-    pub asked: Addr,
+    pub vip: Addr,
     /// The address that the socket has got.
     pub backend: Addr,
     /// The backend that its datagrams had before, which may still reply.

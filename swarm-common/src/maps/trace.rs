@@ -58,7 +58,7 @@ pub struct Frame {
     /// [`crate::verdict::Program`] as number.
     pub program: u32,
     /// 0: before the program; 1: after it.
-    pub went_on: u32,
+    pub is_after: u32,
     /// Length of the packet.
     pub length: u32,
     /// Bytes of it in `bytes`.

@@ -14,16 +14,15 @@ pub struct PeerKey {
 #[repr(C)]
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
 pub struct PeerValue {
-    /// [`PEER_MERGES`].
+    /// [`PEER_GRO`].
     pub flags: u32,
     /// The interface that encrypts what is sent to the node; 0 if there is none yet.
     pub secure_ifindex: u32,
 }
 
 /// The node's kernel may apply GRO to what it receives through the tunnel. Replies that the node
-/// forwards to a client must be marked, so that it does not
-/// ([`crate::hdr::eth::IPV4_UNMERGED_BE`]).
-pub const PEER_MERGES: u32 = 1;
+/// forwards to a client must be marked, so that it does not ([`crate::hdr::eth::IPV4_NO_GRO_BE`]).
+pub const PEER_GRO: u32 = 1;
 
 /// `local_addresses` key.
 #[repr(C)]
@@ -58,13 +57,13 @@ pub struct NicValue {
     pub addr: Addr,
     /// Longest IP packet that it takes.
     pub mtu: u32,
-    /// [`NIC_APART`], [`NIC_SECURE`].
+    /// [`NIC_UNTRUSTED`], [`NIC_WIREGUARD`].
     pub flags: u32,
 }
 
 /// [`NicValue::flags`]: the interface does not lead to the nodes' network. Behind it are only
 /// machines on this host, such as containers on a bridge, or it belongs to another network. Clients
 /// may use published ports there, but VXLAN is not accepted on it unless the routes lead there.
-pub const NIC_APART: u32 = 1;
+pub const NIC_UNTRUSTED: u32 = 1;
 /// [`NicValue::flags`]: what arrives was encrypted by another node.
-pub const NIC_SECURE: u32 = 2;
+pub const NIC_WIREGUARD: u32 = 2;

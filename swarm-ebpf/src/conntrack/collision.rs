@@ -78,7 +78,7 @@ pub fn claim<K: Kind>(scratch: &mut Scratch, now_s: u32) -> bool {
     };
     // SAFETY: plain data. Should the element be given to another key meanwhile, then this one is
     // free.
-    if unsafe { &*current }.answers(&scratch.this.key) {
+    if unsafe { &*current }.is_reply_to(&scratch.this.key) {
         let _replaced = established.remove(&reply.key);
         return true;
     }
@@ -103,7 +103,7 @@ fn take_over<K: Kind>(scratch: &mut Scratch, now_s: u32) -> bool {
         Some(current) => {
             // SAFETY: as in `claim`.
             let current = unsafe { &*current };
-            current.answers(&scratch.this.key) || timeout::is_port_reusable(current, now_s)
+            current.is_reply_to(&scratch.this.key) || timeout::is_port_reusable(current, now_s)
         }
         None => true,
     };

@@ -3,7 +3,7 @@
 use swarm_common::Addr;
 use swarm_common::conntrack::tcp_state;
 use swarm_common::hdr::ipproto;
-use swarm_common::maps::FLOW_UNSEEN;
+use swarm_common::maps::FLOW_DSR;
 use swarm_common::verdict::DropReason;
 
 use super::ct_scratch::Scratch;
@@ -28,7 +28,7 @@ pub fn create<K: Kind>(
     scratch: &mut Scratch,
     parsed: &Parsed,
 ) -> Result<(), DropReason> {
-    scratch.this.value.acked = if scratch.this.value.state & FLOW_UNSEEN == 0 {
+    scratch.this.value.acked = if scratch.this.value.state & FLOW_DSR == 0 {
         parsed.acked
     } else {
         parsed.seq
@@ -54,7 +54,7 @@ pub fn insert<K: Kind>(packet: Packet, scratch: &mut Scratch, tcp_flags: u8) -> 
     if K::KEEPS_PORT {
         collision::remove_previous::<K>(scratch); // `snat::prepare` does it for the others
     }
-    let state = tcp_state::initial(tcp_flags) | scratch.this.value.state & FLOW_UNSEEN;
+    let state = tcp_state::initial(tcp_flags) | scratch.this.value.state & FLOW_DSR;
     lookup::set(&mut scratch.this.value, state, now_s);
     let has_port = K::KEEPS_PORT || scratch.has_port;
     for attempt in 0..ATTEMPTS {

@@ -4,8 +4,8 @@ use aya_ebpf::bindings::bpf_sock_tuple;
 use aya_ebpf::btf_maps::PerCpuArray;
 use aya_ebpf::macros::btf_map;
 use swarm_common::Addr;
-use swarm_common::flow::Half;
-use swarm_common::maps::ShareKey;
+use swarm_common::flow::FlowEntry;
+use swarm_common::maps::QuotaKey;
 use swarm_common::verdict::DropReason;
 
 use super::snat_ports::Pool;
@@ -18,15 +18,15 @@ use crate::scratch;
 pub struct Scratch {
     /// The entry for the direction of the current packet. Every lookup writes its key, and a
     /// successful one or [`Self::translate_to`] its value. Valid until the next lookup.
-    pub this: Half,
+    pub this: FlowEntry,
     /// The entry for the opposite direction. Any function of this directory may overwrite it.
-    pub other: Half,
+    pub other: FlowEntry,
     /// An older entry for the same direction. Valid only inside one function of `collision`.
-    pub(super) former: Half,
+    pub(super) former: FlowEntry,
     /// The argument of a socket lookup, written directly before it.
     pub sock_tuple: bpf_sock_tuple,
     /// The flow's client. Valid only inside one function of `quota`.
-    pub(super) client: ShareKey,
+    pub(super) client: QuotaKey,
     /// The current packet's TCP header, from [`Self::note_segment`] until the program returns.
     pub segment: Segment,
     /// The pool of the new flow's SNAT port. Valid only while the flow is created.

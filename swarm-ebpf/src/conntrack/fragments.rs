@@ -4,7 +4,7 @@
 use aya_ebpf::btf_maps::LruHashMap;
 use aya_ebpf::macros::btf_map;
 use core::ptr;
-use swarm_common::flow::Half;
+use swarm_common::flow::FlowEntry;
 use swarm_common::maps::{FlowKey, FlowValue, INGRESS_FORWARD_VNI};
 
 use super::ct_scratch::{Scratch, scratch};
@@ -21,7 +21,7 @@ pub type Fragments = LruHashMap<FlowKey, FlowValue, 8_192>;
 /// ([`flows::Kind::NUMBER`]).
 #[inline(never)]
 pub fn store_first(scratch: &mut Scratch, parsed: &Parsed, kind: u32) {
-    let Half { key, value } = &scratch.this;
+    let FlowEntry { key, value } = &scratch.this;
     scratch.other.key = parsed.fragment_key(key.vni);
     // SAFETY: plain data in two places.
     unsafe { ptr::copy_nonoverlapping(value, &raw mut scratch.other.value, 1) };

@@ -2,7 +2,7 @@
 
 use swarm_common::conntrack::{tcp_state, tcp_window, timeout};
 use swarm_common::hdr::{icmp, ipproto, tcp};
-use swarm_common::maps::{FLOW_ANSWERED, FLOW_RST, FLOW_UNSEEN, FlowValue, MASQUERADE_VNI};
+use swarm_common::maps::{FLOW_DSR, FLOW_REPLIED, FLOW_RST, FlowValue, MASQUERADE_VNI};
 
 use super::ct_scratch::Scratch;
 use super::table::{Kind, Port, read_established, read_unconfirmed};
@@ -94,7 +94,7 @@ fn track_unconfirmed<K: Kind>(scratch: &mut Scratch, is_outside: bool, now_s: u3
     let before = scratch.this.value.state | scratch.other.value.state;
     scratch.is_reopened = tcp_state::is_reopened(before, tcp_flags, is_outside);
     // The reply direction may have been given to another flow.
-    if !scratch.other.value.answers(&scratch.this.key)
+    if !scratch.other.value.is_reply_to(&scratch.this.key)
         || timeout::is_stale(&scratch.other.value, proto, now_s)
         || (K::KEEPS_PORT && scratch.is_reopened)
     {
@@ -144,7 +144,7 @@ pub fn track_reply<K: Kind>(scratch: &mut Scratch) -> bool {
         unconfirmed::remove::<K>(&scratch.this.key);
         return false;
     }
-    let awaits_reply = scratch.this.key.proto == ipproto::TCP && state & FLOW_ANSWERED == 0;
+    let awaits_reply = scratch.this.key.proto == ipproto::TCP && state & FLOW_REPLIED == 0;
     if awaits_reply
         && !tcp_window::is_valid_first_reply(
             tcp_flags,
@@ -180,13 +180,13 @@ pub fn find<K: Kind>(scratch: &mut Scratch) -> bool {
 /// the entry of the reply direction says so.
 #[inline(always)]
 pub fn is_replied<K: Kind>(scratch: &mut Scratch) -> bool {
-    if scratch.this.value.state & FLOW_ANSWERED != 0 {
+    if scratch.this.value.state & FLOW_REPLIED != 0 {
         return true;
     }
     scratch.this.reverse_into(&mut scratch.other);
     read_unconfirmed(K::unconfirmed(), &mut scratch.other).is_some()
-        && scratch.other.value.answers(&scratch.this.key)
-        && scratch.other.value.state & FLOW_ANSWERED != 0
+        && scratch.other.value.is_reply_to(&scratch.this.key)
+        && scratch.other.value.state & FLOW_REPLIED != 0
 }
 
 /// Writes only fields that differ, because all CPUs that handle the flow share the cache line.
@@ -225,7 +225,7 @@ fn update_established<K: Kind>(
         set(reply, state, now_s);
         return;
     }
-    let expected = if state & FLOW_UNSEEN == 0 {
+    let expected = if state & FLOW_DSR == 0 {
         scratch.other.value.acked
     } else {
         scratch.this.value.acked

@@ -2,13 +2,13 @@
 //! them, and no other client's new connections would outlive a flood.
 //!
 //! The same map has how many connections of a task to the outside are not established yet
-//! ([`ShareKey::OPENING`]).
+//! ([`QuotaKey::HALF_OPEN`]).
 //!
 //! Two CPUs may count at once, and a flow may end without a packet. The agent recounts every 30
 //! seconds, and halves the number of those that are not established.
 
-use swarm_common::flow::share;
-use swarm_common::maps::{FLOW_FORWARD, Share, ShareKey};
+use swarm_common::flow::quota_key;
+use swarm_common::maps::{FLOW_FORWARD, QuotaKey, QuotaUsage};
 
 use super::ct_scratch::Scratch;
 use super::snat_ports;
@@ -18,13 +18,13 @@ use crate::maps::{self, QUOTAS};
 
 /// Writes the client of the flow in the scratch memory beside it, because the stack has no room.
 #[inline(always)]
-fn client(scratch: &mut Scratch, kind: u32) -> &ShareKey {
+fn client(scratch: &mut Scratch, kind: u32) -> &QuotaKey {
     let forward = if scratch.this.key.direction == FLOW_FORWARD {
         &scratch.this.key
     } else {
         &scratch.other.key
     };
-    let ShareKey { kind, vni, addr } = share(kind, forward, scratch.this.value.state);
+    let QuotaKey { kind, vni, addr } = quota_key(kind, forward, scratch.this.value.state);
     scratch.client.kind = kind;
     scratch.client.vni = vni;
     scratch.client.addr = addr;
@@ -36,20 +36,20 @@ fn client(scratch: &mut Scratch, kind: u32) -> &ShareKey {
 #[inline(never)]
 pub fn charge(scratch: &mut Scratch, kind: u32) -> bool {
     let client = client(scratch, kind);
-    let Some(share) = QUOTAS.get_ptr_mut(client) else {
+    let Some(usage) = QUOTAS.get_ptr_mut(client) else {
         // A full map evicts.
-        let _full = maps::insert_lru(&QUOTAS, client, &Share { flows: 1 }, 0);
+        let _full = maps::insert_lru(&QUOTAS, client, &QuotaUsage { flows: 1 }, 0);
         return true;
     };
     // SAFETY: plain data; the element lives as long as the map.
-    let share = unsafe { &mut *share };
-    let mut limit = client.most(config::flows_per_client());
+    let usage = unsafe { &mut *usage };
+    let mut limit = client.limit(config::flows_per_client());
     if kind == Nat::NUMBER {
         limit = limit.min(snat_ports::established_limit());
     }
-    let is_within_quota = share.flows < limit;
+    let is_within_quota = usage.flows < limit;
     if is_within_quota {
-        share.flows += 1;
+        usage.flows += 1;
     }
     is_within_quota
 }
@@ -57,10 +57,10 @@ pub fn charge(scratch: &mut Scratch, kind: u32) -> bool {
 /// Counts that the flow in the scratch memory is no longer established.
 #[inline(never)]
 pub fn release(scratch: &mut Scratch, kind: u32) {
-    if let Some(share) = QUOTAS.get_ptr_mut(client(scratch, kind)) {
+    if let Some(usage) = QUOTAS.get_ptr_mut(client(scratch, kind)) {
         // SAFETY: as above.
-        let share = unsafe { &mut *share };
-        share.flows = share.flows.saturating_sub(1);
+        let usage = unsafe { &mut *usage };
+        usage.flows = usage.flows.saturating_sub(1);
     }
 }
 
@@ -68,16 +68,16 @@ pub fn release(scratch: &mut Scratch, kind: u32) {
 /// not established.
 #[inline(never)]
 pub fn charge_half_open(scratch: &mut Scratch) -> bool {
-    let client = client(scratch, ShareKey::OPENING);
-    let Some(share) = QUOTAS.get_ptr_mut(client) else {
-        let _full = maps::insert_lru(&QUOTAS, client, &Share { flows: 1 }, 0);
+    let client = client(scratch, QuotaKey::HALF_OPEN);
+    let Some(usage) = QUOTAS.get_ptr_mut(client) else {
+        let _full = maps::insert_lru(&QUOTAS, client, &QuotaUsage { flows: 1 }, 0);
         return false;
     };
     // SAFETY: as above.
-    let share = unsafe { &mut *share };
-    let is_over_limit = share.flows >= snat_ports::half_open_limit();
+    let usage = unsafe { &mut *usage };
+    let is_over_limit = usage.flows >= snat_ports::half_open_limit();
     if !is_over_limit {
-        share.flows += 1;
+        usage.flows += 1;
     }
     is_over_limit
 }
@@ -85,5 +85,5 @@ pub fn charge_half_open(scratch: &mut Scratch) -> bool {
 /// Counts that the connection in the scratch memory is established.
 #[inline(always)]
 pub fn release_half_open(scratch: &mut Scratch) {
-    release(scratch, ShareKey::OPENING);
+    release(scratch, QuotaKey::HALF_OPEN);
 }

@@ -5,7 +5,7 @@
 
 use aya_ebpf::bindings::__sk_buff;
 use swarm_common::Addr;
-use swarm_common::flow::Half;
+use swarm_common::flow::FlowEntry;
 use swarm_common::hdr::{icmp, ipproto, tcp, udp};
 use swarm_common::maps::{FlowValue, is_outside};
 use swarm_common::verdict::DropReason;
@@ -48,7 +48,7 @@ extern "C" fn translate_packet(skb: *mut __sk_buff) -> u32 {
 }
 
 #[inline(always)]
-fn write(packet: Packet, Half { key, value }: &Half) -> Result<(), DropReason> {
+fn write(packet: Packet, FlowEntry { key, value }: &FlowEntry) -> Result<(), DropReason> {
     let proto = key.proto;
     Ip::rewrite_addr(packet, proto, L3 + Ip::SRC_OFFSET, key.src, value.src)?;
     Ip::rewrite_addr(packet, proto, L3 + Ip::DST_OFFSET, key.dst, value.dst)?;
@@ -80,7 +80,7 @@ pub fn addresses(
 /// is a router between them, as with Docker's bridge. Returns `false` if the TTL has run out.
 /// Clouds rely on that to keep their instance credentials from containers.
 #[inline(always)]
-pub fn count_hop(packet: Packet, flow: &Half) -> bool {
+pub fn count_hop(packet: Packet, flow: &FlowEntry) -> bool {
     is_outside(flow.key.vni) == is_outside(flow.value.vni) || Ip::decrement_ttl(packet).is_ok()
 }
 

@@ -118,7 +118,7 @@ fn has_client(scratch: &mut Scratch) -> bool {
 #[inline(always)]
 fn free_reply_direction(scratch: &mut Scratch) -> bool {
     scratch.this.reverse_into(&mut scratch.other);
-    if !is_live::<Nat>(scratch) || scratch.other.value.answers(&scratch.this.key) {
+    if !is_live::<Nat>(scratch) || scratch.other.value.is_reply_to(&scratch.this.key) {
         return true;
     }
     if has_task(&scratch.other.value) {

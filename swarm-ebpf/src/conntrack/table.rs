@@ -3,7 +3,7 @@
 use aya_ebpf::bindings::__sk_buff;
 use core::hint::black_box;
 use core::ptr;
-use swarm_common::flow::Half;
+use swarm_common::flow::FlowEntry;
 use swarm_common::maps::FlowValue;
 
 use super::ct_scratch::scratch;
@@ -23,8 +23,8 @@ use crate::packet::Packet;
 /// `black_box` prevents the compiler from removing an argument that one of the kinds does not use:
 /// the kernel expects the arguments of the declaration.
 pub trait Kind {
-    /// Index in [`names::OPENING`](swarm_common::maps::names::OPENING) and in the map of LRU
-    /// counters.
+    /// Index in [`names::UNCONFIRMED`](swarm_common::maps::names::UNCONFIRMED) and in the map of
+    /// LRU counters.
     const NUMBER: u32;
     /// Whether a flow keeps its client's source port unless that port is already in use.
     const KEEPS_PORT: bool;
@@ -126,8 +126,8 @@ macro_rules! reader {
             reason = "the entry is the kernel's memory, not the map handle's"
         )]
         #[inline(always)]
-        $visibility fn $name(map: &'static $map, entry: &mut Half) -> Option<&'static mut FlowValue> {
-            let Half { key, value } = entry;
+        $visibility fn $name(map: &'static $map, entry: &mut FlowEntry) -> Option<&'static mut FlowValue> {
+            let FlowEntry { key, value } = entry;
             // SAFETY: plain data; the element lives as long as the map, and is not the memory
             // behind `entry`. An assignment would call a function that allows for that, and takes
             // more stack.

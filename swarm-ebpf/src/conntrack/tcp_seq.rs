@@ -3,7 +3,7 @@
 
 use swarm_common::conntrack::tcp_window;
 use swarm_common::hdr::{ipproto, tcp};
-use swarm_common::maps::{FLOW_ANSWERED, FLOW_UNSEEN, FlowValue, INGRESS_VNI};
+use swarm_common::maps::{FLOW_DSR, FLOW_REPLIED, FlowValue, INGRESS_VNI};
 
 use super::ct_scratch::Scratch;
 use super::table::{Kind, read_established};
@@ -19,12 +19,12 @@ pub fn follows_reply(scratch: &Scratch, before: u8) -> bool {
     if scratch.this.key.proto != ipproto::TCP {
         return true;
     }
-    if before & FLOW_UNSEEN != 0 {
+    if before & FLOW_DSR != 0 {
         let is_credible =
             flags & tcp::FIN == 0 || tcp_window::is_in_window(seq, scratch.this.value.acked);
         return flags & tcp::RST == 0 && is_credible;
     }
-    if before & FLOW_ANSWERED == 0 {
+    if before & FLOW_REPLIED == 0 {
         return flags & tcp::RST == 0; // about a segment that was not a reply
     }
     flags & tcp::ACK == 0 || tcp_window::is_in_window(acked, scratch.this.value.acked)
@@ -39,7 +39,7 @@ pub fn note_syn(scratch: &mut Scratch, forward: &mut FlowValue, reply: &mut Flow
         tcp_window::is_syn_unaccepted(&scratch.this.value, &scratch.other.value, seq);
     if reply.acked != seq {
         reply.acked = seq;
-        if state & FLOW_UNSEEN != 0 {
+        if state & FLOW_DSR != 0 {
             forward.acked = seq;
         }
     }
@@ -48,7 +48,7 @@ pub fn note_syn(scratch: &mut Scratch, forward: &mut FlowValue, reply: &mut Flow
 /// Records what a packet has acknowledged, or where its own side is, if the other one is not seen.
 #[inline(always)]
 pub fn acknowledge(entry: &mut FlowValue, segment: &Segment) {
-    if entry.state & FLOW_UNSEEN != 0 {
+    if entry.state & FLOW_DSR != 0 {
         if tcp_window::is_in_window(segment.seq, entry.acked) {
             entry.acked = segment.seq;
         }

@@ -1,8 +1,8 @@
 //! Writes and removes entries of the unconfirmed maps, and counts both. The kernel does not say
 //! what an LRU map evicts; the agent computes it from these counts and the entries that are left.
 
-use swarm_common::flow::Half;
-use swarm_common::maps::{FlowKey, FlowValue, Turnover};
+use swarm_common::flow::FlowEntry;
+use swarm_common::maps::{FlowKey, FlowValue, LruCounters};
 
 use super::table::Kind;
 use crate::maps::{self, LRU_COUNTERS};
@@ -23,7 +23,7 @@ pub fn insert_new<K: Kind>(key: &FlowKey, value: &FlowValue) -> bool {
 
 /// Writes an entry, whether or not its key exists. A full map evicts other entries.
 #[inline(always)]
-pub fn insert<K: Kind>(entry: &Half) {
+pub fn insert<K: Kind>(entry: &FlowEntry) {
     if !insert_new::<K>(&entry.key, &entry.value) {
         let _full = maps::insert_lru(K::unconfirmed(), &entry.key, &entry.value, 0);
     }
@@ -38,7 +38,7 @@ pub fn remove<K: Kind>(key: &FlowKey) {
 }
 
 #[inline(always)]
-fn count<K: Kind>(change: impl FnOnce(&mut Turnover)) {
+fn count<K: Kind>(change: impl FnOnce(&mut LruCounters)) {
     if let Some(counters) = LRU_COUNTERS.get_ptr_mut(K::NUMBER) {
         // SAFETY: this CPU's own element; programs of one CPU do not interrupt each other here.
         change(unsafe { &mut *counters });

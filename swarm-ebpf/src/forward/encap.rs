@@ -8,7 +8,7 @@ use core::hint::black_box;
 use swarm_common::Addr;
 use swarm_common::flow::{self, FiveTuple};
 use swarm_common::hdr::{Encap, EthHdr, OuterHdr, eth, ipv4};
-use swarm_common::maps::{INGRESS_RETURN_VNI, PEER_MERGES, PeerValue, is_encrypted};
+use swarm_common::maps::{INGRESS_RETURN_VNI, PEER_GRO, PeerValue, is_encrypted};
 use swarm_common::verdict::{DropReason, Verdict};
 
 use super::path_mtu;
@@ -209,7 +209,7 @@ extern "C" fn send_to_vxlan_device(
 /// tunnel packet, and a NIC would segment it wrongly.
 #[inline(always)]
 fn inner_type_be(vni: u32, peer_flags: u32) -> u16 {
-    if vni == INGRESS_RETURN_VNI && peer_flags & PEER_MERGES != 0 {
+    if vni == INGRESS_RETURN_VNI && peer_flags & PEER_GRO != 0 {
         Ip::NO_GRO_ETHER_TYPE_BE
     } else {
         Ip::ETHER_TYPE_BE

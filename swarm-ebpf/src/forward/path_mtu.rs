@@ -10,7 +10,7 @@ use aya_ebpf::helpers::bpf_ktime_get_coarse_ns;
 use aya_ebpf::macros::btf_map;
 use core::hint::black_box;
 use swarm_common::Addr;
-use swarm_common::hdr::{ENCAP_LEN, SECURE_LEN, ipproto, tcp, udp};
+use swarm_common::hdr::{ENCAP_LEN, WIREGUARD_LEN, ipproto, tcp, udp};
 use swarm_common::maps::{PeerKey, is_encrypted};
 use swarm_common::verdict::{DropReason, Verdict};
 
@@ -25,7 +25,7 @@ use crate::{config, maps, route};
 /// encryption 80.
 const MIN_MTU: u32 = 682;
 /// Length of an inner packet that fits every path.
-const ALWAYS_FITS: u16 = MIN_MTU as u16 - ENCAP_LEN as u16 - SECURE_LEN as u16;
+const ALWAYS_FITS: u16 = MIN_MTU as u16 - ENCAP_LEN as u16 - WIREGUARD_LEN as u16;
 /// A reported MTU expires after ten minutes, as in Linux (`net.ipv4.route.mtu_expires`).
 const EXPIRY_NS: u64 = 600_000_000_000;
 
@@ -65,7 +65,7 @@ extern "C" fn inner_mtu_to(skb: *mut __sk_buff, vni: u32, node_be: RawNode) -> u
     };
     let mtu = learned(node).map_or(route.mtu, |mtu| mtu.min(route.mtu));
     let encryption = if is_encrypted(black_box(vni)) {
-        SECURE_LEN
+        WIREGUARD_LEN
     } else {
         0
     };

@@ -18,10 +18,10 @@ use core::ptr;
 use swarm_common::Addr;
 use swarm_common::allowed::{AllowedClient, CLIENT_BITS};
 use swarm_common::maps::{
-    BackendKey, BackendValue, EndpointKey, EndpointValue, HostFlowKey, HostFlowValue, InterfaceKey,
-    InterfaceValue, LocalAddressKey, LocalAddressValue, MaglevKey, MaglevTable, NIC_SECURE, NicKey,
-    NicValue, PeerKey, PeerValue, PublishedKey, PublishedValue, ServiceKey, ServiceValue, SiteKey,
-    SiteValue, SourceKey, SourceValue, vip_client,
+    BackendKey, BackendNodeKey, BackendNodeValue, BackendValue, EndpointKey, EndpointValue,
+    HostFlowKey, HostFlowValue, InterfaceKey, InterfaceValue, LocalAddressKey, LocalAddressValue,
+    MaglevKey, MaglevTable, NIC_WIREGUARD, NicKey, NicValue, PeerKey, PeerValue, PublishedKey,
+    PublishedValue, ServiceKey, ServiceValue, SourceKey, SourceValue, vip_client,
 };
 
 use super::{
@@ -76,13 +76,18 @@ getter!(
     LocalAddressKey,
     LocalAddressValue
 );
-getter!(backend_node, BACKEND_NODES, SiteKey, SiteValue);
+getter!(
+    backend_node,
+    BACKEND_NODES,
+    BackendNodeKey,
+    BackendNodeValue
+);
 #[cfg(target_arch = "bpf")]
 getter!(
     socket_lb,
     super::SOCKET_LB,
-    swarm_common::maps::ShortcutKey,
-    swarm_common::maps::ShortcutValue
+    swarm_common::maps::SocketLbKey,
+    swarm_common::maps::SocketLbValue
 );
 getter!(nic, NICS, NicKey, NicValue);
 getter!(host_flow, HOST_FLOWS, HostFlowKey, HostFlowValue);
@@ -129,7 +134,7 @@ pub fn is_on_list(list: u32, client_be: RawAddr) -> bool {
 /// Whether an interface belongs to an encrypted tunnel.
 #[inline(never)]
 pub fn is_wireguard(ifindex: u32) -> bool {
-    nic(&NicKey { ifindex }).is_some_and(|nic| nic.flags & NIC_SECURE != 0)
+    nic(&NicKey { ifindex }).is_some_and(|nic| nic.flags & NIC_WIREGUARD != 0)
 }
 
 /// How packets are sent to another node.

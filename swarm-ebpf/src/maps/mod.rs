@@ -22,12 +22,12 @@ use aya_ebpf::macros::btf_map;
 use swarm_common::allowed::{AllowedClient, AllowedValue};
 use swarm_common::endpoint_cache::{self, PathIn, PathOut};
 use swarm_common::maps::{
-    BackendKey, BackendValue, Counter, DropCount, EndpointKey, EndpointValue, Event, FlowKey,
-    FlowValue, Frame, HostFlowKey, HostFlowValue, InterfaceKey, InterfaceValue, LocalAddressKey,
-    LocalAddressValue, MaglevKey, MaglevTable, Meta, NicKey, NicValue, PeerKey, PeerValue,
-    PublishedKey, PublishedValue, ServiceKey, ServiceStats, ServiceStatsKey, ServiceValue, Share,
-    ShareKey, ShortcutKey, ShortcutValue, SiteKey, SiteValue, SourceKey, SourceValue, Step, Traced,
-    Turnover, VipClient, capacity,
+    BackendKey, BackendNodeKey, BackendNodeValue, BackendValue, Counter, DropCount, EndpointKey,
+    EndpointValue, Event, FlowKey, FlowValue, Frame, HostFlowKey, HostFlowValue, InterfaceKey,
+    InterfaceValue, LocalAddressKey, LocalAddressValue, LruCounters, MaglevKey, MaglevTable, Meta,
+    NicKey, NicValue, PeerKey, PeerValue, PublishedKey, PublishedValue, QuotaKey, QuotaUsage,
+    ServiceKey, ServiceStats, ServiceStatsKey, ServiceValue, SocketLbKey, SocketLbValue, SourceKey,
+    SourceValue, Step, Traced, VipClient, capacity,
 };
 use swarm_common::verdict;
 
@@ -51,7 +51,7 @@ pub static SERVICES: HashMap<ServiceKey, ServiceValue, { capacity::SERVICES }, S
     HashMap::new();
 
 #[btf_map(name = "shortcuts")]
-pub static SOCKET_LB: HashMap<ShortcutKey, ShortcutValue, { capacity::SHORTCUTS }, SPARSE> =
+pub static SOCKET_LB: HashMap<SocketLbKey, SocketLbValue, { capacity::SOCKET_LB }, SPARSE> =
     HashMap::new();
 
 #[btf_map(name = "backends")]
@@ -66,7 +66,12 @@ pub static PUBLISHED: HashMap<PublishedKey, PublishedValue, { capacity::PUBLISHE
     HashMap::new();
 
 #[btf_map(name = "sites")]
-pub static BACKEND_NODES: HashMap<SiteKey, SiteValue, { capacity::SITES }, SPARSE> = HashMap::new();
+pub static BACKEND_NODES: HashMap<
+    BackendNodeKey,
+    BackendNodeValue,
+    { capacity::BACKEND_NODES },
+    SPARSE,
+> = HashMap::new();
 
 #[btf_map(name = "allowed")]
 pub static ALLOWED: LpmTrie<AllowedClient, AllowedValue, { capacity::ALLOWED }> = LpmTrie::new();
@@ -91,7 +96,7 @@ pub static META: Array<Meta, 1> = Array::new();
 /// A map of flows that both sides have confirmed.
 pub type Established = HashMap<FlowKey, FlowValue, { capacity::FLOWS }, SPARSE>;
 /// A map of flows that are not confirmed yet, or closed.
-pub type Unconfirmed = LruHashMap<FlowKey, FlowValue, { capacity::OPENING }>;
+pub type Unconfirmed = LruHashMap<FlowKey, FlowValue, { capacity::UNCONFIRMED }>;
 
 #[btf_map(name = "vip_flows")]
 pub static VIP_FLOWS: Established = Established::new();
@@ -112,7 +117,7 @@ pub static NAT_FLOWS: Established = Established::new();
 pub static NAT_UNCONFIRMED: Unconfirmed = Unconfirmed::new();
 
 #[btf_map(name = "turnover")]
-pub static LRU_COUNTERS: PerCpuArray<Turnover, { capacity::TURNOVER }> = PerCpuArray::new();
+pub static LRU_COUNTERS: PerCpuArray<LruCounters, { capacity::LRU_COUNTERS }> = PerCpuArray::new();
 
 /// A counter from which the next source port for a flow is computed.
 #[btf_map(name = "nat_port")]
@@ -122,7 +127,7 @@ pub static NAT_PORT: Array<u64, 1> = Array::new();
 pub static VIP_CLIENTS: Array<VipClient, { capacity::VIP_CLIENTS }> = Array::new();
 
 #[btf_map(name = "shares")]
-pub static QUOTAS: LruHashMap<ShareKey, Share, { capacity::SHARES }> = LruHashMap::new();
+pub static QUOTAS: LruHashMap<QuotaKey, QuotaUsage, { capacity::QUOTAS }> = LruHashMap::new();
 
 #[btf_map(name = "paths_out")]
 pub static PATHS_OUT: PerCpuArray<PathOut, { endpoint_cache::CAPACITY }> = PerCpuArray::new();

@@ -19,7 +19,7 @@
 use aya_ebpf::bindings::__sk_buff;
 use core::hint::black_box;
 use swarm_common::Addr;
-use swarm_common::flow::{FiveTuple, Half};
+use swarm_common::flow::{FiveTuple, FlowEntry};
 use swarm_common::hdr::ipproto;
 use swarm_common::maps::{EndpointKey, EndpointValue, FlowValue, INGRESS_VNI};
 use swarm_common::verdict::{DropReason, Verdict};
@@ -70,7 +70,7 @@ extern "C" fn prepare_host_access(skb: *mut __sk_buff) -> u32 {
     let (Ok(scratch), Some(own)) = (conntrack::scratch(), maps::host_interface()) else {
         return 1;
     };
-    let Half { key, value } = &mut scratch.this;
+    let FlowEntry { key, value } = &mut scratch.this;
     if policy::is_data_path_port(key.proto, key.dport_be) {
         return 3;
     }
@@ -94,7 +94,7 @@ extern "C" fn prepare_host_access(skb: *mut __sk_buff) -> u32 {
 /// it. `client` is the node's address on the ingress network.
 #[inline(always)]
 fn select_backend(packet: Packet, scratch: &mut Scratch, client: Addr, is_process: bool) -> u32 {
-    let Half { key, value } = &mut scratch.this;
+    let FlowEntry { key, value } = &mut scratch.this;
     if maps::published_port(key.proto, key.dport_be).is_none() {
         return is_process.into();
     }
@@ -126,7 +126,7 @@ fn select_backend(packet: Packet, scratch: &mut Scratch, client: Addr, is_proces
 /// of now: the former one may be stopping. `opens`: the packet may begin a new flow.
 #[inline(always)]
 pub fn is_outdated(packet: Packet, scratch: &mut Scratch, opens: bool) -> bool {
-    let Half { key, value } = &scratch.this;
+    let FlowEntry { key, value } = &scratch.this;
     if value.mac != TO_ITSELF {
         let has_moved = opens
             && !maps::is_own_node(key.dst)
@@ -167,7 +167,7 @@ extern "C" fn admit(length: u32, is_new: u32) -> u32 {
     let Ok(scratch) = conntrack::scratch() else {
         return 0;
     };
-    let Half { key, value } = &scratch.this;
+    let FlowEntry { key, value } = &scratch.this;
     if value.mac == TO_ITSELF {
         return 1;
     }

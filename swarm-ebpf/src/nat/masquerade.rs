@@ -8,7 +8,7 @@
 
 use aya_ebpf::bindings::__sk_buff;
 use core::hint::black_box;
-use swarm_common::flow::Half;
+use swarm_common::flow::FlowEntry;
 use swarm_common::hdr::{icmp, ipproto, tcp};
 use swarm_common::maps::{FLOW_REPLY, FlowValue, INGRESS_VNI, MASQUERADE_VNI};
 use swarm_common::verdict::{DropReason, Verdict};
@@ -99,7 +99,7 @@ extern "C" fn is_outdated(skb: *mut __sk_buff, opens: u32) -> u32 {
     let Ok(scratch) = conntrack::scratch() else {
         return 0;
     };
-    let Half { key, value } = &scratch.this;
+    let FlowEntry { key, value } = &scratch.this;
     if value.vni != MASQUERADE_VNI {
         return host_access::is_outdated(packet, scratch, opens).into();
     }

@@ -1,10 +1,10 @@
 //! Per-packet load balancing for VIPs: the client's node selects a backend, tracks the flow and
 //! translates both directions.
 //!
-//! The client's port becomes another one ([`flow::port_apart`]), because Linux gives the same port
-//! to a connection with the backend itself. It is always the same other port (unless two flows of a
-//! client to one backend would look alike), so a packet in the middle of a flow that is not tracked
-//! can be given the backend its hash stands for: the same, unless the service has changed
+//! The client's port becomes another one ([`flow::vip_client_port`]), because Linux gives the same
+//! port to a connection with the backend itself. It is always the same other port (unless two flows
+//! of a client to one backend would look alike), so a packet in the middle of a flow that is not
+//! tracked can be given the backend its hash stands for: the same, unless the service has changed
 //! meanwhile.
 //!
 //! What the node itself sends on the ingress network is tracked here as well, translated into
@@ -13,8 +13,8 @@
 
 use swarm_common::flow;
 use swarm_common::maps::{
-    BY_CLIENT, ENDPOINT_HOST, EndpointKey, EndpointValue, FLOW_FORWARD, FLOW_REPLY, InterfaceValue,
-    ServiceValue,
+    CLIENT_AFFINITY, ENDPOINT_HOST, EndpointKey, EndpointValue, FLOW_FORWARD, FLOW_REPLY,
+    InterfaceValue, ServiceValue,
 };
 use swarm_common::verdict::{DropReason, Verdict};
 
@@ -99,7 +99,7 @@ fn create_flow(
     interface: &InterfaceValue,
     service: &ServiceValue,
 ) -> Result<EndpointValue, DropReason> {
-    let hash = if service.flags & BY_CLIENT == 0 {
+    let hash = if service.flags & CLIENT_AFFINITY == 0 {
         parsed.tuple.hash()
     } else {
         parsed.tuple.hash_client()
@@ -116,7 +116,7 @@ fn create_flow(
     let sport_be = if parsed.is_echo() {
         parsed.tuple.sport_be
     } else {
-        flow::port_apart(parsed.tuple.sport_be)
+        flow::vip_client_port(parsed.tuple.sport_be)
     };
     let ports_be = (sport_be, parsed.tuple.dport_be);
     scratch.translate_to(backend.vni, (src, backend.addr), ports_be);

@@ -138,7 +138,7 @@ fn copy(packet: Packet, program: u32, when: u32) {
     let frame = unsafe { slot.assume_init_mut() };
     frame.length = packet.len();
     frame.program = program;
-    frame.went_on = when;
+    frame.is_after = when;
     frame.bytes = [0; FRAME_BYTES];
     // SAFETY: no arguments.
     frame.time_ns = unsafe { bpf_ktime_get_ns() };

@@ -2,7 +2,7 @@
 
 use swarm_common::hdr::{ENCAP_LEN, ipproto};
 use swarm_common::maps::{
-    ENDPOINT_GUARDED, EndpointValue, INTERNAL, InterfaceValue, PublishedValue,
+    ENDPOINT_RESTRICTED, EndpointValue, INTERNAL, InterfaceValue, PublishedValue,
 };
 use swarm_common::verdict::DropReason;
 use swarm_common::{Addr, notifications};
@@ -43,7 +43,7 @@ pub fn check_masquerade_destination(dst: Addr) -> Result<(), DropReason> {
 /// must not bypass that list.
 #[inline(always)]
 pub fn is_restricted(endpoint: &EndpointValue) -> bool {
-    endpoint.flags & ENDPOINT_GUARDED != 0
+    endpoint.flags & ENDPOINT_RESTRICTED != 0
 }
 
 /// A task may send only replies to a restricted endpoint.

@@ -3,7 +3,7 @@
 use aya_ebpf::bindings::__sk_buff;
 use core::hint::black_box;
 use swarm_common::hdr::{icmp, ipproto};
-use swarm_common::maps::{ENDPOINT_HOST, InterfaceKey, InterfaceValue, OF_ONE_NODE, SourceKey};
+use swarm_common::maps::{ENDPOINT_HOST, HOST_MODE, InterfaceKey, InterfaceValue, SourceKey};
 use swarm_common::verdict::DropReason;
 
 use crate::conntrack::snat_ports;
@@ -128,6 +128,6 @@ pub fn check_client_source(parsed: &Parsed) -> Result<(), DropReason> {
 fn is_service(src_be: RawAddr, sport_be: u16) -> bool {
     let port = maps::published_port(ipproto::UDP, sport_be);
     // Another node may have given a port of this node alone to a masqueraded flow.
-    port.is_some_and(|port| port.flags & OF_ONE_NODE == 0 || !snat_ports::is_in_range(sport_be))
+    port.is_some_and(|port| port.flags & HOST_MODE == 0 || !snat_ports::is_in_range(sport_be))
         && maps::is_peer(Ip::widen(src_be))
 }

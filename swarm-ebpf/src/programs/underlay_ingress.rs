@@ -14,7 +14,7 @@ use aya_ebpf::programs::TcContext;
 use swarm_common::Addr;
 use swarm_common::endpoint_cache::{Origin, Stamp};
 use swarm_common::hdr::{ENCAP_LEN, EthHdr, VxlanHdr, ipproto, udp};
-use swarm_common::mac::Search;
+use swarm_common::mac::MeshProbe;
 use swarm_common::maps::{
     EndpointKey, EndpointValue, INGRESS_FORWARD_VNI, INGRESS_RETURN_VNI, MASQUERADE_VNI,
 };
@@ -167,7 +167,7 @@ fn decapsulate(packet: Packet, node: Addr) -> Result<Verdict, DropReason> {
 /// Handles a client's packet that another node has sent, for a task or as a probe.
 #[inline(always)]
 fn from_mesh(packet: Packet, parsed: &mut Parsed, mut next: Next) -> Result<Verdict, DropReason> {
-    if let Some(step) = Search::read(next.mac) {
+    if let Some(step) = MeshProbe::read(next.mac) {
         next = probe::advance(packet, parsed, step, next.node)?;
         if !next.node.is_none() {
             return probe::send(packet, parsed, &next);

@@ -16,7 +16,7 @@ use swarm_common::endpoint_cache::Stamp;
 use swarm_common::flow::FiveTuple;
 use swarm_common::hdr::{ENCAP_LEN, EthHdr, OuterHdr, VxlanHdr, eth, ipproto, tcp, udp};
 use swarm_common::maps::{
-    DIRECT, EndpointValue, INGRESS_FORWARD_VNI, INGRESS_RETURN_VNI, MASQUERADE_VNI, PublishedValue,
+    DSR, EndpointValue, INGRESS_FORWARD_VNI, INGRESS_RETURN_VNI, MASQUERADE_VNI, PublishedValue,
 };
 use swarm_common::verdict::{DropReason, Program, Verdict};
 use swarm_common::{Addr, mac};
@@ -245,8 +245,8 @@ fn find_forward(
     let route = route::to_node_with_macs(frame.context.cast(), endpoint.node)?;
     only_if(route.ifindex == frame.ifindex())?;
     let mut mac = endpoint.mac;
-    if published.flags & DIRECT != 0 {
-        mac[0] |= mac::DIRECT;
+    if published.flags & DSR != 0 {
+        mac[0] |= mac::DSR;
     }
     let path = xdp_cache::insert(&key, stamp, route).ok_or(NotSent::ToKernel)?;
     path.mtu = path_mtu::inner_mtu_by_route(endpoint.node, route);

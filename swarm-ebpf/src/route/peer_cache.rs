@@ -8,7 +8,7 @@ use aya_ebpf::macros::btf_map;
 use core::ffi::c_void;
 use core::hint::black_box;
 use swarm_common::Addr;
-use swarm_common::maps::{NIC_APART, NicKey};
+use swarm_common::maps::{NIC_UNTRUSTED, NicKey};
 use swarm_common::verdict::DropReason;
 
 use super::fib::{self, Route};
@@ -119,12 +119,12 @@ fn refresh(context: *mut c_void, node_be: RawNode, needs_macs: bool) -> Result<(
 
 /// Whether a node, and the routers on the path to it, may send through the interface by which a
 /// packet has arrived: the routes lead there, or the agent has not marked the interface as
-/// untrusted ([`NIC_APART`]).
+/// untrusted ([`NIC_UNTRUSTED`]).
 #[inline(always)]
 pub fn leads_to(packet: Packet, node: Addr) -> Result<bool, DropReason> {
     let ifindex = packet.ifindex();
     if to_node(packet, node)?.ifindex == ifindex {
         return Ok(true);
     }
-    Ok(maps::nic(&NicKey { ifindex }).is_none_or(|nic| nic.flags & NIC_APART == 0))
+    Ok(maps::nic(&NicKey { ifindex }).is_none_or(|nic| nic.flags & NIC_UNTRUSTED == 0))
 }

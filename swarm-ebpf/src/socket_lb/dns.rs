@@ -2,7 +2,7 @@
 //! listen on port 53. Where no such resolver listens, as in containers of other engines, nothing is
 //! changed.
 
-use swarm_common::resolver::{ASKED_PORT, PORT};
+use swarm_common::resolver::{PORT, QUERY_PORT};
 
 use crate::ip::{Family, Ip};
 use crate::socket::{SockAddr, sk_lookup};
@@ -12,7 +12,7 @@ use crate::socket::{SockAddr, sk_lookup};
 #[inline(always)]
 pub fn redirect_query(sock: SockAddr) -> bool {
     let addr = Ip::RESOLVER;
-    if sock.port_be() != ASKED_PORT.to_be() || sock.addr() != addr {
+    if sock.port_be() != QUERY_PORT.to_be() || sock.addr() != addr {
         return false;
     }
     let mut tuple = Ip::sock_tuple(addr, addr, 0, PORT.to_be());
@@ -29,6 +29,6 @@ pub fn restore_reply(sock: SockAddr) -> bool {
     if sock.port_be() != PORT.to_be() || sock.addr() != Ip::RESOLVER {
         return false;
     }
-    sock.set_port(ASKED_PORT.to_be());
+    sock.set_port(QUERY_PORT.to_be());
     true
 }

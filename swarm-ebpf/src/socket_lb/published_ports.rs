@@ -12,7 +12,7 @@
 use swarm_common::Addr;
 use swarm_common::flow::FiveTuple;
 use swarm_common::hdr::ipproto;
-use swarm_common::maps::{BY_CLIENT, FlowKey, HostFlowKey, HostFlowValue, INGRESS_VNI};
+use swarm_common::maps::{CLIENT_AFFINITY, FlowKey, HostFlowKey, HostFlowValue, INGRESS_VNI};
 use swarm_common::verdict::{DropReason, Program, Verdict};
 
 use crate::ip::{Family, Ip};
@@ -78,7 +78,7 @@ fn rewrite(sock: SockAddr) -> bool {
         dport_be: port_be,
         proto,
     };
-    let hash = if published.flags & BY_CLIENT == 0 {
+    let hash = if published.flags & CLIENT_AFFINITY == 0 {
         tuple.hash()
     } else {
         tuple.hash_client()

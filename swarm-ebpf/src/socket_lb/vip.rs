@@ -14,8 +14,8 @@ use swarm_common::Addr;
 use swarm_common::hdr::ipproto;
 use swarm_common::lb::maglev_slot;
 use swarm_common::maps::{
-    BY_CLIENT, BackendKey, Connected, FlowKey, MAGLEV_SIZE, MaglevKey, ServiceStatsKey,
-    ShortcutKey, ShortcutValue,
+    BackendKey, CLIENT_AFFINITY, FlowKey, MAGLEV_SIZE, MaglevKey, ServiceStatsKey, SocketLbKey,
+    SocketLbState, SocketLbValue,
 };
 use swarm_common::verdict::{Program, Verdict};
 
@@ -25,18 +25,18 @@ use crate::socket::SockAddr;
 use crate::{lb, maps};
 
 #[btf_map(name = "connected")]
-static CONNECTED: SkStorage<Connected> = SkStorage::new();
+static SOCKET_LB_STATE: SkStorage<SocketLbState> = SkStorage::new();
 
 /// What is kept with a socket. `CREATE`: zeros if nothing is yet.
 #[inline(always)]
-fn storage<const CREATE: bool>(sock: SockAddr) -> Option<&'static mut Connected> {
+fn storage<const CREATE: bool>(sock: SockAddr) -> Option<&'static mut SocketLbState> {
     let context = SockAddrContext::new(sock.context().cast());
     let element = if CREATE {
         // SAFETY: the context of the running program.
-        unsafe { CONNECTED.get_or_insert_ptr_mut(&context, None) }
+        unsafe { SOCKET_LB_STATE.get_or_insert_ptr_mut(&context, None) }
     } else {
         // SAFETY: as above.
-        unsafe { CONNECTED.get_ptr_mut(&context) }
+        unsafe { SOCKET_LB_STATE.get_ptr_mut(&context) }
     };
     // SAFETY: null, or memory of the socket, which is locked while a program writes to it.
     unsafe { element.as_mut() }
@@ -44,7 +44,7 @@ fn storage<const CREATE: bool>(sock: SockAddr) -> Option<&'static mut Connected>
 
 /// The same, if the socket's address is one that stands for a VIP.
 #[inline(always)]
-fn of_backend(sock: SockAddr) -> Option<&'static mut Connected> {
+fn of_backend(sock: SockAddr) -> Option<&'static mut SocketLbState> {
     let (state, addr) = (storage::<false>(sock)?, sock.addr());
     (state.port_be == sock.port_be() && (state.backend == addr || state.former == addr))
         .then_some(state)
@@ -68,7 +68,7 @@ pub fn to_backend(sock: SockAddr, program: Program) {
         return;
     }
     let (netns, addr) = (sock.netns(), sock.addr());
-    let entry = maps::socket_lb(&ShortcutKey { netns, addr });
+    let entry = maps::socket_lb(&SocketLbKey { netns, addr });
     let Some(entry) = entry.filter(|found| found.service.backend_count != 0) else {
         return;
     };
@@ -91,8 +91,8 @@ pub fn to_backend(sock: SockAddr, program: Program) {
 }
 
 #[inline(always)]
-fn hash(entry: &ShortcutValue) -> u32 {
-    if entry.service.flags & BY_CLIENT == 0 {
+fn hash(entry: &SocketLbValue) -> u32 {
+    if entry.service.flags & CLIENT_AFFINITY == 0 {
         // SAFETY: no arguments.
         return unsafe { bpf_get_prandom_u32() };
     }
@@ -106,26 +106,26 @@ fn hash(entry: &ShortcutValue) -> u32 {
 }
 
 #[inline(always)]
-fn for_connection(sock: SockAddr, entry: &ShortcutValue) -> Option<Addr> {
+fn for_connection(sock: SockAddr, entry: &SocketLbValue) -> Option<Addr> {
     let (state, service) = (storage::<true>(sock)?, &entry.service);
     let backend = lb::select(service.service, service.backend_count, hash(entry))
         .ok()?
         .addr;
-    (state.asked, state.port_be, state.backend) = (sock.addr(), sock.port_be(), backend);
+    (state.vip, state.port_be, state.backend) = (sock.addr(), sock.port_be(), backend);
     service_stats::connected(service.service, Ip::narrow(backend));
     Some(backend)
 }
 
 /// A socket keeps its backend as long as that one is in the service's table.
 #[inline(always)]
-fn for_datagram(sock: SockAddr, entry: &ShortcutValue) -> Option<Addr> {
+fn for_datagram(sock: SockAddr, entry: &SocketLbValue) -> Option<Addr> {
     if !sock.is_open_client() {
         return None;
     }
     let (state, service) = (storage::<true>(sock)?, entry.service.service);
-    if state.asked.is_none() {
-        (state.asked, state.port_be) = (sock.addr(), sock.port_be());
-    } else if state.asked != sock.addr() || state.port_be != sock.port_be() {
+    if state.vip.is_none() {
+        (state.vip, state.port_be) = (sock.addr(), sock.port_be());
+    } else if state.vip != sock.addr() || state.port_be != sock.port_be() {
         return None;
     }
     let in_slot = |slot: u16| {
@@ -186,6 +186,6 @@ extern "C" fn slot_of(service: u32, backend: u32) -> u32 {
 #[inline(always)]
 pub fn restore_vip(sock: SockAddr) {
     if let Some(state) = of_backend(sock) {
-        sock.set(state.asked, sock.port_be());
+        sock.set(state.vip, sock.port_be());
     }
 }

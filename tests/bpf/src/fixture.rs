@@ -192,7 +192,7 @@ impl Fixture {
     }
 
     /// Marks the endpoint behind an interface as one that has sent to a VIP.
-    pub fn uses_virtual_addresses(&mut self, ifindex: u32) -> Result<()> {
+    pub fn mark_vip_client(&mut self, ifindex: u32) -> Result<()> {
         let map = self
             .ebpf
             .map_mut(names::VIP_CLIENTS)

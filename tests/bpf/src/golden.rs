@@ -3,7 +3,7 @@
 use nix::sched::{CloneFlags, unshare};
 use swarm_common::Addr;
 use swarm_common::config::Config;
-use swarm_common::flow::Half;
+use swarm_common::flow::FlowEntry;
 use swarm_common::maps::{FlowKey, FlowValue};
 use swarm_common::verdict::{DropReason, Program, Verdict};
 
@@ -81,7 +81,7 @@ impl Bench {
     /// become `expected` in the network `vni`.
     pub fn know(&mut self, map: &str, key: FlowKey, vni: u32, expected: &Ip, node: Addr) {
         let becomes = expected.tuple();
-        let half = Half {
+        let half = FlowEntry {
             key,
             value: FlowValue {
                 vni,

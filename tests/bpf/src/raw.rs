@@ -32,7 +32,7 @@ const TCP_SEGMENTS: u8 = 1;
 const PAGE: usize = 4096;
 
 /// Sends an Ethernet frame out of an interface, with `linear_len` bytes in the linear part.
-pub fn send_in_pieces(netns: &Netns, interface: &str, frame: &[u8], linear_len: u16) -> Result<()> {
+pub fn send_nonlinear(netns: &Netns, interface: &str, frame: &[u8], linear_len: u16) -> Result<()> {
     ensure!(
         frame.len() > PAGE,
         "a frame of {} bytes stays whole",

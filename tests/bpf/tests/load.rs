@@ -9,12 +9,12 @@ use swarm_common::allowed::{AllowedKey, AllowedValue};
 use swarm_common::config::Config;
 use swarm_common::endpoint_cache::{PathIn, PathOut};
 use swarm_common::maps::{
-    BackendKey, BackendValue, Connected, Counter, DropCount, EndpointKey, EndpointValue, FlowKey,
-    FlowValue, HostFlowKey, HostFlowValue, InterfaceKey, InterfaceValue, LocalAddressKey,
-    LocalAddressValue, MaglevKey, MaglevTable, Meta, NicKey, NicValue, PeerKey, PeerValue,
-    PublishedKey, PublishedValue, ServiceKey, ServiceStats, ServiceStatsKey, ServiceValue, Share,
-    ShareKey, ShortcutKey, ShortcutValue, SiteKey, SiteValue, SourceKey, SourceValue, Traced,
-    Turnover, VipClient, names,
+    BackendKey, BackendNodeKey, BackendNodeValue, BackendValue, Counter, DropCount, EndpointKey,
+    EndpointValue, FlowKey, FlowValue, HostFlowKey, HostFlowValue, InterfaceKey, InterfaceValue,
+    LocalAddressKey, LocalAddressValue, LruCounters, MaglevKey, MaglevTable, Meta, NicKey,
+    NicValue, PeerKey, PeerValue, PublishedKey, PublishedValue, QuotaKey, QuotaUsage, ServiceKey,
+    ServiceStats, ServiceStatsKey, ServiceValue, SocketLbKey, SocketLbState, SocketLbValue,
+    SourceKey, SourceValue, Traced, VipClient, names,
 };
 use swarm_tests_bpf::fixture::{CGROUP, CLASSIFIERS, Fixture, OBJECT};
 use swarm_tests_bpf::stack;
@@ -34,11 +34,14 @@ fn every_program_loads_and_every_map_has_its_sizes() {
         (names::INTERFACES, sizes::<InterfaceKey, InterfaceValue>()),
         (names::SOURCES, sizes::<SourceKey, SourceValue>()),
         (names::SERVICES, sizes::<ServiceKey, ServiceValue>()),
-        (names::SHORTCUTS, sizes::<ShortcutKey, ShortcutValue>()),
+        (names::SOCKET_LB, sizes::<SocketLbKey, SocketLbValue>()),
         (names::BACKENDS, sizes::<BackendKey, BackendValue>()),
         (names::MAGLEV, sizes::<MaglevKey, MaglevTable>()),
         (names::PUBLISHED, sizes::<PublishedKey, PublishedValue>()),
-        (names::SITES, sizes::<SiteKey, SiteValue>()),
+        (
+            names::BACKEND_NODES,
+            sizes::<BackendNodeKey, BackendNodeValue>(),
+        ),
         (names::ALLOWED, sizes::<AllowedKey, AllowedValue>()),
         (names::PEERS, sizes::<PeerKey, PeerValue>()),
         (
@@ -48,18 +51,18 @@ fn every_program_loads_and_every_map_has_its_sizes() {
         (names::NICS, sizes::<NicKey, NicValue>()),
         (names::META, sizes::<u32, Meta>()),
         (names::VIP_FLOWS, sizes::<FlowKey, FlowValue>()),
-        (names::VIP_OPENING, sizes::<FlowKey, FlowValue>()),
+        (names::VIP_UNCONFIRMED, sizes::<FlowKey, FlowValue>()),
         (names::PORT_FLOWS, sizes::<FlowKey, FlowValue>()),
-        (names::PORT_OPENING, sizes::<FlowKey, FlowValue>()),
+        (names::PORT_UNCONFIRMED, sizes::<FlowKey, FlowValue>()),
         (names::NAT_FLOWS, sizes::<FlowKey, FlowValue>()),
-        (names::NAT_OPENING, sizes::<FlowKey, FlowValue>()),
-        (names::TURNOVER, sizes::<u32, Turnover>()),
+        (names::NAT_UNCONFIRMED, sizes::<FlowKey, FlowValue>()),
+        (names::LRU_COUNTERS, sizes::<u32, LruCounters>()),
         (names::VIP_CLIENTS, sizes::<u32, VipClient>()),
-        (names::SHARES, sizes::<ShareKey, Share>()),
+        (names::QUOTAS, sizes::<QuotaKey, QuotaUsage>()),
         (names::PATHS_OUT, sizes::<u32, PathOut>()),
         (names::PATHS_IN, sizes::<u32, PathIn>()),
         (names::HOST_FLOWS, sizes::<HostFlowKey, HostFlowValue>()),
-        (names::CONNECTED, sizes::<i32, Connected>()),
+        (names::SOCKET_LB_STATE, sizes::<i32, SocketLbState>()),
         (
             names::SERVICE_STATS,
             sizes::<ServiceStatsKey, ServiceStats>(),
@@ -127,7 +130,7 @@ fn map_entries_are_structs_with_named_fields() {
         "ServiceStatsKey",
         "ServiceStats",
         "DropCount",
-        "Turnover",
+        "LruCounters",
         "Counter",
         "Addr",
     ] {

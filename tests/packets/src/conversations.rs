@@ -62,7 +62,7 @@ enum Phase {
 
 /// A cluster full of conversations.
 #[derive(Debug)]
-pub struct Talks {
+pub struct Conversations {
     cluster: Cluster,
     random: Rng,
     now_ns: u64,
@@ -71,7 +71,7 @@ pub struct Talks {
     has_few_ports: bool,
 }
 
-impl Talks {
+impl Conversations {
     /// A seed determines every packet. Each fourth cluster has few ports for connections to the
     /// outside.
     pub fn new(seed: u64) -> Self {

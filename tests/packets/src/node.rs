@@ -3,7 +3,7 @@
 use anyhow::{Result, anyhow};
 use aya::Pod;
 use swarm_common::config::Config;
-use swarm_common::flow::Half;
+use swarm_common::flow::FlowEntry;
 use swarm_common::maps::{Meta, names};
 use swarm_common::verdict::Program;
 use swarm_ebpf::{config, maps, programs};
@@ -25,8 +25,8 @@ pub struct Node {
 pub struct Counted {
     pub verdicts: Vec<u64>,
     pub drops: Vec<u64>,
-    /// Entries that were added to each map of [`names::OPENING`] and not removed again.
-    pub opening: Vec<u64>,
+    /// Entries that were added to each map of [`names::UNCONFIRMED`] and not removed again.
+    pub unconfirmed: Vec<u64>,
 }
 
 impl Node {
@@ -78,17 +78,19 @@ impl Node {
     ///
     /// # Panics
     /// If the map holds something else.
-    pub fn flows(&mut self, map: &str) -> Vec<Half> {
+    pub fn flows(&mut self, map: &str) -> Vec<FlowEntry> {
         let entries = self.enter(|| match map {
             names::VIP_FLOWS => maps::VIP_FLOWS.entries(),
-            names::VIP_OPENING => maps::VIP_UNCONFIRMED.entries(),
+            names::VIP_UNCONFIRMED => maps::VIP_UNCONFIRMED.entries(),
             names::PORT_FLOWS => maps::PORT_FLOWS.entries(),
-            names::PORT_OPENING => maps::PORT_UNCONFIRMED.entries(),
+            names::PORT_UNCONFIRMED => maps::PORT_UNCONFIRMED.entries(),
             names::NAT_FLOWS => maps::NAT_FLOWS.entries(),
-            names::NAT_OPENING => maps::NAT_UNCONFIRMED.entries(),
+            names::NAT_UNCONFIRMED => maps::NAT_UNCONFIRMED.entries(),
             other => panic!("{other} holds no flows"),
         });
-        let halves = entries.into_iter().map(|(key, value)| Half { key, value });
+        let halves = entries
+            .into_iter()
+            .map(|(key, value)| FlowEntry { key, value });
         halves.collect()
     }
 
@@ -97,7 +99,7 @@ impl Node {
         self.enter(|| Counted {
             verdicts: packets(maps::COUNTERS.elements(), |counter| counter.packets),
             drops: packets(maps::DROPS.elements(), |count| count.packets),
-            opening: packets(maps::LRU_COUNTERS.elements(), |one| one.added - one.removed),
+            unconfirmed: packets(maps::LRU_COUNTERS.elements(), |one| one.added - one.removed),
         })
     }
 }

@@ -183,7 +183,13 @@ impl Ip {
     }
 
     /// Encapsulated for another node, as the program leaves it to the neighbour lookup.
-    pub fn wrapped(&self, vni: u32, from: [u8; 4], to: [u8; 4], inner_dst: [u8; 4]) -> Vec<u8> {
+    pub fn encapsulated(
+        &self,
+        vni: u32,
+        from: [u8; 4],
+        to: [u8; 4],
+        inner_dst: [u8; 4],
+    ) -> Vec<u8> {
         let inner = ethernet(mac::of(inner_dst), mac::of(self.src), 0x0800, &self.bytes());
         let sport = u16::from_be(outer_sport_be(self.tuple().hash()));
         vxlan(from, to, (sport, 4789), vni, &inner)
@@ -197,7 +203,7 @@ impl Ip {
     /// As it arrives from another node at the loopback interface, where test runs take place and
     /// whose MAC address is zero.
     pub fn tunnelled(&self, vni: u32, inner_dst: [u8; 4]) -> Vec<u8> {
-        let mut packet = self.wrapped(vni, world::NODE_B, world::NODE_A, inner_dst);
+        let mut packet = self.encapsulated(vni, world::NODE_B, world::NODE_A, inner_dst);
         packet[0..12].copy_from_slice(&[0, 0, 0, 0, 0, 0, 2, 0, 0, 0, 0, 2]);
         packet
     }

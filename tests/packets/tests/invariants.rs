@@ -14,11 +14,11 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread;
 
 use swarm_common::maps::{
-    DIRECT, ENDPOINT_RETIRED, EndpointValue, INGRESS_VNI, PublishedKey, PublishedValue, names,
+    DSR, ENDPOINT_DRAINING, EndpointValue, INGRESS_VNI, PublishedKey, PublishedValue, names,
 };
 use swarm_common::{Addr, mac, notifications};
 use swarm_tests_packets::cluster::{Cluster, Fate, Party};
-use swarm_tests_packets::conversations::Talks;
+use swarm_tests_packets::conversations::Conversations;
 use swarm_tests_packets::maps::Maps as _;
 use swarm_tests_packets::packet::{ACK, Body, FIN, Ip, RST, SYN, ip};
 use swarm_tests_packets::received::Tuple;
@@ -30,7 +30,7 @@ const STEPS: u32 = 2_000;
 
 /// Runs one cluster, and returns how many packets its programs have handled.
 fn run(seed: u64) -> u64 {
-    let mut talks = Talks::new(seed);
+    let mut talks = Conversations::new(seed);
     for step in 0..STEPS {
         let broken = catch_unwind(AssertUnwindSafe(|| talks.step()));
         if let Err(panic) = broken {
@@ -135,7 +135,7 @@ fn a_flood_of_new_flows_does_not_displace_those_that_began_before() {
     }
     assert!(is_served(connect(CLIENT, SYN)));
     assert!(is_served(connect(CLIENT, ACK)), "without a flow");
-    let flows = cluster.nodes[0].flows(names::PORT_OPENING).len();
+    let flows = cluster.nodes[0].flows(names::PORT_UNCONFIRMED).len();
     assert_eq!(flows, 2 * REMEMBERED, "two entries each");
 }
 
@@ -212,7 +212,7 @@ fn only_a_client_that_has_seen_the_reply_establishes_a_connection() {
 /// With direct replies, the node that forwards never sees one.
 #[test]
 fn an_idle_dsr_connection_keeps_its_backend() {
-    let mut outsider = Outsider::new(DIRECT);
+    let mut outsider = Outsider::new(DSR);
     assert!(outsider.reaches_backend(SYN) && outsider.reaches_backend(ACK));
     assert_eq!(outsider.established(), 2, "no flood displaces it");
     outsider.cluster.set_time_ns(400 * SECOND_NS);
@@ -248,7 +248,7 @@ fn a_forged_syn_does_not_move_a_connection_to_another_task() {
 fn drain(cluster: &mut Cluster, vni: u32, addr: [u8; 4]) {
     let value = EndpointValue {
         node: Addr::v4(world::NODE_B),
-        flags: ENDPOINT_RETIRED,
+        flags: ENDPOINT_DRAINING,
         mac: mac::of(addr),
         ..EndpointValue::default()
     };

@@ -30,7 +30,7 @@ impl Family for V4 {
 
     const AF: u8 = 2;
     const ETHER_TYPE_BE: u16 = eth::IPV4_BE;
-    const NO_GRO_ETHER_TYPE_BE: u16 = eth::IPV4_UNMERGED_BE;
+    const NO_GRO_ETHER_TYPE_BE: u16 = eth::IPV4_NO_GRO_BE;
     const ICMP: u8 = ipproto::ICMP;
 
     const HEADER_LEN: usize = ipv4::LEN;

@@ -3,7 +3,7 @@
 use swarm_common::conntrack::tcp_state;
 use swarm_common::hdr::ipproto;
 use swarm_common::maps::{
-    BackendValue, FLOW_ANSWERED, FLOW_FORWARD, INGRESS_FORWARD_VNI, INGRESS_VNI,
+    BackendValue, FLOW_FORWARD, FLOW_REPLIED, INGRESS_FORWARD_VNI, INGRESS_VNI,
 };
 use swarm_common::verdict::{DropReason, Verdict};
 use swarm_common::{Addr, mac};
@@ -35,8 +35,8 @@ pub fn from_ingress_node(
 ) -> Result<Verdict, DropReason> {
     policy::check_client_source(parsed)?;
     // The client may be this node itself, which connects to another one.
-    let is_dsr = backend_mac[0] & mac::DIRECT != 0 && !maps::is_local_address(parsed.tuple.src);
-    backend_mac[0] &= !mac::DIRECT;
+    let is_dsr = backend_mac[0] & mac::DSR != 0 && !maps::is_local_address(parsed.tuple.src);
+    backend_mac[0] &= !mac::DSR;
     if parsed.is_related() {
         return related_forwarded(packet, parsed);
     }
@@ -78,7 +78,7 @@ fn named_or_known(
     let has_flow = conntrack::lookup_forward::<Port>(scratch, parsed, INGRESS_FORWARD_VNI);
     let flow = &scratch.this.value;
     let is_open = parsed.tuple.proto == ipproto::TCP
-        && flow.state & FLOW_ANSWERED != 0
+        && flow.state & FLOW_REPLIED != 0
         && !tcp_state::is_closed(flow.state);
     let is_known = has_flow
         && flow.vni == INGRESS_VNI

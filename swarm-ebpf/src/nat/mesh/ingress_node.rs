@@ -3,7 +3,7 @@
 
 use swarm_common::hdr::{ipproto, tcp};
 use swarm_common::maps::{
-    DIRECT, EndpointValue, FLOW_UNSEEN, INGRESS_FORWARD_VNI, INGRESS_RETURN_VNI, INGRESS_VNI,
+    DSR, EndpointValue, FLOW_DSR, INGRESS_FORWARD_VNI, INGRESS_RETURN_VNI, INGRESS_VNI,
     MASQUERADE_VNI, PublishedValue,
 };
 use swarm_common::verdict::{DropReason, Verdict};
@@ -140,10 +140,10 @@ fn forward(
     let mut mac = endpoint.mac;
     // Other nodes may not reach a client that came through another interface, such as a container
     // behind a bridge of this node.
-    if published.flags & DIRECT != 0
+    if published.flags & DSR != 0
         && route::to_node(packet, endpoint.node)?.ifindex == packet.ifindex()
     {
-        mac[0] |= mac::DIRECT;
+        mac[0] |= mac::DSR;
     }
     encap::to_node(packet, parsed, INGRESS_FORWARD_VNI, endpoint.node, mac)?;
     Ok(Verdict::PublishedForward)
@@ -212,8 +212,8 @@ pub fn create_remote_flow(
     scratch.translate_to(INGRESS_RETURN_VNI, (tuple.src, tuple.dst), ports_be);
     scratch.this.value.node = task.node;
     scratch.this.value.mac = task.mac;
-    if published.flags & DIRECT != 0 {
-        scratch.this.value.state = FLOW_UNSEEN;
+    if published.flags & DSR != 0 {
+        scratch.this.value.state = FLOW_DSR;
     }
     if !parsed.fragment && !rate_limit::admits_remote_flow() {
         Reason::Flood.note();

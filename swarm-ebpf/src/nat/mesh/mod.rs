@@ -27,7 +27,7 @@ pub use self::replies::{from_backend_node, from_task, to_client};
 use swarm_common::Addr;
 use swarm_common::conntrack::tcp_state;
 use swarm_common::maps::{
-    BackendValue, ENDPOINT_RETIRED, EndpointKey, EndpointValue, FlowValue, INGRESS_RETURN_VNI,
+    BackendValue, ENDPOINT_DRAINING, EndpointKey, EndpointValue, FlowValue, INGRESS_RETURN_VNI,
     INGRESS_VNI, PublishedValue,
 };
 
@@ -40,7 +40,7 @@ use crate::packet::Parsed;
 /// unless it is draining.
 #[inline(always)]
 pub fn accepts_reopen(task: &EndpointValue, flow: &FlowValue, parsed: &Parsed) -> bool {
-    task.flags & ENDPOINT_RETIRED == 0
+    task.flags & ENDPOINT_DRAINING == 0
         || !tcp_state::is_reopened(flow.state, parsed.tcp_flags, false)
 }
 

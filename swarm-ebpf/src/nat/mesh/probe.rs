@@ -5,15 +5,15 @@
 //!
 //! The backend node has a conntrack entry for it. So a non-SYN segment without one here is sent as
 //! a probe to the node that Maglev selects, then to each node in `sites`, and comes back with the
-//! result ([`Search`]). Nothing is stored before the end. If no node has the connection, the hash
-//! decides.
+//! result ([`MeshProbe`]). Nothing is stored before the end. If no node has the connection, the
+//! hash decides.
 
 use swarm_common::Addr;
 use swarm_common::conntrack::tcp_window;
 use swarm_common::hdr::{ipproto, tcp};
-use swarm_common::mac::Search;
+use swarm_common::mac::MeshProbe;
 use swarm_common::maps::{
-    BackendValue, INGRESS_FORWARD_VNI, INGRESS_VNI, MASQUERADE_VNI, PublishedValue, SiteKey,
+    BackendNodeKey, BackendValue, INGRESS_FORWARD_VNI, INGRESS_VNI, MASQUERADE_VNI, PublishedValue,
 };
 use swarm_common::verdict::{DropReason, Verdict};
 
@@ -50,7 +50,7 @@ pub fn is_flow_doubtful(scratch: &mut Scratch, parsed: &Parsed, service: u32) ->
         && find(scratch, parsed)
         && !is_certain(scratch, parsed)
         && maps::BACKEND_NODES
-            .get_ptr(&SiteKey {
+            .get_ptr(&BackendNodeKey {
                 service,
                 position: 0,
             })
@@ -85,7 +85,7 @@ pub fn start(parsed: &Parsed, port: &PublishedValue) -> Option<Next> {
     let node = lb::endpoint_of(&lb::select_published(parsed, port).ok()?)
         .ok()?
         .node;
-    let mac = Search::Question(0).mac();
+    let mac = MeshProbe::Request(0).mac();
     Some(if node.is_none() {
         listed
     } else {
@@ -98,19 +98,19 @@ pub fn start(parsed: &Parsed, port: &PublishedValue) -> Option<Next> {
 pub fn advance(
     packet: Packet,
     parsed: &Parsed,
-    step: Search,
+    step: MeshProbe,
     sender: Addr,
 ) -> Result<Next, DropReason> {
     let port = maps::published_port(parsed.tuple.proto, parsed.tuple.dport_be);
     let backend = match (step, &port) {
-        (Search::Question(position), _) => {
+        (MeshProbe::Request(position), _) => {
             let mac = own_task(parsed)
-                .map_or(Search::Unknown(position), Search::Found)
+                .map_or(MeshProbe::NotFound(position), MeshProbe::Found)
                 .mac();
             return Ok(Next { node: sender, mac });
         }
         (_, None) => return Err(DropReason::NotPublished),
-        (Search::Unknown(position), Some(port)) => match next_request(port, position) {
+        (MeshProbe::NotFound(position), Some(port)) => match next_request(port, position) {
             Some(next) if rate_limit::admits_probe(port.service, packet.len()) => return Ok(next),
             Some(_) => return Err(DropReason::Suppressed),
             None => match known_task(parsed)? {
@@ -118,7 +118,7 @@ pub fn advance(
                 None => lb::select_published(parsed, port)?,
             },
         },
-        (Search::Found(task_be), Some(_)) => BackendValue {
+        (MeshProbe::Found(task_be), Some(_)) => BackendValue {
             vni: INGRESS_VNI,
             addr: Ip::widen(task_be),
             flags: 0,
@@ -129,14 +129,14 @@ pub fn advance(
 
 #[inline(always)]
 fn next_request(port: &PublishedValue, position: u32) -> Option<Next> {
-    let node = maps::backend_node(&SiteKey {
+    let node = maps::backend_node(&BackendNodeKey {
         service: port.service,
         position,
     })?
     .node;
     Some(Next {
         node,
-        mac: Search::Question(position + 1).mac(),
+        mac: MeshProbe::Request(position + 1).mac(),
     })
 }
 
