@@ -18,7 +18,7 @@ static FRAGMENTS: Fragments = Fragments::new();
 pub type Fragments = LruHashMap<FlowKey, FlowValue, 8_192>;
 
 /// Stores the translation of a packet's first fragment. `kind` is that of the flow
-/// ([`flows::Kind::NUMBER`]).
+/// (`Kind::NUMBER`).
 #[inline(never)]
 pub fn store_first(scratch: &mut Scratch, parsed: &Parsed, kind: u32) {
     let FlowEntry { key, value } = &scratch.this;

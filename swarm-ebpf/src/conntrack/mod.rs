@@ -1,7 +1,7 @@
 //! Connection tracking (conntrack) for translated flows.
 //!
 //! A flow has two entries, one for each direction. Each entry is the reverse of the other
-//! ([`FlowEntry::reversed`]). Each kind of flow has two maps:
+//! (`FlowEntry::reversed`). Each kind of flow has two maps:
 //!
 //! - The *established* map contains flows that both sides have confirmed. It never evicts an entry.
 //!   A program removes a flow when it closes; the agent removes flows that have been idle for a

@@ -19,7 +19,7 @@ use crate::packet::Packet;
 ///
 /// The functions are global BPF functions. The verifier checks a global function once,
 /// independently of its callers; inlined into every caller, they would exceed its limit. Global
-/// functions can only take numbers and the context, so all other arguments are in [`Scratch`].
+/// functions can only take numbers and the context, so all other arguments are in `Scratch`.
 /// `black_box` prevents the compiler from removing an argument that one of the kinds does not use:
 /// the kernel expects the arguments of the declaration.
 pub trait Kind {

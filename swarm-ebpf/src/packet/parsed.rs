@@ -109,7 +109,7 @@ impl Parsed {
 #[derive(Clone, Copy)]
 pub struct Segment {
     pub flags: u8,
-    /// See [`Parsed::is_request`](crate::parse::Parsed::is_request).
+    /// See [`Parsed::is_request`].
     pub is_request: bool,
     pub seq: u32,
     pub acked: u32,

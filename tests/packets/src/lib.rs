@@ -1,9 +1,9 @@
 //! Tests of the eBPF programs on the host: no privileges, no kernel, a million packets in seconds.
 //!
 //! [`node`] is a node whose programs are functions of this process, [`cluster`] two of them with
-//! their tasks and the underlay between them. [`talks`] sends conversations through the cluster,
-//! and checks each packet against rules that hold whatever happens. [`packet`] builds packets and
-//! [`world`] fills maps, for the tests in the kernel (`tests/bpf`) as well.
+//! their tasks and the underlay between them. [`conversations`] sends conversations through the
+//! cluster, and checks each packet against rules that hold whatever happens. [`packet`] builds
+//! packets and [`world`] fills maps, for the tests in the kernel (`tests/bpf`) as well.
 
 #![expect(clippy::panic, reason = "a test fails by panicking")]
 
