@@ -1,10 +1,11 @@
 //! The contract between the kernel programs and user space.
 //!
 //! Everything both sides must agree on is defined here exactly once: the bytes in the maps
-//! ([`maps`], [`allowed`], [`paths`]), the read-only configuration ([`config`]), the reasons and verdicts that are counted
-//! ([`verdict`]), packet headers ([`hdr`]) and the arithmetic over them ([`csum`], [`flow`], [`lb`],
-//! [`mac`]). Apart from `kernel_types`, which user space alone has, no allocation and no I/O; no policy: what a packet should experience is decided by the
-//! planner in `swarm-core`, and carried out by the programs in `swarm-ebpf`.
+//! ([`maps`], [`allowed`], [`endpoint_cache`]), the read-only configuration ([`config`]), the
+//! reasons and verdicts that are counted ([`verdict`]), packet headers ([`hdr`]) and the arithmetic
+//! over them ([`conntrack`], [`csum`], [`flow`], [`lb`], [`mac`]). There is no allocation, no I/O
+//! and no policy: the planner in `swarm-core` fills the maps, and the programs in `swarm-ebpf` act
+//! on them.
 #![no_std]
 #![expect(
     clippy::inline_always,
@@ -14,17 +15,19 @@
 pub mod addr;
 pub mod allowed;
 pub mod config;
+pub mod conntrack;
 pub mod csum;
+pub mod endpoint_cache;
 pub mod flow;
 pub mod hdr;
-#[cfg(feature = "user")]
-mod kernel_types;
 pub mod layout;
 pub mod lb;
 pub mod mac;
 pub mod maps;
-pub mod notices;
-pub mod paths;
+pub mod notifications;
+#[cfg(feature = "user")]
+#[expect(unsafe_code, reason = "aya's marker for plain data")]
+mod pod;
 pub mod resolver;
 pub mod verdict;
 

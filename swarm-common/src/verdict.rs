@@ -2,6 +2,8 @@
 //!
 //! Every packet that a program handles moves exactly one entry of `counters`; every drop moves one
 //! entry of `drops` as well.
+//!
+//! The names of the variants are the label values of metrics, so they must not change.
 
 use core::fmt;
 
@@ -55,13 +57,13 @@ numbered! {
         Connect4 = "connect4",
         /// Datagrams of the node's own processes.
         Sendmsg4 = "sendmsg4",
-        /// Answers to those datagrams.
+        /// Replies to those datagrams.
         Recvmsg4 = "recvmsg4",
         /// The peer address those processes see.
         Getpeername4 = "getpeername4",
         /// Connections of IPv6 sockets.
         Connect6 = "connect6",
-        /// Answers to datagrams of IPv6 sockets.
+        /// Replies to datagrams of IPv6 sockets.
         Recvmsg6 = "recvmsg6",
         /// The peer address that IPv6 sockets see.
         Getpeername6 = "getpeername6",
@@ -95,19 +97,19 @@ numbered! {
         DeliverLocal = "delivered to a local endpoint",
         /// Encapsulated towards another node.
         Encapsulate = "encapsulated to another node",
-        /// To a virtual address: delivered to an endpoint of this node.
-        VipLocal = "virtual address to a local backend",
-        /// To a virtual address: encapsulated towards another node.
-        VipRemote = "virtual address to a remote backend",
-        /// Answer from a virtual address, translated back and delivered.
-        VipReply = "reply translated back to the virtual address",
+        /// To a VIP: delivered to an endpoint of this node.
+        VipLocal = "vip to a local backend",
+        /// To a VIP: encapsulated towards another node.
+        VipRemote = "vip to a remote backend",
+        /// Reply from a VIP, translated back and delivered.
+        VipReply = "reply translated back to the vip",
         /// Client's packet to a published port, delivered on this node.
         PublishedLocal = "published port to a local backend",
-        /// Client's packet to a published port, forwarded unchanged to the backend's node.
+        /// Client's packet to a published port, forwarded unchanged to the backend node.
         PublishedForward = "published port forwarded to a remote backend",
         /// Forwarded packet for a published port, delivered on this node.
         PublishedDeliver = "forwarded published packet delivered",
-        /// Reply of a published port, sent back through the node the client spoke to.
+        /// Reply of a published port, sent back through the ingress node.
         PublishedReturn = "published reply returned through the ingress node",
         /// Reply of a published port, sent out to the client.
         PublishedReply = "published reply sent to the client",
@@ -115,18 +117,19 @@ numbered! {
         MasqueradeOut = "masqueraded to the outside",
         /// To an address of the task's own node.
         OwnNode = "from a task to its own node",
-        /// Answer from the outside, delivered to the task.
+        /// Reply from the outside, delivered to the task.
         MasqueradeIn = "masqueraded reply delivered",
         /// A node's own connection redirected to a backend.
         HostRewrite = "node's own connection sent to a backend",
         /// Frag-needed sent to the sender.
         FragNeeded = "frag-needed sent to the sender",
-        /// The service has no backend, and the client was told.
+        /// The service has no backend, and the client was sent a reject.
         Refused = "refused: no backend, reset or port unreachable sent",
-        /// Client's packet of an unknown connection, sent to another node with the question for its task, or back with the answer.
-        PublishedSearch = "published connection searched on other nodes",
-        /// A task's socket was connected to a backend instead of its virtual address.
-        Shortcut = "virtual address translated at connect",
+        /// Client's packet of an unknown connection, sent to another node as a probe for its task,
+        /// or back with the result.
+        PublishedSearch = "published connection probed on other nodes",
+        /// A task's socket was connected to a backend instead of its VIP.
+        Shortcut = "vip translated in the socket",
     }
 }
 
@@ -134,7 +137,7 @@ numbered! {
     /// Why a packet was dropped.
     DropReason {
         /// Headers do not fit into the packet.
-        Truncated = "headers are cut off",
+        Truncated = "headers are truncated",
         /// IPv4 options are not carried.
         IpOptions = "ip options are not supported",
         /// A later fragment, or the first one of a translated packet.
@@ -171,26 +174,28 @@ numbered! {
         Multicast = "multicast is not carried by the overlay",
         /// Published port: the forwarded packet names a port that is not published here.
         NotPublished = "forwarded packet names a port that is not published",
-        /// UDP that would leave for the port on which nodes accept VXLAN: the receiver would take it for this node's own.
+        /// UDP that would leave for the port on which nodes accept VXLAN: the receiver would take
+        /// it for this node's own.
         DataPathPort = "udp from a task to the data path port",
         /// VXLAN from a peer whose inner source address is not an endpoint behind that peer.
         ForeignSource = "vxlan with a source that is not behind the node that sent it",
-        /// To the node's own interface on the ingress network, which only takes answers to what the node sent.
-        Unasked = "to the node itself, which has not asked",
-        /// The node's routing table has no way to the destination.
+        /// To the node's own interface on the ingress network, which only takes replies to what the
+        /// node sent.
+        Unasked = "unsolicited packet to the node itself",
+        /// The node's routing table has no route to the destination.
         NoRoute = "no route to the destination",
         /// A client that is not among the sources allowed for the published port.
         NotAllowed = "client is not allowed to reach the published port",
         /// From a task on an internal network to something that is not on that network.
         Internal = "leaves an internal network",
         /// A reset or an ICMP error would have been sent, but too many were sent in this second.
-        Suppressed = "answer suppressed: too many in this second",
-        /// The network card would write the checksum over headers that the programs have checked.
+        Suppressed = "reply or probe suppressed by the rate limit",
+        /// The NIC would write the checksum over headers that the programs have checked.
         Checksum = "checksum would be written into the headers",
         /// To a node with which no encrypted tunnel exists yet.
         NoTunnel = "no encrypted tunnel to the node yet",
         /// A packet of an encrypted network that was not encrypted, or of another one that was.
-        Cleartext = "not encrypted as its network asks",
+        Cleartext = "encryption does not match the network",
     }
 }
 

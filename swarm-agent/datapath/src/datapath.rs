@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use aya::Ebpf;
-use swarm_common::config::{Config, ROUTE_WITH_SOURCE, SkbLayout};
+use swarm_common::config::{Config, ROUTE_WITH_SOURCE};
 use swarm_common::lb::Expiry;
 use swarm_common::maps::names;
 use swarm_core::datapath::{DesiredMaps, Nic};
@@ -84,8 +84,7 @@ impl DataPath {
         if probe.route_source {
             config.programs.route_flags = ROUTE_WITH_SOURCE;
         }
-        config.programs.skb =
-            SkbLayout::of_running_kernel().map_err(DataPathError::NoKernelTypes)?;
+        config.programs.skb = crate::btf::skb_layout().map_err(DataPathError::NoKernelTypes)?;
         let tcx = match config.attach {
             AttachMode::Auto => probe.tcx,
             AttachMode::Tcx => true,

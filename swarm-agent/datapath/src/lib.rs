@@ -24,6 +24,7 @@
 //! | `error` | the errors |
 
 mod bpf;
+pub mod btf;
 mod conntrack;
 mod datapath;
 mod error;

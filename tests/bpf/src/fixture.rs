@@ -1,4 +1,5 @@
-//! The programs, loaded but attached nowhere: runs one packet and reads verdict, bytes and counters.
+//! The programs, loaded but attached nowhere: runs one packet and reads verdict, bytes and
+//! counters.
 
 use anyhow::{Context as _, Result, anyhow};
 use aya::maps::lpm_trie::{Key, LpmTrie};
@@ -11,7 +12,7 @@ use swarm_common::maps::{
     Counter, DropCount, Meta, PublishedKey, PublishedValue, VipClient, names, vip_client,
 };
 use swarm_common::verdict::{COUNTERS, DropReason, Program, Verdict};
-use swarm_tests_engine::maps::Maps;
+use swarm_tests_packets::maps::Maps;
 
 /// The object under test.
 pub static OBJECT: &[u8] = aya::include_bytes_aligned!(env!("SWARM_EBPF_OBJECT_PATH"));
@@ -22,7 +23,7 @@ pub const CLASSIFIERS: [&str; 3] = [
     "tc_underlay_ingress",
     "tc_tunnel_ingress",
 ];
-/// The program in network cards' drivers.
+/// The program in NICs' drivers.
 pub const XDP: &str = "xdp_underlay_ingress";
 /// Programs at the root cgroup.
 pub const CGROUP: [&str; 7] = [
@@ -73,7 +74,8 @@ impl Fixture {
         Ok(Self { ebpf })
     }
 
-    /// A program that has passed the verifier. It is loaded at its first use, which takes seconds under emulation.
+    /// A program that has passed the verifier. It is loaded at its first use, which takes seconds
+    /// under emulation.
     pub fn program(&mut self, name: &str) -> Result<&mut aya::programs::Program> {
         let program = self.ebpf.program_mut(name);
         let program = program.ok_or_else(|| anyhow!("no program {name}"))?;
@@ -99,7 +101,8 @@ impl Fixture {
         Ok(self)
     }
 
-    /// Raises the generation, which invalidates the programs' caches, as the agent does after every change.
+    /// Raises the generation, which invalidates the programs' caches, as the agent does after every
+    /// change.
     pub fn raise_generation(&mut self) -> Result<()> {
         let map = self.ebpf.map_mut(names::META).context("no meta")?;
         let mut array: Array<_, Meta> = Array::try_from(map)?;
@@ -158,7 +161,7 @@ impl Fixture {
         Ok(array.set(index, values, 0)?)
     }
 
-    /// Lets only these subnets reach a published port; without any, nobody.
+    /// Lets only these subnets reach a published port; without any, no client.
     pub fn allow(&mut self, key: PublishedKey, sources: &[([u8; 4], u8)]) -> Result<()> {
         const LIST: u32 = 1;
         let mut published = self.map::<PublishedKey, PublishedValue>(names::PUBLISHED)?;
@@ -179,7 +182,7 @@ impl Fixture {
         Ok(())
     }
 
-    /// Tells the programs that a task here is attached to a subnet.
+    /// Records in the maps that a local task is attached to a subnet.
     pub fn has_tasks_in(&mut self, first: [u8; 4], prefix_len: u8) -> Result<()> {
         let map = self.ebpf.map_mut(names::ALLOWED).context("no allowed")?;
         let mut allowed: LpmTrie<_, AllowedClient, AllowedValue> = LpmTrie::try_from(map)?;
@@ -188,8 +191,8 @@ impl Fixture {
         Ok(allowed.insert(&entry, AllowedValue::default(), 0)?)
     }
 
-    /// Marks the endpoint behind an interface as one that has sent to a virtual address.
-    pub fn uses_virtual_addresses(&mut self, ifindex: u32) -> Result<()> {
+    /// Marks the endpoint behind an interface as one that has sent to a VIP.
+    pub fn mark_vip_client(&mut self, ifindex: u32) -> Result<()> {
         let map = self
             .ebpf
             .map_mut(names::VIP_CLIENTS)
@@ -275,28 +278,28 @@ impl Fixture {
     }
 
     /// The size of a map's entries, as the kernel has it.
-    #[expect(
-        clippy::wildcard_enum_match_arm,
-        reason = "aya's enum; the rest is an error"
-    )]
     pub fn entry_sizes(&self, name: &str) -> Result<(u32, u32)> {
-        let map = self
-            .ebpf
-            .map(name)
-            .ok_or_else(|| anyhow!("no map {name}"))?;
-        let data = match map {
-            Map::HashMap(data)
-            | Map::LruHashMap(data)
-            | Map::PerCpuHashMap(data)
-            | Map::Array(data)
-            | Map::PerCpuArray(data)
-            | Map::LpmTrie(data)
-            | Map::SkStorage(data)
-            | Map::RingBuf(data) => data,
-            other => return Err(anyhow!("unexpected kind of map {name}: {other:?}")),
-        };
-        let info = data.info()?;
+        let info = map_data(&self.ebpf, name)?.info()?;
         Ok((info.key_size(), info.value_size()))
+    }
+}
+
+/// A map of any type.
+#[expect(
+    clippy::wildcard_enum_match_arm,
+    reason = "aya's enum; the rest is an error"
+)]
+pub(crate) fn map_data<'a>(ebpf: &'a Ebpf, name: &str) -> Result<&'a MapData> {
+    match ebpf.map(name).ok_or_else(|| anyhow!("no map {name}"))? {
+        Map::HashMap(data)
+        | Map::LruHashMap(data)
+        | Map::PerCpuHashMap(data)
+        | Map::Array(data)
+        | Map::PerCpuArray(data)
+        | Map::LpmTrie(data)
+        | Map::SkStorage(data)
+        | Map::RingBuf(data) => Ok(data),
+        other => Err(anyhow!("unexpected kind of map {name}: {other:?}")),
     }
 }
 

@@ -1,5 +1,7 @@
-//! How much stack the programs need, as kernels before 6.8 count: the frame of every function takes a multiple of 32 bytes, and those of a chain
-//! of calls at most 512 together (`check_max_stack_depth`, kernel/bpf/verifier.c). A newer kernel counts in steps of 16 and accepts more.
+//! How much stack the programs need, as kernels before 6.8 count: the frame of every function takes
+//! a multiple of 32 bytes, and those of a chain of calls at most 512 together
+//! (`check_max_stack_depth`, kernel/bpf/verifier.c). A newer kernel counts in steps of 16 and
+//! accepts more.
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 
@@ -8,7 +10,7 @@ use aya_obj::Object;
 use aya_obj::generated::bpf_insn;
 
 /// The kernel's limit.
-pub const MOST: u32 = 512;
+pub const LIMIT: u32 = 512;
 const STEP: u32 = 32;
 
 /// `call` (linux/bpf.h), and in its source register that it calls a function of the program.

@@ -5,20 +5,20 @@
 )]
 
 use aya_obj::btf::BtfKind;
-use swarm_common::Addr;
 use swarm_common::allowed::{AllowedKey, AllowedValue};
-use swarm_common::config::{Config, ROUTE_WITH_SOURCE, SkbLayout};
+use swarm_common::config::Config;
+use swarm_common::endpoint_cache::{PathIn, PathOut};
 use swarm_common::maps::{
-    BackendKey, BackendValue, Connected, Counter, DropCount, EndpointKey, EndpointValue, FlowKey,
-    FlowValue, HostFlowKey, HostFlowValue, InterfaceKey, InterfaceValue, LocalAddressKey,
-    LocalAddressValue, MaglevKey, MaglevTable, Meta, NicKey, NicValue, PeerKey, PeerValue,
-    PublishedKey, PublishedValue, ServiceKey, ServiceStats, ServiceStatsKey, ServiceValue, Share,
-    ShareKey, ShortcutKey, ShortcutValue, SiteKey, SiteValue, SourceKey, SourceValue, Traced,
-    Turnover, VipClient, names,
+    BackendKey, BackendNodeKey, BackendNodeValue, BackendValue, Counter, DropCount, EndpointKey,
+    EndpointValue, FlowKey, FlowValue, HostFlowKey, HostFlowValue, InterfaceKey, InterfaceValue,
+    LocalAddressKey, LocalAddressValue, LruCounters, MaglevKey, MaglevTable, Meta, NicKey,
+    NicValue, PeerKey, PeerValue, PublishedKey, PublishedValue, QuotaKey, QuotaUsage, ServiceKey,
+    ServiceStats, ServiceStatsKey, ServiceValue, SocketLbKey, SocketLbState, SocketLbValue,
+    SourceKey, SourceValue, Traced, VipClient, names,
 };
-use swarm_common::paths::{PathIn, PathOut};
 use swarm_tests_bpf::fixture::{CGROUP, CLASSIFIERS, Fixture, OBJECT};
 use swarm_tests_bpf::stack;
+use swarm_tests_bpf::verifier::{self, INSTRUCTION_LIMIT, Stats};
 
 fn sizes<K, V>() -> (u32, u32) {
     let size = |bytes: usize| u32::try_from(bytes).unwrap();
@@ -34,11 +34,14 @@ fn every_program_loads_and_every_map_has_its_sizes() {
         (names::INTERFACES, sizes::<InterfaceKey, InterfaceValue>()),
         (names::SOURCES, sizes::<SourceKey, SourceValue>()),
         (names::SERVICES, sizes::<ServiceKey, ServiceValue>()),
-        (names::SHORTCUTS, sizes::<ShortcutKey, ShortcutValue>()),
+        (names::SOCKET_LB, sizes::<SocketLbKey, SocketLbValue>()),
         (names::BACKENDS, sizes::<BackendKey, BackendValue>()),
         (names::MAGLEV, sizes::<MaglevKey, MaglevTable>()),
         (names::PUBLISHED, sizes::<PublishedKey, PublishedValue>()),
-        (names::SITES, sizes::<SiteKey, SiteValue>()),
+        (
+            names::BACKEND_NODES,
+            sizes::<BackendNodeKey, BackendNodeValue>(),
+        ),
         (names::ALLOWED, sizes::<AllowedKey, AllowedValue>()),
         (names::PEERS, sizes::<PeerKey, PeerValue>()),
         (
@@ -48,18 +51,18 @@ fn every_program_loads_and_every_map_has_its_sizes() {
         (names::NICS, sizes::<NicKey, NicValue>()),
         (names::META, sizes::<u32, Meta>()),
         (names::VIP_FLOWS, sizes::<FlowKey, FlowValue>()),
-        (names::VIP_OPENING, sizes::<FlowKey, FlowValue>()),
+        (names::VIP_UNCONFIRMED, sizes::<FlowKey, FlowValue>()),
         (names::PORT_FLOWS, sizes::<FlowKey, FlowValue>()),
-        (names::PORT_OPENING, sizes::<FlowKey, FlowValue>()),
+        (names::PORT_UNCONFIRMED, sizes::<FlowKey, FlowValue>()),
         (names::NAT_FLOWS, sizes::<FlowKey, FlowValue>()),
-        (names::NAT_OPENING, sizes::<FlowKey, FlowValue>()),
-        (names::TURNOVER, sizes::<u32, Turnover>()),
+        (names::NAT_UNCONFIRMED, sizes::<FlowKey, FlowValue>()),
+        (names::LRU_COUNTERS, sizes::<u32, LruCounters>()),
         (names::VIP_CLIENTS, sizes::<u32, VipClient>()),
-        (names::SHARES, sizes::<ShareKey, Share>()),
+        (names::QUOTAS, sizes::<QuotaKey, QuotaUsage>()),
         (names::PATHS_OUT, sizes::<u32, PathOut>()),
         (names::PATHS_IN, sizes::<u32, PathIn>()),
         (names::HOST_FLOWS, sizes::<HostFlowKey, HostFlowValue>()),
-        (names::CONNECTED, sizes::<i32, Connected>()),
+        (names::SOCKET_LB_STATE, sizes::<i32, SocketLbState>()),
         (
             names::SERVICE_STATS,
             sizes::<ServiceStatsKey, ServiceStats>(),
@@ -85,7 +88,7 @@ fn the_stack_of_old_kernels_suffices() {
     assert_eq!(programs.len(), CLASSIFIERS.len() + CGROUP.len() + 1);
     let too_deep: Vec<_> = programs
         .iter()
-        .filter(|(_, deepest)| deepest.bytes > stack::MOST)
+        .filter(|(_, deepest)| deepest.bytes > stack::LIMIT)
         .collect();
     assert!(too_deep.is_empty(), "{too_deep:#?}");
 }
@@ -127,7 +130,7 @@ fn map_entries_are_structs_with_named_fields() {
         "ServiceStatsKey",
         "ServiceStats",
         "DropCount",
-        "Turnover",
+        "LruCounters",
         "Counter",
         "Addr",
     ] {
@@ -165,26 +168,11 @@ fn the_licence_lets_programs_use_every_helper() {
     );
 }
 
-/// Verifiers differ from kernel to kernel, and each start of an agent waits for one. With the configuration of a node, because code that
-/// a configuration rules out is not checked.
+/// Verifiers differ from kernel to kernel, and each start of an agent waits for one. With the
+/// configuration of a node, because code that a configuration rules out is not checked.
 #[test]
 fn no_program_takes_more_than_two_fifths_of_the_verifiers_limit() {
-    const LIMIT: u32 = 1_000_000;
-    let addr = Addr::v4([192, 0, 2, 1]);
-    let config = Config {
-        node_addr: addr,
-        announced_addr: addr,
-        host_netns_cookie: 1,
-        route_flags: ROUTE_WITH_SOURCE,
-        tunnel_ifindex: 2,
-        random_ports: 1,
-        logs: 1,
-        kept_ports_end: 32_768,
-        prefers_high_ports: 1,
-        flows_per_client: 1_000,
-        skb: SkbLayout::of_running_kernel().unwrap(),
-        ..Config::UNSET
-    };
+    let config = verifier::full_config().unwrap();
     let fixture = Fixture::load(&config).unwrap().with_all_programs().unwrap();
     for (name, program) in fixture.ebpf.programs() {
         let checked = program
@@ -192,6 +180,42 @@ fn no_program_takes_more_than_two_fifths_of_the_verifiers_limit() {
             .unwrap()
             .verified_instruction_count()
             .unwrap();
-        assert!(checked <= LIMIT / 5 * 2, "{name}: {checked} instructions");
+        assert!(
+            checked <= INSTRUCTION_LIMIT / 5 * 2,
+            "{name}: {checked} instructions"
+        );
     }
+}
+
+#[test]
+fn the_statistics_agree_with_the_kernels_program_info() {
+    let mut fixture = Fixture::load(&verifier::full_config().unwrap()).unwrap();
+    let stats = verifier::stats(OBJECT, &fixture.ebpf).unwrap();
+    assert_eq!(stats.len(), CLASSIFIERS.len() + CGROUP.len() + 1);
+    let info = fixture.program(CGROUP[0]).unwrap().info().unwrap();
+    let Stats {
+        instructions,
+        frame,
+        ..
+    } = stats[CGROUP[0]];
+    assert_eq!(Some(instructions), info.verified_instruction_count());
+    assert!((1..=stack::LIMIT).contains(&frame), "{frame}");
+}
+
+#[test]
+fn the_verifiers_log_is_parsed_with_and_without_the_deepest_call_chain() {
+    let log = |depths| format!("stack depth {depths}\nprocessed 1234 insns (limit 1000000)\n");
+    for (depths, stack) in [
+        ("120", None),
+        ("120+40+0", None),
+        ("max 176\nsubprog 0 (connect4) main stack 120", Some(176)),
+    ] {
+        let expected = Stats {
+            instructions: 1234,
+            frame: 120,
+            stack,
+        };
+        assert_eq!(Stats::parse(&log(depths)), Some(expected), "{depths}");
+    }
+    assert_eq!(Stats::parse("R1 invalid mem access"), None);
 }

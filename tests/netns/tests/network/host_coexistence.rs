@@ -12,7 +12,7 @@ use swarm_testkit::{
     tunnel, wait,
 };
 use swarm_tests_bpf::raw::send_frame;
-use swarm_tests_engine::packet::{self, Body};
+use swarm_tests_packets::packet::{self, Body};
 use swarm_tests_netns::{APP, CONVERGE_TIMEOUT, PUBLISHED, Swarm, Task, page, run_with_stdin};
 
 use crate::network::{

@@ -7,7 +7,7 @@ use std::{
 };
 
 use swarm_testkit::{lab::Host, netns::Netns};
-use swarm_tests_engine::packet::{Body, ip};
+use swarm_tests_packets::packet::{Body, ip};
 use swarm_tests_netns::{CONVERGE_TIMEOUT, Swarm, Task};
 
 /// Port on which nodes accept VXLAN.

@@ -1,0 +1,85 @@
+//! Keys and values of every BPF map, and the maps' names and kinds.
+//!
+//! Rules: `repr(C)`, fixed-width integers, no implicit padding (hash keys compare every byte),
+//! field names that read well in `bpftool map dump`. A field named `*_be` holds network byte order
+//! in a native integer (the bytes as they lie in a packet); every other integer is native. Padding
+//! fields must be zero. Sizes and offsets are asserted in [`crate::layout`].
+//!
+//! Who writes: the agent writes all maps of the first group, programs only read them; programs
+//! write the flow and statistics maps, the agent only reads and removes.
+
+pub mod capacity;
+mod conntrack;
+mod counters;
+mod endpoints;
+pub mod names;
+mod services;
+mod socket_lb;
+mod trace;
+mod underlay;
+mod vni;
+
+pub use conntrack::{
+    FLOW_DSR, FLOW_FIN_FORWARD, FLOW_FIN_REPLY, FLOW_FORWARD, FLOW_REPLIED, FLOW_REPLY, FLOW_RST,
+    FlowKey, FlowValue, HostFlowKey, HostFlowValue, QuotaKey, QuotaUsage,
+};
+pub use counters::{Counter, DropCount, Event, LruCounters, ServiceStats, ServiceStatsKey};
+pub use endpoints::{
+    ENDPOINT_DRAINING, ENDPOINT_HOST, ENDPOINT_RESTRICTED, EndpointKey, EndpointValue, INTERNAL,
+    InterfaceKey, InterfaceValue, SourceKey, SourceValue,
+};
+pub use services::{
+    BackendKey, BackendNodeKey, BackendNodeValue, BackendValue, CLIENT_AFFINITY, DSR, HOST_MODE,
+    MAGLEV_SIZE, MaglevKey, MaglevTable, PublishedKey, PublishedValue, ServiceKey, ServiceValue,
+};
+pub use socket_lb::{SocketLbKey, SocketLbState, SocketLbValue};
+pub use trace::{FRAME_BYTES, Frame, Step, Traced};
+pub use underlay::{
+    LocalAddressKey, LocalAddressValue, NIC_UNTRUSTED, NIC_WIREGUARD, NicKey, NicValue, PEER_GRO,
+    PeerKey, PeerValue,
+};
+pub use vni::{
+    ENCRYPTED, INGRESS_FORWARD_VNI, INGRESS_RETURN_VNI, INGRESS_VNI, LAST_VNI, LOCAL_VNI,
+    MASQUERADE_VNI, is_encrypted, is_outside,
+};
+
+/// `meta` value, entry 0.
+#[repr(C)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
+pub struct Meta {
+    /// [`crate::layout::LAYOUT_HASH`] of the build that created the maps.
+    pub layout_hash: u64,
+    /// Number of plans that the agent has applied. A change invalidates the programs' caches
+    /// ([`crate::endpoint_cache`]).
+    pub generation: u64,
+    /// [`crate::layout::SCHEMA_VERSION`].
+    pub schema_version: u32,
+    /// [`META_EVENTS`].
+    pub flags: u32,
+}
+
+/// [`Meta::flags`]: write an [`Event`] for every drop.
+pub const META_EVENTS: u32 = 1;
+
+/// `vip_clients` value.
+///
+/// Only an endpoint that has sent to a VIP can receive a reply that must be translated back.
+/// Packets for all other endpoints, mostly servers, need no lookup among the flows.
+#[repr(C)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
+pub struct VipClient {
+    /// 1 after the first packet to a VIP. It is never reset, because a reply may arrive at any
+    /// time.
+    pub used: u32,
+}
+
+/// The index in `vip_clients` for an interface. If two interfaces have the same index, some packets
+/// cause a lookup that is not necessary.
+#[inline(always)]
+pub const fn vip_client(ifindex: u32) -> u32 {
+    ifindex & VIP_CLIENTS_MASK
+}
+
+const VIP_CLIENTS_MASK: u32 = 4_095;
+const _: () = assert!(VIP_CLIENTS_MASK as usize + 1 == capacity::VIP_CLIENTS);
+const _: () = assert!(capacity::VIP_CLIENTS.is_power_of_two());

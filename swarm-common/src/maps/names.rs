@@ -1,0 +1,133 @@
+//! Map names as they appear in the object file and below the pin directory.
+
+/// `Hash<EndpointKey, EndpointValue>`: where every overlay address lives. Written by the agent.
+pub const ENDPOINTS: &str = "endpoints";
+/// `Hash<InterfaceKey, InterfaceValue>`: identity of the host side of each veth. Agent.
+pub const INTERFACES: &str = "interfaces";
+/// `Hash<SourceKey, SourceValue>`: further addresses a veth may send from. Agent.
+pub const SOURCES: &str = "sources";
+/// `Hash<ServiceKey, ServiceValue>`: VIPs. Agent.
+pub const SERVICES: &str = "services";
+/// `Hash<SocketLbKey, SocketLbValue>`: VIPs that are translated when a socket connects. Agent.
+pub const SOCKET_LB: &str = "shortcuts";
+/// `Hash<BackendKey, BackendValue>`: what the numbers in a Maglev table mean. Agent.
+pub const BACKENDS: &str = "backends";
+/// `Hash<MaglevKey, MaglevTable>`, not preallocated: one update swaps a whole table. Agent.
+pub const MAGLEV: &str = "maglev";
+/// `Hash<PublishedKey, PublishedValue>`: published ports of the cluster. Agent.
+pub const PUBLISHED: &str = "published";
+/// `Hash<BackendNodeKey, BackendNodeValue>`: the other nodes with tasks of each published service.
+/// Agent.
+pub const BACKEND_NODES: &str = "sites";
+/// `LpmTrie<AllowedClient, AllowedValue>`: the allow lists of restricted published ports. Agent.
+pub const ALLOWED: &str = "allowed";
+/// `Hash<PeerKey, PeerValue>`: nodes whose VXLAN is accepted. Agent.
+pub const PEERS: &str = "peers";
+/// `Hash<LocalAddressKey, LocalAddressValue>`: this node's own addresses. Agent.
+pub const LOCAL_ADDRESSES: &str = "local_addresses";
+/// `Hash<NicKey, NicValue>`: this node's interfaces outside of the overlay. Agent.
+pub const NICS: &str = "nics";
+/// `Array<Meta>`, one entry. Agent.
+pub const META: &str = "meta";
+
+/// `Hash<FlowKey, FlowValue>`: established flows to VIPs, and the node's own on the ingress
+/// network. Programs.
+pub const VIP_FLOWS: &str = "vip_flows";
+/// `LruHash<FlowKey, FlowValue>`: the same, before they are established and after they have closed.
+/// Programs.
+pub const VIP_UNCONFIRMED: &str = "vip_opening";
+/// `Hash<FlowKey, FlowValue>`: established flows to published ports. Programs.
+pub const PORT_FLOWS: &str = "port_flows";
+/// `LruHash<FlowKey, FlowValue>`: the same, before and after. Programs.
+pub const PORT_UNCONFIRMED: &str = "port_opening";
+/// `Hash<FlowKey, FlowValue>`: established flows of tasks to the outside. Programs.
+pub const NAT_FLOWS: &str = "nat_flows";
+/// `LruHash<FlowKey, FlowValue>`: the same, before and after. Programs.
+pub const NAT_UNCONFIRMED: &str = "nat_opening";
+/// `PerCpuArray<LruCounters>`, index in [`UNCONFIRMED`]: entries added to these maps and removed
+/// from them. Programs; the agent counts its own removals in the entries after these.
+pub const LRU_COUNTERS: &str = "turnover";
+/// `Array<VipClient>`, index [`super::vip_client`]: endpoints of this node that use VIPs. Programs.
+pub const VIP_CLIENTS: &str = "vip_clients";
+/// `LruHash<QuotaKey, QuotaUsage>`: how many established flows each client has. Programs; the agent
+/// corrects it.
+pub const QUOTAS: &str = "shares";
+/// `PerCpuArray<PathOut>`, index [`crate::endpoint_cache::PathOut::index`]: what the tables said.
+/// Programs.
+pub const PATHS_OUT: &str = "paths_out";
+/// `PerCpuArray<PathIn>`, index [`crate::endpoint_cache::PathIn::index`]: what the tables said.
+/// Programs.
+pub const PATHS_IN: &str = "paths_in";
+/// `LruHash<HostFlowKey, HostFlowValue>`: the original destinations of host sockets. Programs.
+pub const HOST_FLOWS: &str = "host_flows";
+/// `SkStorage<SocketLbState>`: the original destinations of the tasks' sockets. Programs.
+pub const SOCKET_LB_STATE: &str = "connected";
+/// `PerCpuHash<ServiceStatsKey, ServiceStats>`. Programs.
+pub const SERVICE_STATS: &str = "service_stats";
+/// `PerCpuArray<DropCount>`, index [`crate::verdict::DropReason`]. Programs.
+pub const DROPS: &str = "drops";
+/// `PerCpuArray<Counter>`, index [`crate::verdict::counter_index`]. Programs.
+pub const COUNTERS: &str = "counters";
+/// Ring buffer of [`super::Event`]. Programs.
+pub const EVENTS: &str = "events";
+/// `Array<Traced>`, one entry: whose packets are reported. The tracing command.
+pub const TRACED: &str = "traced";
+/// Ring buffer of [`super::Step`]. Programs.
+pub const STEPS: &str = "steps";
+/// Ring buffer of [`super::Frame`]. Programs.
+pub const FRAMES: &str = "frames";
+/// Ring buffer of `aya-log`, which has chosen the name. Programs.
+pub const LOGS: &str = "AYA_LOGS";
+
+/// The maps that hold established flows.
+pub const ESTABLISHED: [&str; 3] = [VIP_FLOWS, PORT_FLOWS, NAT_FLOWS];
+/// The maps that hold all other flows, and evict.
+pub const UNCONFIRMED: [&str; 3] = [VIP_UNCONFIRMED, PORT_UNCONFIRMED, NAT_UNCONFIRMED];
+/// Every map that holds flows.
+pub const FLOWS: [&str; 6] = [
+    VIP_FLOWS,
+    VIP_UNCONFIRMED,
+    PORT_FLOWS,
+    PORT_UNCONFIRMED,
+    NAT_FLOWS,
+    NAT_UNCONFIRMED,
+];
+
+/// Every map, in the order above: what the loader pins.
+pub const ALL: [&str; 35] = [
+    ENDPOINTS,
+    INTERFACES,
+    SOURCES,
+    SERVICES,
+    SOCKET_LB,
+    BACKENDS,
+    MAGLEV,
+    PUBLISHED,
+    BACKEND_NODES,
+    ALLOWED,
+    PEERS,
+    LOCAL_ADDRESSES,
+    NICS,
+    META,
+    VIP_FLOWS,
+    VIP_UNCONFIRMED,
+    PORT_FLOWS,
+    PORT_UNCONFIRMED,
+    NAT_FLOWS,
+    NAT_UNCONFIRMED,
+    LRU_COUNTERS,
+    VIP_CLIENTS,
+    QUOTAS,
+    PATHS_OUT,
+    PATHS_IN,
+    HOST_FLOWS,
+    SOCKET_LB_STATE,
+    SERVICE_STATS,
+    DROPS,
+    COUNTERS,
+    EVENTS,
+    TRACED,
+    STEPS,
+    FRAMES,
+    LOGS,
+];

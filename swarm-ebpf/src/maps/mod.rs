@@ -1,0 +1,170 @@
+//! The BPF maps. `swarm_common::maps` explains their entries and who writes them.
+
+mod addresses;
+mod lookup;
+
+pub(crate) use self::addresses::{
+    client_seen_by, host_endpoint, host_endpoint_for, host_interface, is_host_address,
+    is_local_address, is_node, is_on_ingress_network, is_own_node,
+};
+#[cfg(target_arch = "bpf")]
+pub(crate) use self::lookup::socket_lb;
+pub(crate) use self::lookup::{
+    backend, backend_node, endpoint, host_flow, insert_lru, interface, is_on_list, is_peer,
+    is_published, is_vip_client, is_wireguard, local_address, maglev, nic, note_vip_client, peer,
+    published_port, read, service, source,
+};
+
+use aya_ebpf::bindings::BPF_F_NO_PREALLOC;
+use aya_ebpf::btf_maps::lpm_trie::LpmTrie;
+use aya_ebpf::btf_maps::{Array, HashMap, LruHashMap, PerCpuArray, PerCpuHashMap, RingBuf};
+use aya_ebpf::macros::btf_map;
+use swarm_common::allowed::{AllowedClient, AllowedValue};
+use swarm_common::endpoint_cache::{self, PathIn, PathOut};
+use swarm_common::maps::{
+    BackendKey, BackendNodeKey, BackendNodeValue, BackendValue, Counter, DropCount, EndpointKey,
+    EndpointValue, Event, FlowKey, FlowValue, Frame, HostFlowKey, HostFlowValue, InterfaceKey,
+    InterfaceValue, LocalAddressKey, LocalAddressValue, LruCounters, MaglevKey, MaglevTable, Meta,
+    NicKey, NicValue, PeerKey, PeerValue, PublishedKey, PublishedValue, QuotaKey, QuotaUsage,
+    ServiceKey, ServiceStats, ServiceStatsKey, ServiceValue, SocketLbKey, SocketLbValue, SourceKey,
+    SourceValue, Step, Traced, VipClient, capacity,
+};
+use swarm_common::verdict;
+
+/// Flags of maps that allocate memory for an entry when it is written. Their capacity is for large
+/// clusters.
+const SPARSE: usize = BPF_F_NO_PREALLOC as usize;
+
+#[btf_map(name = "endpoints")]
+pub static ENDPOINTS: HashMap<EndpointKey, EndpointValue, { capacity::ENDPOINTS }, SPARSE> =
+    HashMap::new();
+
+#[btf_map(name = "interfaces")]
+pub static INTERFACES: HashMap<InterfaceKey, InterfaceValue, { capacity::INTERFACES }, SPARSE> =
+    HashMap::new();
+
+#[btf_map(name = "sources")]
+pub static SOURCES: HashMap<SourceKey, SourceValue, { capacity::SOURCES }, SPARSE> = HashMap::new();
+
+#[btf_map(name = "services")]
+pub static SERVICES: HashMap<ServiceKey, ServiceValue, { capacity::SERVICES }, SPARSE> =
+    HashMap::new();
+
+#[btf_map(name = "shortcuts")]
+pub static SOCKET_LB: HashMap<SocketLbKey, SocketLbValue, { capacity::SOCKET_LB }, SPARSE> =
+    HashMap::new();
+
+#[btf_map(name = "backends")]
+pub static BACKENDS: HashMap<BackendKey, BackendValue, { capacity::BACKENDS }, SPARSE> =
+    HashMap::new();
+
+#[btf_map(name = "maglev")]
+pub static MAGLEV: HashMap<MaglevKey, MaglevTable, { capacity::MAGLEV }, SPARSE> = HashMap::new();
+
+#[btf_map(name = "published")]
+pub static PUBLISHED: HashMap<PublishedKey, PublishedValue, { capacity::PUBLISHED }, SPARSE> =
+    HashMap::new();
+
+#[btf_map(name = "sites")]
+pub static BACKEND_NODES: HashMap<
+    BackendNodeKey,
+    BackendNodeValue,
+    { capacity::BACKEND_NODES },
+    SPARSE,
+> = HashMap::new();
+
+#[btf_map(name = "allowed")]
+pub static ALLOWED: LpmTrie<AllowedClient, AllowedValue, { capacity::ALLOWED }> = LpmTrie::new();
+
+#[btf_map(name = "peers")]
+pub static PEERS: HashMap<PeerKey, PeerValue, { capacity::PEERS }, SPARSE> = HashMap::new();
+
+#[btf_map(name = "local_addresses")]
+pub static LOCAL_ADDRESSES: HashMap<
+    LocalAddressKey,
+    LocalAddressValue,
+    { capacity::LOCAL_ADDRESSES },
+    SPARSE,
+> = HashMap::new();
+
+#[btf_map(name = "nics")]
+pub static NICS: HashMap<NicKey, NicValue, { capacity::NICS }, SPARSE> = HashMap::new();
+
+#[btf_map(name = "meta")]
+pub static META: Array<Meta, 1> = Array::new();
+
+/// A map of flows that both sides have confirmed.
+pub type Established = HashMap<FlowKey, FlowValue, { capacity::FLOWS }, SPARSE>;
+/// A map of flows that are not confirmed yet, or closed.
+pub type Unconfirmed = LruHashMap<FlowKey, FlowValue, { capacity::UNCONFIRMED }>;
+
+#[btf_map(name = "vip_flows")]
+pub static VIP_FLOWS: Established = Established::new();
+
+#[btf_map(name = "vip_opening")]
+pub static VIP_UNCONFIRMED: Unconfirmed = Unconfirmed::new();
+
+#[btf_map(name = "port_flows")]
+pub static PORT_FLOWS: Established = Established::new();
+
+#[btf_map(name = "port_opening")]
+pub static PORT_UNCONFIRMED: Unconfirmed = Unconfirmed::new();
+
+#[btf_map(name = "nat_flows")]
+pub static NAT_FLOWS: Established = Established::new();
+
+#[btf_map(name = "nat_opening")]
+pub static NAT_UNCONFIRMED: Unconfirmed = Unconfirmed::new();
+
+#[btf_map(name = "turnover")]
+pub static LRU_COUNTERS: PerCpuArray<LruCounters, { capacity::LRU_COUNTERS }> = PerCpuArray::new();
+
+/// A counter from which the next source port for a flow is computed.
+#[btf_map(name = "nat_port")]
+pub static NAT_PORT: Array<u64, 1> = Array::new();
+
+#[btf_map(name = "vip_clients")]
+pub static VIP_CLIENTS: Array<VipClient, { capacity::VIP_CLIENTS }> = Array::new();
+
+#[btf_map(name = "shares")]
+pub static QUOTAS: LruHashMap<QuotaKey, QuotaUsage, { capacity::QUOTAS }> = LruHashMap::new();
+
+#[btf_map(name = "paths_out")]
+pub static PATHS_OUT: PerCpuArray<PathOut, { endpoint_cache::CAPACITY }> = PerCpuArray::new();
+
+#[btf_map(name = "paths_in")]
+pub static PATHS_IN: PerCpuArray<PathIn, { endpoint_cache::CAPACITY }> = PerCpuArray::new();
+
+#[btf_map(name = "host_flows")]
+pub static HOST_FLOWS: LruHashMap<HostFlowKey, HostFlowValue, { capacity::HOST_FLOWS }> =
+    LruHashMap::new();
+
+#[btf_map(name = "service_stats")]
+pub static SERVICE_STATS: PerCpuHashMap<
+    ServiceStatsKey,
+    ServiceStats,
+    { capacity::SERVICE_STATS },
+    SPARSE,
+> = PerCpuHashMap::new();
+
+#[btf_map(name = "drops")]
+pub static DROPS: PerCpuArray<DropCount, { verdict::DROPS as usize }> = PerCpuArray::new();
+
+#[btf_map(name = "counters")]
+pub static COUNTERS: PerCpuArray<Counter, { verdict::COUNTERS as usize }> = PerCpuArray::new();
+
+#[btf_map(name = "events")]
+pub static EVENTS: RingBuf<Event, { capacity::EVENTS_BYTES }> = RingBuf::new();
+
+#[btf_map(name = "traced")]
+pub static TRACED: Array<Traced, 1> = Array::new();
+
+#[btf_map(name = "steps")]
+pub static STEPS: RingBuf<Step, { capacity::STEPS_BYTES }> = RingBuf::new();
+
+#[btf_map(name = "frames")]
+pub static FRAMES: RingBuf<Frame, { capacity::FRAMES_BYTES }> = RingBuf::new();
+
+/// The 5-tuple of the current packet before and after the program, while tracing.
+#[btf_map(name = "trace_tuples")]
+pub static TRACE_TUPLES: PerCpuArray<FlowKey, 2> = PerCpuArray::new();
