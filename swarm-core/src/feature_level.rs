@@ -39,10 +39,10 @@ const _: () = assert!(
 const FILES: FeatureLevel = FeatureLevel(2);
 
 /// The first level whose agents apply GRO to what other nodes send, see
-/// [`swarm_common::maps::PEER_MERGES`].
+/// [`swarm_common::maps::PEER_GRO`].
 pub const MERGING: FeatureLevel = FeatureLevel(2);
 
-/// The first level whose nodes probe each other for the task of a connection, see [`swarm_common::mac::Search`].
+/// The first level whose nodes probe each other for the task of a connection, see [`swarm_common::mac::MeshProbe`].
 pub const SEARCHING: FeatureLevel = FeatureLevel(2);
 
 /// The first level whose agents serve [`crate::agent_call`].

@@ -69,7 +69,7 @@ impl Agent {
                         ManagerEvent::NodeChanged { .. }
                         | ManagerEvent::HeartbeatChanged(_)
                         | ManagerEvent::Trust(_)
-                        | ManagerEvent::HeartbeatAnswered,
+                        | ManagerEvent::HeartbeatAcked,
                     ) => {}
                     None => panic!("the session ended while waiting for {what}"),
                 }

@@ -127,7 +127,7 @@ impl Life {
                         | ManagerEvent::Managers(_)
                         | ManagerEvent::NodeChanged { .. }
                         | ManagerEvent::HeartbeatChanged(_)
-                        | ManagerEvent::HeartbeatAnswered,
+                        | ManagerEvent::HeartbeatAcked,
                     ) => {}
                 },
             }

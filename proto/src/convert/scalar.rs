@@ -64,7 +64,7 @@ wire_as!(u32: u8, u16; |value| (*value).into(), |number| {
     number.try_into().map_err(|_| ConvertError::OutOfRange(number.into()))
 });
 wire_as!(Vec<u8>: FileData; |data| data.bytes().to_vec(), |bytes| Ok(bytes.into()));
-wire_as!(u32: FeatureLevel; |level| level.0, |number| Ok(feature_level::told(number)));
+wire_as!(u32: FeatureLevel; |level| level.0, |number| Ok(feature_level::from_wire(number)));
 wire_as!(u64: Version, Timestamp; |value| value.0, |number| Ok(Self(number)));
 // A duration over 584 years does not fit and is sent as the maximum.
 wire_as!(u64: Duration; |span| span.as_nanos().try_into().unwrap_or(u64::MAX), |nanos| Ok(Self::from_nanos(nanos)));

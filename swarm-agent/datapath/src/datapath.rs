@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use aya::Ebpf;
 use swarm_common::config::{Config, ROUTE_WITH_SOURCE};
-use swarm_common::lb::Expiry;
+use swarm_common::conntrack::timeout::Expiry;
 use swarm_common::maps::names;
 use swarm_core::datapath::{DesiredMaps, Nic};
 

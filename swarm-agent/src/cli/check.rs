@@ -11,8 +11,8 @@ use std::{
 
 use anyhow::ensure;
 use containerd_client::services::v1::version_client::VersionClient;
-use swarm_agent_datapath::{IngressHook, cards, has_large_receive_offload, probe};
-use swarm_agent_net::{Netlink, netlink::link::Link, sandbox::is_of_overlay, vxlan};
+use swarm_agent_datapath::{IngressHook, xdp_nics, has_large_receive_offload, probe};
+use swarm_agent_net::{Netlink, netlink::link::Link, sandbox::is_overlay_interface, vxlan};
 use swarm_core::{
     dispatch::Assignment,
     host_check::{Finding, Host, Interface, Verdict, findings},
@@ -71,7 +71,7 @@ async fn gather(options: &Options) -> anyhow::Result<Host> {
     let state = StateDir::at(&options.state_dir);
     let node = state.node().ok().flatten();
     let underlay = underlay(&netlink, node.as_ref()).await?;
-    let own = links.iter().filter(|link| !is_of_overlay(&link.name));
+    let own = links.iter().filter(|link| !is_overlay_interface(&link.name));
     let kernel = probe(&options.bpffs);
     Ok(Host {
         kernel: match kernel.require() {
@@ -111,7 +111,7 @@ fn interface(link: &Link) -> Interface {
         name: link.name.clone(),
         mtu: link.mtu,
         large_receive_offload: has_large_receive_offload(&link.name),
-        gains_by_xdp: cards(IngressHook::Auto).iter().any(|it| it.0 == link.name),
+        gains_by_xdp: xdp_nics(IngressHook::Auto).iter().any(|it| it.0 == link.name),
     }
 }
 
@@ -152,7 +152,7 @@ fn ports(options: &Options, node: Option<&NodeState>, links: &[Link]) -> Vec<(He
         let is_taken = !is_ours && interfaces::check_port(port).is_err();
         (HeldPort { port, protocol }, is_taken)
     };
-    let encrypted = |offset| udp(data_path.saturating_add(offset), is_up(vxlan::SECURE_NAME));
+    let encrypted = |offset| udp(data_path.saturating_add(offset), is_up(vxlan::WIREGUARD_PREFIX));
     let (port, protocol) = (
         node.map_or(MANAGER_PORT, |it| it.listen_addr.port()),
         Protocol::Tcp,
@@ -178,7 +178,7 @@ fn routes(table: &str) -> Vec<(Subnet, String)> {
             address: number(*words.get(1)?)?.to_ne_bytes().into(),
             prefix_len: number(*words.get(7)?)?.count_ones().try_into().ok()?,
         };
-        (!is_of_overlay(words[0])).then(|| (subnet, words[0].to_owned()))
+        (!is_overlay_interface(words[0])).then(|| (subnet, words[0].to_owned()))
     };
     table.lines().filter_map(route).collect()
 }

@@ -9,7 +9,7 @@ use swarm_common::{maps::ServiceStats, verdict::DropReason};
 
 use crate::{
     cluster::membership::{Member, failed},
-    inspect::names::Directory,
+    inspect::names::Names,
 };
 
 /// The labels of each backend, and what was counted for it.
@@ -59,7 +59,7 @@ pub(super) async fn add(member: &Member, metrics: &mut Metrics) -> Result<(), Ho
     }
     let parts = member.parts();
     let assigned = parts.state.assignments().ok().flatten().unwrap_or_default();
-    let (bpffs, directory) = (parts.options.bpffs.clone(), Directory::of(&assigned));
+    let (bpffs, directory) = (parts.options.bpffs.clone(), Names::of(&assigned));
     let read = tokio::task::spawn_blocking(move || read(&bpffs, &directory)).await;
     let read = read.map_err(|error| failed("reading the data path's metrics", &error))?;
     let (counters, fills, backends) =
@@ -75,7 +75,7 @@ pub(super) async fn add(member: &Member, metrics: &mut Metrics) -> Result<(), Ho
 
 fn read(
     bpffs: &Path,
-    directory: &Directory,
+    directory: &Names,
 ) -> Result<(Counters, UsageTable, Backends), DataPathError> {
     let observer = DataPath::attach_existing(bpffs)?;
     let counted = directory.counted(&observer)?.into_iter();

@@ -179,8 +179,8 @@ fn classify(links: &[Link], addresses: &[InterfaceAddress], own: IpAddr) -> Host
         }),
         mtu: link.mtu,
         has_ethernet: link.framing == Framing::Ethernet,
-        is_secure: link.name.starts_with(WIREGUARD_PREFIX),
-        is_apart: !own_wires.contains(&link.lower_index)
+        is_wireguard: link.name.starts_with(WIREGUARD_PREFIX),
+        is_untrusted: !own_wires.contains(&link.lower_index)
             && (link.is_virtual || is_elsewhere(link, addresses, own)),
     };
     let receives =
@@ -279,7 +279,7 @@ mod tests {
         assert_eq!(ips[..3], expected);
         assert_eq!(ips[3..], ["172.17.0.1 6", "10.9.0.1 7"]);
         let nics: Vec<_> = (network.nics.iter())
-            .map(|nic| (nic.ifindex, nic.has_ethernet, nic.is_apart))
+            .map(|nic| (nic.ifindex, nic.has_ethernet, nic.is_untrusted))
             .collect();
         let expected = [
             (2, true, true), // another network
@@ -305,7 +305,7 @@ mod tests {
                 });
             let addresses: Vec<_> = addresses.collect();
             let network = classify(&links, &addresses, own.parse().unwrap());
-            let apart = network.nics.iter().filter(|nic| nic.is_apart);
+            let apart = network.nics.iter().filter(|nic| nic.is_untrusted);
             apart.map(|nic| nic.ifindex).collect()
         };
         let two = [(2, "203.0.113.5", 24), (3, "10.1.0.5", 16)];

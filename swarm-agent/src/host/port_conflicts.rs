@@ -8,7 +8,7 @@ use swarm_agent_net::{
     netlink::sock_diag::{ListeningPorts, Sockets},
     sysctl,
 };
-use swarm_common::notices;
+use swarm_common::notifications;
 use swarm_core::{
     model::{HeldPort, Protocol},
     worker::HostPortReporter,
@@ -81,7 +81,7 @@ fn of_servers(receiving: &ListeningPorts, first_outgoing: u16) -> BTreeSet<HeldP
     };
     let udp = receiving.udp.range(..first_outgoing);
     // The agent's own socket has only the address on the ingress network, where no port is published.
-    let udp = udp.filter(|port| **port != notices::PORT);
+    let udp = udp.filter(|port| **port != notifications::PORT);
     let tcp = receiving.tcp.iter().map(bound(Protocol::Tcp));
     tcp.chain(udp.map(bound(Protocol::Udp))).collect()
 }

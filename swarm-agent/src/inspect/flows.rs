@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use swarm_agent_datapath::{
     DataPathError,
-    inspect::connections::{self, End, Kind, State},
+    inspect::connections::{self, Address, Kind, State},
     maps::tables::Published,
 };
 use swarm_core::agent_call::{Connection, ConnectionState};
@@ -63,14 +63,14 @@ impl Inspector {
         ports: &'a Ports,
     ) -> Option<&'a ServiceOn> {
         match entry.kind {
-            Kind::Virtual => self.names.service(entry.asked.vni, entry.asked.addr),
-            Kind::Published => ports.get(&(entry.proto, entry.asked.port)),
-            Kind::Outside => None,
+            Kind::Vip => self.names.service(entry.original.vni, entry.original.addr),
+            Kind::Published => ports.get(&(entry.proto, entry.original.port)),
+            Kind::Outbound => None,
         }
     }
 
     fn row(&self, entry: &connections::Connection, on: Option<&ServiceOn>) -> Connection {
-        let mut destination = self.label(entry.asked);
+        let mut destination = self.label(entry.original);
         if let (Kind::Published, Some(on)) = (entry.kind, on) {
             destination = format!("{destination} {}", on.service);
         }
@@ -79,7 +79,7 @@ impl Inspector {
             protocol: protocol(entry.proto).to_owned(),
             client: self.label(entry.client),
             destination,
-            backend: self.label(entry.served),
+            backend: self.label(entry.translated),
             state: match entry.state {
                 State::Opening => ConnectionState::Opening,
                 State::Open => ConnectionState::Open,
@@ -89,7 +89,7 @@ impl Inspector {
         }
     }
 
-    fn label(&self, end: End) -> String {
+    fn label(&self, end: Address) -> String {
         super::names::label(end.addr, end.port, self.names.name(end.vni, end.addr))
     }
 }

@@ -21,7 +21,7 @@ impl Inspector {
                 && let Some(on) = self.service(&one, &ports)
             {
                 *open
-                    .entry((on.clone(), one.served.addr.to_be32()))
+                    .entry((on.clone(), one.translated.addr.to_be32()))
                     .or_default() += 1;
             }
         }

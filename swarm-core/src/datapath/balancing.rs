@@ -7,7 +7,7 @@ use core::net::Ipv4Addr;
 use swarm_common::{
     Addr,
     maps::{
-        BY_CLIENT, BackendKey, BackendValue, ENDPOINT_RETIRED, EndpointKey, INGRESS_VNI,
+        BackendKey, BackendValue, CLIENT_AFFINITY, ENDPOINT_DRAINING, EndpointKey, INGRESS_VNI,
         MAGLEV_SIZE, ServiceKey, ServiceValue,
     },
 };
@@ -74,7 +74,7 @@ pub(super) fn balancing(view: &View<'_>, maps: &mut DesiredMaps) {
 pub(super) fn by_client(labels: &Labels) -> u32 {
     let rules = Rules::read(labels);
     if rules.is_ok_and(|rules| rules.by_client) {
-        BY_CLIENT
+        CLIENT_AFFINITY
     } else {
         0
     }
@@ -101,7 +101,7 @@ fn retire(view: &View<'_>, maps: &mut DesiredMaps) {
             let addr = Addr::from(endpoint.address);
             let key = EndpointKey { vni: *vni, addr };
             if let Some(value) = maps.endpoints.get_mut(&key) {
-                value.flags |= ENDPOINT_RETIRED;
+                value.flags |= ENDPOINT_DRAINING;
             }
         }
     }

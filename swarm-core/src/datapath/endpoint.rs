@@ -4,7 +4,7 @@
 use alloc::{collections::BTreeMap, format, string::String, vec::Vec};
 use core::net::Ipv4Addr;
 
-use swarm_common::hdr::{ENCAP_LEN, SECURE_LEN};
+use swarm_common::hdr::{ENCAP_LEN, WIREGUARD_LEN};
 
 use super::plan::{LocalInterface, Owner};
 use crate::{
@@ -109,7 +109,7 @@ impl InterfaceSpec {
 
     /// Its MTU on a host whose containers have `mtu`, see [`container_mtu`].
     pub fn mtu(&self, mtu: u32) -> u32 {
-        let fits = mtu.saturating_sub(if self.is_encrypted { SECURE_LEN } else { 0 });
+        let fits = mtu.saturating_sub(if self.is_encrypted { WIREGUARD_LEN } else { 0 });
         self.max_mtu.map_or(fits, |max| max.min(fits))
     }
 }

@@ -15,11 +15,11 @@ use swarm_common::{
     allowed::{AllowedKey, AllowedValue},
     mac,
     maps::{
-        BackendKey, BackendValue, ENDPOINT_HOST, EndpointKey, EndpointValue, INGRESS_VNI, INTERNAL,
-        InterfaceKey, InterfaceValue, LOCAL_VNI, LocalAddressKey, LocalAddressValue, NIC_APART,
-        NIC_SECURE, NicKey, NicValue, PEER_MERGES, PeerKey, PeerValue, PublishedKey,
-        PublishedValue, ServiceKey, ServiceValue, ShortcutKey, ShortcutValue, SiteKey, SiteValue,
-        SourceKey, SourceValue,
+        BackendKey, BackendNodeKey, BackendNodeValue, BackendValue, ENDPOINT_HOST, EndpointKey,
+        EndpointValue, INGRESS_VNI, INTERNAL, InterfaceKey, InterfaceValue, LOCAL_VNI,
+        LocalAddressKey, LocalAddressValue, NIC_UNTRUSTED, NIC_WIREGUARD, NicKey, NicValue,
+        PEER_GRO, PeerKey, PeerValue, PublishedKey, PublishedValue, ServiceKey, ServiceValue,
+        SocketLbKey, SocketLbValue, SourceKey, SourceValue,
     },
 };
 
@@ -43,7 +43,7 @@ pub struct DesiredMaps {
     /// `services`
     pub services: BTreeMap<ServiceKey, ServiceValue>,
     /// `shortcuts`
-    pub shortcuts: BTreeMap<ShortcutKey, ShortcutValue>,
+    pub shortcuts: BTreeMap<SocketLbKey, SocketLbValue>,
     /// `backends`
     pub backends: BTreeMap<BackendKey, BackendValue>,
     /// `maglev`: service number to one backend number per slot
@@ -51,7 +51,7 @@ pub struct DesiredMaps {
     /// `published`
     pub published: BTreeMap<PublishedKey, PublishedValue>,
     /// `sites`
-    pub sites: BTreeMap<SiteKey, SiteValue>,
+    pub sites: BTreeMap<BackendNodeKey, BackendNodeValue>,
     /// `allowed`
     pub allowed: BTreeMap<AllowedKey, AllowedValue>,
     /// `peers`
@@ -64,9 +64,9 @@ pub struct DesiredMaps {
 
 impl DesiredMaps {
     /// Whether this node's kernel may use GRO for VXLAN: all peers mark the packets that must not be merged.
-    pub fn may_merge(&self) -> bool {
+    pub fn may_use_gro(&self) -> bool {
         let mut peers = self.peers.values();
-        peers.all(|peer| peer.flags & PEER_MERGES != 0)
+        peers.all(|peer| peer.flags & PEER_GRO != 0)
     }
 }
 
@@ -107,9 +107,9 @@ pub struct Nic {
     pub has_ethernet: bool,
     /// Whether it is apart from the nodes' network: there are only machines on this host behind it, such as containers on a bridge, or it
     /// belongs to another network.
-    pub is_apart: bool,
+    pub is_untrusted: bool,
     /// Whether it decrypts what other nodes have encrypted.
-    pub is_secure: bool,
+    pub is_wireguard: bool,
 }
 
 /// A veth of this host.
@@ -166,7 +166,7 @@ pub fn plan(assignments: &Assignments, facts: &LocalFacts) -> DesiredMaps {
         let merges = peer.feature_level >= feature_level::MERGING;
         let secure = view.facts.secure.get(&peer.node);
         let value = PeerValue {
-            flags: if merges { PEER_MERGES } else { 0 },
+            flags: if merges { PEER_GRO } else { 0 },
             secure_ifindex: secure.copied().unwrap_or_default(),
         };
         maps.peers.insert(PeerKey { node }, value);
@@ -191,8 +191,8 @@ fn host_network(network: &HostNetwork, maps: &mut DesiredMaps) {
         let value = NicValue {
             addr: nic.address.map_or(Addr::NONE, Addr::from),
             mtu: nic.mtu,
-            flags: if nic.is_apart { NIC_APART } else { 0 }
-                | if nic.is_secure { NIC_SECURE } else { 0 },
+            flags: if nic.is_untrusted { NIC_UNTRUSTED } else { 0 }
+                | if nic.is_wireguard { NIC_WIREGUARD } else { 0 },
         };
         maps.nics.insert(key, value);
     }

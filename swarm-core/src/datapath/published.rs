@@ -13,8 +13,8 @@ use swarm_common::{
     allowed::{AllowedKey, AllowedValue},
     hdr::ipv4,
     maps::{
-        DIRECT, ENDPOINT_GUARDED, EndpointKey, INGRESS_VNI, InterfaceKey, InterfaceValue,
-        LOCAL_VNI, OF_ONE_NODE, PublishedKey, PublishedValue, SiteKey, SiteValue,
+        BackendNodeKey, BackendNodeValue, DSR, ENDPOINT_RESTRICTED, EndpointKey, HOST_MODE,
+        INGRESS_VNI, InterfaceKey, InterfaceValue, LOCAL_VNI, PublishedKey, PublishedValue,
     },
 };
 
@@ -90,7 +90,7 @@ impl Planner<'_, '_> {
         let shared = PublishedValue {
             service: number,
             backend_count: if is_former { 0 } else { backends },
-            flags: by_client(labels) | if is_direct { DIRECT } else { 0 },
+            flags: by_client(labels) | if is_direct { DSR } else { 0 },
             ..PublishedValue::default()
         };
         let is_restricted = self.publish(ports, rules.as_ref(), shared, is_former);
@@ -127,7 +127,7 @@ impl Planner<'_, '_> {
         let shared = PublishedValue {
             service: number,
             backend_count,
-            flags: OF_ONE_NODE,
+            flags: HOST_MODE,
             ..PublishedValue::default()
         };
         // A manager of an earlier release leaves ports without a number.
@@ -270,8 +270,10 @@ fn backend_nodes(
     {
         for (position, peer) in (0..).zip(peers) {
             let node = Addr::from(peer.data_path_addr);
-            maps.sites
-                .insert(SiteKey { service, position }, SiteValue { node });
+            maps.sites.insert(
+                BackendNodeKey { service, position },
+                BackendNodeValue { node },
+            );
         }
     }
 }
@@ -284,15 +286,15 @@ fn restrict(vni: u32, address: Ipv4Addr, maps: &mut DesiredMaps) {
     if [INGRESS_VNI, LOCAL_VNI].contains(&vni)
         && let Some(endpoint) = maps.endpoints.get_mut(&EndpointKey { vni, addr })
     {
-        endpoint.flags |= ENDPOINT_GUARDED;
+        endpoint.flags |= ENDPOINT_RESTRICTED;
     }
 }
 
 /// `None` for protocols whose ports the data path cannot publish.
 fn key(port: &PortConfig) -> Option<PublishedKey> {
     let proto = match port.protocol {
-        Protocol::Tcp => ipv4::TCP,
-        Protocol::Udp => ipv4::UDP,
+        Protocol::Tcp => swarm_common::hdr::ipproto::TCP,
+        Protocol::Udp => swarm_common::hdr::ipproto::UDP,
         Protocol::Sctp => return None,
     };
     Some(PublishedKey {

@@ -10,7 +10,7 @@ use core::net::Ipv4Addr;
 
 use swarm_common::{
     Addr,
-    maps::{ServiceKey, ShortcutKey, ShortcutValue},
+    maps::{ServiceKey, SocketLbKey, SocketLbValue},
 };
 
 use super::plan::{DesiredMaps, View};
@@ -50,8 +50,8 @@ pub(super) fn shortcuts(view: &View<'_>, maps: &mut DesiredMaps) {
         {
             let (netns, client) = (task.netns, Addr::from(task.address));
             maps.shortcuts.insert(
-                ShortcutKey { netns, addr },
-                ShortcutValue { service, client },
+                SocketLbKey { netns, addr },
+                SocketLbValue { service, client },
             );
         }
     }

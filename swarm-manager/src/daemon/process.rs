@@ -27,7 +27,7 @@ use crate::{
         listener::{Incoming, accept_local},
         local::LocalApi,
         logs::LogsApi,
-        middleware::GateLayer,
+        middleware::MiddlewareLayer,
         raft::RaftApi,
     },
     raft::{node::Leadership, storage::StateError},
@@ -84,7 +84,7 @@ where
         .http2_max_pending_accept_reset_streams(Some(MAX_RESET_CALLS))
         .http2_max_local_error_reset_streams(Some(MAX_RESET_CALLS))
         .http2_max_header_list_size(MAX_HEADER_BYTES)
-        .layer(GateLayer::new(Arc::clone(&manager)))
+        .layer(MiddlewareLayer::new(Arc::clone(&manager)))
         .add_service(LocalServer::new(LocalApi::new(Arc::clone(&manager))))
         .add_service(
             ControlServer::new(ControlApi::new(Arc::clone(&manager)))

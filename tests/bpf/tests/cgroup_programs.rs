@@ -158,7 +158,7 @@ fn dns_queries_of_a_task_reach_the_resolver_on_its_other_port() {
     serve_at(&cluster.one, listens, "resolver").unwrap();
     let cgroup = Cgroup::new("r").unwrap();
     cgroup.attach(&mut cluster.node_a).unwrap();
-    let to = SocketAddr::from((Ipv4Addr::from(resolver::ADDRESS), resolver::ASKED_PORT));
+    let to = SocketAddr::from((Ipv4Addr::from(resolver::ADDRESS), resolver::QUERY_PORT));
     serve_at(&cluster.far, to, "stranger").unwrap();
     for (netns, name) in [(&cluster.one, "resolver"), (&cluster.far, "stranger")] {
         let expected = ["tcp", "udp"].map(|kind| format!("{kind} {name} 127.0.0.1 from {to}"));

@@ -77,7 +77,7 @@ fn new_connections_are_answered_while_a_flood_uses_almost_all_entries() {
     const BETWEEN_TWO: usize = 50;
     let mut bench = Bench::new(Program::TaskIngress);
     world::table(&mut bench.fixture, 7, &[1]).unwrap();
-    let flows = u16::try_from(capacity::OPENING / 2 - 768).unwrap();
+    let flows = u16::try_from(capacity::UNCONFIRMED / 2 - 768).unwrap();
     let mut ports = (1..=flows).cycle();
     let mut flood = |bench: &mut Bench, datagrams| {
         for port in ports.by_ref().take(datagrams) {

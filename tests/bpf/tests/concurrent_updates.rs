@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicBool, AtomicU16, AtomicU64, Ordering};
 use aya::Pod;
 use aya::maps::{HashMap, MapData};
 use aya::programs::{SchedClassifier, TestRun as _, TestRunOptions};
-use swarm_common::flow::port_apart;
+use swarm_common::flow::vip_client_port;
 use swarm_common::maps::{
     BackendKey, BackendValue, EndpointKey, EndpointValue, FlowKey, FlowValue, MAGLEV_SIZE,
     MaglevKey, MaglevTable, PublishedKey, PublishedValue, names,
@@ -173,7 +173,7 @@ fn accepted(ports: std::ops::Range<u16>) -> Bench {
     }
     bench.send_as(VNI, TWO);
     for port in ports {
-        let seen = u16::from_be(port_apart(port.to_be()));
+        let seen = u16::from_be(vip_client_port(port.to_be()));
         let answer = ip(TWO, ONE, Body::Tcp(80, seen, SYN | ACK)).sent();
         bench.fixture.pass(program, &answer).unwrap();
     }

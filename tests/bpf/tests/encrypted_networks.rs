@@ -1,7 +1,7 @@
 //! Packets of encrypted networks, between the programs and the tunnels.
 
 use swarm_common::Addr;
-use swarm_common::maps::{ENCRYPTED, NIC_SECURE, NicKey, NicValue, PeerKey, PeerValue, names};
+use swarm_common::maps::{ENCRYPTED, NIC_WIREGUARD, NicKey, NicValue, PeerKey, PeerValue, names};
 use swarm_common::verdict::{DropReason, Program, Verdict};
 use swarm_tests_bpf::golden::Bench;
 use swarm_tests_bpf::packet::{Body, Ip, ip};
@@ -62,7 +62,7 @@ fn what_was_encrypted_and_what_was_not_do_not_mix() {
         question.tunnelled(SECRET, ONE),
         question.tunnelled(VNI, ONE),
     );
-    for (flags, taken, refused) in [(0, &open, &secret), (NIC_SECURE, &secret, &open)] {
+    for (flags, taken, refused) in [(0, &open, &secret), (NIC_WIREGUARD, &secret, &open)] {
         let nic = NicValue {
             mtu: 1500,
             flags,

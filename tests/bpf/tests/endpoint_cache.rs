@@ -9,10 +9,10 @@ use std::time::{Duration, Instant};
 
 use nix::sched::{CpuSet, sched_setaffinity};
 use nix::unistd::Pid;
+use swarm_common::endpoint_cache::{PathIn, PathOut, Stamp};
 use swarm_common::maps::{
     EndpointKey, EndpointValue, InterfaceKey, InterfaceValue, PeerKey, PeerValue, names,
 };
-use swarm_common::paths::{PathIn, PathOut, Stamp};
 use swarm_common::verdict::{DropReason, Program, Verdict};
 use swarm_common::{Addr, mac};
 use swarm_tests_bpf::golden::Bench;
@@ -64,7 +64,7 @@ fn cached_in(bench: &Bench) -> PathIn {
 }
 
 fn send(bench: &mut Bench, name: &str) {
-    let expected = to_far().wrapped(VNI, NODE_A, NODE_B, FAR);
+    let expected = to_far().encapsulated(VNI, NODE_A, NODE_B, FAR);
     bench.sends(name, &to_far().sent(), Verdict::Encapsulate, &expected);
 }
 
@@ -102,7 +102,7 @@ fn a_lookup_for_a_remote_destination_is_cached() {
 #[test]
 fn a_cached_remote_destination_is_used() {
     let mut bench = bench(Program::TaskIngress);
-    let expected = to_far().wrapped(VNI, NODE_A, FORGED, FAR);
+    let expected = to_far().encapsulated(VNI, NODE_A, FORGED, FAR);
     while_the_clock_stands(|| {
         send(&mut bench, "from the maps");
         let forged = PathOut {
@@ -144,7 +144,7 @@ fn a_lookup_for_a_packet_from_a_peer_is_cached() {
     };
     assert_eq!(path, expected);
     arrive(&mut bench, "second");
-    let stranger = from_far().wrapped(VNI, CLIENT, NODE_A, TWO);
+    let stranger = from_far().encapsulated(VNI, CLIENT, NODE_A, TWO);
     bench.drops(
         "an unknown peer to the same task",
         &stranger,

@@ -11,9 +11,9 @@ use std::time::Instant;
 use nix::sched::{CpuSet, sched_getcpu, sched_setaffinity};
 use nix::unistd::Pid;
 use swarm_common::Addr;
-use swarm_common::mac::Search;
+use swarm_common::mac::MeshProbe;
 use swarm_common::maps::{
-    FlowKey, FlowValue, INGRESS_FORWARD_VNI, INGRESS_VNI, SiteKey, SiteValue, names,
+    BackendNodeKey, BackendNodeValue, FlowKey, FlowValue, INGRESS_FORWARD_VNI, INGRESS_VNI, names,
 };
 use swarm_common::verdict::{Program, Verdict};
 use swarm_tests_bpf::golden::Bench;
@@ -40,7 +40,7 @@ fn seconds_since(start: Instant) -> usize {
 }
 
 /// A client's packet as a probe that node b sends.
-fn probe(packet: &Ip, probe: Search) -> Vec<u8> {
+fn probe(packet: &Ip, probe: MeshProbe) -> Vec<u8> {
     let mut frame = packet.tunnelled(INGRESS_FORWARD_VNI, TWO_INGRESS);
     frame[INNER_MAC].copy_from_slice(&probe.mac());
     frame
@@ -55,21 +55,21 @@ fn a_node_knows_a_connection_that_its_task_has_only_just_accepted() {
     let syn = ip(CLIENT, [192, 0, 2, 99], Body::Tcp(6000, PUBLISHED, SYN));
     let question = probe(
         &syn.with(Body::Tcp(6000, PUBLISHED, ACK)),
-        Search::Question(0),
+        MeshProbe::Request(0),
     );
     let answer = |bench: &mut Bench| {
         let frame = bench.run(&question).packet;
-        Search::read(frame[INNER_MAC].try_into().unwrap())
+        MeshProbe::read(frame[INNER_MAC].try_into().unwrap())
     };
     bench.run(&syn.tunnelled(INGRESS_FORWARD_VNI, TWO_INGRESS));
-    assert_eq!(answer(&mut bench), Some(Search::Unknown(0)));
+    assert_eq!(answer(&mut bench), Some(MeshProbe::NotFound(0)));
     let accepted = ip(TWO_INGRESS, CLIENT, Body::Tcp(TARGET, 6000, SYN | ACK));
     let (action, _) = (bench.fixture)
         .pass(Program::TaskIngress.text(), &accepted.sent())
         .unwrap();
     assert_eq!(action, SENT_ON);
     let task_be = Addr::v4(TWO_INGRESS).to_be32();
-    assert_eq!(answer(&mut bench), Some(Search::Found(task_be)));
+    assert_eq!(answer(&mut bench), Some(MeshProbe::Found(task_be)));
 }
 
 #[test]
@@ -81,7 +81,9 @@ fn a_flood_of_segments_that_accept_a_connection_takes_few_entries() {
         bench.fixture.pass(UNDERLAY, &accepts.sent()).unwrap();
     }
     let seconds = seconds_since(start);
-    let opening = bench.fixture.map::<FlowKey, FlowValue>(names::PORT_OPENING);
+    let opening = bench
+        .fixture
+        .map::<FlowKey, FlowValue>(names::PORT_UNCONFIRMED);
     let flows = opening.unwrap().keys().count() / 2;
     assert!((1_000..=1_000 * seconds).contains(&flows), "{flows}");
 }
@@ -89,12 +91,15 @@ fn a_flood_of_segments_that_accept_a_connection_takes_few_entries() {
 /// Node a, which knows that node b has tasks of the published service.
 fn with_backend_node() -> Bench {
     let mut bench = bench();
-    let site = SiteKey {
+    let site = BackendNodeKey {
         service: 9,
         position: 0,
     };
     let node = Addr::v4(NODE_B);
-    (bench.fixture.put(names::SITES, site, SiteValue { node })).unwrap();
+    (bench
+        .fixture
+        .put(names::BACKEND_NODES, site, BackendNodeValue { node }))
+    .unwrap();
     bench
 }
 
@@ -116,7 +121,7 @@ fn long_segments_of_unknown_connections_visit_fewer_nodes() {
         payload: 1_300,
         ..ip(CLIENT, NODE_A, Body::Tcp(6000, PUBLISHED, ACK))
     };
-    let unknown = probe(&long, Search::Unknown(0));
+    let unknown = probe(&long, MeshProbe::NotFound(0));
     let start = Instant::now();
     let passed = (0..10_000).map(|_| bench.fixture.pass(UNDERLAY, &unknown).unwrap().0);
     let asked = passed.filter(|action| *action == SENT_ON).count();

@@ -6,14 +6,14 @@
 )]
 
 use nix::sched::{CloneFlags, unshare};
-use swarm_common::flow::Half;
-use swarm_common::maps::{FlowKey, FlowValue, Turnover, names};
+use swarm_common::flow::FlowEntry;
+use swarm_common::maps::{FlowKey, FlowValue, LruCounters, names};
 use swarm_tests_bpf::fixture::Fixture;
 use swarm_tests_bpf::netns::ip;
 use swarm_tests_bpf::packet::diff;
 use swarm_tests_bpf::world;
 use swarm_tests_packets::cluster::{self, Event};
-use swarm_tests_packets::conversations::Talks;
+use swarm_tests_packets::conversations::Conversations;
 
 /// The MAC address of every interface on the host.
 const RECEIVER: &str = "02:00:00:00:00:01";
@@ -45,7 +45,7 @@ fn the_same_packets_have_the_same_fate_in_the_kernel_and_on_the_host() {
 
 /// Returns how many packets were compared.
 fn compare(seed: u64) -> usize {
-    let (events, mut host) = Talks::record(seed, STEPS);
+    let (events, mut host) = Conversations::record(seed, STEPS);
     let mut kernel = Fixture::load(&host.config()).unwrap();
     cluster::fill(0, &mut kernel).unwrap();
     let mut packets = 0;
@@ -84,12 +84,12 @@ fn compare(seed: u64) -> usize {
         );
     }
     // Nothing was evicted, so the maps hold what was added and not removed.
-    for (index, map) in (0..).zip(names::OPENING) {
+    for (index, map) in (0..).zip(names::UNCONFIRMED) {
         let held = flows(&mut kernel, map).len() as u64;
-        let turnover: Vec<Turnover> = kernel.on_each_cpu(names::TURNOVER, index).unwrap();
+        let turnover: Vec<LruCounters> = kernel.on_each_cpu(names::LRU_COUNTERS, index).unwrap();
         let counted_there: u64 = turnover.iter().map(|one| one.added).sum::<u64>()
             - turnover.iter().map(|one| one.removed).sum::<u64>();
-        let counted_here = counted.opening[index as usize];
+        let counted_here = counted.unconfirmed[index as usize];
         assert_eq!(
             [counted_there, counted_here],
             [held; 2],
@@ -99,17 +99,17 @@ fn compare(seed: u64) -> usize {
     packets
 }
 
-fn flows(kernel: &mut Fixture, map: &str) -> Vec<Half> {
+fn flows(kernel: &mut Fixture, map: &str) -> Vec<FlowEntry> {
     let map = kernel.map_quietly::<FlowKey, FlowValue>(map).unwrap();
     let halves = map.iter().map(|entry| {
         let (key, value) = entry.unwrap();
-        Half { key, value }
+        FlowEntry { key, value }
     });
     timeless(halves.collect())
 }
 
 /// In order, without the time of their last packet.
-fn timeless(mut flows: Vec<Half>) -> Vec<Half> {
+fn timeless(mut flows: Vec<FlowEntry>) -> Vec<FlowEntry> {
     for half in &mut flows {
         half.value.seen_s = 0;
     }

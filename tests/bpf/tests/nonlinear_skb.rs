@@ -15,7 +15,7 @@ use swarm_tests_bpf::cluster::Cluster;
 use swarm_tests_bpf::fixture::Fixture;
 use swarm_tests_bpf::netns::Netns;
 use swarm_tests_bpf::packet::{Body, Ip, ethernet, ip};
-use swarm_tests_bpf::raw::send_in_pieces;
+use swarm_tests_bpf::raw::send_nonlinear;
 use swarm_tests_bpf::server::serve;
 use swarm_tests_bpf::world::{CLIENT, FAR, NODE_A, NODE_B, ONE, PUBLISHED, TARGET, TWO, VIP, VNI};
 
@@ -82,7 +82,7 @@ fn a_fragmented_buffer_from_a_task_arrives() {
         ),
     ] {
         let frame = datagram(ONE, to, TARGET).sent();
-        send_in_pieces(&cluster.one, "eth0", &frame, ETHERNET).unwrap();
+        send_nonlinear(&cluster.one, "eth0", &frame, ETHERNET).unwrap();
         let answer = line(&socket).with_context(|| name.to_owned()).unwrap();
         assert!(expected.contains(&answer.as_str()), "{name}: {answer}");
     }
@@ -92,12 +92,12 @@ fn a_fragmented_buffer_from_a_task_arrives() {
 fn a_fragmented_buffer_from_a_peer_is_decapsulated() {
     let cluster = jumbo("r");
     let socket = replies(&cluster.far);
-    let wrapped = datagram(FAR, TWO, TARGET).wrapped(VNI, NODE_B, NODE_A, TWO);
+    let wrapped = datagram(FAR, TWO, TARGET).encapsulated(VNI, NODE_B, NODE_A, TWO);
     let frame = to_node(NODE_A, &wrapped);
     // In the linear part: Ethernet only, the outer headers without the VXLAN header, everything but
     // the inner transport header.
     for linear_len in [ETHERNET, 42, 84] {
-        send_in_pieces(&cluster.b, "under0", &frame, linear_len).unwrap();
+        send_nonlinear(&cluster.b, "under0", &frame, linear_len).unwrap();
         let answer = line(&socket)
             .with_context(|| linear_len.to_string())
             .unwrap();
@@ -112,7 +112,7 @@ fn a_fragmented_buffer_from_a_client_reaches_a_local_or_remote_backend() {
     for addr in [NODE_A, NODE_B] {
         let packet = datagram(CLIENT, addr, PUBLISHED);
         let frame = to_node(addr, &packet.sent());
-        send_in_pieces(&cluster.client, "under0", &frame, ETHERNET).unwrap();
+        send_nonlinear(&cluster.client, "under0", &frame, ETHERNET).unwrap();
         let answer = line(&socket).unwrap();
         let from = format!(" {} from {}", Ipv4Addr::from(CLIENT), Ipv4Addr::from(addr));
         assert!(answer.ends_with(&from), "{answer}");

@@ -10,7 +10,7 @@ use std::io::{ErrorKind, Read as _, Write as _};
 use std::net::UdpSocket;
 
 use swarm_common::maps::{
-    BY_CLIENT, DIRECT, EndpointKey, EndpointValue, FlowKey, FlowValue, INGRESS_FORWARD_VNI,
+    CLIENT_AFFINITY, DSR, EndpointKey, EndpointValue, FlowKey, FlowValue, INGRESS_FORWARD_VNI,
     PublishedKey, PublishedValue, ServiceKey, ServiceValue, names,
 };
 use swarm_common::verdict::{DropReason, Program, Verdict};
@@ -224,7 +224,7 @@ fn a_client_stays_with_one_backend_where_the_service_wants_it() {
     };
     let mut services = tasks.fixture.map(names::SERVICES).unwrap();
     let service: ServiceValue = services.get(&vip, 0).unwrap();
-    let flags = BY_CLIENT;
+    let flags = CLIENT_AFFINITY;
     services
         .insert(vip, ServiceValue { flags, ..service }, 0)
         .unwrap();
@@ -280,7 +280,7 @@ fn remove_far(cluster: &mut Cluster) {
         .map::<EndpointKey, EndpointValue>(names::ENDPOINTS)
         .unwrap();
     endpoints.remove(&world::endpoint(VNI, FAR)).unwrap();
-    for name in [names::VIP_FLOWS, names::VIP_OPENING] {
+    for name in [names::VIP_FLOWS, names::VIP_UNCONFIRMED] {
         let mut flows = node.map::<FlowKey, FlowValue>(name).unwrap();
         let keys: Vec<FlowKey> = flows.keys().collect::<Result<_, _>>().unwrap();
         for key in keys {
@@ -333,7 +333,7 @@ fn with_dsr_the_backend_node_replies_to_clients_directly() {
         let mut published = node.map::<PublishedKey, PublishedValue>(names::PUBLISHED);
         let published = published.as_mut().unwrap();
         let value = published.get(&PORT, 0).unwrap();
-        let flags = DIRECT;
+        let flags = DSR;
         published
             .insert(PORT, PublishedValue { flags, ..value }, 0)
             .unwrap();

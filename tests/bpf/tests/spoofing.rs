@@ -9,8 +9,8 @@ use std::net::UdpSocket;
 
 use swarm_common::Addr;
 use swarm_common::maps::{
-    ENDPOINT_GUARDED, EndpointValue, FlowKey, INGRESS_VNI, INTERNAL, NIC_APART, NicKey, NicValue,
-    OF_ONE_NODE, PublishedKey, PublishedValue, names,
+    ENDPOINT_RESTRICTED, EndpointValue, FlowKey, HOST_MODE, INGRESS_VNI, INTERNAL, NIC_UNTRUSTED,
+    NicKey, NicValue, PublishedKey, PublishedValue, names,
 };
 use swarm_common::verdict::{DropReason, Program, Verdict};
 use swarm_testkit::connection::{DEADLINE, at};
@@ -162,9 +162,9 @@ fn no_datagram_comes_from_another_nodes_published_port() {
     let mut bench = Bench::new(Program::UnderlayIngress);
     for (number, flags, reason) in [
         (PUBLISHED, 0, DropReason::SourceSpoofed),
-        (PUBLISHED, OF_ONE_NODE, DropReason::SourceSpoofed),
+        (PUBLISHED, HOST_MODE, DropReason::SourceSpoofed),
         // The other node may have given the number to a task's connection to the outside.
-        (MASQUERADED, OF_ONE_NODE, DropReason::NoBackend),
+        (MASQUERADED, HOST_MODE, DropReason::NoBackend),
     ] {
         let key = PublishedKey {
             port_be: number.to_be(),
@@ -240,7 +240,7 @@ fn a_container_cannot_make_the_path_to_another_node_narrow() {
     };
     let inside = NicValue {
         mtu: 1500,
-        flags: NIC_APART,
+        flags: NIC_UNTRUSTED,
         ..NicValue::default()
     };
     let nic = NicKey { ifindex: 1 };
@@ -391,7 +391,7 @@ fn other_tasks_do_not_get_past_the_list_of_a_ports_clients() {
             .map::<_, EndpointValue>(names::ENDPOINTS)
             .unwrap();
         let value = endpoints.get(&key, 0).unwrap();
-        let flags = ENDPOINT_GUARDED;
+        let flags = ENDPOINT_RESTRICTED;
         endpoints
             .insert(key, EndpointValue { flags, ..value }, 0)
             .unwrap();

@@ -5,7 +5,7 @@
 )]
 
 use swarm_common::config::DEFAULT_MASQUERADE_PORT_MIN as FIRST_PORT;
-use swarm_common::flow::port_apart;
+use swarm_common::flow::vip_client_port;
 use swarm_common::maps::{
     INGRESS_FORWARD_VNI, INGRESS_RETURN_VNI, INGRESS_VNI, ServiceStats, ServiceStatsKey, SourceKey,
     SourceValue, names,
@@ -91,7 +91,7 @@ fn sources_are_checked() {
         .fixture
         .put(names::SOURCES, key, SourceValue { vni: VNI })
         .unwrap();
-    let expected = packet.wrapped(VNI, NODE_A, NODE_B, FAR);
+    let expected = packet.encapsulated(VNI, NODE_A, NODE_B, FAR);
     bench.sends(
         "another address of its own",
         &packet.sent(),
@@ -209,7 +209,7 @@ fn endpoints_are_reached_directly() {
         let near = ip(ONE, TWO, body);
         bench.sends(name, &near.sent(), Verdict::DeliverLocal, &near.delivered());
         let far = ip(ONE, FAR, body);
-        let wrapped = far.wrapped(VNI, NODE_A, NODE_B, FAR);
+        let wrapped = far.encapsulated(VNI, NODE_A, NODE_B, FAR);
         bench.sends(name, &far.sent(), Verdict::Encapsulate, &wrapped);
     }
     let fragment = Ip {
@@ -232,7 +232,7 @@ fn endpoints_are_reached_directly() {
     }
     bench.send_as(INGRESS_VNI, TWO_INGRESS);
     let to_host = ip(TWO_INGRESS, HOST_B, tcp(80, 1000, ACK));
-    let wrapped = to_host.wrapped(INGRESS_VNI, NODE_A, NODE_B, HOST_B);
+    let wrapped = to_host.encapsulated(INGRESS_VNI, NODE_A, NODE_B, HOST_B);
     bench.sends(
         "the other node itself",
         &to_host.sent(),
@@ -258,7 +258,7 @@ fn a_vip_leads_to_the_backend_of_the_hash() {
             &near.to(TWO).delivered(),
         );
         let far = ip(ONE, VIP, body(sport_for(1, body)));
-        let wrapped = far.to(FAR).wrapped(VNI, NODE_A, NODE_B, FAR);
+        let wrapped = far.to(FAR).encapsulated(VNI, NODE_A, NODE_B, FAR);
         bench.sends(name, &far.sent(), Verdict::VipRemote, &wrapped);
     }
     let packet = ip(ONE, VIP_EMPTY, Body::Icmp(8, 1)).sent();
@@ -306,7 +306,7 @@ fn a_flow_keeps_its_backend_until_a_new_connection_re_uses_its_port() {
     let sport = sport_for(0, |sport| Body::Tcp(sport, 80, SYN));
     let packet = |flags| ip(ONE, VIP, tcp(sport, 80, flags));
     let near = |flags| packet(flags).to(TWO).delivered();
-    let far = |flags| packet(flags).to(FAR).wrapped(VNI, NODE_A, NODE_B, FAR);
+    let far = |flags| packet(flags).to(FAR).encapsulated(VNI, NODE_A, NODE_B, FAR);
     bench.sends("opens", &packet(SYN).sent(), Verdict::VipLocal, &near(SYN));
     swarm_tests_bpf::world::table(&mut bench.fixture, 7, &[2]).unwrap();
     bench.sends(
@@ -347,7 +347,7 @@ fn a_packet_in_the_middle_of_a_forgotten_flow_goes_where_the_hash_says() {
     let mut bench = bench();
     let sport = sport_for(1, |sport| Body::Tcp(sport, 80, ACK));
     let packet = ip(ONE, VIP, tcp(sport, 80, ACK));
-    let wrapped = packet.to(FAR).wrapped(VNI, NODE_A, NODE_B, FAR);
+    let wrapped = packet.to(FAR).encapsulated(VNI, NODE_A, NODE_B, FAR);
     bench.sends("no entry", &packet.sent(), Verdict::VipRemote, &wrapped);
 }
 
@@ -375,7 +375,7 @@ fn a_flow_whose_backend_was_removed_gets_another() {
         DropReason::NoBackend,
     );
     swarm_tests_bpf::world::table(&mut bench.fixture, 7, &[2]).unwrap();
-    let wrapped = packet.to(FAR).wrapped(VNI, NODE_A, NODE_B, FAR);
+    let wrapped = packet.to(FAR).encapsulated(VNI, NODE_A, NODE_B, FAR);
     bench.sends("new table", &packet.sent(), Verdict::VipRemote, &wrapped);
 }
 
@@ -384,7 +384,7 @@ fn a_local_backends_reply_comes_from_the_vip() {
     let mut bench = bench();
     // Linux gives such a port, and could give it again for a connection with the backend itself.
     let sport = sport_in(40_000..50_000, 0, |sport| Body::Tcp(sport, 80, SYN));
-    let apart = u16::from_be(port_apart(sport.to_be()));
+    let apart = u16::from_be(vip_client_port(sport.to_be()));
     let there = ip(ONE, VIP, tcp(sport, 80, SYN));
     let seen = there.to(TWO).with(tcp(apart, 80, SYN));
     bench.sends("there", &there.sent(), Verdict::VipLocal, &seen.delivered());
@@ -476,7 +476,7 @@ fn a_published_ports_reply_returns_through_the_ingress_node() {
     bench.know(names::PORT_FLOWS, key, vni, &translated, node);
     let wrapped = translated
         .routed()
-        .wrapped(INGRESS_RETURN_VNI, NODE_A, NODE_B, CLIENT);
+        .encapsulated(INGRESS_RETURN_VNI, NODE_A, NODE_B, CLIENT);
     bench.sends(
         "other node",
         &answer.sent(),

@@ -224,7 +224,7 @@ fn a_remote_backends_reply_comes_from_the_vip() {
         // An endpoint that never sent to a VIP is not looked up.
         bench.sends(name, &arrives, Verdict::DeliverLocal, &back.delivered());
     }
-    bench.fixture.uses_virtual_addresses(1).unwrap();
+    bench.fixture.mark_vip_client(1).unwrap();
     for (name, body) in rows {
         let back = ip(FAR, ONE, body);
         let arrives = back.tunnelled(VNI, ONE);
@@ -266,7 +266,7 @@ fn a_published_port_leads_to_the_backend_of_the_hash() {
         let expected = with_target(near.to(TWO_INGRESS)).routed().delivered();
         bench.sends(name, &near.sent(), Verdict::PublishedLocal, &expected);
         let far = to_published(1, body);
-        let wrapped = far.wrapped(INGRESS_FORWARD_VNI, NODE_A, NODE_B, FAR_INGRESS);
+        let wrapped = far.encapsulated(INGRESS_FORWARD_VNI, NODE_A, NODE_B, FAR_INGRESS);
         bench.sends(name, &far.sent(), Verdict::PublishedForward, &wrapped);
     }
     let near = to_published(0, |sport| Body::Udp(sport, PUBLISHED));
@@ -288,7 +288,7 @@ fn a_client_gets_the_mtu_of_the_tunnel_for_a_packet_that_does_not_fit() {
         payload: 1450 - 28,
         ..far
     };
-    let wrapped = fits.wrapped(INGRESS_FORWARD_VNI, NODE_A, NODE_B, FAR_INGRESS);
+    let wrapped = fits.encapsulated(INGRESS_FORWARD_VNI, NODE_A, NODE_B, FAR_INGRESS);
     bench.sends("largest", &fits.sent(), Verdict::PublishedForward, &wrapped);
 
     let large = Ip {
@@ -329,7 +329,7 @@ fn a_forwarded_packet_is_translated_on_the_backends_node() {
     bench.sends("second", &arrives, Verdict::PublishedDeliver, &expected);
     let answer = ip(TWO_INGRESS, CLIENT, tcp(TARGET, 6000, ACK)).tuple();
     let key = answer.reply_key(INGRESS_VNI);
-    let map = bench.fixture.map(names::PORT_OPENING).unwrap();
+    let map = bench.fixture.map(names::PORT_UNCONFIRMED).unwrap();
     let value: FlowValue = map.get(&key, 0).unwrap();
     assert_eq!(
         (value.src, value.node),

@@ -9,7 +9,7 @@ use std::io::{Read as _, Write as _};
 use std::net::{TcpStream, UdpSocket};
 
 use aya::programs::{Xdp, XdpMode};
-use swarm_common::maps::{DIRECT, PublishedKey, PublishedValue, names};
+use swarm_common::maps::{DSR, PublishedKey, PublishedValue, names};
 use swarm_common::verdict::{Program, Verdict};
 use swarm_testkit::connection::{Connection, DEADLINE, at, listen};
 use swarm_testkit::netns::offload;
@@ -176,7 +176,7 @@ fn dsr_works_after_the_fast_path_too() {
     };
     let mut ports = (cluster.node_a.map::<_, PublishedValue>(names::PUBLISHED)).unwrap();
     let mut value = ports.get(&port, 0).unwrap();
-    value.flags |= DIRECT;
+    value.flags |= DSR;
     ports.insert(port, value, 0).unwrap();
     let listener = listen(&cluster.far, TARGET).unwrap();
     let opened = Connection::open(&cluster.client, 0, at(NODE_A, PUBLISHED), &listener);

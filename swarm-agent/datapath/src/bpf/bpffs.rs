@@ -54,7 +54,7 @@ pub(crate) fn pin_of(directory: &Path, map: &str) -> PathBuf {
 /// Whether a map outlives an upgrade that changes the layout of other maps: the conntrack maps,
 /// their LRU counters, and the marks of the tasks whose replies are looked up in them.
 pub(crate) fn is_conntrack(map: &str) -> bool {
-    names::FLOWS.contains(&map) || [names::TURNOVER, names::VIP_CLIENTS].contains(&map)
+    names::FLOWS.contains(&map) || [names::LRU_COUNTERS, names::VIP_CLIENTS].contains(&map)
 }
 
 /// Whether `path` is on a BPF file system.

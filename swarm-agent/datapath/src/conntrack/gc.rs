@@ -3,11 +3,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use swarm_common::flow::Half;
+use swarm_common::flow::FlowEntry;
 use swarm_common::maps::{
     EndpointKey, FLOW_FORWARD, FlowKey, INGRESS_RETURN_VNI, INGRESS_VNI, MASQUERADE_VNI, names,
 };
-use swarm_common::{Addr, lb::Expiry, mac};
+use swarm_common::{Addr, conntrack::timeout::Expiry, mac};
 
 /// Collects the flows to remove while all flows of one map are read.
 #[derive(Debug)]
@@ -32,8 +32,8 @@ impl<'a> Collector<'a> {
     }
 
     /// Takes one entry into account.
-    pub(crate) fn visit_entry(&mut self, half: &Half) {
-        let is_idle = |expiry: Expiry| expiry.ends(&half.value, half.key.proto);
+    pub(crate) fn visit_entry(&mut self, half: &FlowEntry) {
+        let is_idle = |expiry: Expiry| expiry.is_expired(&half.value, half.key.proto);
         if touches(self.gone, half) {
             self.ended.push(half.key);
         } else if self.expiry.is_some_and(is_idle) {
@@ -59,7 +59,7 @@ impl<'a> Collector<'a> {
 
 /// The task to which an entry of a map of established flows leads its client. `None` for the reply
 /// direction, the outside and the node's own processes.
-pub(crate) fn backend(map: &str, Half { key, value }: &Half) -> Option<EndpointKey> {
+pub(crate) fn backend(map: &str, FlowEntry { key, value }: &FlowEntry) -> Option<EndpointKey> {
     let named = mac::address(value.mac).map(Addr::v4);
     let (vni, addr) = match value.vni {
         MASQUERADE_VNI => return None,
@@ -72,7 +72,7 @@ pub(crate) fn backend(map: &str, Half { key, value }: &Half) -> Option<EndpointK
 
 /// Whether one of the removed endpoints is the client or the backend of a flow. The result is the
 /// same for both directions.
-fn touches(gone: &BTreeSet<EndpointKey>, Half { key, value }: &Half) -> bool {
+fn touches(gone: &BTreeSet<EndpointKey>, FlowEntry { key, value }: &FlowEntry) -> bool {
     let is_gone = |vni: u32, addr: Addr| gone.contains(&EndpointKey { vni, addr });
     let elsewhere = mac::address(value.mac).map(Addr::v4);
     is_gone(key.vni, key.src)
@@ -97,8 +97,8 @@ mod tests {
     const OUTSIDE: [u8; 4] = [192, 0, 2, 3];
 
     /// From `src` to `dst`, which becomes `to`.
-    fn flow(vni: u32, src: [u8; 4], dst: [u8; 4], to: (u32, [u8; 4], [u8; 4])) -> Half {
-        Half {
+    fn flow(vni: u32, src: [u8; 4], dst: [u8; 4], to: (u32, [u8; 4], [u8; 4])) -> FlowEntry {
+        FlowEntry {
             key: FlowKey {
                 vni,
                 src: Addr::v4(src),
@@ -114,7 +114,11 @@ mod tests {
         }
     }
 
-    fn ended(gone: &BTreeSet<EndpointKey>, now_s: Option<u32>, flows: &[Half]) -> Vec<FlowKey> {
+    fn ended(
+        gone: &BTreeSet<EndpointKey>,
+        now_s: Option<u32>,
+        flows: &[FlowEntry],
+    ) -> Vec<FlowKey> {
         let expiry = now_s.map(|now_s| Expiry {
             now_s,
             connection_s: 86_400,
@@ -183,7 +187,7 @@ mod tests {
             half.value.seen_s = seen_s;
             half
         };
-        let back = |half: Half, seen_s: u32| {
+        let back = |half: FlowEntry, seen_s: u32| {
             let mut back = half.reversed();
             back.value.seen_s = seen_s;
             back

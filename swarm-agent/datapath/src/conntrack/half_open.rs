@@ -20,9 +20,9 @@ use nix::sys::socket::{
     AddressFamily, LinkAddr, MsgFlags, SockFlag, SockProtocol, SockType, SockaddrIn, SockaddrLike,
     sendto, socket,
 };
-use swarm_common::flow::Half;
+use swarm_common::conntrack::timeout::Expiry;
+use swarm_common::flow::FlowEntry;
 use swarm_common::hdr::{Ipv4Hdr, eth, ipv4, tcp};
-use swarm_common::lb::Expiry;
 use swarm_common::maps::{
     EndpointKey, FLOW_FIN_REPLY, FLOW_FORWARD, INGRESS_FORWARD_VNI, INGRESS_VNI,
 };
@@ -43,12 +43,14 @@ pub(crate) struct Keepalive {
 /// on this node or connected to it.
 pub(crate) fn for_lost_backend(
     gone: &BTreeSet<EndpointKey>,
-    half: &Half,
+    half: &FlowEntry,
     maps: &DesiredMaps,
 ) -> Option<Keepalive> {
-    let Half { key, value } = half;
+    let FlowEntry { key, value } = half;
     // A client that has closed its own side still waits for the response.
-    if key.proto != ipv4::TCP || key.direction != FLOW_FORWARD || value.state & FLOW_FIN_REPLY != 0
+    if key.proto != swarm_common::hdr::ipproto::TCP
+        || key.direction != FLOW_FORWARD
+        || value.state & FLOW_FIN_REPLY != 0
     {
         return None;
     }
@@ -79,9 +81,13 @@ pub(crate) fn for_lost_backend(
 }
 
 /// The keepalive for this node's end of a closing connection whose entry is about to expire.
-pub(crate) fn for_closing(expiry: Expiry, half: &Half, maps: &DesiredMaps) -> Option<Keepalive> {
-    let Half { key, value } = half;
-    if key.direction != FLOW_FORWARD || !expiry.doubts(value, key.proto) {
+pub(crate) fn for_closing(
+    expiry: Expiry,
+    half: &FlowEntry,
+    maps: &DesiredMaps,
+) -> Option<Keepalive> {
+    let FlowEntry { key, value } = half;
+    if key.direction != FLOW_FORWARD || !expiry.needs_probe(value, key.proto) {
         return None;
     }
     let end =
@@ -144,12 +150,12 @@ impl Keepalive {
         segment[2..4].copy_from_slice(&self.client.port().to_be_bytes());
         segment[12] = 5 << 4; // header length in words
         segment[13] = tcp::ACK;
-        let length = [0, ipv4::TCP, 0, 20];
+        let length = [0, swarm_common::hdr::ipproto::TCP, 0, 20];
         let pseudo = [&from[..], &to, &length, &segment].concat();
         let sum = csum::checksum(&pseudo);
         segment[tcp::CSUM_OFFSET..tcp::CSUM_OFFSET + 2].copy_from_slice(&sum.to_ne_bytes());
         #[expect(clippy::cast_possible_truncation, reason = "forty bytes")]
-        let header = Ipv4Hdr::new(from, to, ipv4::TCP, LEN as u16);
+        let header = Ipv4Hdr::new(from, to, swarm_common::hdr::ipproto::TCP, LEN as u16);
         [&header.bytes()[..], &segment].concat()
     }
 
@@ -185,7 +191,7 @@ fn send_frame(socket: &OwnedFd, ifindex: u32, frame: &[u8]) -> io::Result<()> {
 #[cfg(test)]
 mod tests {
     use swarm_common::maps::{
-        EndpointValue, FLOW_ANSWERED, FlowKey, FlowValue, INGRESS_RETURN_VNI, LocalAddressKey,
+        EndpointValue, FLOW_REPLIED, FlowKey, FlowValue, INGRESS_RETURN_VNI, LocalAddressKey,
         LocalAddressValue,
     };
 
@@ -198,21 +204,21 @@ mod tests {
     const NODE: [u8; 4] = [192, 0, 2, 1];
     const OUTSIDE: [u8; 4] = [192, 0, 2, 3];
 
-    fn flow(vni: u32, src: [u8; 4], dst: [u8; 4], to: (u32, [u8; 4])) -> Half {
-        Half {
+    fn flow(vni: u32, src: [u8; 4], dst: [u8; 4], to: (u32, [u8; 4])) -> FlowEntry {
+        FlowEntry {
             key: FlowKey {
                 vni,
                 src: Addr::v4(src),
                 dst: Addr::v4(dst),
                 sport_be: 4000_u16.to_be(),
                 dport_be: 80_u16.to_be(),
-                proto: ipv4::TCP,
+                proto: swarm_common::hdr::ipproto::TCP,
                 ..FlowKey::default()
             },
             value: FlowValue {
                 vni: to.0,
                 dst: Addr::v4(to.1),
-                state: FLOW_ANSWERED,
+                state: FLOW_REPLIED,
                 ..FlowValue::default()
             },
         }
@@ -240,7 +246,7 @@ mod tests {
         let mut closing = to_vip;
         closing.value.state |= FLOW_FIN_REPLY;
         let mut datagrams = to_vip;
-        datagrams.key.proto = ipv4::UDP;
+        datagrams.key.proto = swarm_common::hdr::ipproto::UDP;
         let mut forwarded = flow(
             INGRESS_FORWARD_VNI,
             OUTSIDE,
@@ -314,11 +320,11 @@ mod tests {
                 )
             })
         };
-        let half = FLOW_ANSWERED | FLOW_FIN_REPLY;
+        let half = FLOW_REPLIED | FLOW_FIN_REPLY;
         assert_eq!(probed(half, here(CLIENT)), Some((CLIENT, VIP)));
         assert_eq!(probed(half, here(BACKEND)), Some((BACKEND, CLIENT)));
         assert_eq!(probed(half, DesiredMaps::default()), None);
-        assert_eq!(probed(FLOW_ANSWERED, here(CLIENT)), None);
+        assert_eq!(probed(FLOW_REPLIED, here(CLIENT)), None);
     }
 
     #[test]

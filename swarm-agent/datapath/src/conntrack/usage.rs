@@ -3,8 +3,8 @@
 
 use std::collections::BTreeMap;
 
-use swarm_common::flow::{Half, share};
-use swarm_common::maps::{FLOW_FORWARD, Share, ShareKey, names};
+use swarm_common::flow::{FlowEntry, quota_key};
+use swarm_common::maps::{FLOW_FORWARD, QuotaKey, QuotaUsage, names};
 
 use crate::error::StoreError;
 use crate::maps::pressure::MapPressure;
@@ -13,13 +13,13 @@ use crate::maps::store::MapStore;
 /// The counts of one sweep.
 #[derive(Debug, Default)]
 pub(crate) struct Usage {
-    pub(crate) per_client: BTreeMap<ShareKey, Share>,
+    pub(crate) per_client: BTreeMap<QuotaKey, QuotaUsage>,
     entries: BTreeMap<&'static str, usize>,
 }
 
 impl Usage {
     /// Takes one entry into account. Those of other maps do not count.
-    pub(crate) fn visit_entry(&mut self, map: &'static str, half: &Half) {
+    pub(crate) fn visit_entry(&mut self, map: &'static str, half: &FlowEntry) {
         let Some(kind) = (0..)
             .zip(names::ESTABLISHED)
             .find_map(|(kind, name)| (name == map).then_some(kind))
@@ -28,7 +28,7 @@ impl Usage {
         };
         *self.entries.entry(map).or_default() += 1;
         if half.key.direction == FLOW_FORWARD {
-            let client = share(kind, &half.key, half.value.state);
+            let client = quota_key(kind, &half.key, half.value.state);
             self.per_client.entry(client).or_default().flows += 1;
         }
     }

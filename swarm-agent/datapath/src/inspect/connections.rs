@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use swarm_common::flow::Half;
+use swarm_common::flow::FlowEntry;
 use swarm_common::maps::{
-    FLOW_ANSWERED, FLOW_FIN_FORWARD, FLOW_FIN_REPLY, FLOW_FORWARD, FLOW_RST, INGRESS_RETURN_VNI,
+    FLOW_FIN_FORWARD, FLOW_FIN_REPLY, FLOW_FORWARD, FLOW_REPLIED, FLOW_RST, INGRESS_RETURN_VNI,
     INGRESS_VNI, LocalAddressKey, LocalAddressValue, names,
 };
 use swarm_common::{Addr, mac};
@@ -64,7 +64,12 @@ pub struct Connection {
 }
 
 impl Connection {
-    fn of(kind: Kind, Half { key, value }: &Half, own: &OwnAddresses, now_s: u32) -> Self {
+    fn of(
+        kind: Kind,
+        FlowEntry { key, value }: &FlowEntry,
+        own: &OwnAddresses,
+        now_s: u32,
+    ) -> Self {
         let address = |vni, addr, port_be| Address {
             vni,
             addr,
@@ -91,7 +96,7 @@ impl Connection {
             translated,
             state: if value.state & closed != 0 {
                 State::Closing
-            } else if value.state & FLOW_ANSWERED != 0 {
+            } else if value.state & FLOW_REPLIED != 0 {
                 State::Open
             } else {
                 State::Opening
@@ -109,9 +114,12 @@ type OwnAddresses = BTreeMap<LocalAddressKey, LocalAddressValue>;
 
 /// The maps of each kind: established connections, and all others.
 const MAPS: [(Kind, [&str; 2]); 3] = [
-    (Kind::Vip, [names::VIP_FLOWS, names::VIP_OPENING]),
-    (Kind::Published, [names::PORT_FLOWS, names::PORT_OPENING]),
-    (Kind::Outbound, [names::NAT_FLOWS, names::NAT_OPENING]),
+    (Kind::Vip, [names::VIP_FLOWS, names::VIP_UNCONFIRMED]),
+    (
+        Kind::Published,
+        [names::PORT_FLOWS, names::PORT_UNCONFIRMED],
+    ),
+    (Kind::Outbound, [names::NAT_FLOWS, names::NAT_UNCONFIRMED]),
 ];
 
 /// All connections, ordered by kind and destination.
@@ -153,7 +161,7 @@ mod tests {
         };
         let own = LocalAddressKey { addr: NODE };
         let own = OwnAddresses::from([(own, LocalAddressValue::default())]);
-        Connection::of(Kind::Published, &Half { key, value }, &own, 100)
+        Connection::of(Kind::Published, &FlowEntry { key, value }, &own, 100)
     }
 
     #[test]
@@ -168,7 +176,7 @@ mod tests {
             vni: INGRESS_VNI,
             dst: Addr::v4(backend),
             dport_be: 80_u16.to_be(),
-            state: FLOW_ANSWERED,
+            state: FLOW_REPLIED,
             seen_s: 97,
             ..FlowValue::default()
         });
@@ -179,7 +187,7 @@ mod tests {
             dst: NODE,
             dport_be: 8080_u16.to_be(),
             mac: mac::of(backend),
-            state: FLOW_ANSWERED | FLOW_FIN_REPLY,
+            state: FLOW_REPLIED | FLOW_FIN_REPLY,
             ..FlowValue::default()
         });
         let port = 8080;

@@ -3,7 +3,7 @@
 use std::fmt;
 
 use swarm_common::allowed::TASK_SUBNETS;
-use swarm_common::maps::{ENDPOINT_HOST, NIC_APART, PublishedKey, PublishedValue};
+use swarm_common::maps::{ENDPOINT_HOST, NIC_UNTRUSTED, PublishedKey, PublishedValue};
 use swarm_core::datapath::DesiredMaps;
 
 /// Prints every map of a plan or of the kernel.
@@ -169,7 +169,7 @@ impl Dump<'_> {
         }
         writeln!(f, "interfaces outside the overlay ({})", self.0.nics.len())?;
         for (key, value) in &self.0.nics {
-            let apart = if value.flags & NIC_APART != 0 {
+            let apart = if value.flags & NIC_UNTRUSTED != 0 {
                 ", VXLAN is accepted only from nodes that are routed through it"
             } else {
                 ""

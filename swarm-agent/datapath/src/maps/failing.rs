@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use std::io;
 
 use aya::maps::MapError;
-use swarm_common::flow::Half;
-use swarm_common::maps::{FlowKey, Meta, ServiceStatsKey, Share, ShareKey, names};
+use swarm_common::flow::FlowEntry;
+use swarm_common::maps::{FlowKey, Meta, QuotaKey, QuotaUsage, ServiceStatsKey, names};
 
 use super::fake::MemoryStore;
 use super::{Counters, MapStore, StoreError, Table};
@@ -75,7 +75,7 @@ impl MapStore for FailingStore {
     fn for_each_flow(
         &self,
         map: &'static str,
-        visit: &mut dyn FnMut(Half),
+        visit: &mut dyn FnMut(FlowEntry),
     ) -> Result<(), StoreError> {
         self.spend(map, "read")?;
         self.inner.for_each_flow(map, visit)
@@ -98,9 +98,9 @@ impl MapStore for FailingStore {
 
     fn set_quota_usage(
         &mut self,
-        per_client: &BTreeMap<ShareKey, Share>,
+        per_client: &BTreeMap<QuotaKey, QuotaUsage>,
     ) -> Result<(), StoreError> {
-        self.spend(names::SHARES, "write")?;
+        self.spend(names::QUOTAS, "write")?;
         self.inner.set_quota_usage(per_client)
     }
 

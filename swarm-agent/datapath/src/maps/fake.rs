@@ -8,8 +8,8 @@ use std::io;
 
 use aya::maps::MapError;
 use nix::libc;
-use swarm_common::flow::Half;
-use swarm_common::maps::{FlowKey, Meta, ServiceStatsKey, Share, ShareKey};
+use swarm_common::flow::FlowEntry;
+use swarm_common::maps::{FlowKey, Meta, QuotaKey, QuotaUsage, ServiceStatsKey};
 use swarm_core::datapath::DesiredMaps;
 
 use super::{Counters, MapStore, StoreError, Table};
@@ -27,12 +27,12 @@ pub(crate) struct MemoryStore {
     pub(crate) maps: DesiredMaps,
     pub(crate) meta: Meta,
     /// By the name of their map.
-    pub(crate) flows: BTreeMap<&'static str, Vec<Half>>,
+    pub(crate) flows: BTreeMap<&'static str, Vec<FlowEntry>>,
     pub(crate) counters: Counters,
     /// Every change so far.
     pub(crate) changes: Vec<Change>,
     /// How many established flows each client has.
-    pub(crate) per_client: BTreeMap<ShareKey, Share>,
+    pub(crate) per_client: BTreeMap<QuotaKey, QuotaUsage>,
     /// Room of each table; `None`: there is always more.
     pub(crate) capacity: Option<usize>,
 }
@@ -79,7 +79,7 @@ impl MapStore for MemoryStore {
     fn for_each_flow(
         &self,
         map: &'static str,
-        visit: &mut dyn FnMut(Half),
+        visit: &mut dyn FnMut(FlowEntry),
     ) -> Result<(), StoreError> {
         for half in self.flows.get(map).into_iter().flatten() {
             visit(*half);
@@ -105,7 +105,7 @@ impl MapStore for MemoryStore {
 
     fn set_quota_usage(
         &mut self,
-        per_client: &BTreeMap<ShareKey, Share>,
+        per_client: &BTreeMap<QuotaKey, QuotaUsage>,
     ) -> Result<(), StoreError> {
         self.per_client.clone_from(per_client);
         Ok(())

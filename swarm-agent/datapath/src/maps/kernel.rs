@@ -6,10 +6,10 @@ use std::path::Path;
 
 use aya::Pod;
 use aya::maps::{Array, HashMap, Map, MapData, MapError, PerCpuArray, PerCpuHashMap};
-use swarm_common::flow::Half;
+use swarm_common::flow::FlowEntry;
 use swarm_common::maps::{
-    Counter, DropCount, FlowKey, FlowValue, Meta, ServiceStats, ServiceStatsKey, Share, ShareKey,
-    names,
+    Counter, DropCount, FlowKey, FlowValue, Meta, QuotaKey, QuotaUsage, ServiceStats,
+    ServiceStatsKey, names,
 };
 use swarm_common::verdict::{DropReason, Program, Verdict, counter_index};
 
@@ -84,7 +84,7 @@ impl KernelMaps {
         let position = lru_counters::position(name);
         position
             .map(|position| {
-                lru_counters::evicted(&self.per_cpu(names::TURNOVER)?, position, entries)
+                lru_counters::evicted(&self.per_cpu(names::LRU_COUNTERS)?, position, entries)
             })
             .transpose()
     }
@@ -186,11 +186,12 @@ impl MapStore for KernelMaps {
     fn for_each_flow(
         &self,
         name: &'static str,
-        visit: &mut dyn FnMut(Half),
+        visit: &mut dyn FnMut(FlowEntry),
     ) -> Result<(), StoreError> {
         let data = self.hash_data(name)?;
-        let read =
-            syscall::for_each_entry(data.fd().as_fd(), |key, value| visit(Half { key, value }));
+        let read = syscall::for_each_entry(data.fd().as_fd(), |key, value| {
+            visit(FlowEntry { key, value })
+        });
         read.map_err(|error| failed(name, "read")(MapError::IoError(error)))
     }
 
@@ -208,7 +209,7 @@ impl MapStore for KernelMaps {
             removed.map_err(|error| failed(name, "remove from")(MapError::IoError(error)))?;
         match lru_counters::position(name) {
             Some(position) => {
-                lru_counters::add_removed(self.map_mut(names::TURNOVER)?, position, removed)
+                lru_counters::add_removed(self.map_mut(names::LRU_COUNTERS)?, position, removed)
             }
             None => Ok(()),
         }
@@ -220,13 +221,13 @@ impl MapStore for KernelMaps {
 
     fn set_quota_usage(
         &mut self,
-        per_client: &BTreeMap<ShareKey, Share>,
+        per_client: &BTreeMap<QuotaKey, QuotaUsage>,
     ) -> Result<(), StoreError> {
-        let name = names::SHARES;
-        let mut map = self.hash_mut::<ShareKey, Share>(name)?;
-        let known: Vec<ShareKey> = map.keys().filter_map(Result::ok).collect();
+        let name = names::QUOTAS;
+        let mut map = self.hash_mut::<QuotaKey, QuotaUsage>(name)?;
+        let known: Vec<QuotaKey> = map.keys().filter_map(Result::ok).collect();
         for key in known.iter().filter(|key| !per_client.contains_key(key)) {
-            if key.kind == ShareKey::OPENING && halve(&mut map, key)? {
+            if key.kind == QuotaKey::HALF_OPEN && halve(&mut map, key)? {
                 continue;
             }
             match map.remove(key) {
@@ -289,13 +290,13 @@ fn missing(map: &'static str) -> StoreError {
 /// Halves the count of a client's incomplete handshakes: servers keep them for up to a minute,
 /// which is longer than the time between two calls. Returns `false` if none are left.
 fn halve(
-    map: &mut HashMap<&mut MapData, ShareKey, Share>,
-    key: &ShareKey,
+    map: &mut HashMap<&mut MapData, QuotaKey, QuotaUsage>,
+    key: &QuotaKey,
 ) -> Result<bool, StoreError> {
     let flows = map.get(key, 0).map_or(0, |share| share.flows / 2);
     if flows > 0 {
-        map.insert(key, Share { flows }, 0)
-            .map_err(failed(names::SHARES, "write"))?;
+        map.insert(key, QuotaUsage { flows }, 0)
+            .map_err(failed(names::QUOTAS, "write"))?;
     }
     Ok(flows > 0)
 }

@@ -2,20 +2,20 @@
 //! entries that were added and neither removed nor are still there.
 
 use aya::maps::{Map, MapData, MapError, PerCpuArray, PerCpuValues};
-use swarm_common::maps::{Turnover, names};
+use swarm_common::maps::{LruCounters, names};
 
 use crate::error::{StoreError, failed};
 
-const MAP: &str = names::TURNOVER;
+const MAP: &str = names::LRU_COUNTERS;
 
 /// The position of a map among the LRU maps.
 pub(crate) fn position(map: &str) -> Option<usize> {
-    names::OPENING.iter().position(|name| *name == map)
+    names::UNCONFIRMED.iter().position(|name| *name == map)
 }
 
 /// Index of the agent's own counts for the map at `position`.
 fn of_agent(position: usize) -> u32 {
-    index(names::OPENING.len() + position)
+    index(names::UNCONFIRMED.len() + position)
 }
 
 #[expect(clippy::cast_possible_truncation, reason = "there are six")]
@@ -24,19 +24,19 @@ fn index(position: usize) -> u32 {
 }
 
 /// The sum over all CPUs.
-fn total(map: &PerCpuArray<&MapData, Turnover>, index: u32) -> Result<Turnover, StoreError> {
+fn total(map: &PerCpuArray<&MapData, LruCounters>, index: u32) -> Result<LruCounters, StoreError> {
     let per_cpu = map.get(&index, 0).map_err(failed(MAP, "read"))?;
-    let add = |sum: Turnover, one: &Turnover| Turnover {
+    let add = |sum: LruCounters, one: &LruCounters| LruCounters {
         added: sum.added + one.added,
         removed: sum.removed + one.removed,
     };
-    Ok(per_cpu.iter().fold(Turnover::default(), add))
+    Ok(per_cpu.iter().fold(LruCounters::default(), add))
 }
 
 /// How many entries the map at `position` has evicted, when `entries` are left. Flows that come and
 /// go meanwhile may change the result a little.
 pub(crate) fn evicted(
-    map: &PerCpuArray<&MapData, Turnover>,
+    map: &PerCpuArray<&MapData, LruCounters>,
     position: usize,
     entries: usize,
 ) -> Result<u64, StoreError> {
@@ -55,7 +55,7 @@ pub(crate) fn add_removed(
     position: usize,
     removed: usize,
 ) -> Result<(), StoreError> {
-    let mut map: PerCpuArray<&mut MapData, Turnover> =
+    let mut map: PerCpuArray<&mut MapData, LruCounters> =
         PerCpuArray::try_from(map).map_err(failed(MAP, "open"))?;
     let read = map.get(&of_agent(position), 0);
     let mut per_cpu = read.map_err(failed(MAP, "read"))?.to_vec();

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use swarm_common::flow::Half;
+use swarm_common::flow::FlowEntry;
 #[cfg(doc)]
 use swarm_common::maps::names;
-use swarm_common::maps::{FlowKey, Meta, ServiceStatsKey, Share, ShareKey};
+use swarm_common::maps::{FlowKey, Meta, QuotaKey, QuotaUsage, ServiceStatsKey};
 use swarm_core::datapath::DesiredMaps;
 
 use crate::error::StoreError;
@@ -35,7 +35,7 @@ pub trait MapStore {
     fn for_each_flow(
         &self,
         map: &'static str,
-        visit: &mut dyn FnMut(Half),
+        visit: &mut dyn FnMut(FlowEntry),
     ) -> Result<(), StoreError>;
 
     /// Whether one of these maps has a flow with this key.
@@ -48,8 +48,10 @@ pub trait MapStore {
     fn flow_capacity(&self, map: &'static str) -> Result<usize, StoreError>;
 
     /// Replaces the counts of established flows that the per-client quotas are checked against.
-    fn set_quota_usage(&mut self, per_client: &BTreeMap<ShareKey, Share>)
-    -> Result<(), StoreError>;
+    fn set_quota_usage(
+        &mut self,
+        per_client: &BTreeMap<QuotaKey, QuotaUsage>,
+    ) -> Result<(), StoreError>;
 
     /// What the programs have counted, summed over the CPUs.
     fn counters(&self) -> Result<Counters, StoreError>;

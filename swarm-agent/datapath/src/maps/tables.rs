@@ -8,10 +8,10 @@ use std::fmt::Debug;
 use aya::Pod;
 use swarm_common::allowed::{AllowedKey, AllowedValue};
 use swarm_common::maps::{
-    BackendKey, BackendValue, EndpointKey, EndpointValue, InterfaceKey, InterfaceValue,
-    LocalAddressKey, LocalAddressValue, MAGLEV_SIZE, MaglevKey, MaglevTable, NicKey, NicValue,
-    PeerKey, PeerValue, PublishedKey, PublishedValue, ServiceKey, ServiceValue, ShortcutKey,
-    ShortcutValue, SiteKey, SiteValue, SourceKey, SourceValue, names,
+    BackendKey, BackendNodeKey, BackendNodeValue, BackendValue, EndpointKey, EndpointValue,
+    InterfaceKey, InterfaceValue, LocalAddressKey, LocalAddressValue, MAGLEV_SIZE, MaglevKey,
+    MaglevTable, NicKey, NicValue, PeerKey, PeerValue, PublishedKey, PublishedValue, ServiceKey,
+    ServiceValue, SocketLbKey, SocketLbValue, SourceKey, SourceValue, names,
 };
 use swarm_core::datapath::DesiredMaps;
 
@@ -83,13 +83,13 @@ plain_tables! {
     /// VIPs.
     Services: services = SERVICES, ServiceKey => ServiceValue;
     /// VIPs with socket-level load balancing.
-    SocketLb: shortcuts = SHORTCUTS, ShortcutKey => ShortcutValue;
+    SocketLb: shortcuts = SOCKET_LB, SocketLbKey => SocketLbValue;
     /// What the numbers in a Maglev table mean.
     Backends: backends = BACKENDS, BackendKey => BackendValue;
     /// Published ports.
     Published: published = PUBLISHED, PublishedKey => PublishedValue;
     /// The other backend nodes of each published service.
-    BackendNodes: sites = SITES, SiteKey => SiteValue;
+    BackendNodes: sites = BACKEND_NODES, BackendNodeKey => BackendNodeValue;
     /// The allow-lists of published ports.
     Allowed: allowed = ALLOWED, AllowedKey => AllowedValue;
     /// Nodes whose VXLAN is accepted.

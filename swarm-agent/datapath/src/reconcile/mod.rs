@@ -12,8 +12,8 @@ pub mod report;
 
 use std::collections::BTreeSet;
 
+use swarm_common::conntrack::timeout::Expiry;
 use swarm_common::layout::{LAYOUT_HASH, SCHEMA_VERSION};
-use swarm_common::lb::Expiry;
 use swarm_common::maps::{EndpointKey, Meta, names};
 use swarm_core::datapath::{DesiredMaps, diff};
 

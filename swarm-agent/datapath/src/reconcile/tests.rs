@@ -2,7 +2,7 @@
 //! maps as well.
 
 use swarm_common::Addr;
-use swarm_common::flow::Half;
+use swarm_common::flow::FlowEntry;
 use swarm_common::hdr::ipv4;
 use swarm_common::maps::{
     BackendKey, BackendValue, EndpointValue, FLOW_FIN_FORWARD, FlowKey, FlowValue, InterfaceKey,
@@ -155,14 +155,14 @@ const NO_EXPIRY: Expiry = Expiry {
 };
 
 /// A connection from 10.0.1.9 to the service.
-fn flow(backend: u8) -> Half {
-    Half {
+fn flow(backend: u8) -> FlowEntry {
+    FlowEntry {
         key: FlowKey {
             vni: VNI,
             src: addr(9),
             dst: addr(2),
             sport_be: backend.into(),
-            proto: ipv4::TCP,
+            proto: swarm_common::hdr::ipproto::TCP,
             ..FlowKey::default()
         },
         value: FlowValue {

@@ -5,12 +5,12 @@ use std::collections::HashSet;
 use std::path::Path;
 
 use aya::maps::{HashMap, Map, MapData, MapError};
-use swarm_common::flow::Half;
+use swarm_common::flow::FlowEntry;
 use swarm_common::maps::{
-    BackendKey, BackendValue, EndpointKey, FLOW_ANSWERED, FLOW_FORWARD, FLOW_REPLY, FlowKey,
+    BackendKey, BackendValue, EndpointKey, FLOW_FORWARD, FLOW_REPLIED, FLOW_REPLY, FlowKey,
     FlowValue, INGRESS_FORWARD_VNI, INGRESS_RETURN_VNI, InterfaceKey, names,
 };
-use swarm_common::{Addr, hdr::ipv4, lb};
+use swarm_common::{Addr, hdr::ipv4};
 use swarm_core::datapath::DesiredMaps;
 
 use crate::error::{StoreError, failed};
@@ -116,7 +116,7 @@ fn stop_balancing(former: &Path) -> Result<(), MapError> {
 
 /// One direction of the flow and its map. `None` if the flow has ended, or is taken from its entry
 /// for the other direction.
-fn convert(key: FlowKey, old: &Entry, plan: &DesiredMaps) -> Option<(&'static str, Half)> {
+fn convert(key: FlowKey, old: &Entry, plan: &DesiredMaps) -> Option<(&'static str, FlowEntry)> {
     let FlowKey {
         vni,
         src,
@@ -133,10 +133,12 @@ fn convert(key: FlowKey, old: &Entry, plan: &DesiredMaps) -> Option<(&'static st
         dport_be,
         ..FlowValue::default()
     };
-    (value.state, value.seen_s) = (old.state | FLOW_ANSWERED, old.seen_s);
+    (value.state, value.seen_s) = (old.state | FLOW_REPLIED, old.seen_s);
     let name = translate(key.direction, old, plan, &mut value)?;
     // A ping gets a new entry with its next packet.
-    (!lb::is_closed(old.state) && key.proto != ipv4::ICMP).then_some((name, Half { key, value }))
+    (!swarm_common::conntrack::tcp_state::is_closed(old.state)
+        && key.proto != swarm_common::hdr::ipproto::ICMP)
+        .then_some((name, FlowEntry { key, value }))
 }
 
 /// Writes what changes in the flow's packets.

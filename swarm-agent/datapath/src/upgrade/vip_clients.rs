@@ -13,7 +13,7 @@ use crate::maps::tables::Endpoints;
 /// Marks the clients of existing flows, for a map that is younger than these.
 pub(crate) fn restore(maps: &mut KernelMaps) -> Result<(), StoreError> {
     let mut clients = BTreeSet::new();
-    for map in [names::VIP_FLOWS, names::VIP_OPENING] {
+    for map in [names::VIP_FLOWS, names::VIP_UNCONFIRMED] {
         maps.for_each_flow(map, &mut |half| {
             if half.key.direction == FLOW_FORWARD {
                 clients.insert((half.key.vni, half.key.src));

@@ -6,10 +6,10 @@ use crate::host::{Host, VNI, on_a_fresh_host, plan};
 use aya::maps::{HashMap, Map, MapData, PerCpuArray};
 use swarm_agent_datapath::DataPath;
 use swarm_common::Addr;
-use swarm_common::flow::Half;
+use swarm_common::flow::FlowEntry;
 use swarm_common::layout::FLOW_PIN_DIRECTORY;
 use swarm_common::maps::{
-    FlowKey, FlowValue, LocalAddressKey, LocalAddressValue, Turnover, capacity, names,
+    FlowKey, FlowValue, LocalAddressKey, LocalAddressValue, LruCounters, capacity, names,
 };
 
 /// Flows of a client, each with two entries.
@@ -41,10 +41,10 @@ fn evicted_flows_are_counted() {
     on_a_fresh_host("evicted", |host| {
         let mut datapath = DataPath::open(host.config.clone()).unwrap();
         datapath.apply(&plan(&[(3, 30), (4, 40)])).unwrap();
-        fill(host, names::VIP_OPENING);
+        fill(host, names::VIP_UNCONFIRMED);
         let added = 2 * u64::from(FLOWS);
-        let mut turnover: PerCpuArray<_, Turnover> =
-            PerCpuArray::try_from(pinned(host, names::TURNOVER)).unwrap();
+        let mut turnover: PerCpuArray<_, LruCounters> =
+            PerCpuArray::try_from(pinned(host, names::LRU_COUNTERS)).unwrap();
         let mut per_cpu = turnover.get(&0, 0).unwrap().to_vec();
         per_cpu[0].added = added;
         turnover.set(0, per_cpu.try_into().unwrap(), 0).unwrap();
@@ -52,10 +52,11 @@ fn evicted_flows_are_counted() {
         let map_usage = || {
             let observer = DataPath::attach_existing(&host.config.bpffs).unwrap();
             let map_usage = observer.map_usage().unwrap().0;
-            names::OPENING.map(|name| *map_usage.iter().find(|usage| usage.map == name).unwrap())
+            names::UNCONFIRMED
+                .map(|name| *map_usage.iter().find(|usage| usage.map == name).unwrap())
         };
         let [full, ..] = map_usage();
-        assert!(full.entries <= capacity::OPENING, "{full:?}");
+        assert!(full.entries <= capacity::UNCONFIRMED, "{full:?}");
         assert_eq!(full.evicted, Some(added - full.entries as u64));
 
         // What the agent removes was not evicted.
@@ -114,7 +115,7 @@ fn fill(host: &Host, name: &str) -> HashMap<MapData, FlowKey, FlowValue> {
 }
 
 /// From the first task to a VIP whose backend is the second one.
-fn flow(sport: u16) -> Half {
+fn flow(sport: u16) -> FlowEntry {
     let addr = |last| Addr::v4([10, 0, 1, last]);
     let key = FlowKey {
         vni: VNI,
@@ -132,7 +133,7 @@ fn flow(sport: u16) -> Half {
         seen_s: u32::MAX,
         ..FlowValue::default()
     };
-    Half { key, value }
+    FlowEntry { key, value }
 }
 
 /// How long this thread has run, without what others have done meanwhile (the first word of

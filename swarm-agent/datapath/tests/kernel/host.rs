@@ -13,7 +13,7 @@ use swarm_agent_net::sandbox::AppliedSandbox;
 use swarm_agent_net::{Attachment, Mac, Netlink, NetnsDir, Sandboxes, TaskSandbox, netns};
 use swarm_common::Addr;
 use swarm_common::config::Config;
-use swarm_common::flow::Half;
+use swarm_common::flow::FlowEntry;
 use swarm_common::maps::{EndpointKey, EndpointValue, InterfaceKey, InterfaceValue};
 use swarm_core::datapath::Nic;
 use tokio::runtime::Runtime;
@@ -81,8 +81,8 @@ impl Host {
             address: None,
             mtu: 1500,
             has_ethernet: true,
-            is_apart: false,
-            is_secure: false,
+            is_untrusted: false,
+            is_wireguard: false,
         };
         let bpffs = directory.join("bpf");
         let config = DataPathConfig {
@@ -125,7 +125,7 @@ impl Host {
 }
 
 /// Every flow in a map.
-pub(crate) fn flows(store: &impl MapStore, map: &'static str) -> Vec<Half> {
+pub(crate) fn flows(store: &impl MapStore, map: &'static str) -> Vec<FlowEntry> {
     let mut flows = Vec::new();
     let read = store.for_each_flow(map, &mut |half| flows.push(half));
     read.unwrap();

@@ -11,7 +11,7 @@ use aya::programs::{SchedClassifier, TcAttachType};
 use swarm_agent_datapath::maps::kernel::KernelMaps;
 use swarm_agent_datapath::{AttachMode, DataPath, DataPathConfig, IngressHook};
 use swarm_common::Addr;
-use swarm_common::flow::Half;
+use swarm_common::flow::FlowEntry;
 use swarm_common::layout::{FLOW_PIN_DIRECTORY, PIN_DIRECTORY};
 use swarm_common::maps::{FlowKey, FlowValue, VipClient, names, vip_client};
 use swarm_common::verdict::Verdict;
@@ -187,7 +187,7 @@ fn insert_datagram_flows(host: &Host, map: &'static str, idle_s: &[u32]) {
     let uptime = std::fs::read_to_string("/proc/uptime").unwrap();
     let now_s: u32 = uptime.split('.').next().unwrap().parse().unwrap();
     for idle_s in idle_s {
-        let there = Half {
+        let there = FlowEntry {
             key: FlowKey {
                 vni: VNI,
                 src: Addr::v4([10, 0, 1, 4]),

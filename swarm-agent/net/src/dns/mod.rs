@@ -29,6 +29,6 @@ pub const RESOLVER_ADDRESS: std::net::Ipv4Addr = {
     std::net::Ipv4Addr::new(a, b, c, d)
 };
 /// Port of DNS servers.
-pub const DNS_PORT: u16 = swarm_common::resolver::ASKED_PORT;
+pub const DNS_PORT: u16 = swarm_common::resolver::QUERY_PORT;
 /// Seconds a task may cache a reply, as in Docker.
 pub const TTL_SECONDS: u32 = 600;

@@ -106,7 +106,7 @@ fn packet(frame: &Frame, boot: Duration) -> Vec<u8> {
         .iter()
         .zip(0..)
         .find(|(program, _)| program.index() == frame.program);
-    let interface = place.map_or(0, |(_, place)| 2 * place) + frame.went_on;
+    let interface = place.map_or(0, |(_, place)| 2 * place) + frame.is_after;
     let time = (boot + Duration::from_nanos(frame.time_ns)).as_nanos();
     let half = |bits: u128| u32::try_from(bits & u128::from(u32::MAX)).unwrap_or_default();
     let words = [

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, fmt::Write as _};
 
-use swarm_agent_datapath::{Counters, Tables};
+use swarm_agent_datapath::{Counters, Dump};
 use swarm_common::Addr;
 
 use crate::{
@@ -15,14 +15,14 @@ use crate::{
 pub(super) fn counters(options: &Options) -> anyhow::Result<()> {
     let Inspector { observer, names } = Inspector::open(options)?;
     let tables = counter_tables(&observer.counters()?, &names.numbers(&observer)?)?;
-    put(format_args!("{tables}\n{}", observer.fills()?))
+    put(format_args!("{tables}\n{}", observer.map_usage()?))
 }
 
 /// Prints the maps. They keep the numbers of services, as `bpftool` shows them; a last table has
 /// the names.
 pub(super) fn show(options: &Options) -> anyhow::Result<()> {
     let Inspector { observer, names } = Inspector::open(options)?;
-    let mut text = Tables(&observer.contents()?).to_string();
+    let mut text = Dump(&observer.contents()?).to_string();
     let services = names.numbers(&observer)?;
     writeln!(text, "service names ({})", services.len())?;
     for (number, on) in services {

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use anyhow::{Context as _, bail};
-use swarm_agent_datapath::inspect::{explain::Reasons, trace::Watch};
+use swarm_agent_datapath::inspect::{explain::Explanations, trace::Watch};
 use swarm_common::{
     Addr,
     maps::{FlowKey, Step, Traced},
@@ -36,7 +36,7 @@ pub(super) fn run(options: &Options, filter: &PacketFilter, explain: bool) -> an
         Traced::REPORTED
     };
     let steps = Watch::<Step>::open(bpffs, kernel_filter(names, filter, wanted)?)?;
-    let mut log = explain.then(|| Reasons::open(bpffs)).transpose()?;
+    let mut log = explain.then(|| Explanations::open(bpffs)).transpose()?;
     put("tracing packets:\n")?;
     let mut first = None;
     interrupt.follow(steps, |step| {

@@ -9,7 +9,7 @@ use std::{
 };
 
 use swarm_agent_engine_api::{HostError, HostJoin};
-use swarm_agent_session::Sessions;
+use swarm_agent_session::SessionStatus;
 use swarm_api::HttpError;
 use swarm_core::{
     ca::JoinToken,
@@ -123,7 +123,7 @@ impl Member {
         &self,
         request: HostJoin,
         attempt: &Attempt,
-    ) -> Result<watch::Receiver<Sessions>, HostError> {
+    ) -> Result<watch::Receiver<SessionStatus>, HostError> {
         let joined = self.try_managers(&request, attempt).await;
         let mut phase = self.phase.lock().await;
         match joined {

@@ -15,7 +15,7 @@ mod tests;
 use std::{sync::Arc, time::Duration};
 
 use swarm_agent_engine_api::{HostError, HostInit};
-use swarm_agent_session::{Sessions, WantedRole};
+use swarm_agent_session::{SessionStatus, DesiredRole};
 use swarm_api::{HttpError, system::facts::Membership};
 use swarm_core::{autolock::SecretKey, control::ControlError, id::NodeId, model::Role};
 use swarm_proto::{
@@ -58,7 +58,7 @@ pub(crate) struct Member {
     pub(crate) phase: SharedPhase,
     /// Cancelled when the host goes down.
     pub(crate) shutting_down: CancellationToken,
-    roles: mpsc::UnboundedSender<WantedRole>,
+    roles: mpsc::UnboundedSender<DesiredRole>,
 }
 
 impl Member {
@@ -306,8 +306,8 @@ impl Member {
 #[derive(Clone, Debug)]
 pub(crate) struct Created {
     pub(crate) node: NodeId,
-    pub(crate) sessions: watch::Receiver<Sessions>,
-    /// Sessions that were opened before the swarm was made; the node is ready when another one opens.
+    pub(crate) sessions: watch::Receiver<SessionStatus>,
+    /// SessionStatus that were opened before the swarm was made; the node is ready when another one opens.
     pub(crate) before: u64,
 }
 
@@ -327,7 +327,7 @@ impl Created {
         match timeout(READY_DEADLINE, ready).await {
             Ok(ready) => ready.map(|()| self.node),
             Err(_elapsed) => {
-                let reason = self.sessions.borrow().trouble.clone();
+                let reason = self.sessions.borrow().last_error.clone();
                 let text = format!(
                     "The swarm was initialized, but this node is not ready yet: {reason}. It keeps trying in the background. Use the \"docker info\" command to see the current swarm status of your node."
                 );
@@ -339,7 +339,7 @@ impl Created {
 
 /// Waits for a session after the first `before` ones. When a session opens, the managers have committed that the node is ready.
 pub(crate) async fn until_ready(
-    mut sessions: watch::Receiver<Sessions>,
+    mut sessions: watch::Receiver<SessionStatus>,
     before: u64,
 ) -> Result<(), HostError> {
     let opened = sessions.wait_for(|sessions| sessions.opened > before).await;
@@ -351,7 +351,7 @@ pub(crate) async fn until_ready(
 async fn resumed(
     parts: &Parts,
     mut state: NodeState,
-    roles: mpsc::UnboundedSender<WantedRole>,
+    roles: mpsc::UnboundedSender<DesiredRole>,
 ) -> Result<Node, NodeError> {
     let moved = match parts.options.advertise_addr {
         Some(addr) => Some(addr.of_manager(state.listen_addr)),

@@ -7,7 +7,7 @@ use std::{
     sync::{Arc, PoisonError},
 };
 
-use swarm_agent_session::Sessions;
+use swarm_agent_session::SessionStatus;
 use swarm_api::system::facts::{Membership, MembershipState};
 use swarm_core::model::Role;
 use tokio::sync::{Mutex, MutexGuard, watch};
@@ -73,7 +73,7 @@ struct ActiveView {
     role: Role,
     managers: watch::Receiver<Vec<KnownManager>>,
     certificates: watch::Receiver<Option<Arc<Certificates>>>,
-    sessions: watch::Receiver<Sessions>,
+    sessions: watch::Receiver<SessionStatus>,
     manager_error: Option<watch::Receiver<String>>,
 }
 
@@ -142,7 +142,7 @@ impl SharedPhase {
     }
 
     /// The sessions of this node with its managers; `None` unless the host is a node.
-    pub(crate) fn sessions(&self) -> Option<watch::Receiver<Sessions>> {
+    pub(crate) fn sessions(&self) -> Option<watch::Receiver<SessionStatus>> {
         let view = self.view.lock().unwrap_or_else(PoisonError::into_inner);
         match &*view {
             View::Active(node) => Some(node.sessions.clone()),

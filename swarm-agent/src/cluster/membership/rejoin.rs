@@ -54,7 +54,7 @@ impl Member {
         drop(phase);
         let opened = timeout(READY_DEADLINE, until_ready(sessions.clone(), seen.opened)).await;
         opened.unwrap_or_else(|_| {
-            let trouble = sessions.borrow().trouble.clone();
+            let trouble = sessions.borrow().last_error.clone();
             let reason = format!("no session yet ({trouble}); the node keeps trying");
             Err(failed_text(WHAT, &reason))
         })

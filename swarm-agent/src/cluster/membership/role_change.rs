@@ -5,7 +5,7 @@
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
 use swarm_agent_engine_api::HostError;
-use swarm_agent_session::{Backoff, WantedRole};
+use swarm_agent_session::{Backoff, DesiredRole};
 use swarm_core::{
     autolock,
     control::{Code, ControlError},
@@ -31,7 +31,7 @@ impl Member {
     /// Starts or ends this host's manager when the node's role changes. Tries until it is done or the role changes again.
     pub(crate) async fn follow_roles(
         self: Arc<Self>,
-        mut desired: mpsc::UnboundedReceiver<WantedRole>,
+        mut desired: mpsc::UnboundedReceiver<DesiredRole>,
     ) {
         let mut next = desired.recv().await;
         let mut pauses = ROLE_RETRY;
@@ -51,26 +51,26 @@ impl Member {
     }
 
     /// Brings the node into the wanted role.
-    async fn follow_role(&self, wanted: WantedRole) -> Result<(), HostError> {
+    async fn follow_role(&self, wanted: DesiredRole) -> Result<(), HostError> {
         let mut phase = self.phase.lock().await;
         let Phase::Active(node) = &mut *phase else {
             return Ok(());
         };
         match (wanted, node.role) {
-            (WantedRole::Role(Role::Manager), Role::Worker) => self.promote(node).await,
-            (WantedRole::Role(Role::Manager), Role::Manager) => self.stay_manager(node).await,
-            (WantedRole::Role(Role::Worker), Role::Manager) => {
+            (DesiredRole::Role(Role::Manager), Role::Worker) => self.promote(node).await,
+            (DesiredRole::Role(Role::Manager), Role::Manager) => self.stay_manager(node).await,
+            (DesiredRole::Role(Role::Worker), Role::Manager) => {
                 self.get_role(node, Role::Worker).await?;
                 self.demote(node).await
             }
-            (WantedRole::Removed, Role::Manager) => {
+            (DesiredRole::Removed, Role::Manager) => {
                 // Tasks and files stay until the operator says `swarm leave`.
                 error!(
                     "this node was removed from the swarm: its manager is stopped; `swarm leave` ends the rest"
                 );
                 self.demote(node).await
             }
-            (WantedRole::Role(Role::Worker) | WantedRole::Removed, Role::Worker) => Ok(()),
+            (DesiredRole::Role(Role::Worker) | DesiredRole::Removed, Role::Worker) => Ok(()),
         }
     }
 
@@ -219,7 +219,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_demotion_is_repeated_until_the_managers_state_is_removed() {
-        for wanted in [WantedRole::Role(Role::Worker), WantedRole::Removed] {
+        for wanted in [DesiredRole::Role(Role::Worker), DesiredRole::Removed] {
             let dir = tempfile::tempdir().unwrap();
             let member = manager(dir.path(), Role::Worker).await;
             let state = member.parts().options.manager_state_dir();
@@ -243,7 +243,7 @@ mod tests {
         let member = manager(dir.path(), Role::Manager).await;
         let fake = testing::FakeManager::default().serve(&member.parts().options);
         fake.phase.send_replace(ManagerPhase::Locked);
-        let wanted = WantedRole::Role(Role::Manager);
+        let wanted = DesiredRole::Role(Role::Manager);
         let said = member.follow_role(wanted).await.unwrap_err().to_string();
         assert!(said.contains("locked"), "{said}");
         // It is unlocked, but no member of Raft: it has to join again through another manager.

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use swarm_agent_executor::Executor;
-use swarm_agent_session::{Session, Sessions, WantedRole};
+use swarm_agent_session::{Session, SessionStatus, DesiredRole};
 use swarm_core::model::TunnelKey;
 use swarm_proto::client::Hello;
 use tokio::sync::{mpsc, watch};
@@ -38,8 +38,8 @@ pub(super) struct Connection {
     pub(super) executor: Arc<dyn Executor>,
     pub(super) managers: watch::Sender<Vec<KnownManager>>,
     pub(super) worker: mpsc::UnboundedSender<worker::Command>,
-    pub(super) roles: mpsc::UnboundedSender<WantedRole>,
-    pub(super) sessions: watch::Sender<Sessions>,
+    pub(super) roles: mpsc::UnboundedSender<DesiredRole>,
+    pub(super) sessions: watch::Sender<SessionStatus>,
 }
 
 impl Connection {

@@ -6,8 +6,8 @@ mod connection;
 use std::{sync::Arc, time::Duration};
 
 use swarm_agent_net::NetError;
-use swarm_agent_session::{Sessions, WantedRole, announce_start};
-use swarm_common::hdr::SECURE_LEN;
+use swarm_agent_session::{SessionStatus, DesiredRole, announce_start};
+use swarm_common::hdr::WIREGUARD_LEN;
 use swarm_core::model::{NodeTls, Role};
 use tokio::{
     sync::{mpsc, oneshot, watch},
@@ -82,7 +82,7 @@ pub(crate) struct Node {
     /// The managers that the session tries.
     pub(crate) managers: watch::Sender<Vec<KnownManager>>,
     /// How its sessions go.
-    pub(crate) sessions: watch::Receiver<Sessions>,
+    pub(crate) sessions: watch::Receiver<SessionStatus>,
     supervisor: Option<Supervisor>,
     /// On managers: seals the private key on disk with the key that the manager names.
     sealing: Option<AbortOnDropHandle<()>>,
@@ -102,7 +102,7 @@ impl Node {
         parts: &Parts,
         state: NodeState,
         manager: Option<Supervisor>,
-        roles: mpsc::UnboundedSender<WantedRole>,
+        roles: mpsc::UnboundedSender<DesiredRole>,
     ) -> Result<Self, NodeError> {
         let role = certified_role(&parts.key)?;
         let _until_started = send_startup_heartbeats(parts, &state, role);
@@ -131,7 +131,7 @@ impl Node {
         state: NodeState,
         role: Role,
         worker: mpsc::UnboundedSender<worker::Command>,
-        roles: mpsc::UnboundedSender<WantedRole>,
+        roles: mpsc::UnboundedSender<DesiredRole>,
         encryption: Encryption,
     ) -> Self {
         let managers = watch::Sender::new(state.managers.clone());
@@ -139,7 +139,7 @@ impl Node {
         let remember = persist_managers(parts.state.clone(), managers.subscribe());
         tokio::spawn(until(stop.subscribe(), remember));
         let (opened, certificates) = watch::channel(None);
-        let (progress, sessions) = watch::channel(Sessions::default());
+        let (progress, sessions) = watch::channel(SessionStatus::default());
         let shutting_down = watch::Sender::new(false);
         let plane = encryption.plane.clone();
         let (tunnel_keys, renew) = (encryption.public_keys.subscribe(), encryption.renew.clone());
@@ -265,7 +265,7 @@ fn encryption(parts: &Parts, state: &NodeState, mtu: u32) -> Encryption {
         run_dir: parts.options.run_dir.clone(),
         suffix: parts.options.interface_suffix(),
         port: state.data_path_port.saturating_add(1),
-        mtu: mtu.saturating_sub(SECURE_LEN),
+        mtu: mtu.saturating_sub(WIREGUARD_LEN),
         period: parts.options.encryption_key_period(),
     };
     Encryption::new(
@@ -366,7 +366,7 @@ impl Node {
     ) -> Self {
         let managers = watch::Sender::new(state.managers.clone());
         let (_, certificates) = watch::channel(certificates);
-        let (_, sessions) = watch::channel(Sessions::default());
+        let (_, sessions) = watch::channel(SessionStatus::default());
         let (worker, _) = mpsc::unbounded_channel();
         Self {
             state,

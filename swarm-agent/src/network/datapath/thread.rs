@@ -176,7 +176,7 @@ impl Plane {
             Some(desired) => self.datapath.apply(&desired).map(|report| {
                 self.crowded = report.pressure;
                 self.warn();
-                let gro = Some(desired.may_merge());
+                let gro = Some(desired.may_use_gro());
                 self.outputs
                     .gro
                     .send_if_modified(|known| std::mem::replace(known, gro) != gro);

@@ -5,7 +5,7 @@ mod ports;
 use alloc::string::{String, ToString};
 
 use swarm_common::maps::{
-    BY_CLIENT, DIRECT, ENDPOINT_GUARDED, ENDPOINT_RETIRED, INGRESS_VNI, MAGLEV_SIZE,
+    CLIENT_AFFINITY, DSR, ENDPOINT_DRAINING, ENDPOINT_RESTRICTED, INGRESS_VNI, MAGLEV_SIZE,
 };
 
 use super::*;
@@ -185,16 +185,16 @@ fn facts() -> LocalFacts {
                     address: Some(Ipv4Addr::new(192, 168, 0, 1)),
                     mtu: 9000,
                     has_ethernet: true,
-                    is_apart: false,
-                    is_secure: false,
+                    is_untrusted: false,
+                    is_wireguard: false,
                 },
                 Nic {
                     ifindex: 3,
                     address: None,
                     mtu: 1500,
                     has_ethernet: true,
-                    is_apart: true,
-                    is_secure: false,
+                    is_untrusted: true,
+                    is_wireguard: false,
                 },
             ],
         },
@@ -343,14 +343,14 @@ fn programs_find_the_nodes_own_interface_and_the_way_out() {
     let nic = |ifindex| maps.nics[&NicKey { ifindex }];
     assert_eq!(nic(2).addr, Addr::v4([192, 168, 0, 1]));
     assert_eq!((nic(2).mtu, nic(2).flags), (9000, 0));
-    assert_eq!((nic(3).addr, nic(3).flags), (Addr::NONE, NIC_APART));
+    assert_eq!((nic(3).addr, nic(3).flags), (Addr::NONE, NIC_UNTRUSTED));
 }
 
 #[test]
 fn the_kernel_merges_only_once_every_other_node_can_cope_with_it() {
     let facts = facts();
     let mut assignments = Assignments::new();
-    assert!(plan(&assignments, &facts).may_merge());
+    assert!(plan(&assignments, &facts).may_use_gro());
     for (node, level, expected) in [
         ('b', feature_level::MERGING, true),
         ('c', feature_level::FIRST, false),
@@ -361,7 +361,7 @@ fn the_kernel_merges_only_once_every_other_node_can_cope_with_it() {
         };
         told.feature_level = level;
         assignments.insert(key, info);
-        assert_eq!(plan(&assignments, &facts).may_merge(), expected, "{node}");
+        assert_eq!(plan(&assignments, &facts).may_use_gro(), expected, "{node}");
     }
 }
 
@@ -441,10 +441,10 @@ fn without_networks() -> LocalFacts {
 fn affinity_and_direct_answers_are_asked_for_by_labels() {
     let affinity = [("swarm.traffic.affinity", "client-ip")];
     let direct = [("swarm.traffic.return", "direct")];
-    for (labels, expected) in [(&[][..], 0), (&affinity, BY_CLIENT), (&direct, DIRECT)] {
+    for (labels, expected) in [(&[][..], 0), (&affinity, CLIENT_AFFINITY), (&direct, DSR)] {
         let maps = plan(&labelled(labels), &facts());
         assert_eq!(maps.published[&port(8080)].flags, expected);
-        let of_addresses = expected & BY_CLIENT;
+        let of_addresses = expected & CLIENT_AFFINITY;
         assert!(maps.services.values().all(|vip| vip.flags == of_addresses));
     }
 }
@@ -477,7 +477,7 @@ fn a_task_that_gets_no_new_connections_is_marked() {
         let maps = plan(&assignments, &facts());
         endpoints.map(|address| {
             let value = maps.endpoints[&endpoint_key(4097, address)];
-            value.flags & ENDPOINT_RETIRED != 0
+            value.flags & ENDPOINT_DRAINING != 0
         })
     };
     assert_eq!(retired([false, true]), [false, true]);

@@ -29,7 +29,7 @@ use tonic::{Request, Response, Status};
 use super::{malformed, refuse};
 use crate::{
     backup,
-    ca::{given_root, root_change},
+    ca::{supplied_root, root_change},
     clock::{SystemRandom, now},
     daemon::{Manager, Running},
 };
@@ -128,7 +128,7 @@ impl Control for ControlApi {
             unlock_key: request.rotate_manager_unlock_key,
         };
         let version = Version(request.version);
-        let given = given_root(&request.signing_ca_cert, &request.signing_ca_key, now())
+        let given = supplied_root(&request.signing_ca_cert, &request.signing_ca_key, now())
             .map_err(|error| ControlError::new(Code::InvalidArgument, error.to_string()))
             .map_err(refuse)?;
         self.write(|store, now| {
@@ -437,7 +437,7 @@ impl Control for ControlApi {
                 let tasks = store.tasks_of_service(&service);
                 tasks.filter(matching).cloned().collect()
             };
-            let held = control::HeldPorts::find(store);
+            let held = control::PortConflicts::find(store);
             let now = now();
             let tasks = tasks.into_iter();
             let tasks = tasks.map(|task| control::shown_task(store, task, now));
@@ -455,7 +455,7 @@ impl Control for ControlApi {
             .read(|store, _| {
                 let task = control::find_task(store, &reference)?.clone();
                 let task = control::shown_task(store, task, now());
-                Ok(control::HeldPorts::find(store).shown_in(store, task))
+                Ok(control::PortConflicts::find(store).shown_in(store, task))
             })
             .await?;
         Ok(Response::new(task.to_wire()))
@@ -508,7 +508,7 @@ fn cluster(store: &Store) -> Result<Cluster, ControlError> {
 
 /// A node with everything that only this manager sees, or that follows from other objects.
 fn shown(store: &Store, running: &Running, node: Node) -> Node {
-    control::with_held_ports(store, running.with_live_status(node).with_warnings())
+    control::with_port_conflicts(store, running.with_live_status(node).with_warnings())
 }
 
 /// The task counts that `service ls` shows.

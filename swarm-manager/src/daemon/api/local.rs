@@ -19,7 +19,7 @@ use zeroize::Zeroizing;
 
 use super::{malformed, refuse};
 use crate::{
-    backup::{self, Pieces},
+    backup::{self, Chunks},
     daemon::Manager,
 };
 
@@ -61,7 +61,7 @@ impl Local for LocalApi {
             availability: Availability::from_wire(first.availability).map_err(malformed)?,
         };
         let data = parts.map_ok(|part| part.data).map_err(io::Error::other);
-        let chunks: Pieces = data.fuse().boxed();
+        let chunks: Chunks = data.fuse().boxed();
         let restored = self.manager.restore(request, chunks).await;
         Ok(Response::new(restored.map_err(refuse)?.to_wire()))
     }
@@ -118,7 +118,7 @@ impl Local for LocalApi {
         request: Request<wire::NodeKeySealedRequest>,
     ) -> Result<Response<wire::Empty>, Status> {
         let with = Some(KeyId(request.into_inner().sealed_with)).filter(|id| id.0 != 0);
-        self.manager.desk.sealed(with);
+        self.manager.node_keys.sealed(with);
         Ok(Response::new(wire::Empty {}))
     }
 

@@ -62,10 +62,10 @@ impl RaftApi {
     async fn authorize(&self, caller: Caller) -> Result<(Arc<Running>, NodeId), Status> {
         let running = self.manager.running().map_err(refuse)?;
         let sender = caller.node().cloned().map_err(refuse)?;
-        if running.raft.may_speak(&sender) {
-            running.raft.news().catch_up().await;
+        if running.raft.admits_sender(&sender) {
+            running.raft.removal_sync().catch_up().await;
         }
-        if running.raft.may_speak(&sender) {
+        if running.raft.admits_sender(&sender) {
             return Ok((running, sender));
         }
         Err(refuse(not_a_member(&sender)))
@@ -145,7 +145,7 @@ impl raft_server::Raft for RaftApi {
         // The change runs in a task of its own: if it were dropped with this call, Raft would need
         // two majorities until another change finished it.
         let joining = Arc::clone(&running);
-        let reads = feature_level::told(request.feature_level);
+        let reads = feature_level::from_wire(request.feature_level);
         let join = async move { join(&joining, &node, addr, request.raft_id, reads).await };
         let joined = tokio::spawn(join).await;
         let joined = joined.map_err(|error| Status::internal(error.to_string()))?;

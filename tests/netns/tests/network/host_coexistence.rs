@@ -12,8 +12,8 @@ use swarm_testkit::{
     tunnel, wait,
 };
 use swarm_tests_bpf::raw::send_frame;
-use swarm_tests_packets::packet::{self, Body};
 use swarm_tests_netns::{APP, CONVERGE_TIMEOUT, PUBLISHED, Swarm, Task, page, run_with_stdin};
+use swarm_tests_packets::packet::{self, Body};
 
 use crate::network::{
     isolation::{DATA_PATH, REFUSED_AFTER, datagrams, vni},

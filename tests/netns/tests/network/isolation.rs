@@ -7,8 +7,8 @@ use std::{
 };
 
 use swarm_testkit::{lab::Host, netns::Netns};
-use swarm_tests_packets::packet::{Body, ip};
 use swarm_tests_netns::{CONVERGE_TIMEOUT, Swarm, Task};
+use swarm_tests_packets::packet::{Body, ip};
 
 /// Port on which nodes accept VXLAN.
 pub(crate) const DATA_PATH: u16 = 4789;

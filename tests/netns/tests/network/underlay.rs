@@ -19,8 +19,8 @@ use swarm_testkit::{
     tunnel, wait,
 };
 use swarm_tests_bpf::raw::send_frame;
-use swarm_tests_packets::packet::{self, ACK, Body, FIN, RST, SYN};
 use swarm_tests_netns::{CONVERGE_TIMEOUT, PUBLISHED, Page, Swarm, Task, page};
+use swarm_tests_packets::packet::{self, ACK, Body, FIN, RST, SYN};
 
 use crate::refusal;
 

@@ -4,7 +4,7 @@ use std::{fs, process::Command};
 
 use anyhow::ensure;
 use swarm_testkit::wait;
-use swarm_tests_netns::{CONVERGED_AT_MOST, Swarm};
+use swarm_tests_netns::{CONVERGE_TIMEOUT, Swarm};
 
 use super::{Running, web};
 
@@ -21,7 +21,7 @@ fn command(swarm: &Swarm, line: &str) -> Option<Command> {
         ["bpftool" | "tcpdump", _, ..] => (host.netns().command("sh"), &["-c", &exec][..]),
         _ => return None,
     };
-    command.args(rest).current_dir(swarm.lab.folder());
+    command.args(rest).current_dir(swarm.lab.directory());
     Some(command)
 }
 
@@ -47,9 +47,9 @@ fn every_command_of_the_debugging_guide_works() {
     assert!(commands.len() > 20, "{commands:?}");
     for (line, mut command) in commands {
         let mut running = Running::start(&swarm, &mut command);
-        wait::until(line, CONVERGED_AT_MOST, || {
+        wait::until(line, CONVERGE_TIMEOUT, || {
             let text = running.until(&[]);
-            let file = fs::metadata(swarm.lab.folder().join("FILE"));
+            let file = fs::metadata(swarm.lab.directory().join("FILE"));
             let captures = line.contains("--write") && file.is_ok_and(|file| file.len() > 0);
             let has_begun = captures || BEGUN.iter().any(|first| text.contains(first));
             ensure!(

@@ -7,7 +7,7 @@ use swarm_testkit::{
     lab::{Lab, Plan},
     wait,
 };
-use swarm_tests_netns::{CONVERGED_AT_MOST, Swarm};
+use swarm_tests_netns::{CONVERGE_TIMEOUT, Swarm};
 
 use super::{json_rows, web};
 
@@ -25,7 +25,7 @@ fn check_flows_and_top(swarm: &Swarm, managers: &[usize]) {
     let connect = || Ok(TcpStream::connect(vip)?);
     let streams = [0, 1].map(|task| tasks[task].netns().run(connect).unwrap());
     for manager in managers.iter().map(|number| swarm.lab.host(*number)) {
-        wait::until("the connections", CONVERGED_AT_MOST, || {
+        wait::until("the connections", CONVERGE_TIMEOUT, || {
             let flows = manager.swarm(&["flows", "--service=web"])?;
             for (node, stream) in ["host1", "host2"].iter().zip(&streams) {
                 let client = stream.local_addr()?.to_string();

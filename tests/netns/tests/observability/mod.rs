@@ -15,7 +15,7 @@ use std::{
 use anyhow::ensure;
 use serde_json::Value;
 use swarm_testkit::wait;
-use swarm_tests_netns::{CONVERGED_AT_MOST, Swarm, Task};
+use swarm_tests_netns::{CONVERGE_TIMEOUT, Swarm, Task};
 
 /// A command that runs until it is dropped, with its output in a file.
 struct Running {
@@ -25,7 +25,7 @@ struct Running {
 
 impl Running {
     fn start(swarm: &Swarm, command: &mut Command) -> Self {
-        let output = swarm.lab.folder().join("output");
+        let output = swarm.lab.directory().join("output");
         let file = File::create(&output).unwrap();
         let child = command
             .stderr(file.try_clone().unwrap())
@@ -45,7 +45,7 @@ impl Running {
 
     /// Waits until the output has all of these texts.
     fn until(&self, wanted: &[&str]) -> String {
-        wait::until(&format!("{wanted:?}"), CONVERGED_AT_MOST, || {
+        wait::until(&format!("{wanted:?}"), CONVERGE_TIMEOUT, || {
             let text = fs::read_to_string(&self.output)?;
             ensure!(wanted.iter().all(|part| text.contains(part)), "{text}");
             Ok(text)

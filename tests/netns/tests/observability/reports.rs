@@ -10,7 +10,7 @@ use swarm_common::{
     maps::{PublishedKey, PublishedValue, names},
 };
 use swarm_testkit::{lab::Host, netns::run, wait};
-use swarm_tests_netns::{CONVERGED_AT_MOST, Swarm, Task, page};
+use swarm_tests_netns::{CONVERGE_TIMEOUT, Swarm, Task, page};
 
 use super::{Running, json_rows, web};
 
@@ -42,7 +42,7 @@ fn a_follower_gets_the_drops_and_the_repairs_of_a_worker() {
     let send = || Ok(UdpSocket::bind("0.0.0.0:0")?.send_to(&[0; 60], vxlan)?);
     swarm.lab.client().run(send).unwrap();
     let is_it = |row: &Value| row["Reason"] == "UnknownPeer";
-    let remote = wait::until("the drop", CONVERGED_AT_MOST, || {
+    let remote = wait::until("the drop", CONVERGE_TIMEOUT, || {
         let rows = of_cluster(follower, &["drops", "--node=host3"]);
         rows.into_iter().find(is_it).context("not listed")
     })
@@ -155,7 +155,7 @@ fn top_shows_which_task_is_slow_to_accept() {
         reached.insert(tasks[0].netns().run(|| page(vip)).unwrap().hostname);
     }
     let [quick, slow] =
-        [0, 1].map(|one| wait::until("a row", CONVERGED_AT_MOST, || slowest(&tasks[one])).unwrap());
+        [0, 1].map(|one| wait::until("a row", CONVERGE_TIMEOUT, || slowest(&tasks[one])).unwrap());
     assert!(quick < 20.0 && slow > 20.0, "{}", top.until(&[]));
 }
 

@@ -16,7 +16,7 @@ use swarm_testkit::{
     netns::offload,
     wait,
 };
-use swarm_tests_netns::{CONVERGED_AT_MOST, PUBLISHED, Swarm, page};
+use swarm_tests_netns::{CONVERGE_TIMEOUT, PUBLISHED, Swarm, page};
 
 use super::{Running, web};
 
@@ -53,7 +53,7 @@ fn a_trace_explains_decisions_and_keeps_to_its_program_and_network() {
     trace.until(&[&format!("> {own}: "), ":80 web.", "table selects backend"]);
     // The programs were replaced since this connection began.
     earlier.write_all(b"GET / HTTP/1.0\r\n\r\n").unwrap();
-    earlier.set_read_timeout(Some(CONVERGED_AT_MOST)).unwrap();
+    earlier.set_read_timeout(Some(CONVERGE_TIMEOUT)).unwrap();
     assert!(
         std::io::read_to_string(earlier)
             .unwrap()
@@ -70,7 +70,7 @@ fn the_agent_ends_the_reports_for_a_trace_that_was_killed_and_the_manager_logs_r
     let traced: Array<_, Traced> = map.try_into().unwrap();
     let is_on = || traced.get(&0, 0).unwrap().wanted != 0;
     let trace = Running::datapath(&swarm, "trace", &[]);
-    wait::until_true("the trace to begin", CONVERGED_AT_MOST, is_on).unwrap();
+    wait::until_true("the trace to begin", CONVERGE_TIMEOUT, is_on).unwrap();
     drop(trace);
 
     let image = swarm.lab.web_image();
@@ -80,7 +80,7 @@ fn the_agent_ends_the_reports_for_a_trace_that_was_killed_and_the_manager_logs_r
     let mut refusals = log.lines().filter(|line| line.contains("is refused"));
     assert!(refusals.any(|line| line.contains("2377")), "{log}");
 
-    wait::until_true("the reports to end", 2 * CONVERGED_AT_MOST, || !is_on()).unwrap();
+    wait::until_true("the reports to end", 2 * CONVERGE_TIMEOUT, || !is_on()).unwrap();
 }
 
 #[test]

@@ -30,7 +30,7 @@ use swarm_core::{
     },
 };
 
-use super::world::{Dice, MANAGER, MANAGER_TOKEN, State, WORKER_TOKEN, World, now, tls};
+use super::world::{OsRandom, MANAGER, MANAGER_TOKEN, State, WORKER_TOKEN, World, now, tls};
 
 pub(crate) struct FakeControl(pub(crate) Arc<World>);
 
@@ -405,7 +405,7 @@ impl ControlPlane for FakeControl {
 
     async fn create_file(&self, kind: FileKind, spec: FileSpec) -> Result<FileId> {
         let mut state = self.0.lock();
-        let (id, made) = control::create_file(&state.files, kind, spec, now(), &mut Dice)?;
+        let (id, made) = control::create_file(&state.files, kind, spec, now(), &mut OsRandom)?;
         state.commit(made);
         Ok(id)
     }

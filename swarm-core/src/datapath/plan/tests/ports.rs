@@ -9,7 +9,7 @@ fn other_tasks_do_not_get_around_the_list_of_a_host_mode_port() {
     for (facts, endpoint) in [(facts(), on_ingress), (without_networks(), on_node)] {
         let is_guarded = |labels: &[(&str, &str)]| {
             let maps = plan(&labelled(labels), &facts);
-            maps.endpoints[&endpoint].flags & ENDPOINT_GUARDED != 0
+            maps.endpoints[&endpoint].flags & ENDPOINT_RESTRICTED != 0
         };
         assert!(!is_guarded(&[]));
         assert!(is_guarded(&[("swarm.traffic.allow.32767", "192.0.2.0/24")]));
@@ -99,13 +99,13 @@ fn a_port_is_restricted_by_the_service_and_by_the_node() {
         }
         for last in [5, 6] {
             let on = |vni, third| maps.endpoints[&endpoint_key(vni, [10, 0, third, last])].flags;
-            let guarded = expected[0].map_or(0, |_| ENDPOINT_GUARDED);
+            let guarded = expected[0].map_or(0, |_| ENDPOINT_RESTRICTED);
             assert_eq!(
-                on(4096, 0) & ENDPOINT_GUARDED,
+                on(4096, 0) & ENDPOINT_RESTRICTED,
                 guarded,
                 "{labels:?} {node:?}"
             );
-            assert_eq!(on(4097, 1) & ENDPOINT_GUARDED, 0);
+            assert_eq!(on(4097, 1) & ENDPOINT_RESTRICTED, 0);
         }
     }
 }

@@ -292,7 +292,7 @@ impl Session {
     /// Reports to the leader which state of the store the node's kernel reflects, if the leader
     /// waits for it.
     async fn report_programmed(&mut self, awaited: u64) -> Result<(), End> {
-        let Some(index) = self.sent.progress.news(awaited) else {
+        let Some(index) = self.sent.progress.take_update(awaited) else {
             return Ok(());
         };
         let node = self.node.clone();

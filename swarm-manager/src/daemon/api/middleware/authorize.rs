@@ -2,7 +2,7 @@
 //! still belongs to the cluster.
 
 use swarm_core::{
-    ca::{Disowned, Method, may_call, standing},
+    ca::{Rejection, Method, may_call, check_node_role},
     control::{ControlError, Reason},
     id::NodeId,
     model::Role,
@@ -29,20 +29,20 @@ pub(super) fn check_removed(
         Principal::Local | Principal::Anonymous => None,
     };
     if let Some(id) = own.filter(|id| store.knows_removed(id)) {
-        return Err(disowned(id, Disowned::NoMember));
+        return Err(disowned(id, Rejection::NoMember));
     }
     // The caller itself was not removed, so the refusal names the manager that forwarded the call.
     match caller.via.as_ref().filter(|via| store.knows_removed(via)) {
-        Some(via) => Err(disowned(via, Disowned::Demoted)),
+        Some(via) => Err(disowned(via, Rejection::Demoted)),
         None => Ok(()),
     }
 }
 
-fn disowned(id: &NodeId, why: Disowned) -> ControlError {
+fn disowned(id: &NodeId, why: Rejection) -> ControlError {
     let denied = denied(&format!("node {id} {why}"));
     match why {
-        Disowned::NoMember => denied.because(Reason::NotMember),
-        Disowned::Demoted => denied,
+        Rejection::NoMember => denied.because(Reason::NotMember),
+        Rejection::Demoted => denied,
     }
 }
 
@@ -59,9 +59,9 @@ pub(super) fn check_membership(
     };
     if let Some(via) = &caller.via
         && principal.is_none_or(|(id, _)| id != via)
-        && standing(store, via, Role::Manager).is_err()
+        && check_node_role(store, via, Role::Manager).is_err()
     {
-        return Err(disowned(via, Disowned::Demoted));
+        return Err(disowned(via, Rejection::Demoted));
     }
     let Some((id, role)) = principal else {
         return Ok(());
@@ -70,9 +70,9 @@ pub(super) fn check_membership(
     let as_worker = route
         .method
         .is_some_and(|m| may_call(Some(Role::Worker), m));
-    match standing(store, id, role) {
+    match check_node_role(store, id, role) {
         Ok(()) => Ok(()),
-        Err(Disowned::Demoted) if leaving || as_worker => Ok(()),
+        Err(Rejection::Demoted) if leaving || as_worker => Ok(()),
         Err(why) => Err(disowned(id, why)),
     }
 }

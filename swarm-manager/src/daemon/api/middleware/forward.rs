@@ -11,7 +11,7 @@ use std::{
 use bytes::Bytes;
 use http_body_util::Full;
 use swarm_core::control::ControlError;
-use swarm_manager_replica::timing::LEADER_PATIENCE;
+use swarm_manager_replica::timing::LEADER_WAIT_TIMEOUT;
 use tokio::time::Instant;
 use tonic::{Status, body::Body, transport::Channel};
 use tower::{Service, ServiceExt as _};
@@ -58,7 +58,7 @@ impl MiddlewareLayer {
         loop {
             let mut attempt = request.clone().map(|body| Body::new(Full::new(body)));
             let left = give_up.saturating_duration_since(Instant::now());
-            let timeout = left.min(LEADER_PATIENCE);
+            let timeout = left.min(LEADER_WAIT_TIMEOUT);
             let (leader, sent) = match self.decide(route, &mut attempt, timeout).await {
                 Ok(Target::Here) => (None, Ok(inner.clone().oneshot(attempt).await?)),
                 Ok(Target::Leader(channel, leader)) => {
@@ -112,7 +112,7 @@ impl MiddlewareLayer {
             match (tried, running.raft.leadership()) {
                 (Some(leader), _) => running.raft.until_replaced(leader).await,
                 (None, Leadership::Here { term }) => running.raft.until_deposed(term).await,
-                (None, Leadership::Elsewhere(_) | Leadership::Nobody) => {}
+                (None, Leadership::Elsewhere(_) | Leadership::Unknown) => {}
             }
         };
         if tokio::time::timeout_at(until, change).await.is_err() {
@@ -137,8 +137,8 @@ impl MiddlewareLayer {
     async fn abandoned(&self, leader: &Member) {
         self.replaced(leader).await;
         let running = self.manager.running();
-        if running.is_ok_and(|running| running.raft.is_retiring(leader)) {
-            tokio::time::sleep(LEADER_PATIENCE).await;
+        if running.is_ok_and(|running| running.raft.is_transferring(leader)) {
+            tokio::time::sleep(LEADER_WAIT_TIMEOUT).await;
         }
     }
 

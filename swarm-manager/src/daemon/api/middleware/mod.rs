@@ -20,7 +20,7 @@ use swarm_core::{
     control::{Code, ControlError},
     id::NodeId,
 };
-use swarm_manager_replica::timing::LEADER_PATIENCE;
+use swarm_manager_replica::timing::LEADER_WAIT_TIMEOUT;
 use swarm_proto::tls;
 use tonic::{body::Body, transport::Channel};
 use tower::{Layer, Service};
@@ -174,7 +174,7 @@ impl MiddlewareLayer {
     where
         S: Service<http::Request<Body>, Response = http::Response<Body>, Error = Infallible>,
     {
-        match self.decide(route, &mut request, LEADER_PATIENCE).await {
+        match self.decide(route, &mut request, LEADER_WAIT_TIMEOUT).await {
             Ok(Target::Here) => inner.call(request).await,
             Ok(Target::Leader(channel, leader)) => {
                 Ok(self.forward_stream(channel, leader, request).await)
@@ -219,7 +219,7 @@ impl MiddlewareLayer {
                 Ok(Target::Leader(channel, member))
             }
             // A manager that does not know of the new leader yet forwarded the call to this one.
-            Leadership::Elsewhere(_) | Leadership::Nobody => Err(leaderless(&running)),
+            Leadership::Elsewhere(_) | Leadership::Unknown => Err(leaderless(&running)),
         }
     }
 
