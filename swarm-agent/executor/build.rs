@@ -1,5 +1,5 @@
 //! Compiles the init process of containers (`init/main.rs`) into a binary that needs no shared
-//! library. The crate carries it as bytes, see `src/init.rs`.
+//! library. The crate carries it as bytes, see `src/oci/init.rs`.
 
 use std::{env, path::Path, process::Command};
 

@@ -11,7 +11,7 @@ use std::{
 
 use anyhow::ensure;
 use containerd_client::services::v1::version_client::VersionClient;
-use swarm_agent_datapath::{IngressHook, xdp_nics, has_large_receive_offload, probe};
+use swarm_agent_datapath::{IngressHook, has_large_receive_offload, probe, xdp_nics};
 use swarm_agent_net::{Netlink, netlink::link::Link, sandbox::is_overlay_interface, vxlan};
 use swarm_core::{
     dispatch::Assignment,
@@ -71,7 +71,9 @@ async fn gather(options: &Options) -> anyhow::Result<Host> {
     let state = StateDir::at(&options.state_dir);
     let node = state.node().ok().flatten();
     let underlay = underlay(&netlink, node.as_ref()).await?;
-    let own = links.iter().filter(|link| !is_overlay_interface(&link.name));
+    let own = links
+        .iter()
+        .filter(|link| !is_overlay_interface(&link.name));
     let kernel = probe(&options.bpffs);
     Ok(Host {
         kernel: match kernel.require() {
@@ -111,7 +113,9 @@ fn interface(link: &Link) -> Interface {
         name: link.name.clone(),
         mtu: link.mtu,
         large_receive_offload: has_large_receive_offload(&link.name),
-        gains_by_xdp: xdp_nics(IngressHook::Auto).iter().any(|it| it.0 == link.name),
+        gains_by_xdp: xdp_nics(IngressHook::Auto)
+            .iter()
+            .any(|it| it.0 == link.name),
     }
 }
 
@@ -152,7 +156,12 @@ fn ports(options: &Options, node: Option<&NodeState>, links: &[Link]) -> Vec<(He
         let is_taken = !is_ours && interfaces::check_port(port).is_err();
         (HeldPort { port, protocol }, is_taken)
     };
-    let encrypted = |offset| udp(data_path.saturating_add(offset), is_up(vxlan::WIREGUARD_PREFIX));
+    let encrypted = |offset| {
+        udp(
+            data_path.saturating_add(offset),
+            is_up(vxlan::WIREGUARD_PREFIX),
+        )
+    };
     let (port, protocol) = (
         node.map_or(MANAGER_PORT, |it| it.listen_addr.port()),
         Protocol::Tcp,

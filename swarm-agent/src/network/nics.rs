@@ -26,7 +26,7 @@ pub(crate) async fn follow(netlink: Netlink, plane: DataPlane, own: IpAddr, adve
                 }
             }
             Err(error) => {
-                warn!(%error, "cannot subscribe to netlink events; changes of the host's interfaces are missed")
+                warn!(%error, "cannot subscribe to netlink events; changes of the host's interfaces are missed");
             }
         }
         sleep(RETRY).await;

@@ -11,7 +11,6 @@ use core::net::Ipv4Addr;
 use swarm_common::{
     Addr,
     allowed::{AllowedKey, AllowedValue},
-    hdr::ipv4,
     maps::{
         BackendNodeKey, BackendNodeValue, DSR, ENDPOINT_RESTRICTED, EndpointKey, HOST_MODE,
         INGRESS_VNI, InterfaceKey, InterfaceValue, LOCAL_VNI, PublishedKey, PublishedValue,

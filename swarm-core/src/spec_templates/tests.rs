@@ -229,8 +229,8 @@ fn a_secret_or_config_can_contain_others_and_the_environment() {
             b"{{secret \"/etc/motd\"}}",
             "secret target /etc/motd not found",
         ),
-        (b"{{secret \"binary\"}}", "not text in UTF-8"),
-        (b"\xff{{.Task.ID}}", "not text in UTF-8"),
+        (b"{{secret \"binary\"}}", "not valid UTF-8"),
+        (b"\xff{{.Task.ID}}", "not valid UTF-8"),
     ] {
         let error = fill(template).unwrap_err();
         assert!(error.contains(reason), "{error}");

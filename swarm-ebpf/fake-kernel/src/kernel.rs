@@ -1,12 +1,9 @@
-//! What a test decides for the kernel: time, random numbers, sockets. And machines, each with a
-//! kernel of its own.
+//! What a test decides for the kernel: time, random numbers, sockets.
 
 use std::any::Any;
 use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::mem;
-
-use crate::btf_maps;
 
 /// Ticks of the clock that `bpf_jiffies64` reads, as in Debian's kernels (CONFIG_HZ=250).
 const TICK_NS: u64 = 4_000_000;
@@ -39,7 +36,7 @@ pub enum Redirect {
 
 /// Everything but the maps.
 #[derive(Debug)]
-struct State {
+pub(crate) struct State {
     now_ns: u64,
     random: u64,
     sockets: BTreeSet<Socket>,
@@ -53,7 +50,7 @@ struct State {
 
 impl State {
     /// The clock begins at 1,000 seconds.
-    const fn new() -> Self {
+    pub(crate) const fn new() -> Self {
         Self {
             now_ns: 1_000 * 1_000_000_000,
             random: 1,
@@ -70,40 +67,8 @@ thread_local! {
     static STATE: RefCell<State> = const { RefCell::new(State::new()) };
 }
 
-fn with<R>(function: impl FnOnce(&mut State) -> R) -> R {
+pub(crate) fn with<R>(function: impl FnOnce(&mut State) -> R) -> R {
     STATE.with_borrow_mut(function)
-}
-
-/// A machine of its own: empty maps, no sockets.
-#[derive(Debug)]
-pub struct Machine {
-    state: State,
-    maps: btf_maps::Contents,
-}
-
-impl Default for Machine {
-    fn default() -> Self {
-        Self {
-            state: State::new(),
-            maps: btf_maps::Contents::new(),
-        }
-    }
-}
-
-impl Machine {
-    /// Calls a function on this machine: programs, maps and the functions of this module are this
-    /// machine's meanwhile.
-    pub fn enter<R>(&mut self, function: impl FnOnce() -> R) -> R {
-        self.exchange();
-        let result = function();
-        self.exchange();
-        result
-    }
-
-    fn exchange(&mut self) {
-        with(|state| mem::swap(state, &mut self.state));
-        btf_maps::exchange(&mut self.maps);
-    }
 }
 
 /// Sets the clock, in nanoseconds since the machine has started.

@@ -16,6 +16,7 @@ pub mod bindings;
 pub mod btf_maps;
 pub mod helpers;
 pub mod kernel;
+pub mod machine;
 mod packet;
 pub mod programs;
 

@@ -483,7 +483,10 @@ impl Manager {
         self.note(None);
         let manager = Arc::clone(self);
         self.servers.spawn(async move {
-            let Remote { nodes, anonymous: strangers } = incoming;
+            let Remote {
+                nodes,
+                anonymous: strangers,
+            } = incoming;
             let serve = |incoming, calls| {
                 process::serve(Arc::clone(&manager), incoming, calls, stop.clone())
             };

@@ -7,8 +7,8 @@ use swarm_common::flow::FlowEntry;
 use swarm_common::maps::{Meta, names};
 use swarm_common::verdict::Program;
 use swarm_ebpf::{config, maps, programs};
-use swarm_fake_kernel::kernel::{self, Machine};
 use swarm_fake_kernel::{Frame, Outcome, run};
+use swarm_fake_kernel::{kernel, machine::Machine};
 
 use crate::maps::{Maps, put};
 

@@ -17,10 +17,10 @@ const END: &str = "<!-- End of the generated part. -->\n";
 
 /// The files that define labels.
 const LABEL_SOURCES: [&str; 4] = [
-    "swarm-core/src/traffic.rs",
-    "swarm-core/src/home.rs",
+    "swarm-core/src/labels/traffic.rs",
+    "swarm-core/src/labels/node_wait.rs",
     "swarm-core/src/network_options.rs",
-    "swarm-agent/src/host_facts.rs",
+    "swarm-agent/src/host/facts.rs",
 ];
 
 /// Builds the agent and rewrites the generated part.

@@ -190,7 +190,7 @@ impl MapStore for KernelMaps {
     ) -> Result<(), StoreError> {
         let data = self.hash_data(name)?;
         let read = syscall::for_each_entry(data.fd().as_fd(), |key, value| {
-            visit(FlowEntry { key, value })
+            visit(FlowEntry { key, value });
         });
         read.map_err(|error| failed(name, "read")(MapError::IoError(error)))
     }

@@ -79,25 +79,3 @@ impl fmt::Display for Difference {
         Ok(())
     }
 }
-
-impl fmt::Display for VerifyReport {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        for difference in &self.differences {
-            writeln!(f, "{difference}")?;
-        }
-        write!(
-            f,
-            "{} entries compared, {} differ",
-            self.compared,
-            self.differences.len()
-        )?;
-        if let Some(repair) = &self.repair {
-            write!(
-                f,
-                ", {} written, {} removed",
-                repair.written, repair.removed
-            )?;
-        }
-        Ok(())
-    }
-}

@@ -3,7 +3,6 @@
 
 use swarm_common::Addr;
 use swarm_common::flow::FlowEntry;
-use swarm_common::hdr::ipv4;
 use swarm_common::maps::{
     BackendKey, BackendValue, EndpointValue, FLOW_FIN_FORWARD, FlowKey, FlowValue, InterfaceKey,
     InterfaceValue, MAGLEV_SIZE, PeerKey, PeerValue, ServiceKey, ServiceStats, ServiceStatsKey,
@@ -319,10 +318,5 @@ fn verify_lists_what_differs_and_repairs_it() {
         Some((2, 1))
     );
     assert_eq!(store.maps, desired);
-    assert!(
-        repaired
-            .to_string()
-            .ends_with("10 entries compared, 3 differ, 2 written, 1 removed"),
-        "{repaired}"
-    );
+    assert_eq!((repaired.compared, repaired.differences.len()), (10, 3));
 }

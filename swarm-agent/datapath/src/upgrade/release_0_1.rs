@@ -5,12 +5,12 @@ use std::collections::HashSet;
 use std::path::Path;
 
 use aya::maps::{HashMap, Map, MapData, MapError};
+use swarm_common::Addr;
 use swarm_common::flow::FlowEntry;
 use swarm_common::maps::{
     BackendKey, BackendValue, EndpointKey, FLOW_FORWARD, FLOW_REPLIED, FLOW_REPLY, FlowKey,
     FlowValue, INGRESS_FORWARD_VNI, INGRESS_RETURN_VNI, InterfaceKey, names,
 };
-use swarm_common::{Addr, hdr::ipv4};
 use swarm_core::datapath::DesiredMaps;
 
 use crate::error::{StoreError, failed};

@@ -302,7 +302,7 @@ fn send_through_restarts(host: &Host, config: &DataPathConfig, restarts: usize) 
     let counters = datapath.counters().unwrap();
     assert!(
         counters.packets(Verdict::DeliverLocal) >= u64::from(sent),
-        "{counters}"
+        "{counters:?}"
     );
     datapath.destroy().unwrap();
     sent

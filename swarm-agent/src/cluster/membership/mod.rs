@@ -15,7 +15,7 @@ mod tests;
 use std::{sync::Arc, time::Duration};
 
 use swarm_agent_engine_api::{HostError, HostInit};
-use swarm_agent_session::{SessionStatus, DesiredRole};
+use swarm_agent_session::{DesiredRole, SessionStatus};
 use swarm_api::{HttpError, system::facts::Membership};
 use swarm_core::{autolock::SecretKey, control::ControlError, id::NodeId, model::Role};
 use swarm_proto::{

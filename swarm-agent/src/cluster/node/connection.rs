@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use swarm_agent_executor::Executor;
-use swarm_agent_session::{Session, SessionStatus, DesiredRole};
+use swarm_agent_session::{DesiredRole, Session, SessionStatus};
 use swarm_core::model::TunnelKey;
 use swarm_proto::client::Hello;
 use tokio::sync::{mpsc, watch};

@@ -6,7 +6,7 @@ mod connection;
 use std::{sync::Arc, time::Duration};
 
 use swarm_agent_net::NetError;
-use swarm_agent_session::{SessionStatus, DesiredRole, announce_start};
+use swarm_agent_session::{DesiredRole, SessionStatus, announce_start};
 use swarm_common::hdr::WIREGUARD_LEN;
 use swarm_core::model::{NodeTls, Role};
 use tokio::{

@@ -34,7 +34,7 @@ impl Runner {
             }
             Ok(Readiness::TimedOut(_) | Readiness::NotYet(_)) => {}
             Err(error) => {
-                warn!(task = %self.task.id, %error, "cannot list the task's sockets; it counts as ready")
+                warn!(task = %self.task.id, %error, "cannot list the task's sockets; it counts as ready");
             }
         }
         Outcome::Done

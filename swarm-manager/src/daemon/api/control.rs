@@ -29,7 +29,7 @@ use tonic::{Request, Response, Status};
 use super::{malformed, refuse};
 use crate::{
     backup,
-    ca::{supplied_root, root_change},
+    ca::{root_change, supplied_root},
     clock::{SystemRandom, now},
     daemon::{Manager, Running},
 };

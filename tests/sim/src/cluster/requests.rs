@@ -1,5 +1,5 @@
 //! Requests of operators. Any manager forwards them to the leader, as `swarm-manager`'s
-//! `api/gate.rs` does.
+//! `api/middleware/` does.
 
 use std::{sync::Arc, time::Duration};
 

@@ -1,4 +1,4 @@
-//! Sessions between agents and the leader, as in `swarm-manager`'s `api/dispatcher.rs`: the leader
+//! Sessions between agents and the leader, as in `swarm-manager`'s `api/dispatcher/`: the leader
 //! sends a snapshot of the assignments, then differences; the agent sends reports. One exchange
 //! stands for all messages of the real streams in that time. As with the real agent, a session goes
 //! through whichever manager answers first, and an agent without responses opens another one.
@@ -83,7 +83,7 @@ impl Process {
     async fn exchange(&self, host: &Host, id: &SessionId, report: Report) -> Option<Update> {
         (*self.drive.leading().borrow()).then_some(())?;
         let node = &host.node_id;
-        // As in `api/dispatcher.rs`, the response does not wait for the leader's loop.
+        // As in `api/dispatcher/`, the response does not wait for the leader's loop.
         let (drive, sessions) = (self.drive.clone(), Arc::clone(&self.sessions));
         let (beating, its_session) = (node.clone(), id.clone());
         spawn(async move {

@@ -30,7 +30,7 @@ use swarm_core::{
     },
 };
 
-use super::world::{OsRandom, MANAGER, MANAGER_TOKEN, State, WORKER_TOKEN, World, now, tls};
+use super::world::{MANAGER, MANAGER_TOKEN, OsRandom, State, WORKER_TOKEN, World, now, tls};
 
 pub(crate) struct FakeControl(pub(crate) Arc<World>);
 

@@ -2,7 +2,7 @@
 //! still belongs to the cluster.
 
 use swarm_core::{
-    ca::{Rejection, Method, may_call, check_node_role},
+    ca::{Method, Rejection, check_node_role, may_call},
     control::{ControlError, Reason},
     id::NodeId,
     model::Role,
