@@ -86,9 +86,31 @@ fn service_line(service: &str, backend: &str, numbers: [String; 4], network: &st
 
 #[cfg(test)]
 mod tests {
-    use swarm_common::maps::{ServiceStats, ServiceStatsKey};
+    use swarm_common::{
+        maps::{Counter, DropCount, ServiceStats, ServiceStatsKey},
+        verdict::{DropReason, Program, Verdict},
+    };
 
     use super::*;
+
+    #[test]
+    fn the_table_names_program_verdict_and_reason() {
+        let mut counters = Counters::default();
+        let (packets, bytes) = (3, 180);
+        let key = (Program::TaskIngress, Verdict::Drop);
+        counters.verdicts.insert(key, Counter { packets, bytes });
+        let count = DropCount {
+            packets,
+            ..DropCount::default()
+        };
+        counters.drops.insert(DropReason::SourceSpoofed, count);
+        let text = counter_tables(&counters, &BTreeMap::new()).unwrap();
+        let lines = text.lines().map(|line| line.split_whitespace().collect());
+        let lines: Vec<Vec<_>> = lines.collect();
+        assert_eq!(lines[1], ["tc_task_ingress", "dropped", "3", "180"]);
+        assert_eq!(lines[4].last(), Some(&"3"));
+        assert!(text.contains(DropReason::SourceSpoofed.text()));
+    }
 
     #[test]
     fn counters_have_the_name_of_their_service_if_it_is_known() {
