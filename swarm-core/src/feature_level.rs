@@ -67,7 +67,7 @@ pub struct TooNew {
 }
 
 /// The level that an object needs: the table to extend for a new kind of object, or for a new meaning of what was there
-/// before. New fields and variants of specifications are noticed without it.
+/// before. New fields and variants of specifications are detected without it.
 fn needed_by(object: &Object) -> FeatureLevel {
     match object {
         Object::Network(network) if network_options::is_encrypted(&network.spec.options) => {
@@ -226,7 +226,7 @@ mod tests {
         for (from, members, to) in [
             (FIRST, &[Some(CURRENT)][..], Some(CURRENT)),
             (FIRST, &[Some(CURRENT), Some(FIRST)], None),
-            (FIRST, &[Some(CURRENT), None], None), // it has not answered this leader yet
+            (FIRST, &[Some(CURRENT), None], None), // it has not replied to this leader yet
             (FIRST, &[Some(later), Some(CURRENT)], Some(CURRENT)),
             (FIRST, &[Some(later), Some(later)], Some(CURRENT)), // this leader does not know more
             (CURRENT, &[Some(CURRENT)], None),

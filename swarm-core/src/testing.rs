@@ -198,7 +198,7 @@ impl Cluster {
             data_path_addr: addr,
             relay: relay.map(self::id),
         };
-        self.tell(&id, &report);
+        self.send_report(&id, &report);
     }
 
     /// What the leader decides on one report of an agent.
@@ -208,7 +208,7 @@ impl Cluster {
     }
 
     /// An agent reports.
-    pub(crate) fn tell(&mut self, node: &NodeId, report: &Report) {
+    pub(crate) fn send_report(&mut self, node: &NodeId, report: &Report) {
         let decided = self.decide(node, report);
         assert_eq!(decided.outcomes, [Ok(())], "{report:?}");
         self.commit(decided.transaction);
@@ -259,7 +259,7 @@ impl Cluster {
                     .heartbeat(&self.store, node, &session, self.uptime);
                 let tasks = self.store.tasks_of_node(node);
                 let reports: Vec<_> = tasks.filter_map(|task| self.obey(task)).collect();
-                self.tell(node, &Report::Tasks(reports));
+                self.send_report(node, &Report::Tasks(reports));
                 if !self.stuck.contains(node) {
                     self.leader.programmed(node, self.store.index());
                 }
@@ -329,7 +329,7 @@ impl Cluster {
             err: err.to_string(),
             ..TaskStatus::default()
         };
-        self.tell(&node, &Report::Tasks([(task.clone(), status)].into()));
+        self.send_report(&node, &Report::Tasks([(task.clone(), status)].into()));
     }
 
     pub(crate) fn create(&mut self, spec: ServiceSpec) -> Result<ServiceId, ControlError> {

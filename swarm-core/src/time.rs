@@ -1,4 +1,4 @@
-//! Moments as values. This crate cannot read a clock: the shells do and pass `now` in.
+//! Timestamps as values. This crate cannot read a clock: the shells do and pass `now` in.
 
 use core::{fmt, ops::Add, time::Duration};
 

@@ -119,7 +119,7 @@ mod tests {
                 .map(|(node, end)| ((*node).clone(), at(*end)))
                 .collect()
         };
-        for (known, told, after, changed) in [
+        for (known, reported, after, changed) in [
             (list(&[]), list(&[]), list(&[]), false),
             (list(&[]), list(&[(&one, 5)]), list(&[(&one, 5)]), true),
             (
@@ -148,8 +148,8 @@ mod tests {
             ),
         ] {
             let mut learned = known.clone();
-            assert_eq!(learned.learn(&told), changed, "{known:?} {told:?}");
-            assert_eq!(learned, after, "{known:?} {told:?}");
+            assert_eq!(learned.learn(&reported), changed, "{known:?} {reported:?}");
+            assert_eq!(learned, after, "{known:?} {reported:?}");
         }
     }
 

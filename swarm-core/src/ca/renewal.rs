@@ -12,7 +12,7 @@ const RETRY_FACTOR: Duration = Duration::from_secs(2);
 /// The longest random addition to any pause.
 const RETRY_MAX: Duration = Duration::from_hours(1);
 /// A pause takes at most this part of the remaining lifetime, so that further attempts fit in.
-const RETRY_SHARE: u32 = 8;
+const RETRY_DIVISOR: u32 = 8;
 /// When all nodes have to renew at once, they spread their requests over this time.
 const JITTER: Duration = Duration::from_millis(500);
 /// The shortest time between two renewals, whatever the managers ask for. It is short compared to a rotation of the root.
@@ -49,7 +49,7 @@ pub struct Renewal {
     due: Timestamp,
     /// Not before this moment.
     earliest: Timestamp,
-    /// Whether an early renewal was asked for. Asking again does not cut the pause after a failed attempt short.
+    /// Whether an early renewal was asked for. Asking again does not shorten the pause after a failed attempt.
     requested: bool,
     failures: u32,
 }
@@ -79,7 +79,7 @@ impl Renewal {
     }
 
     /// Asks for a renewal soon: the managers want certificates of another issuer, or the key was stored in plain text. May be
-    /// called again and again; that does not cut the pause after a failure short.
+    /// called again and again; that does not shorten the pause after a failure.
     pub fn request_early(&mut self, now: Timestamp, rng: &mut dyn Random) {
         if core::mem::replace(&mut self.requested, true) {
             return;
@@ -94,7 +94,7 @@ impl Renewal {
         let doubled = RETRY_FACTOR.saturating_mul(1 << self.failures.min(20));
         let random = u64::try_from(doubled.min(RETRY_MAX).as_nanos()).unwrap_or(u64::MAX);
         let pause = RETRY_BASE + Duration::from_nanos(rng.below(random));
-        let left = self.validity.not_after.since(now) / RETRY_SHARE;
+        let left = self.validity.not_after.since(now) / RETRY_DIVISOR;
         self.failures = self.failures.saturating_add(1);
         self.due = now + pause.min(left).max(RETRY_BASE);
     }

@@ -227,7 +227,7 @@ mod tests {
     fn what_an_update_means_for_the_root() {
         let (idle, busy) = (with_root(root(None)), with_root(root(Some(rotation()))));
         let (old, new, third) = ("11".repeat(32), "22".repeat(32), "33".repeat(32));
-        for (cluster, force, given, wish) in [
+        for (cluster, force, given, expected) in [
             (&idle, 3, None, RootAction::Keep),
             (&idle, 4, None, RootAction::Generate),
             (&idle, 3, Some(&third), RootAction::Adopt),
@@ -241,7 +241,7 @@ mod tests {
             let given = given.map(|text| &**text);
             assert_eq!(
                 root_action(cluster, force, given),
-                wish,
+                expected,
                 "{force} {given:?}"
             );
         }

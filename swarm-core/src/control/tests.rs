@@ -341,7 +341,7 @@ fn a_node_and_the_cluster_can_be_updated_while_managers_write_them() {
     let stored = cluster.store.cluster().unwrap().clone();
     let published = changed(|spec| spec.endpoint = Some(publish(&[port(0, 80)])));
     cluster.create(published).unwrap();
-    cluster.edit_node("n2", |node| node.status.message = "heard of".into());
+    cluster.edit_node("n2", |node| node.status.message = "changed".into());
     let mut spec = node.spec.clone();
     spec.availability = crate::model::Availability::Drain;
     let update = |cluster: &Cluster| {

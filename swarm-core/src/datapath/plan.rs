@@ -23,7 +23,7 @@ use swarm_common::{
     },
 };
 
-use super::{balancing::balancing, socket_lb::shortcuts};
+use super::{balancing::balancing, socket_lb::socket_lb_entries};
 use crate::{
     dispatch::{Assignment, AssignmentKey, Assignments, EndpointInfo, Peer, ServiceInfo},
     feature_level,
@@ -160,7 +160,7 @@ pub fn plan(assignments: &Assignments, facts: &LocalFacts) -> DesiredMaps {
     local_endpoints(&view, &mut maps);
     remote_endpoints(&view, &mut maps);
     balancing(&view, &mut maps);
-    shortcuts(&view, &mut maps);
+    socket_lb_entries(&view, &mut maps);
     for peer in view.peers.values() {
         let node = Addr::from(peer.data_path_addr);
         let merges = peer.feature_level >= feature_level::MERGING;

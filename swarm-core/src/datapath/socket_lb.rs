@@ -26,7 +26,7 @@ fn uses_socket_lb(service: &ServiceInfo) -> bool {
 
 /// Plans an entry for each task of this node and each such address on its networks. On the ingress
 /// network every packet has to be checked.
-pub(super) fn shortcuts(view: &View<'_>, maps: &mut DesiredMaps) {
+pub(super) fn socket_lb_entries(view: &View<'_>, maps: &mut DesiredMaps) {
     let services = view
         .services
         .iter()

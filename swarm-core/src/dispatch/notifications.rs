@@ -65,7 +65,7 @@ impl PeerNotifications {
     pub fn expire(&mut self, uptime: Duration) -> bool {
         let before = self.0.len();
         self.0
-            .retain(|_, heard| uptime.saturating_sub(*heard) < VALID_FOR);
+            .retain(|_, received| uptime.saturating_sub(*received) < VALID_FOR);
         self.0.len() < before
     }
 
@@ -167,11 +167,11 @@ mod tests {
             (12, "t2", false),
             (99, "t2", false),
         ] {
-            let mut heard = PeerNotifications::default();
-            let is_news =
-                heard.receive(&assignments(), address(sender), &[id(task)], Duration::ZERO);
+            let mut notifications = PeerNotifications::default();
+            let is_new =
+                notifications.receive(&assignments(), address(sender), &[id(task)], Duration::ZERO);
             assert_eq!(
-                (is_news, heard.has_ended(&id(task))),
+                (is_new, notifications.has_ended(&id(task))),
                 (counts, counts),
                 "{sender} {task}"
             );
@@ -180,11 +180,11 @@ mod tests {
 
     #[test]
     fn a_notification_counts_as_long_as_it_is_repeated() {
-        let (mut heard, tasks) = (PeerNotifications::default(), [id("t2")]);
-        assert!(heard.receive(&assignments(), address(2), &tasks, Duration::ZERO));
-        assert!(!heard.receive(&assignments(), address(2), &tasks, VALID_FOR / 2));
-        assert!(!heard.expire(VALID_FOR));
-        assert!(heard.expire(VALID_FOR * 2));
-        assert!(!heard.has_ended(&tasks[0]));
+        let (mut notifications, tasks) = (PeerNotifications::default(), [id("t2")]);
+        assert!(notifications.receive(&assignments(), address(2), &tasks, Duration::ZERO));
+        assert!(!notifications.receive(&assignments(), address(2), &tasks, VALID_FOR / 2));
+        assert!(!notifications.expire(VALID_FOR));
+        assert!(notifications.expire(VALID_FOR * 2));
+        assert!(!notifications.has_ended(&tasks[0]));
     }
 }

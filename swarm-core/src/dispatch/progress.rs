@@ -36,8 +36,8 @@ impl Progress {
     /// cause no wait, and then no session reports anything.
     pub fn take_update(&mut self, awaited: u64) -> Option<u64> {
         let reached = self.reached();
-        let is_news = self.reported < awaited.min(reached);
-        is_news.then(|| {
+        let has_advanced = self.reported < awaited.min(reached);
+        has_advanced.then(|| {
             self.reported = reached;
             reached
         })
@@ -66,10 +66,10 @@ mod tests {
         assert_eq!(progress.take_update(100), Some(12));
         progress.unchanged(15);
         assert_eq!(progress.take_update(100), Some(15));
-        assert_eq!(progress.take_update(100), None, "no news");
+        assert_eq!(progress.take_update(100), None, "no progress");
     }
 
-    /// The store moves on while an older delta is still on its way.
+    /// The store moves on while an older delta is still in flight.
     #[test]
     fn an_acknowledgement_that_crosses_a_delta_does_not_count_for_it() {
         let mut progress = Progress::default();
@@ -88,7 +88,7 @@ mod tests {
         let mut progress = Progress::default();
         progress.sent(10);
         progress.acknowledged(10);
-        assert_eq!(progress.take_update(0), None, "nobody waits");
+        assert_eq!(progress.take_update(0), None, "no index is awaited");
         assert_eq!(
             progress.take_update(12),
             Some(10),

@@ -186,7 +186,7 @@ fn a_node_keeps_ports_and_virtual_ips_until_the_tasks_that_served_them_are_gone(
     assert!(web(&set).former.is_empty());
 }
 
-/// A worker shows its users the networks that it was assigned. An address that is given to somebody is no news of the network.
+/// A worker shows its users the networks that it was assigned. Allocating an address does not count as a change of the network.
 #[test]
 fn a_node_knows_when_its_networks_were_made_and_not_which_address_comes_next() {
     let mut cluster = published_and_private();
@@ -223,7 +223,7 @@ fn an_unhealthy_task_gets_no_new_connections_while_it_is_stopped() {
         ..task.status
     };
     let report = Report::Tasks([(task.id, status)].into());
-    cluster.tell(&id("n1"), &report);
+    cluster.send_report(&id("n1"), &report);
     let set = assignments_for(&cluster.store, &id("n1"));
     let line = "endpoint 10.0.0.5 on n1 serving draining";
     assert!(lines(&set).iter().any(|found| found == line), "{set:?}");
@@ -278,13 +278,13 @@ fn aliases_stand_for_tasks_where_there_is_no_vip() {
 
 /// A node's session: its place in the feed, and what its agent has.
 #[derive(Default)]
-struct Told {
+struct AgentSession {
     cursor: Cursor<Assignment>,
     held: Assignments,
     deltas: usize,
 }
 
-impl Told {
+impl AgentSession {
     /// Sends the node what has changed for it.
     fn update(&mut self, feed: &mut Feed<Assignment>, store: &Store, node: &NodeId) {
         if let Some(delta) = feed.next(store, node, &mut self.cursor) {
@@ -292,12 +292,12 @@ impl Told {
             apply(&mut self.held, delta);
         }
         let fresh = assignments_for(store, node);
-        assert_eq!(essence(&self.held), essence(&fresh), "{node}");
+        assert_eq!(normalized(&self.held), normalized(&fresh), "{node}");
     }
 }
 
 /// A set without the progress of tasks, which their node has itself reported, and without what it keeps of services by itself.
-fn essence(set: &Assignments) -> Assignments {
+fn normalized(set: &Assignments) -> Assignments {
     let item = |item: &Assignment| {
         if let Assignment::Service(service) = item {
             return Assignment::Service(ServiceInfo {
@@ -339,8 +339,8 @@ fn a_node_is_not_sent_the_states_that_it_has_reported() {
     cluster.conduct = |task, _now| task.status.state;
     let service = cluster.create(service_spec("alone", 1)).unwrap();
     cluster.run();
-    let (mut feed, mut told) = (Feed::new(Assignment::clone), Told::default());
-    told.update(&mut feed, &cluster.store, &id("n1"));
+    let (mut feed, mut agent) = (Feed::new(Assignment::clone), AgentSession::default());
+    agent.update(&mut feed, &cluster.store, &id("n1"));
     let task = cluster.store.tasks_of_service(&service).next().unwrap();
     let task = task.id.clone();
     for (state, deltas) in [
@@ -351,8 +351,8 @@ fn a_node_is_not_sent_the_states_that_it_has_reported() {
         (TaskState::Failed, 2),
     ] {
         cluster.report(&task, state, "");
-        told.update(&mut feed, &cluster.store, &id("n1"));
-        assert_eq!(told.deltas, deltas, "{state:?}");
+        agent.update(&mut feed, &cluster.store, &id("n1"));
+        assert_eq!(agent.deltas, deltas, "{state:?}");
     }
 }
 
@@ -361,31 +361,31 @@ fn only_nodes_that_can_see_a_change_get_a_delta() {
     let mut cluster = published_and_private();
     let mut feed = Feed::new(Assignment::clone);
     let names = ["n1", "n2", "n3"];
-    let mut all: [Told; 3] = Default::default();
-    let mut told = |cluster: &Cluster| {
-        let before: Vec<usize> = all.iter().map(|told| told.deltas).collect();
-        for (told, name) in all.iter_mut().zip(names) {
-            told.update(&mut feed, &cluster.store, &id(name));
+    let mut all: [AgentSession; 3] = Default::default();
+    let mut updated = |cluster: &Cluster| {
+        let before: Vec<usize> = all.iter().map(|agent| agent.deltas).collect();
+        for (agent, name) in all.iter_mut().zip(names) {
+            agent.update(&mut feed, &cluster.store, &id(name));
         }
-        let after = all.iter().map(|told| told.deltas);
+        let after = all.iter().map(|agent| agent.deltas);
         let new = after.zip(before).zip(names);
         new.filter_map(|((after, before), name)| (after > before).then_some(name))
             .collect::<Vec<_>>()
     };
-    assert_eq!(told(&cluster), names);
-    assert_eq!(told(&cluster), [""; 0]);
+    assert_eq!(updated(&cluster), names);
+    assert_eq!(updated(&cluster), [""; 0]);
     let service = |name| cluster.store.service_by_name(name).unwrap().id.clone();
     let (db, web) = (service("db"), service("web"));
     // The network of `db` is carried by n1 and n2, and every node knows `web`.
     for (service, expected) in [(db, &names[..2]), (web, &names[..])] {
         let task = cluster.running(&service)[0].id.clone();
         cluster.report(&task, TaskState::Failed, "");
-        assert_eq!(told(&cluster), expected);
+        assert_eq!(updated(&cluster), expected);
     }
     cluster.run();
-    assert_eq!(told(&cluster), names);
+    assert_eq!(updated(&cluster), names);
     cluster.create(service_spec("alone", 0)).unwrap();
-    assert_eq!(told(&cluster), [""; 0]);
+    assert_eq!(updated(&cluster), [""; 0]);
 }
 
 /// One step in the life of a cluster.
@@ -450,13 +450,13 @@ fn deltas_lead_to_the_same_set_as_a_snapshot() {
         let names = ["n1", "n2", "n3", "n4"];
         let mut cluster = Cluster::new(&names);
         let mut feed = Feed::new(Assignment::clone);
-        let mut all: [Told; 4] = Default::default();
+        let mut all: [AgentSession; 4] = Default::default();
         let mut networks = Vec::new();
         for step in 0..80 {
             live(&mut cluster, &mut rng, &mut networks, step);
-            for (told, name) in all.iter_mut().zip(names) {
+            for (agent, name) in all.iter_mut().zip(names) {
                 if rng.below(3) > 0 {
-                    told.update(&mut feed, &cluster.store, &id(name));
+                    agent.update(&mut feed, &cluster.store, &id(name));
                 }
             }
         }

@@ -153,7 +153,7 @@ pub struct Rules {
     pub at_connect: bool,
     /// How long a task that is to stop waits for the nodes to take it out of service, if not the usual time.
     pub drain_timeout: Option<Duration>,
-    /// Sources that reach the ports without a list of their own. `None`: everybody.
+    /// Sources that reach the ports without a list of their own. `None`: any source.
     common: Option<Vec<Subnet>>,
     /// Sources of single ports.
     of_port: BTreeMap<(u16, Protocol), Vec<Subnet>>,
@@ -196,7 +196,7 @@ impl Rules {
         Ok(rules)
     }
 
-    /// The sources that reach ports without a list of their own; `None`: everybody.
+    /// The sources that reach ports without a list of their own; `None`: any source.
     pub fn common_sources(&self) -> Option<&[Subnet]> {
         self.common.as_deref()
     }
@@ -357,7 +357,7 @@ mod tests {
 
     fn shown(sources: Option<&[Subnet]>) -> String {
         match sources {
-            None => String::from("everybody"),
+            None => String::from("any"),
             Some(all) => {
                 let all: Vec<String> = all.iter().map(ToString::to_string).collect();
                 all.join(" ")
@@ -383,7 +383,7 @@ mod tests {
         assert_eq!(rules.own_sources(&udp), None);
         assert_eq!(shown(rules.common_sources()), "10.0.0.0/8 192.0.2.7/32");
         let none = Rules::read(&Labels::new()).unwrap();
-        assert_eq!(shown(none.common_sources()), "everybody");
+        assert_eq!(shown(none.common_sources()), "any");
     }
 
     #[test]

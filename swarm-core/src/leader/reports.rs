@@ -304,7 +304,7 @@ mod tests {
     }
 
     #[test]
-    fn long_lists_of_tasks_are_cut() {
+    fn long_lists_of_tasks_are_split() {
         let all: Vec<_> = (0..600)
             .map(|number| (id(&alloc::format!("t{number:03}")), TaskStatus::default()))
             .collect();

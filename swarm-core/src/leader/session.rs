@@ -7,7 +7,7 @@
 //! - A session that is *closed* shows that the host is alive: its kernel closed the connection, and its agent probably restarts. Such
 //!   a node keeps its tasks for three whole periods. They begin again whenever the next agent says that it is starting.
 //! - A silent node whose own manager was lost, but whose host refuses connections to it, has the same time: its host is alive, and both
-//!   programs probably restart.
+//!   daemons probably restart.
 //! - A silent node may have lost its manager: the follower that forwarded its session, or the previous leader. Its agent opens a
 //!   session elsewhere, and has twice the usual time for it. This does not apply to a node whose own manager is silent, too: its host
 //!   is gone.

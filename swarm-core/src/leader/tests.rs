@@ -69,19 +69,19 @@ fn a_silent_node_is_down_and_a_registration_brings_it_back() {
 #[test]
 fn a_node_that_is_down_must_register_again_although_its_session_lasts() {
     let mut cluster = Cluster::new(&["n1"]);
-    let beats = |cluster: &mut Cluster| {
+    let send_heartbeat = |cluster: &mut Cluster| {
         cluster
             .leader
             .heartbeat(&cluster.store, &id("n1"), &session("n1"), cluster.uptime)
     };
-    assert!(beats(&mut cluster));
+    assert!(send_heartbeat(&mut cluster));
     let mut draft = Draft::new(&cluster.store, cluster.now);
     let mut node = cluster.store.node(&id("n1")).unwrap().clone();
     node.status.state = NodeState::Down;
     draft.put_node(node);
     let transaction = draft.into_transaction();
     cluster.commit(transaction);
-    assert!(!beats(&mut cluster));
+    assert!(!send_heartbeat(&mut cluster));
 }
 
 /// A host without a battery for its clock gets the time from the network after it has started.
@@ -127,7 +127,7 @@ fn a_closed_session_has_a_grace_period() {
     let before = cluster.table(&service);
     cluster.silent.push(id("n2"));
     assert!(close(&mut cluster, "n2", "n2"));
-    cluster.tell(&id("n2"), &Report::Left(Left::Closed));
+    cluster.send_report(&id("n2"), &Report::Left(Left::Closed));
     cluster.pass(14 * SECOND);
     assert_eq!(cluster.node_state("n2"), NodeState::Disconnected);
     assert_eq!(cluster.table(&service), before);
@@ -142,7 +142,7 @@ fn a_closed_session_has_a_grace_period() {
 fn a_node_that_leaves_the_swarm_is_down_at_once() {
     let mut cluster = Cluster::new(&["n1", "n2"]);
     assert!(close(&mut cluster, "n2", "n2"));
-    cluster.tell(&id("n2"), &Report::Left(Left::ForGood));
+    cluster.send_report(&id("n2"), &Report::Left(Left::ForGood));
     assert_eq!(cluster.node_state("n2"), NodeState::Down);
 }
 
@@ -198,7 +198,7 @@ fn after_a_change_of_leader_nodes_are_unknown_until_they_come_back() {
     assert!(cluster.table(&service).contains(&lost.into()));
 }
 
-/// The leader cannot hear a node whose session another manager forwards, once that manager is gone. The node opens a session elsewhere.
+/// The leader gets no heartbeats from a node whose session another manager forwards, once that manager is gone. The node opens a session elsewhere.
 #[test]
 fn a_node_that_lost_its_manager_has_time_to_find_another_one() {
     for returns in [true, false] {
@@ -243,9 +243,9 @@ fn the_lost_leaders_host_is_down_as_soon_as_any_other_and_the_rest_stay_ready() 
     let service = cluster.create(service_spec("web", 3)).unwrap();
     cluster.run();
     cluster.silent = [id("n1"), id("n2"), id("n3")].into();
-    let heard = cluster.uptime;
+    let last_contact = cluster.uptime;
     cluster.pass(SECOND);
-    cluster.leader = Leader::new(cluster.uptime, Some(heard));
+    cluster.leader = Leader::new(cluster.uptime, Some(last_contact));
     cluster
         .leader
         .note_lost_managers([(id("n1"), Lost::Silent)].into());
@@ -272,14 +272,14 @@ fn the_lost_leaders_host_is_down_as_soon_as_any_other_and_the_rest_stay_ready() 
     assert_eq!(nodes, [id("n2"), id("n2"), id("n2")]);
 }
 
-/// Somebody killed the leader and the agent beside it. Their host refuses connections, so it is alive, and so are its tasks.
+/// The leader and the agent beside it were killed. Their host refuses connections, so it is alive, and so are its tasks.
 #[test]
 fn a_host_that_refuses_connections_has_the_time_of_a_restarting_agent() {
     let mut cluster = Cluster::new(&["n1", "n2"]);
     cluster.silent = [id("n1"), id("n2")].into();
-    let heard = cluster.uptime;
+    let last_contact = cluster.uptime;
     cluster.pass(SECOND);
-    cluster.leader = Leader::new(cluster.uptime, Some(heard));
+    cluster.leader = Leader::new(cluster.uptime, Some(last_contact));
     let refused = [(id("n1"), Lost::Refused)];
     cluster.leader.note_lost_managers(refused.into());
     cluster.register("n2");
@@ -314,7 +314,7 @@ fn a_restarting_agent_keeps_its_time_when_the_leader_changes() {
     let mut cluster = Cluster::new(&["n1", "n2"]);
     cluster.silent.push(id("n2"));
     assert!(close(&mut cluster, "n2", "n2"));
-    cluster.tell(&id("n2"), &Report::Left(Left::Closed));
+    cluster.send_report(&id("n2"), &Report::Left(Left::Closed));
     cluster.leader = Leader::new(cluster.uptime, Some(cluster.uptime));
     cluster.register("n1");
     cluster.pass(14 * SECOND);

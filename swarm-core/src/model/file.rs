@@ -189,7 +189,7 @@ mod tests {
     }
 
     #[test]
-    fn a_relative_target_has_dockers_folder() {
+    fn a_relative_target_has_dockers_directory() {
         for (kind, target, path) in [
             (FileKind::Secret, "key", "/run/secrets/key"),
             (FileKind::Secret, "/etc/key", "/etc/key"),

@@ -89,6 +89,6 @@ pub struct TmpfsMount {
     pub size_bytes: u64,
     /// Permission bits. 0 means 1777.
     pub mode: u32,
-    /// Whether programs in it can be started.
+    /// Whether binaries in it can be executed.
     pub exec: bool,
 }

@@ -8,7 +8,7 @@ use super::FileData;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Privileges {
-    /// Whether no program can give its process further rights, for example by a set-user-ID bit.
+    /// Whether no binary can give its process further privileges, for example by a set-user-ID bit.
     pub no_new_privileges: bool,
     /// Which system calls are allowed.
     pub seccomp: SeccompMode,

@@ -123,7 +123,7 @@ fn counted(kind: &str, count: i64) -> Result<GenericResource, String> {
     })
 }
 
-/// The variables that tell a container which user-defined resources are its own: `DOCKER_RESOURCE_GPU=first,second`.
+/// The variables that list a container's user-defined resources: `DOCKER_RESOURCE_GPU=first,second`.
 pub fn resource_variables(given: &[GenericResource]) -> Vec<String> {
     let mut values: BTreeMap<String, Vec<String>> = BTreeMap::new();
     for resource in given {

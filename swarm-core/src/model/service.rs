@@ -155,7 +155,7 @@ pub struct UpdateConfig {
     pub failure_action: FailureAction,
     /// How long a new task is watched for failure.
     pub monitor: Duration,
-    /// Share of failed tasks in millionths (0 to 1,000,000) that is tolerated.
+    /// Ratio of failed tasks in millionths (0 to 1,000,000) that is tolerated.
     pub max_failure_ratio_ppm: u32,
     /// Whether the old or the new task goes first.
     pub order: UpdateOrder,

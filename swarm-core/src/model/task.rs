@@ -64,7 +64,7 @@ pub struct Task {
     pub generic_resources: Vec<GenericResource>,
 }
 
-/// The part of a task that changes during its life. Every state on the way is written to the log of every manager; the rest of the task
+/// The part of a task that changes during its life. Every intermediate state is written to the log of every manager; the rest of the task
 /// is ten times as long and stays the same.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]

@@ -23,7 +23,7 @@ use crate::{
     id::NodeId,
 };
 
-/// How long the earlier interface stays at least, if others have one: packets may still be under way.
+/// How long the earlier interface stays at least, if others have one: packets may still be in flight.
 const LINGER: Duration = Duration::from_secs(10);
 /// How long after a new key the peers' handshakes are polled frequently.
 const FAST_POLL_PERIOD: Duration = Duration::from_mins(1);
@@ -150,10 +150,12 @@ impl RotationState {
 
     /// Whether the interface of the earlier epoch can go. `age` is that of the later one.
     fn is_over(&self, earlier: u64, age: Duration) -> bool {
-        let answers = |epoch: u64, node: &NodeId| self.handshakes.contains(&(epoch, node.clone()));
+        let has_handshake =
+            |epoch: u64, node: &NodeId| self.handshakes.contains(&(epoch, node.clone()));
         let stays = |node: &NodeId| {
             let later = self.own.keys().filter(|epoch| **epoch > earlier);
-            answers(earlier, node) && !later.into_iter().any(|epoch| answers(*epoch, node))
+            has_handshake(earlier, node)
+                && !later.into_iter().any(|epoch| has_handshake(*epoch, node))
         };
         let is_used = || self.needs.others.iter().any(|other| stays(&other.node));
         !self.peer_epochs().contains(&earlier)
@@ -164,7 +166,7 @@ impl RotationState {
     /// The epoch that the node uses with each peer that has a key: the latest one with a completed
     /// handshake, or at first the latest one that both have.
     pub fn epoch_by_peer(&self) -> BTreeMap<NodeId, u64> {
-        let way = |other: &Peer| {
+        let epoch_with = |other: &Peer| {
             let keys = other.tunnel_keys.iter().map(|key| key.epoch);
             let common: BTreeSet<u64> = keys.filter(|epoch| self.own.contains_key(epoch)).collect();
             let handshakes =
@@ -176,7 +178,7 @@ impl RotationState {
                 .or_else(|| common.last())?;
             Some((other.node.clone(), *epoch))
         };
-        self.needs.others.iter().filter_map(way).collect()
+        self.needs.others.iter().filter_map(epoch_with).collect()
     }
 }
 

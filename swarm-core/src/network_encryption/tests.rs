@@ -1,4 +1,4 @@
-//! Changes of keys: single decisions, and three nodes among which messages are late.
+//! Key rotation: single decisions, and three nodes with delayed messages.
 
 use alloc::{collections::BTreeMap, string::String};
 
@@ -96,16 +96,16 @@ fn a_key_is_removed_when_no_node_needs_it_any_more() {
         &[(9, 'b'), (8, 'c')],
     );
     let handshakes = situation(&[(8, DAY), (9, 60)], &[&[8, 9], &[]], &[(9, 'b')]);
-    let under_way = situation(&[(8, DAY), (9, 5)], &[&[8, 9]], &[(9, 'b')]);
+    let in_flight = situation(&[(8, DAY), (9, 5)], &[&[8, 9]], &[(9, 'b')]);
     let never = situation(&[(8, DAY), (9, 3600)], &[&[8]], &[(8, 'b')]);
     decides([
         ("no encrypted network", unneeded, Some(Step::Remove(8))),
         ("one change was missed", missed, Some(Step::Remove(8))),
         ("two steps behind", behind, Some(Step::Remove(7))),
-        ("one has not answered", waiting, None),
-        ("all have answered", handshakes, Some(Step::Remove(8))),
-        ("packets are under way", under_way, None),
-        ("one never answers", never, Some(Step::Remove(8))),
+        ("one has no handshake yet", waiting, None),
+        ("all have a handshake", handshakes, Some(Step::Remove(8))),
+        ("packets are in flight", in_flight, None),
+        ("one never has a handshake", never, Some(Step::Remove(8))),
     ]);
 }
 
@@ -122,20 +122,20 @@ fn a_peer_is_reached_in_the_latest_epoch_with_a_handshake() {
     assert_eq!(first.epoch_by_peer(), BTreeMap::from([(id('b'), 8)]));
 }
 
-/// Three nodes that hear of each other's keys late or not at all.
+/// Three nodes that learn of each other's keys late or not at all.
 #[derive(Default)]
 struct Swarm {
     now: Duration,
     own: [BTreeMap<u64, Duration>; 3],
-    /// What each node has heard of each other.
-    heard: [[Vec<u64>; 3]; 3],
+    /// The epochs that each node knows of each other node.
+    known_epochs: [[Vec<u64>; 3]; 3],
     is_requested: [bool; 3],
 }
 
 /// What can happen, to one node and from another.
 #[derive(Clone, Copy, Debug)]
 enum Event {
-    Hears,
+    Learns,
     Acts,
     Asked,
     Waits,
@@ -145,20 +145,22 @@ impl Swarm {
     fn situation(&self, node: usize) -> RotationState {
         let names = ['b', 'c', 'd'];
         let others = (0..3).filter(|other| *other != node);
-        let answers = |epoch: &u64, other: usize| {
+        let has_handshake = |epoch: &u64, other: usize| {
             let has = |list: &Vec<u64>| list.contains(epoch);
             let both = [node, other].map(|one| self.own[one].contains_key(epoch));
-            both == [true; 2] && has(&self.heard[node][other]) && has(&self.heard[other][node])
+            both == [true; 2]
+                && has(&self.known_epochs[node][other])
+                && has(&self.known_epochs[other][node])
         };
         let epochs = self.own[node].keys();
         let pairs = epochs.flat_map(|epoch| others.clone().map(move |other| (*epoch, other)));
-        let handshakes = pairs.filter(|(epoch, other)| answers(epoch, *other));
+        let handshakes = pairs.filter(|(epoch, other)| has_handshake(epoch, *other));
         RotationState {
             needs: Needs {
                 is_needed: true,
                 others: others
                     .clone()
-                    .map(|at| other(names[at], &self.heard[node][at]))
+                    .map(|at| other(names[at], &self.known_epochs[node][at]))
                     .collect(),
             },
             own: self.own[node]
@@ -189,13 +191,13 @@ impl Swarm {
         step.is_some()
     }
 
-    fn hears(&mut self, node: usize, other: usize) {
-        self.heard[node][other] = self.own[other].keys().copied().collect();
+    fn learns(&mut self, node: usize, other: usize) {
+        self.known_epochs[node][other] = self.own[other].keys().copied().collect();
     }
 
     fn happens(&mut self, event: Event, node: usize, other: usize) {
         match event {
-            Event::Hears => self.hears(node, other),
+            Event::Learns => self.learns(node, other),
             Event::Acts => drop(self.acts(node)),
             Event::Asked => self.is_requested[node] = true,
             Event::Waits => self.now += Duration::from_secs(3),
@@ -205,8 +207,8 @@ impl Swarm {
 
 proptest! {
     #[test]
-    fn nodes_agree_on_one_epoch_however_late_they_hear_of_each_other(
-        events in vec((select(&[Event::Hears, Event::Acts, Event::Asked, Event::Waits]), 0..3_usize, 0..3_usize), 0..200)
+    fn nodes_agree_on_one_epoch_however_late_they_learn_each_others_keys(
+        events in vec((select(&[Event::Learns, Event::Acts, Event::Asked, Event::Waits]), 0..3_usize, 0..3_usize), 0..200)
     ) {
         let mut swarm = Swarm::default();
         for (event, node, other) in events {
@@ -216,7 +218,7 @@ proptest! {
             swarm.now += Duration::from_secs(10);
             for node in 0..3 {
                 while swarm.acts(node) {}
-                (0..3).for_each(|other| swarm.hears(other, node));
+                (0..3).for_each(|other| swarm.learns(other, node));
             }
         }
         let epochs = swarm.own.each_ref().map(|own| own.keys().copied().collect::<Vec<_>>());

@@ -22,7 +22,7 @@ use crate::model::{Availability, MountKind, NodeState, Task, TaskState};
 enum Move<'t> {
     /// The task has no replacement yet, or only one that could not be prepared.
     Waits(Option<&'t Task>),
-    /// The replacement is on its way.
+    /// The replacement does not run yet.
     InProgress,
     /// The task is no longer needed.
     Over,

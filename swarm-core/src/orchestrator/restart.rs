@@ -129,13 +129,13 @@ pub(super) fn reconcile_slot(
 ) {
     stop_surplus(context, slot, plan);
     let staying = slot.live().find(|task| plan.staying.contains(&task.id));
-    let sound = |task: &&Task| {
+    let is_viable = |task: &&Task| {
         let stays = staying.is_some_and(|staying| staying.id == task.id);
         !task.status.state.is_terminal() && (stays || loss(context, task).is_none())
     };
-    let mut covered = slot.live().any(|task| sound(&task));
-    let replaced = slot.live().any(|task| sound(&task) && runs(task));
-    for task in slot.live().filter(|task| !sound(task)) {
+    let mut covered = slot.live().any(|task| is_viable(&task));
+    let replaced = slot.live().any(|task| is_viable(&task) && runs(task));
+    for task in slot.live().filter(|task| !is_viable(task)) {
         let ended = task.status.state.is_terminal();
         if !covered && (!ended_by_itself(task) || should_restart(slot, task)) {
             // Until it may be replaced, a task that ended stays the one that fills the slot.
@@ -159,7 +159,7 @@ pub(super) fn reconcile_slot(
             plan.stop(&task.id, TaskState::Shutdown);
         }
     }
-    for task in slot.live().filter(sound) {
+    for task in slot.live().filter(is_viable) {
         if task.desired_state == TaskState::Ready && !plan.stopping.contains(&task.id) {
             release(context, slot, task, plan);
         }
@@ -252,7 +252,7 @@ fn release(context: Context<'_>, slot: &Slot<'_>, task: &Task, plan: &mut Plan) 
     let stopping = |other: &&Task| {
         other.id != task.id
             && !other.status.state.is_terminal()
-            // A draining task is about to be told to stop: its desired state is written once the nodes have acknowledged.
+            // A draining task is about to be stopped: its desired state is written once the nodes have acknowledged.
             && (!other.is_wanted() || other.draining || plan.stopping.contains(&other.id))
             && reachable(context, &other.node)
     };

@@ -6,7 +6,7 @@
 //!
 //! Progress is read from the stored tasks, so a new leader continues where the old one was. A slot is *dirty* while it
 //! only has tasks of the old specification, *moving* from the creation of its new task until that runs (start-first: until
-//! the old one is told to stop), and *done* after that.
+//! the old one has the desired state Shutdown), and *done* after that.
 
 use alloc::{format, string::String, vec::Vec};
 use core::time::Duration;
@@ -63,7 +63,7 @@ enum Stage {
     Clean,
     /// Waits for its turn.
     Dirty,
-    /// Its new task is on the way.
+    /// Its new task does not run yet.
     Moving,
     /// Its new task runs since this moment, or ended then without running.
     Done(Timestamp),
@@ -226,7 +226,7 @@ fn stage(
     }
 }
 
-/// When the task ran, or ended without running; `None` while it is on the way.
+/// When the task ran, or ended without running; `None` until then.
 fn done_at(task: &Task) -> Option<Timestamp> {
     if let Some(started) = task.started {
         return Some(started.seen);

@@ -100,7 +100,7 @@ fn a_waiting_task_is_placed_when_a_node_appears() {
 }
 
 #[test]
-fn two_names_of_one_processor_are_the_same() {
+fn two_names_of_one_cpu_architecture_are_the_same() {
     let mut cluster = Cluster::new(&["n1"]);
     let platform = Platform {
         architecture: "amd64".into(),

@@ -194,10 +194,10 @@ fn a_clone_does_not_change_with_the_store() {
     let mut store = Store::new();
     let create = Transaction::new(at(1)).create(Object::Network(network("a")));
     store.apply(1, create).unwrap();
-    let picture = store.clone();
+    let cloned = store.clone();
     let remove = Transaction::new(at(2)).remove(ObjectId::Network(id("a")), Version(1));
     store.apply(2, remove).unwrap();
-    assert_eq!(version_of(&picture, "a"), Some(1));
+    assert_eq!(version_of(&cloned, "a"), Some(1));
     assert_eq!(version_of(&store, "a"), None);
 }
 

@@ -1,7 +1,7 @@
 //! The part of Go's text/template that Docker's users need: fields, `range`, `if`, `with`, variables, pipelines and comparisons.
 //! What is not supported (`define`, `block`, `template`, `break`, `continue`) is an error with its place in the template.
 //!
-//! The command line uses it for `--format`, and [`expansion`](crate::spec_templates) for the specifications of services.
+//! The command line uses it for `--format`, and [`spec_templates`](crate::spec_templates) for the specifications of services.
 
 mod eval;
 mod functions;

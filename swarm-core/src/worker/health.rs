@@ -169,7 +169,7 @@ impl Health {
     }
 }
 
-/// The output of a probe as it is kept: bytes that are not UTF-8 are replaced, and what is too long is cut.
+/// The output of a probe as it is kept: bytes that are not UTF-8 are replaced, and what is too long is truncated.
 pub fn probe_output(bytes: &[u8]) -> String {
     let kept = bytes.get(..MAX_PROBE_OUTPUT).unwrap_or(bytes);
     let text = String::from_utf8_lossy(kept);
@@ -364,8 +364,8 @@ mod tests {
         assert_eq!(codes, [2, 3, 4, 5, 6]);
         assert_eq!(probe_output(b"ok\xff"), "ok\u{fffd}");
         assert_eq!(probe_output(&[b'x'; MAX_PROBE_OUTPUT]).len(), 4096);
-        let cut = probe_output(&[b'x'; MAX_PROBE_OUTPUT + 1]);
-        assert_eq!((cut.len(), cut.ends_with("x...")), (4099, true));
+        let truncated = probe_output(&[b'x'; MAX_PROBE_OUTPUT + 1]);
+        assert_eq!((truncated.len(), truncated.ends_with("x...")), (4099, true));
         let plan = plan(3, 0);
         let text = "Health check exceeded timeout (30s)";
         assert_eq!(timeout_output(&plan, b""), text);

@@ -85,8 +85,8 @@ mod tests {
     /// At which second of a series of scans something is reported, and what.
     fn reported(course: impl Fn(u64) -> BTreeSet<HeldPort>, seconds: u64) -> Vec<(u64, Vec<u16>)> {
         let mut reports = HostPortReporter::default();
-        let looks = (0..seconds).step_by(2);
-        looks
+        let polls = (0..seconds).step_by(2);
+        polls
             .filter_map(|second| {
                 let reported = reports.observe(&course(second), at(second))?;
                 Some((second, reported.iter().map(|held| held.port).collect()))

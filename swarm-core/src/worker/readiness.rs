@@ -66,7 +66,7 @@ type Run = (Protocol, RangeInclusive<u16>);
 pub enum Readiness {
     /// The task serves.
     Ready,
-    /// It may serve later. The text tells the user what it waits for; it is empty at first.
+    /// It may serve later. The text shows the user what it waits for; it is empty at first.
     NotYet(String),
     /// The wait timed out. The text names the published ports that are closed; it is empty if there
     /// are none.
@@ -210,7 +210,7 @@ mod tests {
     }
 
     /// The results of checks at these moments, in milliseconds, with these open TCP ports.
-    fn looks(task: &Task, looks: &[(u64, &[u16])]) -> Vec<String> {
+    fn polls(task: &Task, polls: &[(u64, &[u16])]) -> Vec<String> {
         let mut listening = ReadinessCheck::of(task).unwrap();
         let check = |(at, tcp): &(u64, &[u16])| {
             let (tcp, udp) = (tcp.iter().copied().collect(), BTreeSet::new());
@@ -224,22 +224,22 @@ mod tests {
                 Readiness::TimedOut(text) => format!("too late {text}"),
             }
         };
-        looks.iter().map(check).collect()
+        polls.iter().map(check).collect()
     }
 
     #[test]
     fn a_published_service_serves_once_its_ports_are_open() {
         let one = published(&[80]);
-        let found = looks(&one, &[(0, &[]), (900, &[22]), (1000, &[80])]);
+        let found = polls(&one, &[(0, &[]), (900, &[22]), (1000, &[80])]);
         assert_eq!(found, ["waits ", "waits ", "serves"]);
         let two = published(&[80, 443]);
-        let found = looks(&two, &[(4000, &[80]), (4100, &[80, 443])]);
+        let found = polls(&two, &[(4000, &[80]), (4100, &[80, 443])]);
         assert_eq!(found, ["waits ", "serves"]);
     }
 
     #[test]
     fn ports_that_stay_closed_are_named_and_waited_for_only_so_long() {
-        let found = looks(
+        let found = polls(
             &published(&[80]),
             &[(4999, &[]), (29_999, &[]), (30_000, &[])],
         );
@@ -251,7 +251,7 @@ mod tests {
         ];
         assert_eq!(found, expected);
         let three = published(&[80, 81, 82]);
-        let found = looks(&three, &[(1000, &[80]), (3999, &[80]), (4000, &[80])]);
+        let found = polls(&three, &[(1000, &[80]), (3999, &[80]), (4000, &[80])]);
         let text = "no process of the task listens for other hosts on ports 81-82/tcp";
         assert_eq!(
             found,
@@ -263,12 +263,12 @@ mod tests {
     fn a_range_whose_ports_are_opened_on_demand_is_not_waited_for() {
         let range: Vec<u16> = (10_000..=20_000).collect();
         let sip = published(&[&[5060][..], &range].concat());
-        assert_eq!(looks(&sip, &[(0, &[5060])]), ["serves"]);
-        let found = looks(&sip, &[(30_000, &[10_000])]);
+        assert_eq!(polls(&sip, &[(0, &[5060])]), ["serves"]);
+        let found = polls(&sip, &[(30_000, &[10_000])]);
         assert_eq!(found, [format!("too late {NO_LISTENER} port 5060/tcp")]);
         let only_range = published(&range);
-        assert_eq!(looks(&only_range, &[(0, &[10_002])]), ["serves"]);
-        let found = looks(&only_range, &[(30_000, &[])]);
+        assert_eq!(polls(&only_range, &[(0, &[10_002])]), ["serves"]);
+        let found = polls(&only_range, &[(30_000, &[])]);
         assert_eq!(
             found,
             [format!("too late {NO_LISTENER} ports 10000-20000/tcp")]
@@ -279,17 +279,17 @@ mod tests {
     fn a_long_list_of_closed_ports_is_shortened() {
         let even: Vec<u16> = (2..=2_000).step_by(2).collect();
         let text = "ports 2/tcp, 4/tcp, 6/tcp, 8/tcp, 10/tcp and 995 more";
-        let found = looks(&published(&even), &[(30_000, &[])]);
+        let found = polls(&published(&even), &[(30_000, &[])]);
         assert_eq!(found, [format!("too late {NO_LISTENER} {text}")]);
     }
 
     #[test]
     fn without_published_ports_any_port_will_do_and_a_worker_is_hardly_held_up() {
-        let found = looks(&on_network(false), &[(0, &[]), (999, &[]), (1000, &[])]);
+        let found = polls(&on_network(false), &[(0, &[]), (999, &[]), (1000, &[])]);
         assert_eq!(found, ["waits ", "waits ", "too late "]);
-        let found = looks(&on_network(false), &[(0, &[]), (500, &[6379])]);
+        let found = polls(&on_network(false), &[(0, &[]), (500, &[6379])]);
         assert_eq!(found, ["waits ", "serves"]);
-        let found = looks(&on_network(true), &[(20_000, &[]), (20_100, &[6379])]);
+        let found = polls(&on_network(true), &[(20_000, &[]), (20_100, &[6379])]);
         let text =
             "no process of the task listens for other hosts on any port, as in earlier tasks";
         assert_eq!(found, [format!("waits {text}"), "serves".into()]);

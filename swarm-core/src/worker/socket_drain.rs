@@ -89,15 +89,15 @@ mod tests {
         task
     }
 
-    fn patience(grace_ms: Option<u64>) -> SocketDrain {
+    fn drain_with_grace(grace_ms: Option<u64>) -> SocketDrain {
         SocketDrain::of(&on_network(grace_ms), TaskState::Running).unwrap()
     }
 
     /// When a wait ends that polls every 100 ms, and finds `left` of that time.
     fn end_ms(mut pending: Pending, left: fn(usize) -> usize) -> usize {
         let at = |ms: usize| Duration::from_millis(ms as u64);
-        let mut looks = (0..).step_by(100);
-        looks
+        let mut polls = (0..).step_by(100);
+        polls
             .find(|ms| !pending.keep_waiting(left(*ms), at(*ms)))
             .unwrap()
     }
@@ -112,19 +112,19 @@ mod tests {
     fn the_signal_waits_for_connections_two_seconds_and_no_longer_than_the_grace_period() {
         let shrinking = |ms| 100_000 - ms;
         for (grace_ms, expected) in [(None, 2000), (Some(300), 300), (Some(0), 0)] {
-            let pending = patience(grace_ms).for_connections();
+            let pending = drain_with_grace(grace_ms).for_connections();
             assert_eq!(end_ms(pending, shrinking), expected, "{grace_ms:?}");
         }
-        assert_eq!(end_ms(patience(None).for_connections(), |_| 0), 0);
+        assert_eq!(end_ms(drain_with_grace(None).for_connections(), |_| 0), 0);
     }
 
     #[test]
     fn responses_get_the_rest_of_the_grace_period_while_clients_take_them() {
-        let pending = patience(None).for_unacked_bytes(Duration::from_secs(3));
+        let pending = drain_with_grace(None).for_unacked_bytes(Duration::from_secs(3));
         assert_eq!(end_ms(pending, |ms| 4000_usize.saturating_sub(ms)), 4000);
         assert_eq!(end_ms(pending, |ms| 100_000 - ms), 7000);
         assert_eq!(end_ms(pending, |ms| 100_000 - ms.min(1000)), 3000);
-        let killed = patience(None).for_unacked_bytes(Duration::from_secs(11));
+        let killed = drain_with_grace(None).for_unacked_bytes(Duration::from_secs(11));
         assert_eq!(end_ms(killed, |_| 1), 0);
     }
 }

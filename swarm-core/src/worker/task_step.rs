@@ -146,7 +146,7 @@ pub fn adopt(last: TaskState, container: Option<ContainerState>) -> TaskState {
         return last;
     }
     match container {
-        // It may not have been healthy yet. Starting a container again changes nothing, and tells how it is.
+        // It may not have been healthy yet. Starting a container again changes nothing, and returns its state.
         Some(ContainerState::Running | ContainerState::Exited { .. })
             if last == TaskState::Starting =>
         {

@@ -175,9 +175,9 @@ fn check_demotion(
     if members.len() == 1 {
         return Err(only_member(store));
     }
-    let answering = members.iter().copied();
-    let answering = answering.filter(|member| !unreachable.contains(*member));
-    check_quorum_without(&members, &answering.collect(), &id)
+    let reachable = members.iter().copied();
+    let reachable = reachable.filter(|member| !unreachable.contains(*member));
+    check_quorum_without(&members, &reachable.collect(), &id)
 }
 
 /// `node rm`: removes a node that is down and orphans its unfinished tasks. Managers refuse its certificates from then on.

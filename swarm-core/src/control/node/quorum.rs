@@ -31,12 +31,12 @@ pub(in crate::control) fn last_manager(others_promoted: bool) -> ControlError {
 /// Otherwise neither this change nor any later one could be committed.
 pub fn check_quorum_without<T: Ord>(
     members: &BTreeSet<T>,
-    answering: &BTreeSet<T>,
+    reachable: &BTreeSet<T>,
     gone: &T,
 ) -> Result<(), ControlError> {
     let rest = members.iter().filter(|member| *member != gone);
-    let answer = rest.clone().filter(|member| answering.contains(*member));
-    if answer.count() > rest.count() / 2 {
+    let responding = rest.clone().filter(|member| reachable.contains(*member));
+    if responding.count() > rest.count() / 2 {
         return Ok(());
     }
     Err(ControlError::new(Code::FailedPrecondition, LOSS_OF_QUORUM))
@@ -49,7 +49,7 @@ mod tests {
     #[test]
     fn a_majority_of_the_remaining_members_must_respond() {
         let set = |members: &[u64]| members.iter().copied().collect::<BTreeSet<_>>();
-        for (members, answering, gone, allowed) in [
+        for (members, reachable, gone, allowed) in [
             (&[1, 2, 3][..], &[1, 2, 3][..], 2, true),
             (&[1, 2, 3], &[1, 2], 3, true),
             (&[1, 2, 3], &[1, 2], 2, false),
@@ -57,8 +57,8 @@ mod tests {
             (&[1, 2, 3, 4, 5], &[1, 2, 3], 5, true),
             (&[1, 2, 3, 4, 5], &[1, 2, 3], 3, false),
         ] {
-            let checked = check_quorum_without(&set(members), &set(answering), &gone);
-            assert_eq!(checked.is_ok(), allowed, "{members:?} {answering:?} {gone}");
+            let checked = check_quorum_without(&set(members), &set(reachable), &gone);
+            assert_eq!(checked.is_ok(), allowed, "{members:?} {reachable:?} {gone}");
         }
     }
 }

@@ -290,7 +290,7 @@ mod tests {
     }
 
     #[test]
-    fn a_join_that_was_cut_short_is_finished_or_undone() {
+    fn an_interrupted_join_is_finished_or_undone() {
         let mut cluster = managers(&["n1", "n2"]);
         record(&mut cluster, "n2", None);
         // The node became a voter, and the leader crashed before it wrote the node object.

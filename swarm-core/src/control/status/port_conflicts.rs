@@ -286,7 +286,7 @@ mod tests {
     }
 
     #[test]
-    fn long_lists_are_cut() {
+    fn long_lists_are_truncated() {
         let all: Vec<String> = (0..12).map(|number| format!("{number}")).collect();
         assert_eq!(listed(all), "0, 1, 2, 3, 4, 5, 6, 7, and 4 more");
     }

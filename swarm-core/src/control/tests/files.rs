@@ -12,7 +12,7 @@ use crate::{
 #[test]
 fn names_and_sizes_of_secrets_and_configs_have_dockers_limits() {
     let mut cluster = Cluster::new(&["n1"]);
-    let mut answer = |kind, spec: FileSpec| {
+    let mut try_create = |kind, spec: FileSpec| {
         let (store, now) = (&cluster.store, cluster.now);
         create_file(store, kind, spec, now, &mut cluster.rng).map_err(|error| error.message)
     };
@@ -22,7 +22,7 @@ fn names_and_sizes_of_secrets_and_configs_have_dockers_limits() {
         ..file_spec("x")
     };
     for good in ["x", "a.b_c-d", "7", &"a".repeat(64)] {
-        assert!(answer(FileKind::Secret, named(good)).is_ok(), "{good}");
+        assert!(try_create(FileKind::Secret, named(good)).is_ok(), "{good}");
     }
     let name = "invalid name, only 64 [a-zA-Z0-9-_.] characters allowed, and the start and end character must be [a-zA-Z0-9]";
     let secret = "secret data must be larger than 0 and less than 512000 bytes";
@@ -37,10 +37,10 @@ fn names_and_sizes_of_secrets_and_configs_have_dockers_limits() {
         (FileKind::Secret, sized(512_000), secret),
         (FileKind::Config, sized(1_024_000), config),
     ] {
-        assert_eq!(answer(kind, spec).unwrap_err(), text);
+        assert_eq!(try_create(kind, spec).unwrap_err(), text);
     }
-    assert!(answer(FileKind::Secret, sized(511_999)).is_ok());
-    assert!(answer(FileKind::Config, sized(1_023_999)).is_ok());
+    assert!(try_create(FileKind::Secret, sized(511_999)).is_ok());
+    assert!(try_create(FileKind::Config, sized(1_023_999)).is_ok());
 }
 
 #[test]

@@ -81,9 +81,9 @@ mod tests {
     #[test]
     fn a_stored_fault_does_not_block_an_update() {
         let mut spec = ServiceSpec::replicated("web", "web:1", 1);
-        let sound = spec.clone();
+        let valid = spec.clone();
         spec.task.container.hosts.push("not-an-ip db".into());
-        assert!(service(&spec, Some(&sound)).is_err());
+        assert!(service(&spec, Some(&valid)).is_err());
         assert_eq!(service(&spec, Some(&spec)), Ok(()));
     }
 

@@ -282,7 +282,7 @@ fn a_task_may_send_with_its_address_on_another_network() {
 }
 
 #[test]
-fn virtual_addresses_and_ports_lead_to_all_serving_tasks() {
+fn vips_and_ports_lead_to_all_serving_tasks() {
     let maps = plan(&assignments(false), &facts());
     let key = ServiceKey {
         vni: 4097,
@@ -335,7 +335,7 @@ fn draining_tasks_get_no_new_flows_unless_no_other_is_left() {
 }
 
 #[test]
-fn programs_find_the_nodes_own_interface_and_the_way_out() {
+fn programs_find_the_nodes_own_interface_and_its_nics() {
     let maps = plan(&assignments(false), &facts());
     let own = maps.interfaces[&InterfaceKey { ifindex: 13 }];
     assert_eq!(maps.interfaces[&InterfaceKey { ifindex: 0 }], own);
@@ -347,7 +347,7 @@ fn programs_find_the_nodes_own_interface_and_the_way_out() {
 }
 
 #[test]
-fn the_kernel_merges_only_once_every_other_node_can_cope_with_it() {
+fn gro_is_used_only_once_every_other_node_supports_it() {
     let facts = facts();
     let mut assignments = Assignments::new();
     assert!(plan(&assignments, &facts).may_use_gro());
@@ -356,10 +356,10 @@ fn the_kernel_merges_only_once_every_other_node_can_cope_with_it() {
         ('c', feature_level::FIRST, false),
     ] {
         let (key, mut info) = peer(node, [192, 168, 0, 9]);
-        let Assignment::Peer(told) = &mut info else {
+        let Assignment::Peer(advertised) = &mut info else {
             panic!("a peer");
         };
-        told.feature_level = level;
+        advertised.feature_level = level;
         assignments.insert(key, info);
         assert_eq!(plan(&assignments, &facts).may_use_gro(), expected, "{node}");
     }
@@ -438,7 +438,7 @@ fn without_networks() -> LocalFacts {
 }
 
 #[test]
-fn affinity_and_direct_answers_are_asked_for_by_labels() {
+fn affinity_and_dsr_are_enabled_by_labels() {
     let affinity = [("swarm.traffic.affinity", "client-ip")];
     let direct = [("swarm.traffic.return", "direct")];
     for (labels, expected) in [(&[][..], 0), (&affinity, CLIENT_AFFINITY), (&direct, DSR)] {

@@ -1,4 +1,4 @@
-//! Planned ends: the nodes that may send a task connections stop that before the task is stopped.
+//! Graceful stops: the nodes that may send a task connections stop that before the task is stopped.
 
 use super::*;
 use crate::testing::{port, publish};
@@ -215,7 +215,7 @@ fn a_clock_that_is_set_neither_shortens_nor_lengthens_the_wait() {
         cluster.stuck = [id("n1")].into();
         set_replicas(&mut cluster, &service, 1);
         cluster.set_clock(seconds);
-        // Any change of the service has the leader look at it.
+        // Any change of the service makes the leader reconcile it.
         set_replicas(&mut cluster, &service, 1);
         cluster.pass(9 * SECOND);
         assert_eq!(cluster.running(&service).len(), 2, "{seconds}");

@@ -13,7 +13,7 @@ fn is_rejected(_task: &Task, _now: Timestamp) -> TaskState {
     TaskState::Rejected
 }
 
-/// The program is not in the image.
+/// The binary is not in the image.
 fn does_not_start(task: &Task, _now: Timestamp) -> TaskState {
     if task.desired_state == TaskState::Running {
         TaskState::Failed
@@ -124,7 +124,7 @@ fn a_task_that_left_a_drained_node_and_fails_elsewhere_is_paced_too() {
     assert_eq!(cluster.tasks_made - before, 5);
 }
 
-/// Somebody corrects the image while the next try is a minute away.
+/// The operator corrects the image while the next try is a minute away.
 #[test]
 fn a_new_specification_is_tried_without_the_pause_of_the_old_one() {
     for replicas in [1, 3] {
@@ -233,7 +233,7 @@ fn unplaceable(cluster: &mut Cluster) -> Vec<(&'static str, ServiceSpec)> {
             with(&|spec| spec.endpoint = Some(on_host())),
         ),
         (
-            "a virtual address, after a port and another address were found",
+            "a VIP, after a port and another address were found",
             with(&|spec| {
                 spec.endpoint = Some(publish(&[port(0, 80)]));
                 spec.task.networks = [attach(&app), attach(&small)].into();

@@ -1,4 +1,4 @@
-//! A leader that looks only at dirty slots decides as one that looks at all.
+//! A leader that reconciles only dirty slots decides like one that reconciles all.
 
 use alloc::vec::Vec;
 use core::time::Duration;

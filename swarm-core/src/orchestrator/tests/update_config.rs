@@ -1,4 +1,4 @@
-//! The share of failures that an update tolerates, and the settings that a rollback has for itself.
+//! The failure ratio that an update tolerates, and the settings that a rollback has for itself.
 
 use super::*;
 use crate::{model::Task, time::Timestamp};
@@ -22,7 +22,7 @@ fn running(cluster: &Cluster, id: &ServiceId, image: &str) -> usize {
 }
 
 #[test]
-fn an_update_tolerates_its_share_of_failures_and_no_more() {
+fn an_update_tolerates_its_failure_ratio_and_no_more() {
     let updated = |conduct, max_failure_ratio_ppm| {
         let (mut cluster, id) = started(&["n1"], 4);
         cluster.conduct = conduct;
@@ -85,7 +85,7 @@ fn a_rollback_has_its_own_order_parallelism_delay_and_monitored_time() {
 }
 
 #[test]
-fn a_rollback_has_its_own_failure_action_and_share_of_failures() {
+fn a_rollback_has_its_own_failure_action_and_failure_ratio() {
     for (failure_action, max_failure_ratio_ppm, expected) in [
         (FailureAction::Pause, 0, UpdateState::RollbackPaused),
         (

@@ -31,7 +31,7 @@ fn a_host_mode_port_leads_to_its_task_alone() {
 }
 
 #[test]
-fn an_internal_network_leads_to_nobody_outside() {
+fn an_internal_network_has_no_egress() {
     let mut assignments = labelled(&[]);
     let Some(Assignment::Network(network)) = assignments.get_mut(&AssignmentKey::Network(id('n')))
     else {
