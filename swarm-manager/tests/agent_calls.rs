@@ -19,7 +19,7 @@ use tonic::transport::Channel;
 
 use crate::host::{
     Host,
-    fixtures::{patient, three},
+    fixtures::{slow_heartbeats, three},
     within,
 };
 
@@ -35,7 +35,7 @@ async fn worker(manager: &Host) -> (NodeId, Channel) {
 
 async fn manager() -> Host {
     let host = Host::start().await;
-    host.try_init(patient()).await.unwrap();
+    host.try_init(slow_heartbeats()).await.unwrap();
     host
 }
 

@@ -51,9 +51,9 @@ async fn update(control: &ControlClient, autolock: bool, rotate: bool) -> Option
 async fn seal_node_key(host: &Host) {
     let file = host.certificates().join(KEY_FILE);
     let now = NodeKeys::sealed_with(&std::fs::read_to_string(file).unwrap());
-    let mut told = host.local().watch_node_keys().await.unwrap();
+    let mut key_updates = host.local().watch_node_keys().await.unwrap();
     within("the keys to seal with", async {
-        while let Some(keys) = told.next().await {
+        while let Some(keys) = key_updates.next().await {
             let keys = keys.unwrap();
             if keys.seal_with != now {
                 assert!(reseal_key(&host.certificates(), &keys).unwrap());
@@ -92,7 +92,7 @@ fn assert_secret(what: &str, bytes: &[u8], key: &SecretKey) {
     }
 }
 
-/// The cluster is locked from the beginning. The restarted manager answers no requests, only its key unlocks it, and then
+/// The cluster is locked from the beginning. The restarted manager serves no requests, only its key unlocks it, and then
 /// nothing is missing.
 #[tokio::test]
 async fn a_restarted_manager_serves_nothing_until_it_is_unlocked() {
@@ -247,7 +247,7 @@ async fn a_manager_killed_during_a_rotation_can_be_unlocked() {
     let mut keys = vec![host.control().unlock_key().await.unwrap().unwrap()];
     for round in 0..12 {
         let (follows, forgets) = ("the keys on disk match", "deleted older keys");
-        let (followed, forgotten) = (host.times_said(follows), host.times_said(forgets));
+        let (followed, forgotten) = (host.times_logged(follows), host.times_logged(forgets));
         let before = keys.len() - 1;
         let rotations = 1 + round % 2;
         for _ in 0..rotations {
@@ -256,8 +256,8 @@ async fn a_manager_killed_during_a_rotation_can_be_unlocked() {
         // The manager is killed between the steps that apply the last rotations to the disk, or as soon as a rotation is
         // confirmed. One step may cover two rotations.
         match round % 3 {
-            1 => host.said(follows, followed + 1).await,
-            2 => host.said(forgets, forgotten + 1).await,
+            1 => host.wait_for_log(follows, followed + 1).await,
+            2 => host.wait_for_log(forgets, forgotten + 1).await,
             _ => {}
         }
         host.kill_and_restart().await;
@@ -277,7 +277,7 @@ async fn a_manager_killed_during_a_rotation_can_be_unlocked() {
             keys.last()
         );
         if opens < keys.len() - 1 {
-            host.said(follows, 1).await;
+            host.wait_for_log(follows, 1).await;
         }
     }
 }
@@ -289,20 +289,23 @@ async fn recover_reads_the_key_of_a_locked_state_from_standard_input() {
     host.try_init(locked_spec()).await.unwrap();
     let key = host.control().unlock_key().await.unwrap().unwrap();
     let dir = host.kill().await;
-    let (code, said) = Host::recover(dir.path(), &[]).await;
-    assert_eq!(code, Some(1), "{said}");
-    assert!(said.contains("is locked"), "{said}");
+    let (code, printed) = Host::recover(dir.path(), &[]).await;
+    assert_eq!(code, Some(1), "{printed}");
+    assert!(printed.contains("is locked"), "{printed}");
     let flag = ["--unlock-key-stdin"];
     let other = SecretKey::from_slice(&[9; 32]).unwrap();
     for wrong in [other.to_human(), "SWMKEY-1-short".to_owned()] {
-        let (code, said) = Host::recover_with(dir.path(), &flag, &wrong).await;
-        assert_eq!(code, Some(1), "{said}");
-        assert!(!said.contains(&wrong), "{said}");
+        let (code, printed) = Host::recover_with(dir.path(), &flag, &wrong).await;
+        assert_eq!(code, Some(1), "{printed}");
+        assert!(!printed.contains(&wrong), "{printed}");
     }
-    let (code, said) = Host::recover_with(dir.path(), &flag, &key.to_human()).await;
-    assert_eq!(code, Some(0), "{said}");
-    assert!(said.contains("1 nodes") && said.contains("sound"), "{said}");
-    assert_secret("recover", said.as_bytes(), &key);
+    let (code, printed) = Host::recover_with(dir.path(), &flag, &key.to_human()).await;
+    assert_eq!(code, Some(0), "{printed}");
+    assert!(
+        printed.contains("1 nodes") && printed.contains("sound"),
+        "{printed}"
+    );
+    assert_secret("recover", printed.as_bytes(), &key);
 }
 
 /// A locked manager can leave with force. It then deletes the state that it cannot read.

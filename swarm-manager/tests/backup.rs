@@ -34,9 +34,9 @@ async fn a_large_backup_from_a_follower_restores_an_autolocked_swarm_with_its_un
         control.create_file(FileKind::Secret, &spec).await.unwrap();
     }
     let key = SecretKey::from_slice(&[7; 32]).unwrap();
-    let pieces = follower.control().backup(&key).await.unwrap();
-    let pieces: Vec<_> = pieces.try_collect().await.unwrap();
-    assert!(pieces.iter().map(Vec::len).sum::<usize>() > 4 << 20);
+    let chunks = follower.control().backup(&key).await.unwrap();
+    let chunks: Vec<_> = chunks.try_collect().await.unwrap();
+    assert!(chunks.iter().map(Vec::len).sum::<usize>() > 4 << 20);
 
     let csr = new.write_key();
     let request = RestoreRequest {
@@ -47,7 +47,7 @@ async fn a_large_backup_from_a_follower_restores_an_autolocked_swarm_with_its_un
         availability: Availability::Drain,
     };
     let local = new.local();
-    let restored = local.restore(request, stream::iter(pieces).boxed());
+    let restored = local.restore(request, stream::iter(chunks).boxed());
     let issued = within("the restore", restored).await.unwrap();
     let node = issued.node_id.clone();
     let credentials = issued.into_credentials(csr.key_pem);

@@ -200,7 +200,7 @@ async fn every_method_refuses_callers_without_the_right() {
     let own_id = first.local().status().await.unwrap().node_id.unwrap();
     for host in [&first, &second] {
         let addr = host.addr.to_string();
-        let nobody = tls::anonymous(addr.clone(), &worker.ca_pem()).unwrap();
+        let anonymous_channel = tls::anonymous(addr.clone(), &worker.ca_pem()).unwrap();
         let as_node = |identity: &Arc<Identity>| tls::any_manager(addr.clone(), identity).unwrap();
         let (as_worker, as_removed, as_removed_manager) = (
             as_node(&worker),
@@ -216,7 +216,7 @@ async fn every_method_refuses_callers_without_the_right() {
         );
         for path in methods() {
             if !is_for_all(&path) {
-                let code = outcome(&nobody, &path).await;
+                let code = outcome(&anonymous_channel, &path).await;
                 assert_eq!(
                     code,
                     Some(C::Unauthenticated),

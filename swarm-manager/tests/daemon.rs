@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use crate::host::{
     Host,
-    fixtures::{patient, service},
+    fixtures::{service, slow_heartbeats},
     within,
 };
 use swarm_core::{
@@ -140,9 +140,9 @@ async fn joining_needs_a_valid_token_of_this_clusters_root() {
         Code::PermissionDenied
     );
     let ca_pem = identity.ca_pem();
-    let nobody = ControlClient::new(tls::anonymous(addr.clone(), &ca_pem).unwrap());
+    let anonymous_client = ControlClient::new(tls::anonymous(addr.clone(), &ca_pem).unwrap());
     assert_eq!(
-        nobody.nodes().await.unwrap_err().code,
+        anonymous_client.nodes().await.unwrap_err().code,
         Code::Unauthenticated
     );
 
@@ -190,7 +190,7 @@ async fn updates_in_quick_succession_are_accepted() {
 #[tokio::test(flavor = "multi_thread")]
 async fn long_errors_and_specifications_are_refused_with_their_cause() {
     let host = Host::start().await;
-    host.try_init(patient()).await.unwrap();
+    host.try_init(slow_heartbeats()).await.unwrap();
     let template = |filler: &str| format!("A={} {{{{ $labels.job }}}}", filler.repeat(30_000));
     for (variable, cause) in [
         (template("1\n"), "undefined variable"),
@@ -208,7 +208,7 @@ async fn long_errors_and_specifications_are_refused_with_their_cause() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_service_is_assigned_to_its_node_and_survives_a_kill_of_the_manager() {
     let mut host = Host::start().await;
-    host.try_init(patient()).await.unwrap();
+    host.try_init(slow_heartbeats()).await.unwrap();
     let control = host.control();
     let identity = host.join_as(&control, Role::Worker).await;
     let mut agent = Agent::open(&host, &identity).await;
@@ -296,7 +296,7 @@ fn is_running(item: &Assignment) -> bool {
 #[tokio::test(flavor = "multi_thread")]
 async fn three_managers_survive_the_death_of_their_leader() {
     let first = Host::start().await;
-    first.try_init(patient()).await.unwrap();
+    first.try_init(slow_heartbeats()).await.unwrap();
     let control = first.control();
     let second = Host::start().await;
     let third = Host::start().await;
@@ -308,7 +308,7 @@ async fn three_managers_survive_the_death_of_their_leader() {
     assert_eq!(managers.len(), 3);
     assert_eq!(managers.iter().filter(|manager| manager.leader).count(), 1);
     let before = control.create_service(&service("before", 1)).await.unwrap();
-    // A follower answers with the leader's state.
+    // A follower responds with the leader's state.
     let there = second.control().service("before").await.unwrap();
     assert_eq!(there.id, before.id);
     let identity = first.join_as(&control, Role::Worker).await;
@@ -333,7 +333,7 @@ async fn three_managers_survive_the_death_of_their_leader() {
 
     // The killed manager restarts with its state and catches up.
     let first = first.restart().await;
-    let there = within("an answer", async {
+    let there = within("a response", async {
         first.control().service("after").await
     })
     .await
@@ -357,7 +357,7 @@ async fn three_managers_survive_the_death_of_their_leader() {
 #[tokio::test(flavor = "multi_thread")]
 async fn logs_reach_their_reader() {
     let host = Host::start().await;
-    host.try_init(patient()).await.unwrap();
+    host.try_init(slow_heartbeats()).await.unwrap();
     let control = host.control();
     let identity = host.join_as(&control, Role::Worker).await;
     let mut agent = Agent::open(&host, &identity).await;
@@ -393,15 +393,15 @@ async fn logs_reach_their_reader() {
         data: b"hello\n".to_vec(),
         attributes: BTreeMap::new(),
     };
-    let answer = publisher.publish(&asked.id);
-    answer.send(vec![line.clone()]).await.unwrap();
+    let publication = publisher.publish(&asked.id);
+    publication.send(vec![line.clone()]).await.unwrap();
     let batch = within("the line", reader.next()).await.unwrap();
     let expected = LogBatch {
         messages: vec![line],
         warning: None,
     };
     assert_eq!(batch, Some(expected));
-    within("delivery", answer.finish(None)).await.unwrap();
+    within("delivery", publication.finish(None)).await.unwrap();
     assert_eq!(within("the end", reader.next()).await.unwrap(), None);
     host.stop().await;
 }
@@ -420,7 +420,7 @@ async fn a_log_names_each_of_many_absent_nodes() {
         LogsClient::new(tls::unix(&host.socket())),
         LogQuery::default(),
     );
-    let reader = within("an answer", logs.subscribe(&selector, &options)).await;
+    let reader = within("a response", logs.subscribe(&selector, &options)).await;
     let mut reader = reader.unwrap();
     for node in &selector.nodes {
         let batch = within("a warning", reader.next()).await.unwrap().unwrap();

@@ -113,7 +113,7 @@ async fn assert_outcome(files: &Files, path: &Path, damage: Damage, outcome: Out
         (refused.message, host.kill().await)
     } else {
         let host = with_all_services(dir, &case).await;
-        let warned = host.times_said(name) > 0;
+        let warned = host.times_logged(name) > 0;
         assert_eq!(warned, outcome == Outcome::SetAside, "{case}");
         host.kill().await;
         return;
@@ -124,7 +124,7 @@ async fn assert_outcome(files: &Files, path: &Path, damage: Damage, outcome: Out
         assert!(read_files(dir.path()) == before, "{case}: files changed");
         return;
     }
-    // The sound database was opened, which changes its bytes but not its content.
+    // The intact database was opened, which changes its bytes but not its content.
     fs::write(dir.path().join(path), &files[path]).unwrap();
     with_all_services(dir, &case).await.kill().await;
 }
@@ -142,7 +142,7 @@ async fn every_file_of_the_start_is_rebuilt_or_named_with_the_way_to_recover() {
         remains.insert(Path::new("state").join(name), b"half written".to_vec());
     }
     let table = [
-        // The state, the end of the file's name, and the outcome: missing, empty, cut short.
+        // The state, the end of the file's name, and the outcome: missing, empty, truncated.
         (&short_log, "seal.key", [Stops; 3]),
         (&short_log, "raft.redb", [Waits, Stops, Stops]),
         (&short_log, "raft.journal", [Stops; 3]),

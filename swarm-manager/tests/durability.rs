@@ -306,7 +306,7 @@ async fn a_read_only_disk_is_reported_and_the_manager_works_once_it_is_writable(
     let state = dir.path().join("state").display().to_string();
     assert!(log.contains(&state), "{log}");
     let (code, text) = Host::recover(dir.path(), &[]).await;
-    assert_eq!(code, Some(0), "recover only looks: {text}");
+    assert_eq!(code, Some(0), "recover only reads: {text}");
     assert!(text.contains("1 services"), "{text}");
     disk.read_only(false);
     let host = Host::start_again(dir).await;

@@ -8,7 +8,7 @@ use std::{
 
 use crate::host::{
     Host,
-    fixtures::{patient, service, three},
+    fixtures::{service, slow_heartbeats, three},
     within,
 };
 use futures::future::try_join_all;
@@ -55,7 +55,7 @@ async fn a_suspended_leader_is_replaced_and_continues_as_a_follower() {
     let [first, second, third] = three().await;
     written(&first.control(), "before").await;
     first.signal("STOP").await;
-    // The suspended leader answers these requests when it continues. The answers must not be outdated.
+    // The suspended leader responds to these requests when it continues. The responses must not be outdated.
     let asked = tokio::spawn({
         let control = first.control();
         async move { names(&control).await }
@@ -67,7 +67,7 @@ async fn a_suspended_leader_is_replaced_and_continues_as_a_follower() {
     written(&second.control(), "during").await;
     first.signal("CONT").await;
     let all: BTreeSet<String> = ["before", "during"].map(str::to_owned).into();
-    match within("an answer of the woken leader", asked)
+    match within("a response of the resumed leader", asked)
         .await
         .unwrap()
     {
@@ -75,7 +75,7 @@ async fn a_suspended_leader_is_replaced_and_continues_as_a_follower() {
         Err(refused) => assert!(!refused.message.is_empty()),
     }
     // A confirmed write must exist, whichever manager confirmed it.
-    let confirmed = within("an answer", stale_write).await.unwrap().is_ok();
+    let confirmed = within("a response", stale_write).await.unwrap().is_ok();
     let seen = within("services", names(&third.control())).await.unwrap();
     assert!(!confirmed || seen.contains("asleep"), "{seen:?}");
     // It is a normal member again.
@@ -138,7 +138,7 @@ async fn leader_of(one: Host, other: Host) -> (Host, Host) {
     let leads = managers
         .into_iter()
         .find(|manager| manager.leader)
-        .unwrap_or_else(|| panic!("nobody leads: {nodes:?}"));
+        .unwrap_or_else(|| panic!("no leader: {nodes:?}"));
     if leads.addr == one.addr {
         (one, other)
     } else {
@@ -150,7 +150,7 @@ async fn leader_of(one: Host, other: Host) -> (Host, Host) {
 async fn many_reports_of_an_agent_need_few_writes() {
     const TASKS: u64 = 150;
     let host = Host::start().await;
-    host.try_init(patient()).await.unwrap();
+    host.try_init(slow_heartbeats()).await.unwrap();
     let control = host.control();
     let identity = host.join_as(&control, Role::Worker).await;
     let channel = tls::any_manager(host.addr.to_string(), &identity).unwrap();

@@ -95,9 +95,9 @@ async fn a_demotion_that_loses_the_quorum_is_refused_but_a_dead_manager_can_be_d
         .unwrap();
     until("two managers", &control, |managers| managers.len() == 2).await;
 
-    // The demoted manager restarts. It does not disturb the others, and it gets no answers.
+    // The demoted manager restarts. It does not disturb the others, and it gets no responses.
     let third = third.restart().await;
-    let alone = within("an answer", third.control().nodes())
+    let alone = within("a response", third.control().nodes())
         .await
         .unwrap_err();
     assert_eq!(alone.message, NO_LEADER);
@@ -151,7 +151,7 @@ async fn a_minority_refuses_reads_and_writes_quickly_and_rejoins() {
     }
     let first = first.restart().await;
     let name = |service: &swarm_core::model::Service| service.spec.annotations.name.clone();
-    let back = within("an answer", async {
+    let back = within("a response", async {
         loop {
             if let Ok(services) = control.services().await {
                 return services;
@@ -203,7 +203,7 @@ async fn an_unreachable_manager_is_refused_and_not_listed() {
     let text = "could not connect to prospective new cluster member using its advertised address";
     assert!(refused.message.starts_with(text), "{refused}");
     assert_eq!(refused.code, Code::FailedPrecondition);
-    assert_eq!(control.nodes().await.unwrap().len(), 1, "nobody joined");
+    assert_eq!(control.nodes().await.unwrap().len(), 1, "no node joined");
     control
         .create_service(&service("goes-on", 0))
         .await
@@ -215,7 +215,7 @@ async fn an_unreachable_manager_is_refused_and_not_listed() {
         .try_join_managers(&control, &first, second.addr)
         .await;
     assert_eq!(refused.unwrap_err().reason, Some(Reason::CannotListen));
-    assert_eq!(control.nodes().await.unwrap().len(), 1, "nobody joined");
+    assert_eq!(control.nodes().await.unwrap().len(), 1, "no node joined");
     drop(taken);
 
     // Then the join succeeds. A second one is refused because the node is part of a swarm.
@@ -307,12 +307,12 @@ async fn a_manager_finds_the_members_that_joined_while_it_was_offline() {
     let control = fourth.control();
     for old in [&second, &first] {
         until("the new managers to reply", &control, |managers| {
-            let answer = |host: &Host| {
+            let is_reachable = |host: &Host| {
                 managers
                     .get(&host.addr)
                     .is_some_and(|(_, reach)| *reach == Reachability::Reachable)
             };
-            answer(&fourth) && answer(&fifth)
+            is_reachable(&fourth) && is_reachable(&fifth)
         })
         .await;
         set_role(&control, old.addr, Role::Worker).await.unwrap();

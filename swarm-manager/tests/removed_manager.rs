@@ -39,14 +39,14 @@ use tonic::{Code, Request, Response, Status, Streaming};
 
 /// How a manager treated a message from another one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Heard {
+enum Admitted {
     /// It read the message and found that the message is for another member.
     Yes,
     No,
 }
 
 /// Sends a manager a pre-vote request for a different member.
-async fn speak(identity: &Arc<Identity>, to: SocketAddr) -> Heard {
+async fn send_pre_vote(identity: &Arc<Identity>, to: SocketAddr) -> Admitted {
     let channel = tls::any_manager(to.to_string(), identity).unwrap();
     let message = RaftMessage {
         target: 0,
@@ -54,20 +54,20 @@ async fn speak(identity: &Arc<Identity>, to: SocketAddr) -> Heard {
         feature_level: 0,
     };
     let mut client = RaftClient::new(channel);
-    let refused = within("an answer", client.pre_vote(message))
+    let refused = within("a response", client.pre_vote(message))
         .await
         .unwrap_err();
     if refused.code() == Code::FailedPrecondition {
-        return Heard::Yes;
+        return Admitted::Yes;
     }
     assert_eq!(refused.code(), Code::PermissionDenied, "{refused}");
-    Heard::No
+    Admitted::No
 }
 
 async fn removed_nodes(identity: &Arc<Identity>, at: SocketAddr) -> Result<RemovedNodes, Status> {
     let channel = tls::any_manager(at.to_string(), identity).unwrap();
     let mut client = RaftClient::new(channel);
-    let asked = within("an answer", client.get_removed_nodes(wire::Empty {})).await;
+    let asked = within("a response", client.get_removed_nodes(wire::Empty {})).await;
     asked.map(|removed| RemovedNodes::from_wire(removed.into_inner()).unwrap())
 }
 
@@ -84,7 +84,7 @@ async fn renew_for(identity: &Arc<Identity>, whom: &NodeId, at: SocketAddr) -> C
     }
     let channel = tls::any_manager(at.to_string(), identity).unwrap();
     let mut client = Ca::new(channel);
-    let asked = within("an answer", client.renew_node_certificate(request)).await;
+    let asked = within("a response", client.renew_node_certificate(request)).await;
     status::from_status(&asked.unwrap_err())
 }
 
@@ -140,7 +140,7 @@ async fn messages_of_a_removed_manager_are_refused_during_a_silence_and_after_a_
     let refused = removed_nodes(&removed, second.addr).await.unwrap_err();
     assert_eq!(refused.code(), Code::PermissionDenied, "{refused}");
 
-    // Other calls of the removed node are refused as well. The reason tells its agent that it is no longer a member.
+    // Other calls of the removed node are refused as well. The reason shows its agent that it is no longer a member.
     let csr = tls::new_csr().unwrap();
     for host in [&first, &second] {
         let channel = tls::any_manager(host.addr.to_string(), &removed).unwrap();
@@ -157,7 +157,7 @@ async fn messages_of_a_removed_manager_are_refused_during_a_silence_and_after_a_
         );
     }
 
-    // The answer to a joining manager contains the removed nodes.
+    // The response to a joining manager contains the removed nodes.
     let channel = tls::any_manager(first.addr.to_string(), &newcomer).unwrap();
     let request = wire::JoinRequest {
         addr: "127.0.0.1:1".to_owned(),
@@ -165,19 +165,23 @@ async fn messages_of_a_removed_manager_are_refused_during_a_silence_and_after_a_
         feature_level: CURRENT.0,
     };
     let joined = RaftClient::new(channel).join(request).await.unwrap();
-    let told = RemovedNodes::from_wire(joined.into_inner().removed.unwrap()).unwrap();
-    assert!(told.contains(&id) && !told.contains(&node_id(&demoted)));
+    let reported = RemovedNodes::from_wire(joined.into_inner().removed.unwrap()).unwrap();
+    assert!(reported.contains(&id) && !reported.contains(&node_id(&demoted)));
 
     first.kill().await;
     second.kill_and_restart().await;
-    for stranger in [&newcomer, &demoted] {
+    for non_member in [&newcomer, &demoted] {
         until("messages of unknown members to be accepted", async || {
-            speak(stranger, second.addr).await == Heard::Yes
+            send_pre_vote(non_member, second.addr).await == Admitted::Yes
         })
         .await;
     }
-    assert_eq!(speak(&own, second.addr).await, Heard::Yes, "a member");
-    assert_eq!(speak(&removed, second.addr).await, Heard::No);
+    assert_eq!(
+        send_pre_vote(&own, second.addr).await,
+        Admitted::Yes,
+        "a member"
+    );
+    assert_eq!(send_pre_vote(&removed, second.addr).await, Admitted::No);
 }
 
 /// A simulated manager that reports removed nodes. An accomplice also claims to have all entries.
@@ -186,7 +190,7 @@ struct Witness {
     removed: RemovedNodes,
     accomplice: bool,
     asked: Arc<AtomicUsize>,
-    /// Messages that were answered in a stream.
+    /// Messages that got a reply in a stream.
     streamed: Arc<AtomicUsize>,
 }
 
@@ -219,7 +223,7 @@ impl Witness {
 impl Raft for Witness {
     type AppendStreamStream = BoxStream<'static, Result<RaftMessage, Status>>;
 
-    /// Answers two messages, and ends the call at the third.
+    /// Replies to two messages, and ends the call at the third.
     async fn append_stream(
         &self,
         request: Request<Streaming<RaftMessage>>,
@@ -315,15 +319,15 @@ async fn a_manager_that_was_offline_asks_for_removed_nodes_before_it_accepts_mes
     living.kill().await;
     let removed = removed.killed().await;
 
-    // Nobody reports a removal. The messages must be accepted, because only this other manager may be left of three.
+    // No manager reports a removal. The messages must be accepted, because only this other manager may be left of three.
     let away = away.restart().await;
-    assert_eq!(speak(&its, away.addr).await, Heard::Yes);
+    assert_eq!(send_pre_vote(&its, away.addr).await, Admitted::Yes);
     let away = away.killed().await;
 
     let witness = Witness::against(node_id(&its));
     serve(witness.clone(), &own, at).await;
     let away = away.restart().await;
-    assert_eq!(speak(&its, away.addr).await, Heard::No);
+    assert_eq!(send_pre_vote(&its, away.addr).await, Admitted::No);
     assert!(witness.asked() > 0);
     let removed = removed.restart().await;
     let refused = within("a refusal", away.control().nodes())
@@ -339,18 +343,18 @@ async fn a_manager_that_was_offline_asks_for_removed_nodes_before_it_accepts_mes
         assert!(!manager.local().status().await.unwrap().leader);
     }
 
-    // The report is on disk, so the messages stay refused when nobody can be asked. But this manager knows of the removal only
+    // The report is on disk, so the messages stay refused when no manager can be queried. But this manager knows of the removal only
     // from a report. It therefore does not pass it on, and does not make the node's agent delete its data. It also ignores what
     // the removed manager reports about others.
     let (there, _) = (removed.addr, removed.kill().await);
     let liar = Witness::against(node_id(&own));
     serve(liar.clone(), &its, there).await;
     let away = away.killed().await.restart().await;
-    assert_eq!(speak(&its, away.addr).await, Heard::No);
-    assert_eq!(speak(&own, away.addr).await, Heard::Yes);
+    assert_eq!(send_pre_vote(&its, away.addr).await, Admitted::No);
+    assert_eq!(send_pre_vote(&own, away.addr).await, Admitted::Yes);
     assert_eq!(liar.asked(), 0);
-    let told = removed_nodes(&own, away.addr).await.unwrap();
-    assert!(!told.contains(&node_id(&its)), "{told:?}");
+    let reported = removed_nodes(&own, away.addr).await.unwrap();
+    assert!(!reported.contains(&node_id(&its)), "{reported:?}");
     let channel = tls::any_manager(away.addr.to_string(), &its).unwrap();
     let csr = tls::new_csr().unwrap();
     let refused = CaClient::new(channel).renew(&csr.csr_pem).await;
@@ -403,11 +407,11 @@ async fn a_stream_of_appends_that_was_opened_before_a_removal_is_refused_after_i
     third.kill().await;
     control.remove_node(id.as_str(), true).await.unwrap();
     until("the follower to apply the removal", async || {
-        speak(&removed, second.addr).await == Heard::No
+        send_pre_vote(&removed, second.addr).await == Admitted::No
     })
     .await;
     messages.unbounded_send(RaftMessage::default()).unwrap();
-    let refused = within("an answer", replies.message()).await.unwrap_err();
+    let refused = within("a response", replies.message()).await.unwrap_err();
     assert_eq!(refused.code(), Code::PermissionDenied, "{refused}");
 }
 

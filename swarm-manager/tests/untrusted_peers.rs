@@ -48,18 +48,18 @@ async fn token(control: &ControlClient, role: Role) -> String {
     swarm_core::ca::join_token(&root, role).unwrap().to_string()
 }
 
-/// A server that reads some bytes and then sends `answer` to every client, or nothing.
-async fn says(answer: Option<&'static [u8]>) -> SocketAddr {
+/// A server that reads some bytes and then sends `response` to every client, or nothing.
+async fn server_sending(response: Option<&'static [u8]>) -> SocketAddr {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let addr = listener.local_addr().unwrap();
     tokio::spawn(async move {
         let mut silent = Vec::new();
         while let Ok((mut stream, _)) = listener.accept().await {
-            match answer {
-                Some(answer) => {
+            match response {
+                Some(response) => {
                     let mut some = [0; 64];
                     drop(stream.read(&mut some).await);
-                    drop(stream.write_all(answer).await);
+                    drop(stream.write_all(response).await);
                 }
                 None => silent.push(stream),
             }
@@ -73,8 +73,8 @@ async fn a_join_to_an_address_without_a_manager_fails_quickly_and_names_the_caus
     let host = Host::start().await;
     host.init().await;
     let token = token(&host.control(), Role::Worker).await;
-    let web = says(Some(b"HTTP/1.1 400 Bad Request\r\n\r\n")).await;
-    let garbage = says(Some(&[0x5a; 300])).await;
+    let web = server_sending(Some(b"HTTP/1.1 400 Bad Request\r\n\r\n")).await;
+    let garbage = server_sending(Some(&[0x5a; 300])).await;
     for addr in [web, garbage] {
         let refused = join(addr, &token).await.unwrap_err();
         let text = format!("{addr} does not answer as a swarm manager does");
@@ -82,8 +82,8 @@ async fn a_join_to_an_address_without_a_manager_fails_quickly_and_names_the_caus
         assert_eq!(refused.code, Code::FailedPrecondition);
     }
     // Nothing listens at the first address, and the server at the second one sends nothing. Another attempt may succeed.
-    let nobody: SocketAddr = "127.0.0.1:1".parse().unwrap();
-    for addr in [nobody, says(None).await] {
+    let closed_port: SocketAddr = "127.0.0.1:1".parse().unwrap();
+    for addr in [closed_port, server_sending(None).await] {
         let refused = join(addr, &token).await.unwrap_err();
         let again = matches!(refused.code, Code::Unavailable | Code::DeadlineExceeded);
         assert!(again, "{addr}: {refused}");
@@ -168,8 +168,8 @@ async fn throw(
     let exchange = async {
         stream.write_all(bytes).await?;
         stream.flush().await?;
-        let mut answer = [0; 256];
-        stream.read(&mut answer).await
+        let mut response = [0; 256];
+        stream.read(&mut response).await
     };
     drop(tokio::time::timeout(Duration::from_millis(30), exchange).await);
 }
@@ -309,11 +309,14 @@ async fn an_anonymous_client_cannot_send_pings_without_end() {
     let mut host = Host::start().await;
     host.init().await;
     let root = host.control().cluster().await.unwrap().root_ca.cert_pem;
-    let mut stranger = without_certificate(host.addr, &root).await;
-    stranger.write_all(PREFACE).await.unwrap();
-    stranger.write_all(&frame(0, 4, 0, 0, &[])).await.unwrap();
+    let mut anonymous_peer = without_certificate(host.addr, &root).await;
+    anonymous_peer.write_all(PREFACE).await.unwrap();
+    anonymous_peer
+        .write_all(&frame(0, 4, 0, 0, &[]))
+        .await
+        .unwrap();
     let pings = frame(8, 6, 0, 0, &[7; 8]).repeat(100);
-    let flood = async { while stranger.write_all(&pings).await.is_ok() {} };
+    let flood = async { while anonymous_peer.write_all(&pings).await.is_ok() {} };
     within("the end of the connection", flood).await;
     assert_serves(&mut host, "pings").await;
 }
@@ -417,8 +420,8 @@ async fn calls_are_limited_in_size_and_duration() {
     let mut host = Host::start().await;
     host.init().await;
     let identity = host.join_as(&host.control(), Role::Worker).await;
-    let stranger = || tls::anonymous(host.addr.to_string(), &identity.ca_pem()).unwrap();
-    let large = CaClient::new(stranger())
+    let anonymous_peer = || tls::anonymous(host.addr.to_string(), &identity.ca_pem()).unwrap();
+    let large = CaClient::new(anonymous_peer())
         .issue(&"x".repeat(200 * 1024), "token", Availability::Active)
         .await
         .unwrap_err();
@@ -428,9 +431,13 @@ async fn calls_are_limited_in_size_and_duration() {
         .header("content-type", "application/grpc")
         .body(Body::new(http_body_util::StreamBody::new(endless)))
         .unwrap();
-    let answer = within("an answer to what never ends", stranger().oneshot(request)).await;
-    let answer = answer.unwrap();
-    let status = Status::from_header_map(answer.headers()).unwrap();
+    let response = within(
+        "a response to an endless request",
+        anonymous_peer().oneshot(request),
+    )
+    .await;
+    let response = response.unwrap();
+    let status = Status::from_header_map(response.headers()).unwrap();
     assert_eq!(status.code(), tonic::Code::DeadlineExceeded, "{status:?}");
     assert_serves(&mut host, "an endless call").await;
 }

@@ -76,7 +76,7 @@ fn screen_width() -> usize {
     };
     #[expect(
         unsafe_code,
-        reason = "the kernel's only way to tell a terminal's size"
+        reason = "the kernel's only way to report a terminal's size"
     )]
     // SAFETY: TIOCGWINSZ writes one `winsize` through the pointer, which points at one.
     let asked = unsafe { terminal_size(1, &raw mut size) };

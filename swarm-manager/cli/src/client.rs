@@ -25,7 +25,7 @@ use swarm_api::logs::UNRESERVED;
 use swarm_api::version::{self, ApiVersion};
 use tokio::net::UnixStream;
 
-use crate::command::PROGRAM;
+use crate::command::BINARY;
 use crate::error::{CliError, Outcome};
 use crate::format::append;
 
@@ -138,7 +138,7 @@ impl Client {
         match lost(&sent["Spec"], &kept["Spec"]) {
             None => Ok(object),
             Some(field) => Err(CliError::refused(format!(
-                "this version of {PROGRAM} does not know the field Spec{field} and would lose it: \
+                "this version of {BINARY} does not know the field Spec{field} and would lose it: \
                  use the version of the swarm's managers"
             ))),
         }
@@ -384,10 +384,10 @@ fn request(
 }
 
 fn next_frame(file: &mut impl io::Read) -> io::Result<Option<Frame<Bytes>>> {
-    let mut piece = vec![0; 64 * 1024];
-    let length = file.read(&mut piece)?;
-    piece.truncate(length);
-    Ok((length > 0).then(|| Frame::data(piece.into())))
+    let mut chunk = vec![0; 64 * 1024];
+    let length = file.read(&mut chunk)?;
+    chunk.truncate(length);
+    Ok((length > 0).then(|| Frame::data(chunk.into())))
 }
 
 async fn collect(response: Response<Incoming>, route: &str) -> Result<Bytes, CliError> {
@@ -412,13 +412,13 @@ pub(crate) async fn each_line<T: DeserializeOwned>(
     let mut pending = Vec::new();
     while let Some(frame) = body.frame().await {
         let frame = frame.map_err(|source| CliError::Transport {
-            route: "reading the answer".to_owned(),
+            route: "reading the response".to_owned(),
             source: source.into(),
         })?;
         pending.extend_from_slice(&frame.into_data().unwrap_or_default());
         while let Some(end) = pending.iter().position(|byte| *byte == b'\n') {
             let line: Vec<u8> = pending.drain(..=end).collect();
-            take(decode("the answer", &String::from_utf8_lossy(&line))?)?;
+            take(decode("the response", &String::from_utf8_lossy(&line))?)?;
         }
     }
     Ok(())

@@ -9,7 +9,7 @@ use crate::flags::{self, Flag, FlagError, Matches};
 use crate::format::append;
 
 /// The name of this binary.
-pub(crate) const PROGRAM: &str = "swarm-manager";
+pub(crate) const BINARY: &str = "swarm-manager";
 /// Docker wraps help texts at this width when it does not know the terminal's.
 pub(crate) const HELP_WIDTH: usize = 80;
 
@@ -83,7 +83,7 @@ pub(crate) fn resolve(
     words: &[String],
     width: usize,
 ) -> Result<Request, CliError> {
-    let mut path = PROGRAM.to_owned();
+    let mut path = BINARY.to_owned();
     let mut level = commands;
     let mut about = "";
     let mut rest = words;
@@ -172,20 +172,20 @@ fn flag_error(problem: &FlagError, usage: &str, path: &str) -> CliError {
 pub(crate) fn global_flag_error(problem: &FlagError) -> CliError {
     flag_error(
         problem,
-        &format!("{PROGRAM} [OPTIONS] COMMAND [ARG...]"),
-        PROGRAM,
+        &format!("{BINARY} [OPTIONS] COMMAND [ARG...]"),
+        BINARY,
     )
 }
 
 fn unknown_command(path: &str, word: &str) -> CliError {
-    let usage = if path == PROGRAM {
+    let usage = if path == BINARY {
         String::new()
     } else {
         format!("Usage:  {path}\n\n")
     };
     CliError::Arguments {
         text: format!(
-            "{PROGRAM}: unknown command: {path} {word}\n\n{usage}\
+            "{BINARY}: unknown command: {path} {word}\n\n{usage}\
              Run '{path} --help' for more information"
         ),
     }
@@ -210,7 +210,7 @@ fn check_arguments(rule: Arguments, given: usize, path: &str, usage: &str) -> Re
     };
     Err(CliError::Arguments {
         text: format!(
-            "{PROGRAM}: '{path}' {needs}\n\nUsage:  {usage}\n\n\
+            "{BINARY}: '{path}' {needs}\n\nUsage:  {usage}\n\n\
              {see} '{path} --help' for more information"
         ),
     })
@@ -223,7 +223,7 @@ fn usage_line(path: &str, leaf: &Leaf) -> String {
 fn leaf_help(command: &Command, leaf: &Leaf, path: &str, width: usize) -> String {
     let mut text = format!("Usage:  {}\n\n{}\n", usage_line(path, leaf), command.about);
     let names = if !leaf.also.is_empty() {
-        leaf.also.replace("{}", PROGRAM)
+        leaf.also.replace("{}", BINARY)
     } else if command.aliases.is_empty() {
         String::new()
     } else {
@@ -264,7 +264,7 @@ fn rows<'a>(commands: impl Iterator<Item = &'a Command>) -> String {
 
 /// The help of a group; of the whole binary when `path` is its name.
 fn group_help(path: &str, about: &str, commands: &'static [Command], width: usize) -> String {
-    if path == PROGRAM {
+    if path == BINARY {
         return root_help(commands, width);
     }
     let mut sorted: Vec<&Command> = commands.iter().collect();
@@ -278,7 +278,7 @@ fn group_help(path: &str, about: &str, commands: &'static [Command], width: usiz
 
 fn root_help(commands: &'static [Command], width: usize) -> String {
     let mut text = format!(
-        "Usage:  {PROGRAM} [OPTIONS] COMMAND\n\n\
+        "Usage:  {BINARY} [OPTIONS] COMMAND\n\n\
          A container orchestrator with Docker Swarm's commands and an eBPF data plane\n"
     );
     for (section, heading) in [
@@ -299,7 +299,7 @@ fn root_help(commands: &'static [Command], width: usize) -> String {
         &mut text,
         format_args!(
             "\nGlobal Options:\n{globals}\n\
-         Run '{PROGRAM} COMMAND --help' for more information on a command.\n"
+         Run '{BINARY} COMMAND --help' for more information on a command.\n"
         ),
     );
     text

@@ -35,7 +35,7 @@ pub(crate) enum CliError {
         /// Docker's text for the refusal.
         text: String,
     },
-    /// The Engine API answered with an error status.
+    /// The Engine API responded with an error status.
     #[error("Error response from daemon: {message}")]
     Daemon {
         /// HTTP status.

@@ -30,7 +30,7 @@ use command::Request;
 use error::{CliError, Outcome};
 use flags::{Flag, FlagError, Kind, Matches, flag};
 
-/// Where the agent listens unless told otherwise.
+/// Where the agent listens by default.
 pub const DEFAULT_HOST: &str = "unix:///run/swarm/swarm.sock";
 
 /// Flags that stand before the command.

@@ -22,7 +22,7 @@ use swarm_api::json::is_empty;
 use swarm_manager_cli::{Clock, Terminal, run_with};
 use tokio::net::UnixListener;
 
-use server::{Complaints, Server, captures, exchanges, serve};
+use server::{Mismatches, Server, captures, exchanges, serve};
 
 /// A writer whose bytes the test can read.
 #[derive(Clone, Default)]
@@ -51,7 +51,7 @@ struct Ran {
     out: String,
     err: String,
     code: u8,
-    complaints: Vec<String>,
+    mismatches: Vec<String>,
 }
 
 /// Runs a command against the recording `name`, or against several that are joined by `+`.
@@ -69,12 +69,12 @@ fn run_at(name: &str, words: &[&str], millis: i64) -> Ran {
         .unwrap();
     let now = jiff::fmt::rfc2822::parse(date).unwrap().timestamp();
     let now = now + jiff::SignedDuration::from_millis(millis);
-    let folder = tempfile::tempdir().unwrap();
-    let socket = folder.path().join("engine.sock");
+    let dir = tempfile::tempdir().unwrap();
+    let socket = dir.path().join("engine.sock");
     let host = format!("unix://{}", socket.display());
     let (out, err) = (Shared::default(), Shared::default());
-    let complaints = Complaints::default();
-    let server = Server::new(recorded, &complaints);
+    let mismatches = Mismatches::default();
+    let server = Server::new(recorded, &mismatches);
     let terminal = terminal(&out, &err, now);
     let args: Vec<String> = words.iter().map(ToString::to_string).collect();
     let runtime = tokio::runtime::Builder::new_current_thread()
@@ -87,12 +87,12 @@ fn run_at(name: &str, words: &[&str], millis: i64) -> Ran {
         tokio::task::spawn_local(serve(listener, server));
         run_with(&args, Some(host), terminal).await
     });
-    let complaints = complaints.lock().unwrap().clone();
+    let mismatches = mismatches.lock().unwrap().clone();
     Ran {
         out: out.text(),
         err: err.text(),
         code,
-        complaints,
+        mismatches,
     }
 }
 
@@ -135,7 +135,7 @@ fn replay(name: &str, words: &[&str]) {
     let ran = same.unwrap_or_else(|| run(name, words));
     assert_eq!(format!("{}{}", ran.out, ran.err), text, "{name}");
     assert_eq!(ran.code, code, "{name}");
-    assert_eq!(ran.complaints, Vec::<String>::new(), "{name}");
+    assert_eq!(ran.mismatches, Vec::<String>::new(), "{name}");
 }
 
 #[test]
@@ -190,7 +190,7 @@ fn changes_send_the_recorded_requests() {
 
 #[test]
 fn secrets_and_configs_are_created_and_listed_as_recorded() {
-    let folder = tempfile::tempdir().unwrap();
+    let dir = tempfile::tempdir().unwrap();
     for (kind, name, content) in [
         ("secret", "s1", "topsecret"),
         (
@@ -199,7 +199,7 @@ fn secrets_and_configs_are_created_and_listed_as_recorded() {
             "hello {{.Node.Hostname}} {{.Service.Name}} {{.Task.Slot}}\n",
         ),
     ] {
-        let file = folder.path().join(kind);
+        let file = dir.path().join(kind);
         std::fs::write(&file, content).unwrap();
         let create = [kind, "create", name, file.to_str().unwrap()];
         replay(&format!("{kind}_create"), &create);
@@ -225,7 +225,7 @@ fn a_service_is_created_with_the_recorded_spec() {
     let ran = run("service_create", &words);
     assert_eq!(ran.out, "kzdtybctfl608s05w25pul5j4\n");
     assert_eq!((ran.err.as_str(), ran.code), ("", 0));
-    assert_eq!(ran.complaints, [""; 0], "the request is another one");
+    assert_eq!(ran.mismatches, [""; 0], "the request is another one");
 }
 
 const STACK: &str = r#"
@@ -266,9 +266,9 @@ fn meaning(value: &Value) -> Value {
 
 #[test]
 fn a_stack_is_deployed_with_the_recorded_requests() {
-    let folder = tempfile::tempdir().unwrap();
+    let dir = tempfile::tempdir().unwrap();
     let write = |name: &str, text: &str| {
-        let path = folder.path().join(name);
+        let path = dir.path().join(name);
         std::fs::write(&path, text).unwrap();
         path.display().to_string()
     };
@@ -295,17 +295,17 @@ fn a_stack_is_deployed_with_the_recorded_requests() {
     let unpinned = ran.err.find("image busybox:latest could not be accessed");
     let err = &ran.err[..unpinned.unwrap()];
     assert_eq!(sorted(&format!("{err}{}", ran.out)), sorted(&text));
-    let differs = |complaint: &&String| {
-        let (sent, recorded) = complaint.split_once(", recorded ").unwrap();
+    let differs = |mismatch: &&String| {
+        let (sent, recorded) = mismatch.split_once(", recorded ").unwrap();
         let sent = sent.split_once(": sent ").unwrap().1;
         let [sent, recorded] =
             [sent, recorded].map(|text| meaning(&serde_json::from_str(text).unwrap()));
         sent != recorded
     };
-    let complaints: Vec<_> = ran.complaints.iter().filter(differs).collect();
+    let mismatches: Vec<_> = ran.mismatches.iter().filter(differs).collect();
     // Only the request for the service `web` was recorded.
-    let [db] = complaints.as_slice() else {
-        panic!("{complaints:#?}")
+    let [db] = mismatches.as_slice() else {
+        panic!("{mismatches:#?}")
     };
     assert!(db.contains("\"Name\":\"st_db\""), "{db}");
 }

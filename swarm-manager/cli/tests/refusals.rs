@@ -114,7 +114,7 @@ fn refusals_and_help_texts_are_the_stock_clients() {
         .enable_all()
         .build()
         .unwrap();
-    let nobody = Some("unix:///nonexistent/swarm.sock".to_owned());
+    let no_server = Some("unix:///nonexistent/swarm.sock".to_owned());
     for Case { line, shown, code } in cases() {
         let screen = Screen::default();
         let terminal = Terminal {
@@ -126,12 +126,12 @@ fn refusals_and_help_texts_are_the_stock_clients() {
             clock: Clock::Stopped(Timestamp::UNIX_EPOCH),
             zone: TimeZone::UTC,
         };
-        let ours = runtime.block_on(run_with(&words(&line), nobody.clone(), terminal));
-        let said = String::from_utf8(screen.0.borrow().clone()).unwrap();
-        let said = said.replace("swarm-manager", "docker");
-        let (ours_alone, dockers_alone) = (without(&said, OURS), without(&shown, REFUSED));
-        if ours_alone == said && dockers_alone == shown {
-            assert_eq!(said, shown, "{line}");
+        let ours = runtime.block_on(run_with(&words(&line), no_server.clone(), terminal));
+        let printed = String::from_utf8(screen.0.borrow().clone()).unwrap();
+        let printed = printed.replace("swarm-manager", "docker");
+        let (ours_alone, dockers_alone) = (without(&printed, OURS), without(&shown, REFUSED));
+        if ours_alone == printed && dockers_alone == shown {
+            assert_eq!(printed, shown, "{line}");
         } else {
             // The longest flag decides how wide the columns are.
             let words = |text: &str| {

@@ -33,7 +33,7 @@ enum Sender {
     /// The membership has this Raft ID, but it belongs to another node.
     Impostor,
     /// The membership does not have this Raft ID. The sender may have joined or been removed since;
-    /// a manager that was offline cannot tell which.
+    /// a manager that was offline cannot know which.
     NonMember,
 }
 
@@ -120,7 +120,7 @@ mod tests {
             Message::Snapshot,
             Message::Transfer,
         ];
-        let strangers = [true, true, false, true, true, false];
+        let of_non_member = [true, true, false, true, true, false];
         for (sender, number, silence, taken) in [
             ("b", 2, false, [true; 6]),
             ("b", 2, true, [true; 6]),
@@ -129,10 +129,10 @@ mod tests {
             // not in this membership: added later, removed, or a member that uses an invented number
             ("c", 3, false, [false; 6]),
             ("b", 3, false, [false; 6]),
-            ("c", 3, true, strangers),
+            ("c", 3, true, of_non_member),
             // a node that was demoted but not removed is treated like any unknown sender, because it may have been promoted
             // again
-            ("b", 4, true, strangers),
+            ("b", 4, true, of_non_member),
         ] {
             for removed in [false, true] {
                 let admission = Admission {
@@ -141,10 +141,10 @@ mod tests {
                     removed,
                 };
                 let sender = node(sender);
-                let heard = all.map(|message| admission.accepts(&sender, number, message));
+                let accepted = all.map(|message| admission.accepts(&sender, number, message));
                 let expected = if removed { [false; 6] } else { taken };
                 let case = format!("{sender} as {number}, silence {silence}, removed {removed}");
-                assert_eq!(heard, expected, "{case}");
+                assert_eq!(accepted, expected, "{case}");
                 let any = expected.contains(&true);
                 assert!(!any || admission.admits_sender(&sender), "{case}");
                 assert!(!removed || !admission.admits_sender(&sender), "{case}");

@@ -53,7 +53,7 @@ pub const UNREACHABLE_AFTER: Duration = Duration::from_secs(3);
 pub const LOST_AFTER: Duration = Duration::from_secs(1);
 /// How long a new leader waits for the first replies of the others.
 pub const FIRST_REPLIES_TIMEOUT: Duration = Duration::from_secs(1);
-/// How long a leadership transfer waits for the writes under way. Their callers would not learn
+/// How long a leadership transfer waits for the writes in flight. Their callers would not learn
 /// whether a write took effect otherwise.
 pub const WRITE_DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long another manager may take to become the leader in a leadership transfer.

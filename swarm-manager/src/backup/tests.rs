@@ -16,15 +16,15 @@ fn key(byte: u8) -> SecretKey {
     SecretKey::from_slice(&[byte; 32]).unwrap()
 }
 
-/// The header, then one piece for each chunk.
-fn pieces(store: &Store) -> Vec<Vec<u8>> {
-    let mut pieces = Vec::new();
-    let keep = |piece| {
-        pieces.push(piece);
+/// The header, then one part for each chunk.
+fn encoded_parts(store: &Store) -> Vec<Vec<u8>> {
+    let mut parts = Vec::new();
+    let keep = |part| {
+        parts.push(part);
         Ok(())
     };
     file::write(store, &key(1), Timestamp(1), keep).unwrap();
-    pieces
+    parts
 }
 
 fn refusal(bytes: &[u8]) -> String {
@@ -55,7 +55,7 @@ fn large() -> Store {
 #[test]
 fn a_backup_has_every_object_and_opens_only_with_its_key() {
     let store = large();
-    let bytes = pieces(&store).concat();
+    let bytes = encoded_parts(&store).concat();
     let read = file::read(bytes.as_slice(), &key(1)).unwrap();
     assert!(objects(&read) == objects(&store));
     assert!(!String::from_utf8_lossy(&bytes).contains("confidential"));
@@ -65,10 +65,10 @@ fn a_backup_has_every_object_and_opens_only_with_its_key() {
 
 #[test]
 fn every_flipped_byte_and_every_truncation_is_refused() {
-    let sound = pieces(&fixture::store_at(3)).concat();
+    let intact = encoded_parts(&fixture::store_at(3)).concat();
     let first_line = "swarm-backup 1\n".len();
-    for at in 0..sound.len() {
-        let mut flipped = sound.clone();
+    for at in 0..intact.len() {
+        let mut flipped = intact.clone();
         flipped[at] ^= 0x10;
         let text = refusal(&flipped);
         assert!(!text.contains("another key"), "byte {at}: {text}");
@@ -77,9 +77,9 @@ fn every_flipped_byte_and_every_truncation_is_refused() {
         } else {
             "the backup is truncated"
         };
-        assert_eq!(refusal(&sound[..at]), expected, "{at} bytes");
+        assert_eq!(refusal(&intact[..at]), expected, "{at} bytes");
     }
-    let longer = [sound.as_slice(), b"x"].concat();
+    let longer = [intact.as_slice(), b"x"].concat();
     let expected = "the backup is damaged: data follows its end";
     assert_eq!(refusal(&longer), expected);
 }
@@ -87,8 +87,8 @@ fn every_flipped_byte_and_every_truncation_is_refused() {
 #[test]
 fn chunks_cannot_be_moved_left_out_or_taken_from_another_backup() {
     let store = large();
-    let (sound, other) = (pieces(&store), pieces(&store));
-    let (mut swapped, mut shorter, mut mixed) = (sound.clone(), sound.clone(), sound);
+    let (intact, other) = (encoded_parts(&store), encoded_parts(&store));
+    let (mut swapped, mut shorter, mut mixed) = (intact.clone(), intact.clone(), intact);
     swapped.swap(2, 3);
     shorter.remove(2);
     mixed[2].clone_from(&other[2]);
@@ -106,7 +106,7 @@ fn a_backup_of_a_later_release_is_refused_with_the_version_that_it_needs() {
     store.restore(Object::Cluster(cluster));
     let version = env!("CARGO_PKG_VERSION");
     assert_eq!(
-        refusal(&pieces(&store).concat()),
+        refusal(&encoded_parts(&store).concat()),
         format!("the backup needs feature level {level}: install version {version} or later")
     );
     assert_eq!(
@@ -118,7 +118,7 @@ fn a_backup_of_a_later_release_is_refused_with_the_version_that_it_needs() {
 #[test]
 fn the_backup_of_every_release_is_read_correctly() {
     let store = fixture::store_at(14);
-    let write = |dir: &Path| fs::write(dir.join("swarm.backup"), pieces(&store).concat());
+    let write = |dir: &Path| fs::write(dir.join("swarm.backup"), encoded_parts(&store).concat());
     let present = tempfile::tempdir().unwrap();
     write(present.path()).unwrap();
     let mut all = releases("backup", write).unwrap();

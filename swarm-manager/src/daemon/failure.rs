@@ -21,14 +21,14 @@ impl FailureFile {
     pub(crate) fn write(&self, error: &DaemonError) {
         let text = error.to_string();
         if let Err(error) = swarm_disk::replace(&self.0, text.as_bytes(), 0o600, Survives::Crash) {
-            tracing::warn!(path = %self.0.display(), %error, "cannot report the failure");
+            tracing::warn!(path = %self.0.display(), %error, "cannot write the failure file; the agent cannot show why the manager ended");
         }
     }
 
     /// Removes the reason once a manager has started.
     pub(super) fn clear(&self) {
         if let Err(error) = swarm_disk::remove(&self.0) {
-            tracing::warn!(path = %self.0.display(), %error, "cannot remove the last failure");
+            tracing::warn!(path = %self.0.display(), %error, "cannot remove the stale failure file");
         }
     }
 }

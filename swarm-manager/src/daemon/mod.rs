@@ -483,16 +483,13 @@ impl Manager {
         self.note(None);
         let manager = Arc::clone(self);
         self.servers.spawn(async move {
-            let Remote {
-                nodes,
-                anonymous: strangers,
-            } = incoming;
+            let Remote { nodes, anonymous } = incoming;
             let serve = |incoming, calls| {
                 process::serve(Arc::clone(&manager), incoming, calls, stop.clone())
             };
             let nodes = serve(nodes, process::NODE_CALLS);
-            let strangers = serve(strangers, process::ANONYMOUS_CALLS);
-            if let Err(error) = tokio::try_join!(nodes, strangers) {
+            let anonymous = serve(anonymous, process::ANONYMOUS_CALLS);
+            if let Err(error) = tokio::try_join!(nodes, anonymous) {
                 tracing::error!(%error, "the server on the TCP port has stopped");
                 manager.note(Some(error.to_string()));
             }

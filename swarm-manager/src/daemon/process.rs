@@ -127,8 +127,8 @@ pub(crate) async fn run(
             // Also after a failure, because the responses to the open calls name its reason.
             closing.cancel();
             manager.servers.close();
-            let answered = async { tokio::join!(&mut serving, manager.servers.wait()) };
-            if tokio::time::timeout(SHUTDOWN_TIMEOUT, answered).await.is_err() {
+            let drained = async { tokio::join!(&mut serving, manager.servers.wait()) };
+            if tokio::time::timeout(SHUTDOWN_TIMEOUT, drained).await.is_err() {
                 tracing::debug!("open calls were aborted");
             }
             outcome
@@ -141,7 +141,7 @@ pub(crate) async fn run(
     outcome
 }
 
-/// Returns when the process has to end: Raft has failed, or the manager was told to stop and has handed over.
+/// Returns when the process has to end: Raft has failed, or the manager was asked to stop and has handed over.
 async fn until_end(manager: &Manager, stop: &CancellationToken) -> Result<(), DaemonError> {
     tokio::select! {
         reason = manager.failed() => Err(reason),

@@ -220,11 +220,11 @@ fn repair(
         }
         .into());
     }
-    let sound = found.snapshots.iter().filter(|(_, wrong)| wrong.is_none());
-    let sound: Vec<_> = sound.map(|(stored, _)| stored.clone()).collect();
-    if sound.len() != found.snapshots.len() {
+    let intact = found.snapshots.iter().filter(|(_, wrong)| wrong.is_none());
+    let intact: Vec<_> = intact.map(|(stored, _)| stored.clone()).collect();
+    if intact.len() != found.snapshots.len() {
         db.change_snapshots(|all| {
-            *all = sound;
+            *all = intact;
             Some(())
         })?;
         done.push("deleted damaged snapshots".to_owned());

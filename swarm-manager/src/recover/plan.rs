@@ -53,26 +53,26 @@ pub(crate) struct Plan {
     pub(crate) needs_new_cluster: bool,
 }
 
-/// Decides which parts are usable. With `consent` the end of the log may be lost.
-pub(crate) fn plan(found: &IntegrityReport, consent: bool) -> Result<Plan, Refusal> {
+/// Decides which parts are usable. With `may_truncate` the end of the log may be lost.
+pub(crate) fn plan(found: &IntegrityReport, may_truncate: bool) -> Result<Plan, Refusal> {
     if !found.readable {
         return Err(Refusal::Unreadable);
     }
-    let sound = found.snapshots.iter().find(|(_, wrong)| wrong.is_none());
-    let base = sound.map(|(stored, _)| stored.clone());
+    let intact = found.snapshots.iter().find(|(_, wrong)| wrong.is_none());
+    let base = intact.map(|(stored, _)| stored.clone());
     let covered = base.as_ref().map_or(0, Stored::index);
     // Without a snapshot the log begins with entry 0.
     let next = base.as_ref().map_or(0, |stored| stored.index() + 1);
     let reaches = found.log.is_none_or(|(first, _)| first <= next)
         && found.purged.is_none_or(|purged| purged.index < next);
-    if !reaches && !consent {
+    if !reaches && !may_truncate {
         return Err(Refusal::SnapshotLost { base: covered });
     }
     let behind = found.bad_entries.iter().copied().filter(|bad| *bad >= next);
     let first_bad = behind.min();
     if let Some(first) = first_bad
         && reaches
-        && !consent
+        && !may_truncate
     {
         return Err(Refusal::NeedsConsent { first });
     }

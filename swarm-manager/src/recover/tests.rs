@@ -24,9 +24,9 @@ fn recover(dir: &Path, flags: &[&str]) -> Result<(bool, String), String> {
     ];
     let args = RecoverArgs::parse_from(fixed.iter().chain(flags));
     let mut output = Vec::new();
-    let sound =
+    let intact =
         run(&args, &mut std::io::empty(), &mut output).map_err(|error| error.to_string())?;
-    Ok((sound, String::from_utf8(output).unwrap()))
+    Ok((intact, String::from_utf8(output).unwrap()))
 }
 
 fn damage_entry(dir: &Path, index: u64) {
@@ -55,12 +55,12 @@ fn snapshot_file(dir: &Path) -> std::path::PathBuf {
 }
 
 #[test]
-fn a_sound_state_is_shown_and_not_changed() {
+fn an_intact_state_is_shown_and_not_changed() {
     let dir = tempfile::tempdir().unwrap();
     fill(dir.path());
     let before = fs::read(database_file(dir.path())).unwrap();
-    let (sound, text) = recover(dir.path(), &[]).unwrap();
-    assert!(sound, "{text}");
+    let (intact, text) = recover(dir.path(), &[]).unwrap();
+    assert!(intact, "{text}");
     for expected in [
         "raft number 7, node 0123456789abcdefghijklmno, reached at 10.0.0.1:2377",
         "term 5, for raft number 7",
@@ -87,10 +87,13 @@ fn damaged_entries_that_a_snapshot_contains_are_repaired_without_loss() {
     let dir = tempfile::tempdir().unwrap();
     fill(dir.path());
     damage_entry(dir.path(), 13);
-    let (sound, text) = recover(dir.path(), &[]).unwrap();
-    assert!(!sound && text.contains("log/13 is damaged"), "{text}");
-    let (sound, text) = recover(dir.path(), &["--repair"]).unwrap();
-    assert!(sound && text.contains("dropped entries up to 14"), "{text}");
+    let (intact, text) = recover(dir.path(), &[]).unwrap();
+    assert!(!intact && text.contains("log/13 is damaged"), "{text}");
+    let (intact, text) = recover(dir.path(), &["--repair"]).unwrap();
+    assert!(
+        intact && text.contains("dropped entries up to 14"),
+        "{text}"
+    );
     StateDb::open(dir.path()).unwrap();
 }
 
@@ -110,9 +113,9 @@ fn a_damaged_tail_is_dropped_only_with_consent() {
         "{refused}"
     );
     assert!(refused.contains("--truncate-corrupt-tail"), "{refused}");
-    let (sound, text) = recover(dir.path(), &["--truncate-corrupt-tail"]).unwrap();
+    let (intact, text) = recover(dir.path(), &["--truncate-corrupt-tail"]).unwrap();
     assert!(
-        sound && text.contains("dropped the log from entry 16 on"),
+        intact && text.contains("dropped the log from entry 16 on"),
         "{text}"
     );
     assert!(text.contains("14 networks at entry 15"), "{text}");
@@ -141,9 +144,9 @@ fn damaged_records_or_snapshots_require_a_new_cluster() {
     let dir = tempfile::tempdir().unwrap();
     fill(dir.path());
     fs::write(database_file(dir.path()), vec![0x5a; 9000]).unwrap();
-    let (sound, text) = recover(dir.path(), &[]).unwrap();
+    let (intact, text) = recover(dir.path(), &[]).unwrap();
     assert!(
-        !sound && text.contains("cannot be repaired in place"),
+        !intact && text.contains("cannot be repaired in place"),
         "{text}"
     );
     let refused = recover(dir.path(), &["--force-new-cluster"]).unwrap_err();
@@ -174,9 +177,9 @@ fn a_cluster_with_one_manager_is_made_from_the_readable_entries() {
     db.put_meta(crate::raft::storage::key::MEMBER, &db_member)
         .unwrap();
     drop(db);
-    let (sound, text) = recover(dir.path(), &flags).unwrap();
+    let (intact, text) = recover(dir.path(), &flags).unwrap();
     assert!(
-        sound && text.contains("made a cluster with one manager"),
+        intact && text.contains("made a cluster with one manager"),
         "{text}"
     );
     assert!(text.contains(NODE) && text.contains("4 networks"), "{text}");

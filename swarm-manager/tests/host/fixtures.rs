@@ -13,7 +13,7 @@ pub(crate) fn service(name: &str, replicas: u64) -> ServiceSpec {
 }
 
 /// A cluster whose agents may be silent for minutes: a busy machine does not end their sessions.
-pub(crate) fn patient() -> ClusterSpec {
+pub(crate) fn slow_heartbeats() -> ClusterSpec {
     ClusterSpec {
         heartbeat_period: Duration::from_mins(1),
         ..ClusterSpec::default()

@@ -18,7 +18,7 @@ impl Log {
         reason = "the manager's log helps when a test fails"
     )]
     pub(super) fn read(from: ChildStderr, shown: bool) -> Self {
-        let (sender, said) = watch::channel(String::new());
+        let (sender, printed) = watch::channel(String::new());
         tokio::spawn(async move {
             let mut lines = BufReader::new(from).lines();
             while let Ok(Some(line)) = lines.next_line().await {
@@ -31,13 +31,13 @@ impl Log {
                 });
             }
         });
-        Self(said)
+        Self(printed)
     }
 
     /// Waits until the log contains `text` at least `times` times.
     pub(super) async fn says(&self, text: &str, times: usize) {
-        let mut said = self.0.clone();
-        let seen = said.wait_for(|log| log.matches(text).count() >= times);
+        let mut printed = self.0.clone();
+        let seen = printed.wait_for(|log| log.matches(text).count() >= times);
         let ended = within(text, seen).await.is_err();
         assert!(!ended, "the manager ended: {}", self.0.borrow().as_str());
     }

@@ -64,7 +64,7 @@ pub(crate) struct Host {
     log: Log,
 }
 
-/// An address of the loopback interface that no other host of this or another test program has.
+/// An address of the loopback interface that no other host of this or another test binary has.
 fn unused_address() -> SocketAddr {
     static HOSTS: AtomicU8 = AtomicU8::new(0);
     let number = HOSTS.fetch_add(1, Ordering::Relaxed);
@@ -353,12 +353,12 @@ impl Host {
     }
 
     /// Waits until the manager has logged `text` at least `times` times since its start.
-    pub(crate) async fn said(&self, text: &str, times: usize) {
+    pub(crate) async fn wait_for_log(&self, text: &str, times: usize) {
         self.log.says(text, times).await;
     }
 
     /// How often the manager has logged `text` since its start.
-    pub(crate) fn times_said(&self, text: &str) -> usize {
+    pub(crate) fn times_logged(&self, text: &str) -> usize {
         self.log.times(text)
     }
 
@@ -407,10 +407,10 @@ impl Host {
         let run = within("the end of recover", child.wait_with_output())
             .await
             .unwrap();
-        let said = [run.stdout, run.stderr].concat();
+        let printed = [run.stdout, run.stderr].concat();
         (
             run.status.code(),
-            String::from_utf8_lossy(&said).into_owned(),
+            String::from_utf8_lossy(&printed).into_owned(),
         )
     }
 

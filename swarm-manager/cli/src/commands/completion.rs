@@ -184,7 +184,7 @@ mod tests {
 
     /// The script asks this binary, and offers its lines.
     #[test]
-    fn bash_offers_what_this_program_prints() {
+    fn bash_offers_what_this_binary_prints() {
         let test = format!(
             "swarm-manager() {{ printf '%s\\n' \"$@\"; }}\n{BASH}\n\
              COMP_WORDS=(swarm-manager service ps '' more) COMP_CWORD=3\n_swarm_manager\n\

@@ -7,7 +7,7 @@ use swarm_api::image::login::{LoggedIn, Login};
 use super::prompt::{read_key, read_line, stdin_error};
 use super::{Arguments, Command, handler, leaf, no_flags};
 use crate::app::App;
-use crate::command::PROGRAM;
+use crate::command::BINARY;
 use crate::credentials::{AUTH_VARIABLE, Credentials, Store, key};
 use crate::error::{CliError, Outcome};
 use crate::flags::{Flag, Kind, Matches, flag};
@@ -138,7 +138,7 @@ async fn try_stored(
     }
     app.warn(format_args!(
         "Authenticating with existing credentials... [Username: {}]\n\n Info -> To login with a \
-         different account, run '{PROGRAM} logout' followed by '{PROGRAM} login'\n\n",
+         different account, run '{BINARY} logout' followed by '{BINARY} login'\n\n",
         stored.username
     ))?;
     match check(app, server, stored).await {

@@ -34,8 +34,8 @@ pub(super) async fn run(
     warning: &str,
     kinds: &[for<'a> fn(&'a App, &'a Matches) -> Prune<'a>],
 ) -> Outcome {
-    let question = format!("WARNING! {warning}\nAre you sure you want to continue? [y/N] ");
-    if !matches.on("force") && !confirm(app, &question)? {
+    let prompt_text = format!("WARNING! {warning}\nAre you sure you want to continue? [y/N] ");
+    if !matches.on("force") && !confirm(app, &prompt_text)? {
         return Ok(());
     }
     let mut freed = 0;
@@ -74,8 +74,8 @@ pub(super) fn list(kind: &str, lines: &str) -> String {
 }
 
 /// Prompts for confirmation. No input means no.
-pub(super) fn confirm(app: &mut App, question: &str) -> Result<bool, CliError> {
-    app.put(question)?;
+pub(super) fn confirm(app: &mut App, prompt_text: &str) -> Result<bool, CliError> {
+    app.put(prompt_text)?;
     let mut response = String::new();
     let read = (&mut app.terminal.input)
         .take(MAX_LINE)

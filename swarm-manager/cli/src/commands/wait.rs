@@ -7,7 +7,7 @@ use tokio::signal::unix::{SignalKind, signal};
 
 use crate::app::App;
 use crate::client::filters;
-use crate::command::PROGRAM;
+use crate::command::BINARY;
 use crate::error::{CliError, Outcome};
 use crate::progress::{Line, Reducer, Screen, Verdict};
 
@@ -69,7 +69,7 @@ fn interrupted(app: &mut App, service: &str, reducer: &Reducer, quiet: bool) -> 
     if !quiet && !reducer.converged() {
         app.say("Operation continuing in background.")?;
         app.say(format_args!(
-            "Use `{PROGRAM} service ps {service}` to check progress."
+            "Use `{BINARY} service ps {service}` to check progress."
         ))?;
     }
     Ok(())

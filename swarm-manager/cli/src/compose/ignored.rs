@@ -113,7 +113,7 @@ fn of_values(service: &Node) -> Vec<String> {
         let (address, published) = (port.field("host_ip"), port.field("published"));
         if !matches!(address.as_str(), "" | "0.0.0.0") {
             notes.push(format!(
-                "Ignoring the address {address} of port {published}: a published port answers on every address of every node\n"
+                "Ignoring the address {address} of port {published}: a published port is reachable on every address of every node\n"
             ));
         }
     }

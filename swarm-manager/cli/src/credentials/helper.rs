@@ -83,7 +83,7 @@ impl Helper {
         }
         match String::from_utf8_lossy(&reply.stdout).trim() {
             NOT_FOUND => Ok(None),
-            said => Err(self.failed(&format!("{}, out: `{said}`", reply.status))),
+            printed => Err(self.failed(&format!("{}, out: `{printed}`", reply.status))),
         }
     }
 

@@ -79,7 +79,7 @@ fn every_form_of_the_file_is_read() {
     let others = r#"{"Auths": {"r.io": {}, "https://r.io": {"Username": "u", "Password": "p"}}}"#;
     let exact = r#"{"auths": {"https://r.io": {"auth": "YTpi"}, "r.io": {"auth": "dTpw"}}}"#;
     let invalid = "/config.json: \"auth\" of r.io is not USER:PASSWORD in base64";
-    let cut = "/config.json: EOF while parsing an object at line 1 column 1";
+    let truncated = "/config.json: EOF while parsing an object at line 1 column 1";
     for (config, expected) in [
         (format!("\u{feff}{plain}"), json!(user())),
         (plain, json!(user())),
@@ -98,7 +98,7 @@ fn every_form_of_the_file_is_read() {
         (" \n".into(), Value::Null),
         (r#"{"auths": null}"#.into(), Value::Null),
         (entry(json!({"auth": "u:p"})), json!(invalid)),
-        ("{".into(), json!(cut)),
+        ("{".into(), json!(truncated)),
     ] {
         assert_eq!(found(&config, "", "r.io"), expected, "{config}");
     }

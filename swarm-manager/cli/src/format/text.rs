@@ -1,4 +1,4 @@
-//! Short texts for tables: truncated ids, cut errors, capitalised states.
+//! Short texts for tables: truncated ids and errors, capitalised states.
 
 use unicode_width::{UnicodeWidthChar as _, UnicodeWidthStr as _};
 
@@ -8,23 +8,23 @@ pub(crate) fn short_id(id: &str) -> &str {
     bare.get(..12).unwrap_or(bare)
 }
 
-/// Cuts a text to `width` columns; the last is then an ellipsis. East Asian wide characters take
+/// Truncates a text to `width` columns; the last is then an ellipsis. East Asian wide characters take
 /// two columns.
 pub(crate) fn ellipsis(text: &str, width: usize) -> String {
     if text.width() <= width {
         return text.to_owned();
     }
-    let mut cut = String::new();
+    let mut truncated = String::new();
     let mut used = 0;
     for letter in text.chars() {
         used += letter.width().unwrap_or(0);
         if used > width.saturating_sub(1) {
             break;
         }
-        cut.push(letter);
+        truncated.push(letter);
     }
-    cut.push('…');
-    cut
+    truncated.push('…');
+    truncated
 }
 
 /// First letter upper case, the rest lower case; a single letter becomes lower case (as Docker's).
@@ -42,7 +42,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn texts_are_cut_at_the_column() {
+    fn texts_are_truncated_at_the_column() {
         let error = "task: non-zero exit (137)";
         assert_eq!(ellipsis(error, 30), error);
         assert_eq!(

@@ -80,7 +80,7 @@ fn overall(done: u64, of: u64, rollback: bool) -> Line {
 /// The line of one task: its error, else its state with a bar of `total` steps.
 fn task_line(id: String, task: &TaskView, total: u32) -> Line {
     if !task.error.is_empty() {
-        return Line::new(id, cut(&task.error));
+        return Line::new(id, truncate_error(&task.error));
     }
     let text = format!("{:<STATE_WIDTH$}", task.state_name);
     Line {
@@ -90,7 +90,7 @@ fn task_line(id: String, task: &TaskView, total: u32) -> Line {
 }
 
 /// An error on one line, at most 75 bytes long.
-fn cut(error: &str) -> String {
+fn truncate_error(error: &str) -> String {
     const WIDTH: usize = 75;
     let flat = error.replace('\n', " ");
     if flat.len() <= WIDTH {

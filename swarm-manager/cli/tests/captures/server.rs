@@ -1,4 +1,4 @@
-//! A server that answers from a recording, and notes requests that differ from it.
+//! A server that responds from a recording, and notes requests that differ from it.
 
 use std::{
     cell::RefCell,
@@ -86,21 +86,21 @@ fn exchange(recorded: &Value) -> Exchange {
 }
 
 /// Requests that were not recorded, or that were recorded with another body.
-pub(crate) type Complaints = Arc<Mutex<Vec<String>>>;
+pub(crate) type Mismatches = Arc<Mutex<Vec<String>>>;
 
-/// Answers from the recording. Each exchange of a route is used once, and then the last one again.
+/// Responds from the recording. Each exchange of a route is used once, and then the last one again.
 pub(crate) struct Server {
     exchanges: Vec<Exchange>,
     used: Vec<bool>,
-    complaints: Complaints,
+    mismatches: Mismatches,
 }
 
 impl Server {
-    pub(crate) fn new(exchanges: Vec<Exchange>, complaints: &Complaints) -> Rc<RefCell<Self>> {
+    pub(crate) fn new(exchanges: Vec<Exchange>, mismatches: &Mismatches) -> Rc<RefCell<Self>> {
         Rc::new(RefCell::new(Self {
             used: vec![false; exchanges.len()],
             exchanges,
-            complaints: Arc::clone(complaints),
+            mismatches: Arc::clone(mismatches),
         }))
     }
 
@@ -113,7 +113,7 @@ impl Server {
             .find(|at| !self.used[**at])
             .or_else(|| matching.last());
         let Some(at) = unused.copied() else {
-            self.complaints
+            self.mismatches
                 .lock()
                 .unwrap()
                 .push(format!("not recorded: {route}"));
@@ -129,8 +129,8 @@ impl Server {
         if !exchange.asked.is_string() {
             let sent: Value = serde_json::from_str(body).unwrap_or_default();
             if sent != exchange.asked {
-                let told = format!("{route}: sent {sent}, recorded {}", exchange.asked);
-                self.complaints.lock().unwrap().push(told);
+                let mismatch = format!("{route}: sent {sent}, recorded {}", exchange.asked);
+                self.mismatches.lock().unwrap().push(mismatch);
             }
         }
         let mut head = format!("{}\r\n", exchange.status);

@@ -204,7 +204,7 @@ impl<P: Platform> Drive<P> {
             } => {
                 let known = leader.heartbeat(&store.read(), &node, &session, uptime);
                 if current.send(known).is_err() {
-                    tracing::debug!(%node, "a session ended before its heartbeat was answered");
+                    tracing::debug!(%node, "cannot acknowledge a heartbeat: the session has ended");
                 }
             }
             Event::Closed { node, session, why } => {
@@ -231,7 +231,7 @@ impl<P: Platform> Drive<P> {
             return;
         };
         if let Err(error) = self.raft.leave_joint_config().await {
-            tracing::warn!(%error, "an interrupted membership change could not be completed");
+            tracing::warn!(%error, "cannot complete an interrupted membership change; retrying");
             P::Types::sleep(RETRY_PAUSE).await;
             return;
         }
@@ -286,7 +286,7 @@ impl<P: Platform> Drive<P> {
     async fn fix_member(&self, fix: &MemberFix) -> Result<(), ControlError> {
         tracing::info!(
             ?fix,
-            "the Raft membership does not match the nodes and is corrected"
+            "correcting the Raft membership: it does not match the nodes"
         );
         match fix {
             // The next leader removes this manager from Raft.

@@ -72,15 +72,15 @@ where
     let mut written: Value = decode(&encode(spec)?)?;
     strip_left_out(&mut written);
     let spec: T = decode(&encode(&written)?)?;
-    let mut cut = written.clone();
-    strip_unknown(&mut cut, known.unwrap_or(&Value::Null));
-    let read: Option<T> = decode(&encode(&cut)?).ok();
+    let mut stripped = written.clone();
+    strip_unknown(&mut stripped, known.unwrap_or(&Value::Null));
+    let read: Option<T> = decode(&encode(&stripped)?).ok();
     if read.as_ref() == Some(&spec) {
         return Ok(None);
     }
     let field = match read {
         Some(read) => differing(&written, &decode(&encode(&read)?)?),
-        None => unknown_variant(&written, &cut),
+        None => unknown_variant(&written, &stripped),
     };
     Ok(Some(field.unwrap_or_else(|| "this".to_owned())))
 }
@@ -131,21 +131,23 @@ fn strip_unknown(value: &mut Value, known: &Value) {
 }
 
 /// The first variant that was removed from a value. Nothing is left in its place, so the rest cannot be read.
-fn unknown_variant(whole: &Value, cut: &Value) -> Option<String> {
-    match (whole, cut) {
-        (Value::Map(whole), Value::Map(cut)) if cut.is_empty() => {
+fn unknown_variant(whole: &Value, stripped: &Value) -> Option<String> {
+    match (whole, stripped) {
+        (Value::Map(whole), Value::Map(stripped)) if stripped.is_empty() => {
             let (name, _) = whole.first()?;
             name.as_text().map(str::to_owned)
         }
-        (Value::Map(whole), Value::Map(cut)) => cut.iter().find_map(|(name, cut)| {
-            let (_, whole) = whole.iter().find(|(other, _)| other == name)?;
-            unknown_variant(whole, cut)
-        }),
-        (Value::Array(whole), Value::Array(cut)) => {
-            let mut pairs = whole.iter().zip(cut);
-            pairs.find_map(|(whole, cut)| unknown_variant(whole, cut))
+        (Value::Map(whole), Value::Map(stripped)) => {
+            stripped.iter().find_map(|(name, stripped)| {
+                let (_, whole) = whole.iter().find(|(other, _)| other == name)?;
+                unknown_variant(whole, stripped)
+            })
         }
-        (Value::Text(whole), Value::Text(cut)) if cut.is_empty() && !whole.is_empty() => {
+        (Value::Array(whole), Value::Array(stripped)) => {
+            let mut pairs = whole.iter().zip(stripped);
+            pairs.find_map(|(whole, stripped)| unknown_variant(whole, stripped))
+        }
+        (Value::Text(whole), Value::Text(stripped)) if stripped.is_empty() && !whole.is_empty() => {
             Some(whole.clone())
         }
         _ => None,

@@ -107,8 +107,8 @@ impl<P: Platform> RaftNode<P> {
             return Ok(());
         }
         tracing::info!("completing an interrupted membership change");
-        let nobody = ChangeMembers::AddVoterIds(BTreeSet::new());
-        self.change_members(nobody).await
+        let no_change = ChangeMembers::AddVoterIds(BTreeSet::new());
+        self.change_members(no_change).await
     }
 
     /// The nodes whose managers have not replied to this leader for a while. It has led since the uptime `began`.
@@ -150,7 +150,10 @@ impl<P: Platform> RaftNode<P> {
             .await
             .is_err()
         {
-            tracing::debug!(raft_id = id, "too few of the other managers reply");
+            tracing::debug!(
+                raft_id = id,
+                "timed out waiting for replies from enough managers"
+            );
         }
         check()
     }
@@ -176,7 +179,7 @@ impl<P: Platform> RaftNode<P> {
     /// Hands the leadership to another voter that is up to date. Returns `None` if there is none. openraft must not be asked in
     /// that case, because a transfer in a cluster with one voter blocks writes permanently.
     ///
-    /// Writes under way are finished first, and new ones are refused until the end. A write that
+    /// Writes in flight are finished first, and new ones are refused until the end. A write that
     /// meets the transfer itself would leave its caller without a response.
     pub async fn transfer_leadership(&self) -> Option<RaftId> {
         self.transfer_target()?;

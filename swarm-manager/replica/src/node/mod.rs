@@ -102,7 +102,7 @@ pub struct RaftNode<P: Platform> {
     started: InstantOf<P::Types>,
     /// Held during a membership change, so that only one happens at a time.
     pub(crate) changing: Arc<tokio::sync::Mutex<()>>,
-    /// Shared by the writes under way. A leadership transfer waits until it has this for itself.
+    /// Shared by the writes in flight. A leadership transfer waits until it has this for itself.
     pub(crate) writing: Arc<tokio::sync::RwLock<()>>,
     contact: Arc<Mutex<ContactSender<P>>>,
     /// The last leader that announced a leadership transfer.
@@ -499,7 +499,7 @@ impl<P: Platform> RaftNode<P> {
     /// Whether no leader in the membership has been in contact for a long time.
     fn is_silent(&self, membership: &Membership) -> bool {
         // Raft IDs are never reused. A membership without this manager's number is therefore from
-        // before it joined, and does not tell who the leader is.
+        // before it joined, and does not show who the leader is.
         let is_joining = membership.get_node(&self.raft_id).is_none();
         let is_late = self.silence().contact_at.elapsed() >= NON_MEMBER_SILENCE;
         is_joining || is_late && !matches!(self.leadership(), Leadership::Here { .. })

@@ -32,7 +32,7 @@ pub(super) async fn until_closed<T>(
 pub(super) async fn deposed(running: &Running) {
     let mut leading = running.drive.leading();
     if leading.wait_for(|leads| !leads).await.is_err() {
-        tracing::debug!("the manager stops");
+        tracing::debug!("the manager is shutting down");
     }
 }
 

@@ -79,7 +79,7 @@ impl Ca for CaApi {
         // The store is not locked here, because entries could not be applied while the certificate is signed.
         let certificate = issue(&cluster, &request.csr_pem, node, role).map_err(refuse)?;
         running.raft.propose(transaction).await.map_err(refuse)?;
-        tracing::info!(node = %certificate.node_id, role = ?certificate.role, "node joins");
+        tracing::info!(node = %certificate.node_id, role = ?certificate.role, "issued a certificate to a joining node");
         Ok(Response::new(certificate.to_wire()))
     }
 

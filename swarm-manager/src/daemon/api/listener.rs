@@ -198,7 +198,7 @@ pub(crate) fn accept_remote(
                                 let is_node = connection.anonymous.is_none();
                                 let sender = if is_node { to_nodes } else { to_anonymous };
                                 if sender.send(Ok(connection)).await.is_err() {
-                                    tracing::debug!(%addr, "connection came while stopping");
+                                    tracing::debug!(%addr, "dropping a connection: the server is shutting down");
                                 }
                             }
                             Err(error) => tracing::debug!(%addr, %error, "handshake failed"),

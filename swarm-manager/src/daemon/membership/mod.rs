@@ -147,7 +147,9 @@ impl Manager {
             let left = call_remote(manager.leave(wire::LeaveRequest { force: false })).await;
             match left {
                 Ok(_empty) => return,
-                Err(error) => tracing::debug!(%addr, %error, "cannot remove the node again"),
+                Err(error) => {
+                    tracing::debug!(%addr, %error, "cannot remove the node of a failed join");
+                }
             }
         }
     }
@@ -174,7 +176,7 @@ impl Manager {
         let raft = self.start_raft(this, &identity, &removed).await?;
         let running = self.serve(raft, identity, listener).map_err(refused)?;
         join_as(&mut remote, advertise_addr, raft_id).await?;
-        // The wait has two reasons. Until this manager knows the other members, it could not tell them a new address after a
+        // The wait has two reasons. Until this manager knows the other members, it could not send them a new address after a
         // restart. Until it has the cluster's settings, it would not lock its disk.
         if !running.raft.await_membership(CATCH_UP_TIMEOUT).await {
             tracing::warn!("the swarm's log has not been received yet");
@@ -231,7 +233,7 @@ impl Manager {
         Ok(())
     }
 
-    /// Tells the other managers the new address of this one until they have recorded it.
+    /// Announces this manager's new address to the others until they have recorded it.
     pub(crate) async fn announce_address(running: Arc<Running>) {
         let this = running.raft.this().clone();
         loop {

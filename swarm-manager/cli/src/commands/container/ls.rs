@@ -150,7 +150,7 @@ fn row(app: &App, container: &ContainerSummary, trunc: bool) -> Row {
         ("State", container.state.clone()),
         ("Status", container.status.clone()),
     ]);
-    // Docker's image store can hold an image for several platforms, and tells which one runs.
+    // Docker's image store can hold an image for several platforms, and reports which one runs.
     row.insert("Platform".to_owned(), Value::Null);
     row.insert(LABELS.to_owned(), json!(container.labels));
     row

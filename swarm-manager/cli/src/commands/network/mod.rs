@@ -1,4 +1,4 @@
-//! `network`: creating, listing, looking at and removing networks.
+//! `network`: creating, listing, inspecting and removing networks.
 
 mod create;
 mod ls;
@@ -75,8 +75,8 @@ fn prune_flags() -> Vec<Flag> {
 
 async fn run_prune(app: &mut App, matches: &Matches) -> Outcome {
     let warning = "This will remove all custom networks not used by at least one container.";
-    let question = format!("WARNING! {warning}\nAre you sure you want to continue? [y/N] ");
-    if !matches.on("force") && !prune::confirm(app, &question)? {
+    let prompt_text = format!("WARNING! {warning}\nAre you sure you want to continue? [y/N] ");
+    if !matches.on("force") && !prune::confirm(app, &prompt_text)? {
         return Ok(());
     }
     let (report, _) = system::remove_networks(app, matches).await?;

@@ -2,7 +2,7 @@
 
 use super::{DETACH, Extras, edits, fetch, send, wait};
 use crate::app::App;
-use crate::command::PROGRAM;
+use crate::command::BINARY;
 use crate::error::{CliError, Outcome, join};
 use crate::flags::{Flag, Matches};
 use crate::values::go;
@@ -50,8 +50,8 @@ fn check(arg: &str) -> Result<(), CliError> {
     }
     Err(CliError::Arguments {
         text: format!(
-            "invalid scale specifier '{arg}'.\nSee '{PROGRAM} service scale --help'.\n\n\
-             Usage:  {PROGRAM} service scale SERVICE=REPLICAS [SERVICE=REPLICAS...]\n\n\
+            "invalid scale specifier '{arg}'.\nSee '{BINARY} service scale --help'.\n\n\
+             Usage:  {BINARY} service scale SERVICE=REPLICAS [SERVICE=REPLICAS...]\n\n\
              Scale one or multiple replicated services"
         ),
     })

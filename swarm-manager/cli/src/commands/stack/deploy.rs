@@ -124,7 +124,7 @@ async fn apply(
 /// does after their update.
 async fn wait_for_ports(app: &App, spec: &ServiceSpec, before: &Holders<'_>) -> Outcome {
     let is_blocked =
-        |holders: &Holders<'_>| ports::obstacle(spec, holders, &BTreeSet::new()).is_some();
+        |holders: &Holders<'_>| ports::port_conflict(spec, holders, &BTreeSet::new()).is_some();
     let deadline = tokio::time::Instant::now() + RELEASE_TIMEOUT;
     while is_blocked(before) && tokio::time::Instant::now() < deadline {
         let services: Vec<Service> = app.client.get("/services", &[]).await?;

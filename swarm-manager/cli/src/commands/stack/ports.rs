@@ -93,7 +93,7 @@ pub(super) fn order(
     while !waiting.is_empty() {
         let before = waiting.len();
         for service in std::mem::take(&mut waiting) {
-            if obstacle(&service.spec, holders, &done).is_some() {
+            if port_conflict(&service.spec, holders, &done).is_some() {
                 waiting.push(service);
             } else {
                 done.insert(service.spec.name.clone());
@@ -108,7 +108,7 @@ pub(super) fn order(
 }
 
 /// A port of a service that another one holds, which is not among those that have been `done`.
-pub(super) fn obstacle<'a>(
+pub(super) fn port_conflict<'a>(
     spec: &ServiceSpec,
     holders: &Holders<'a>,
     done: &BTreeSet<String>,
@@ -126,8 +126,8 @@ fn conflict(
     holders: &Holders<'_>,
     done: &BTreeSet<String>,
 ) -> String {
-    let obstacles = waiting.iter().filter_map(|service| {
-        let (port, holder) = obstacle(&service.spec, holders, done)?;
+    let conflicts = waiting.iter().filter_map(|service| {
+        let (port, holder) = port_conflict(&service.spec, holders, done)?;
         let is_exchange = waiting.iter().any(|other| other.spec.name == holder);
         Some((is_exchange, &service.key, port, holder))
     });
@@ -140,5 +140,5 @@ fn conflict(
         let text = in_use(port, holder) + advice;
         stack.refusal(&["services", key, "ports"], &text)
     };
-    obstacles.min().map(message).unwrap_or_default()
+    conflicts.min().map(message).unwrap_or_default()
 }

@@ -12,7 +12,7 @@ use swarm_core::model::{FileKind, Labels};
 
 use super::ports::{self, Holders};
 use crate::app::App;
-use crate::command::PROGRAM;
+use crate::command::BINARY;
 use crate::compose::{NAMESPACE, Plan, Planned, Stack, is_predefined, reworded};
 use crate::error::{CliError, Outcome};
 
@@ -30,7 +30,7 @@ impl Existing {
         let info: Value = app.client.get("/info", &[]).await?;
         if info["Swarm"]["ControlAvailable"] != true {
             return Err(CliError::refused(format!(
-                "this node is not a swarm manager. Use \"{PROGRAM} swarm init\" or \"{PROGRAM} swarm join\" to connect \
+                "this node is not a swarm manager. Use \"{BINARY} swarm init\" or \"{BINARY} swarm join\" to connect \
                  this node to swarm and try again"
             )));
         }

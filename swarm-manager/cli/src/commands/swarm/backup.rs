@@ -14,7 +14,7 @@ use swarm_core::control::REJOIN_GRACE;
 
 use super::{address_flags, availability, init::with_hint};
 use crate::app::App;
-use crate::command::PROGRAM;
+use crate::command::BINARY;
 use crate::commands::prompt::read_key;
 use crate::error::{CliError, Outcome};
 use crate::flags::{Flag, Kind, Matches, flag};
@@ -53,18 +53,18 @@ pub(super) async fn backup(app: &mut App, matches: &Matches) -> Outcome {
     let headers = [(names::KEY_HEADER, key.as_str())];
     let response = app.client.post_stream(names::BACKUP_PATH, &[], &headers);
     let body = response.await?.into_body();
-    let notice = format!(
+    let key_message = format!(
         "The backup is sealed with the following key:\n\n    {key}\n\n\
          Store it in a password manager. It is not shown again, and without it\n\
          the backup cannot be restored."
     );
     if output == STANDARD {
         copy(body, &mut app.terminal.out, CliError::Output).await?;
-        return key_file.map_or_else(|| app.warn(notice), |_| Ok(()));
+        return key_file.map_or_else(|| app.warn(key_message), |_| Ok(()));
     }
     save(body, output).await?;
     app.say(format_args!("Backup written to {output}."))?;
-    key_file.map_or_else(|| app.say(notice), |_| Ok(()))
+    key_file.map_or_else(|| app.say(key_message), |_| Ok(()))
 }
 
 fn check_output(output: &str, key_file: Option<&str>, to_terminal: bool) -> Outcome {
@@ -148,14 +148,14 @@ async fn print_next_steps(app: &mut App, node: &str) -> Outcome {
     app.say(format_args!(
         "Workers reconnect by themselves if a manager had the address {addr} before.\n\
          Otherwise run the following command on each worker:\n\n    \
-         {PROGRAM} swarm join --token {token} {addr}\n\n\
+         {BINARY} swarm join --token {token} {addr}\n\n\
          A worker that is back within {minutes} minutes keeps its tasks. The former managers are\n\
-         listed as workers that are down; remove them with '{PROGRAM} node rm'."
+         listed as workers that are down; remove them with '{BINARY} node rm'."
     ))?;
     if swarm.info.spec.encryption_config.auto_lock_managers {
         app.say(format_args!(
             "\nAutolock is on, with the unlock key from the time of the backup. Run\n\
-             '{PROGRAM} swarm unlock-key' and store the key before this manager restarts."
+             '{BINARY} swarm unlock-key' and store the key before this manager restarts."
         ))?;
     }
     Ok(())

@@ -7,7 +7,7 @@ use tokio::signal::unix::{SignalKind, signal};
 
 use super::{ca_flags, fetch, merge_ca, token};
 use crate::app::App;
-use crate::command::PROGRAM;
+use crate::command::BINARY;
 use crate::commands::wait::draw;
 use crate::error::{CliError, Outcome};
 use crate::flags::{Flag, Kind, Matches, flag};
@@ -101,7 +101,7 @@ async fn wait(app: &mut App, quiet: bool) -> Outcome {
     }
     loop {
         let (lines, verdict) = tokio::select! {
-            looked = poll(app) => looked?,
+            polled = poll(app) => polled?,
             _ = interrupt.recv() => return interrupted(app, quiet),
         };
         if !quiet {
@@ -127,7 +127,7 @@ fn interrupted(app: &mut App, quiet: bool) -> Outcome {
     if !quiet {
         app.say("Operation continuing in background.")?;
         app.say(format_args!(
-            "Use `{PROGRAM} swarm ca` and `{PROGRAM} node ls` to check progress."
+            "Use `{BINARY} swarm ca` and `{BINARY} node ls` to check progress."
         ))?;
     }
     Ok(())

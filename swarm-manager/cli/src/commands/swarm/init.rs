@@ -4,7 +4,7 @@ use swarm_api::swarm::cluster::{ClusterSpec, InitRequest};
 
 use super::{address_flags, availability, merge_spec, spec_flags, token, unlock};
 use crate::app::App;
-use crate::command::PROGRAM;
+use crate::command::BINARY;
 use crate::error::{CliError, Outcome};
 use crate::flags::{Flag, Kind, Matches, flag};
 
@@ -39,7 +39,7 @@ pub(super) async fn run(app: &mut App, matches: &Matches) -> Outcome {
     ))?;
     token::print_join_command(app, &node, true, false).await?;
     app.say(format_args!(
-        "To add a manager to this swarm, run '{PROGRAM} swarm join-token manager' \
+        "To add a manager to this swarm, run '{BINARY} swarm join-token manager' \
          and follow the instructions."
     ))?;
     if matches.on("autolock") {

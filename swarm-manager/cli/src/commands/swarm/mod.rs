@@ -1,4 +1,4 @@
-//! `swarm`: making, joining and leaving a swarm, its tokens and its certificate authority.
+//! `swarm`: creating, joining and leaving a swarm, its tokens and its certificate authority.
 
 mod backup;
 mod ca;

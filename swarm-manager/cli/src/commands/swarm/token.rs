@@ -6,7 +6,7 @@ use swarm_api::system::info::Info;
 
 use super::fetch;
 use crate::app::App;
-use crate::command::PROGRAM;
+use crate::command::BINARY;
 use crate::error::{CliError, Outcome};
 use crate::flags::{Flag, Kind, Matches, flag};
 
@@ -75,7 +75,7 @@ pub(super) async fn print_join_command(
         if wanted {
             app.say(format_args!(
                 "To add a {role} to this swarm, run the following command:\n\n    \
-                 {PROGRAM} swarm join --token {token} {}\n",
+                 {BINARY} swarm join --token {token} {}\n",
                 status.addr
             ))?;
         }

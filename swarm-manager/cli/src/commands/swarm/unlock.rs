@@ -4,7 +4,7 @@ use swarm_api::{swarm::cluster::UnlockKey, system::info::Info};
 
 use super::{fetch, token};
 use crate::app::App;
-use crate::command::PROGRAM;
+use crate::command::BINARY;
 use crate::commands::prompt::read_key;
 use crate::error::{CliError, Outcome};
 use crate::flags::{Flag, Kind, Matches, flag};
@@ -68,7 +68,7 @@ pub(super) fn print_key(app: &mut App, key: &str) -> Outcome {
         return Ok(());
     }
     app.say(format_args!(
-        "To unlock a swarm manager after it restarts, run the `{PROGRAM} swarm unlock`\n\
+        "To unlock a swarm manager after it restarts, run the `{BINARY} swarm unlock`\n\
          command and provide the following key:\n\n    {key}\n\n\
          Remember to store this key in a password manager, since without it you\n\
          will not be able to restart the manager."

@@ -111,11 +111,13 @@ const ADVICE: &[(&str, &str)] = &[
 ];
 
 fn explained(error: &ScanError) -> String {
-    let said = error.info();
-    if said.contains("recursion") {
+    let parser_message = error.info();
+    if parser_message.contains("recursion") {
         return limits::too_deep("the YAML is");
     }
-    let advice = ADVICE.iter().find(|(word, _)| said.contains(word));
+    let advice = ADVICE
+        .iter()
+        .find(|(word, _)| parser_message.contains(word));
     let advice = advice.map_or("check the indentation and quotes", |(_, advice)| advice);
     let column = error.marker().col() + 1;
     format!("invalid YAML in column {column}: {advice}")

@@ -142,7 +142,7 @@ impl Session {
                     .send_timeout(Err(refuse(error)), CLOSE_TIMEOUT)
                     .await;
                 if sent.is_err() {
-                    tracing::debug!(node = %self.node, "cannot send the agent the reason");
+                    tracing::debug!(node = %self.node, "cannot send the agent the reason why its session ends");
                 }
                 Left::Closed
             }
@@ -153,7 +153,7 @@ impl Session {
             why,
         };
         if let Err(error) = self.running.drive.send(closed).await {
-            tracing::debug!(node = %self.node, %error, "end of a session was not recorded");
+            tracing::debug!(node = %self.node, %error, "cannot record the end of a session");
         }
     }
 

@@ -59,8 +59,8 @@ pub(crate) struct IntegrityReport {
 pub(crate) fn check_integrity(dir: &Path, sealer: &Sealer) -> IntegrityReport {
     let mut found = IntegrityReport::default();
     let file = dir.join(FILE);
-    let looked = read_only(dir, sealer, |db| check_records(db, &file, &mut found));
-    if let Err(error) = looked {
+    let checked = read_only(dir, sealer, |db| check_records(db, &file, &mut found));
+    if let Err(error) = checked {
         found.readable = false;
         found.problems.push(Problem {
             file,
@@ -105,10 +105,10 @@ fn open_layer(file: &Path) -> io::Result<Database> {
     let mut database = builder()
         .create_with_backend(overlay)
         .map_err(|error| damaged(error.to_string()))?;
-    let sound = database
+    let is_intact = database
         .check_integrity()
         .map_err(|error| damaged(error.to_string()))?;
-    if !sound {
+    if !is_intact {
         return Err(damaged("the checksums of some database pages are wrong"));
     }
     make_tables(&database)?;

@@ -12,8 +12,8 @@ pub(in crate::raft::storage) fn redundant(found: &IntegrityReport) -> Option<Vec
     let all = found.snapshots.iter();
     let damaged = all.filter_map(|(stored, wrong)| Some((stored, wrong.as_deref()?)));
     let damaged: Vec<_> = damaged.collect();
-    let sound = found.snapshots.iter().find(|(_, wrong)| wrong.is_none());
-    let base = sound.map(|(stored, _)| stored.index());
+    let intact = found.snapshots.iter().find(|(_, wrong)| wrong.is_none());
+    let base = intact.map(|(stored, _)| stored.index());
     let newest = found.snapshots.first().map(|(stored, _)| stored.index());
     let log_begins_in_time = found.purged.map(|id| id.index) <= base;
     let reaches_newest = base.max(found.last.map(|id| id.index)) >= newest;

@@ -198,13 +198,13 @@ fn a_transfer_with_a_missing_reordered_or_damaged_chunk_is_refused_and_leaves_no
 #[expect(clippy::print_stderr, reason = "prints the measured figures")]
 fn transferring_a_state_needs_memory_for_a_few_chunks() {
     let megabytes = std::env::var("SWARM_SNAPSHOT_MB").unwrap_or_else(|_| "32".to_owned());
-    let told = alone(
+    let printed = alone(
         "raft::storage::snapshot::tests::measured",
         "SWARM_MEASURED_MB",
         &megabytes,
     );
-    eprintln!("{told}");
-    assert!(told.contains("memory grew by"), "{told}");
+    eprintln!("{printed}");
+    assert!(printed.contains("memory grew by"), "{printed}");
 }
 
 #[test]

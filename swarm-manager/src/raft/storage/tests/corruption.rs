@@ -52,12 +52,12 @@ fn a_flipped_byte_of_the_database_is_detected_or_was_unused() {
     let dir = tempfile::tempdir().unwrap();
     let expected = fill(dir.path());
     let path = database_file(dir.path());
-    let sound = fs::read(&path).unwrap();
+    let intact = fs::read(&path).unwrap();
     let mut refused = 0;
     let header = [
         0, 5, 9, 10, 14, 24, 40, 64, 70, 100, 140, 192, 200, 230, 300,
     ];
-    let used = sound
+    let used = intact
         .chunks(4096)
         .enumerate()
         .skip(1)
@@ -69,7 +69,7 @@ fn a_flipped_byte_of_the_database_is_detected_or_was_unused() {
         })
         .collect();
     for at in header.into_iter().chain(pages) {
-        let mut flipped = sound.clone();
+        let mut flipped = intact.clone();
         flipped[at] ^= 0x10;
         let damaged = copy(dir.path());
         fs::write(database_file(damaged.path()), &flipped).unwrap();
@@ -89,8 +89,8 @@ fn a_flipped_byte_of_the_database_is_detected_or_was_unused() {
         }
     }
     assert!(refused > 10, "{refused}");
-    for cut in [100, 5000, sound.len() / 2] {
-        fs::write(&path, &sound[..cut]).unwrap();
+    for cut in [100, 5000, intact.len() / 2] {
+        fs::write(&path, &intact[..cut]).unwrap();
         let text = refusal(dir.path());
         assert!(text.contains("raft.redb: "), "{text}");
     }
@@ -124,9 +124,9 @@ fn the_error_names_the_damaged_record() {
     fill(dir.path());
     for name in ["member", "vote", "purged", "snapshots"] {
         let damaged = copy(dir.path());
-        let sound = meta_value(damaged.path(), name);
-        for at in [0, 24, sound.len() / 2, sound.len() - 1] {
-            let mut flipped = sound.clone();
+        let intact = meta_value(damaged.path(), name);
+        for at in [0, 24, intact.len() / 2, intact.len() - 1] {
+            let mut flipped = intact.clone();
             flipped[at] ^= 1;
             tamper(damaged.path(), |txn| {
                 let mut meta = txn.open_table(META).unwrap();
@@ -168,11 +168,11 @@ fn the_error_names_a_damaged_or_missing_snapshot_or_key() {
     let dir = tempfile::tempdir().unwrap();
     fill(dir.path());
     let snapshots = content(&dir.path().join("snapshots"));
-    let (path, sound) = snapshots.first_key_value().unwrap();
+    let (path, intact) = snapshots.first_key_value().unwrap();
     let name = path.file_name().unwrap().to_str().unwrap();
-    for at in [0, 3, 4, 30, sound.len() / 2, sound.len() - 1] {
+    for at in [0, 3, 4, 30, intact.len() / 2, intact.len() - 1] {
         let damaged = copy(dir.path());
-        let mut flipped = sound.clone();
+        let mut flipped = intact.clone();
         flipped[at] ^= 0x10;
         fs::write(damaged.path().join("snapshots").join(name), flipped).unwrap();
         let text = refusal(damaged.path());

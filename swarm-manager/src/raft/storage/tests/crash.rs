@@ -212,13 +212,13 @@ fn power_loss_at_every_write_and_sync_loses_nothing_acknowledged() {
 
 /// A file that kills the process at one operation.
 #[derive(Debug)]
-struct Deadly {
+struct KillingBackend {
     file: FileBackend,
     operations: AtomicUsize,
     fatal: usize,
 }
 
-impl Deadly {
+impl KillingBackend {
     fn tick(&self) {
         if self.operations.fetch_add(1, Ordering::SeqCst) == self.fatal {
             let own = nix::unistd::getpid();
@@ -227,7 +227,7 @@ impl Deadly {
     }
 }
 
-impl StorageBackend for Deadly {
+impl StorageBackend for KillingBackend {
     fn len(&self) -> io::Result<u64> {
         self.file.len()
     }
@@ -274,7 +274,7 @@ fn crash_child() {
         .write(true)
         .open(database_file(dir))
         .unwrap();
-    let backend = Deadly {
+    let backend = KillingBackend {
         file: FileBackend::new(file).unwrap(),
         operations: AtomicUsize::new(0),
         fatal,
@@ -302,8 +302,8 @@ fn sigkill_at_every_write_and_sync_loses_nothing_acknowledged() {
         .env(ALONE, "1")
         .output()
         .unwrap();
-    let said = String::from_utf8_lossy(&alone.stdout);
-    assert!(alone.status.success(), "{said}");
+    let printed = String::from_utf8_lossy(&alone.stdout);
+    assert!(alone.status.success(), "{printed}");
 }
 
 #[test]

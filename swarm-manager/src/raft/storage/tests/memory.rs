@@ -5,17 +5,17 @@ use std::{env, fs, process::Command};
 use super::fixture::fill;
 use crate::raft::storage::StateDb;
 
-/// Runs one test of this program alone, with a variable that tells it so. Returns what it printed.
+/// Runs one test of this binary alone, with a variable that signals this to it. Returns what it printed.
 pub(crate) fn alone(test: &str, variable: &str, value: &str) -> String {
     let run = Command::new(env::current_exe().unwrap())
         .args(["--exact", test, "--nocapture"])
         .env(variable, value)
         .output()
         .unwrap();
-    let told = String::from_utf8_lossy(&run.stderr).into_owned();
+    let printed = String::from_utf8_lossy(&run.stderr).into_owned();
     let result = String::from_utf8_lossy(&run.stdout);
-    assert!(result.contains("1 passed"), "{result}{told}");
-    told
+    assert!(result.contains("1 passed"), "{result}{printed}");
+    printed
 }
 
 /// Peak memory use of this process since its start, or since 5 was written to `clear_refs`.
