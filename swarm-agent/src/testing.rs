@@ -271,7 +271,7 @@ pub(crate) struct FakeManager {
     pub(crate) phase: watch::Sender<Phase>,
     /// The keys that it names for sealing the node's private key.
     pub(crate) keys: watch::Sender<NodeKeys>,
-    /// How often it was told to read the certificates.
+    /// How often it was asked to reload the certificates.
     pub(crate) reloads: watch::Sender<u32>,
     /// How many of these calls it refuses before it accepts one.
     pub(crate) refused_reloads: u32,
@@ -351,8 +351,8 @@ impl Local for FakeManager {
         &self,
         _request: Request<wire::Empty>,
     ) -> Result<Response<Self::WatchNodeKeysStream>, Status> {
-        let told = self.keys.borrow().to_wire();
-        let once = stream::once(async { Ok(told) }).chain(stream::pending());
+        let current = self.keys.borrow().to_wire();
+        let once = stream::once(async { Ok(current) }).chain(stream::pending());
         Ok(Response::new(Box::pin(once)))
     }
 

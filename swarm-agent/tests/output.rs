@@ -12,7 +12,7 @@ use std::{
 };
 
 #[test]
-fn a_command_ends_quietly_when_nobody_reads_its_output() {
+fn a_command_ends_quietly_when_its_output_is_closed() {
     let (reader, writer) = io::pipe().unwrap();
     drop(reader); // as after `| head`
     let mut probe = Command::new(env!("CARGO_BIN_EXE_swarm-agent"));

@@ -33,7 +33,7 @@ fn agent(wrapper: &[&str], dir: &Path, options: &[&str]) -> Output {
 #[track_caller]
 fn assert_refuses(wrapper: &[&str], options: &[&str], texts: &[&str]) {
     let dir = tempfile::tempdir().unwrap();
-    // Writable for everybody, so that an agent without root's rights could leave something behind.
+    // World-writable, so that an agent without root's rights could leave something behind.
     nix::sys::stat::fchmodat(
         nix::fcntl::AT_FDCWD,
         dir.path(),

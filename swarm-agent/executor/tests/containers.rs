@@ -5,7 +5,7 @@
     clippy::unwrap_used,
     clippy::panic,
     clippy::too_many_lines,
-    reason = "a test fails by panicking and tells its story in one piece"
+    reason = "a test fails by panicking and keeps its scenario in one function"
 )]
 
 #[path = "containers/drivers.rs"]
@@ -176,7 +176,7 @@ async fn it_runs_in_the_prepared_network_namespace() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn limits_reach_the_cgroup_and_an_oom_kill_is_told() {
+async fn limits_reach_the_cgroup_and_an_oom_kill_is_reported() {
     let world = World::new().await;
     let executor = world.connect().await;
     let mut setup = world.setup(&executor, "app:server").await;
@@ -276,7 +276,7 @@ async fn a_volume_with_options_is_mounted_while_containers_use_it() {
     for container in executor.list().await.unwrap() {
         executor.delete(&container.id, true).await.unwrap();
     }
-    assert!(!is_mounted(), "nobody uses it any more");
+    assert!(!is_mounted(), "it is no longer in use");
     executor.remove_volume("share").await.unwrap();
     assert_eq!(
         read(device.join("file")),
@@ -339,13 +339,13 @@ async fn containers_started_together_on_a_new_volume_all_see_its_whole_content()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn init_collects_orphans_and_passes_signals_on() {
+async fn init_reaps_orphans_and_forwards_signals() {
     let world = World::new().await;
     let executor = world.connect().await;
     let mut setup = world.setup(&executor, "app:server").await;
     setup.spec.init = Some(true);
-    // An orphan that ends is collected: no process is left in state Z.
-    // The binary is the host's, and other containers run it too: nobody may write to it.
+    // An orphan that ends is reaped: no process is left in state Z.
+    // The binary is the host's, and other containers run it too: it must not be writable.
     let script = "cat /proc/1/comm; for file in /sbin/docker-init /proc/1/exe; do \
          (echo x > $file) 2>/dev/null && echo $file is writable; done; (sleep 0.1 & echo $! > /tmp/orphan); \
          while [ -e /proc/$(cat /tmp/orphan) ]; do :; done; echo collected; exit 7";

@@ -5,7 +5,7 @@
     clippy::unwrap_used,
     clippy::panic,
     clippy::too_many_lines,
-    reason = "a test fails by panicking and tells its story in one piece"
+    reason = "a test fails by panicking and keeps its scenario in one function"
 )]
 
 mod support;
@@ -356,15 +356,15 @@ async fn commands(executor: &dyn Executor, images: &Images) {
 }
 
 async fn refusals(executor: &dyn Executor, images: &Images) {
-    let nobody = id("nobody");
+    let unknown = id("nobody");
     let gone = |error: &Error| matches!(error, Error::NoSuchContainer { .. });
-    assert!(gone(&executor.start(&nobody).await.unwrap_err()));
-    assert!(gone(&executor.wait(&nobody).await.unwrap_err()));
-    assert!(gone(&executor.kill(&nobody, SIGTERM).await.unwrap_err()));
-    assert!(gone(&executor.stop(&nobody, None).await.unwrap_err()));
-    assert!(gone(&executor.delete(&nobody, true).await.unwrap_err()));
-    assert!(gone(&executor.inspect(&nobody).await.unwrap_err()));
-    let Err(error) = executor.logs(&nobody, &LogQuery::default()).await else {
+    assert!(gone(&executor.start(&unknown).await.unwrap_err()));
+    assert!(gone(&executor.wait(&unknown).await.unwrap_err()));
+    assert!(gone(&executor.kill(&unknown, SIGTERM).await.unwrap_err()));
+    assert!(gone(&executor.stop(&unknown, None).await.unwrap_err()));
+    assert!(gone(&executor.delete(&unknown, true).await.unwrap_err()));
+    assert!(gone(&executor.inspect(&unknown).await.unwrap_err()));
+    let Err(error) = executor.logs(&unknown, &LogQuery::default()).await else {
         panic!()
     };
     assert!(gone(&error));

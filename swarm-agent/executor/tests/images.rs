@@ -4,7 +4,7 @@
     clippy::unwrap_used,
     clippy::panic,
     clippy::too_many_lines,
-    reason = "a test fails by panicking and tells its story in one piece"
+    reason = "a test fails by panicking and keeps its scenario in one function"
 )]
 
 #[path = "images/credentials.rs"]

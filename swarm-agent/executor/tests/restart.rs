@@ -4,7 +4,7 @@
     clippy::unwrap_used,
     clippy::panic,
     clippy::too_many_lines,
-    reason = "a test fails by panicking and tells its story in one piece"
+    reason = "a test fails by panicking and keeps its scenario in one function"
 )]
 
 #[path = "restart/power_cut.rs"]
@@ -33,7 +33,7 @@ async fn a_new_agent_finds_running_and_ended_containers_and_every_line() {
         setup.spec.labels = [("com.docker.swarm.task.id".to_owned(), "t1".to_owned())].into();
         setup
     };
-    // It prints and ends when told so by a file, with nobody watching.
+    // It prints and ends when a file appears, while no agent watches.
     let go = world.directory.path().join("go");
     let status = nix::unistd::mkfifo(&go, nix::sys::stat::Mode::S_IRWXU);
     status.unwrap();

@@ -48,9 +48,7 @@ fn query_udp(name: &str) -> Message {
     socket.set_read_timeout(Some(DEADLINE)).unwrap();
     socket.send_to(&request(name), RESOLVER).unwrap();
     let mut buffer = [0; 4096];
-    let (length, from) = socket
-        .recv_from(&mut buffer)
-        .expect("an answer within 10 s");
+    let (length, from) = socket.recv_from(&mut buffer).expect("a reply within 10 s");
     // A data path on this machine shows port 53 instead.
     assert_eq!(from.ip(), RESOLVER_ADDRESS);
     Message::from_vec(&buffer[..length]).unwrap()
@@ -65,9 +63,7 @@ fn query_tcp(name: &str) -> Message {
         .unwrap();
     stream.write_all(&request).unwrap();
     let mut length = [0; 2];
-    stream
-        .read_exact(&mut length)
-        .expect("an answer within 10 s");
+    stream.read_exact(&mut length).expect("a reply within 10 s");
     let mut reply = vec![0; usize::from(u16::from_be_bytes(length))];
     stream.read_exact(&mut reply).unwrap();
     Message::from_vec(&reply).unwrap()
@@ -148,8 +144,8 @@ fn tasks_resolve_names_of_the_swarm_and_all_others() {
             ["192.0.2.9"]
         );
 
-        let cut = inside(&task, || query_udp("many.")).await;
-        assert!(cut.metadata.truncation);
+        let truncated = inside(&task, || query_udp("many.")).await;
+        assert!(truncated.metadata.truncation);
         let whole = inside(&task, || query_tcp("many.")).await;
         assert_eq!(
             (whole.metadata.truncation, whole.answers.len()),

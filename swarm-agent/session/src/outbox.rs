@@ -1,4 +1,4 @@
-//! The worker's reports on their way to a manager. States of tasks that wait together travel in one message: a starting task passes five
+//! The queue of the worker's reports to a manager. States of tasks that wait together travel in one message: a starting task passes five
 //! states, and a message costs the leader far more than a state does.
 
 use swarm_core::model::TaskState;

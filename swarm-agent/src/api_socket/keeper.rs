@@ -106,7 +106,7 @@ pub(super) fn supervise(
                 Ok(keeper) => closed(keeper).await,
                 Err(problem) => problem,
             };
-            warn!(%problem, "no keeper of the API socket: starting another");
+            warn!(%problem, "cannot reach the keeper of the API socket; starting another");
             sleep(RESPAWN_PAUSE).await;
             keeper = spawn(&options, &listener);
         }

@@ -309,7 +309,7 @@ impl Renewer {
         if renewal.expired(now()) {
             error!(%error, %until, "{EXPIRED}. To replace them, leave the swarm and join again.");
         } else {
-            warn!(%error, %until, ?again, "certificate not renewed, trying again");
+            warn!(%error, %until, ?again, "cannot renew the certificate; retrying");
         }
     }
 }
@@ -369,7 +369,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_manager_that_may_use_older_files_is_told_to_read_them_again() {
+    async fn a_manager_that_may_use_older_files_is_made_to_reload_them() {
         let dir = tempfile::tempdir().unwrap();
         let options = testing::options(dir.path(), &[]);
         let manager = FakeManager {
@@ -389,7 +389,7 @@ mod tests {
         let reloaded = tokio::time::timeout(RELOAD_INTERVAL * 5, until_reloaded).await;
         assert!(reloaded.is_ok(), "the manager stays behind");
         assert_eq!(*manager.reloads.borrow(), 3, "once is enough");
-        // It is told of every later change as well.
+        // It is notified of every later change as well.
         let other = testing::credentials(Role::Manager, testing::FUTURE);
         certificates.keep(&other, Role::Manager).await.unwrap();
         assert_eq!(*manager.reloads.borrow(), 4);
@@ -429,7 +429,7 @@ mod tests {
         kept.unwrap().unwrap();
         let now = key.credentials().unwrap();
         assert_ne!(now.key_pem, first.key_pem);
-        assert!(!key.was_exposed().unwrap(), "nobody could read the new one");
+        assert!(!key.was_exposed().unwrap(), "the new one was never exposed");
         assert_eq!(*ca.renewed.borrow(), 1);
     }
 

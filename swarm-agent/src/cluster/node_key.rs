@@ -37,7 +37,7 @@ pub(crate) enum IdentityError {
     /// A file is missing.
     #[error("no certificate in {0}; leave the swarm with --force and join again")]
     Missing(String),
-    /// A file is missing, empty or cut short.
+    /// A file is missing, empty or truncated.
     #[error("{} is {problem}. {RECOVERY}", path.display())]
     Damaged {
         /// Which file.
@@ -131,7 +131,7 @@ impl NodeKey {
         }
     }
 
-    /// Fails with the name of a file that is missing, empty or cut short. The parsers do not say
+    /// Fails with the name of a file that is missing, empty or truncated. The parsers do not say
     /// which file they read, and a sealed key is not parsed before the swarm is unlocked.
     pub(crate) fn check_files(&self) -> Result<(), IdentityError> {
         Credentials::recover(&self.dir)?;

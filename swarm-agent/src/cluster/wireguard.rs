@@ -91,7 +91,7 @@ pub(crate) struct Encryption {
     pub(crate) renew: watch::Sender<()>,
     tunnels: BTreeMap<u64, Device>,
     /// The device that leads to each peer.
-    ways: BTreeMap<NodeId, u32>,
+    ifindex_by_peer: BTreeMap<NodeId, u32>,
     /// Whether an operator wants new keys.
     is_asked: bool,
 }
@@ -105,7 +105,7 @@ impl Encryption {
             public_keys: watch::Sender::default(),
             renew: watch::Sender::default(),
             tunnels: BTreeMap::new(),
-            ways: BTreeMap::new(),
+            ifindex_by_peer: BTreeMap::new(),
             is_asked: false,
         }
     }
@@ -180,7 +180,7 @@ impl Encryption {
     async fn reconcile(&mut self, needs: Needs) -> Result<Duration, ReconcileError> {
         let mut situation = self.observe(needs).await;
         while let Some(step) = situation.next() {
-            info!(?step, "keys of encrypted networks change");
+            info!(?step, "rotating the keys of encrypted networks");
             match step {
                 Step::Make(epoch) => self.create(epoch).await?,
                 Step::Remove(epoch) => {
@@ -198,39 +198,40 @@ impl Encryption {
                 remotes.filter_map(|other| remote(other, *epoch)).collect();
             device.tunnel.set_peers(&remotes).await?;
         }
-        let ways = situation.epoch_by_peer().into_iter();
-        let ways = ways.filter_map(|(node, epoch)| Some((node, self.tunnels.get(&epoch)?.ifindex)));
-        let ways: BTreeMap<NodeId, u32> = ways.collect();
-        if self.ways != ways {
-            self.plane.encrypt(ways.clone()).await?;
-            self.ways = ways;
+        let epochs = situation.epoch_by_peer().into_iter();
+        let ifindexes =
+            epochs.filter_map(|(node, epoch)| Some((node, self.tunnels.get(&epoch)?.ifindex)));
+        let ifindex_by_peer: BTreeMap<NodeId, u32> = ifindexes.collect();
+        if self.ifindex_by_peer != ifindex_by_peer {
+            self.plane.encrypt(ifindex_by_peer.clone()).await?;
+            self.ifindex_by_peer = ifindex_by_peer;
         }
         Ok(POLL_INTERVALS[usize::from(situation.is_settled())])
     }
 
     async fn observe(&mut self, needs: Needs) -> RotationState {
-        let mut answered = BTreeSet::new();
+        let mut handshakes_done = BTreeSet::new();
         for epoch in self.tunnels.keys().copied().collect::<Vec<u64>>() {
-            let answering = match self.tunnels[&epoch].tunnel.live_peers().await {
-                Ok(answering) => answering,
+            let live_keys = match self.tunnels[&epoch].tunnel.live_peers().await {
+                Ok(live_keys) => live_keys,
                 Err(error) => {
                     warn!(%error, epoch, "cannot read a WireGuard tunnel; it is recreated if it is still needed");
                     self.tunnels.remove(&epoch);
                     continue;
                 }
             };
-            let has_answered = |other: &&Peer| {
-                remote(other, epoch).is_some_and(|remote| answering.contains(&remote.key))
+            let is_live = |other: &&Peer| {
+                remote(other, epoch).is_some_and(|remote| live_keys.contains(&remote.key))
             };
-            let others = needs.others.iter().filter(has_answered);
-            answered.extend(others.map(|other| (epoch, other.node.clone())));
+            let others = needs.others.iter().filter(is_live);
+            handshakes_done.extend(others.map(|other| (epoch, other.node.clone())));
         }
         let ages = self.tunnels.iter();
         let ages = ages.map(|(epoch, device)| (*epoch, device.at.elapsed()));
         RotationState {
             needs,
             own: ages.collect(),
-            handshakes: answered,
+            handshakes: handshakes_done,
             period: self.settings.period,
             is_requested: self.is_asked,
         }

@@ -91,7 +91,7 @@ impl Worker {
             return; // the sweep ends it
         }
         self.local.entry(task).or_insert_with_key(|task| {
-            info!(%task, container = %container.id, "container recognised by its label");
+            info!(%task, container = %container.id, "container adopted by its label");
             LocalTask::new(container.id.to_string())
         });
     }

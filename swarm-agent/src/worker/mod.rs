@@ -107,14 +107,14 @@ pub(crate) struct Worker {
     reports: mpsc::UnboundedSender<Report>,
     session: Option<mpsc::UnboundedSender<AgentEvent>>,
     /// The tasks of this node that have ended without the managers' knowledge.
-    notice: watch::Sender<Notification>,
+    own_notification: watch::Sender<Notification>,
     /// Those of other nodes.
-    heard: PeerNotifications,
+    peer_notifications: PeerNotifications,
     /// Exchanges both with the other nodes.
     _exchange: AbortOnDropHandle<()>,
     started: Instant,
-    shortcuts: datapath::SocketLbBackends,
-    /// The sweep that is under way, or was last.
+    socket_lb_backends: datapath::SocketLbBackends,
+    /// The sweep that is in progress, or was last.
     sweep: Option<AbortOnDropHandle<()>>,
     /// Notified when the last runner has ended.
     clearing: Option<oneshot::Sender<()>>,
@@ -132,9 +132,12 @@ impl Worker {
         let (commands, inbox) = mpsc::unbounded_channel();
         let (reports, outcomes) = mpsc::unbounded_channel();
         let (received, notifications) = mpsc::channel(MAX_COMMANDS);
-        let notice = watch::Sender::default();
-        let exchange =
-            notifications::run(host.network.host_address(), notice.subscribe(), received);
+        let own_notification = watch::Sender::default();
+        let exchange = notifications::run(
+            host.network.host_address(),
+            own_notification.subscribe(),
+            received,
+        );
         let assignments = readable(state.assignments(), "the last assignments").flatten();
         let mut worker = Self {
             assigned: assignments.is_some(),
@@ -148,11 +151,11 @@ impl Worker {
             running: BTreeMap::new(),
             reports,
             session: None,
-            notice,
-            heard: PeerNotifications::default(),
+            own_notification,
+            peer_notifications: PeerNotifications::default(),
             _exchange: AbortOnDropHandle::new(tokio::spawn(exchange)),
             started: Instant::now(),
-            shortcuts: datapath::SocketLbBackends::default(),
+            socket_lb_backends: datapath::SocketLbBackends::default(),
             sweep: None,
             clearing: None,
             shutdown: None,
@@ -174,7 +177,7 @@ impl Worker {
     ) {
         let mut sweeps = interval(SWEEP_PERIOD);
         sweeps.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let (mut commands, mut heard) = (Vec::new(), Vec::new());
+        let (mut commands, mut batch) = (Vec::new(), Vec::new());
         loop {
             self.persister.save(&self.assignments, &self.local);
             tokio::select! {
@@ -183,10 +186,10 @@ impl Worker {
                     _ => self.follow_commands(commands.drain(..)).await,
                 },
                 Some(report) = outcomes.recv() => self.report(report).await,
-                _ = notifications.recv_many(&mut heard, MAX_COMMANDS) => self.receive_notifications(heard.drain(..)).await,
+                _ = notifications.recv_many(&mut batch, MAX_COMMANDS) => self.receive_notifications(batch.drain(..)).await,
                 _ = sweeps.tick() => {
                     self.start_sweep();
-                    if self.heard.expire(self.started.elapsed()) {
+                    if self.peer_notifications.expire(self.started.elapsed()) {
                         self.follow().await;
                     }
                 }
@@ -308,9 +311,9 @@ impl Worker {
     ) {
         let (mut has_changed, uptime) = (false, self.started.elapsed());
         for (sender, tasks) in notifications {
-            has_changed |= self
-                .heard
-                .receive(&self.assignments, sender, &tasks, uptime);
+            has_changed |=
+                self.peer_notifications
+                    .receive(&self.assignments, sender, &tasks, uptime);
         }
         if has_changed {
             self.follow().await;
@@ -344,7 +347,7 @@ impl Worker {
                 false
             }
         };
-        for (task, backends) in self.shortcuts.follow(&self.assignments) {
+        for (task, backends) in self.socket_lb_backends.follow(&self.assignments) {
             tokio::spawn(abort_connections_to(backends, task, Arc::clone(&self.host)));
         }
         let tasks: Vec<Task> = dispatch::tasks(&self.assignments).cloned().collect();
@@ -371,10 +374,10 @@ impl Worker {
     fn in_service(&self) -> Assignments {
         let is_ending = |task: &LocalTask| self.shutdown.is_some() || is_finished(task);
         let has_ended = |task: &TaskId| self.local.get(task).is_some_and(is_ending);
-        self.notice
+        self.own_notification
             .send_replace(Notification::of(&self.assignments, has_ended));
         dispatch::withdraw(&self.assignments, |task| {
-            has_ended(task) || self.heard.has_ended(task)
+            has_ended(task) || self.peer_notifications.has_ended(task)
         })
     }
 
@@ -405,11 +408,11 @@ impl Worker {
 
     /// Looks for containers that belong to no task, unless the last sweep still runs.
     fn start_sweep(&mut self) {
-        let under_way = self
+        let in_progress = self
             .sweep
             .as_ref()
             .is_some_and(|sweep| !sweep.is_finished());
-        if self.assigned && !under_way {
+        if self.assigned && !in_progress {
             let sweep = sweep::run(Arc::clone(&self.host.executor), self.reports.clone());
             self.sweep = Some(AbortOnDropHandle::new(tokio::spawn(sweep)));
         }

@@ -77,17 +77,17 @@ async fn exchange(
 
 async fn send(socket: &UdpSocket, mut own: watch::Receiver<Notification>) {
     while own
-        .wait_for(|notice| !notice.tasks.is_empty())
+        .wait_for(|notification| !notification.tasks.is_empty())
         .await
         .is_ok()
     {
         let waiting = own.borrow_and_update().tasks.clone();
         sleep(HEAD_START).await;
-        let notice = own.borrow().clone();
-        let tasks = notice.tasks.intersection(&waiting);
+        let notification = own.borrow().clone();
+        let tasks = notification.tasks.intersection(&waiting);
         let tasks: Vec<&str> = tasks.map(TaskId::as_str).collect();
         for text in tasks.chunks(TASKS_PER_DATAGRAM).map(|some| some.join(" ")) {
-            for node in &notice.receivers {
+            for node in &notification.receivers {
                 if let Err(error) = socket.send_to(text.as_bytes(), (*node, PORT)).await {
                     debug!(%node, %error, "cannot send a notification");
                 }

@@ -37,7 +37,7 @@ impl Persister {
         self.tasks = true;
     }
 
-    /// Begins to write what has changed, unless a write is under way. [`written`](Self::written) tells when to call this again.
+    /// Begins to write what has changed, unless a write is in progress. [`written`](Self::written) tells when to call this again.
     pub(super) fn save(&mut self, assignments: &Assignments, tasks: &LocalTasks) {
         if self.writing.is_some() || !(self.assignments || self.tasks) {
             return;
@@ -66,7 +66,7 @@ impl Persister {
         }
     }
 
-    /// Returns when the write that is under way has ended. Never does if there is none.
+    /// Returns when the write that is in progress has ended. Never does if there is none.
     pub(super) async fn written(&mut self) {
         let Some(writing) = &mut self.writing else {
             return std::future::pending().await;

@@ -43,7 +43,7 @@ impl Shutdown {
         self.done.is_none()
     }
 
-    /// Resolves when a check is due. Never does unless a shutdown is under way.
+    /// Resolves when a check is due. Never does unless a shutdown is in progress.
     pub(super) async fn next_poll(shutdown: Option<&mut Self>) {
         match shutdown.filter(|shutdown| !shutdown.is_over()) {
             Some(shutdown) => drop(shutdown.ticks.tick().await),
@@ -78,7 +78,7 @@ impl Worker {
             return;
         }
         for (task, _) in left {
-            warn!(task = %task.id, name = task.name(), "the task does not end: the shutdown goes on");
+            warn!(task = %task.id, name = task.name(), "the task does not exit; continuing the shutdown");
         }
         self.persister
             .save_all(&self.assignments, &self.local)

@@ -118,7 +118,7 @@ mod tests {
     }
 
     #[test]
-    fn a_container_is_told_which_resources_are_its_own() {
+    fn a_container_learns_which_resources_are_its_own() {
         let mut task = task();
         task.generic_resources =
             model::GenericResource::parse_all(&["gpu=a", "gpu=b", "ssd=2"]).unwrap();

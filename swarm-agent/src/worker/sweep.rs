@@ -1,5 +1,5 @@
 //! Ends containers that run on this node although no task asks for them. They stay behind when an agent is killed, or containerd does
-//! not answer, while a task is being removed. Only containers with our label, in our containerd namespace, are looked at.
+//! not respond, while a task is being removed. Only containers with our label, in our containerd namespace, are considered.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! What becomes of tasks while containerd does not answer, and of containers that no task asks for.
+//! What becomes of tasks while containerd does not respond, and of containers that no task asks for.
 
 use std::path::Path;
 
@@ -127,7 +127,7 @@ impl Session {
     }
 }
 
-/// Waits for something that no event tells.
+/// Waits for something that no event reports.
 async fn until(mut reached: impl AsyncFnMut() -> bool) {
     let looking = async {
         while !reached().await {
@@ -207,7 +207,7 @@ async fn a_task_waits_for_containerd_before_it_is_rejected() {
         status.err.contains("cannot connect to containerd"),
         "{status:?}"
     );
-    // The registry does not have this image any more: the answer shows that containerd was asked again.
+    // The registry does not have this image any more: the response shows that containerd was asked again.
     bench
         .containers
         .fail_pull(IMAGE, swarm_agent_executor::PullFailure::NotFound)
@@ -405,7 +405,7 @@ async fn a_published_task_runs_once_its_port_is_open() {
     let mut session = bench.start().await;
     session.assign(1, &[publishing(80)]);
     running_container(&bench, &mut session).await;
-    // The wait is told only while it lasts.
+    // The wait is reported only while it lasts.
     let status = session.status(|status| !status.err.is_empty()).await;
     assert_eq!(status.state, TaskState::Starting);
     assert!(status.err.ends_with("on port 80/tcp"), "{}", status.err);

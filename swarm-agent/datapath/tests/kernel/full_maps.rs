@@ -43,11 +43,11 @@ fn evicted_flows_are_counted() {
         datapath.apply(&plan(&[(3, 30), (4, 40)])).unwrap();
         fill(host, names::VIP_UNCONFIRMED);
         let added = 2 * u64::from(FLOWS);
-        let mut turnover: PerCpuArray<_, LruCounters> =
+        let mut lru_counters: PerCpuArray<_, LruCounters> =
             PerCpuArray::try_from(pinned(host, names::LRU_COUNTERS)).unwrap();
-        let mut per_cpu = turnover.get(&0, 0).unwrap().to_vec();
+        let mut per_cpu = lru_counters.get(&0, 0).unwrap().to_vec();
         per_cpu[0].added = added;
-        turnover.set(0, per_cpu.try_into().unwrap(), 0).unwrap();
+        lru_counters.set(0, per_cpu.try_into().unwrap(), 0).unwrap();
 
         let map_usage = || {
             let observer = DataPath::attach_existing(&host.config.bpffs).unwrap();

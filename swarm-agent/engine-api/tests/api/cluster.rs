@@ -211,9 +211,9 @@ async fn a_swarm_is_made_joined_and_left() {
     );
 
     let join = |token: &str| json!({"RemoteAddrs": ["10.99.0.12"], "JoinToken": token, "ListenAddr": "0.0.0.0:2377"});
-    let nobody = json!({"RemoteAddrs": [], "JoinToken": WORKER_TOKEN});
+    let no_addresses = json!({"RemoteAddrs": [], "JoinToken": WORKER_TOKEN});
     assert_eq!(
-        engine.post("/swarm/join", nobody).await.refusal(),
+        engine.post("/swarm/join", no_addresses).await.refusal(),
         refused(400, "at least 1 RemoteAddr is required to join")
     );
     assert_eq!(

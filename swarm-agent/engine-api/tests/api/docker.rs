@@ -342,7 +342,7 @@ async fn the_client_runs_a_service() {
 }
 
 #[tokio::test]
-async fn the_client_warns_when_the_registry_does_not_answer() {
+async fn the_client_warns_when_the_registry_does_not_respond() {
     let engine = Engine::start(World::manager()).await;
     let ran = engine
         .docker("service create -d --name x unreachable:1")

@@ -3,7 +3,7 @@
     clippy::unwrap_used,
     clippy::panic,
     clippy::too_many_lines,
-    reason = "tests: a failure is a report, a story is told in one function"
+    reason = "tests: a failure is a report, a scenario stays in one function"
 )]
 
 mod cluster;

@@ -24,7 +24,7 @@ async fn get(port: u16, path: &str) -> (String, String) {
 }
 
 #[tokio::test]
-async fn a_flood_of_questions_is_measured_once_and_what_fails_is_named() {
+async fn a_flood_of_scrapes_is_measured_once_and_what_fails_is_named() {
     let engine = with_web().await;
     let world = Arc::clone(&engine.world);
     let api = Api::new(

@@ -91,7 +91,7 @@ async fn the_client_manages_volumes_and_sees_what_they_use() {
 }
 
 #[tokio::test]
-async fn the_client_removes_everything_that_nobody_uses() {
+async fn the_client_removes_everything_that_is_unused() {
     let engine = Engine::start(World::manager()).await;
     engine.prints("network create -d overlay idle").await;
     let pruned = engine.prints("system prune -f -a --volumes").await;
@@ -101,7 +101,7 @@ async fn the_client_removes_everything_that_nobody_uses() {
 }
 
 #[tokio::test]
-async fn events_of_the_cluster_and_of_the_node_are_told_and_remembered() {
+async fn events_of_the_cluster_and_of_the_node_are_streamed_and_replayed() {
     let world = World::manager();
     let change = |kind: &str, name: &str| Event {
         kind: kind.to_owned(),

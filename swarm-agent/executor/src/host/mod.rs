@@ -61,7 +61,7 @@ pub(crate) struct HostFeatures {
 }
 
 impl HostFeatures {
-    /// Looks below `root`, which is `/` except in tests.
+    /// Reads below `root`, which is `/` except in tests.
     pub(crate) fn read(root: &Path) -> Self {
         let cgroups = root.join("sys/fs/cgroup");
         let controllers = fs::read_to_string(cgroups.join("cgroup.controllers"));

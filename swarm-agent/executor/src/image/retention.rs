@@ -1,4 +1,4 @@
-//! Which images a node gives up when its disk fills. Pure: the clock and the figures come in.
+//! Which images a node removes when its disk fills. Pure: the clock and the figures come in.
 
 use std::time::Duration;
 

@@ -41,7 +41,7 @@ pub(crate) fn encode(
     buffer.push(b'\n');
 }
 
-/// `None` for a line that is not a record: a write was cut short, or the operator edited the file.
+/// `None` for a line that is not a record: a write was incomplete, or the operator edited the file.
 pub(crate) fn decode(line: &[u8]) -> Option<LogLine> {
     let record: Record<'_> = serde_json::from_slice(line).ok()?;
     Some(LogLine {

@@ -1,5 +1,5 @@
 //! Passes the lines of a container on to the host's journal or to a syslog server. They are written to files as well, so a server
-//! that is away or too slow costs no line of `service logs` and never stops a container.
+//! that is down or too slow costs no line of `service logs` and never stops a container.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -342,7 +342,7 @@ mod tests {
         let end = format!(" web[{}]: hello", std::process::id());
         assert!(text.ends_with(&end), "{text}");
 
-        // The socket's queue is bounded, and nobody reads any more.
+        // The socket's queue is bounded, and it has no reader any more.
         let begin = std::time::Instant::now();
         while forward.is_blocking {
             forward.send(LogSource::Stdout, Timestamp(0), b"more\n");
@@ -376,7 +376,7 @@ mod tests {
         assert!(missing.contains("/no/ca.pem cannot be used"), "{missing}");
     }
 
-    /// The way to a server that has a certificate for `name` and demands the same one. The client has it in these `files`. The thread
+    /// The connection to a server that has a certificate for `name` and demands the same one. The client has it in these `files`. The thread
     /// returns what the server has read.
     fn to_tls_server(
         name: &str,

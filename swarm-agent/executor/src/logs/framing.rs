@@ -1,4 +1,4 @@
-//! Cuts a byte stream into log lines: at newlines, and inside lines longer than Docker's 16 KiB.
+//! Splits a byte stream into log lines: at newlines, and inside lines longer than Docker's 16 KiB.
 
 use std::ops::Range;
 
@@ -44,7 +44,7 @@ fn next_line(bytes: &[u8], start: usize) -> Option<Range<usize>> {
     Some(start..start + character_boundary(window))
 }
 
-/// The end of the last whole UTF-8 character, so that a cut never makes two broken ones.
+/// The end of the last whole UTF-8 character, so that a split never makes two broken ones.
 fn character_boundary(window: &[u8]) -> usize {
     let is_start = |byte: u8| byte & 0b1100_0000 != 0b1000_0000;
     let last_start = window.iter().rposition(|byte| is_start(*byte)).unwrap_or(0);
@@ -88,7 +88,7 @@ mod tests {
     }
 
     #[test]
-    fn long_lines_are_cut_between_characters_and_lose_nothing() {
+    fn long_lines_are_split_between_characters_and_lose_nothing() {
         let long = "x".repeat(MAX_LINE_BYTES - 1) + "ä" + &"y".repeat(MAX_LINE_BYTES) + "\n";
         let lines = split(&[&long.as_bytes()[..100], &long.as_bytes()[100..]]);
         assert_eq!(lines.concat(), long);

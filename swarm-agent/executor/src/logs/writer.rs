@@ -72,7 +72,7 @@ impl LogWriter {
         Self { compress, ..self }
     }
 
-    /// Takes a line; it is on its way to the file after the next [`Self::flush`].
+    /// Takes a line; it is written to the file by the next [`Self::flush`].
     pub(crate) fn push(&mut self, source: LogSource, time: Timestamp, text: &[u8]) {
         let before = self.buffer.len();
         if self.time.0 != time {
@@ -118,7 +118,7 @@ impl LogWriter {
     fn report_loss(&mut self, now: Timestamp) {
         let mut record = Vec::new();
         let text = format!("{} log lines lost: no room for them\n", self.lost_lines);
-        // The newline ends a record that was cut short when the disk ran full.
+        // The newline ends a record that was left incomplete when the disk ran full.
         record.push(b'\n');
         encode(
             &mut record,

@@ -1,4 +1,4 @@
-//! The init process of containers with `--init`: a program without shared libraries that this crate carries, so that
+//! The init process of containers with `--init`: a static binary that this crate embeds, so that
 //! it is there on every host and runs in every image. Its source is `init/main.rs`.
 
 use std::fs::{self, Permissions};

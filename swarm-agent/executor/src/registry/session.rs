@@ -263,7 +263,7 @@ async fn ping_either(
     }
 }
 
-/// Of the failures of both schemes, that of the scheme which the server seems to speak.
+/// Of the failures of both schemes, that of the scheme which the server seems to use.
 fn more_relevant(secure: Fault, plain: Fault) -> Fault {
     let has_no_tls = matches!(&secure.failure, PullFailure::Unreachable { .. })
         || matches!(&secure.failure, PullFailure::Registry { reason, .. } if reason.starts_with(NO_TLS));

@@ -194,7 +194,7 @@ impl Transport {
         if let Some(tls) = causes(error).find_map(|cause| cause.downcast_ref::<rustls::Error>()) {
             return self.failed(&self.explain_tls(tls));
         }
-        let was_cut = causes(error)
+        let was_interrupted = causes(error)
             .filter_map(|cause| cause.downcast_ref::<io::Error>())
             .any(|cause| {
                 use ErrorKind::{BrokenPipe, ConnectionReset, UnexpectedEof};
@@ -203,7 +203,7 @@ impl Transport {
         let reason = root_cause(error);
         if error.is_builder() {
             self.failed(&reason)
-        } else if error.is_connect() && !was_cut {
+        } else if error.is_connect() && !was_interrupted {
             self.unreachable(&reason)
         } else {
             self.unavailable(&reason)

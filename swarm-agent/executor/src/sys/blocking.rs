@@ -1,4 +1,4 @@
-//! Waiting for the disk.
+//! Blocking file operations and syncs.
 
 use std::fs::File;
 use std::io;

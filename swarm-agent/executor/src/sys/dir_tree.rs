@@ -106,7 +106,7 @@ pub(crate) fn size(path: &Path) -> u64 {
     bytes
 }
 
-/// Opens a directory below `root`. There may be no link on the way.
+/// Opens a directory below `root`. No component of the path may be a link.
 pub(crate) fn subdirectory(root: &File, path: &Path) -> io::Result<File> {
     let how = OpenHow::new()
         .flags(OFlag::O_RDONLY | OFlag::O_DIRECTORY | OFlag::O_CLOEXEC)

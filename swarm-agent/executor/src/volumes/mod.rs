@@ -3,7 +3,7 @@
 //! A volume gets its name when it is complete. Until then it is made in a directory beside the
 //! volumes that no container can mount: of two containers that need a new volume at once, neither
 //! sees the other's half-copied files, and none can plant a link where the agent is about to write.
-//! Removal goes the same way back.
+//! Removal takes the same steps in reverse.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -318,7 +318,11 @@ mod tests {
         };
         let none = BTreeMap::new();
         let slow = store.ensure("data", &none, &none, Timestamp(1), |data| {
-            assert_eq!(store.list().unwrap(), [], "nobody sees it half-made");
+            assert_eq!(
+                store.list().unwrap(),
+                [],
+                "it is not listed while incomplete"
+            );
             let fast = store.ensure("data", &none, &none, Timestamp(2), fill("fast"));
             assert_eq!(fast.unwrap().created_at, Timestamp(2));
             fill("slow")(data)

@@ -47,7 +47,7 @@ pub(super) fn fill(volume: &File, source: Option<&File>, number: u64) -> io::Res
     }
 }
 
-/// Whether a directory has nothing but copies that are under way.
+/// Whether a directory has nothing but copies that are in progress.
 pub(super) fn is_empty(directory: &File) -> io::Result<bool> {
     for entry in fs::read_dir(descriptor_path(directory))? {
         if !entry?

@@ -94,6 +94,6 @@ async fn a_probe_that_hangs_is_killed_with_all_it_started() {
         assert_eq!((probe.exit_code, probe.output.as_str()), (-1, text));
     }
     let left = shell_in(&executor, &id, "ps | grep '[s]leep 77' | wc -l").await;
-    // One probe may be under way: its shell, and what that has started.
+    // One probe may be in progress: its shell, and what that has started.
     assert!(left.trim().parse::<u32>().unwrap() <= 2, "{left}");
 }

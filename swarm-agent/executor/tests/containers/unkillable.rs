@@ -70,7 +70,7 @@ fn init() -> Vec<u8> {
     body
 }
 
-/// `fuse_attr_out` of the root, valid for ever: a directory that everybody may read.
+/// `fuse_attr_out` of the root, valid for ever: a world-readable directory.
 fn attributes() -> Vec<u8> {
     let mut body = vec![0; 104];
     body[..8].copy_from_slice(&u64::from(u32::MAX).to_ne_bytes());

@@ -182,7 +182,7 @@ async fn damaged_logs_and_mounted_files_harm_neither_old_nor_new_containers() {
     }
 }
 
-/// Cuts the executor's record in containerd's object to so many bytes.
+/// Truncates the executor's record in containerd's object to so many bytes.
 async fn cut_record(world: &World, name: &str, bytes: usize) {
     let namespace = world.config().namespace;
     let channel = containerd_client::connect(world.socket()).await.unwrap();

@@ -36,7 +36,7 @@ pub struct NetworkNames {
 pub struct NameTable {
     /// Names that are looked up before those of the networks.
     pub preferred: BTreeMap<String, Vec<IpAddr>>,
-    /// The networks in lookup order. The first network that has a name determines the answer.
+    /// The networks in lookup order. The first network that has a name determines the reply.
     pub networks: Vec<NetworkNames>,
 }
 

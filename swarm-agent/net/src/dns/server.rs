@@ -197,7 +197,7 @@ async fn serve_tcp(listener: TcpListener, service: Arc<Service>) {
     }
 }
 
-/// Answers the requests of a connection in order, until it is closed, idle for too long, or sends
+/// Serves the requests of a connection in order, until it is closed, idle for too long, or sends
 /// invalid data.
 async fn serve_connection(mut stream: TcpStream, service: &Service) {
     while let Ok(Ok(request)) = timeout(IDLE, read_frame(&mut stream)).await {

@@ -73,7 +73,7 @@ impl Sockets {
         Ok(found)
     }
 
-    /// How many TCP connections of other hosts no process has accepted yet: handshakes under way,
+    /// How many TCP connections of other hosts no process has accepted yet: handshakes in progress,
     /// and the queues of listeners.
     pub async fn unaccepted(&self) -> Result<usize, NetError> {
         let mut count = 0;

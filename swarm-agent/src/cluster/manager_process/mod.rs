@@ -476,7 +476,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn an_adopted_manager_whose_program_was_replaced_is_started_anew() {
+    async fn an_adopted_manager_whose_binary_was_replaced_is_restarted() {
         let dir = tempfile::tempdir().unwrap();
         let mut options = testing::options(dir.path(), &[]);
         // The running process must be the program itself, not a shell that interprets it.

@@ -201,7 +201,7 @@ impl Member {
 /// Has the agent start again once the client has its reply. The data path gets its address only
 /// when it is loaded.
 async fn restart_after(made: Created, restart: CancellationToken) {
-    drop(made.ready().await); // the client is told how this went
+    drop(made.ready().await); // the client gets the outcome
     sleep(REPLY_GRACE).await;
     info!("the data path has another address; the agent starts again");
     restart.cancel();

@@ -51,10 +51,10 @@ struct Issued {
     data_path_port: u16,
 }
 
-/// A join that is under way.
+/// A join that is in progress.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Attempt {
-    /// Asks the attempt to end. It looks at this between its steps; a step that has begun is finished or undone first.
+    /// Asks the attempt to end. It checks this between its steps; a step that has begun is finished or undone first.
     cancel: CancellationToken,
     /// Cancelled when the attempt has ended and the phase no longer refers to it.
     ended: CancellationToken,
@@ -102,10 +102,10 @@ impl Member {
         }
         self.clear().await; // an agent that was killed during an init or a join may have left something
         let attempt = Attempt::default();
-        let (member, under_way) = (Arc::clone(self), attempt.clone());
+        let (member, in_progress) = (Arc::clone(self), attempt.clone());
         let joining = tokio::spawn(async move {
-            let _ended = under_way.ended.clone().drop_guard();
-            member.keep_joining(request, &under_way).await
+            let _ended = in_progress.ended.clone().drop_guard();
+            member.keep_joining(request, &in_progress).await
         });
         *phase = Phase::Pending(attempt);
         drop(phase);

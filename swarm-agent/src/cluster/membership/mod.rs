@@ -1,5 +1,5 @@
 //! Makes this host a node of a swarm, and ends that: [`init`], [`join`], [`rejoin`], [`restore`],
-//! `swarm leave`, [`role_change`] and [`shutdown`]. One change is under way at a time, and a change
+//! `swarm leave`, [`role_change`] and [`shutdown`]. One change is in progress at a time, and a change
 //! that fails leaves nothing behind.
 
 pub(crate) mod init;
@@ -116,7 +116,7 @@ impl Member {
         &self.parts
     }
 
-    /// Where this host stands. Never waits for a change that is under way.
+    /// This host's membership. Never waits for a change that is in progress.
     pub(crate) fn membership(&self) -> Membership {
         self.phase.membership()
     }

@@ -1,4 +1,4 @@
-//! Where this host stands with a swarm. One change of it is under way at a time (init, join, leave
+//! This host's membership in a swarm. One change of it is in progress at a time (init, join, leave
 //! and changes of role take seconds); readers see what the last finished change left, without
 //! waiting.
 
@@ -127,7 +127,7 @@ impl SharedPhase {
         }
     }
 
-    /// Waits for the change that is under way and begins the next one.
+    /// Waits for the change that is in progress and begins the next one.
     pub(crate) async fn lock(&self) -> Change<'_> {
         Change {
             phase: self.phase.lock().await,
@@ -183,7 +183,7 @@ mod tests {
     use crate::testing;
 
     #[tokio::test]
-    async fn what_a_finished_change_left_is_seen_while_the_next_one_is_under_way() {
+    async fn what_a_finished_change_left_is_seen_while_the_next_one_is_in_progress() {
         let phase = SharedPhase::new(Phase::Inactive);
         let mut change = phase.lock().await;
         assert_eq!(phase.membership(), Membership::default());

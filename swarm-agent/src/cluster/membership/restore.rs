@@ -109,8 +109,8 @@ impl Member {
             advertise_addr: request.advertise,
             availability: request.availability,
         };
-        let pieces = ReceiverStream::new(backup).map(Vec::from).boxed();
-        let issued = match self.local().restore(restore, pieces).await {
+        let chunks = ReceiverStream::new(backup).map(Vec::from).boxed();
+        let issued = match self.local().restore(restore, chunks).await {
             Err(error) if error.code == Code::InvalidArgument => {
                 let text = format!("{}. Nothing was changed", error.message);
                 return Err(HttpError::invalid(text).into());

@@ -39,9 +39,9 @@ async fn get(socket: &Path, path: &str) -> String {
         };
         let request = format!("GET {path} HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n");
         stream.write_all(request.as_bytes()).await.unwrap();
-        let mut answer = String::new();
-        stream.read_to_string(&mut answer).await.unwrap();
-        answer
+        let mut response = String::new();
+        stream.read_to_string(&mut response).await.unwrap();
+        response
     };
     timeout(AT_MOST, asked).await.unwrap()
 }
@@ -60,10 +60,10 @@ async fn an_expired_certificate_is_known_after_a_restart() {
     );
     let until = stop.clone();
     tokio::spawn(async move { crate::engine::serve(member, serving, until).await });
-    let answer = get(&socket, "/nodes").await;
-    assert!(answer.starts_with("HTTP/1.1 503"), "{answer}");
+    let response = get(&socket, "/nodes").await;
+    assert!(response.starts_with("HTTP/1.1 503"), "{response}");
     let text = "Swarm certificates have expired. To replace them, leave the swarm and join again.";
-    assert!(answer.contains(text), "{answer}");
+    assert!(response.contains(text), "{response}");
     stop.cancel();
 }
 
@@ -78,7 +78,7 @@ async fn a_damaged_certificate_is_not_reported_as_expired() {
     assert!(!seen.certificate_expired, "{}", seen.error);
 }
 
-/// A container of a task, and one of somebody else.
+/// A container of a task, and one of another owner.
 async fn containers(executor: &FakeExecutor) -> ContainerId {
     let image = "registry.example/web:1";
     let behaviour = Behaviour::new(Reaction::RunUntilStopped(0));

@@ -17,16 +17,16 @@ const PAUSES: Backoff = Backoff::new(Duration::from_millis(10), Duration::from_m
 impl Runner {
     /// Stops the container as the managers want.
     pub(super) async fn shutdown(&mut self) -> Outcome {
-        let patience = SocketDrain::of(&self.task, self.local.status.state);
-        if let Some(patience) = patience {
-            self.wait_for(patience.for_connections()).await;
+        let drain = SocketDrain::of(&self.task, self.local.status.state);
+        if let Some(drain) = drain {
+            self.wait_for(drain.for_connections()).await;
         }
         let signalled = Instant::now();
         if let Some(exit) = self.end_container().await {
             self.container_status().exit_code = exit_code(&exit);
         }
-        if let Some(patience) = patience {
-            self.wait_for(patience.for_unacked_bytes(signalled.elapsed()))
+        if let Some(drain) = drain {
+            self.wait_for(drain.for_unacked_bytes(signalled.elapsed()))
                 .await;
         }
         Outcome::Done
@@ -36,7 +36,7 @@ impl Runner {
         let (task, what) = (&self.task.id, describe(pending.what));
         match self.left_after(pending).await {
             Ok(0) => {}
-            Ok(left) => warn!(%task, left, "the stop goes on in spite of {what}"),
+            Ok(left) => warn!(%task, left, "stopping the task despite {what}"),
             Err(error) => warn!(%task, %error, "cannot check the task for {what}"),
         }
     }

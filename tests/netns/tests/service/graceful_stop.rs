@@ -28,7 +28,7 @@ fn serve() -> (Swarm, Task) {
     let words = ["service", "create", "--detach", name, &publish, SERVER];
     swarm.manager().swarm(&words).unwrap();
     let task = swarm.until_tasks(1).unwrap().remove(0);
-    wait::until("an answer", CONVERGE_TIMEOUT, || {
+    wait::until("a response", CONVERGE_TIMEOUT, || {
         round_trip(connect(&swarm)?)
     })
     .unwrap();
@@ -45,9 +45,9 @@ fn connect(swarm: &Swarm) -> anyhow::Result<TcpStream> {
 fn round_trip(mut stream: TcpStream) -> anyhow::Result<()> {
     stream.set_read_timeout(Some(CONVERGE_TIMEOUT))?;
     stream.write_all(b"GET / HTTP/1.1\r\nConnection: close\r\n\r\n")?;
-    let mut answer = String::new();
-    stream.read_to_string(&mut answer)?;
-    ensure!(answer.ends_with("ok"), "the answer was {answer:?}");
+    let mut response = String::new();
+    stream.read_to_string(&mut response)?;
+    ensure!(response.ends_with("ok"), "the response was {response:?}");
     Ok(())
 }
 
@@ -107,7 +107,7 @@ fn a_handshake_that_never_ends_does_not_keep_a_task() {
     stop(&swarm, &task);
     swarm.until_tasks(0).unwrap();
     let log = swarm.manager().log_tail();
-    assert!(log.contains("in spite of connections"), "{log}");
+    assert!(log.contains("despite connections"), "{log}");
 }
 
 /// A server that is busy, or that has used up its `--limit-cpu`, lets the kernel queue its connections.
@@ -148,7 +148,7 @@ fn a_client_whose_syn_was_lost_reaches_the_replacement() {
 
 /// Lets the server write a long response and end, while its client has room for a part only.
 /// Returns when the agent has acted on the end.
-fn end_before_the_answer_is_read(swarm: &Swarm, task: &Task) -> TcpStream {
+fn end_before_the_response_is_read(swarm: &Swarm, task: &Task) -> TcpStream {
     let small = "net.ipv4.tcp_rmem=4096 4096 4096";
     run(swarm.lab.client().command("sysctl").arg(small)).unwrap();
     let mut stream = connect(swarm).unwrap();
@@ -174,18 +174,22 @@ fn is_gone(swarm: &Swarm) -> bool {
 #[test]
 fn a_slow_client_gets_the_whole_response_of_a_process_that_has_ended() {
     let (swarm, task) = serve();
-    let mut stream = end_before_the_answer_is_read(&swarm, &task);
-    let mut answer = String::new();
-    stream.read_to_string(&mut answer).unwrap();
-    assert!(answer.ends_with(&"ok".repeat(8_000)), "{}", answer.len());
+    let mut stream = end_before_the_response_is_read(&swarm, &task);
+    let mut response = String::new();
+    stream.read_to_string(&mut response).unwrap();
+    assert!(
+        response.ends_with(&"ok".repeat(8_000)),
+        "{}",
+        response.len()
+    );
     wait::until_true("the task to go", CONVERGE_TIMEOUT, || is_gone(&swarm)).unwrap();
 }
 
 #[test]
 fn a_client_that_never_reads_does_not_keep_a_task() {
     let (swarm, task) = serve();
-    let _stream = end_before_the_answer_is_read(&swarm, &task);
+    let _stream = end_before_the_response_is_read(&swarm, &task);
     wait::until_true("the task to go", CONVERGE_TIMEOUT, || is_gone(&swarm)).unwrap();
     let log = swarm.manager().log_tail();
-    assert!(log.contains("in spite of bytes"), "{log}");
+    assert!(log.contains("despite bytes"), "{log}");
 }

@@ -129,7 +129,7 @@ fn beside(own: &RangeInclusive<u16>) -> RangeInclusive<u16> {
         .unwrap_or(last - (last - first) / 4..=last)
 }
 
-/// The operator's range. If that leaves the host too few ports, as 32768-65535 does, it is cut in
+/// The operator's range. If that leaves the host too few ports, as 32768-65535 does, it is split in
 /// the middle of the host's range, and tasks get the larger part.
 fn shared(chosen: &RangeInclusive<u16>, own: &RangeInclusive<u16>) -> RangeInclusive<u16> {
     if own.clone().filter(|port| !chosen.contains(port)).count() >= left_to_host(own) {

@@ -337,7 +337,7 @@ impl Engine {
         id: &ContainerId,
         grace: Option<Duration>,
     ) -> Result<Exit, Error> {
-        // A start that is under way must end first. Otherwise the container would run after it was reported as stopped.
+        // A start that is in progress must end first. Otherwise the container would run after it was reported as stopped.
         drop(self.containers.lock(id.as_str()).await);
         let record = self.record(id).await?;
         let grace = grace.unwrap_or_else(|| stop_grace_period(&record.setup.spec));

@@ -1,4 +1,4 @@
-//! Looks into a container's root file system: the image's account files, and the content that a new volume starts with.
+//! Reads from a container's root file system: the image's account files, and the content that a new volume starts with.
 //!
 //! Whoever made the image, or controls the container, decides what is in there. So every path is resolved as the
 //! container itself would see it (a link to `/etc/shadow` leads to the image's own file, never to the host's), nothing

@@ -40,7 +40,7 @@ fn send(message: &Message, seed: u64, transport: Transport) -> Decision {
     decide(&message.to_vec().unwrap(), &names(), seed, transport)
 }
 
-/// The records of the answer as text, or the name of another decision.
+/// The records of the reply as text, or the name of another decision.
 fn outcome(name: &str, kind: RecordType, seed: u64) -> String {
     match send(&request(name, kind), seed, Transport::Udp) {
         Decision::Forward => "forward".to_owned(),
@@ -53,7 +53,7 @@ fn outcome(name: &str, kind: RecordType, seed: u64) -> String {
             let wanted = Name::from_ascii(name).unwrap();
             assert!(
                 reply.queries[0].name().eq_case(&wanted),
-                "the answer repeats the question's upper and lower case"
+                "the reply repeats the question's upper and lower case"
             );
             assert!(reply.answers.iter().all(|r| r.ttl == TTL_SECONDS));
             let data: Vec<_> = reply.answers.iter().map(|r| r.data.to_string()).collect();
@@ -192,9 +192,9 @@ fn a_refusal_repeats_the_question() {
 }
 
 proptest! {
-    /// For any input, the answer can be parsed and does not exceed the maximal size.
+    /// For any input, the reply can be parsed and does not exceed the maximal size.
     #[test]
-    fn any_bytes_get_a_bounded_well_formed_answer(bytes in prop::collection::vec(any::<u8>(), 0..600)) {
+    fn any_bytes_get_a_bounded_well_formed_reply(bytes in prop::collection::vec(any::<u8>(), 0..600)) {
         if let Decision::Reply(reply) = decide(&bytes, &names(), 0, Transport::Udp) {
             prop_assert!(reply.len() <= usize::from(MAX_UDP_BYTES));
             prop_assert!(Message::from_vec(&reply).is_ok());

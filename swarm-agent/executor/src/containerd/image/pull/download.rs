@@ -19,7 +19,7 @@ use crate::{Image, ImageReference, PullFailure};
 /// Layers fetched at the same time, Docker's default.
 const PARALLEL_DOWNLOADS: usize = 3;
 
-/// One image on its way.
+/// One image that is being pulled.
 pub(super) struct Download<'a> {
     pub(super) engine: &'a Engine,
     pub(super) repository: &'a Repository,

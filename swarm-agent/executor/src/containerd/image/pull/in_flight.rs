@@ -1,4 +1,4 @@
-//! Pulls that are under way, and registries that are down. Equal requests share one pull and its
+//! Pulls that are in progress, and registries that are down. Equal requests share one pull and its
 //! outcome: the tasks of one service often start together.
 
 use std::collections::BTreeMap;
@@ -50,7 +50,7 @@ impl Pulls {
         outages
     }
 
-    /// The pull that is under way for an equal request, else a new one. A pull is dropped with the
+    /// The pull that is in progress for an equal request, else a new one. A pull is dropped with the
     /// last caller that waits for it.
     pub(super) fn join(&self, key: Key, start: impl FnOnce() -> Pull) -> Shared<Pull> {
         let mut running = self.running.lock().unwrap_or_else(PoisonError::into_inner);
