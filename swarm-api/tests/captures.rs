@@ -78,7 +78,7 @@ fn each(value: &Value) -> Vec<Value> {
 }
 
 #[test]
-fn answers_survive_our_types() {
+fn responses_survive_our_types() {
     let mut seen = 0;
     for name in [
         "swarm_init",
@@ -194,7 +194,7 @@ fn networks_and_clusters_of_the_stock_client_are_read() {
 }
 
 #[test]
-fn foreign_clients_decode_our_answers() {
+fn foreign_clients_decode_our_responses() {
     let all = |name: &str, path: &str| each(&find(name, "GET", path).response);
     for item in all("service_create", "/services/") {
         let ours: Service = serde_json::from_value(item).unwrap();

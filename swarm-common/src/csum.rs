@@ -43,7 +43,7 @@ mod tests {
 
     #[test]
     fn known_header() {
-        // The example header everybody uses: 4500 0073 0000 4000 4011 b861 c0a8 0001 c0a8 00c7.
+        // The usual example header: 4500 0073 0000 4000 4011 b861 c0a8 0001 c0a8 00c7.
         let mut header = [
             0x45, 0, 0, 0x73, 0, 0, 0x40, 0, 0x40, 0x11, 0, 0, 0xc0, 0xa8, 0, 1, 0xc0, 0xa8, 0,
             0xc7,

@@ -1,5 +1,5 @@
 //! The object that the agent loads: the programs of the library, a licence and a panic handler. For
-//! the host it is an empty program.
+//! the host it is an empty binary.
 #![cfg_attr(target_arch = "bpf", no_std, no_main)]
 #![cfg_attr(
     target_arch = "bpf",

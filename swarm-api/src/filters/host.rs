@@ -31,8 +31,8 @@ fn matches_glob(pattern: &str, text: &str) -> bool {
         None => pattern == text,
         Some((start, rest)) => text.strip_prefix(start).is_some_and(|after| {
             let end = after.find('/').unwrap_or(after.len());
-            let mut cuts = after[..end].char_indices().map(|(at, _)| at).chain([end]);
-            cuts.any(|at| matches_glob(rest, &after[at..]))
+            let mut splits = after[..end].char_indices().map(|(at, _)| at).chain([end]);
+            splits.any(|at| matches_glob(rest, &after[at..]))
         }),
     }
 }

@@ -170,7 +170,7 @@ pub unsafe fn bpf_skb_set_tunnel_key(
 /// (`BPF_FIB_LKUP_RET_FWD_DISABLED`).
 pub unsafe fn bpf_fib_lookup(
     _context: *mut c_void,
-    _question: *mut bpf_fib_lookup,
+    _params: *mut bpf_fib_lookup,
     _size: i32,
     _flags: u32,
 ) -> i64 {

@@ -51,7 +51,7 @@ pub struct Outcome {
     pub copies: Vec<Copied>,
 }
 
-/// A copy of a packet, on its way into or out of an interface.
+/// A copy of a packet that enters or leaves an interface.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Copied {
     pub bytes: Vec<u8>,

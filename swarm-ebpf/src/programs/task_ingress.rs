@@ -172,7 +172,7 @@ fn to_endpoint(
     vip::deliver(packet, parsed, vni, endpoint)
 }
 
-/// The gateway answers echo requests. Whatever else is sent to it is the reply to a connection of a
+/// The gateway replies to echo requests. Whatever else is sent to it is the reply to a connection of a
 /// task to itself, or of a task to its own node.
 #[inline(always)]
 fn to_gateway(

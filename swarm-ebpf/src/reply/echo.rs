@@ -1,4 +1,4 @@
-//! Answers echo requests to a network's gateway, which has no host of its own.
+//! Replies to echo requests for a network's gateway, which has no host of its own.
 
 use swarm_common::hdr::EthHdr;
 use swarm_common::maps::InterfaceValue;

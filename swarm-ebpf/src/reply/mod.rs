@@ -1,4 +1,4 @@
-//! Packets that the programs answer themselves: ARP, echo requests to a gateway, and rejections.
+//! Packets to which the programs reply themselves: ARP, echo requests to a gateway, and rejections.
 
 pub mod arp;
 pub mod echo;

@@ -25,7 +25,7 @@ impl<K> Key<K> {
     }
 }
 
-/// Looks at every entry: for maps of a test.
+/// Scans every entry: enough for maps of a test.
 #[derive(Debug)]
 pub struct LpmTrie<K, V, const MAX_ENTRIES: usize, const FLAGS: usize = 1> {
     place: Place,
