@@ -41,7 +41,7 @@ pub fn get(server: SocketAddr, path: &str) -> anyhow::Result<String> {
     let response = request("GET", server, path, &[], &[])?;
     if response.status != 200 {
         bail!(
-            "http://{server}{path} answered {}: {}",
+            "http://{server}{path} responded with {}: {}",
             response.status,
             response.text()
         );
@@ -143,8 +143,8 @@ fn dechunk(mut bytes: &[u8]) -> anyhow::Result<Vec<u8>> {
         if size == 0 {
             return Ok(body);
         }
-        body.extend_from_slice(bytes.get(..size).context("a chunk is cut short")?);
-        bytes = bytes.get(size + 2..).context("a chunk is cut short")?;
+        body.extend_from_slice(bytes.get(..size).context("a chunk is truncated")?);
+        bytes = bytes.get(size + 2..).context("a chunk is truncated")?;
     }
 }
 

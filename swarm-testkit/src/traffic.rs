@@ -139,7 +139,7 @@ fn receive(stream: &mut TcpStream, hashed: bool) -> anyhow::Result<(u64, Vec<u8>
 pub struct Rounds {
     /// Every round's time, in order.
     pub times: Vec<Duration>,
-    /// Requests that were not answered in time.
+    /// Requests that got no reply in time.
     pub lost: usize,
 }
 
@@ -258,7 +258,7 @@ pub fn udp_round_trip_with(from: &Netns, to: SocketAddr, words: &[u8]) -> anyhow
             .recv(&mut response)
             .with_context(|| format!("datagram to {to}"))?;
         if &response[..size] != words {
-            bail!("{to} answered {:?}", &response[..size]);
+            bail!("{to} replied with {:?}", &response[..size]);
         }
         Ok(())
     })

@@ -58,10 +58,10 @@ mod tests {
 
     #[test]
     fn a_condition_that_holds_is_looked_at_once() {
-        let mut looks = 0;
+        let mut polls = 0;
         let value = until("now", Duration::ZERO, || {
-            looks += 1;
-            Ok(looks)
+            polls += 1;
+            Ok(polls)
         });
         assert_eq!(value.unwrap(), 1);
     }

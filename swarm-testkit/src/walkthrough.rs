@@ -14,7 +14,7 @@ use crate::{
     netns::run,
 };
 
-/// As the image that everybody knows: the first start makes the database, with the password that the environment gives.
+/// As in the official image: the first start makes the database, with the password that the environment gives.
 const DATABASE: &str = r#"#!/bin/sh
 set -e
 export PGDATA=/var/lib/postgresql/data

@@ -70,7 +70,7 @@ pub fn demands<T: DeserializeOwned>() -> Result<BTreeSet<String>, Error> {
     Ok(refused.map(|(place, _turn)| place).collect())
 }
 
-/// The way through a type, value after value.
+/// The traversal of a type, value after value.
 #[derive(Clone, Debug, Default)]
 struct Walk {
     /// For the place of each enum: how often it was reached, and how many variants it has.

@@ -127,7 +127,7 @@ pub fn remove_stale() -> anyhow::Result<()> {
 pub fn stop_kept() -> anyhow::Result<usize> {
     let mut stopped = 0;
     for (slot, owner) in labs()? {
-        if owner == Owner::Nobody || owner.is_gone()? {
+        if owner == Owner::Kept || owner.is_gone()? {
             teardown::remove(&slot)?;
             stopped += 1;
         }
@@ -161,8 +161,12 @@ fn labs() -> anyhow::Result<Vec<(Slot, Owner)>> {
 /// The owner of a lab: a process, by its number and start time, because numbers are reused.
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum Owner {
-    Process { pid: u32, started_ticks: u64 },
-    Nobody,
+    Process {
+        pid: u32,
+        started_ticks: u64,
+    },
+    /// No process owns the lab: it is kept on purpose.
+    Kept,
 }
 
 impl Owner {
@@ -178,7 +182,7 @@ impl Owner {
         let ticks = numbers.next().and_then(|word| word.parse().ok());
         match (pid, ticks) {
             (Some(pid), Some(started_ticks)) => Self::Process { pid, started_ticks },
-            _ => Self::Nobody,
+            _ => Self::Kept,
         }
     }
 
@@ -187,7 +191,7 @@ impl Owner {
             Self::Process { pid, started_ticks } => {
                 Ok(start_ticks(*pid)?.is_none_or(|ticks| ticks != *started_ticks))
             }
-            Self::Nobody => Ok(false),
+            Self::Kept => Ok(false),
         }
     }
 }
@@ -196,7 +200,7 @@ impl std::fmt::Display for Owner {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
             Self::Process { pid, started_ticks } => write!(f, "{pid} {started_ticks}"),
-            Self::Nobody => f.write_str(KEPT),
+            Self::Kept => f.write_str(KEPT),
         }
     }
 }
@@ -237,7 +241,7 @@ mod tests {
     fn an_owner_survives_its_file() {
         let own = Owner::this_process().unwrap();
         assert_eq!(Owner::parse(&own.to_string()), own);
-        assert_eq!(Owner::parse(KEPT), Owner::Nobody);
+        assert_eq!(Owner::parse(KEPT), Owner::Kept);
         assert!(!own.is_gone().unwrap());
     }
 

@@ -140,9 +140,9 @@ impl Host {
         self.options.push(option.to_owned());
     }
 
-    /// Starts the agent and waits until its API answers.
+    /// Starts the agent and waits until its API responds.
     pub fn spawn_agent(&mut self) -> anyhow::Result<()> {
-        // A supervised process has blocked signals. The agent would pass them on to its manager, which could then not be told to end.
+        // A supervised process has blocked signals. The agent would pass them on to its manager, which could then not be terminated.
         SigSet::empty().thread_set_mask()?;
         let log = OpenOptions::new()
             .create(true)

@@ -1,5 +1,5 @@
 //! Images, built on the spot from files of this machine. The one of demo and tests is a web server
-//! on its static busybox, whose page names the task that answered and the client address that task
+//! on its static busybox, whose page names the task that responded and the client address that task
 //! saw.
 
 use std::{

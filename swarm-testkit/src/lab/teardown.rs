@@ -276,7 +276,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn mounts_are_those_below_the_folder_and_no_others() {
+    fn mounts_are_those_below_the_directory_and_no_others() {
         let mountinfo = "1 0 8:1 / / rw - ext4 /dev/sda rw\n\
                          2 1 0:9 / /tmp/swarm-lab/1/host1/bpf rw - bpf bpf rw\n\
                          3 1 0:9 / /tmp/swarm-lab/10/host1/bpf rw - bpf bpf rw\n";

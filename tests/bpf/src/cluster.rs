@@ -149,7 +149,7 @@ impl Mtu {
 }
 
 /// The one that goes with an address, as `ip` takes it.
-pub fn hardware_address(addr: [u8; 4]) -> String {
+pub fn mac_address(addr: [u8; 4]) -> String {
     swarm_common::mac::of(addr)
         .map(|octet| format!("{octet:02x}"))
         .join(":")
@@ -159,7 +159,7 @@ fn underlay(bridge: &Netns, node: &Netns, port: &str, addr: [u8; 4], mtu: &Mtu) 
     veth(bridge, port, node, "under0")?;
     let bytes = mtu.underlay.to_string();
     bridge.ip(&["link", "set", port, "mtu", &bytes, "master", "br0", "up"])?;
-    let mac = hardware_address(addr);
+    let mac = mac_address(addr);
     node.ip(&["link", "set", "under0", "address", &mac, "mtu", &bytes])?;
     node.ip(&[
         "address",
@@ -205,7 +205,7 @@ fn own(node: &Netns, addr: [u8; 4], mtu: &Mtu) -> Result<Attachment> {
 }
 
 fn configure(netns: &Netns, name: &str, addr: [u8; 4], mtu: &Mtu) -> Result<()> {
-    let mac = hardware_address(addr);
+    let mac = mac_address(addr);
     netns.ip(&["link", "set", name, "address", &mac, "mtu", &mtu.overlay])?;
     netns.ip(&[
         "address",

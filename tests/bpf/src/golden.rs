@@ -22,7 +22,7 @@ pub struct Bench {
 
 /// Stands for MAC addresses that the kernel's neighbour lookup fills in after the program: not
 /// compared.
-const NO_HARDWARE_ADDRESSES: [u8; 12] = [0; 12];
+const NO_MAC_ADDRESSES: [u8; 12] = [0; 12];
 
 /// Local endpoints of node a besides the one that sends (test runs happen on interface 1).
 const LOCAL: [(u32, [u8; 4], u32); 3] = [
@@ -116,8 +116,8 @@ impl Bench {
             (7, &[(self.program, verdict)][..], &[][..]),
             "{name}"
         );
-        if expected.starts_with(&NO_HARDWARE_ADDRESSES) {
-            outcome.packet[..NO_HARDWARE_ADDRESSES.len()].fill(0);
+        if expected.starts_with(&NO_MAC_ADDRESSES) {
+            outcome.packet[..NO_MAC_ADDRESSES.len()].fill(0);
         }
         assert!(
             outcome.packet == expected,

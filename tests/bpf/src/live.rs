@@ -62,7 +62,7 @@ pub fn per_frame_in_bursts(
     packet: Ip,
     count: u32,
 ) -> Result<Duration> {
-    let header = raw::to_be_cut(u16::try_from(packet.payload)?);
+    let header = raw::gso_header(u16::try_from(packet.payload)?);
     let payload = packet.payload * usize::try_from(BURST)?;
     let whole = [Ip { payload, ..packet }.unfinished()];
     Ok(per_message(netns, interface, header, &whole, count / BURST)? / BURST)
@@ -85,15 +85,18 @@ fn per_message(
             .cycle()
             .take(frames.len().next_multiple_of(BATCH));
         let mut messages: Vec<_> = frames.map(|frame| [&header[..], frame].concat()).collect();
-        let mut pieces: Vec<_> = messages.iter_mut().map(|message| piece(message)).collect();
-        let mut all: Vec<_> = pieces.iter_mut().map(message).collect();
+        let mut iovecs: Vec<_> = messages
+            .iter_mut()
+            .map(|message| io_vector(message))
+            .collect();
+        let mut all: Vec<_> = iovecs.iter_mut().map(message).collect();
         let mut sent = 0;
         let start = Instant::now();
         for first in (0..all.len()).step_by(BATCH).cycle() {
             if sent >= count {
                 break;
             }
-            // SAFETY: each of the messages names one piece of memory, which lives longer than the
+            // SAFETY: each of the messages names one buffer, which lives longer than the
             // loop.
             let code = unsafe {
                 libc::sendmmsg(
@@ -114,7 +117,7 @@ fn per_message(
     })
 }
 
-fn piece(bytes: &mut [u8]) -> libc::iovec {
+fn io_vector(bytes: &mut [u8]) -> libc::iovec {
     libc::iovec {
         iov_base: bytes.as_mut_ptr().cast(),
         iov_len: bytes.len(),
@@ -122,10 +125,10 @@ fn piece(bytes: &mut [u8]) -> libc::iovec {
 }
 
 #[expect(unsafe_code, reason = "the struct has private fields")]
-fn message(piece: &mut libc::iovec) -> libc::mmsghdr {
+fn message(iovec: &mut libc::iovec) -> libc::mmsghdr {
     // SAFETY: all zero is an empty message.
     let mut message: libc::mmsghdr = unsafe { std::mem::zeroed() };
-    message.msg_hdr.msg_iov = piece;
+    message.msg_hdr.msg_iov = iovec;
     message.msg_hdr.msg_iovlen = 1;
     message
 }

@@ -61,7 +61,7 @@ pub fn send_with_checksum_at(
 
 /// The header of a TCP packet without IP options that the kernel is to segment (GSO) into `size`
 /// bytes of data.
-pub(crate) fn to_be_cut(size: u16) -> VirtioHeader {
+pub(crate) fn gso_header(size: u16) -> VirtioHeader {
     let mut header = unfinished(14 + 20, 16);
     header[SEGMENT_KIND_AT] = TCP_SEGMENTS;
     header[SEGMENT_SIZE_AT..SEGMENT_SIZE_AT + 2].copy_from_slice(&size.to_ne_bytes());

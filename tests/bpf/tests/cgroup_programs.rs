@@ -55,7 +55,7 @@ impl Cgroup {
         let text = String::from_utf8(output.stdout)?;
         let lines: Vec<_> = text
             .lines()
-            .filter_map(|line| line.strip_prefix("answer "))
+            .filter_map(|line| line.strip_prefix("reply "))
             .map(str::to_owned)
             .collect();
         ensure!(
@@ -165,8 +165,8 @@ fn dns_queries_of_a_task_reach_the_resolver_on_its_other_port() {
         assert_eq!(cgroup.ask(netns, to).unwrap(), expected);
     }
     let own = SocketAddr::from((Ipv4Addr::LOCALHOST, 53));
-    let answers = cgroup.ask(&cluster.one, own).unwrap();
-    assert_eq!(answers[0], format!("tcp own 127.0.0.1 from {own}"));
+    let replies = cgroup.ask(&cluster.one, own).unwrap();
+    assert_eq!(replies[0], format!("tcp own 127.0.0.1 from {own}"));
 }
 
 #[test]

@@ -26,9 +26,9 @@ fn a_client_leaves_the_others_ports_towards_every_server() {
         let request = ip(ONE, CLIENT, Body::Udp(port, 53)).sent();
         let seen = bench.run(&request).packet;
         let sport = u16::from_be_bytes([seen[34], seen[35]]);
-        let answer = ip(CLIENT, NODE_A, Body::Udp(53, sport)).sent();
+        let reply = ip(CLIENT, NODE_A, Body::Udp(53, sport)).sent();
         let underlay = Program::UnderlayIngress.text();
-        bench.fixture.run(underlay, &answer).unwrap();
+        bench.fixture.run(underlay, &reply).unwrap();
         bench.run(&request); // after a reply it is established
     }
     bench.send_as(VNI, OTHER);
@@ -72,7 +72,7 @@ fn the_flows_of_a_client_beyond_its_quota_stay_where_they_can_be_evicted() {
 /// The kernel prefers to evict entries that nothing has read lately. While a flood reads almost all
 /// entries again and again, that is the newest one.
 #[test]
-fn new_connections_are_answered_while_a_flood_uses_almost_all_entries() {
+fn new_connections_get_replies_while_a_flood_uses_almost_all_entries() {
     const CONNECTIONS: u16 = 4_000;
     const BETWEEN_TWO: usize = 50;
     let mut bench = Bench::new(Program::TaskIngress);
@@ -90,8 +90,8 @@ fn new_connections_are_answered_while_a_flood_uses_almost_all_entries() {
         flood(&mut bench, BETWEEN_TWO);
         let seen = pass_from(&mut bench, ip(OTHER, VIP, Body::Tcp(*sport, TARGET, SYN)));
         let sport = u16::from_be_bytes([seen[34], seen[35]]);
-        let answer = ip(TWO, OTHER, Body::Tcp(TARGET, sport, SYN | ACK));
-        pass_from(&mut bench, answer)[26..30] != VIP
+        let reply = ip(TWO, OTHER, Body::Tcp(TARGET, sport, SYN | ACK));
+        pass_from(&mut bench, reply)[26..30] != VIP
     };
     assert_eq!((1..=CONNECTIONS).filter(is_lost).count(), 0);
 }

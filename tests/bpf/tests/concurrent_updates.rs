@@ -1,5 +1,5 @@
 //! Maps change while packets pass. The kernel gives the memory of an entry that was removed to the
-//! next one at once, also while a program still looks at it. A program must neither act on another
+//! next one at once, also while a program still reads it. A program must neither act on another
 //! key's value, nor miss an entry that is being replaced or moved.
 #![expect(
     clippy::unwrap_used,
@@ -116,7 +116,7 @@ fn send_while_replacing<K: Pod + Send, V: Pod + Send>(
     send_while(bench, packet, move || map.insert(key, value, 0).unwrap())
 }
 
-/// The entry changes with every number of replicas. The node's own network stack would answer with
+/// The entry changes with every number of replicas. The node's own network stack would reply with
 /// a reset.
 #[test]
 fn a_port_stays_published_while_its_entry_is_replaced() {
@@ -136,7 +136,7 @@ fn a_port_stays_published_while_its_entry_is_replaced() {
 /// The agent replaces the table and removes the backend right after. A program may read the old
 /// table before both, and the backend after.
 #[test]
-fn a_new_flow_finds_a_backend_while_one_gives_way_to_another() {
+fn a_new_flow_finds_a_backend_while_one_is_replaced_by_another() {
     let mut bench = Bench::new(Program::TaskIngress);
     table(&mut bench.fixture, 7, &[1]).unwrap();
     let mut tables = bench.fixture.shared_map(names::MAGLEV).unwrap();
@@ -174,8 +174,8 @@ fn accepted(ports: std::ops::Range<u16>) -> Bench {
     bench.send_as(VNI, TWO);
     for port in ports {
         let seen = u16::from_be(vip_client_port(port.to_be()));
-        let answer = ip(TWO, ONE, Body::Tcp(80, seen, SYN | ACK)).sent();
-        bench.fixture.pass(program, &answer).unwrap();
+        let reply = ip(TWO, ONE, Body::Tcp(80, seen, SYN | ACK)).sent();
+        bench.fixture.pass(program, &reply).unwrap();
     }
     bench.send_as(VNI, ONE);
     table(&mut bench.fixture, 7, &[2]).unwrap();

@@ -57,11 +57,8 @@ fn packets_of_an_encrypted_network_leave_through_a_tunnel_or_not_at_all() {
 #[test]
 fn what_was_encrypted_and_what_was_not_do_not_mix() {
     let mut bench = bench(Program::UnderlayIngress);
-    let question: Ip = ip(FAR, ONE, Body::Udp(1, 2));
-    let (secret, open) = (
-        question.tunnelled(SECRET, ONE),
-        question.tunnelled(VNI, ONE),
-    );
+    let request: Ip = ip(FAR, ONE, Body::Udp(1, 2));
+    let (secret, open) = (request.tunnelled(SECRET, ONE), request.tunnelled(VNI, ONE));
     for (flags, taken, refused) in [(0, &open, &secret), (NIC_WIREGUARD, &secret, &open)] {
         let nic = NicValue {
             mtu: 1500,

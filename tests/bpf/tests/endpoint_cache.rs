@@ -144,10 +144,10 @@ fn a_lookup_for_a_packet_from_a_peer_is_cached() {
     };
     assert_eq!(path, expected);
     arrive(&mut bench, "second");
-    let stranger = from_far().encapsulated(VNI, CLIENT, NODE_A, TWO);
+    let unknown_peer = from_far().encapsulated(VNI, CLIENT, NODE_A, TWO);
     bench.drops(
         "an unknown peer to the same task",
-        &stranger,
+        &unknown_peer,
         DropReason::UnknownPeer,
     );
     let forged = from_far().from(ONE).tunnelled(VNI, TWO);

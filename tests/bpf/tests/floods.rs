@@ -53,23 +53,23 @@ fn a_node_knows_a_connection_that_its_task_has_only_just_accepted() {
     let mut bench = bench();
     bench.send_as(INGRESS_VNI, TWO_INGRESS);
     let syn = ip(CLIENT, [192, 0, 2, 99], Body::Tcp(6000, PUBLISHED, SYN));
-    let question = probe(
+    let mesh_probe = probe(
         &syn.with(Body::Tcp(6000, PUBLISHED, ACK)),
         MeshProbe::Request(0),
     );
-    let answer = |bench: &mut Bench| {
-        let frame = bench.run(&question).packet;
+    let reply = |bench: &mut Bench| {
+        let frame = bench.run(&mesh_probe).packet;
         MeshProbe::read(frame[INNER_MAC].try_into().unwrap())
     };
     bench.run(&syn.tunnelled(INGRESS_FORWARD_VNI, TWO_INGRESS));
-    assert_eq!(answer(&mut bench), Some(MeshProbe::NotFound(0)));
+    assert_eq!(reply(&mut bench), Some(MeshProbe::NotFound(0)));
     let accepted = ip(TWO_INGRESS, CLIENT, Body::Tcp(TARGET, 6000, SYN | ACK));
     let (action, _) = (bench.fixture)
         .pass(Program::TaskIngress.text(), &accepted.sent())
         .unwrap();
     assert_eq!(action, SENT_ON);
     let task_be = Addr::v4(TWO_INGRESS).to_be32();
-    assert_eq!(answer(&mut bench), Some(MeshProbe::Found(task_be)));
+    assert_eq!(reply(&mut bench), Some(MeshProbe::Found(task_be)));
 }
 
 #[test]
@@ -91,14 +91,16 @@ fn a_flood_of_segments_that_accept_a_connection_takes_few_entries() {
 /// Node a, which knows that node b has tasks of the published service.
 fn with_backend_node() -> Bench {
     let mut bench = bench();
-    let site = BackendNodeKey {
+    let backend_node = BackendNodeKey {
         service: 9,
         position: 0,
     };
     let node = Addr::v4(NODE_B);
-    (bench
-        .fixture
-        .put(names::BACKEND_NODES, site, BackendNodeValue { node }))
+    (bench.fixture.put(
+        names::BACKEND_NODES,
+        backend_node,
+        BackendNodeValue { node },
+    ))
     .unwrap();
     bench
 }

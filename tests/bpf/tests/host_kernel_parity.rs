@@ -86,9 +86,10 @@ fn compare(seed: u64) -> usize {
     // Nothing was evicted, so the maps hold what was added and not removed.
     for (index, map) in (0..).zip(names::UNCONFIRMED) {
         let held = flows(&mut kernel, map).len() as u64;
-        let turnover: Vec<LruCounters> = kernel.on_each_cpu(names::LRU_COUNTERS, index).unwrap();
-        let counted_there: u64 = turnover.iter().map(|one| one.added).sum::<u64>()
-            - turnover.iter().map(|one| one.removed).sum::<u64>();
+        let lru_counters: Vec<LruCounters> =
+            kernel.on_each_cpu(names::LRU_COUNTERS, index).unwrap();
+        let counted_there: u64 = lru_counters.iter().map(|one| one.added).sum::<u64>()
+            - lru_counters.iter().map(|one| one.removed).sum::<u64>();
         let counted_here = counted.unconfirmed[index as usize];
         assert_eq!(
             [counted_there, counted_here],

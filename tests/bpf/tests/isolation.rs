@@ -92,7 +92,7 @@ fn a_task_cannot_open_connections_to_a_node() {
 }
 
 #[test]
-fn a_nodes_own_connections_to_tasks_are_answered() {
+fn a_nodes_own_connections_to_tasks_get_replies() {
     let cluster = Cluster::new("m").unwrap();
     for (task, addr) in [(&cluster.two, TWO_INGRESS), (&cluster.far, FAR_INGRESS)] {
         let listener = task

@@ -47,7 +47,7 @@ fn replies(netns: &Netns) -> UdpSocket {
 
 fn line(socket: &UdpSocket) -> Result<String> {
     let mut buffer = [0; 256];
-    let (length, from) = socket.recv_from(&mut buffer).context("no answer")?;
+    let (length, from) = socket.recv_from(&mut buffer).context("no reply")?;
     let text = String::from_utf8_lossy(&buffer[..length]);
     Ok(format!("{} from {}", text.trim(), from.ip()))
 }
@@ -83,8 +83,8 @@ fn a_fragmented_buffer_from_a_task_arrives() {
     ] {
         let frame = datagram(ONE, to, TARGET).sent();
         send_nonlinear(&cluster.one, "eth0", &frame, ETHERNET).unwrap();
-        let answer = line(&socket).with_context(|| name.to_owned()).unwrap();
-        assert!(expected.contains(&answer.as_str()), "{name}: {answer}");
+        let reply = line(&socket).with_context(|| name.to_owned()).unwrap();
+        assert!(expected.contains(&reply.as_str()), "{name}: {reply}");
     }
 }
 
@@ -92,16 +92,16 @@ fn a_fragmented_buffer_from_a_task_arrives() {
 fn a_fragmented_buffer_from_a_peer_is_decapsulated() {
     let cluster = jumbo("r");
     let socket = replies(&cluster.far);
-    let wrapped = datagram(FAR, TWO, TARGET).encapsulated(VNI, NODE_B, NODE_A, TWO);
-    let frame = to_node(NODE_A, &wrapped);
+    let encapsulated = datagram(FAR, TWO, TARGET).encapsulated(VNI, NODE_B, NODE_A, TWO);
+    let frame = to_node(NODE_A, &encapsulated);
     // In the linear part: Ethernet only, the outer headers without the VXLAN header, everything but
     // the inner transport header.
     for linear_len in [ETHERNET, 42, 84] {
         send_nonlinear(&cluster.b, "under0", &frame, linear_len).unwrap();
-        let answer = line(&socket)
+        let reply = line(&socket)
             .with_context(|| linear_len.to_string())
             .unwrap();
-        assert_eq!(answer, "two 10.0.1.5 from 10.0.1.4", "{linear_len}");
+        assert_eq!(reply, "two 10.0.1.5 from 10.0.1.4", "{linear_len}");
     }
 }
 
@@ -113,9 +113,9 @@ fn a_fragmented_buffer_from_a_client_reaches_a_local_or_remote_backend() {
         let packet = datagram(CLIENT, addr, PUBLISHED);
         let frame = to_node(addr, &packet.sent());
         send_nonlinear(&cluster.client, "under0", &frame, ETHERNET).unwrap();
-        let answer = line(&socket).unwrap();
+        let reply = line(&socket).unwrap();
         let from = format!(" {} from {}", Ipv4Addr::from(CLIENT), Ipv4Addr::from(addr));
-        assert!(answer.ends_with(&from), "{answer}");
+        assert!(reply.ends_with(&from), "{reply}");
     }
     let program = Program::UnderlayIngress;
     let both = [&cluster.node_a, &cluster.node_b];

@@ -67,7 +67,7 @@ fn unreachable(datagram: &Ip) -> Vec<u8> {
 }
 
 #[test]
-fn a_service_without_backends_answers_reset_or_port_unreachable() {
+fn a_service_without_backends_replies_with_reset_or_port_unreachable() {
     let mut tasks = Bench::new(Program::TaskIngress);
     let mut underlay = Bench::new(Program::UnderlayIngress);
     publish(&mut underlay.fixture, 9, &[]).unwrap();
@@ -82,12 +82,12 @@ fn a_service_without_backends_answers_reset_or_port_unreachable() {
             ("closes", FIN | ACK, 2, 0, RST),
         ] {
             let packet = ip(from, to, Body::Tcp(4000, port, flags)).sent();
-            let answer = reset(to, from, (port, 4000), seq, ack, expected);
-            bench.sends(name, &packet, Verdict::Refused, &answer);
+            let reply = reset(to, from, (port, 4000), seq, ack, expected);
+            bench.sends(name, &packet, Verdict::Refused, &reply);
         }
         let datagram = ip(from, to, Body::Udp(4000, port));
-        let answer = unreachable(&datagram);
-        bench.sends("udp", &datagram.sent(), Verdict::Refused, &answer);
+        let reply = unreachable(&datagram);
+        bench.sends("udp", &datagram.sent(), Verdict::Refused, &reply);
         let reset = ip(from, to, Body::Tcp(4000, port, RST)).sent();
         bench.drops("a reset", &reset, DropReason::NoBackend);
     }
@@ -107,8 +107,8 @@ fn a_process_of_the_node_is_refused_by_a_task_that_has_ended() {
         ("in the middle", ACK, 2, 0, RST),
     ] {
         let packet = ip(HOST_A, gone, Body::Tcp(4000, TARGET, flags)).sent();
-        let answer = reset(gone, HOST_A, (TARGET, 4000), seq, ack, expected);
-        bench.sends(name, &packet, Verdict::Refused, &answer);
+        let reply = reset(gone, HOST_A, (TARGET, 4000), seq, ack, expected);
+        bench.sends(name, &packet, Verdict::Refused, &reply);
     }
 }
 
@@ -173,8 +173,8 @@ fn a_task_at_a_port_of_its_own_node_is_treated_like_its_node() {
     assert_eq!(outcome.verdicts, expected);
 
     publish(&mut bench.fixture, 9, &[]).unwrap();
-    let answer = reset(NODE_A, ONE, (PUBLISHED, 4002), 0, 8, RST | ACK);
-    bench.sends("nobody", &packet(4002).sent(), Verdict::Refused, &answer);
+    let reply = reset(NODE_A, ONE, (PUBLISHED, 4002), 0, 8, RST | ACK);
+    bench.sends("no backend", &packet(4002).sent(), Verdict::Refused, &reply);
 }
 
 #[test]
@@ -305,19 +305,19 @@ fn connections_to_a_removed_backend_are_reset_and_datagrams_move() {
             .unwrap()
     };
     let (at_far, at_two) = (datagrams(&cluster.far), datagrams(&cluster.two));
-    let question = cluster.one.run(|| {
+    let request = cluster.one.run(|| {
         let socket = UdpSocket::bind(at([0; 4], 0))?;
         socket.connect(at(VIP, TARGET))?;
         Ok(socket)
     });
-    let question = question.unwrap();
+    let request = request.unwrap();
     let mut connection = Connection::open(&cluster.one, 0, at(VIP, TARGET), &far).unwrap();
     connection.check(1).unwrap();
-    question.send(b"1").unwrap();
+    request.send(b"1").unwrap();
     at_far.recv(&mut [0]).unwrap();
 
     remove_far(&mut cluster);
-    question.send(b"2").unwrap();
+    request.send(b"2").unwrap();
     at_two.recv(&mut [0]).unwrap();
     connection.client.write_all(&[2]).unwrap();
     let heard = connection.client.read(&mut [0]).unwrap_err();
@@ -342,7 +342,7 @@ fn with_dsr_the_backend_node_replies_to_clients_directly() {
     let to = at(NODE_A, PUBLISHED);
     let mut connection = Connection::open(&cluster.client, 0, to, &server).unwrap();
     connection.check(1).unwrap();
-    let answers = |node: &Fixture| {
+    let replies = |node: &Fixture| {
         let counted = node.verdicts().unwrap();
         let of = |verdict| {
             let counted = counted.iter().filter(|((_, found), _)| *found == verdict);
@@ -350,8 +350,8 @@ fn with_dsr_the_backend_node_replies_to_clients_directly() {
         };
         (of(Verdict::PublishedReply), of(Verdict::PublishedReturn))
     };
-    assert_eq!(answers(&cluster.node_a), (0, 0));
-    let (direct, returned) = answers(&cluster.node_b);
+    assert_eq!(replies(&cluster.node_a), (0, 0));
+    let (direct, returned) = replies(&cluster.node_b);
     assert!(direct > 0 && returned == 0);
     // Node b connects to node a, and the task on node b replies.
     let mut connection = Connection::open(&cluster.b, 0, to, &server).unwrap();

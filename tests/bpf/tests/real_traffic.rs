@@ -85,7 +85,7 @@ fn every_path_carries_traffic() {
     }
 }
 
-/// Name, sender, destination address and port, the answers that must be seen.
+/// Name, sender, destination address and port, the replies that must be seen.
 type Path<'a> = (&'a str, &'a Netns, [u8; 4], u16, &'a [&'a str]);
 
 #[expect(clippy::too_many_lines, reason = "a table")]

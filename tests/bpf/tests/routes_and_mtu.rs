@@ -117,9 +117,9 @@ fn a_tasks_datagrams_get_the_address_of_the_new_route_when_the_route_changes() {
         );
         ip(&cluster.a, &route);
         sender.send_to(b"?", at(INTERNET, TARGET)).unwrap();
-        let mut answer = [0; 64];
-        let length = sender.recv(&mut answer).unwrap();
-        String::from_utf8_lossy(&answer[..length]).trim().to_owned()
+        let mut reply = [0; 64];
+        let length = sender.recv(&mut reply).unwrap();
+        String::from_utf8_lossy(&reply[..length]).trim().to_owned()
     };
     for (router, expected) in [
         (CLIENT, "seen 192.0.2.1"),
@@ -174,7 +174,7 @@ fn a_client_with_an_address_of_a_tasks_network_reaches_published_ports() {
 }
 
 #[test]
-fn a_published_port_answers_on_every_interface() {
+fn a_published_port_replies_on_every_interface() {
     let mut cluster = Cluster::new("i").unwrap();
     let office = second_network(&mut cluster);
     serve(&cluster.two, TARGET, "two").unwrap();
@@ -318,10 +318,10 @@ fn long_datagrams_arrive_over_a_narrow_path() {
         client.connect(SocketAddr::from(to)).unwrap();
         // The first ones in each direction teach the nodes and the tasks the path MTU, and are
         // lost.
-        let answered = (0..8).any(|_| {
+        let replied = (0..8).any(|_| {
             // The kernel reports a new limit as the error of a send.
             client.send(&[1; LONG]).is_ok() && matches!(client.recv(&mut [0; LONG + 1]), Ok(LONG))
         });
-        assert!(answered, "{name}");
+        assert!(replied, "{name}");
     }
 }

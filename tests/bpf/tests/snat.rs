@@ -170,9 +170,9 @@ fn the_ports_of_datagrams_cannot_be_foreseen() {
         ..config(NODE_A, 0)
     };
     let mut bench = Bench::configured(Program::TaskIngress, config);
-    let question = |port| ip(ONE, CLIENT, Body::Udp(port, 53));
+    let request = |port| ip(ONE, CLIENT, Body::Udp(port, 53));
     let ports: Vec<u16> = (1..=50)
-        .map(|port| sport(&mut bench, &question(port)))
+        .map(|port| sport(&mut bench, &request(port)))
         .collect();
     let follow = ports
         .windows(2)
@@ -215,9 +215,9 @@ fn an_off_path_segment_does_not_end_a_connection_that_is_being_opened() {
         } else {
             send(outside, &from_server(flags));
         }
-        let answer = send(outside, &from_server(SYN | ACK));
+        let response = send(outside, &from_server(SYN | ACK));
         assert_eq!(
-            answer.verdicts[0].1,
+            response.verdicts[0].1,
             Verdict::MasqueradeIn,
             "{flags} {from_task}"
         );
@@ -520,8 +520,8 @@ fn sport(bench: &mut Bench, packet: &Ip) -> u16 {
 
 /// Lets another task occupy a SNAT port towards the client's port 53.
 fn occupy(bench: &mut Bench, port: u16) {
-    let answer = ip(CLIENT, NODE_A, tcp(53, port, ACK));
-    let key = answer.tuple().reply_key(MASQUERADE_VNI);
-    let expected = answer.to([10, 0, 9, 9]);
+    let response = ip(CLIENT, NODE_A, tcp(53, port, ACK));
+    let key = response.tuple().reply_key(MASQUERADE_VNI);
+    let expected = response.to([10, 0, 9, 9]);
     bench.know(names::NAT_FLOWS, key, VNI, &expected, Addr::NONE);
 }

@@ -34,12 +34,12 @@ fn nothing_leaves_an_internal_network() {
     let mut bench = Bench::new(Program::TaskIngress);
     bench.send_as_one_with(VNI, ONE, INTERNAL);
     // An external client has reached this task through a port before its network became internal.
-    let answer = ip(ONE, CLIENT, Body::Udp(TARGET, 6000));
+    let reply = ip(ONE, CLIENT, Body::Udp(TARGET, 6000));
     let key = FlowKey {
         vni: VNI,
-        ..answer.tuple().reply_key(VNI)
+        ..reply.tuple().reply_key(VNI)
     };
-    let seen = answer.from(NODE_A).with(Body::Udp(PUBLISHED, 6000));
+    let seen = reply.from(NODE_A).with(Body::Udp(PUBLISHED, 6000));
     bench.know(names::PORT_FLOWS, key, 0xff_fffe, &seen, Addr::NONE);
     for (name, packet) in [
         ("tcp", ip(ONE, CLIENT, Body::Tcp(4000, 443, SYN))),
@@ -62,7 +62,7 @@ fn nothing_leaves_an_internal_network() {
                 ..ip(ONE, CLIENT, Body::Udp(1, 2))
             },
         ),
-        ("an answer to a client outside", answer),
+        ("a reply to a client outside", reply),
     ] {
         bench.drops(name, &packet.sent(), DropReason::Internal);
     }
@@ -125,21 +125,21 @@ fn frames_that_carry_only_a_priority_are_the_nodes() {
     serve(&cluster.two, TARGET, "two").unwrap();
     serve(&cluster.far, TARGET, "far").unwrap();
     let client = socket(&cluster.client, 4000);
-    let question = ip(CLIENT, NODE_A, Body::Udp(4000, PUBLISHED)).sent();
-    let frame = tagged(&question, 5 << 13);
+    let request = ip(CLIENT, NODE_A, Body::Udp(4000, PUBLISHED)).sent();
+    let frame = tagged(&request, 5 << 13);
     send_frame(&cluster.client, "under0", &frame).unwrap();
     let mut heard = [0; 64];
     let length = client.recv(&mut heard).unwrap();
-    let answer = String::from_utf8_lossy(&heard[..length]);
-    assert!(answer.ends_with(" 192.0.2.3\n"), "{answer}");
+    let reply = String::from_utf8_lossy(&heard[..length]);
+    assert!(reply.ends_with(" 192.0.2.3\n"), "{reply}");
 }
 
 /// The kernel gives such a frame to the interface of VLAN 7.
 #[test]
 fn frames_of_a_vlan_behind_a_priority_are_not_the_nodes() {
     let cluster = Cluster::new("y").unwrap();
-    let question = ip(CLIENT, NODE_A, Body::Udp(4000, PUBLISHED)).sent();
-    let frame = tagged(&tagged(&question, 7), 5 << 13);
+    let request = ip(CLIENT, NODE_A, Body::Udp(4000, PUBLISHED)).sent();
+    let frame = tagged(&tagged(&request, 7), 5 << 13);
     send_frame(&cluster.client, "under0", &frame).unwrap();
     // Comes later, and is served.
     serve(&cluster.two, TARGET, "two").unwrap();
@@ -148,11 +148,11 @@ fn frames_of_a_vlan_behind_a_priority_are_not_the_nodes() {
     client.send_to(b"honest", at(NODE_A, PUBLISHED)).unwrap();
     client.recv(&mut [0; 64]).unwrap();
     let verdicts = cluster.node_a.verdicts().unwrap();
-    let questions = verdicts.iter().filter(|((program, verdict), _)| {
+    let requests = verdicts.iter().filter(|((program, verdict), _)| {
         let served = [Verdict::PublishedLocal, Verdict::PublishedForward];
         *program == Program::UnderlayIngress && served.contains(verdict)
     });
-    assert_eq!(questions.map(|(_, packets)| packets).sum::<u64>(), 1);
+    assert_eq!(requests.map(|(_, packets)| packets).sum::<u64>(), 1);
 }
 
 /// Two services that answer every datagram would talk to each other for ever.
@@ -231,8 +231,8 @@ fn a_container_cannot_make_the_path_to_another_node_narrow() {
         ..ip(CLIENT, NODE_A, Body::Tcp(4000, PUBLISHED, SYN))
     };
     let forged = {
-        let wrapped = vxlan(NODE_A, NODE_B, (50_000, 4789), VNI, &[0; 64]);
-        let mut message = unreachable(CLIENT, NODE_A, &wrapped[14..]);
+        let encapsulated = vxlan(NODE_A, NODE_B, (50_000, 4789), VNI, &[0; 64]);
+        let mut message = unreachable(CLIENT, NODE_A, &encapsulated[14..]);
         // "Fragmentation needed", for a path of 600 bytes. The checksum is not verified.
         message[21] = 4;
         message[26..28].copy_from_slice(&600_u16.to_be_bytes());
@@ -354,24 +354,24 @@ fn a_client_cannot_spoof_a_neighbour_of_the_task() {
 fn a_task_reports_no_errors_about_packets_to_others() {
     const OTHER: [u8; 4] = [10, 0, 0, 9];
     let mut bench = Bench::new(Program::TaskIngress);
-    let answer = ip(TWO_INGRESS, CLIENT, Body::Udp(TARGET, 6000));
-    let key = answer.tuple().reply_key(INGRESS_VNI);
-    let seen = answer.from(NODE_A).with(Body::Udp(PUBLISHED, 6000));
+    let reply = ip(TWO_INGRESS, CLIENT, Body::Udp(TARGET, 6000));
+    let key = reply.tuple().reply_key(INGRESS_VNI);
+    let seen = reply.from(NODE_A).with(Body::Udp(PUBLISHED, 6000));
     bench.know(names::PORT_FLOWS, key, 0xff_fffe, &seen, Addr::NONE);
-    let question = ip(CLIENT, TWO_INGRESS, Body::Udp(6000, TARGET)).bytes();
+    let request = ip(CLIENT, TWO_INGRESS, Body::Udp(6000, TARGET)).bytes();
     let error = |from| {
-        let message = unreachable(from, CLIENT, &question);
+        let message = unreachable(from, CLIENT, &request);
         ethernet([2; 6], [2; 6], 0x0800, &message)
     };
     bench.send_as(INGRESS_VNI, OTHER);
     bench.drops("another task", &error(OTHER), DropReason::NoFlow);
     // In fragments, behind the first one of an allowed packet.
-    let mut pieces = error(OTHER);
-    pieces[20] |= 0x20;
-    bench.drops("first fragment", &pieces, DropReason::NoFlow);
+    let mut first_fragment = error(OTHER);
+    first_fragment[20] |= 0x20;
+    bench.drops("first fragment", &first_fragment, DropReason::NoFlow);
     // To a neighbour, about its packet to a third party.
-    let question = ip(TWO_INGRESS, CLIENT, Body::Udp(6000, TARGET)).bytes();
-    let message = unreachable(OTHER, TWO_INGRESS, &question);
+    let request = ip(TWO_INGRESS, CLIENT, Body::Udp(6000, TARGET)).bytes();
+    let message = unreachable(OTHER, TWO_INGRESS, &request);
     let message = ethernet([2; 6], [2; 6], 0x0800, &message);
     bench.drops("a neighbour's", &message, DropReason::NoFlow);
     bench.send_as(INGRESS_VNI, TWO_INGRESS);

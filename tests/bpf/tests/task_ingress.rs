@@ -52,26 +52,26 @@ fn sport_in(ports: std::ops::Range<u16>, backend: u64, body: impl Fn(u16) -> Bod
 fn arp_is_answered_for_existing_endpoints() {
     let mut bench = bench();
     let ask = |target| {
-        let question = arp(1, (mac::of(ONE), ONE), ([0; 6], target));
-        ethernet(BROADCAST, mac::of(ONE), 0x0806, &question)
+        let request = arp(1, (mac::of(ONE), ONE), ([0; 6], target));
+        ethernet(BROADCAST, mac::of(ONE), 0x0806, &request)
     };
     for (name, target) in [
         ("gateway", GATEWAY),
         ("local endpoint", TWO),
         ("remote endpoint", FAR),
-        ("virtual address", VIP),
+        ("VIP", VIP),
         ("VIP without backends", VIP_EMPTY),
     ] {
-        let answer = arp(2, (mac::of(target), target), (mac::of(ONE), ONE));
-        let expected = ethernet(mac::of(ONE), mac::of(target), 0x0806, &answer);
+        let response = arp(2, (mac::of(target), target), (mac::of(ONE), ONE));
+        let expected = ethernet(mac::of(ONE), mac::of(target), 0x0806, &response);
         bench.sends(name, &ask(target), Verdict::Arp, &expected);
     }
-    bench.drops("nobody", &ask([10, 0, 1, 77]), DropReason::NoEndpoint);
+    bench.drops("no endpoint", &ask([10, 0, 1, 77]), DropReason::NoEndpoint);
     bench.drops("its own address", &ask(ONE), DropReason::NoEndpoint);
     let reply = arp(2, (mac::of(ONE), ONE), (mac::of(TWO), TWO));
     let reply = ethernet(BROADCAST, mac::of(ONE), 0x0806, &reply);
     bench.drops("unasked reply", &reply, DropReason::Protocol);
-    bench.drops("cut off", &ask(TWO)[..30], DropReason::Truncated);
+    bench.drops("truncated", &ask(TWO)[..30], DropReason::Truncated);
 }
 
 #[test]
@@ -135,13 +135,13 @@ fn no_task_reaches_the_port_on_which_nodes_accept_vxlan() {
         bench.drops(name, &first_fragment.sent(), DropReason::DataPathPort);
     }
     bench.send_as(INGRESS_VNI, TWO_INGRESS);
-    let answer = ip(TWO_INGRESS, NODE_B, Body::Udp(TARGET, 4789));
-    let key = answer.tuple().reply_key(INGRESS_VNI);
-    let translated = answer.from(NODE_A).with(Body::Udp(PUBLISHED, 4789));
+    let response = ip(TWO_INGRESS, NODE_B, Body::Udp(TARGET, 4789));
+    let key = response.tuple().reply_key(INGRESS_VNI);
+    let translated = response.from(NODE_A).with(Body::Udp(PUBLISHED, 4789));
     let vni = INGRESS_FORWARD_VNI;
     bench.know(names::PORT_FLOWS, key, vni, &translated, Addr::NONE);
-    let name = "as an answer of a published port";
-    bench.drops(name, &answer.sent(), DropReason::DataPathPort);
+    let name = "as a reply from a published port";
+    bench.drops(name, &response.sent(), DropReason::DataPathPort);
 }
 
 #[test]
@@ -187,7 +187,7 @@ fn malformed_and_foreign_packets_are_dropped() {
         ),
         ("broadcast", good.to([255; 4]).sent(), DropReason::Multicast),
         (
-            "nobody there",
+            "no endpoint there",
             good.to([10, 0, 1, 77]).sent(),
             DropReason::NoEndpoint,
         ),
@@ -209,8 +209,8 @@ fn endpoints_are_reached_directly() {
         let near = ip(ONE, TWO, body);
         bench.sends(name, &near.sent(), Verdict::DeliverLocal, &near.delivered());
         let far = ip(ONE, FAR, body);
-        let wrapped = far.encapsulated(VNI, NODE_A, NODE_B, FAR);
-        bench.sends(name, &far.sent(), Verdict::Encapsulate, &wrapped);
+        let encapsulated = far.encapsulated(VNI, NODE_A, NODE_B, FAR);
+        bench.sends(name, &far.sent(), Verdict::Encapsulate, &encapsulated);
     }
     let fragment = Ip {
         fragment: 100,
@@ -232,12 +232,12 @@ fn endpoints_are_reached_directly() {
     }
     bench.send_as(INGRESS_VNI, TWO_INGRESS);
     let to_host = ip(TWO_INGRESS, HOST_B, tcp(80, 1000, ACK));
-    let wrapped = to_host.encapsulated(INGRESS_VNI, NODE_A, NODE_B, HOST_B);
+    let encapsulated = to_host.encapsulated(INGRESS_VNI, NODE_A, NODE_B, HOST_B);
     bench.sends(
         "the other node itself",
         &to_host.sent(),
         Verdict::Encapsulate,
-        &wrapped,
+        &encapsulated,
     );
 }
 
@@ -258,8 +258,8 @@ fn a_vip_leads_to_the_backend_of_the_hash() {
             &near.to(TWO).delivered(),
         );
         let far = ip(ONE, VIP, body(sport_for(1, body)));
-        let wrapped = far.to(FAR).encapsulated(VNI, NODE_A, NODE_B, FAR);
-        bench.sends(name, &far.sent(), Verdict::VipRemote, &wrapped);
+        let encapsulated = far.to(FAR).encapsulated(VNI, NODE_A, NODE_B, FAR);
+        bench.sends(name, &far.sent(), Verdict::VipRemote, &encapsulated);
     }
     let packet = ip(ONE, VIP_EMPTY, Body::Icmp(8, 1)).sent();
     bench.drops("no backend", &packet, DropReason::NoBackend);
@@ -347,8 +347,13 @@ fn a_packet_in_the_middle_of_a_forgotten_flow_goes_where_the_hash_says() {
     let mut bench = bench();
     let sport = sport_for(1, |sport| Body::Tcp(sport, 80, ACK));
     let packet = ip(ONE, VIP, tcp(sport, 80, ACK));
-    let wrapped = packet.to(FAR).encapsulated(VNI, NODE_A, NODE_B, FAR);
-    bench.sends("no entry", &packet.sent(), Verdict::VipRemote, &wrapped);
+    let encapsulated = packet.to(FAR).encapsulated(VNI, NODE_A, NODE_B, FAR);
+    bench.sends(
+        "no entry",
+        &packet.sent(),
+        Verdict::VipRemote,
+        &encapsulated,
+    );
 }
 
 #[test]
@@ -375,8 +380,13 @@ fn a_flow_whose_backend_was_removed_gets_another() {
         DropReason::NoBackend,
     );
     swarm_tests_bpf::world::table(&mut bench.fixture, 7, &[2]).unwrap();
-    let wrapped = packet.to(FAR).encapsulated(VNI, NODE_A, NODE_B, FAR);
-    bench.sends("new table", &packet.sent(), Verdict::VipRemote, &wrapped);
+    let encapsulated = packet.to(FAR).encapsulated(VNI, NODE_A, NODE_B, FAR);
+    bench.sends(
+        "new table",
+        &packet.sent(),
+        Verdict::VipRemote,
+        &encapsulated,
+    );
 }
 
 #[test]
@@ -425,11 +435,11 @@ fn a_task_reaches_itself_through_its_vip() {
 }
 
 #[test]
-fn the_gateway_answers_ping() {
+fn the_gateway_replies_to_ping() {
     let mut bench = bench();
     let ask = ip(ONE, GATEWAY, Body::Icmp(8, 5));
-    let answer = ip(GATEWAY, ONE, Body::Icmp(0, 5));
-    bench.sends("echo", &ask.sent(), Verdict::Echo, &answer.sent());
+    let response = ip(GATEWAY, ONE, Body::Icmp(0, 5));
+    bench.sends("echo", &ask.sent(), Verdict::Echo, &response.sent());
 }
 
 /// Two VIPs with the same backend: what the client sends would look alike.
@@ -453,12 +463,12 @@ fn flows_of_one_port_through_two_vips_stay_apart() {
     }
     bench.send_as(VNI, TWO);
     for (addr, sport, asked) in [(VIP, 3000, first), (VIP_SELF, FIRST_PORT, second)] {
-        let answer = ip(TWO, ONE, tcp(80, sport, SYN | ACK));
+        let response = ip(TWO, ONE, tcp(80, sport, SYN | ACK));
         let expected = ip(addr, ONE, tcp(80, 3000, SYN | ACK));
-        let text = format!("answer to {asked:?}");
+        let text = format!("reply to {asked:?}");
         bench.sends(
             &text,
-            &answer.sent(),
+            &response.sent(),
             Verdict::VipReply,
             &expected.delivered(),
         );
@@ -469,28 +479,28 @@ fn flows_of_one_port_through_two_vips_stay_apart() {
 fn a_published_ports_reply_returns_through_the_ingress_node() {
     let mut bench = bench();
     bench.send_as(INGRESS_VNI, TWO_INGRESS);
-    let answer = ip(TWO_INGRESS, CLIENT, tcp(TARGET, 6000, SYN | ACK));
-    let key = answer.tuple().reply_key(INGRESS_VNI);
-    let translated = answer.from(NODE_B).with(tcp(PUBLISHED, 6000, SYN | ACK));
+    let response = ip(TWO_INGRESS, CLIENT, tcp(TARGET, 6000, SYN | ACK));
+    let key = response.tuple().reply_key(INGRESS_VNI);
+    let translated = response.from(NODE_B).with(tcp(PUBLISHED, 6000, SYN | ACK));
     let (vni, node) = (INGRESS_FORWARD_VNI, Addr::v4(NODE_B));
     bench.know(names::PORT_FLOWS, key, vni, &translated, node);
-    let wrapped = translated
+    let encapsulated = translated
         .routed()
         .encapsulated(INGRESS_RETURN_VNI, NODE_A, NODE_B, CLIENT);
     bench.sends(
         "other node",
-        &answer.sent(),
+        &response.sent(),
         Verdict::PublishedReturn,
-        &wrapped,
+        &encapsulated,
     );
 
-    let translated = answer.from(NODE_A).with(tcp(PUBLISHED, 6000, SYN | ACK));
+    let translated = response.from(NODE_A).with(tcp(PUBLISHED, 6000, SYN | ACK));
     bench.know(names::PORT_FLOWS, key, vni, &translated, Addr::NONE);
     let mut expected = translated.routed().sent();
-    expected[0..12].copy_from_slice(&answer.sent()[0..12]);
+    expected[0..12].copy_from_slice(&response.sent()[0..12]);
     bench.sends(
         "this node",
-        &answer.sent(),
+        &response.sent(),
         Verdict::PublishedReply,
         &expected,
     );

@@ -44,7 +44,7 @@ fn packets_for_others_are_left_to_the_kernel() {
         ("arp", ethernet([0xff; 6], [2; 6], 0x0806, &[0; 28])),
         ("ipv6", ethernet([2; 6], [2; 6], 0x86dd, &[0; 40])),
         ("options", options),
-        ("cut off", good.sent()[..40].to_vec()),
+        ("truncated", good.sent()[..40].to_vec()),
         ("echo to the node", good.with(Body::Icmp(8, 7)).sent()),
         (
             "a connection that the node's own NAT may know",
@@ -78,17 +78,17 @@ fn vxlan_is_decapsulated_for_endpoints_of_this_node() {
 #[test]
 fn the_node_itself_takes_only_replies() {
     let mut bench = bench();
-    let answers: [(&str, Ip); 3] = [
+    let replies: [(&str, Ip); 3] = [
         ("tcp", ip(FAR_INGRESS, HOST_A, tcp(80, 4000, ACK))),
         ("udp", ip(FAR_INGRESS, HOST_A, Body::Udp(80, 4000))),
         ("echo", ip(FAR_INGRESS, HOST_A, Body::Icmp(0, 9))),
     ];
-    for (name, answer) in answers {
-        let arrives = answer.tunnelled(INGRESS_VNI, HOST_A);
+    for (name, reply) in replies {
+        let arrives = reply.tunnelled(INGRESS_VNI, HOST_A);
         bench.drops(name, &arrives, DropReason::Unasked);
-        let key = answer.tuple().reply_key(INGRESS_VNI);
-        bench.know(names::VIP_FLOWS, key, INGRESS_VNI, &answer, Addr::NONE);
-        let expected = answer.delivered();
+        let key = reply.tuple().reply_key(INGRESS_VNI);
+        bench.know(names::VIP_FLOWS, key, INGRESS_VNI, &reply, Addr::NONE);
+        let expected = reply.delivered();
         bench.sends(name, &arrives, Verdict::DeliverLocal, &expected);
     }
 }
@@ -102,18 +102,18 @@ fn vxlan_from_unknown_peers_or_for_other_networks_is_dropped() {
     no_vni[42] = 0;
     let mut not_ip = packet.tunnelled(VNI, ONE);
     not_ip[62] = 0x86;
-    let stranger = vxlan(CLIENT, NODE_A, (50_000, 4789), VNI, &inner);
+    let unknown_peer = vxlan(CLIENT, NODE_A, (50_000, 4789), VNI, &inner);
     let good = packet.tunnelled(VNI, ONE);
-    let nobody = packet.to([10, 0, 1, 77]).tunnelled(VNI, ONE);
+    let no_endpoint = packet.to([10, 0, 1, 77]).tunnelled(VNI, ONE);
     let elsewhere = ip(ONE, FAR, tcp(1, 2, ACK)).tunnelled(VNI, FAR);
     let rows: [(&str, Vec<u8>, DropReason); 9] = [
-        ("unknown node", stranger, DropReason::UnknownPeer),
+        ("unknown node", unknown_peer, DropReason::UnknownPeer),
         (
             "wrong network",
             packet.tunnelled(VNI + 1, ONE),
             DropReason::UnknownVni,
         ),
-        ("no endpoint", nobody, DropReason::UnknownVni),
+        ("no endpoint", no_endpoint, DropReason::UnknownVni),
         ("no network number", no_vni, DropReason::UnknownVni),
         ("not ipv4 inside", not_ip, DropReason::Protocol),
         (
@@ -144,7 +144,7 @@ fn a_peer_sends_only_for_the_endpoints_behind_it() {
     let udp = Body::Udp(1, 2);
     for (name, packet, vni) in [
         ("an endpoint of this node", ip(ONE, TWO, udp), VNI),
-        ("nobody's address", ip([10, 0, 1, 77], TWO, udp), VNI),
+        ("an unassigned address", ip([10, 0, 1, 77], TWO, udp), VNI),
         ("an address outside", ip(CLIENT, TWO, udp), VNI),
         (
             "an endpoint of another network",
@@ -162,14 +162,14 @@ fn a_peer_sends_only_for_the_endpoints_behind_it() {
     }
 }
 
-/// The numbers that nodes use among themselves carry clients' packets and answers of published
+/// The numbers that nodes use among themselves carry clients' packets and replies of published
 /// ports, nothing else.
 #[test]
 fn a_reserved_network_carries_only_what_belongs_there() {
     let mut bench = bench();
     let client = ip(CLIENT, NODE_B, tcp(6000, PUBLISHED, SYN));
-    let answer = ip(NODE_A, CLIENT, tcp(PUBLISHED, 6000, ACK));
-    let to_data_path = answer.with(Body::Udp(PUBLISHED, 4789));
+    let reply = ip(NODE_A, CLIENT, tcp(PUBLISHED, 6000, ACK));
+    let to_data_path = reply.with(Body::Udp(PUBLISHED, 4789));
     let rows = [
         (
             "an endpoint as client",
@@ -179,14 +179,14 @@ fn a_reserved_network_carries_only_what_belongs_there() {
             DropReason::SourceSpoofed,
         ),
         (
-            "an answer from a port that is not published",
-            answer
+            "a reply from a port that is not published",
+            reply
                 .with(tcp(22, 6000, ACK))
                 .tunnelled(INGRESS_RETURN_VNI, CLIENT),
             DropReason::NotPublished,
         ),
         (
-            "an answer to the port for vxlan",
+            "a reply to the port for vxlan",
             to_data_path.tunnelled(INGRESS_RETURN_VNI, CLIENT),
             DropReason::DataPathPort,
         ),
@@ -266,8 +266,8 @@ fn a_published_port_leads_to_the_backend_of_the_hash() {
         let expected = with_target(near.to(TWO_INGRESS)).routed().delivered();
         bench.sends(name, &near.sent(), Verdict::PublishedLocal, &expected);
         let far = to_published(1, body);
-        let wrapped = far.encapsulated(INGRESS_FORWARD_VNI, NODE_A, NODE_B, FAR_INGRESS);
-        bench.sends(name, &far.sent(), Verdict::PublishedForward, &wrapped);
+        let encapsulated = far.encapsulated(INGRESS_FORWARD_VNI, NODE_A, NODE_B, FAR_INGRESS);
+        bench.sends(name, &far.sent(), Verdict::PublishedForward, &encapsulated);
     }
     let near = to_published(0, |sport| Body::Udp(sport, PUBLISHED));
     publish(&mut bench.fixture, 9, &[4]).unwrap();
@@ -288,8 +288,13 @@ fn a_client_gets_the_mtu_of_the_tunnel_for_a_packet_that_does_not_fit() {
         payload: 1450 - 28,
         ..far
     };
-    let wrapped = fits.encapsulated(INGRESS_FORWARD_VNI, NODE_A, NODE_B, FAR_INGRESS);
-    bench.sends("largest", &fits.sent(), Verdict::PublishedForward, &wrapped);
+    let encapsulated = fits.encapsulated(INGRESS_FORWARD_VNI, NODE_A, NODE_B, FAR_INGRESS);
+    bench.sends(
+        "largest",
+        &fits.sent(),
+        Verdict::PublishedForward,
+        &encapsulated,
+    );
 
     let large = Ip {
         payload: 1451 - 28,
@@ -301,7 +306,7 @@ fn a_client_gets_the_mtu_of_the_tunnel_for_a_packet_that_does_not_fit() {
         fragment: 0,
         ..large
     };
-    // It would be cut, but the interface for the second part is down.
+    // It would be fragmented, but the interface for the second fragment is down.
     let name = "too large, without df";
     bench.drops(name, &may_fragment.sent(), DropReason::TooBig);
 
@@ -327,8 +332,8 @@ fn a_forwarded_packet_is_translated_on_the_backends_node() {
     let expected = with_target(packet.to(TWO_INGRESS)).routed().delivered();
     bench.sends("first", &arrives, Verdict::PublishedDeliver, &expected);
     bench.sends("second", &arrives, Verdict::PublishedDeliver, &expected);
-    let answer = ip(TWO_INGRESS, CLIENT, tcp(TARGET, 6000, ACK)).tuple();
-    let key = answer.reply_key(INGRESS_VNI);
+    let reply = ip(TWO_INGRESS, CLIENT, tcp(TARGET, 6000, ACK)).tuple();
+    let key = reply.reply_key(INGRESS_VNI);
     let map = bench.fixture.map(names::PORT_UNCONFIRMED).unwrap();
     let value: FlowValue = map.get(&key, 0).unwrap();
     assert_eq!(
@@ -369,15 +374,15 @@ fn a_forwarded_packet_is_translated_on_the_backends_node() {
 #[test]
 fn a_returned_reply_goes_out_to_the_client() {
     let mut bench = bench();
-    let answer = ip(NODE_A, CLIENT, tcp(PUBLISHED, 6000, ACK));
-    let arrives = answer.tunnelled(INGRESS_RETURN_VNI, CLIENT);
-    let mut expected = answer.sent();
+    let reply = ip(NODE_A, CLIENT, tcp(PUBLISHED, 6000, ACK));
+    let arrives = reply.tunnelled(INGRESS_RETURN_VNI, CLIENT);
+    let mut expected = reply.sent();
     expected[0..12].copy_from_slice(&arrives[0..12]);
-    bench.sends("answer", &arrives, Verdict::PublishedReply, &expected);
-    let forged = answer.from(NODE_B).tunnelled(INGRESS_RETURN_VNI, CLIENT);
+    bench.sends("reply", &arrives, Verdict::PublishedReply, &expected);
+    let forged = reply.from(NODE_B).tunnelled(INGRESS_RETURN_VNI, CLIENT);
     bench.drops("not this node's address", &forged, DropReason::NoFlow);
 
-    let moved = answer.from(NODE_B);
+    let moved = reply.from(NODE_B);
     let key = moved.tuple().reply_key(INGRESS_RETURN_VNI);
     let backend = Addr::v4(NODE_B);
     bench.know(names::PORT_FLOWS, key, INGRESS_FORWARD_VNI, &moved, backend);
@@ -402,8 +407,8 @@ fn replies_still_return_through_a_node_whose_flow_was_replaced() {
         Addr::v4(NODE_B),
     );
     bench.run(&asked.tunnelled(INGRESS_FORWARD_VNI, TWO_INGRESS));
-    let answer = ip(NODE_B, CLIENT, tcp(PUBLISHED, 6000, ACK));
-    let outcome = bench.run(&answer.tunnelled(INGRESS_RETURN_VNI, CLIENT));
+    let reply = ip(NODE_B, CLIENT, tcp(PUBLISHED, 6000, ACK));
+    let outcome = bench.run(&reply.tunnelled(INGRESS_RETURN_VNI, CLIENT));
     assert_eq!(outcome.verdicts[0].1, Verdict::PublishedReply);
 }
 
@@ -415,20 +420,20 @@ fn masqueraded_replies_reach_their_task() {
         ("udp", Body::Udp(53, MASQUERADED), Body::Udp(53, 5000)),
         ("echo", Body::Icmp(0, MASQUERADED), Body::Icmp(0, 5000)),
     ] {
-        let answer = ip(CLIENT, NODE_A, body);
-        let key = answer.tuple().reply_key(MASQUERADE_VNI);
+        let reply = ip(CLIENT, NODE_A, body);
+        let key = reply.tuple().reply_key(MASQUERADE_VNI);
         for (task, outcome) in [
             (ONE, Ok(Verdict::MasqueradeIn)),
             ([10, 0, 1, 77], Err(DropReason::NoEndpoint)),
             (FAR, Err(DropReason::NotLocal)),
         ] {
-            let expected = answer.to(task).with(translated).routed();
+            let expected = reply.to(task).with(translated).routed();
             bench.know(names::NAT_FLOWS, key, VNI, &expected, Addr::NONE);
             match outcome {
                 Ok(verdict) => {
-                    bench.sends(name, &answer.sent(), verdict, &expected.delivered());
+                    bench.sends(name, &reply.sent(), verdict, &expected.delivered());
                 }
-                Err(reason) => bench.drops(name, &answer.sent(), reason),
+                Err(reason) => bench.drops(name, &reply.sent(), reason),
             }
         }
     }

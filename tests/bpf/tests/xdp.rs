@@ -82,7 +82,7 @@ fn most_packets_of_a_forwarded_connection_never_reach_the_kernel() {
 
 #[test]
 fn datagrams_and_their_replies_take_the_fast_path() {
-    const QUESTIONS: usize = 1000;
+    const REQUESTS: usize = 1000;
     let cluster = cluster("y");
     let server = cluster.far.run(|| Ok(UdpSocket::bind(at([0; 4], TARGET))?));
     let server = server.unwrap();
@@ -92,7 +92,7 @@ fn datagrams_and_their_replies_take_the_fast_path() {
         socket.set_read_timeout(Some(DEADLINE)).unwrap();
     }
     let mut buffer = [0; 16];
-    for _ in 0..QUESTIONS {
+    for _ in 0..REQUESTS {
         client.send_to(b"question", at(NODE_A, PUBLISHED)).unwrap();
         let (_, from) = server.recv_from(&mut buffer).unwrap();
         assert_eq!(from.ip(), std::net::IpAddr::from(CLIENT));
@@ -105,7 +105,7 @@ fn datagrams_and_their_replies_take_the_fast_path() {
         Program::XdpUnderlayIngress,
         Verdict::PublishedReply,
     );
-    assert!(early > QUESTIONS as u64 / 2, "{early}");
+    assert!(early > REQUESTS as u64 / 2, "{early}");
 }
 
 #[test]
@@ -131,10 +131,10 @@ fn a_changed_allow_list_counts_on_the_fast_path_too() {
 }
 
 /// Sends more SYNs than a node remembers in a second, each from another port of an unused address.
-fn flood(cluster: &Cluster, stranger: u8) {
+fn flood(cluster: &Cluster, unknown_peer: u8) {
     let syn = |port| {
         ip(
-            [198, 51, 100, stranger],
+            [198, 51, 100, unknown_peer],
             NODE_A,
             Body::Tcp(port, PUBLISHED, SYN),
         )
@@ -154,9 +154,9 @@ fn a_flood_of_new_flows_is_balanced_in_the_driver() {
             Verdict::PublishedForward,
         )
     };
-    let mut strangers = 1..=u8::MAX;
+    let mut unknown_peers = 1..=u8::MAX;
     wait::until_true("a SYN to take the fast path", 6 * DEADLINE, || {
-        flood(&cluster, strangers.next().unwrap());
+        flood(&cluster, unknown_peers.next().unwrap());
         early() > 0
     })
     .unwrap();

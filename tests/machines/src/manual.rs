@@ -45,10 +45,10 @@ mod tests {
 
     #[test]
     fn the_marked_blocks_of_the_manual_are_those_that_the_scenarios_run() {
-        let pieces = PAGES
+        let parts = PAGES
             .iter()
             .flat_map(|page| page.split("<!-- tested: ").skip(1));
-        let marked: Vec<_> = pieces.filter_map(|rest| rest.split(' ').next()).collect();
+        let marked: Vec<_> = parts.filter_map(|rest| rest.split(' ').next()).collect();
         assert_eq!(marked, USED.map(|(name, _)| name));
         for (name, words) in USED {
             let commands = block(name).unwrap();

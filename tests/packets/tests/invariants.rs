@@ -72,7 +72,7 @@ const SECOND_NS: u64 = 1_000_000_000;
 
 /// How many of these packets to a service without backends get a reject.
 fn refused(cluster: &mut Cluster, from: impl Fn(u16) -> (Party, [u8; 4]), packets: u16) -> u16 {
-    let mut answers = 0;
+    let mut replies = 0;
     for number in 0..packets {
         let (party, src) = from(number);
         let (dst, dport) = match party {
@@ -81,9 +81,9 @@ fn refused(cluster: &mut Cluster, from: impl Fn(u16) -> (Party, [u8; 4]), packet
         };
         let packet = ip(src, dst, Body::Tcp(number, dport, SYN));
         let fate = cluster.send(party, &packet.bytes());
-        answers += u16::from(matches!(fate, Fate::Arrived(to, _) if to == party));
+        replies += u16::from(matches!(fate, Fate::Arrived(to, _) if to == party));
     }
-    answers
+    replies
 }
 
 /// An attacker who spoofs the address of a victim could otherwise make nodes flood it.

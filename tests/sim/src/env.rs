@@ -23,7 +23,7 @@ pub enum Sabotage {
     AppendNotSynced,
     /// The allocator gives a task the address that another one has.
     AddressTwice,
-    /// A manager answers reads without asking the others whether it still leads.
+    /// A manager serves reads without asking the others whether it still leads.
     StaleReads,
     /// The cluster does not remember which nodes were removed.
     RemovalsForgotten,

@@ -23,7 +23,7 @@ use swarm_tests_netns::{Swarm, Task};
 
 use self::traffic::{Steady, Tally, churn, flood, join, serve};
 
-/// The port on which tasks and the machine outside answer.
+/// The port on which tasks and the machine outside listen.
 const ECHO: u16 = 7;
 /// The same, published.
 const PUBLISHED: u16 = 8081;

@@ -61,7 +61,7 @@ fn exchange(stream: &mut TcpStream, word: u8) -> anyhow::Result<()> {
     let mut received = [0];
     stream.write_all(&[word])?;
     stream.read_exact(&mut received)?;
-    ensure!(received == [word], "{word} was answered with {received:?}");
+    ensure!(received == [word], "the reply to {word} was {received:?}");
     Ok(())
 }
 

@@ -82,7 +82,7 @@ fn code(status: ExitStatus) -> ExitCode {
 }
 
 /// The arguments of `rustdoc` for a crate that `rustc` has compiled with these; `None` for a crate
-/// whose documentation nobody reads: build scripts and tests. A binary is read when its unit tests
+/// whose documentation is never read: build scripts and tests. A binary is read when its unit tests
 /// are compiled, which happens to every binary.
 fn documentation(words: &[&str]) -> Option<Vec<String>> {
     let mut paths = words.iter().map(Path::new);

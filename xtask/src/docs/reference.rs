@@ -106,7 +106,7 @@ fn option_row(option: &Entry) -> Option<String> {
     ))
 }
 
-/// Cuts `[name: value]` out of a text.
+/// Extracts `[name: value]` from a text.
 fn take_note(text: &mut String, name: &str) -> Option<String> {
     let (before, rest) = text.split_once(&format!("[{name}: "))?;
     let (value, after) = rest.split_once(']')?;

@@ -52,7 +52,7 @@ const SOURCES: &[(&str, Source)] = &[
     ("the copy beside", from_copy_beside),
 ];
 
-fn from_rustup(_version: &str, _folder: &Path) -> anyhow::Result<()> {
+fn from_rustup(_version: &str, _directory: &Path) -> anyhow::Result<()> {
     process::output(process::command("rustup").args(["component", "add", "rust-src"])).map(drop)
 }
 

@@ -1,4 +1,4 @@
-//! What a test run came to: passed and failed tests and the time of each kind, and the tests that
+//! The summary of a test run: passed and failed tests and the time of each kind, and the tests that
 //! took longest.
 
 use std::{mem, time::Duration};

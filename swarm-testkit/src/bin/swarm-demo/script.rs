@@ -140,7 +140,7 @@ fn run_service(lab: &Lab) -> anyhow::Result<()> {
 }
 
 fn request_from_outside(lab: &Lab) -> anyhow::Result<()> {
-    act("through the mesh: every host answers, and the task sees the real client");
+    act("through the mesh: every host responds, and the task sees the real client");
     for host in lab.hosts() {
         typed(
             host,

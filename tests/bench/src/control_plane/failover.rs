@@ -103,7 +103,7 @@ async fn one_trial(
     };
     let times = tokio::try_join!(api, session)?;
     managers.heal(leader, fault)?;
-    // The next trial begins only when the old leader is a voter again and answers,
+    // The next trial begins only when the old leader is a voter again and responds,
     written(&managers.all[leader].control(), &format!("{name}-after")).await?;
     managers.leader().await?;
     // and has followed the new leader for longer than an election takes.

@@ -29,7 +29,7 @@ impl Namespaces for RefCell<Vec<netns::Netns>> {
 
 pub(crate) fn measure(rounds: u32) -> anyhow::Result<Vec<Row>> {
     let mut cluster = Cluster::new("v")?;
-    let ours = programs::to_virtual_address(&mut cluster)?;
+    let ours = programs::to_vip(&mut cluster)?;
     let frontend = ours.frontend;
     let namespaces = RefCell::default();
     let path = peers::vxlan_on_bridge(&namespaces)?;

@@ -77,7 +77,7 @@ pub(crate) fn measure(rounds: u32) -> Result<Vec<Row>> {
 }
 
 /// The route from a task to the VIP of a service whose only task is on the other node.
-pub(crate) fn to_virtual_address(cluster: &mut Cluster) -> Result<Route> {
+pub(crate) fn to_vip(cluster: &mut Cluster) -> Result<Route> {
     world::backend(&mut cluster.node_a, NUMBER, VNI, FAR)?;
     world::service(&mut cluster.node_a, VIP, NUMBER, &[NUMBER])?;
     Ok(Route {
@@ -108,7 +108,7 @@ impl Variant {
         }
         Ok(Self {
             name,
-            route: Measured::new(name, to_virtual_address(&mut cluster)?),
+            route: Measured::new(name, to_vip(&mut cluster)?),
             cluster,
             exchange_us: Vec::new(),
             packet_ns: Default::default(),

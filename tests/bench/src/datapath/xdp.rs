@@ -16,7 +16,7 @@ use swarm_testkit::{
     netns::{offload, run},
 };
 use swarm_tests_bpf::{
-    cluster::{Cluster, hardware_address},
+    cluster::{Cluster, mac_address},
     fixture::XDP,
     live::{Always, BURST, always, attach, per_frame, per_frame_in_bursts, receive},
     netns::{Netns, veth},
@@ -208,7 +208,7 @@ fn cluster() -> Result<Cluster> {
 }
 
 fn add_neighbour(host: &Netns, address: [u8; 4], interface: &str) -> Result<()> {
-    let (neighbour, mac) = (Ipv4Addr::from(address), hardware_address(address));
+    let (neighbour, mac) = (Ipv4Addr::from(address), mac_address(address));
     let words = format!("neighbour replace {neighbour} lladdr {mac} dev {interface}");
     host.ip(&words.split(' ').collect::<Vec<_>>())
 }
@@ -225,13 +225,7 @@ fn translating() -> Result<(Netns, Netns)> {
         beyond.ip(&["link", "set", end, "up"])?;
         router.ip(&["link", "set", interface, "up"])?;
     }
-    router.ip(&[
-        "link",
-        "set",
-        "under0",
-        "address",
-        &hardware_address(NODE_A),
-    ])?;
+    router.ip(&["link", "set", "under0", "address", &mac_address(NODE_A)])?;
     offload(&beyond, "to-under", "tx off")?;
     add_neighbour(&router, server, "out0")?;
     let neighbour = Ipv4Addr::from(server);

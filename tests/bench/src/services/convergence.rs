@@ -172,12 +172,12 @@ impl<'a> Floor<'a> {
 /// The image with its digest, so that no node asks the registry when a task starts.
 fn pinned(host: &Host, image: &str) -> anyhow::Result<String> {
     let path = format!("/distribution/{image}/json");
-    let answer = http::request_unix("GET", &host.socket(), &path, "")?;
-    let found: Value = serde_json::from_slice(&answer.body)?;
+    let response = http::request_unix("GET", &host.socket(), &path, "")?;
+    let found: Value = serde_json::from_slice(&response.body)?;
     let digest = found["Descriptor"]["digest"].as_str();
     Ok(format!(
         "{image}@{}",
-        digest.with_context(|| answer.text())?
+        digest.with_context(|| response.text())?
     ))
 }
 
@@ -281,7 +281,7 @@ impl Engine {
         self.call("POST", &path, Some(&service["Spec"])).map(drop)
     }
 
-    /// Removes the service, and returns when nothing of it is left that could disturb the next measurement.
+    /// Removes the service, and returns when nothing of it is left that could disturb the next benchmark.
     fn remove(&self) -> anyhow::Result<()> {
         self.call("DELETE", &format!("/services/{SERVICE}"), None)?;
         self.until("the tasks to be gone", <[Value]>::is_empty)?;
@@ -304,14 +304,14 @@ impl Engine {
 
     fn call(&self, method: &str, path: &str, body: Option<&Value>) -> anyhow::Result<Value> {
         let body = body.map_or_else(String::new, Value::to_string);
-        let answer = http::request_unix(method, &self.socket, path, &body)?;
-        if answer.status >= 300 {
-            bail!("{method} {path}: {}: {}", answer.status, answer.text());
+        let response = http::request_unix(method, &self.socket, path, &body)?;
+        if response.status >= 300 {
+            bail!("{method} {path}: {}: {}", response.status, response.text());
         }
-        if answer.body.is_empty() {
+        if response.body.is_empty() {
             return Ok(Value::Null);
         }
-        Ok(serde_json::from_slice(&answer.body)?)
+        Ok(serde_json::from_slice(&response.body)?)
     }
 }
 

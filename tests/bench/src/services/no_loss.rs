@@ -91,7 +91,7 @@ pub(crate) struct Row {
     phase: &'static str,
     tally: Tally,
     took: Duration,
-    /// Whether it is counted apart: a failure that nobody has planned, or a peer.
+    /// Whether it is counted apart: an unplanned failure, or a peer.
     may_lose: bool,
 }
 

@@ -29,13 +29,13 @@ fn main() -> Result<()> {
     while stream.read(&mut byte)? == 1 && byte[0] != b'\n' {
         line.push(byte[0]);
     }
-    answer("tcp", &line, stream.peer_addr()?);
+    print_reply("tcp", &line, stream.peer_addr()?);
     let socket = UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0))?;
     socket.set_read_timeout(Some(DEADLINE))?;
     socket.send_to(b"who?", to)?;
     let mut buffer = [0; 256];
     let (length, from) = socket.recv_from(&mut buffer)?;
-    answer("udp", buffer[..length].trim_ascii(), from);
+    print_reply("udp", buffer[..length].trim_ascii(), from);
     Ok(())
 }
 
@@ -47,16 +47,13 @@ fn datagrams(to: SocketAddr) -> Result<()> {
     let mapped = SocketAddr::from((v4.ip().to_ipv6_mapped(), v4.port()));
     for (own, to) in [("0.0.0.0:0", to), ("[::]:0", mapped)] {
         let outcome = UdpSocket::bind(own)?.send_to(b"hello", to);
-        println!("answer {:?}", outcome.map_err(|error| error.kind()));
+        println!("reply {:?}", outcome.map_err(|error| error.kind()));
         let outcome = UdpSocket::bind(own)?.connect(to);
-        println!("answer {:?}", outcome.map_err(|error| error.kind()));
+        println!("reply {:?}", outcome.map_err(|error| error.kind()));
     }
     Ok(())
 }
 
-fn answer(kind: &str, line: &[u8], from: SocketAddr) {
-    println!(
-        "answer {kind} {} from {from}",
-        String::from_utf8_lossy(line)
-    );
+fn print_reply(kind: &str, line: &[u8], from: SocketAddr) {
+    println!("reply {kind} {} from {from}", String::from_utf8_lossy(line));
 }

@@ -1,4 +1,4 @@
-//! The agent as a citizen of the operating system: users, socket, confinement of tasks, networkd,
+//! The agent's integration with the operating system: users, socket, confinement of tasks, networkd,
 //! journal, and a restart that touches nothing.
 
 use anyhow::ensure;

@@ -69,7 +69,7 @@ fn serve(state: &Arc<State>) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Answers the requests of a connection until one side wants to close it.
+/// Serves the requests of a connection until one side wants to close it.
 fn serve_connection(mut stream: TcpStream, stopping: &AtomicBool) -> std::io::Result<()> {
     stream.set_read_timeout(Some(IDLE))?;
     stream.set_nodelay(true)?;

@@ -1,4 +1,4 @@
-//! Every kind of name, asked in the tasks of two stacks through Docker's client. So the same table
+//! Every kind of name, resolved in the tasks of two stacks through Docker's client. So the same table
 //! can be filled by this swarm and by dockerd (`swarm-record-names`).
 
 use std::{collections::BTreeMap, fmt::Write as _, process::Command};
@@ -9,7 +9,7 @@ use swarm_testkit::netns::run;
 
 use crate::run_with_stdin;
 
-/// Lines of `CLIENT | QUERY | REPLY`, as dockerd has answered them.
+/// Lines of `CLIENT | QUERY | REPLY`, as recorded from dockerd.
 pub const DOCKERD: &str = include_str!("dockerd.txt");
 
 const STACKS: [(&str, &str); 2] = [

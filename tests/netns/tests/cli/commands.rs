@@ -287,7 +287,7 @@ fn trace_a_request(swarm: &Swarm) {
     swarm.page_from_outside(1).unwrap();
     let request = format!("> {}:{PUBLISHED}", host.ip());
     let wanted = |line: &String| line.contains(&request) && line.contains("published port");
-    // Its output stays open: a trace that nobody reads ends with an error.
+    // Its output stays open: a trace without a reader ends with an error.
     let line = lines.by_ref().map(Result::unwrap).find(wanted).unwrap();
     assert!(line.contains("tc_underlay_ingress: tcp "), "{line}");
     assert!(line.contains("; went on as "), "{line}");
@@ -340,8 +340,8 @@ fn watch_a_drop(swarm: &Swarm) {
     kill(pid, Signal::SIGTERM).unwrap();
     assert!(watch.wait().unwrap().success());
     let drops = host.datapath(&["drops"]).unwrap();
-    let of_stranger = drops.split_once("packets: vxlan from an unknown node\n");
-    let (_, explained) = of_stranger.expect(&drops);
+    let of_unknown_peer = drops.split_once("packets: vxlan from an unknown node\n");
+    let (_, explained) = of_unknown_peer.expect(&drops);
     assert!(
         explained.contains(&format!("> {data_path}, tc_underlay_ingress on eth0\n")),
         "{drops}"

@@ -80,8 +80,8 @@ fn a_service_has_its_variables_ports_and_networks_and_its_log_names_a_lost_node(
     swarm.create("web", 1, &flags).unwrap();
     for port in 8080..=8082 {
         let server = SocketAddr::from((swarm.manager().ip(), port));
-        let answer = || swarm.lab.client().run(|| page(server));
-        wait::until("every port of the range", CONVERGE_TIMEOUT, answer).unwrap();
+        let response = || swarm.lab.client().run(|| page(server));
+        wait::until("every port of the range", CONVERGE_TIMEOUT, response).unwrap();
     }
     networks_are_added_and_removed(&swarm);
     a_lost_node_is_a_stated_gap(&mut swarm);
@@ -112,10 +112,10 @@ fn networks_are_added_and_removed(swarm: &Swarm) {
     );
     let task = replaced(swarm, "--network-add=name=back,alias=pages");
     let own = task.address("10.88.0.").unwrap();
-    let reached = wait::until("the alias to answer", CONVERGE_TIMEOUT, || {
+    let reached = wait::until("the alias to respond", CONVERGE_TIMEOUT, || {
         let alias = task.resolve("pages")?;
         ensure!(alias.len() == 1 && alias != [own], "{alias:?}");
-        ensure!(alias == task.resolve("web")?, "the virtual address");
+        ensure!(alias == task.resolve("web")?, "the VIP");
         task.netns().run(|| page((alias[0], 81).into()))
     });
     assert!(task.container.starts_with(&reached.unwrap().hostname));
@@ -162,10 +162,10 @@ fn private_registry(host: &Host, directory: &Path) -> Background {
     registry.arg("serve").arg(directory.join("private.yml"));
     let registry = Background::start(&mut registry, directory.join("private.log"));
     let round_trip = || http::request("GET", PRIVATE.parse()?, "/v2/", &[], &[]);
-    let answer = wait::until("the registry", CONVERGE_TIMEOUT, || {
+    let response = wait::until("the registry", CONVERGE_TIMEOUT, || {
         host.netns().run(round_trip)
     });
-    assert_eq!(answer.unwrap().status, 401);
+    assert_eq!(response.unwrap().status, 401);
     registry
 }
 

@@ -43,8 +43,10 @@ fn addresses(host: &Host, node: &str) -> String {
 }
 
 /// Runs the `join` command that `join-token` or `init` has printed.
-fn join_as_printed(host: &Host, told: &str) {
-    let command = told.lines().find(|line| line.contains(" join --token "));
+fn join_as_printed(host: &Host, instructions: &str) {
+    let command = instructions
+        .lines()
+        .find(|line| line.contains(" join --token "));
     let (_, arguments) = command.unwrap().split_once(" join ").unwrap();
     let mut words = vec!["swarm", "join"];
     words.extend(arguments.split_whitespace());
@@ -94,10 +96,10 @@ fn a_swarm_uses_the_interface_that_advertise_addr_names() {
     let swarm = Swarm { lab: two_links() };
     let (one, two) = (swarm.lab.host(1), swarm.lab.host(2));
     let [own, peer] = SECOND.map(|address| format!("{address}:2377"));
-    let told = one
+    let instructions = one
         .swarm(&["swarm", "init", "--advertise-addr", "eth1"])
         .unwrap();
-    assert!(told.contains(&own), "{told}");
+    assert!(instructions.contains(&own), "{instructions}");
     let worker = one.swarm(&["swarm", "join-token", "worker"]).unwrap();
     let manager = one.swarm(&["swarm", "join-token", "manager"]).unwrap();
     for printed in [&worker, &manager] {
@@ -113,7 +115,7 @@ fn a_swarm_uses_the_interface_that_advertise_addr_names() {
     assert_eq!(addresses(one, "self"), format!("{} {own}", SECOND[0]));
 
     // The worker joins at the printed address and is listed with its own address on that link.
-    join_as_printed(two, &told);
+    join_as_printed(two, &instructions);
     until_roles(one, &["host1 Ready Leader", "host2 Ready"]);
     assert_eq!(addresses(one, "host2"), SECOND[1]);
     // The same holds after its promotion.

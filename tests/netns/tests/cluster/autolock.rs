@@ -64,7 +64,7 @@ fn assert_not_leaked(swarm: &Swarm, key: &str) {
     }
     let secret = key.strip_prefix("SWMKEY-1-").unwrap();
     for text in said {
-        assert!(!text.contains(secret), "the key is told in {text}");
+        assert!(!text.contains(secret), "the key is disclosed in {text}");
     }
 }
 

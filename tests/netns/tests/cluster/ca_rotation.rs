@@ -89,7 +89,7 @@ fn assert_not_leaked(swarm: &Swarm, old_token: &str) {
     for secret in secrets {
         assert!(secret.len() > 8, "{secret:?} is no secret");
         for text in &said {
-            assert!(!text.contains(&secret), "a secret is told in {text}");
+            assert!(!text.contains(&secret), "a secret is disclosed in {text}");
         }
     }
 }

@@ -107,8 +107,8 @@ fn write(host: &Host, name: &str) {
 
 #[track_caller]
 fn assert_has(host: &Host, names: &[&str]) {
-    // While no manager answers, `network ls` lists only the networks of the host, as Docker does.
-    let text = wait::until("an answer", CONVERGE_TIMEOUT, || {
+    // While no manager responds, `network ls` lists only the networks of the host, as Docker does.
+    let text = wait::until("a response", CONVERGE_TIMEOUT, || {
         let text = host.swarm(&["network", "ls"])?;
         anyhow::ensure!(text.contains("ingress"), "{text}");
         Ok(text)

@@ -145,7 +145,7 @@ fn an_agent_that_starts_slowly_keeps_its_tasks() {
 }
 
 #[test]
-fn after_a_power_cut_of_all_hosts_the_service_answers_again() {
+fn after_a_power_cut_of_all_hosts_the_service_responds_again() {
     let mut swarm = Swarm::up_with(HOSTS, 3).unwrap();
     let before = swarm.create_web(HOSTS).unwrap();
     swarm.lab.cut_power().unwrap();

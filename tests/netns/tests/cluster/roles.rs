@@ -234,12 +234,12 @@ fn a_join_that_cannot_work_says_why_and_can_be_abandoned() {
     let closed = join(two, &format!("{}:2399", one.ip()));
     assert!(closed.contains("Connection refused"), "{closed}");
     assert!(two.swarm(&["info"]).unwrap().contains("Swarm: inactive"));
-    // An address that nobody has: the join goes on in the background, `info` says why it fails, and `leave` ends it.
+    // An unused address: the join goes on in the background, `info` says why it fails, and `leave` ends it.
     let [a, b, c, _] = one.ip().octets();
-    let nobody = join(two, &format!("{a}.{b}.{c}.99:2377"));
+    let timed_out = join(two, &format!("{a}.{b}.{c}.99:2377"));
     assert!(
-        nobody.contains("Timeout was reached before node joined."),
-        "{nobody}"
+        timed_out.contains("Timeout was reached before node joined."),
+        "{timed_out}"
     );
     let info = two.swarm(&["info"]).unwrap();
     assert!(

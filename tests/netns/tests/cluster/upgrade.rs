@@ -51,7 +51,7 @@ fn leader(swarm: &Swarm, asked: usize) -> anyhow::Result<usize> {
         lines.any(|line| line.contains(&name) && line.contains("Leader"))
     };
     let found = (1..=MANAGERS).find(leads);
-    found.ok_or_else(|| anyhow::anyhow!("nobody leads:\n{nodes}"))
+    found.ok_or_else(|| anyhow::anyhow!("no leader:\n{nodes}"))
 }
 
 /// Waits until all hosts are ready and managers reachable; then the tasks are those that were there, and every host serves them.
@@ -215,7 +215,7 @@ fn an_upgrade_loses_no_packet_no_connection_and_no_line_of_a_log() {
     let echo = UdpEcho::start(&tasks[1].on_app().unwrap(), 0).unwrap();
     let (stop, stopped) = mpsc::channel();
     let pinging = ping_until(&tasks[0].netns(), echo.address, stopped);
-    let (stop_late, late) = answer_late(&swarm, &tasks);
+    let (stop_late, late) = respond_late(&swarm, &tasks);
     for number in [1, 2] {
         let host = swarm.lab.host_mut(number);
         host.install(&Plan::from_environment(2).unwrap());
@@ -260,7 +260,7 @@ fn no_line_is_missing(swarm: &Swarm, tasks: &[Task]) {
 
 /// Opens connections all the time, on each of which the server sends first, half a second later. No
 /// packet of the client helps a node that has forgotten one. Ends when the sender is dropped.
-fn answer_late(
+fn respond_late(
     swarm: &Swarm,
     tasks: &[Task],
 ) -> (mpsc::Sender<()>, JoinHandle<anyhow::Result<()>>) {

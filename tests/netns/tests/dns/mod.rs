@@ -46,13 +46,13 @@ fn a_service_name_resolves_to_a_vip_that_reaches_every_task() {
     own_server.unwrap();
     for task in &tasks {
         let server = SocketAddr::from((vip, 80));
-        let answered: BTreeSet<String> = (0..60)
+        let responders: BTreeSet<String> = (0..60)
             .map(|_| task.netns().run(|| page(server)).unwrap().hostname)
             .collect();
         assert_eq!(
-            answered.len(),
+            responders.len(),
             3,
-            "through {vip} only {answered:?}, the asker among them"
+            "through {vip} only {responders:?}, the client among them"
         );
         task.exec(&["ping", "-c", "2", "-W", "2", "web"]).unwrap();
     }
@@ -92,7 +92,7 @@ fn connections_to_the_outside_come_from_the_hosts_address() {
     let echo = UdpEcho::start(&outside, 0).unwrap();
     for task in &tasks {
         let host = swarm.lab.host(task.host);
-        let source = wait::until("a way out", CONVERGE_TIMEOUT, || {
+        let source = wait::until("outbound traffic", CONVERGE_TIMEOUT, || {
             seen_source(&task.netns(), &outside)
         })
         .unwrap();
@@ -163,8 +163,8 @@ fn a_task_that_cannot_reach_the_outside_cannot_query_its_dns_either() {
     let both = swarm.create("outside", 1, &[&dns]).unwrap();
     let outside = both.iter().find(|task| !inside.contains(task)).unwrap();
     assert!(outside.exec(&["nslookup", "open.example"]).is_err());
-    let mut question = [0; 512];
-    let (length, _) = server.recv_from(&mut question).unwrap();
-    let first = question[..length].windows(4).any(|part| part == b"open");
-    assert!(first, "{:?}", String::from_utf8_lossy(&question[..length]));
+    let mut query = [0; 512];
+    let (length, _) = server.recv_from(&mut query).unwrap();
+    let first = query[..length].windows(4).any(|part| part == b"open");
+    assert!(first, "{:?}", String::from_utf8_lossy(&query[..length]));
 }

@@ -19,7 +19,7 @@ use swarm_testkit::{
 use swarm_tests_netns::{CONVERGE_TIMEOUT, PUBLISHED, Swarm, page};
 
 #[test]
-fn a_killed_task_is_replaced_and_the_service_answers_again() {
+fn a_killed_task_is_replaced_and_the_service_responds_again() {
     let swarm = Swarm::up(2).unwrap();
     let tasks = swarm.create_web(2).unwrap();
     swarm.until_served().unwrap();
@@ -116,7 +116,7 @@ fn killing_agents_under_a_running_ping_loses_no_packet_and_no_task() {
 
 /// As `systemctl restart` does. Only a node that leaves the swarm says goodbye.
 #[test]
-fn an_agent_that_is_told_to_end_leaves_its_tasks_and_their_connections_alone() {
+fn an_agent_that_is_terminated_leaves_its_tasks_and_their_connections_alone() {
     let mut swarm = Swarm::up(2).unwrap();
     let network = ["network", "create", "--driver", "overlay", "app"];
     swarm.manager().swarm(&network).unwrap();
@@ -138,9 +138,9 @@ fn an_agent_that_is_told_to_end_leaves_its_tasks_and_their_connections_alone() {
     });
     assert_eq!(state.unwrap().trim(), "disconnected");
     stream.write_all(b"GET / HTTP/1.0\r\n\r\n").unwrap();
-    let mut answer = String::new();
-    stream.read_to_string(&mut answer).unwrap();
-    assert!(answer.contains("saw client"), "{answer}");
+    let mut response = String::new();
+    stream.read_to_string(&mut response).unwrap();
+    assert!(response.contains("saw client"), "{response}");
     swarm.lab.host_mut(2).spawn_agent().unwrap();
     assert_eq!(swarm.tasks().unwrap(), tasks);
 }
@@ -224,7 +224,7 @@ fn a_killed_manager_restarts_with_its_whole_state() {
         Ok(())
     })
     .unwrap();
-    let after = wait::until("the manager to answer", CONVERGE_TIMEOUT, || {
+    let after = wait::until("the manager to respond", CONVERGE_TIMEOUT, || {
         host.swarm(&["service", "inspect", "web"])
     })
     .unwrap();
@@ -240,7 +240,7 @@ fn a_killed_manager_restarts_with_its_whole_state() {
     swarm.until_tasks(4).unwrap();
 }
 
-/// Its tasks and their packets go on until a manager has told it again what it was to do.
+/// Its tasks and their packets go on until a manager has sent its assignments again.
 #[test]
 fn an_agent_that_cannot_read_its_assignments_asks_for_them() {
     let mut swarm = Swarm::up(2).unwrap();

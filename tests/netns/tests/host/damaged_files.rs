@@ -1,4 +1,4 @@
-//! Every file that the agent itself reads at its start is missing, empty and cut short in turn.
+//! Every file that the agent itself reads at its start is missing, empty and truncated in turn.
 //! The executor and the manager have such tests for theirs.
 
 use std::{fs, path::Path};

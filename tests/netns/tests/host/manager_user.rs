@@ -10,7 +10,7 @@ use swarm_testkit::{netns::run, wait};
 use swarm_tests_netns::{CONVERGE_TIMEOUT, Swarm};
 
 #[test]
-fn nobody_can_neither_read_the_keys_nor_call_the_manager() {
+fn the_user_nobody_can_neither_read_the_keys_nor_call_the_manager() {
     let swarm = Swarm::up(1).unwrap();
     let host = swarm.manager();
     let status = fs::read_to_string(format!("/proc/{}/status", host.manager_pid().unwrap()));

@@ -57,10 +57,10 @@ impl<'a> Prometheus<'a> {
 
     fn data(&self, path: &str) -> anyhow::Result<Value> {
         let server = PROMETHEUS.parse()?;
-        let answer = self.host.netns().run(|| http::get(server, path))?;
-        let mut answer: Value = serde_json::from_str(&answer)?;
-        ensure!(answer["status"] == "success", "{answer}");
-        Ok(answer["data"].take())
+        let response = self.host.netns().run(|| http::get(server, path))?;
+        let mut response: Value = serde_json::from_str(&response)?;
+        ensure!(response["status"] == "success", "{response}");
+        Ok(response["data"].take())
     }
 
     /// The single value of an expression.
@@ -80,7 +80,7 @@ impl Drop for Prometheus<'_> {
     }
 }
 
-/// The measurements that a file refers to.
+/// The metrics that a file refers to.
 fn mentioned(file: &str) -> BTreeSet<String> {
     let text = fs::read_to_string(format!("{MONITORING}/{file}")).unwrap();
     let words = text.split(|letter: char| !letter.is_ascii_alphanumeric() && letter != '_');
@@ -140,7 +140,7 @@ fn prometheus_scrapes_nodes_services_and_packets_for_the_alerts_and_the_dashboar
                 .unwrap()
                 .iter()
                 .any(|known| *known == *name);
-            assert!(known, "{file}: nobody measures {name}");
+            assert!(known, "{file}: no node exports {name}");
         }
     }
     wait::until("all alerts to be evaluated", CONVERGE_TIMEOUT, || {

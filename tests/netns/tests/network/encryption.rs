@@ -95,7 +95,7 @@ fn an_encrypted_network_is_not_readable_between_nodes_and_changes_keys_without_l
     for (prefix, words) in [(OPEN, WORDS[0]), (SECRET, WORDS[1])] {
         let (from, to) = (on(&tasks, 1, prefix), on(&tasks, 2, prefix));
         let echo = UdpEcho::start(&to, 0).unwrap();
-        wait::until("an answer", CONVERGE_TIMEOUT, || {
+        wait::until("a reply", CONVERGE_TIMEOUT, || {
             udp_round_trip_with(&from.netns, echo.address, words)
         })
         .unwrap();
@@ -191,19 +191,19 @@ fn a_node_that_joins_and_leaves_an_encrypted_network_disturbs_no_other() {
     let tasks = swarm.create("two", 2, &flags).unwrap();
     let [from, to] = [1, 2].map(|host| on(&tasks, host, OPEN));
     let echo = UdpEcho::start(&to, 0).unwrap();
-    // The longest datagram that is not cut, and the shortest that is.
+    // The longest datagram that is not fragmented, and the shortest that is.
     let link = run(from.netns.command("ip").args(["link", "show", "eth0"])).unwrap();
     assert!(link.contains("mtu 1370"), "{link}");
     for length in [1370 - 28, 1371 - 28] {
         let round_trip = || udp_round_trip_with(&from.netns, echo.address, &vec![7; length]);
-        wait::until("an answer", CONVERGE_TIMEOUT, round_trip).unwrap();
+        wait::until("a reply", CONVERGE_TIMEOUT, round_trip).unwrap();
     }
     let (stop, stopped) = mpsc::channel();
     let pings = ping_until(&from.netns, echo.address, stopped);
     let flags = ["--network=app", "--constraint=node.hostname==host3"];
     let newcomer = on(&swarm.create("third", 1, &flags).unwrap(), 3, OPEN);
     let round_trip = || udp_round_trip_with(&newcomer.netns, echo.address, WORDS[1]);
-    wait::until("an answer to the third node", CONVERGE_TIMEOUT, round_trip).unwrap();
+    wait::until("a reply to the third node", CONVERGE_TIMEOUT, round_trip).unwrap();
     assert_eq!(tunnels(third).unwrap().len(), 1);
     manager.swarm(&["service", "rm", "third"]).unwrap();
     let has_left = || tunnels(third).unwrap().is_empty();

@@ -70,7 +70,7 @@ fn connect_over_ipv6(server: SocketAddr) -> anyhow::Result<()> {
     socket.set_read_timeout(Some(CONVERGE_TIMEOUT))?;
     socket.send_to(b"datagram", server)?;
     let (_, from) = socket.recv_from(&mut [0; 8])?;
-    ensure!(from == server, "{server} answers as {from}");
+    ensure!(from == server, "{server} replies as {from}");
     Ok(())
 }
 
@@ -107,8 +107,8 @@ fn a_process_may_choose_its_address_and_keeps_its_socket_when_a_task_ends() {
         let open = || connected(host.netns(), Ipv4Addr::UNSPECIFIED, host.ip());
         sockets.extend((0..SOCKETS).map(|_| open()));
     }
-    let all_answer = || sockets.iter().try_for_each(exchange);
-    wait::until("all sockets to get answers", CONVERGE_TIMEOUT, all_answer).unwrap();
+    let all_reply = || sockets.iter().try_for_each(exchange);
+    wait::until("all sockets to get replies", CONVERGE_TIMEOUT, all_reply).unwrap();
     swarm
         .manager()
         .swarm(&["service", "scale", "--detach", "echo=1"])
@@ -117,7 +117,7 @@ fn a_process_may_choose_its_address_and_keeps_its_socket_when_a_task_ends() {
     wait::until(
         "the sockets to use the other task",
         CONVERGE_TIMEOUT,
-        all_answer,
+        all_reply,
     )
     .unwrap();
 }

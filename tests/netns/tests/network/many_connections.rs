@@ -28,12 +28,12 @@ const CHEAP: Duration = Duration::from_secs(3);
 /// Connections of one task to one address outside.
 const OUTSIDE: u32 = 6_000;
 
-/// Two hosts, a task on each that only asks, and one task that answers.
+/// Two hosts, a task on each that is only a client, and one task that is the server.
 struct Scene {
     swarm: Swarm,
     asking: Vec<Task>,
-    answering: Task,
-    /// The VIP of the task that answers.
+    server_task: Task,
+    /// The VIP of the server task.
     service: SocketAddrV4,
     listener: TcpListener,
 }
@@ -49,9 +49,9 @@ fn scene() -> Scene {
     let flags = [&flags[..], &ports].concat();
     let mut tasks = swarm.create("answering", 1, &flags).unwrap();
     tasks.retain(|task| !asking.contains(task));
-    let answering = tasks.remove(0);
-    let listener = listen(&answering.netns(), target).unwrap();
-    echo(&answering.netns(), target).unwrap();
+    let server_task = tasks.remove(0);
+    let listener = listen(&server_task.netns(), target).unwrap();
+    echo(&server_task.netns(), target).unwrap();
     let vip = wait::until("the service's name", CONVERGE_TIMEOUT, || {
         let found = asking[0].resolve("answering")?;
         found.first().copied().context("no address")
@@ -61,7 +61,7 @@ fn scene() -> Scene {
         service: at(vip.octets(), target),
         swarm,
         asking,
-        answering,
+        server_task,
         listener,
     };
     for (from, to) in [
@@ -82,11 +82,11 @@ impl Scene {
         at(self.swarm.lab.host(host).ip().octets(), PORTS.0)
     }
 
-    /// A task on the other host than the one that answers.
+    /// A task on the other host than the server task.
     fn elsewhere(&self) -> &Task {
         let mut asking = self.asking.iter();
         asking
-            .find(|task| task.host != self.answering.host)
+            .find(|task| task.host != self.server_task.host)
             .unwrap()
     }
 
@@ -153,7 +153,7 @@ fn one_datagram_each(scene: &Scene, task: &Netns) {
 
 /// A client's port that was used through the VIP reaches the task directly, too.
 fn directly_after_virtually(scene: &Scene, task: &Netns) {
-    let backend = scene.answering.on_app().unwrap().address;
+    let backend = scene.server_task.on_app().unwrap().address;
     thread::scope(|scope| {
         scope.spawn(|| {
             for _ in SOURCES {
@@ -185,10 +185,10 @@ fn long_datagrams(scene: &Scene, client: &Netns, task: &Netns) {
             let socket = UdpSocket::bind(at([0; 4], 0))?;
             socket.set_read_timeout(Some(DEADLINE))?;
             socket.connect(to)?;
-            let (question, mut answer) = ([7; 4_000], [0; 5_000]);
-            socket.send(&question)?;
-            let length = socket.recv(&mut answer)?;
-            anyhow::ensure!(answer[..length] == question, "{length} bytes");
+            let (request, mut reply) = ([7; 4_000], [0; 5_000]);
+            socket.send(&request)?;
+            let length = socket.recv(&mut reply)?;
+            anyhow::ensure!(reply[..length] == request, "{length} bytes");
             Ok(())
         });
         if let Err(error) = asked {

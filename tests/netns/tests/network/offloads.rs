@@ -83,7 +83,7 @@ fn tasks_use_big_tcp_while_the_nic_leaves_segmentation_to_gso() {
         address: swarm.lab.client_ip(),
     };
     let expect = |from: &Netns, to: &Endpoint, is_long: bool| {
-        wait::until("the length of the pieces", CONVERGE_TIMEOUT, || {
+        wait::until("the length of the segments", CONVERGE_TIMEOUT, || {
             let longest = longest_packet(from, to)?;
             ensure!((longest > 65_536) == is_long, "{longest} bytes");
             Ok(())

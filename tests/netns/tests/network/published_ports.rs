@@ -1,5 +1,5 @@
-//! Published ports as operators meet them: numbers that a process of a host has already, ports of a
-//! single node, and ports that not everybody may reach.
+//! Published ports as operators meet them: port conflicts with a host's processes, ports of a
+//! single node, and ports with an allow-list.
 
 use std::{
     collections::BTreeSet,

@@ -1,4 +1,4 @@
-//! Published ports: every host answers on the port, wherever the task runs, and the task sees the
+//! Published ports: every host serves the port, wherever the task runs, and the task sees the
 //! client's own address.
 
 use std::{
@@ -59,7 +59,7 @@ fn requests_are_spread_over_all_tasks_and_the_port_closes_with_the_service() {
     let swarm = Swarm::up(3).unwrap();
     swarm.create_web(3).unwrap();
     swarm.until_served().unwrap();
-    all_tasks_answer(&swarm, 3);
+    all_tasks_respond(&swarm, 3);
     swarm.manager().swarm(&["service", "rm", "web"]).unwrap();
     swarm.until_tasks(0).unwrap();
     for number in 1..=3 {
@@ -72,13 +72,17 @@ fn requests_are_spread_over_all_tasks_and_the_port_closes_with_the_service() {
     }
 }
 
-/// Every host hands connections to all three tasks, and each is answered.
-fn all_tasks_answer(swarm: &Swarm, hosts: usize) {
+/// Every host hands connections to all three tasks, and each gets a response.
+fn all_tasks_respond(swarm: &Swarm, hosts: usize) {
     for number in 1..=hosts {
-        let answered: BTreeSet<String> = (0..60)
+        let responders: BTreeSet<String> = (0..60)
             .map(|_| swarm.page_from_outside(number).unwrap().hostname)
             .collect();
-        assert_eq!(answered.len(), 3, "host {number} asked only {answered:?}");
+        assert_eq!(
+            responders.len(),
+            3,
+            "host {number} reached only {responders:?}"
+        );
     }
 }
 
@@ -102,5 +106,5 @@ fn ports_published_on_a_new_ingress_network_are_served_as_soon_as_the_update_say
         let words: Vec<&str> = line.split(' ').collect();
         manager.swarm(&words).unwrap();
     }
-    all_tasks_answer(&swarm, 2);
+    all_tasks_respond(&swarm, 2);
 }

@@ -119,7 +119,7 @@ fn sockets_are_spread_over_all_backends_and_other_tasks_get_no_socket_lb() {
         reached.insert(tasks[0].netns().run(|| page(server)).unwrap().hostname);
         reached.len() == 3
     };
-    wait::until_true("every backend to answer", CONVERGE_TIMEOUT, all).unwrap();
+    wait::until_true("every backend to respond", CONVERGE_TIMEOUT, all).unwrap();
     let refused = swarm.create("alone", 1, &[LABEL]).unwrap_err();
     assert!(
         format!("{refused:#}").contains("needs a network"),
@@ -127,15 +127,15 @@ fn sockets_are_spread_over_all_backends_and_other_tasks_get_no_socket_lb() {
     );
 }
 
-/// Sends a datagram, has its receiver answer, and returns which of the servers that was.
+/// Sends a datagram, has its receiver reply, and returns which of the servers that was.
 fn round_trip(client: &UdpSocket, to: SocketAddr, servers: &[UdpSocket]) -> usize {
     client.send_to(b"x", to).unwrap();
-    let answer = |server: &UdpSocket| {
+    let reply = |server: &UdpSocket| {
         let asked = server.recv_from(&mut [0]);
         asked.is_ok_and(|(_, from)| server.send_to(b"x", from).is_ok())
     };
-    let answered = || servers.iter().position(answer).context("no datagram");
-    let server = wait::until("a server", CONVERGE_TIMEOUT, answered).unwrap();
+    let responder = || servers.iter().position(reply).context("no datagram");
+    let server = wait::until("a server", CONVERGE_TIMEOUT, responder).unwrap();
     client.set_read_timeout(Some(CONVERGE_TIMEOUT)).unwrap();
     assert_eq!(client.recv_from(&mut [0]).unwrap().1, to);
     server

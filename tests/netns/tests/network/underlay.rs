@@ -24,7 +24,7 @@ use swarm_tests_packets::packet::{self, ACK, Body, FIN, RST, SYN};
 
 use crate::refusal;
 
-/// The second network of host 1, with a router on it that leads to everybody else.
+/// The second network of host 1, with a router on it that leads to all other hosts.
 const SECOND: Ipv4Addr = Ipv4Addr::new(198, 51, 100, 1);
 const OFFICE: Ipv4Addr = Ipv4Addr::new(198, 51, 100, 9);
 const INTERNET: Ipv4Addr = Ipv4Addr::new(203, 0, 113, 9);
@@ -131,10 +131,10 @@ fn from_a_local_bridge(swarm: &Swarm) {
     ip(&container, "link set eth0 up");
     ip(&container, &format!("route add default via {BRIDGE}"));
     for address in [BRIDGE, host.ip()] {
-        let answered: BTreeSet<_> = (0..20)
+        let responders: BTreeSet<_> = (0..20)
             .map(|_| until_page(&container, address).hostname)
             .collect();
-        assert_eq!(answered.len(), 2, "{address} asked only {answered:?}");
+        assert_eq!(responders.len(), 2, "{address} reached only {responders:?}");
     }
 }
 
@@ -284,8 +284,11 @@ fn neither_old_flows_nor_forged_ones_capture_the_connections_of_a_moving_address
         earlier.peek(&mut [0]).unwrap();
         // With unread data it is reset, and its port is free. Without a route the peer does not
         // learn of that.
-        let (kind, way) = closed_on.map_or(("blackhole", ""), |_| ("unicast", " dev eth0"));
-        ip(&client, &format!("route add {kind} {a}.{b}.{c}.100{way}"));
+        let (kind, device) = closed_on.map_or(("blackhole", ""), |_| ("unicast", " dev eth0"));
+        ip(
+            &client,
+            &format!("route add {kind} {a}.{b}.{c}.100{device}"),
+        );
         drop(earlier);
         ip(&client, &format!("route del {a}.{b}.{c}.100"));
         go(2);
@@ -362,7 +365,7 @@ fn serve(swarm: &Swarm, tasks: &[Task], backends: usize) {
 }
 
 /// What keepalived does: the address leaves one host, comes to the other one, and a gratuitous ARP
-/// tells the neighbours its MAC address, which is returned.
+/// announces its MAC address to the neighbours. Returns that address.
 fn move_to(swarm: &Swarm, host: usize, address: Ipv4Addr) -> [u8; 6] {
     let (to, from) = (swarm.lab.host(host), swarm.lab.host(3 - host));
     if from
@@ -425,10 +428,10 @@ fn nodes_meet_through_a_vpn_without_ethernet() {
     }
     // Clients come through Ethernet, and reach tasks on both sides of the VPN.
     swarm.until_served().unwrap();
-    let answered: BTreeSet<_> = (0..20)
+    let responders: BTreeSet<_> = (0..20)
         .map(|_| swarm.page_from_outside(1).unwrap().hostname)
         .collect();
-    assert_eq!(answered.len(), 2, "host 1 asked only {answered:?}");
+    assert_eq!(responders.len(), 2, "host 1 reached only {responders:?}");
 }
 
 #[test]
@@ -463,7 +466,7 @@ fn a_host_behind_a_nat_and_a_narrow_path_takes_part() {
     until_page(&swarm.lab.client(), public);
 }
 
-/// Puts a router before host 2, whose own address nobody else can use from then on. The path behind the router is narrower than any host's
+/// Puts a router before host 2, whose own address no other host can use from then on. The path behind the router is narrower than any host's
 /// interface.
 fn behind_nat(lab: &Lab, public: Ipv4Addr) {
     let (_, router) = lab.namespace("nat").unwrap();

@@ -74,7 +74,7 @@ fn check(loads: &[Load], phase: &str) {
 #[test]
 fn a_slow_server_is_updated_scaled_and_drained_without_a_lost_request() {
     let swarm = Swarm::up(3).unwrap();
-    let (loads, ways) = serve(&swarm);
+    let (loads, frontends) = serve(&swarm);
     check(&loads, "at rest");
     let manager = swarm.manager();
     for (phase, words) in [
@@ -104,11 +104,11 @@ fn a_slow_server_is_updated_scaled_and_drained_without_a_lost_request() {
     for load in loads {
         load.stop().unwrap();
     }
-    let [outside, _] = &ways;
+    let [outside, _] = &frontends;
     connections_outlive_their_port(&swarm, outside);
     connections_outlive_their_service(
         &swarm,
-        &[(outside.0.clone(), moved(outside.1)), ways[1].clone()],
+        &[(outside.0.clone(), moved(outside.1)), frontends[1].clone()],
     );
 }
 
@@ -127,15 +127,15 @@ fn round_trip(mut stream: &TcpStream) {
     stream.set_read_timeout(Some(CONVERGE_TIMEOUT)).unwrap();
     let request = b"GET / HTTP/1.1\r\nHost: web\r\n\r\n";
     stream.write_all(request).unwrap();
-    let mut answer = [0; 12];
-    stream.read_exact(&mut answer).unwrap();
-    assert_eq!(&answer, b"HTTP/1.1 200");
+    let mut response = [0; 12];
+    stream.read_exact(&mut response).unwrap();
+    assert_eq!(&response, b"HTTP/1.1 200");
 }
 
 /// The tasks of before are replaced later, and one after the other.
-fn connections_outlive_their_port(swarm: &Swarm, way: &Frontend) {
-    let streams = [connect(way), connect(way), connect(way)];
-    let publish = format!("--publish-add={}:80", moved(way.1).port());
+fn connections_outlive_their_port(swarm: &Swarm, frontend: &Frontend) {
+    let streams = [connect(frontend), connect(frontend), connect(frontend)];
+    let publish = format!("--publish-add={}:80", moved(frontend.1).port());
     let change = [
         "service",
         "update",
@@ -145,10 +145,10 @@ fn connections_outlive_their_port(swarm: &Swarm, way: &Frontend) {
         "web",
     ];
     swarm.manager().swarm(&change).unwrap();
-    drop(connect(&(way.0.clone(), moved(way.1))));
+    drop(connect(&(frontend.0.clone(), moved(frontend.1))));
     wait::until_true("the former port to refuse", CONVERGE_TIMEOUT, || {
-        let to = way.1;
-        let opened = way
+        let to = frontend.1;
+        let opened = frontend
             .0
             .run(move || Ok(TcpStream::connect_timeout(&to, CONVERGE_TIMEOUT)?));
         opened.is_err()
@@ -162,8 +162,8 @@ fn connections_outlive_their_port(swarm: &Swarm, way: &Frontend) {
 }
 
 /// Its tasks are asked to end, and finish what they have begun.
-fn connections_outlive_their_service(swarm: &Swarm, ways: &[Frontend]) {
-    let streams: Vec<TcpStream> = ways.iter().map(connect).collect();
+fn connections_outlive_their_service(swarm: &Swarm, frontends: &[Frontend]) {
+    let streams: Vec<TcpStream> = frontends.iter().map(connect).collect();
     swarm.manager().swarm(&["service", "rm", "web"]).unwrap();
     let client = swarm.tasks().unwrap();
     let client = client.iter().find(|task| task.host == 1).unwrap();

@@ -74,17 +74,17 @@ Nodes that cannot take a further task:
     let near = tasks.iter().find(|task| !before.contains(task)).unwrap();
     assert_eq!(near.host, 2);
     assert!(environment(near).contains("\nDOCKER_RESOURCE_GPU=first\n"));
-    // It answers at the node's address, under the node's name, and sees its clients.
+    // It responds at the node's address, under the node's name, and sees its clients.
     let server = SocketAddr::from((swarm.lab.host(2).ip(), PORT));
     let client = swarm.lab.client();
-    let answer = wait::until("the task to answer", CONVERGE_TIMEOUT, || {
+    let response = wait::until("the task to respond", CONVERGE_TIMEOUT, || {
         client.run(|| page(server))
     });
     let expected = Page {
         hostname: "host2".to_owned(),
         client: swarm.lab.client_ip().to_string(),
     };
-    assert_eq!(answer.unwrap(), expected);
+    assert_eq!(response.unwrap(), expected);
     host.swarm(&["service", "scale", "--detach", "near=2"])
         .unwrap();
     wait::until(

@@ -1,4 +1,4 @@
-//! A secret on its way from the operator to the tasks that use it, and what is left of it
+//! The path of a secret from the operator to the tasks that use it, and what is left of it
 //! afterwards.
 
 use std::{fs, path::Path};

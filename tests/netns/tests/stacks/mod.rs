@@ -58,18 +58,23 @@ fn tasks(swarm: &Swarm, name: &str) -> Vec<String> {
     tasks
 }
 
-/// Which containers answer requests for the shop's name.
+/// Which containers serve requests for the shop's name.
 fn containers(swarm: &Swarm) -> anyhow::Result<Vec<String>> {
     let server = SocketAddr::from((swarm.lab.host(2).ip(), PROXY));
     let mut containers = Vec::new();
     for _ in 0..4 {
         let name = [("Host", "shop.example")];
-        let answer = swarm
+        let response = swarm
             .lab
             .client()
             .run(|| http::request("GET", server, "/", &name, &[]))?;
-        ensure!(answer.status == 200, "{} {}", answer.status, answer.text());
-        let text = answer.text();
+        ensure!(
+            response.status == 200,
+            "{} {}",
+            response.status,
+            response.text()
+        );
+        let text = response.text();
         let task = text
             .strip_prefix("task ")
             .and_then(|rest| rest.split(' ').next());

@@ -233,7 +233,7 @@ impl Process {
         Ok((number, removed, index))
     }
 
-    /// Checks that the joining manager answers.
+    /// Checks that the joining manager responds.
     async fn reach(&self, host: HostId) -> Result<(), ControlError> {
         let network = &self.cluster.network;
         let asked = async {

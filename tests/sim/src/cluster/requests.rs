@@ -278,7 +278,7 @@ pub(crate) async fn send_request(
         let serving = SimRuntime::spawn(async move { leader.execute(&request).await });
         let response = serving.await.ok()?;
         if let Err(refusal) = &response {
-            cluster.env.trace(format_args!("answer: {refusal}"));
+            cluster.env.trace(format_args!("response: {refusal}"));
         }
         network.stream(to, first).await.ok()?;
         network.stream(first, from).await.ok()?;

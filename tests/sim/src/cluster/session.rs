@@ -1,7 +1,7 @@
 //! Sessions between agents and the leader, as in `swarm-manager`'s `api/dispatcher/`: the leader
 //! sends a snapshot of the assignments, then differences; the agent sends reports. One exchange
 //! stands for all messages of the real streams in that time. As with the real agent, a session goes
-//! through whichever manager answers first, and an agent without responses opens another one.
+//! through whichever manager responds first, and an agent without responses opens another one.
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 

@@ -1,5 +1,5 @@
 //! No acknowledged write is lost (`docs/internals/consensus.md`, rules 1 and 2): what was confirmed
-//! to a client stays at its place in the log, and what a client made and nobody took away is there
+//! to a client stays at its place in the log, and what a client created and none removed is there
 //! at the end.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -15,7 +15,7 @@ pub(crate) struct Acknowledged {
     last: u64,
     /// Names of services and networks whose creation was confirmed.
     created: BTreeSet<String>,
-    /// Names that somebody has asked to remove.
+    /// Names that a client has asked to remove.
     removal_requested: BTreeSet<String>,
     /// Names of services whose removal was confirmed.
     removed: BTreeSet<String>,
@@ -82,7 +82,7 @@ pub(crate) fn check_end(history: &History, store: &Store) -> Result<(), String> 
     for name in promised.created.difference(&promised.removal_requested) {
         if !exists(name) {
             return Err(format!(
-                "{name} was created, nobody removed it, and it is gone"
+                "{name} was created, no client removed it, and it is gone"
             ));
         }
     }
@@ -102,7 +102,7 @@ pub(crate) fn check_end(history: &History, store: &Store) -> Result<(), String> 
         };
         if found != *replicas {
             return Err(format!(
-                "{name} was made with {replicas} replicas, nobody scaled it, and it has {found}"
+                "{name} was made with {replicas} replicas, no client scaled it, and it has {found}"
             ));
         }
     }

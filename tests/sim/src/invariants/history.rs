@@ -18,7 +18,7 @@ use crate::{
     raft_types::{Command, LogId, RaftId},
 };
 
-/// The history as everybody in the simulation reaches it.
+/// The history, shared by all parts of the simulation.
 #[derive(Debug)]
 pub(crate) struct SharedHistory {
     pub(crate) inner: Mutex<History>,

@@ -1,5 +1,5 @@
 //! One leader per term. openraft lets candidates of one term be ordered by their number, so Raft's
-//! term is here the pair of both: nobody else, and no second life of the same member, may lead
+//! term is here the pair of both: no other member, and no second life of the same member, may lead
 //! under it; and committed entries are in its order.
 
 use std::collections::BTreeMap;

@@ -8,7 +8,7 @@ use crate::{
     raft_types::{Command, LogId, RaftId},
 };
 
-/// At every entry: it is the one that everybody else applied at this index.
+/// At every entry: it is the one that all other members applied at this index.
 pub(crate) fn check_entry(
     history: &History,
     member: RaftId,
@@ -28,7 +28,7 @@ pub(crate) fn check_entry(
         )),
         None if id.index == next => Ok(()),
         None => Err(format!(
-            "member {member} applies {id}, but nobody has applied {next}"
+            "member {member} applies {id}, but no member has applied {next}"
         )),
     }
 }

@@ -126,7 +126,7 @@ async fn whole_life(cluster: &Arc<Cluster>) -> Result<(), String> {
     if cluster.history.violation().is_some() {
         return Ok(());
     }
-    // Waits for faults that are under way, then undoes all that they leave.
+    // Waits for faults that are in progress, then undoes all that they leave.
     let ended = within(FAULTS_TIMEOUT, faults).await;
     let ended = ended.ok_or("faults do not end")?.flatten();
     ended.map_err(|error| format!("a fault did not end: {error}"))?;

@@ -24,7 +24,7 @@ use crate::{
 
 const HOSTS: usize = 6;
 
-/// Demotes a manager while another one requests an address that nobody can reach. The refusal writes no entry, so only the end of the
+/// Demotes a manager while another one requests an unreachable address. The refusal writes no entry, so only the end of the
 /// refused change can trigger the postponed demotion.
 pub fn a_demotion_during_a_join(seed: u64) -> Result<(), String> {
     let env = Env::new(seed, None, false);

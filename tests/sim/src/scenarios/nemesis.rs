@@ -28,12 +28,12 @@ type Rest = Vec<Task>;
 
 /// Causes faults until the scenario stops them, then waits for the last to end.
 pub(crate) async fn run(cluster: Arc<Cluster>) -> Result<(), SimJoinError> {
-    let mut under_way = Rest::new();
+    let mut in_progress = Rest::new();
     while cluster.is_chaos() {
         sleep(cluster.env.millis(PAUSE_MS.0, PAUSE_MS.1)).await;
-        under_way.extend(one_fault(&cluster));
+        in_progress.extend(one_fault(&cluster));
     }
-    for rest in under_way {
+    for rest in in_progress {
         rest.await?;
     }
     Ok(())

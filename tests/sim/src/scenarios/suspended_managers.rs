@@ -1,4 +1,4 @@
-//! One manager after the other stops answering for a while, and nothing else happens: no node is
+//! One manager after the other stops responding for a while, and nothing else happens: no node is
 //! down because of it.
 
 use std::{sync::Arc, time::Duration};

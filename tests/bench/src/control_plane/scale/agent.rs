@@ -80,7 +80,7 @@ impl Board {
 enum Instruction {
     /// Report a changed health of the container of its task on the ingress network.
     Health { unhealthy: bool },
-    /// Fall silent, with the connection open: a host without power. Answers how many tasks have to run elsewhere.
+    /// Fall silent, with the connection open: a host without power. Replies with how many tasks have to run elsewhere.
     Die(oneshot::Sender<usize>),
 }
 

@@ -54,18 +54,18 @@ fn anonymous(text: &str) -> String {
     if text.starts_with("\"20") && text.ends_with("Z\"") {
         return "TIME".to_owned();
     }
-    let pieces = text.split_inclusive(|letter: char| !letter.is_ascii_alphanumeric());
-    let pieces = pieces.map(|piece| {
-        let word = piece.trim_end_matches(|letter: char| !letter.is_ascii_alphanumeric());
+    let tokens = text.split_inclusive(|letter: char| !letter.is_ascii_alphanumeric());
+    let tokens = tokens.map(|token| {
+        let word = token.trim_end_matches(|letter: char| !letter.is_ascii_alphanumeric());
         let is_hex = word.bytes().all(|byte| byte.is_ascii_hexdigit());
         let is_lower = !word.bytes().any(|byte| byte.is_ascii_uppercase());
         match word.len() {
-            12 | 64 if is_hex => piece.replace(word, "HEX"),
-            25 if is_lower => piece.replace(word, "ID"),
-            _ => piece.to_owned(),
+            12 | 64 if is_hex => token.replace(word, "HEX"),
+            25 if is_lower => token.replace(word, "ID"),
+            _ => token.to_owned(),
         }
     });
-    pieces.collect()
+    tokens.collect()
 }
 
 /// `path = value` for each value in `json`.

@@ -26,7 +26,7 @@ const PINGED: &str = "8.8.8.8";
 struct Step<'a> {
     place: &'a str,
     command: &'a str,
-    answer: &'a str,
+    expected: &'a str,
 }
 
 /// The steps of a chapter. Each begins with `HOST $ COMMAND`.
@@ -40,11 +40,11 @@ fn steps(chapter: &str) -> impl Iterator<Item = Step<'_>> {
     let ends = ends.into_iter().chain([chapter.len()]);
     starts.into_iter().zip(ends).map(|((start, at), end)| {
         let text = &chapter[at + 3..end];
-        let (command, answer) = text.split_once('\n').unwrap_or((text, ""));
+        let (command, expected) = text.split_once('\n').unwrap_or((text, ""));
         Step {
             place: &chapter[start..at],
             command,
-            answer,
+            expected,
         }
     })
 }
@@ -52,8 +52,8 @@ fn steps(chapter: &str) -> impl Iterator<Item = Step<'_>> {
 /// Whether a command only asks. It is then asked with Docker's own client, too, and until the
 /// response is the wanted one: a table changes as long as something happens.
 fn is_read_only(words: &[&str]) -> bool {
-    let questions = ["info", "ls", "ps", "logs", "--help", "join-token"];
-    words.iter().take(3).any(|word| questions.contains(word))
+    let read_only = ["info", "ls", "ps", "logs", "--help", "join-token"];
+    words.iter().take(3).any(|word| read_only.contains(word))
 }
 
 /// The host of a step. A name that stands for nothing yet is a host that no name stands for.
@@ -81,7 +81,7 @@ fn perform(lab: &Lab, step: &Step<'_>, names: &mut Names) -> anyhow::Result<()> 
     if !is_read_only(&words) {
         return compare(step, &screen(host.swarm_command())?, names);
     }
-    wait::until("the answer", CONVERGE_TIMEOUT, || {
+    wait::until("the response", CONVERGE_TIMEOUT, || {
         compare(step, &screen(host.swarm_command())?, names)?;
         compare(step, &screen(host.docker_command())?, names)
     })
@@ -90,21 +90,24 @@ fn perform(lab: &Lab, step: &Step<'_>, names: &mut Names) -> anyhow::Result<()> 
 fn compare(step: &Step<'_>, text: &str, names: &mut Names) -> anyhow::Result<()> {
     // Our binary has a name of its own.
     let mut text = text.replace("swarm-manager", "docker");
-    let mut answer = step.answer.to_owned();
+    let mut expected = step.expected.to_owned();
     // An election can happen at any time.
-    if answer.contains(" Reachable ") && text.matches(" Leader ").count() == 1 {
-        [text, answer] = [text, answer].map(|table| table.replace(" Leader ", " Reachable "));
+    if expected.contains(" Reachable ") && text.matches(" Leader ").count() == 1 {
+        [text, expected] = [text, expected].map(|table| table.replace(" Leader ", " Reachable "));
     }
     // Lists are sorted by name, and Docker invents names of services at random.
-    let (head, rows) = answer.split_once('\n').unwrap_or_default();
+    let (head, rows) = expected.split_once('\n').unwrap_or_default();
     let mut rows: Vec<&str> = rows.lines().collect();
     rows.reverse();
     let reversed = format!("{head}\n{}", rows.join("\n"));
     let is_list = step.command.contains("service ls");
-    if matches(&answer, &text, names) || is_list && matches(&reversed, &text, names) {
+    if matches(&expected, &text, names) || is_list && matches(&reversed, &text, names) {
         return Ok(());
     }
-    bail!("wanted:\n{}\nprinted:\n{text}", fill_in(step.answer, names))
+    bail!(
+        "wanted:\n{}\nprinted:\n{text}",
+        fill_in(step.expected, names)
+    )
 }
 
 /// Follows some chapters of the story, which begin with `# `.
@@ -123,7 +126,7 @@ fn follow(lab: &Lab, chapters: &str) {
 }
 
 #[test]
-fn every_command_of_the_walkthrough_answers_as_docker_swarm_does() {
+fn every_command_of_the_walkthrough_prints_what_docker_swarm_does() {
     let mut lab = Lab::start(&Plan::from_environment(4).unwrap()).unwrap();
     swarm_testkit::walkthrough::push(&lab).unwrap();
     let route = format!("route add {PINGED} via {}", lab.client_ip());
