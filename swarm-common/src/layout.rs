@@ -6,7 +6,7 @@
 //! changes any other map.
 
 use crate::addr::Addr;
-use crate::allowed::{AllowedClient, AllowedKey, AllowedValue};
+use crate::allow_list::{AllowedClient, AllowedKey, AllowedValue};
 use crate::config::{Config, SkbLayout};
 use crate::endpoint_cache::{PathIn, PathOut, Stamp};
 use crate::flow::FlowEntry;

@@ -13,7 +13,7 @@
 )]
 
 pub mod addr;
-pub mod allowed;
+pub mod allow_list;
 pub mod config;
 pub mod conntrack;
 pub mod csum;

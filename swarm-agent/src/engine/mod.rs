@@ -3,8 +3,8 @@
 //! trait of that name for [`LocalHost`]. `admin` serves root's commands on a socket of its own.
 
 pub(crate) mod admin;
-mod cluster;
 mod containers;
+mod control_plane;
 mod images;
 mod legacy_reports;
 mod local_host;
@@ -16,7 +16,7 @@ mod volumes;
 
 use std::{future::pending, io, sync::Arc};
 
-use cluster::Cluster;
+use control_plane::Cluster;
 pub(crate) use local_host::LocalHost;
 use swarm_agent_engine_api::{Api, ServeError};
 use tokio::net::{TcpListener, UnixListener};

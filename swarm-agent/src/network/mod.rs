@@ -11,9 +11,9 @@
 //! leaving replace the programs in place, and keep maps, conntrack entries and namespaces.
 
 mod big_tcp;
+mod connect;
 pub(crate) mod datapath;
 pub(crate) mod dns_standby;
-mod endpoint;
 mod host_endpoint;
 mod load;
 mod nics;
@@ -36,7 +36,7 @@ use swarm_core::{
 };
 use tokio::sync::watch;
 
-pub(crate) use self::endpoint::{Dns, Endpoint};
+pub(crate) use self::connect::{Dns, Endpoint};
 use self::{
     datapath::{DataPlane, DataPlaneError},
     dns_standby::Standby,

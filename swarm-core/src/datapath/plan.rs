@@ -12,7 +12,7 @@ use core::net::{IpAddr, Ipv4Addr};
 
 use swarm_common::{
     Addr,
-    allowed::{AllowedKey, AllowedValue},
+    allow_list::{AllowedKey, AllowedValue},
     mac,
     maps::{
         BackendKey, BackendNodeKey, BackendNodeValue, BackendValue, ENDPOINT_HOST, EndpointKey,

@@ -10,7 +10,7 @@ use core::net::Ipv4Addr;
 
 use swarm_common::{
     Addr,
-    allowed::{AllowedKey, AllowedValue},
+    allow_list::{AllowedKey, AllowedValue},
     maps::{
         BackendNodeKey, BackendNodeValue, DSR, ENDPOINT_RESTRICTED, EndpointKey, HOST_MODE,
         INGRESS_VNI, InterfaceKey, InterfaceValue, LOCAL_VNI, PublishedKey, PublishedValue,

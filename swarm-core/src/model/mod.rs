@@ -2,7 +2,6 @@
 //! observed.
 
 pub mod cluster;
-pub mod file;
 pub mod health;
 pub mod logs;
 mod mount;
@@ -11,6 +10,7 @@ pub mod node;
 mod privileges;
 pub(crate) mod removed_nodes;
 mod resources;
+pub mod secret_config;
 pub mod service;
 mod subnet;
 pub mod task;
@@ -19,7 +19,6 @@ pub mod transition;
 use alloc::{collections::BTreeMap, string::String};
 
 pub use cluster::*;
-pub use file::*;
 pub use health::*;
 pub use logs::*;
 pub use mount::*;
@@ -28,6 +27,7 @@ pub use node::*;
 pub use privileges::*;
 pub use removed_nodes::RemovedNodes;
 pub use resources::*;
+pub use secret_config::*;
 use serde::{Deserialize, Serialize};
 pub use service::*;
 pub use subnet::InvalidSubnet;

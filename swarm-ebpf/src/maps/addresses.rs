@@ -1,7 +1,7 @@
 //! Which addresses belong to this node, to other nodes and to the ingress network.
 
 use swarm_common::Addr;
-use swarm_common::allowed::TASK_SUBNETS;
+use swarm_common::allow_list::TASK_SUBNETS;
 use swarm_common::maps::{
     ENDPOINT_HOST, EndpointKey, EndpointValue, INGRESS_VNI, InterfaceKey, InterfaceValue,
     LocalAddressKey,

@@ -16,7 +16,7 @@ use aya_ebpf::btf_maps::{LruHashMap, PerCpuArray};
 use aya_ebpf::macros::btf_map;
 use core::ptr;
 use swarm_common::Addr;
-use swarm_common::allowed::{AllowedClient, CLIENT_BITS};
+use swarm_common::allow_list::{AllowedClient, CLIENT_BITS};
 use swarm_common::maps::{
     BackendKey, BackendNodeKey, BackendNodeValue, BackendValue, EndpointKey, EndpointValue,
     HostFlowKey, HostFlowValue, InterfaceKey, InterfaceValue, LocalAddressKey, LocalAddressValue,

@@ -19,7 +19,7 @@ use aya_ebpf::bindings::BPF_F_NO_PREALLOC;
 use aya_ebpf::btf_maps::lpm_trie::LpmTrie;
 use aya_ebpf::btf_maps::{Array, HashMap, LruHashMap, PerCpuArray, PerCpuHashMap, RingBuf};
 use aya_ebpf::macros::btf_map;
-use swarm_common::allowed::{AllowedClient, AllowedValue};
+use swarm_common::allow_list::{AllowedClient, AllowedValue};
 use swarm_common::endpoint_cache::{self, PathIn, PathOut};
 use swarm_common::maps::{
     BackendKey, BackendNodeKey, BackendNodeValue, BackendValue, Counter, DropCount, EndpointKey,

@@ -15,11 +15,11 @@
 mod admission;
 pub mod appends;
 pub mod compaction;
-pub mod content;
 pub mod drive;
 mod log;
 mod node;
 mod platform;
+pub mod snapshot_encoding;
 mod state_machine;
 mod store;
 pub mod timing;

@@ -16,7 +16,7 @@ use swarm_core::{
 };
 
 use crate::{
-    content::too_new,
+    snapshot_encoding::too_new,
     store::SharedStore,
     types::{LogId, Reply, Snapshot, SnapshotMeta, StoredMembership, Types},
 };

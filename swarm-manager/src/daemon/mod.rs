@@ -55,7 +55,7 @@ pub(crate) use self::{
 use crate::{
     daemon::{
         api::{
-            agents::Relay,
+            agent_calls::Relay,
             listener::{Remote, accept_remote},
             logs::Broker,
         },

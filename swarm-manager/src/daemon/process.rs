@@ -20,7 +20,7 @@ use tonic::transport::Server;
 use super::{DaemonError, Manager, Settings};
 use crate::{
     daemon::api::{
-        agents::AgentsApi,
+        agent_calls::AgentsApi,
         ca::CaApi,
         control::ControlApi,
         dispatcher::DispatcherApi,

@@ -6,7 +6,7 @@ use aya::maps::lpm_trie::{Key, LpmTrie};
 use aya::maps::{Array, HashMap, Map, MapData, PerCpuArray, PerCpuValues};
 use aya::programs::{CgroupSockAddr, SchedClassifier, TestRun as _, TestRunOptions, Xdp};
 use aya::{Ebpf, EbpfLoader, Pod};
-use swarm_common::allowed::{AllowedClient, AllowedKey, AllowedValue};
+use swarm_common::allow_list::{AllowedClient, AllowedKey, AllowedValue};
 use swarm_common::config::{CONFIG_GLOBAL, Config};
 use swarm_common::maps::{
     Counter, DropCount, Meta, PublishedKey, PublishedValue, VipClient, names, vip_client,

@@ -5,7 +5,7 @@
 )]
 
 use aya_obj::btf::BtfKind;
-use swarm_common::allowed::{AllowedKey, AllowedValue};
+use swarm_common::allow_list::{AllowedKey, AllowedValue};
 use swarm_common::config::Config;
 use swarm_common::endpoint_cache::{PathIn, PathOut};
 use swarm_common::maps::{

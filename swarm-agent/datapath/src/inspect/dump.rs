@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use swarm_common::allowed::TASK_SUBNETS;
+use swarm_common::allow_list::TASK_SUBNETS;
 use swarm_common::maps::{ENDPOINT_HOST, NIC_UNTRUSTED, PublishedKey, PublishedValue};
 use swarm_core::datapath::DesiredMaps;
 
@@ -191,7 +191,7 @@ fn protocol(number: u8) -> String {
 #[cfg(test)]
 mod tests {
     use swarm_common::Addr;
-    use swarm_common::allowed::{AllowedKey, AllowedValue};
+    use swarm_common::allow_list::{AllowedKey, AllowedValue};
     use swarm_common::maps::{EndpointKey, EndpointValue};
 
     use super::*;

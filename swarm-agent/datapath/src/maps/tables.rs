@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::fmt::Debug;
 
 use aya::Pod;
-use swarm_common::allowed::{AllowedKey, AllowedValue};
+use swarm_common::allow_list::{AllowedKey, AllowedValue};
 use swarm_common::maps::{
     BackendKey, BackendNodeKey, BackendNodeValue, BackendValue, EndpointKey, EndpointValue,
     InterfaceKey, InterfaceValue, LocalAddressKey, LocalAddressValue, MAGLEV_SIZE, MaglevKey,

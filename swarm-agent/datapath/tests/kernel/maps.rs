@@ -12,7 +12,7 @@ use swarm_agent_datapath::maps::tables::{Endpoints, Maglev, Peers, Table};
 use swarm_agent_datapath::reconcile::report::DifferenceKind;
 use swarm_agent_datapath::{Counters, DataPath, DesiredMaps, MapStore, Reconciler, StoreError};
 use swarm_common::Addr;
-use swarm_common::allowed::{AllowedKey, AllowedValue};
+use swarm_common::allow_list::{AllowedKey, AllowedValue};
 use swarm_common::layout::{LAYOUT_HASH, SCHEMA_VERSION};
 use swarm_common::maps::{
     BackendKey, BackendValue, FlowKey, LocalAddressKey, LocalAddressValue, MAGLEV_SIZE, PeerKey,

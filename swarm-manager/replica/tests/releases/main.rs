@@ -21,7 +21,7 @@ use ciborium::Value;
 use openraft::EntryPayload;
 use swarm_core::store::{Store, Transaction};
 use swarm_manager_replica::{
-    content::{read_store, write_store},
+    snapshot_encoding::{read_store, write_store},
     types::{Entry, Member, decode, encode},
 };
 use swarm_samples::{demands, lost, releases};

@@ -4,8 +4,8 @@
 //! core: `agents`, `ca`, `control`, `dispatcher`, `local`, `logs` or `raft`, as in
 //! `proto/swarm/v1`.
 
+pub(crate) mod agent_calls;
 mod agent_stream;
-pub(crate) mod agents;
 pub(crate) mod ca;
 pub(crate) mod caller;
 pub(crate) mod control;

@@ -5,7 +5,7 @@ use std::{io, sync::Arc};
 use swarm_core::{ca::RemovedNodes, store::Store};
 use swarm_manager_replica::{
     Snapshots,
-    content::{read_store, write_store},
+    snapshot_encoding::{read_store, write_store},
 };
 
 use super::disk::{StateDb, Write, key};

@@ -3,11 +3,11 @@
 
 mod backup;
 mod cluster;
+mod node_reports;
 mod nodes;
 mod secrets_configs;
 mod services;
 mod tasks;
-mod traffic;
 
 use axum::{
     Extension, Router,
@@ -26,10 +26,10 @@ use crate::Api;
 
 pub(super) fn routes() -> Router<Api> {
     Router::new()
-        .route(api_traffic::CONNECTIONS, get(traffic::connections))
-        .route(api_traffic::SERVICES, get(traffic::services))
-        .route(api_traffic::DROPS, get(traffic::drops))
-        .route(api_traffic::VERIFY, post(traffic::verify))
+        .route(api_traffic::CONNECTIONS, get(node_reports::connections))
+        .route(api_traffic::SERVICES, get(node_reports::services))
+        .route(api_traffic::DROPS, get(node_reports::drops))
+        .route(api_traffic::VERIFY, post(node_reports::verify))
         .route("/swarm", get(cluster::inspect))
         .route("/swarm/init", post(cluster::init))
         .route("/swarm/join", post(cluster::join))

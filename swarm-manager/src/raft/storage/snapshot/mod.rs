@@ -8,7 +8,7 @@ use std::io;
 use serde::{Deserialize, Serialize};
 use swarm_core::{ca::RemovedNodes, store::Store};
 use swarm_manager_replica::Snapshots;
-pub(crate) use swarm_manager_replica::content::{read_store, write_store};
+pub(crate) use swarm_manager_replica::snapshot_encoding::{read_store, write_store};
 
 pub(crate) use self::{
     file::{FileInfo, SnapshotData, SnapshotDir},
