@@ -77,7 +77,7 @@ async fn a_join_to_an_address_without_a_manager_fails_quickly_and_names_the_caus
     let garbage = server_sending(Some(&[0x5a; 300])).await;
     for addr in [web, garbage] {
         let refused = join(addr, &token).await.unwrap_err();
-        let text = format!("{addr} does not answer as a swarm manager does");
+        let text = format!("{addr} does not respond as a swarm manager does");
         assert!(refused.message.starts_with(&text), "{refused}");
         assert_eq!(refused.code, Code::FailedPrecondition);
     }

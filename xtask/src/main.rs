@@ -49,7 +49,7 @@ enum Command {
     Check(check::Options),
     /// Install what is missing on this machine, and say what
     Setup,
-    /// Build the eBPF object
+    /// Build the eBPF object, and print verified instructions and stack depth of each program
     Ebpf,
     /// Build the eBPF object, the agent and the manager
     Build(build::Options),

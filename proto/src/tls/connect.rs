@@ -166,7 +166,7 @@ fn with_hint(addr: &str, error: io::Error) -> io::Error {
     let kind = error.kind();
     if cause.is_some_and(is_other) {
         let text = format!(
-            "{addr} does not answer as a swarm manager does ({error}); is it the address and the port of one?"
+            "{addr} does not respond as a swarm manager does ({error}); is it the address and the port of one?"
         );
         return io::Error::new(kind, NotAManager(text));
     }

@@ -2,7 +2,7 @@
 //! One [`Network`] lives as long as the agent, whether or not the host is in a swarm.
 //!
 //! ```text
-//!   connect, disconnect   one container, a task's or any other               endpoint
+//!   connect, disconnect   one container, a task's or any other               connect
 //!   join, assign, leave   the overlay state of a swarm, beside the above     overlay
 //! ```
 //!

@@ -124,7 +124,7 @@ struct Context<'c> {
     service: &'c Service,
     placements: &'c Placements,
     constraints: &'c [crate::constraint::Constraint],
-    /// How long tasks wait for their node, see [`home`].
+    /// How long tasks wait for their node, see [`node_wait`].
     wait: Option<Duration>,
     now: Timestamp,
 }

@@ -52,7 +52,7 @@ pub fn create<K: Kind>(
 pub fn insert<K: Kind>(packet: Packet, scratch: &mut Scratch, tcp_flags: u8) -> bool {
     let now_s = now_s();
     if K::KEEPS_PORT {
-        collision::remove_previous::<K>(scratch); // `snat::prepare` does it for the others
+        collision::remove_previous::<K>(scratch); // `snat_preferred::prepare` does it for the others
     }
     let state = tcp_state::initial(tcp_flags) | scratch.this.value.state & FLOW_DSR;
     lookup::set(&mut scratch.this.value, state, now_s);

@@ -61,7 +61,7 @@ pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
 pub(crate) enum Compiler {
     Plain,
     Optimising,
-    /// See [`compiler`].
+    /// See [`rustc_wrapper`].
     OfTests,
 }
 

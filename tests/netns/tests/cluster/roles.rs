@@ -210,7 +210,7 @@ fn a_join_that_cannot_work_says_why_and_can_be_abandoned() {
     );
     let web = join(two, &format!("{}:{}", lab.client_ip(), web_server(&lab)));
     assert!(
-        web.contains("does not answer as a swarm manager does"),
+        web.contains("does not respond as a swarm manager does"),
         "{web}"
     );
     // An advertised address that is not the host's: the leader refuses it and does not list the node.
