@@ -4,14 +4,14 @@
 //!
 //! | directory | subject |
 //! |---|---|
-//! | [`cli`] | the subcommands |
-//! | [`engine`], [`api_socket`] | the Engine API and the admin socket |
-//! | [`cluster`] | what runs only in a swarm |
-//! | [`worker`], [`inspect`] | the node's tasks; reports from the pinned maps |
-//! | [`network`] | the container network, in a swarm and outside one |
-//! | [`state`] | the agent's files |
-//! | [`host`] | what the host has |
-//! | [`config`] | the options |
+//! | `cli` | the subcommands |
+//! | `engine`, `api_socket` | the Engine API and the admin socket |
+//! | `cluster` | what runs only in a swarm |
+//! | `worker`, `inspect` | the node's tasks; reports from the pinned maps |
+//! | `network` | the container network, in a swarm and outside one |
+//! | `state` | the agent's files |
+//! | `host` | what the host has |
+//! | `config` | the options |
 
 mod api_socket;
 mod cli;

@@ -92,7 +92,7 @@ fn a_full_map_does_not_hold_up_the_next_plan() {
                 .collect();
             assert_eq!(pressure, [names::LOCAL_ADDRESSES]);
             let found = datapath.verify(&wanted, false).unwrap();
-            assert!(found.differences.is_empty(), "{found}");
+            assert!(found.differences.is_empty(), "{found:?}");
         }
         datapath.destroy().unwrap();
     });
