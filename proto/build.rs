@@ -1,5 +1,5 @@
-//! Generates Rust code in `OUT_DIR`: the messages and services from swarm/v1/*.proto, with protox instead of protoc, and the
-//! conversions to core types.
+//! Generates Rust code in `OUT_DIR`: the messages and services from swarm/v1/*.proto, with protox
+//! instead of protoc, and the conversions to core types.
 
 #[path = "build/conversions.rs"]
 mod conversions;
@@ -28,7 +28,8 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     config.btree_map(["."]);
     // Nodes share them.
     config.bytes([".swarm.v1.AssignmentsPart.upserts"]);
-    // These messages contain tokens, keys or secrets. `src/redacted.rs` implements `Debug` for them without the secrets.
+    // These messages contain tokens, keys or secrets. `src/redacted.rs` implements `Debug` for them
+    // without the secrets.
     config.skip_debug([
         ".swarm.v1.UnlockKey",
         ".swarm.v1.UnlockRequest",

@@ -1,6 +1,7 @@
-//! Generates `impl Wire` for every core type that has a message or enum in the `.proto` files. Each field is converted to the
-//! core type's field of the same name, by the rules in `src/convert/mod.rs`. The tables below contain the exceptions. A field
-//! that exists on only one side causes a compile error in the generated code.
+//! Generates `impl Wire` for every core type that has a message or enum in the `.proto` files. Each
+//! field is converted to the core type's field of the same name, by the rules in
+//! `src/convert/mod.rs`. The tables below contain the exceptions. A field that exists on only one
+//! side causes a compile error in the generated code.
 
 use std::fmt::Write as _;
 
@@ -9,8 +10,8 @@ use prost_types::{
     OneofDescriptorProto, field_descriptor_proto::Type,
 };
 
-/// Core types outside `swarm_core::model`, by module. `message=Type` means that the core type has another name than the
-/// message.
+/// Core types outside `swarm_core::model`, by module. `message=Type` means that the core type has
+/// another name than the message.
 const ELSEWHERE: [(&str, &str); 7] = [
     (
         "swarm_core::agent_call",
@@ -48,7 +49,8 @@ const CHOICES: [(&str, &str); 2] = [
     ("Mount.kind", "swarm_core::model::MountKind"),
 ];
 
-/// Messages with the fields of one variant of a core enum. The variants of those in [`TUPLES`] have no field names.
+/// Messages with the fields of one variant of a core enum. The variants of those in [`TUPLES`] have
+/// no field names.
 const VARIANTS: [&str; 7] = [
     "Empty",
     "ReplicatedMode",
@@ -114,7 +116,8 @@ fn wire_impl(core: &str, message: &str, to_wire: &str, from_wire: &str) -> Strin
     )
 }
 
-/// An enum is sent as its number. 0 means that the sender does not know the field, and is read as the default.
+/// An enum is sent as its number. 0 means that the sender does not know the field, and is read as
+/// the default.
 fn enum_impl(enumeration: &EnumDescriptorProto, core: &str) -> String {
     let name = enumeration.name();
     let prefix = format!("{}_", snake(name).to_uppercase());
@@ -195,8 +198,8 @@ fn struct_impl<'a>(name: &str, core: &str, fields: impl Iterator<Item = &'a str>
     )
 }
 
-/// The conversions of a `oneof` in both directions. A variant contains either a converted value or the fields of a message that
-/// has no core type.
+/// The conversions of a `oneof` in both directions. A variant contains either a converted value or
+/// the fields of a message that has no core type.
 fn variants(
     choices: &[&FieldDescriptorProto],
     kind: &str,
@@ -268,8 +271,8 @@ fn variant_message<'a>(
     (field.r#type() == Type::Message && core_type(name, model).is_none()).then_some(message)
 }
 
-/// The core name of a field. Names of times and durations end in their unit only in messages, because the core types have
-/// units.
+/// The core name of a field. Names of times and durations end in their unit only in messages,
+/// because the core types have units.
 fn core_name(field: &str) -> &str {
     field.strip_suffix("_ns").unwrap_or(field)
 }

@@ -39,8 +39,8 @@ pub mod wire {
 pub use clock::now;
 pub use convert::{ConvertError, Wire};
 
-/// Maximal size of a message that either side accepts. Lists are streamed and snapshots are sent in chunks, so the largest
-/// message contains one object or one Raft entry.
+/// Maximal size of a message that either side accepts. Lists are streamed and snapshots are sent in
+/// chunks, so the largest message contains one object or one Raft entry.
 pub const MAX_MESSAGE_BYTES: usize = 16 * 1024 * 1024;
 /// The file beside a manager's unix socket in which it leaves the reason why it has ended.
 pub const MANAGER_FAILURE_FILE: &str = "manager.failure";

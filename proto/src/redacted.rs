@@ -49,8 +49,8 @@ impl fmt::Debug for wire::UpdateClusterRequest {
 mod tests {
     use super::*;
 
-    /// The debug output contains no token and no key, even if the message is nested in another one. This covers all messages
-    /// for which build.rs generates no `Debug`.
+    /// The debug output contains no token and no key, even if the message is nested in another one.
+    /// This covers all messages for which build.rs generates no `Debug`.
     #[test]
     fn tokens_and_keys_are_not_printed() {
         let secret = || "geheim".to_owned();

@@ -1,5 +1,5 @@
-//! Converts errors between [`ControlError`] and gRPC statuses. A status has the code and the text of the error, and a header
-//! has its reason.
+//! Converts errors between [`ControlError`] and gRPC statuses. A status has the code and the text
+//! of the error, and a header has its reason.
 
 use std::error::Error;
 
@@ -37,14 +37,16 @@ fn reason_of(status: &Status) -> Option<Reason> {
     Reason::ALL.into_iter().find(|reason| reason.name() == name)
 }
 
-/// Converts a gRPC status to an error. Failures of the connection itself become [`Code::Unavailable`], with their cause.
+/// Converts a gRPC status to an error. Failures of the connection itself become
+/// [`Code::Unavailable`], with their cause.
 pub fn from_status(status: &Status) -> ControlError {
     let Some(source) = status.source() else {
         let mut refusal = ControlError::new(core_code(status.code()), status.message());
         refusal.reason = reason_of(status);
         return refusal;
     };
-    // The status was made by the transport and not by the other side. The innermost cause is the most helpful one.
+    // The status was made by the transport and not by the other side. The innermost cause is the
+    // most helpful one.
     let mut innermost = source;
     let mut is_permanent = is_not_a_manager(innermost);
     while let Some(next) = innermost.source() {

@@ -87,11 +87,13 @@ fn run(cli: Cli) -> anyhow::Result<()> {
     }
 }
 
-/// Becomes the next agent, with the same arguments and process identifier. Returns only if the system refuses that.
+/// Becomes the next agent, with the same arguments and process identifier. Returns only if the
+/// system refuses that.
 fn exec_self() -> anyhow::Error {
     let mut arguments = std::env::args_os();
     let name = arguments.next().unwrap_or_default();
-    // If its file was replaced, this is the new binary. If it was removed, the old one is still there.
+    // If its file was replaced, this is the new binary. If it was removed, the old one is still
+    // there.
     let file = std::env::current_exe().ok().filter(|file| file.exists());
     let file = file.unwrap_or_else(|| PathBuf::from("/proc/self/exe"));
     let error = process::Command::new(file)
@@ -101,7 +103,8 @@ fn exec_self() -> anyhow::Error {
     anyhow::Error::new(error).context("starting the agent again")
 }
 
-/// Shells give processes a limit of 1,024 open files, which a flood of DNS queries could use up. The manager inherits the new one.
+/// Shells give processes a limit of 1,024 open files, which a flood of DNS queries could use up.
+/// The manager inherits the new one.
 fn raise_nofile_limit() -> nix::Result<()> {
     let (_soft, hard) = getrlimit(Resource::RLIMIT_NOFILE)?;
     setrlimit(Resource::RLIMIT_NOFILE, hard, hard)

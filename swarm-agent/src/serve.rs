@@ -1,5 +1,6 @@
-//! Runs the agent: checks that it can work on this host, continues the node of an earlier agent, and serves the Engine API until
-//! SIGTERM or SIGINT. Tasks, packets and the manager go on without the agent.
+//! Runs the agent: checks that it can work on this host, continues the node of an earlier agent,
+//! and serves the Engine API until SIGTERM or SIGINT. Tasks, packets and the manager go on without
+//! the agent.
 
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
@@ -86,7 +87,8 @@ pub(crate) async fn serve(options: Options) -> anyhow::Result<Ended> {
     Ok(Ended::Signal)
 }
 
-/// Returns memory that is not used any more to the system. The C library keeps what a thread has freed, after the start two thirds of all.
+/// Returns memory that is not used any more to the system. The C library keeps what a thread has
+/// freed, after the start two thirds of all.
 async fn return_memory() {
     const PERIOD: Duration = Duration::from_secs(10);
     let mut next = tokio::time::interval_at(Instant::now() + PERIOD, PERIOD);
@@ -101,8 +103,9 @@ async fn return_memory() {
     }
 }
 
-/// After it has freed one large block, as when programs are loaded, the C library would keep twice as much at the end of each thread's
-/// heap, where [`return_memory`] does not reach. Fixed limits switch that off (mallopt(3), `M_MMAP_THRESHOLD`).
+/// After it has freed one large block, as when programs are loaded, the C library would keep twice
+/// as much at the end of each thread's heap, where [`return_memory`] does not reach. Fixed limits
+/// switch that off (mallopt(3), `M_MMAP_THRESHOLD`).
 pub(crate) fn limit_kept_memory() {
     #[cfg(target_env = "gnu")]
     for (limit, bytes) in [

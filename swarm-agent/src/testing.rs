@@ -69,7 +69,8 @@ pub(crate) fn options(dir: &Path, more: &[&str]) -> Options {
     Cli::parse_from(words.iter().chain(more)).options
 }
 
-/// Puts the test's thread, and those it starts, into a network and a mount namespace that end with it.
+/// Puts the test's thread, and those it starts, into a network and a mount namespace that end with
+/// it.
 pub(crate) fn isolate() {
     unshare(CloneFlags::CLONE_NEWNET | CloneFlags::CLONE_NEWNS).unwrap();
     let (none, private) = (None::<&str>, MsFlags::MS_REC | MsFlags::MS_PRIVATE);

@@ -1,4 +1,5 @@
-//! On a host where the agent cannot work, it says why and what to do, exits with 1 and leaves nothing behind.
+//! On a host where the agent cannot work, it says why and what to do, exits with 1 and leaves
+//! nothing behind.
 
 #![expect(
     clippy::unwrap_used,
@@ -11,7 +12,8 @@ use std::{
     process::{Command, Output},
 };
 
-/// Runs the agent with its files below `dir`, started by the command `wrapper`. It must end by itself.
+/// Runs the agent with its files below `dir`, started by the command `wrapper`. It must end by
+/// itself.
 fn agent(wrapper: &[&str], dir: &Path, options: &[&str]) -> Output {
     let (program, arguments) = wrapper.split_first().unwrap();
     Command::new("timeout")

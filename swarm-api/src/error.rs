@@ -1,7 +1,8 @@
 //! The error of the HTTP API: a status code and Docker's message.
 //!
-//! The messages are exactly Docker's, with its capitals and full stops, because users and other projects' tests know them.
-//! Errors of the cluster have SwarmKit's prefix `rpc error: code = ... desc = ...` where Docker's daemon keeps it.
+//! The messages are exactly Docker's, with its capitals and full stops, because users and other
+//! projects' tests know them. Errors of the cluster have SwarmKit's prefix
+//! `rpc error: code = ... desc = ...` where Docker's daemon keeps it.
 
 use core::fmt::Display;
 
@@ -40,7 +41,8 @@ impl HttpError {
         Self::invalid(format!("invalid JSON: {reason}"))
     }
 
-    /// The error for a query parameter, or a field with an address or identifier, that cannot be parsed.
+    /// The error for a query parameter, or a field with an address or identifier, that cannot be
+    /// parsed.
     pub fn invalid_value(name: &str, value: &str) -> Self {
         Self::invalid(format!("invalid value for {name}: {value}"))
     }
@@ -85,8 +87,8 @@ impl From<ControlError> for HttpError {
     }
 }
 
-/// The HTTP status for an error of the cluster. Docker maps gRPC codes in this way: failed preconditions are 400, and stale
-/// versions are 500.
+/// The HTTP status for an error of the cluster. Docker maps gRPC codes in this way: failed
+/// preconditions are 400, and stale versions are 500.
 fn cluster_status(code: Code) -> u16 {
     match code {
         Code::InvalidArgument | Code::FailedPrecondition => 400,
@@ -100,8 +102,9 @@ fn cluster_status(code: Code) -> u16 {
     }
 }
 
-/// The message for an error of the cluster. Docker's daemon itself looks up objects and knows the state of its node, so its
-/// messages about these have no prefix. All other messages have SwarmKit's prefix.
+/// The message for an error of the cluster. Docker's daemon itself looks up objects and knows the
+/// state of its node, so its messages about these have no prefix. All other messages have
+/// SwarmKit's prefix.
 fn cluster_text(error: &ControlError) -> String {
     match error.code {
         _ if error.reason == Some(Reason::NoLeader) => {

@@ -1,4 +1,5 @@
-//! Log streams: the options of a request, the frames of the multiplexed stream, and the prefix of a line.
+//! Log streams: the options of a request, the frames of the multiplexed stream, and the prefix of a
+//! line.
 
 use std::collections::BTreeMap;
 
@@ -64,7 +65,8 @@ pub struct LogLine {
     pub attributes: BTreeMap<String, String>,
 }
 
-/// Parses a boolean parameter like Docker: it is false if it is missing or has one of these values, and true otherwise.
+/// Parses a boolean parameter like Docker: it is false if it is missing or has one of these values,
+/// and true otherwise.
 pub fn flag(query: &BTreeMap<String, String>, name: &str) -> bool {
     query.get(name).is_some_and(|value| {
         !matches!(
@@ -75,7 +77,8 @@ pub fn flag(query: &BTreeMap<String, String>, name: &str) -> bool {
 }
 
 impl LogOptions {
-    /// Parses the query parameters. `swarm` is true for the log of a service or task, and false for a container's.
+    /// Parses the query parameters. `swarm` is true for the log of a service or task, and false for
+    /// a container's.
     pub fn from_query(query: &BTreeMap<String, String>, swarm: bool) -> Result<Self, HttpError> {
         let time = |name: &'static str| {
             let text = query.get(name).map_or("", String::as_str);
@@ -123,7 +126,8 @@ impl LogOptions {
     }
 }
 
-/// Parses the number of lines. `None` means all. Only for a container's log, Docker accepts any other text as "all".
+/// Parses the number of lines. `None` means all. Only for a container's log, Docker accepts any
+/// other text as "all".
 fn tail(text: &str, swarm: bool) -> Result<Option<u64>, HttpError> {
     match text.parse::<i64>() {
         _ if text.is_empty() || text == "all" => Ok(None),
@@ -138,7 +142,8 @@ fn tail(text: &str, swarm: bool) -> Result<Option<u64>, HttpError> {
     }
 }
 
-/// Formats the attributes of a line: `k=v` pairs separated by commas, with keys and values escaped as in a query.
+/// Formats the attributes of a line: `k=v` pairs separated by commas, with keys and values escaped
+/// as in a query.
 fn details(line: &LogLine) -> String {
     let mut attributes = line.attributes.clone();
     if let Some(origin) = &line.origin {
@@ -180,7 +185,8 @@ pub fn frame(source: LogSource, payload: &[u8]) -> Vec<u8> {
     numbered_frame(number, payload)
 }
 
-/// Makes a frame: the stream's number, three zero bytes, the length in network byte order, and the payload.
+/// Makes a frame: the stream's number, three zero bytes, the length in network byte order, and the
+/// payload.
 fn numbered_frame(number: u8, payload: &[u8]) -> Vec<u8> {
     let length = u32::try_from(payload.len()).expect("log lines are split far below 4 GiB");
     let mut bytes = Vec::with_capacity(HEADER_LEN + payload.len());
@@ -190,7 +196,8 @@ fn numbered_frame(number: u8, payload: &[u8]) -> Vec<u8> {
     bytes
 }
 
-/// The end of a stream of frames that is not the end of the log. The messages are those of Docker's client.
+/// The end of a stream of frames that is not the end of the log. The messages are those of Docker's
+/// client.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BadStream {
     /// The header of a frame has an unknown stream number.

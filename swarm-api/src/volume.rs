@@ -97,7 +97,8 @@ pub struct VolumesPruned {
 }
 
 impl VolumeCreate {
-    /// Parses a request. A request without a body asks for a volume with a name that the engine chooses.
+    /// Parses a request. A request without a body asks for a volume with a name that the engine
+    /// chooses.
     pub fn from_json(body: &[u8]) -> Result<Self, HttpError> {
         if body.is_empty() {
             return Ok(Self::default());

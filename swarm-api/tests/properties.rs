@@ -15,7 +15,8 @@ use swarm_api::{
 use swarm_core::model::{self, MountKind, Protocol};
 use swarm_samples::distinct_samples;
 
-/// Specifications with every field and variant that the API can say: without credentials, and with words that exist.
+/// Specifications with every field and variant that the API can say: without credentials, and with
+/// words that exist.
 fn specs() -> Vec<model::ServiceSpec> {
     let mut specs = distinct_samples().unwrap();
     specs.iter_mut().for_each(make_sayable);

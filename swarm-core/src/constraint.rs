@@ -1,5 +1,5 @@
-//! Placement constraints `KEY OP VALUE`. The grammar and the error texts are SwarmKit's. Comparison ignores case and has no
-//! patterns. A node must satisfy all constraints of a service.
+//! Placement constraints `KEY OP VALUE`. The grammar and the error texts are SwarmKit's. Comparison
+//! ignores case and has no patterns. A node must satisfy all constraints of a service.
 
 use alloc::{
     borrow::ToOwned as _,
@@ -117,8 +117,8 @@ impl Key {
 }
 
 impl Constraint {
-    /// Parses the constraints of a stored placement. They were checked when they were stored; one that still cannot be parsed
-    /// matches no node.
+    /// Parses the constraints of a stored placement. They were checked when they were stored; one
+    /// that still cannot be parsed matches no node.
     pub fn parse_all(texts: &[String]) -> Vec<Self> {
         let never = |_error| Self {
             key: Key::Unknown,
@@ -131,7 +131,8 @@ impl Constraint {
             .collect()
     }
 
-    /// Whether the node satisfies the constraint. A missing label or description counts as the empty value.
+    /// Whether the node satisfies the constraint. A missing label or description counts as the
+    /// empty value.
     pub fn matches(&self, node: &Node) -> bool {
         let description = node.description.as_ref();
         let none = String::new();

@@ -1,4 +1,5 @@
-//! Refusals of requests: a code as in gRPC, which the Engine API maps to an HTTP status, and a message for users.
+//! Refusals of requests: a code as in gRPC, which the Engine API maps to an HTTP status, and a
+//! message for users.
 
 use alloc::string::String;
 use core::fmt;
@@ -23,7 +24,8 @@ pub enum Code {
     Unauthenticated = 16,
     /// The current state of the cluster does not allow the request.
     FailedPrecondition = 9,
-    /// The object has changed since the caller read it. The caller should read it again and retry. SwarmKit has no code for this.
+    /// The object has changed since the caller read it. The caller should read it again and retry.
+    /// SwarmKit has no code for this.
     Aborted = 10,
     /// The cluster does not offer this.
     Unimplemented = 12,
@@ -53,7 +55,8 @@ impl Code {
     }
 }
 
-/// The cause of a refusal, for callers that are programs. They decide by code and reason, never by the text.
+/// The cause of a refusal, for callers that are programs. They decide by code and reason, never by
+/// the text.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Reason {
     /// The manager that was asked knows of no leader.

@@ -1,5 +1,6 @@
-//! Feature levels: managers of which releases can be members of one cluster, and what may be written so that all of them
-//! read it. Every release whose stored state an earlier one does not read has a level of its own.
+//! Feature levels: managers of which releases can be members of one cluster, and what may be
+//! written so that all of them read it. Every release whose stored state an earlier one does not
+//! read has a level of its own.
 //!
 //! ```text
 //!   a manager joins                    ─► refused if it reads less than the cluster's level
@@ -7,7 +8,8 @@
 //!   a write that needs a higher level  ─► refused until then
 //! ```
 //!
-//! `docs/internals/releases.md` says what to do here for a new field, a new kind of object, or a new meaning.
+//! `docs/internals/releases.md` says what to do here for a new field, a new kind of object, or a
+//! new meaning.
 
 use alloc::format;
 
@@ -42,7 +44,8 @@ const FILES: FeatureLevel = FeatureLevel(2);
 /// [`swarm_common::maps::PEER_GRO`].
 pub const MERGING: FeatureLevel = FeatureLevel(2);
 
-/// The first level whose nodes probe each other for the task of a connection, see [`swarm_common::mac::MeshProbe`].
+/// The first level whose nodes probe each other for the task of a connection, see
+/// [`swarm_common::mac::MeshProbe`].
 pub const SEARCHING: FeatureLevel = FeatureLevel(2);
 
 /// The first level whose agents serve [`crate::agent_call`].
@@ -66,8 +69,9 @@ pub struct TooNew {
     pub level: FeatureLevel,
 }
 
-/// The level that an object needs: the table to extend for a new kind of object, or for a new meaning of what was there
-/// before. New fields and variants of specifications are detected without it.
+/// The level that an object needs: the table to extend for a new kind of object, or for a new
+/// meaning of what was there before. New fields and variants of specifications are detected without
+/// it.
 fn needed_by(object: &Object) -> FeatureLevel {
     match object {
         Object::Network(network) if network_options::is_encrypted(&network.spec.options) => {
@@ -80,8 +84,9 @@ fn needed_by(object: &Object) -> FeatureLevel {
     }
 }
 
-/// The level that the agent of a node needs to run a task. Agents ignore the assignments and fields that they do not know. That
-/// must neither start a task without its files nor give it more rights, more of the node's files or another network than its user wants.
+/// The level that the agent of a node needs to run a task. Agents ignore the assignments and fields
+/// that they do not know. That must neither start a task without its files nor give it more rights,
+/// more of the node's files or another network than its user wants.
 pub fn needed_on_node(task: &TaskSpec) -> FeatureLevel {
     let has_files = task.container.files().next().is_some();
     let is_limited = task.container.privileges != Privileges::default();
@@ -157,7 +162,8 @@ pub fn check_join(store: &Store, reads: FeatureLevel) -> Result<(), ControlError
     Err(ControlError::new(Code::FailedPrecondition, text))
 }
 
-/// Whether all members read what a transaction writes, as far as the kinds of objects and their meaning go.
+/// Whether all members read what a transaction writes, as far as the kinds of objects and their
+/// meaning go.
 pub fn check_write(store: &Store, transaction: &Transaction) -> Result<(), ControlError> {
     let level = of(store);
     for change in &transaction.changes {

@@ -1,5 +1,5 @@
-//! Object identifiers: SwarmKit's form, 25 characters of base 36 that encode 17 random bytes with the top bit set and
-//! the first digit dropped. Randomness comes in from the caller.
+//! Object identifiers: SwarmKit's form, 25 characters of base 36 that encode 17 random bytes with
+//! the top bit set and the first digit dropped. Randomness comes in from the caller.
 
 use alloc::{borrow::ToOwned, string::String};
 use core::{cmp::Ordering, fmt, str::FromStr};
@@ -33,7 +33,8 @@ pub trait Random {
     }
 }
 
-/// The text of an identifier. It is not on the heap, because identifiers are the keys of all tables and are copied and compared all the time.
+/// The text of an identifier. It is not on the heap, because identifiers are the keys of all tables
+/// and are copied and compared all the time.
 type Text = ArrayString<ID_LEN>;
 
 /// The order of the texts. Their first eight characters nearly always decide it.
@@ -52,8 +53,8 @@ fn encode(mut bytes: [u8; 17]) -> Text {
     const DIGITS: &[u8; 36] = b"0123456789abcdefghijklmnopqrstuvwxyz";
     bytes[0] |= 0x80;
     let mut text = [0u8; ID_LEN];
-    // Long division of the 136-bit number by 36, least significant digit first. 17 bytes with the top bit set give 27
-    // digits; the 25 least significant carry 129 bits of the randomness.
+    // Long division of the 136-bit number by 36, least significant digit first. 17 bytes with the
+    // top bit set give 27 digits; the 25 least significant carry 129 bits of the randomness.
     for digit in text.iter_mut().rev() {
         let mut remainder = 0u32;
         for byte in &mut bytes {

@@ -1,5 +1,6 @@
-//! Image references, `[registry[:port]/]path[/path...][:tag][@digest]`: the only place that reads them. The grammar and
-//! what is filled in are those of the distribution project's `reference` package, which Docker uses.
+//! Image references, `[registry[:port]/]path[/path...][:tag][@digest]`: the only place that reads
+//! them. The grammar and what is filled in are those of the distribution project's `reference`
+//! package, which Docker uses.
 
 use alloc::{borrow::ToOwned, format, string::String};
 use core::{fmt, net::Ipv6Addr};

@@ -4,9 +4,10 @@
 //!   events (commands of users, reports of agents, time)  ─►  swarm-core  ─►  changes (Raft), assignments, map contents
 //! ```
 //!
-//! A decision is a function of (state, event, now) that returns changes or commands; the shells in `swarm-manager` and
-//! `swarm-agent` carry them out and report outcomes as new events. The crate is `no_std`: there is no clock, socket,
-//! thread or randomly seeded map inside, and the compiler proves it.
+//! A decision is a function of (state, event, now) that returns changes or commands; the shells in
+//! `swarm-manager` and `swarm-agent` carry them out and report outcomes as new events. The crate is
+//! `no_std`: there is no clock, socket, thread or randomly seeded map inside, and the compiler
+//! proves it.
 //!
 //! Modules import only from their own row and the rows below it:
 //!

@@ -1,6 +1,7 @@
-//! When a manager takes a snapshot of its state, and which log entries it deletes afterwards (`swarm update
-//! --snapshot-interval`). Each manager decides this for itself from the replicated settings. Entries differ in size by a factor of ten
-//! thousand, so their bytes count as well: otherwise a few busy services with long specifications could fill the disk.
+//! When a manager takes a snapshot of its state, and which log entries it deletes afterwards
+//! (`swarm update --snapshot-interval`). Each manager decides this for itself from the replicated
+//! settings. Entries differ in size by a factor of ten thousand, so their bytes count as well:
+//! otherwise a few busy services with long specifications could fill the disk.
 
 use alloc::collections::VecDeque;
 
@@ -8,7 +9,8 @@ use crate::model::ClusterSpec;
 
 /// Bytes of entries after which a snapshot is made, whatever their number.
 const SNAPSHOT_BYTES: u64 = 128 * 1024 * 1024;
-/// Bytes of entries that are kept for slow followers at most. A follower that needs older ones gets the snapshot.
+/// Bytes of entries that are kept for slow followers at most. A follower that needs older ones gets
+/// the snapshot.
 const KEPT_BYTES: u64 = 32 * 1024 * 1024;
 
 /// The sizes of the entries that were applied since this manager was started.
@@ -46,8 +48,8 @@ impl LogSizes {
         self.total() - before.map_or(self.start, |(_, end)| *end)
     }
 
-    /// The entry up to which the log has to be deleted, so that at most `bytes` are left up to the entry `last`. 0 if there are not more
-    /// now.
+    /// The entry up to which the log has to be deleted, so that at most `bytes` are left up to the
+    /// entry `last`. 0 if there are not more now.
     fn excess(&self, last: u64, bytes: u64) -> u64 {
         let room = self.after(last).saturating_add(bytes);
         if self.total() - self.start <= room {
@@ -68,7 +70,8 @@ pub struct LogExtent {
     pub snapshot: u64,
     /// Last deleted entry; 0 if there is none.
     pub purged: u64,
-    /// Last applied entry when the last snapshot was started; that snapshot may not be finished yet.
+    /// Last applied entry when the last snapshot was started; that snapshot may not be finished
+    /// yet.
     pub asked: u64,
 }
 

@@ -11,12 +11,14 @@ use alloc::{
 pub const MTU: &str = "com.docker.network.driver.mtu";
 /// Option of a network: its packets are encrypted between nodes.
 pub const ENCRYPTED: &str = "encrypted";
-/// Label of a swarm: with the value `true`, new networks are encrypted unless their option says otherwise.
+/// Label of a swarm: with the value `true`, new networks are encrypted unless their option says
+/// otherwise.
 pub const ENCRYPTED_BY_DEFAULT: &str = "swarm.network.encrypted";
 /// Option of an interface: its name in the container.
 pub const IFNAME: &str = "com.docker.network.endpoint.ifname";
-/// Option of an interface: its kernel parameters, `name=value` with commas between them. `IFNAME` stands for its name, also in small
-/// letters, because Docker's client changes all options to these.
+/// Option of an interface: its kernel parameters, `name=value` with commas between them. `IFNAME`
+/// stands for its name, also in small letters, because Docker's client changes all options to
+/// these.
 pub const SYSCTLS: &str = "com.docker.network.endpoint.sysctls";
 
 /// Beginning of Docker's own names.
@@ -31,7 +33,8 @@ pub fn mtu(options: &BTreeMap<String, String>) -> Option<u32> {
     options.get(MTU)?.parse().ok()
 }
 
-/// Whether a network's options ask for encryption. Docker's clients give the option without a value.
+/// Whether a network's options ask for encryption. Docker's clients give the option without a
+/// value.
 pub fn is_encrypted(options: &BTreeMap<String, String>) -> bool {
     options
         .get(ENCRYPTED)
@@ -85,8 +88,8 @@ pub fn check_network(options: &BTreeMap<String, String>) -> Result<(), String> {
     Ok(())
 }
 
-/// Refuses options of an interface that have an effect in Docker and would have none here. Docker's drivers ignore names that are not its
-/// own, so those are notes of the user.
+/// Refuses options of an interface that have an effect in Docker and would have none here. Docker's
+/// drivers ignore names that are not its own, so those are notes of the user.
 pub fn check_interface(options: &BTreeMap<String, String>) -> Result<(), String> {
     for (name, value) in options {
         match name.as_str() {

@@ -116,7 +116,8 @@ pub(crate) fn port(published: u16, target: u16) -> PortConfig {
     }
 }
 
-/// A store, its leader and simulated agents. Time passes and messages arrive only when a test calls a method for it.
+/// A store, its leader and simulated agents. Time passes and messages arrive only when a test calls
+/// a method for it.
 pub(crate) struct Cluster {
     pub(crate) store: Store,
     pub(crate) leader: Leader,
@@ -388,7 +389,8 @@ impl Cluster {
         self.store.service(id).unwrap()
     }
 
-    /// The tasks of a service by slot and age, one line each: `slot node observed/desired specification [flags]`.
+    /// The tasks of a service by slot and age, one line each:
+    /// `slot node observed/desired specification [flags]`.
     pub(crate) fn table(&self, service: &ServiceId) -> Vec<String> {
         let mut tasks: Vec<&Task> = self.store.tasks_of_service(service).collect();
         tasks.sort_by_key(|task| (task.slot, task.spec_version, task.meta.created_at));

@@ -19,8 +19,9 @@ impl Timestamp {
 
     /// When a pause that began at `from` ends, if that is still to come at `self`.
     ///
-    /// A pause that begins in the future counts as over: the clock was set back, or the manager that leads now has a slower
-    /// clock than the one that wrote `from`. Waiting would last as long as the clocks differ.
+    /// A pause that begins in the future counts as over: the clock was set back, or the manager
+    /// that leads now has a slower clock than the one that wrote `from`. Waiting would last as long
+    /// as the clocks differ.
     pub(crate) fn end_of_pause(self, from: Self, pause: Duration) -> Option<Self> {
         let end = from + pause;
         (from <= self && self < end).then_some(end)

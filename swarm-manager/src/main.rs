@@ -17,7 +17,8 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio_util::sync::CancellationToken;
 use tracing_subscriber::EnvFilter;
 
-/// Runs a manager: consensus, certificate authority, scheduling, dispatching. Needs no privileges. The agent starts it.
+/// Runs a manager: consensus, certificate authority, scheduling, dispatching. Needs no privileges.
+/// The agent starts it.
 #[derive(Debug, Parser)]
 #[command(name = "swarm-manager daemon")]
 struct DaemonArgs {

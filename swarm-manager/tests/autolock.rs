@@ -1,5 +1,5 @@
-//! Tests of autolock with the real binary: a restarted manager waits for its key, only the right key unlocks it, and no key is
-//! disclosed.
+//! Tests of autolock with the real binary: a restarted manager waits for its key, only the right
+//! key unlocks it, and no key is disclosed.
 
 use crate::host::{Host, within};
 use futures::StreamExt as _;
@@ -22,8 +22,8 @@ fn locked_spec() -> ClusterSpec {
     }
 }
 
-/// Runs `swarm update --autolock=...` or `swarm unlock-key --rotate`. Repeats it if the leader wrote the cluster object in
-/// between.
+/// Runs `swarm update --autolock=...` or `swarm unlock-key --rotate`. Repeats it if the leader
+/// wrote the cluster object in between.
 async fn update(control: &ControlClient, autolock: bool, rotate: bool) -> Option<SecretKey> {
     let rotation = TokenRotation {
         unlock_key: rotate,
@@ -46,8 +46,8 @@ async fn update(control: &ControlClient, autolock: bool, rotate: bool) -> Option
     }
 }
 
-/// Does what the agent does with the node's private key: encrypts it in a new way when the manager says so. By then the
-/// manager's own keys have been changed for the cluster's lock.
+/// Does what the agent does with the node's private key: encrypts it in a new way when the manager
+/// says so. By then the manager's own keys have been changed for the cluster's lock.
 async fn seal_node_key(host: &Host) {
     let file = host.certificates().join(KEY_FILE);
     let now = NodeKeys::sealed_with(&std::fs::read_to_string(file).unwrap());
@@ -92,8 +92,8 @@ fn assert_secret(what: &str, bytes: &[u8], key: &SecretKey) {
     }
 }
 
-/// The cluster is locked from the beginning. The restarted manager serves no requests, only its key unlocks it, and then
-/// nothing is missing.
+/// The cluster is locked from the beginning. The restarted manager serves no requests, only its key
+/// unlocks it, and then nothing is missing.
 #[tokio::test]
 async fn a_restarted_manager_serves_nothing_until_it_is_unlocked() {
     let mut host = Host::start().await;
@@ -151,8 +151,9 @@ async fn a_restarted_manager_serves_nothing_until_it_is_unlocked() {
     assert_secret("the log", host.stop().await.as_bytes(), &key);
 }
 
-/// Autolock is turned on, the key is rotated, and autolock is turned off again, on a manager that was not locked at first.
-/// After each change only the current key unlocks the manager, and no data is lost.
+/// Autolock is turned on, the key is rotated, and autolock is turned off again, on a manager that
+/// was not locked at first. After each change only the current key unlocks the manager, and no data
+/// is lost.
 #[tokio::test]
 async fn only_the_clusters_current_key_unlocks_a_manager() {
     let mut host = Host::start().await;
@@ -192,8 +193,8 @@ async fn only_the_clusters_current_key_unlocks_a_manager() {
     }
 }
 
-/// A manager that joined is locked after its next start. A manager that was offline during a rotation is unlocked with the key
-/// it knew, and after that with the new one.
+/// A manager that joined is locked after its next start. A manager that was offline during a
+/// rotation is unlocked with the key it knew, and after that with the new one.
 #[tokio::test]
 async fn every_manager_is_locked_with_the_clusters_key() {
     let first = Host::start().await;
@@ -238,8 +239,8 @@ async fn every_manager_is_locked_with_the_clusters_key() {
     }
 }
 
-/// A manager is killed at different times after rotations, while its disk is being encrypted again. One of the latest keys must
-/// then unlock it, and no data may be lost.
+/// A manager is killed at different times after rotations, while its disk is being encrypted again.
+/// One of the latest keys must then unlock it, and no data may be lost.
 #[tokio::test]
 async fn a_manager_killed_during_a_rotation_can_be_unlocked() {
     let mut host = Host::start().await;
@@ -253,8 +254,8 @@ async fn a_manager_killed_during_a_rotation_can_be_unlocked() {
         for _ in 0..rotations {
             keys.push(update(&host.control(), true, true).await.unwrap());
         }
-        // The manager is killed between the steps that apply the last rotations to the disk, or as soon as a rotation is
-        // confirmed. One step may cover two rotations.
+        // The manager is killed between the steps that apply the last rotations to the disk, or as
+        // soon as a rotation is confirmed. One step may cover two rotations.
         match round % 3 {
             1 => host.wait_for_log(follows, followed + 1).await,
             2 => host.wait_for_log(forgets, forgotten + 1).await,

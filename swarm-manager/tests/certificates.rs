@@ -1,5 +1,5 @@
-//! Tests of certificates and identities with the real binary: which callers are refused, rotation of the root while sessions
-//! are open and the leader changes, and that secrets are not disclosed.
+//! Tests of certificates and identities with the real binary: which callers are refused, rotation
+//! of the root while sessions are open and the leader changes, and that secrets are not disclosed.
 
 use std::sync::{
     Arc, Mutex,
@@ -101,7 +101,8 @@ async fn outcome(channel: &Channel, path: &str) -> Option<tonic::Code> {
     outcome_as(channel, path, None).await
 }
 
-/// Like [`outcome`], but the call claims to be forwarded by another manager on behalf of node `who`.
+/// Like [`outcome`], but the call claims to be forwarded by another manager on behalf of node
+/// `who`.
 async fn outcome_as(channel: &Channel, path: &str, who: Option<&NodeId>) -> Option<tonic::Code> {
     let mut client = tonic::client::Grpc::new(channel.clone());
     let call = async {
@@ -149,8 +150,8 @@ async fn handshake_fails(addr: &str, shown: &Credentials, ca_pem: &str) -> bool 
         let name = ServerName::try_from(tls::MANAGER_NAME).unwrap();
         let connector = tokio_rustls::TlsConnector::from(Arc::new(config));
         let mut stream = connector.connect(name, tcp).await?;
-        // In TLS 1.3 the server checks the certificate after the client has finished its part of the handshake, so the test
-        // waits for the first byte.
+        // In TLS 1.3 the server checks the certificate after the client has finished its part of
+        // the handshake, so the test waits for the first byte.
         stream.read_u8().await
     };
     within("a verdict", talk).await.is_err()
@@ -171,8 +172,8 @@ fn is_for_nodes(path: &str) -> bool {
     is_for_all(path) || own.iter().any(|name| path.ends_with(name))
 }
 
-/// A worker, a caller without a certificate, a node of another cluster and a removed node call every method of a leader and of
-/// a follower.
+/// A worker, a caller without a certificate, a node of another cluster and a removed node call
+/// every method of a leader and of a follower.
 #[tokio::test(flavor = "multi_thread")]
 async fn every_method_refuses_callers_without_the_right() {
     use tonic::Code as C;
@@ -345,7 +346,8 @@ async fn old_certificate_and_token_are_refused(
     );
 }
 
-/// A rotation uses the root that the operator gives. Removing the node that it waits for completes it.
+/// A rotation uses the root that the operator gives. Removing the node that it waits for completes
+/// it.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_rotation_to_a_given_root_does_not_wait_for_removed_nodes() {
     let host = Host::start().await;
@@ -421,8 +423,8 @@ fn swarm_proto_now() -> u64 {
     u64::try_from(since.unwrap().as_nanos()).unwrap()
 }
 
-/// The attacker presents either his own root or the true one. In both cases the joining node breaks off before it sends the
-/// token.
+/// The attacker presents either his own root or the true one. In both cases the joining node breaks
+/// off before it sends the token.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_man_in_the_middle_never_receives_the_token() {
     let (host, other) = (Host::start().await, Host::start().await);
@@ -470,7 +472,8 @@ async fn a_man_in_the_middle_never_receives_the_token() {
     }
 }
 
-/// Init, join, rotations of tokens and root, and errors, all with the log level `trace`: the log contains no token and no key.
+/// Init, join, rotations of tokens and root, and errors, all with the log level `trace`: the log
+/// contains no token and no key.
 #[tokio::test(flavor = "multi_thread")]
 async fn tokens_and_keys_are_never_logged() {
     let host = Host::start_traced().await;
@@ -541,8 +544,8 @@ async fn tokens_and_keys_are_never_logged() {
     assert!(!log.contains("PRIVATE KEY"));
 }
 
-/// The operator cancels a rotation by giving the present root again. Nodes that already have certificates of the new root then
-/// get certificates of the present one.
+/// The operator cancels a rotation by giving the present root again. Nodes that already have
+/// certificates of the new root then get certificates of the present one.
 #[tokio::test(flavor = "multi_thread")]
 async fn after_a_cancelled_rotation_no_node_uses_the_new_root() {
     let host = Host::start().await;

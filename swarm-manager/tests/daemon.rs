@@ -1,4 +1,5 @@
-//! Tests of the real binary, which they use as an agent does: over its unix socket and over mutual TLS.
+//! Tests of the real binary, which they use as an agent does: over its unix socket and over mutual
+//! TLS.
 
 use std::collections::BTreeMap;
 

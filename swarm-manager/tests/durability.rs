@@ -1,5 +1,5 @@
-//! Tests that confirmed writes survive: SIGKILL of all managers, loss of the quorum, a long time offline, full disks and
-//! read-only disks.
+//! Tests that confirmed writes survive: SIGKILL of all managers, loss of the quorum, a long time
+//! offline, full disks and read-only disks.
 
 use std::{
     path::{Path, PathBuf},
@@ -33,7 +33,8 @@ async fn names(control: &ControlClient) -> Vec<String> {
     names.collect()
 }
 
-/// Creates services until one is refused, and returns the error. Confirmed services are recorded in `confirmed`.
+/// Creates services until one is refused, and returns the error. Confirmed services are recorded in
+/// `confirmed`.
 async fn write_on(
     control: ControlClient,
     writer: usize,
@@ -110,8 +111,8 @@ async fn a_cluster_with_one_manager_can_be_forced_after_the_quorum_is_lost() {
     }
     own.create_service(&service("new", 0)).await.unwrap();
 
-    // The managers that were left behind restart and have a majority among themselves. The forced cluster ignores their
-    // messages.
+    // The managers that were left behind restart and have a majority among themselves. The forced
+    // cluster ignores their messages.
     let (first, second) = tokio::join!(first.restart(), second.restart());
     assert_eq!(names(&first.control()).await, ["kept"]);
     own.create_service(&service("newer", 0)).await.unwrap();
@@ -148,7 +149,8 @@ async fn a_cluster_with_one_manager_can_be_forced_after_the_quorum_is_lost() {
     third.stop().await;
 }
 
-/// The other managers have written more than their logs keep, so the restarted one needs a snapshot from them.
+/// The other managers have written more than their logs keep, so the restarted one needs a snapshot
+/// from them.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_manager_that_was_offline_installs_a_snapshot() {
     let spec = ClusterSpec {
@@ -168,7 +170,8 @@ async fn a_manager_that_was_offline_installs_a_snapshot() {
     let (_, text) = Host::recover(third.dir(), &[]).await;
     assert!(text.contains(" 0 services"), "{text}");
     let third = third.restart().await;
-    // With the first manager killed, a write needs the third one's vote, and therefore its complete state.
+    // With the first manager killed, a write needs the third one's vote, and therefore its complete
+    // state.
     let first = first.killed().await;
     within("a write with the third manager's vote", async {
         while let Err(error) = second.control().create_service(&service("last", 0)).await {
@@ -247,7 +250,8 @@ async fn a_full_disk_is_reported_and_loses_no_confirmed_write() {
     let disk = disk.unwrap();
     host.init().await;
     let confirmed = Arc::new(Mutex::new(Vec::new()));
-    // Several, because the manager's own write may meet the full disk first, and a writer between two calls then finds no manager.
+    // Several, because the manager's own write may meet the full disk first, and a writer between
+    // two calls then finds no manager.
     let write = |number| tokio::spawn(write_on(host.control(), number, Arc::clone(&confirmed)));
     let writers = futures::future::try_join_all((0..8).map(write));
     within("ten writes", async {

@@ -1,5 +1,6 @@
-//! Tests of leader changes with the real binary. A suspended leader is replaced and continues as a follower. A leader that is
-//! stopped hands over first. Many reports of agents need only a few writes.
+//! Tests of leader changes with the real binary. A suspended leader is replaced and continues as a
+//! follower. A leader that is stopped hands over first. Many reports of agents need only a few
+//! writes.
 
 use std::{
     collections::BTreeSet,
@@ -22,7 +23,8 @@ use swarm_proto::{
     tls,
 };
 
-/// Creates a service and repeats the request until it is confirmed, as a user does when the result is unknown.
+/// Creates a service and repeats the request until it is confirmed, as a user does when the result
+/// is unknown.
 async fn written(control: &ControlClient, name: &str) -> Service {
     within(name, async {
         loop {
@@ -55,7 +57,8 @@ async fn a_suspended_leader_is_replaced_and_continues_as_a_follower() {
     let [first, second, third] = three().await;
     written(&first.control(), "before").await;
     first.signal("STOP").await;
-    // The suspended leader responds to these requests when it continues. The responses must not be outdated.
+    // The suspended leader responds to these requests when it continues. The responses must not be
+    // outdated.
     let asked = tokio::spawn({
         let control = first.control();
         async move { names(&control).await }
@@ -87,7 +90,8 @@ async fn a_suspended_leader_is_replaced_and_continues_as_a_follower() {
     }
 }
 
-/// Creates services one after the other until `done`, but at least ten. Returns their number, or the first error.
+/// Creates services one after the other until `done`, but at least ten. Returns their number, or
+/// the first error.
 async fn write_until(
     done: &AtomicBool,
     control: ControlClient,
@@ -108,7 +112,8 @@ async fn a_stopped_leader_hands_over_before_it_ends() {
     let [first, second, third] = three().await;
     written(&first.control(), "before").await;
     let stopping = tokio::spawn(first.stop());
-    // Every write through another manager succeeds at the first attempt, so no user gets the error that the result is unknown.
+    // Every write through another manager succeeds at the first attempt, so no user gets the error
+    // that the result is unknown.
     let done = AtomicBool::new(false);
     let (log, written) = tokio::join!(
         async {

@@ -1,5 +1,5 @@
-//! A simulated agent that handles only certificates: it keeps a session open, trusts the roots it is sent, and renews its
-//! certificate when asked.
+//! A simulated agent that handles only certificates: it keeps a session open, trusts the roots it
+//! is sent, and renews its certificate when asked.
 
 use std::{path::PathBuf, sync::Arc, time::Duration};
 

@@ -1,5 +1,5 @@
-//! Tests of managers that join, move, are demoted and fail, with the real binary: which requests are refused and why, and that
-//! failed requests leave no traces.
+//! Tests of managers that join, move, are demoted and fail, with the real binary: which requests
+//! are refused and why, and that failed requests leave no traces.
 
 use std::{
     collections::BTreeMap,
@@ -209,7 +209,8 @@ async fn an_unreachable_manager_is_refused_and_not_listed() {
         .await
         .unwrap();
 
-    // If the joining manager cannot listen on its own address, its join fails and the node is removed from the list, too.
+    // If the joining manager cannot listen on its own address, its join fails and the node is
+    // removed from the list, too.
     let taken = std::net::TcpListener::bind(second.addr).unwrap();
     let refused = second
         .try_join_managers(&control, &first, second.addr)
@@ -295,7 +296,8 @@ async fn a_manager_that_restarts_at_a_new_address_is_reached_there() {
     third.stop().await;
 }
 
-/// All managers that the restarted one knows are gone, and the new ones have no majority without it.
+/// All managers that the restarted one knows are gone, and the new ones have no majority without
+/// it.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_manager_finds_the_members_that_joined_while_it_was_offline() {
     let [first, second, away] = three().await;

@@ -1,5 +1,5 @@
-//! Tests with a removed manager that still sends messages with its valid certificate, to managers that have no contact to
-//! others. They use the real binary.
+//! Tests with a removed manager that still sends messages with its valid certificate, to managers
+//! that have no contact to others. They use the real binary.
 
 use std::{
     net::SocketAddr,
@@ -114,9 +114,9 @@ fn node_id(identity: &Arc<Identity>) -> NodeId {
     identity.this_node().node_id
 }
 
-/// A manager that has applied a removal refuses the node's messages permanently. It does so during a long silence of the
-/// leader, and after a restart, when its applied state is that of its last snapshot. A manager that joins learns of the removed
-/// nodes at once.
+/// A manager that has applied a removal refuses the node's messages permanently. It does so during
+/// a long silence of the leader, and after a restart, when its applied state is that of its last
+/// snapshot. A manager that joins learns of the removed nodes at once.
 #[tokio::test(flavor = "multi_thread")]
 async fn messages_of_a_removed_manager_are_refused_during_a_silence_and_after_a_restart() {
     let [first, mut second, third] = three().await;
@@ -140,7 +140,8 @@ async fn messages_of_a_removed_manager_are_refused_during_a_silence_and_after_a_
     let refused = removed_nodes(&removed, second.addr).await.unwrap_err();
     assert_eq!(refused.code(), Code::PermissionDenied, "{refused}");
 
-    // Other calls of the removed node are refused as well. The reason shows its agent that it is no longer a member.
+    // Other calls of the removed node are refused as well. The reason shows its agent that it is no
+    // longer a member.
     let csr = tls::new_csr().unwrap();
     for host in [&first, &second] {
         let channel = tls::any_manager(host.addr.to_string(), &removed).unwrap();
@@ -307,9 +308,9 @@ async fn serve(witness: Witness, identity: &Arc<Identity>, at: SocketAddr) {
     tokio::spawn(server.serve_with_incoming(incoming));
 }
 
-/// One of three managers is offline while another one is removed. When it restarts, it seems to have a majority together with
-/// the removed one. It must first ask the third one, which reports the removal. Then it refuses the removed manager's messages
-/// and does not count its vote.
+/// One of three managers is offline while another one is removed. When it restarts, it seems to
+/// have a majority together with the removed one. It must first ask the third one, which reports
+/// the removal. Then it refuses the removed manager's messages and does not count its vote.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_manager_that_was_offline_asks_for_removed_nodes_before_it_accepts_messages() {
     let [removed, living, away] = three().await;
@@ -319,7 +320,8 @@ async fn a_manager_that_was_offline_asks_for_removed_nodes_before_it_accepts_mes
     living.kill().await;
     let removed = removed.killed().await;
 
-    // No manager reports a removal. The messages must be accepted, because only this other manager may be left of three.
+    // No manager reports a removal. The messages must be accepted, because only this other manager
+    // may be left of three.
     let away = away.restart().await;
     assert_eq!(send_pre_vote(&its, away.addr).await, Admitted::Yes);
     let away = away.killed().await;
@@ -343,9 +345,10 @@ async fn a_manager_that_was_offline_asks_for_removed_nodes_before_it_accepts_mes
         assert!(!manager.local().status().await.unwrap().leader);
     }
 
-    // The report is on disk, so the messages stay refused when no manager can be queried. But this manager knows of the removal only
-    // from a report. It therefore does not pass it on, and does not make the node's agent delete its data. It also ignores what
-    // the removed manager reports about others.
+    // The report is on disk, so the messages stay refused when no manager can be queried. But this
+    // manager knows of the removal only from a report. It therefore does not pass it on, and does
+    // not make the node's agent delete its data. It also ignores what the removed manager reports
+    // about others.
     let (there, _) = (removed.addr, removed.kill().await);
     let liar = Witness::against(node_id(&own));
     serve(liar.clone(), &its, there).await;
@@ -361,7 +364,8 @@ async fn a_manager_that_was_offline_asks_for_removed_nodes_before_it_accepts_mes
     assert_eq!(refused.unwrap_err().reason, Some(Reason::NoLeader));
 }
 
-/// A leader that had no majority for a long time asks for removed nodes before it counts acknowledgements again.
+/// A leader that had no majority for a long time asks for removed nodes before it counts
+/// acknowledgements again.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_leader_that_lost_its_majority_asks_for_removed_nodes_before_it_counts_acknowledgements()
 {

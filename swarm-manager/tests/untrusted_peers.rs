@@ -1,5 +1,5 @@
-//! Tests with unexpected peers: joins to addresses without a manager, clocks that differ by hours, and random bytes from peers
-//! with and without a certificate. The manager must continue to work.
+//! Tests with unexpected peers: joins to addresses without a manager, clocks that differ by hours,
+//! and random bytes from peers with and without a certificate. The manager must continue to work.
 
 use std::{
     io,
@@ -81,7 +81,8 @@ async fn a_join_to_an_address_without_a_manager_fails_quickly_and_names_the_caus
         assert!(refused.message.starts_with(&text), "{refused}");
         assert_eq!(refused.code, Code::FailedPrecondition);
     }
-    // Nothing listens at the first address, and the server at the second one sends nothing. Another attempt may succeed.
+    // Nothing listens at the first address, and the server at the second one sends nothing. Another
+    // attempt may succeed.
     let closed_port: SocketAddr = "127.0.0.1:1".parse().unwrap();
     for addr in [closed_port, server_sending(None).await] {
         let refused = join(addr, &token).await.unwrap_err();
@@ -303,7 +304,8 @@ async fn without_certificate(
     connector.connect(name, tcp).await.unwrap()
 }
 
-/// A connection without a certificate that asks for nothing would keep the manager as busy as one that does.
+/// A connection without a certificate that asks for nothing would keep the manager as busy as one
+/// that does.
 #[tokio::test(flavor = "multi_thread")]
 async fn an_anonymous_client_cannot_send_pings_without_end() {
     let mut host = Host::start().await;
@@ -351,7 +353,8 @@ const CALLS: &[&str] = &[
     "Nothing/AtAll",
 ];
 
-/// A request body: a gRPC message that contains random, nested or truncated protobuf. Its length prefix may be wrong.
+/// A request body: a gRPC message that contains random, nested or truncated protobuf. Its length
+/// prefix may be wrong.
 fn body(rng: &mut fastrand::Rng) -> Vec<u8> {
     let mut message = match rng.usize(..4) {
         0 => some_bytes(rng, 400),
@@ -414,7 +417,8 @@ async fn random_messages_to_every_service_change_nothing() {
     assert!(!log.contains("panicked"), "{log}");
 }
 
-/// Calls are aborted if their message never ends, and connections without a certificate if it is too large.
+/// Calls are aborted if their message never ends, and connections without a certificate if it is
+/// too large.
 #[tokio::test(flavor = "multi_thread")]
 async fn calls_are_limited_in_size_and_duration() {
     let mut host = Host::start().await;

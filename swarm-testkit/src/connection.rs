@@ -34,8 +34,8 @@ fn limit() -> TimeVal {
     TimeVal::seconds(DEADLINE.as_secs().cast_signed())
 }
 
-/// Connects from a chosen source port, which other connections may use as well; 0 lets the kernel choose. In the calling
-/// thread's namespace.
+/// Connects from a chosen source port, which other connections may use as well; 0 lets the kernel
+/// choose. In the calling thread's namespace.
 pub fn connect_from(sport: u16, to: SocketAddrV4) -> Result<TcpStream> {
     connect_as(at([0; 4], sport), to)
 }

@@ -107,7 +107,8 @@ pub fn ip(namespace: &str, words: &str) -> anyhow::Result<String> {
 /// No command of a lab takes longer; one that does hangs.
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(90);
 
-/// Has a namespace send frames of 1,500 bytes through an interface, as over a real wire, instead of packets of up to 64 KiB.
+/// Has a namespace send frames of 1,500 bytes through an interface, as over a real wire, instead of
+/// packets of up to 64 KiB.
 pub fn shorten_frames(netns: &Netns, interface: &str) -> anyhow::Result<()> {
     let features = "tso off tx-udp_tnl-segmentation off tx-udp_tnl-csum-segmentation off gro on";
     offload(netns, interface, features)

@@ -14,7 +14,8 @@ use crate::{
     netns::run,
 };
 
-/// As in the official image: the first start makes the database, with the password that the environment gives.
+/// As in the official image: the first start makes the database, with the password that the
+/// environment gives.
 const DATABASE: &str = r#"#!/bin/sh
 set -e
 export PGDATA=/var/lib/postgresql/data
@@ -26,7 +27,8 @@ fi
 exec postgres -c listen_addresses='*' -c unix_socket_directories=/tmp
 "#;
 
-/// Is set up by its page: `/?database=HOST&password=PASSWORD`. Every further request counts as a visit.
+/// Is set up by its page: `/?database=HOST&password=PASSWORD`. Every further request counts as a
+/// visit.
 const SITE: &str = r#"#!/bin/sh
 printf 'Content-Type: text/plain\r\n\r\n'
 exec 2>&1

@@ -14,7 +14,8 @@ use swarm_testkit::{
     lab::{Lab, Plan, Underlay},
 };
 
-/// The tests run one after the other: a new lab may take the number of one that was just dropped, which would look like a leftover.
+/// The tests run one after the other: a new lab may take the number of one that was just dropped,
+/// which would look like a leftover.
 static ONE_AT_A_TIME: Mutex<()> = Mutex::new(());
 
 fn alone() -> MutexGuard<'static, ()> {

@@ -56,7 +56,8 @@ pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
     if users.is_empty() {
         return Ok(());
     }
-    // Their own code is as it was, so only its types can be wrong now: half the time of their lints.
+    // Their own code is as it was, so only its types can be wrong now: half the time of their
+    // lints.
     let title = format!("types of {}", names(&users).join(" "));
     phase(&title, || process::run(&mut cargo(&["check"], &users)?))
 }

@@ -16,7 +16,8 @@ pub(crate) fn all() -> anyhow::Result<Vec<Package>> {
     listed(&["--depth", "0"])
 }
 
-/// The crates that use one of these dependencies, directly or through another; a crate of the workspace is in its own list.
+/// The crates that use one of these dependencies, directly or through another; a crate of the
+/// workspace is in its own list.
 pub(crate) fn users_of(dependencies: &[&str]) -> anyhow::Result<Vec<Package>> {
     let words: Vec<_> = dependencies
         .iter()

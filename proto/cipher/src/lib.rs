@@ -4,7 +4,8 @@
 //! value. The location where a value is stored is its associated data, so that values cannot be
 //! swapped.
 //!
-//! The cipher is generic, and so compiled where it is used. Without optimisation it encrypts 4 MB in a second; this crate is always optimised.
+//! The cipher is generic, and so compiled where it is used. Without optimisation it encrypts 4 MB
+//! in a second; this crate is always optimised.
 
 use chacha20poly1305::{
     KeyInit, XChaCha20Poly1305, XNonce,

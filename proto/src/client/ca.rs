@@ -30,7 +30,8 @@ pub struct NodeCertificate {
     pub cert_chain_pem: String,
     /// The root certificate to trust, PEM.
     pub ca_pem: String,
-    /// UDP port of the cluster's data path. It is set when the cluster is created and never changes.
+    /// UDP port of the cluster's data path. It is set when the cluster is created and never
+    /// changes.
     pub data_path_port: u16,
 }
 
@@ -86,8 +87,8 @@ impl CaClient {
         read(within(MEMBERSHIP_TIMEOUT, rpc.issue_node_certificate(request)).await?)
     }
 
-    /// Renews the certificate of the node that the channel's identity belongs to. The new certificate has the node's current
-    /// role.
+    /// Renews the certificate of the node that the channel's identity belongs to. The new
+    /// certificate has the node's current role.
     pub async fn renew(&self, csr_pem: &str) -> Result<NodeCertificate, ControlError> {
         let request = wire::RenewNodeCertificateRequest {
             csr_pem: csr_pem.to_owned(),

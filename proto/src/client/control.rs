@@ -71,15 +71,15 @@ impl ControlClient {
         self.inner.clone()
     }
 
-    /// Gets the cluster object. It contains the secrets of the join tokens, but not the private key of the certificate
-    /// authority.
+    /// Gets the cluster object. It contains the secrets of the join tokens, but not the private key
+    /// of the certificate authority.
     pub async fn cluster(&self) -> Result<Cluster, ControlError> {
         let mut rpc = self.rpc();
         read(within(CALL_TIMEOUT, rpc.get_cluster(wire::Empty {})).await?)
     }
 
-    /// Changes the cluster's settings and rotates tokens. It also starts a rotation of the root if the settings or `root`
-    /// request one.
+    /// Changes the cluster's settings and rotates tokens. It also starts a rotation of the root if
+    /// the settings or `root` request one.
     pub async fn update_cluster(
         &self,
         version: Version,
@@ -199,7 +199,8 @@ impl ControlClient {
         read(within(CALL_TIMEOUT, call).await?)
     }
 
-    /// Replaces a service's specification. With `rollback` the previous one is restored and `spec` is ignored.
+    /// Replaces a service's specification. With `rollback` the previous one is restored and `spec`
+    /// is ignored.
     pub async fn update_service(
         &self,
         id: &ServiceId,

@@ -178,8 +178,8 @@ impl LocalClient {
         Ok(())
     }
 
-    /// Removes this manager from the cluster's managers. Fails without `force` if it is the last one or if the others would
-    /// lose their majority.
+    /// Removes this manager from the cluster's managers. Fails without `force` if it is the last
+    /// one or if the others would lose their majority.
     pub async fn leave(&self, force: bool) -> Result<(), ControlError> {
         let mut rpc = self.inner.clone();
         within(
@@ -200,7 +200,8 @@ impl LocalClient {
         Ok(())
     }
 
-    /// The keys that encrypt the node's private key on disk: the current ones, and new ones after each change.
+    /// The keys that encrypt the node's private key on disk: the current ones, and new ones after
+    /// each change.
     pub async fn watch_node_keys(
         &self,
     ) -> Result<BoxStream<'static, Result<NodeKeys, ControlError>>, ControlError> {
@@ -214,7 +215,8 @@ impl LocalClient {
             .boxed())
     }
 
-    /// Reports which key the node's private key on disk is encrypted with now. `None` if it is in plain text.
+    /// Reports which key the node's private key on disk is encrypted with now. `None` if it is in
+    /// plain text.
     pub async fn node_key_sealed(&self, with: Option<KeyId>) -> Result<(), ControlError> {
         let mut rpc = self.inner.clone();
         let request = wire::NodeKeySealedRequest {

@@ -1,5 +1,5 @@
-//! Clients with core types as arguments and results, for the Engine API and the agent. Every call has a time limit, and every
-//! failure is a [`ControlError`].
+//! Clients with core types as arguments and results, for the Engine API and the agent. Every call
+//! has a time limit, and every failure is a [`ControlError`].
 
 mod agents;
 mod ca;

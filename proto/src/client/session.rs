@@ -1,5 +1,5 @@
-//! An agent's session with the managers, with typed messages in both directions. This module joins the parts of a delta,
-//! so that the agent receives only complete ones.
+//! An agent's session with the managers, with typed messages in both directions. This module joins
+//! the parts of a delta, so that the agent receives only complete ones.
 
 use std::{
     net::{IpAddr, SocketAddr},
@@ -39,7 +39,8 @@ const OUTGOING_QUEUE: usize = 64;
 pub struct Hello {
     /// Facts about the host.
     pub description: NodeDescription,
-    /// Address of the node on the underlay network. `None` means the address that the session comes from.
+    /// Address of the node on the underlay network. `None` means the address that the session comes
+    /// from.
     pub data_path_addr: Option<IpAddr>,
 }
 
@@ -51,7 +52,8 @@ pub struct Welcome {
     pub node_id: NodeId,
     /// Identifier of this session.
     pub session_id: String,
-    /// The interval at which the agent must send heartbeats. After five missed ones the node's state becomes "down".
+    /// The interval at which the agent must send heartbeats. After five missed ones the node's
+    /// state becomes "down".
     pub heartbeat_interval: Duration,
     /// Whether the leader acknowledges heartbeats. Earlier releases do not.
     pub acks_heartbeats: bool,
@@ -78,7 +80,8 @@ pub enum ManagerEvent {
     Managers(Vec<ManagerInfo>),
     /// The operator changed the node's specification.
     NodeChanged {
-        /// The requested role. If it differs from the certificate's, the node must renew the certificate.
+        /// The requested role. If it differs from the certificate's, the node must renew the
+        /// certificate.
         role: Role,
         /// Whether the node may get tasks.
         availability: Availability,
@@ -190,7 +193,8 @@ pub struct SessionSender {
 }
 
 impl SessionSender {
-    /// Queues a message. Fails if the session has ended. Long lists of task states are sent in several messages.
+    /// Queues a message. Fails if the session has ended. Long lists of task states are sent in
+    /// several messages.
     pub async fn send(&self, event: &AgentEvent) -> Result<(), ControlError> {
         let AgentEvent::TaskStatuses(reports) = event else {
             return self.queue(event).await;
@@ -260,8 +264,8 @@ impl SessionReceiver {
     }
 }
 
-/// Adds a part to its delta and returns the delta once it is complete. Unknown kinds of assignments from a later
-/// release are ignored.
+/// Adds a part to its delta and returns the delta once it is complete. Unknown kinds of assignments
+/// from a later release are ignored.
 fn collect_part(
     parts: &mut Delta,
     part: wire::AssignmentsPart,
@@ -287,8 +291,8 @@ pub fn encode(item: &Assignment) -> Bytes {
     item.to_wire().encode_to_vec().into()
 }
 
-/// Splits task states into messages of limited size. A manager ends the session at a message that is
-/// too large, and the next session would send it again.
+/// Splits task states into messages of limited size. A manager ends the session at a message that
+/// is too large, and the next session would send it again.
 fn split_statuses(reports: &[(TaskId, TaskStatus)]) -> impl Iterator<Item = AgentEvent> {
     reports.chunks(MAX_ASSIGNMENTS_PER_MESSAGE).map(|part| {
         let mut part = part.to_vec();
@@ -332,7 +336,8 @@ pub fn split_delta(delta: Delta<Bytes>) -> Vec<wire::ManagerMessage> {
         .collect()
 }
 
-/// Splits assignments into chunks that are limited in number and in bytes. An assignment above the limit gets its own chunk.
+/// Splits assignments into chunks that are limited in number and in bytes. An assignment above the
+/// limit gets its own chunk.
 fn chunks_by_size(items: Vec<Bytes>) -> Vec<Vec<Bytes>> {
     let mut chunks: Vec<Vec<Bytes>> = Vec::new();
     let mut bytes = 0;

@@ -28,8 +28,8 @@ impl<T: Wire> Field<T::Message, Value> for T {
     }
 }
 
-/// The rule for a message that the core type always contains. If it is missing, the sender does not know the field yet, and it
-/// is read as an empty message.
+/// The rule for a message that the core type always contains. If it is missing, the sender does not
+/// know the field yet, and it is read as an empty message.
 pub(super) enum Part {}
 
 impl<T: Wire<Message: prost::Message + Default>> Field<Option<T::Message>, Part> for T {
@@ -42,7 +42,8 @@ impl<T: Wire<Message: prost::Message + Default>> Field<Option<T::Message>, Part>
     }
 }
 
-/// The type of a `oneof`. It must be present, because an unknown variant is read as a missing value.
+/// The type of a `oneof`. It must be present, because an unknown variant is read as a missing
+/// value.
 pub(super) trait Choice {}
 
 /// The rule for a [`Choice`].

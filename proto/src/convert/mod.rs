@@ -1,9 +1,10 @@
-//! Converts messages to core types and back. `build/conversions.rs` generates the conversion of every message from the `.proto`
-//! files. This module contains the rules for single fields, and the few conversions that are written by hand.
+//! Converts messages to core types and back. `build/conversions.rs` generates the conversion of
+//! every message from the `.proto` files. This module contains the rules for single fields, and the
+//! few conversions that are written by hand.
 //!
-//! Peers of neighbouring versions understand each other. A field that the sender does not know is read as its default, and a
-//! field that the receiver does not know is ignored. A value that a core type cannot represent is refused, and the error
-//! contains the path of the field.
+//! Peers of neighbouring versions understand each other. A field that the sender does not know is
+//! read as its default, and a field that the receiver does not know is ignored. A value that a core
+//! type cannot represent is refused, and the error contains the path of the field.
 
 mod field;
 mod scalar;
@@ -21,7 +22,8 @@ pub enum ConvertError {
     /// An error in a field of the message.
     #[error("{path}: {error}")]
     In {
-        /// The fields from the outermost to the innermost, with their names in the `.proto` files: `task.container.mounts`.
+        /// The fields from the outermost to the innermost, with their names in the `.proto` files:
+        /// `task.container.mounts`.
         path: String,
         /// The error in the innermost field.
         error: Box<Self>,

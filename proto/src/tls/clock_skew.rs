@@ -1,5 +1,5 @@
-//! Explains failed handshakes that may be caused by a wrong clock. The text contains both times, so that an operator can
-//! compare them.
+//! Explains failed handshakes that may be caused by a wrong clock. The text contains both times, so
+//! that an operator can compare them.
 
 use std::io;
 

@@ -1,5 +1,5 @@
-//! Channels to managers. A channel connects when it is first used, and again after its connection has failed. A new connection
-//! uses the current identity, even if it was replaced in the meantime.
+//! Channels to managers. A channel connects when it is first used, and again after its connection
+//! has failed. A new connection uses the current identity, even if it was replaced in the meantime.
 
 use std::{
     io,
@@ -33,10 +33,12 @@ use crate::status::{self, NotAManager};
 
 /// Time limit for connecting to a manager, including the handshake.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
-/// A connection that has been silent for this long is probed. It is closed after the same time without a reply.
+/// A connection that has been silent for this long is probed. It is closed after the same time
+/// without a reply.
 const KEEP_ALIVE: Duration = Duration::from_secs(2);
 
-/// How much earlier each manager is tried than the next one. Connecting takes a few milliseconds unless the manager is gone.
+/// How much earlier each manager is tried than the next one. Connecting takes a few milliseconds
+/// unless the manager is gone.
 const HEAD_START: Duration = Duration::from_millis(100);
 
 /// Connects to the first of these managers that accepts the connection. One whose host is gone does
@@ -79,8 +81,8 @@ pub fn exact_node(
     Ok(channel(addr, name, identity.client_config()?))
 }
 
-/// A channel to a manager at `addr` whose certificate `ca_pem` must verify. The client presents no certificate. Joining nodes
-/// use it.
+/// A channel to a manager at `addr` whose certificate `ca_pem` must verify. The client presents no
+/// certificate. Joining nodes use it.
 pub fn anonymous(addr: impl Into<String>, ca_pem: &str) -> Result<Channel, TlsError> {
     let config = client_builder()?
         .with_root_certificates(parse_roots(ca_pem)?)
@@ -108,7 +110,8 @@ pub fn unix(path: &Path) -> Channel {
 }
 
 fn endpoint() -> Endpoint {
-    // The URI is a placeholder. The connector determines the address and checks the identity of the other side.
+    // The URI is a placeholder. The connector determines the address and checks the identity of the
+    // other side.
     Endpoint::from_static("http://swarm")
         .connect_timeout(CONNECT_TIMEOUT)
         .http2_keep_alive_interval(KEEP_ALIVE)

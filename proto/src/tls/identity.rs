@@ -1,5 +1,5 @@
-//! The certificate and the trusted root of this node, in the form that connections use. They can be replaced while connections
-//! are open. Also reads the identity of a peer from its certificate.
+//! The certificate and the trusted root of this node, in the form that connections use. They can be
+//! replaced while connections are open. Also reads the identity of a peer from its certificate.
 
 use std::sync::Arc;
 
@@ -125,7 +125,8 @@ impl Identity {
         }))
     }
 
-    /// Replaces the certificates. New connections use the new ones, and existing connections do not change.
+    /// Replaces the certificates. New connections use the new ones, and existing connections do not
+    /// change.
     pub fn replace(&self, credentials: &Credentials) -> Result<(), TlsError> {
         self.material.store(Arc::new(Material::new(credentials)?));
         Ok(())
@@ -159,8 +160,9 @@ impl Identity {
             .with_client_cert_resolver(Arc::clone(self) as Arc<dyn ResolvesClientCert>))
     }
 
-    /// The TLS configuration for the port that other nodes connect to. The handshake also accepts clients without a
-    /// certificate, because a joining node does not have one. Each call checks the caller's rights.
+    /// The TLS configuration for the port that other nodes connect to. The handshake also accepts
+    /// clients without a certificate, because a joining node does not have one. Each call checks
+    /// the caller's rights.
     pub fn server_config(self: &Arc<Self>) -> Result<ServerConfig, TlsError> {
         let mut config = ServerConfig::builder_with_provider(Arc::clone(provider()))
             .with_safe_default_protocol_versions()?

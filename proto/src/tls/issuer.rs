@@ -12,7 +12,8 @@ pub fn root_issuer(ca_pem: &str) -> Result<CertificateIssuer, TlsError> {
     Ok(as_issuer(&parse(first)?))
 }
 
-/// The issuer of the first certificate in a chain. It is either one of the trusted roots or another certificate of the chain.
+/// The issuer of the first certificate in a chain. It is either one of the trusted roots or another
+/// certificate of the chain.
 pub fn issuer_of(cert_chain_pem: &str, ca_pem: &str) -> Result<CertificateIssuer, TlsError> {
     let (chain, roots) = (parse_chain(cert_chain_pem)?, parse_chain(ca_pem)?);
     let (leaf, rest) = chain.split_first().ok_or(TlsError::NoCertificate)?;

@@ -100,7 +100,8 @@ pub trait ControlPlane: Send + Sync + 'static {
     /// Returns where the tasks of a service would run, without creating it.
     async fn preview_service(&self, spec: ServiceSpec) -> Result<Preview, ControlError>;
 
-    /// Replaces a service's specification; with `rollback` by its previous one, whatever `spec` says.
+    /// Replaces a service's specification; with `rollback` by its previous one, whatever `spec`
+    /// says.
     async fn update_service(
         &self,
         id: &ServiceId,
@@ -130,8 +131,8 @@ pub trait ControlPlane: Send + Sync + 'static {
     /// Removes a network that nothing uses.
     async fn remove_network(&self, id: &NetworkId) -> Result<(), ControlError>;
 
-    /// What changes in the cluster from now on: only tasks, or everything but tasks. The stream ends when this node's manager
-    /// stops.
+    /// What changes in the cluster from now on: only tasks, or everything but tasks. The stream
+    /// ends when this node's manager stops.
     async fn events(&self, tasks: bool) -> Result<BoxStream<'static, Event>, ControlError>;
 
     /// All secrets or all configs. No response has the content of a secret.
@@ -155,7 +156,8 @@ pub trait ControlPlane: Send + Sync + 'static {
     /// Removes a secret or config that no service uses.
     async fn remove_file(&self, kind: FileKind, id: &FileId) -> Result<(), ControlError>;
 
-    /// The output of tasks on any node. The implementation applies the query, because only the nodes have the lines.
+    /// The output of tasks on any node. The implementation applies the query, because only the
+    /// nodes have the lines.
     async fn logs(&self, selector: LogSelector, query: LogQuery)
     -> Result<LogStream, ControlError>;
 

@@ -79,8 +79,8 @@ pub fn check_not_member(membership: &Membership) -> Result<(), HostError> {
     }
 }
 
-/// Fails unless this node may make a cluster. With `--force-new-cluster` it makes one from its own Raft state; it must then be a manager,
-/// or a node that could not be started.
+/// Fails unless this node may make a cluster. With `--force-new-cluster` it makes one from its own
+/// Raft state; it must then be a manager, or a node that could not be started.
 pub(crate) fn check_init(membership: &Membership, force_new_cluster: bool) -> Result<(), ApiError> {
     match membership.state {
         MembershipState::Active if force_new_cluster && !membership.manager => {
@@ -133,7 +133,8 @@ pub fn check_leave(
             "Removing the last manager erases all current state of the swarm. Use `--force` to ignore this message.",
         ));
     }
-    // Docker's arithmetic: the quorum is lost if the managers that remain reachable are no majority.
+    // Docker's arithmetic: the quorum is lost if the managers that remain reachable are no
+    // majority.
     let consequence = if reachable <= unreachable + 2 {
         format!(
             "Removing this node leaves {} managers out of {}. Without a Raft quorum your swarm will be inaccessible. ",

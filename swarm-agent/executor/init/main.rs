@@ -62,7 +62,8 @@ fn main() {
     };
     let mut command = Command::new(&program);
     command.args(arguments);
-    // Before the command starts, so that no signal is missed; but the command itself starts with none blocked.
+    // Before the command starts, so that no signal is missed; but the command itself starts with
+    // none blocked.
     let signals = all_signals();
     set_blocked(&signals);
     // SAFETY: sigprocmask(2) may be called between fork and exec.
@@ -86,7 +87,8 @@ fn main() {
     };
     loop {
         let info = next_signal(&signals);
-        // The terminal's driver signals its whole foreground process group, which the command belongs to as well.
+        // The terminal's driver signals its whole foreground process group, which the command
+        // belongs to as well.
         let reached_the_command =
             info.code == SI_KERNEL && [SIGINT, SIGQUIT, SIGTSTP, SIGWINCH].contains(&info.signal);
         if info.signal == SIGCHLD {
@@ -118,8 +120,8 @@ fn next_signal(signals: &SignalSet) -> SignalInfo {
         code: 0,
         rest: [0; 29],
     };
-    // SAFETY: both point to values of the sizes that the C library expects. On an error nothing is written, and it is
-    // tried again.
+    // SAFETY: both point to values of the sizes that the C library expects. On an error nothing is
+    // written, and it is tried again.
     while unsafe { sigwaitinfo(signals, &mut info) } < 0 {}
     info
 }

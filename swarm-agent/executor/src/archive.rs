@@ -152,7 +152,8 @@ fn add(
     if kind.is_symlink() {
         archive.append_link(&mut header, name, fs::read_link(path)?)?;
     } else if kind.is_file() {
-        // It may be something else by now: neither follow a link, nor wait for the other end of a pipe.
+        // It may be something else by now: neither follow a link, nor wait for the other end of a
+        // pipe.
         let flags = OFlag::O_NOFOLLOW | OFlag::O_NONBLOCK;
         let file = OpenOptions::new()
             .read(true)
@@ -161,7 +162,8 @@ fn add(
         let metadata = file.metadata()?;
         header.set_metadata(&metadata);
         header.set_entry_type(EntryType::Regular);
-        // Logs grow and other files shrink while they are read. The archive has the length that was announced.
+        // Logs grow and other files shrink while they are read. The archive has the length that was
+        // announced.
         let content = file.chain(io::repeat(0)).take(metadata.len());
         archive.append_data(&mut header, name, content)?;
     } else if !kind.is_socket() {

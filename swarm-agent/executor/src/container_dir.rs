@@ -69,7 +69,8 @@ impl ContainerDirs {
     pub(crate) fn open(state_dir: &Path) -> Result<Self, Error> {
         let root = state_dir.join("containers");
         fs::create_dir_all(&root).map_err(Error::file("create", &root))?;
-        // A container may leave set-user-ID programs in a volume. Users of the host must not reach them.
+        // A container may leave set-user-ID programs in a volume. Users of the host must not reach
+        // them.
         let private = fs::Permissions::from_mode(0o700);
         fs::set_permissions(state_dir, private).map_err(Error::file("protect", state_dir))?;
         let unsaved = Unsaved::default();
@@ -138,7 +139,8 @@ impl ContainerDir {
         self.path.join("volumes").join(index.to_string())
     }
 
-    /// Mount point that exists only while the container is made, or its files are opened after its end.
+    /// Mount point that exists only while the container is made, or its files are opened after its
+    /// end.
     pub(crate) fn scratch(&self) -> PathBuf {
         self.path.join("scratch")
     }
@@ -217,7 +219,8 @@ impl ContainerDir {
         drop(File::open(&self.path).and_then(|opened| opened.set_modified(SystemTime::now())));
     }
 
-    /// With the log and the anonymous volumes. An agent that was killed may have left an image mounted here.
+    /// With the log and the anonymous volumes. An agent that was killed may have left an image
+    /// mounted here.
     pub(crate) fn remove(&self) -> Result<(), Error> {
         match umount2(&self.scratch(), MntFlags::MNT_DETACH) {
             Ok(()) | Err(Errno::ENOENT | Errno::EINVAL) => {}

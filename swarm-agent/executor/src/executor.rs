@@ -39,8 +39,9 @@ pub trait Executor: Send + Sync + fmt::Debug {
     /// Name and version of what runs the containers. Fails when it cannot be reached.
     async fn runtime(&self) -> Result<Runtime, Error>;
 
-    /// Pulls an image. An image named by digest that is in the local store needs no registry. Otherwise the registry is
-    /// asked; if it cannot provide the image, one of the same name in the local store is used.
+    /// Pulls an image. An image named by digest that is in the local store needs no registry.
+    /// Otherwise the registry is asked; if it cannot provide the image, one of the same name in the
+    /// local store is used.
     async fn pull(&self, request: &PullRequest) -> Result<PullOutcome, Error>;
     /// Like [`Executor::pull`], for a user who asked for the pull itself: an image in the local
     /// store neither makes up for a failure nor shortens the wait for the registry.
@@ -58,19 +59,22 @@ pub trait Executor: Send + Sync + fmt::Debug {
     async fn images(&self) -> Result<Vec<Image>, Error>;
     async fn remove_image(&self, image: &str) -> Result<(), Error>;
 
-    /// Makes a container of a pulled image, without starting it. Registry credentials in the specification are not kept.
+    /// Makes a container of a pulled image, without starting it. Registry credentials in the
+    /// specification are not kept.
     async fn create(&self, id: &ContainerId, setup: &ContainerSetup) -> Result<(), Error>;
-    /// Starts a container and returns the identifier of its process on the host. After [`Error::Start`] the container is
-    /// still there and has ended with the error's exit code, as in Docker.
+    /// Starts a container and returns the identifier of its process on the host. After
+    /// [`Error::Start`] the container is still there and has ended with the error's exit code, as
+    /// in Docker.
     async fn start(&self, id: &ContainerId) -> Result<u32, Error>;
     /// Settings that a started container runs without, as texts for the user.
     fn warnings(&self, _id: &ContainerId) -> Vec<String> {
         Vec::new()
     }
-    /// The health of a started container and every change of it; `None` if it is not checked. The sender is gone when the
-    /// container has ended.
+    /// The health of a started container and every change of it; `None` if it is not checked. The
+    /// sender is gone when the container has ended.
     fn health(&self, id: &ContainerId) -> Option<watch::Receiver<Health>>;
-    /// Waits for the end of a started container. An earlier agent may have started it, and it may have ended long ago.
+    /// Waits for the end of a started container. An earlier agent may have started it, and it may
+    /// have ended long ago.
     async fn wait(&self, id: &ContainerId) -> Result<Exit, Error>;
     async fn kill(&self, id: &ContainerId, signal: u32) -> Result<(), Error>;
     /// Sends the stop signal and, after `grace` (`None`: the container's own), SIGKILL.
@@ -85,7 +89,8 @@ pub trait Executor: Send + Sync + fmt::Debug {
     /// Runs a command in a running container and streams what it prints.
     async fn exec_stream(&self, id: &ContainerId, spec: &ExecSpec) -> Result<ExecStream, Error>;
 
-    /// The files of a container. Those of an ended one can only be read, and its volumes are not among them.
+    /// The files of a container. Those of an ended one can only be read, and its volumes are not
+    /// among them.
     async fn files(&self, id: &ContainerId) -> Result<ContainerFiles, Error>;
 
     /// What a container has changed in the files of its image, sorted by path.
@@ -96,7 +101,8 @@ pub trait Executor: Send + Sync + fmt::Debug {
     /// Everything that happens from now on. The stream ends with the executor.
     fn events(&self) -> EventStream;
 
-    /// Makes a volume of Docker's `local` driver, with the driver's `options`. One that exists stays as it is.
+    /// Makes a volume of Docker's `local` driver, with the driver's `options`. One that exists
+    /// stays as it is.
     async fn create_volume(
         &self,
         name: &str,
@@ -245,7 +251,8 @@ pub enum Status {
         started_at: Option<Timestamp>,
         exit: Exit,
     },
-    /// The container ran, and neither its process nor its exit code can be found. Usually the machine was restarted.
+    /// The container ran, and neither its process nor its exit code can be found. Usually the
+    /// machine was restarted.
     Lost {
         started_at: Timestamp,
     },
@@ -319,7 +326,8 @@ pub enum Event {
     VolumeCreated {
         name: String,
     },
-    /// Events may have been missed, because the connection was lost or the listener was too slow. Call `list`.
+    /// Events may have been missed, because the connection was lost or the listener was too slow.
+    /// Call `list`.
     Resynced,
 }
 

@@ -1,5 +1,5 @@
-//! What a caller asks for. A container is described by `swarm-core`'s own specification; what that means for the kernel
-//! is decided in `oci`, what it means for containerd in `containerd`.
+//! What a caller asks for. A container is described by `swarm-core`'s own specification; what that
+//! means for the kernel is decided in `oci`, what it means for containerd in `containerd`.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -17,7 +17,8 @@ use crate::signal::{SIGTERM, parse_signal};
 /// Longest identifier containerd accepts.
 const MAX_ID_LENGTH: usize = 76;
 
-/// A container's identifier: 64 hexadecimal digits when generated, any name containerd accepts else.
+/// A container's identifier: 64 hexadecimal digits when generated, any name containerd accepts
+/// else.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct ContainerId(String);
@@ -66,7 +67,8 @@ pub struct ContainerSetup {
     /// The user's spec. `labels` are all labels of the container, the caller's own among them.
     pub spec: ContainerSpec,
     pub resources: ResourceRequirements,
-    /// Docker's name (`web.1.<task id>`). It is only shown; containers are identified by their [`ContainerId`].
+    /// Docker's name (`web.1.<task id>`). It is only shown; containers are identified by their
+    /// [`ContainerId`].
     pub name: String,
     /// Path of a prepared network namespace; `None`: a new one with nothing but `lo`.
     pub netns: Option<PathBuf>,
@@ -113,7 +115,8 @@ pub fn uses_volume(spec: &ContainerSpec, name: &str) -> bool {
     kinds.any(|kind| matches!(kind, MountKind::Volume(volume) if volume.source == name))
 }
 
-/// When a container's log is rotated. Sizes are those on disk, where each line takes about 70 bytes more than its text.
+/// When a container's log is rotated. Sizes are those on disk, where each line takes about 70 bytes
+/// more than its text.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LogRotation {
     /// A file is rotated before it grows beyond this; `None`: never.
@@ -160,14 +163,16 @@ pub enum RegistryCredentials {
         #[debug(skip)]
         password: String,
     },
-    /// What a registry has given at `docker login`. Its authorization server exchanges it for an access token.
+    /// What a registry has given at `docker login`. Its authorization server exchanges it for an
+    /// access token.
     IdentityToken(#[debug(skip)] String),
     /// What the registry itself takes as a bearer token. Docker calls it `registrytoken`.
     AccessToken(#[debug(skip)] String),
 }
 
 impl RegistryCredentials {
-    /// A user with a password. Docker's credential helpers give an identity token as the password of the user `<token>`.
+    /// A user with a password. Docker's credential helpers give an identity token as the password
+    /// of the user `<token>`.
     pub fn of_user(username: String, password: String) -> Self {
         if username == "<token>" {
             return Self::IdentityToken(password);

@@ -1,5 +1,5 @@
-//! What a real container sees: its files, user, network namespace, limits; commands, logs, and that a
-//! failed creation leaves nothing.
+//! What a real container sees: its files, user, network namespace, limits; commands, logs, and that
+//! a failed creation leaves nothing.
 
 #![allow(
     clippy::unwrap_used,
@@ -530,8 +530,8 @@ async fn containers_are_listed_however_long_their_specifications_are() {
     let world = World::new().await;
     let executor = world.connect().await;
     let mut setup = world.setup(&executor, "app:server").await;
-    // containerd keeps it twice, in the runtime's specification and in the executor's record, and sends messages of up to
-    // 16 MiB.
+    // containerd keeps it twice, in the runtime's specification and in the executor's record, and
+    // sends messages of up to 16 MiB.
     setup.spec.env = vec![format!("LONG={}", "x".repeat(5 << 20))];
     for name in ["one", "two"] {
         executor.create(&id(name), &setup).await.unwrap();

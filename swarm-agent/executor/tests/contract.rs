@@ -1,5 +1,5 @@
-//! One suite for every executor that works: what a caller may rely on, whoever runs the containers. The
-//! failing executor is checked to say so in one way.
+//! One suite for every executor that works: what a caller may rely on, whoever runs the containers.
+//! The failing executor is checked to say so in one way.
 
 #![allow(
     clippy::unwrap_used,

@@ -200,7 +200,8 @@ async fn cached_images_wait_for_a_silent_registry_together_and_then_start() {
     assert_eq!(started, vec![(0, "ok\n".to_owned()); 3]);
 }
 
-/// Listens at the address and accepts no connection, as if the machine were gone. Lasts as long as the value.
+/// Listens at the address and accepts no connection, as if the machine were gone. Lasts as long as
+/// the value.
 async fn deaf_listener(address: &str) -> (TcpListener, TcpStream) {
     let socket = TcpSocket::new_v4().unwrap();
     socket.set_reuseaddr(true).unwrap();

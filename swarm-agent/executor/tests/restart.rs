@@ -132,7 +132,8 @@ async fn a_shim_that_an_interrupted_start_left_behind_is_ended() {
     within(shim.readable()).await.unwrap(); // its end closes the connection
 }
 
-/// An agent may be ended at any moment of a start. What containerd cleans up then is not the container's end.
+/// An agent may be ended at any moment of a start. What containerd cleans up then is not the
+/// container's end.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_start_that_was_interrupted_is_repeated_by_the_next_agent() {
     let world = World::new().await;
@@ -299,7 +300,8 @@ async fn leftovers_of_an_interrupted_agent_are_swept() {
     assert!(!directory.exists() && !pipes.exists());
     assert_eq!(executor.list().await.unwrap().len(), 1);
     executor.start(&id("kept")).await.unwrap();
-    // The same while the agent runs: containerd was restarted in the middle of a creation or a deletion.
+    // The same while the agent runs: containerd was restarted in the middle of a creation or a
+    // deletion.
     let half = id("half");
     std::fs::create_dir_all(config.state_dir.join("containers/half")).unwrap();
     executor.create(&half, &setup).await.unwrap();

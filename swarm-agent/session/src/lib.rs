@@ -33,8 +33,8 @@ use tracing::{debug, info, warn};
 pub use self::{backoff::Backoff, startup::announce_start};
 use self::{heartbeat::Heartbeats, outbox::Outbox};
 
-/// Pauses between attempts. SwarmKit waits up to 8 s. A manager that restarts is back in less than one, and its nodes count as
-/// unknown until their agents are connected again.
+/// Pauses between attempts. SwarmKit waits up to 8 s. A manager that restarts is back in less than
+/// one, and its nodes count as unknown until their agents are connected again.
 const RECONNECT: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(1));
 
 /// How long a manager may take to open a session, before another one is tried. A manager waits for
@@ -75,7 +75,8 @@ pub enum WorkerCommand {
 /// The status of this node's sessions.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SessionStatus {
-    /// Sessions opened since the node was started. A manager opens one only after it is committed that the node is ready.
+    /// Sessions opened since the node was started. A manager opens one only after it is committed
+    /// that the node is ready.
     pub opened: u64,
     /// Whether the last one is still open.
     pub open: bool,
@@ -124,8 +125,9 @@ pub struct Session {
 }
 
 impl Session {
-    /// Keeps a session open until the node leaves the swarm. It has a thread of its own: the rest of the agent may wait for a slow disk, and
-    /// the managers would take a node without heartbeats for dead.
+    /// Keeps a session open until the node leaves the swarm. It has a thread of its own: the rest
+    /// of the agent may wait for a slow disk, and the managers would take a node without heartbeats
+    /// for dead.
     pub async fn run(self) -> io::Result<()> {
         let runtime = runtime::Builder::new_current_thread()
             .enable_all()
@@ -333,8 +335,8 @@ impl Session {
                 Ok(()) = tunnel_keys.changed() => AgentEvent::Description(self.hello().description),
                 Ok(()) = shutting_down.changed() => AgentEvent::Description(self.hello().description),
                 Some(report) = outbox.next() => report,
-                // Without it, the managers would wait for the node, and send connections to its tasks.
-                // An agent that only ends drops the sender, and the node stays a member.
+                // Without it, the managers would wait for the node, and send connections to its
+                // tasks. An agent that only ends drops the sender, and the node stays a member.
                 Ok(()) = async { stop.wait_for(|stop| *stop).await.map(drop) } => AgentEvent::Goodbye,
             };
             if let Err(error) = sender.send(&event).await {

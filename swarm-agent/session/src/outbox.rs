@@ -1,5 +1,6 @@
-//! The queue of the worker's reports to a manager. States of tasks that wait together travel in one message: a starting task passes five
-//! states, and a message costs the leader far more than a state does.
+//! The queue of the worker's reports to a manager. States of tasks that wait together travel in one
+//! message: a starting task passes five states, and a message costs the leader far more than a
+//! state does.
 
 use swarm_core::model::TaskState;
 use swarm_proto::client::AgentEvent;
@@ -42,7 +43,8 @@ impl Outbox {
                 self.first = Some(next);
                 break;
             };
-            // The managers note when a task began to run. Of the states before that, they would keep only the last one.
+            // The managers note when a task began to run. Of the states before that, they would
+            // keep only the last one.
             let has_later = |task| more.iter().any(|(other, _)| *other == task);
             statuses.retain(|(task, status)| {
                 status.state >= TaskState::Running || !has_later(task.clone())

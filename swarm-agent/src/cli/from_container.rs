@@ -1,10 +1,11 @@
 //! `swarm-agent from-container`, the entry point of the agent's image.
 //!
 //! The agent shares paths with containerd: bind sources, snapshots, network namespaces, and its own
-//! binary, which containerd starts as the log shim. So this process copies both binaries to the host
-//! and runs the agent beside its own parent, the container's shim: in that process's namespaces and
-//! cgroups. The agent ends with the container. The manager and the standby resolver outlive it, as
-//! they do under systemd, because the runtime kills only what is in the container's cgroup.
+//! binary, which containerd starts as the log shim. So this process copies both binaries to the
+//! host and runs the agent beside its own parent, the container's shim: in that process's
+//! namespaces and cgroups. The agent ends with the container. The manager and the standby resolver
+//! outlive it, as they do under systemd, because the runtime kills only what is in the container's
+//! cgroup.
 
 use std::{
     env,

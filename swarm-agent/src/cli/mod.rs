@@ -32,7 +32,8 @@ pub(crate) enum Command {
     Datapath(DatapathCommand),
     /// Check whether this host meets the requirements of a node, and print how to fix what does not
     Check,
-    /// Stop this node's tasks and its manager in order, as before a reboot; the next agent starts the node again
+    /// Stop this node's tasks and its manager in order, as before a reboot; the next agent starts
+    /// the node again
     Shutdown,
     /// Keeps the API socket open while no agent runs, started by the agent
     #[command(hide = true)]

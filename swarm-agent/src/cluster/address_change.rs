@@ -22,8 +22,8 @@ const GONE_FOR: Duration = Duration::from_secs(3);
 /// Time between two checks when the kernel reports nothing.
 const POLL_INTERVAL: Duration = Duration::from_secs(10);
 
-/// The address that a worker has instead of the one that it has announced. `None` if it still has that one, or if an operator has chosen another
-/// address for packets between nodes.
+/// The address that a worker has instead of the one that it has announced. `None` if it still has
+/// that one, or if an operator has chosen another address for packets between nodes.
 pub(crate) async fn successor(
     netlink: &Netlink,
     key: &NodeKey,
@@ -72,7 +72,8 @@ pub(crate) async fn moved(
 pub(crate) struct NetlinkEvents(Option<NetlinkMonitor>);
 
 impl NetlinkEvents {
-    /// Waits until something has changed, or for a while. The first call returns at once, so that nothing is missed before it.
+    /// Waits until something has changed, or for a while. The first call returns at once, so that
+    /// nothing is missed before it.
     pub(crate) async fn wait(&mut self) {
         let is_open = match &mut self.0 {
             Some(changes) => timeout(POLL_INTERVAL, changes.next()).await.unwrap_or(true),

@@ -1,6 +1,7 @@
-//! This node's certificate. A new one is written to disk together with its key and root, and all connections use it from then on. It is
-//! renewed before it expires, when the managers ask for it, and when its private key was on disk unsealed before the swarm was
-//! locked. [`swarm_core::ca::Renewal`] decides when to renew.
+//! This node's certificate. A new one is written to disk together with its key and root, and all
+//! connections use it from then on. It is renewed before it expires, when the managers ask for it,
+//! and when its private key was on disk unsealed before the swarm was locked.
+//! [`swarm_core::ca::Renewal`] decides when to renew.
 
 use std::{
     sync::{
@@ -34,7 +35,8 @@ use crate::{
     state::KnownManager,
 };
 
-/// Longest sleep before the clock is read again: it may have been set, or the host suspended, meanwhile.
+/// Longest sleep before the clock is read again: it may have been set, or the host suspended,
+/// meanwhile.
 const POLL_INTERVAL: Duration = Duration::from_secs(30);
 /// Pause before this host's manager is asked again to reload the files.
 const RELOAD_INTERVAL: Duration = Duration::from_secs(2);
@@ -82,7 +84,8 @@ pub(crate) struct Certificates {
     changing: Mutex<()>,
     /// What the node reports to the managers about its certificate.
     facts: watch::Sender<NodeTls>,
-    /// Whether this host's manager may still use older files. It reads them only when it starts and when it is asked to.
+    /// Whether this host's manager may still use older files. It reads them only when it starts and
+    /// when it is asked to.
     manager_behind: AtomicBool,
 }
 
@@ -101,7 +104,8 @@ impl Certificates {
             identity,
             changing: Mutex::new(()),
             facts,
-            // An earlier agent may have ended after it had written the files and before the manager reloaded them.
+            // An earlier agent may have ended after it had written the files and before the manager
+            // reloaded them.
             manager_behind: AtomicBool::new(true),
         }))
     }
@@ -121,7 +125,8 @@ impl Certificates {
         validity(&self.identity.this_node()).expired(now())
     }
 
-    /// Gets a certificate for a new key from a manager (`host:port`) and uses it. Returns the role that it names.
+    /// Gets a certificate for a new key from a manager (`host:port`) and uses it. Returns the role
+    /// that it names.
     pub(crate) async fn renew(&self, manager: &str) -> Result<Role, CertificateError> {
         let _alone = self.changing.lock().await;
         let csr = new_csr()?;
@@ -145,7 +150,8 @@ impl Certificates {
         self.keep(&next, self.identity.this_node().role).await
     }
 
-    /// Writes a certificate to disk, uses it, has this host's manager use it, and reports it to the cluster, in this order.
+    /// Writes a certificate to disk, uses it, has this host's manager use it, and reports it to the
+    /// cluster, in this order.
     async fn keep(&self, credentials: &Credentials, role: Role) -> Result<(), CertificateError> {
         Identity::new(credentials)?; // fails before anything is written
         self.key.save(credentials, role)?;
@@ -158,8 +164,9 @@ impl Certificates {
         Ok(())
     }
 
-    /// Has this host's manager read the files again, unless it has done so since they changed. A manager that does not run reads them
-    /// when it starts, and the manager of a node that has become a worker is about to end.
+    /// Has this host's manager read the files again, unless it has done so since they changed. A
+    /// manager that does not run reads them when it starts, and the manager of a node that has
+    /// become a worker is about to end.
     async fn reload_manager(&self) -> Result<(), ControlError> {
         if !self.manager_behind.load(Ordering::Acquire) {
             return Ok(());
@@ -260,7 +267,8 @@ impl Renewer {
         Renewal::new(validity(&peer), now(), &mut SystemRandom)
     }
 
-    /// Trusts the roots that the managers name. Returns who must have issued our certificate, if they said so.
+    /// Trusts the roots that the managers name. Returns who must have issued our certificate, if
+    /// they said so.
     async fn trust_roots(&self) -> Option<CertificateIssuer> {
         let wanted = self.desired.borrow().clone()?;
         if let Err(error) = self.certificates.trust(&wanted.ca_pem).await {
@@ -270,7 +278,8 @@ impl Renewer {
         Some(wanted.issuer)
     }
 
-    /// Whether the private key was on disk unsealed before it was sealed. Whoever read it then still has it, so it must be replaced.
+    /// Whether the private key was on disk unsealed before it was sealed. Whoever read it then
+    /// still has it, so it must be replaced.
     fn key_was_exposed(&self) -> bool {
         self.certificates.key.was_exposed().unwrap_or_else(|error| {
             error!(%error, "cannot check whether the node's private key was stored unsealed");

@@ -8,8 +8,8 @@ use crate::{
     worker,
 };
 
-/// Removes as much as possible and returns what went wrong. The files go last, so that after a crash the next agent finds that there
-/// is something left to remove.
+/// Removes as much as possible and returns what went wrong. The files go last, so that after a
+/// crash the next agent finds that there is something left to remove.
 pub(crate) async fn remove(parts: &Parts) -> Vec<String> {
     stop_manager(parts).await;
     let mut problems = worker::remove_containers(parts.executor.as_ref()).await;

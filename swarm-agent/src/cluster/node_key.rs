@@ -1,5 +1,6 @@
-//! The files with the node's private key, certificate and trusted roots. On a manager of a locked swarm the private key is sealed. Only
-//! the manager's process knows the key that opens it, and only after the operator has unlocked the manager; it then sends that key to the agent.
+//! The files with the node's private key, certificate and trusted roots. On a manager of a locked
+//! swarm the private key is sealed. Only the manager's process knows the key that opens it, and
+//! only after the operator has unlocked the manager; it then sends that key to the agent.
 
 use std::{
     fs, io,
@@ -68,10 +69,12 @@ fn ends_a_pem_block(pem: &[u8]) -> bool {
 #[derive(Debug)]
 pub(crate) struct NodeKey {
     dir: PathBuf,
-    /// The keys that the private key may be sealed with. Locked while the files are written, so that only one writer is at work.
+    /// The keys that the private key may be sealed with. Locked while the files are written, so
+    /// that only one writer is at work.
     keys: Mutex<NodeKeys>,
-    /// The role in the certificate on disk. A worker's key must not be sealed, because a worker has no manager that could open it; so
-    /// what a manager says that is about to end is ignored. Changes only while `keys` is locked.
+    /// The role in the certificate on disk. A worker's key must not be sealed, because a worker has
+    /// no manager that could open it; so what a manager says that is about to end is ignored.
+    /// Changes only while `keys` is locked.
     role: watch::Sender<Role>,
     /// Counts the messages in which the manager named keys.
     updates: watch::Sender<u64>,
@@ -97,13 +100,15 @@ impl NodeKey {
         Ok((Identity::new(&credentials)?, credentials.ca_pem))
     }
 
-    /// Whether the private key was on disk unsealed before it was sealed, and therefore must be replaced.
+    /// Whether the private key was on disk unsealed before it was sealed, and therefore must be
+    /// replaced.
     pub(crate) fn was_exposed(&self) -> Result<bool, CredentialsError> {
         let _written = self.keys();
         was_key_exposed(&self.dir)
     }
 
-    /// Changes whenever the manager named keys, after which the private key may be sealed differently.
+    /// Changes whenever the manager named keys, after which the private key may be sealed
+    /// differently.
     pub(crate) fn updates(&self) -> watch::Receiver<u64> {
         self.updates.subscribe()
     }
@@ -193,7 +198,8 @@ impl NodeKey {
         });
     }
 
-    /// Seals the private key with the key that this host's manager names, while the node is a manager.
+    /// Seals the private key with the key that this host's manager names, while the node is a
+    /// manager.
     pub(crate) async fn follow(self: Arc<Self>, manager: LocalClient) {
         let mut role = self.role.subscribe();
         while role.wait_for(|role| *role == Role::Manager).await.is_ok() {
@@ -226,7 +232,8 @@ impl NodeKey {
         Ok(())
     }
 
-    /// Seals the private key with the key that the manager named. Returns `false` on a worker, where nothing is done.
+    /// Seals the private key with the key that the manager named. Returns `false` on a worker,
+    /// where nothing is done.
     fn adopt(&self, updates: NodeKeys) -> Result<bool, CredentialsError> {
         let mut keys = self.keys();
         if *self.role.borrow() == Role::Worker {

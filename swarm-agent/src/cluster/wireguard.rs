@@ -110,8 +110,9 @@ impl Encryption {
         }
     }
 
-    /// Continues where the agent before this one has ended. Call it before the data plane gets a plan and before a session is opened: both would
-    /// otherwise say that this node has no tunnels, and packets would be lost.
+    /// Continues where the agent before this one has ended. Call it before the data plane gets a
+    /// plan and before a session is opened: both would otherwise say that this node has no tunnels,
+    /// and packets would be lost.
     pub(crate) async fn resume(&mut self, state: &StateDir) {
         self.take_over().await;
         self.publish_keys();

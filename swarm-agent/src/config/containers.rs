@@ -23,7 +23,8 @@ pub(crate) struct ContainerOptions {
         value_name = "NAME"
     )]
     pub(crate) snapshotter: String,
-    /// OCI runtime of new containers: a binary with runc's command line (crun, /opt/bin/runc) or a containerd shim (io.containerd.NAME.v2)
+    /// OCI runtime of new containers: a binary with runc's command line (crun, /opt/bin/runc) or a
+    /// containerd shim (io.containerd.NAME.v2)
     #[arg(
         long,
         global = true,
@@ -33,7 +34,8 @@ pub(crate) struct ContainerOptions {
         value_parser = NonEmptyStringValueParser::new()
     )]
     pub(crate) default_runtime: String,
-    /// Ulimit of tasks whose service does not set it (repeatable, or separated by commas) [default: nofile=1048576, at most containerd's hard limit]
+    /// Ulimit of tasks whose service does not set it (repeatable, or separated by commas) [default:
+    /// nofile=1048576, at most containerd's hard limit]
     #[arg(
         long = "default-ulimit",
         global = true,

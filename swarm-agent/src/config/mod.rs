@@ -1,4 +1,5 @@
-//! The agent's options, as flags and environment variables. Every path and name can be set, because several agents may share a machine.
+//! The agent's options, as flags and environment variables. Every path and name can be set, because
+//! several agents may share a machine.
 
 pub(crate) mod containers;
 
@@ -114,13 +115,16 @@ pub(crate) struct Options {
     /// The manager's binary [default: swarm-manager beside this one]
     #[arg(long, global = true, env = "SWARM_MANAGER_BINARY")]
     pub(crate) manager_binary: Option<PathBuf>,
-    /// Unprivileged user the manager runs as, by name or number [default: swarm-manager, or else an unused uid]
+    /// Unprivileged user the manager runs as, by name or number [default: swarm-manager, or else an
+    /// unused uid]
     #[arg(long, global = true, env = "SWARM_MANAGER_USER", value_name = "USER")]
     pub(crate) manager_user: Option<String>,
-    /// Group that may use the API socket, by name or number; its members are as good as root [default: swarm, if it exists]
+    /// Group that may use the API socket, by name or number; its members are as good as root
+    /// [default: swarm, if it exists]
     #[arg(long, global = true, env = "SWARM_API_GROUP", value_name = "GROUP")]
     pub(crate) api_group: Option<String>,
-    /// Registry, or subnet of registries, that may have an unverified certificate or no TLS (repeatable, or separated by commas)
+    /// Registry, or subnet of registries, that may have an unverified certificate or no TLS
+    /// (repeatable, or separated by commas)
     #[arg(
         long = "insecure-registry",
         global = true,
@@ -138,7 +142,8 @@ pub(crate) struct Options {
         value_name = "URL"
     )]
     pub(crate) registry_mirrors: Vec<Mirror>,
-    /// Directory with CAs and client certificates of registries, each in a subdirectory HOST:PORT (repeatable, or separated by commas)
+    /// Directory with CAs and client certificates of registries, each in a subdirectory HOST:PORT
+    /// (repeatable, or separated by commas)
     #[arg(
         long = "registry-certs-dir",
         global = true,
@@ -166,12 +171,14 @@ pub(crate) struct Options {
         default_value = "7"
     )]
     pub(crate) image_keep_days: u32,
-    /// Binary that runs as PID 1 in containers with --init; must need no shared library [default: the agent's own]
+    /// Binary that runs as PID 1 in containers with --init; must need no shared library [default:
+    /// the agent's own]
     #[arg(long, global = true, env = "SWARM_INIT_PATH", value_name = "PATH")]
     pub(crate) init_path: Option<PathBuf>,
     #[command(flatten)]
     pub(crate) containers: containers::ContainerOptions,
-    /// What this host has for single tasks, such as GPU=uuid or SSD=2 (repeatable, or separated by commas)
+    /// What this host has for single tasks, such as GPU=uuid or SSD=2 (repeatable, or separated by
+    /// commas)
     #[arg(
         long = "node-generic-resource",
         global = true,
@@ -180,7 +187,8 @@ pub(crate) struct Options {
         value_name = "KIND=NAME|NUMBER"
     )]
     pub(crate) generic_resources: Vec<String>,
-    /// Address of this node after its host's address changed, instead of the one that init or join gave
+    /// Address of this node after its host's address changed, instead of the one that init or join
+    /// gave
     #[arg(
         long,
         global = true,
@@ -188,7 +196,8 @@ pub(crate) struct Options {
         value_name = "IP[:PORT]"
     )]
     pub(crate) advertise_addr: Option<NewAddress>,
-    /// Only source that reaches published ports on this node (repeatable, or separated by commas) [default: any]
+    /// Only source that reaches published ports on this node (repeatable, or separated by commas)
+    /// [default: any]
     #[arg(
         long,
         global = true,
@@ -198,7 +207,8 @@ pub(crate) struct Options {
         value_parser = traffic::source
     )]
     pub(crate) allow_published_from: Vec<Subnet>,
-    /// SNAT source ports of the tasks' outbound connections, for a firewall that admits replies only to some [default: 61000-65535, then 10000-32767]
+    /// SNAT source ports of the tasks' outbound connections, for a firewall that admits replies
+    /// only to some [default: 61000-65535, then 10000-32767]
     #[arg(
         long,
         global = true,
@@ -216,7 +226,8 @@ pub(crate) struct Options {
         value_parser = value_parser!(u32).range(1..=8760)
     )]
     pub(crate) idle_connection_hours: u32,
-    /// Where packets to published ports are forwarded to other nodes: in the NIC's driver (xdp), in the kernel (tc), or where it is faster (auto)
+    /// Where packets to published ports are forwarded to other nodes: in the NIC's driver (xdp), in
+    /// the kernel (tc), or where it is faster (auto)
     #[arg(
         long,
         global = true,
@@ -235,7 +246,8 @@ pub(crate) struct Options {
         value_parser = value_parser!(u32).range(1..=8760)
     )]
     pub(crate) encryption_key_hours: u32,
-    /// Seconds between two comparisons of the eBPF maps with what they should hold; differences are repaired and logged
+    /// Seconds between two comparisons of the eBPF maps with what they should hold; differences are
+    /// repaired and logged
     #[arg(
         long,
         global = true,
@@ -256,7 +268,8 @@ pub(crate) struct Options {
     /// Root of the cgroup v2 hierarchy [default: where the system has it]
     #[arg(long, global = true, env = "SWARM_CGROUP_ROOT")]
     pub(crate) cgroup_root: Option<PathBuf>,
-    /// What the agent and its manager log: error, warn, info, debug or trace, also by module (swarm_agent::worker=debug)
+    /// What the agent and its manager log: error, warn, info, debug or trace, also by module
+    /// (swarm_agent::worker=debug)
     #[arg(
         long,
         global = true,
@@ -341,7 +354,8 @@ impl Options {
         Duration::from_hours(self.encryption_key_hours.into())
     }
 
-    /// What distinguishes this agent's interfaces from those of another one on this machine: nothing, if it is the only one.
+    /// What distinguishes this agent's interfaces from those of another one on this machine:
+    /// nothing, if it is the only one.
     pub(crate) fn interface_suffix(&self) -> String {
         if self.run_dir == Path::new("/run/swarm") {
             return String::new();
@@ -374,7 +388,8 @@ impl Options {
         })
     }
 
-    /// Root of the cgroup v2 hierarchy: /sys/fs/cgroup, or its subdirectory `unified` on a host that uses version 1 as well.
+    /// Root of the cgroup v2 hierarchy: /sys/fs/cgroup, or its subdirectory `unified` on a host
+    /// that uses version 1 as well.
     pub(crate) fn cgroup_root(&self) -> PathBuf {
         let whole = Path::new("/sys/fs/cgroup");
         let found = || {

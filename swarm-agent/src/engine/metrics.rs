@@ -168,7 +168,8 @@ fn add_map_usage(fills: &UsageTable, metrics: &mut Metrics) {
         "Maximum number of entries of the eBPF maps",
         fills.0.iter().map(|fill| (label(fill.map), fill.capacity)),
     );
-    // A gauge, because the number is measured while flows come and go, and a counter must never decrease.
+    // A gauge, because the number is measured while flows come and go, and a counter must never
+    // decrease.
     metrics.add(
         Kind::Gauge,
         "swarm_datapath_map_evicted",

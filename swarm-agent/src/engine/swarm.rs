@@ -119,8 +119,9 @@ impl Swarm for LocalHost {
     }
 }
 
-/// Finishes a change of the membership also if the client that asked for it goes away meanwhile. The HTTP server then drops the
-/// request, and a change that is dropped half-way would leave half a node.
+/// Finishes a change of the membership also if the client that asked for it goes away meanwhile.
+/// The HTTP server then drops the request, and a change that is dropped half-way would leave half a
+/// node.
 async fn run_to_completion<T: Send + 'static>(
     change: impl Future<Output = Result<T, HostError>> + Send + 'static,
 ) -> Result<T, HostError> {

@@ -1,4 +1,5 @@
-//! Facts about this host for `node inspect`, `info` and the scheduler, which compares resources. Read once, when the agent starts.
+//! Facts about this host for `node inspect`, `info` and the scheduler, which compares resources.
+//! Read once, when the agent starts.
 
 use std::{fs, io, path::Path};
 
@@ -106,7 +107,8 @@ impl HostFacts {
     }
 }
 
-/// Where packets for published ports are forwarded, and why. A driver that refuses the program is named in the node's warnings.
+/// Where packets for published ports are forwarded, and why. A driver that refuses the program is
+/// named in the node's warnings.
 fn ingress_hook(hook: IngressHook, cards: Vec<(String, String)>) -> Labels {
     let cards = cards
         .into_iter()
@@ -134,7 +136,8 @@ fn release_field<'a>(release: &'a str, name: &str) -> Option<&'a str> {
     })
 }
 
-/// Which hierarchy containers are put into: cgroup v2 alone has its controllers at the root of the mount.
+/// Which hierarchy containers are put into: cgroup v2 alone has its controllers at the root of the
+/// mount.
 fn cgroup_version() -> String {
     let unified = Path::new("/sys/fs/cgroup/cgroup.controllers").exists();
     String::from(if unified { "2" } else { "1" })

@@ -72,8 +72,9 @@ pub(crate) struct Announced {
     pub(crate) behind_nat: bool,
 }
 
-/// The host's own address for packets between nodes, with its interface. Behind a NAT it is the address on which the manager listens, if that is a
-/// single one, or else the one that packets to the announced address carry.
+/// The host's own address for packets between nodes, with its interface. Behind a NAT it is the
+/// address on which the manager listens, if that is a single one, or else the one that packets to
+/// the announced address carry.
 pub(crate) async fn underlay(
     netlink: &Netlink,
     announced: Announced,
@@ -168,7 +169,8 @@ fn classify(links: &[Link], addresses: &[InterfaceAddress], own: IpAddr) -> Host
         of_link.map(|found| found.address)
     };
     let reachable = |ip: &IpAddr| ip.is_ipv4() && !ip.is_loopback();
-    // Linux replies to ARP through a macvlan and its parent alike, so other nodes may send to either.
+    // Linux replies to ARP through a macvlan and its parent alike, so other nodes may send to
+    // either.
     let own_links = links.iter().filter(|link| on(link).any(|ip| ip == own));
     let own_wires: Vec<u32> = own_links.map(|link| link.lower_index).collect();
     let nic = |link: &Link| Nic {
@@ -197,7 +199,8 @@ fn classify(links: &[Link], addresses: &[InterfaceAddress], own: IpAddr) -> Host
 fn is_elsewhere(link: &Link, addresses: &[InterfaceAddress], own: IpAddr) -> bool {
     let of_link = addresses.iter().filter(|found| found.ifindex == link.index);
     let mut of_link = of_link.filter(|found| found.address.is_ipv4()).peekable();
-    // Packets for an address that belongs to no subnet, such as one on a dummy interface, may come through any interface.
+    // Packets for an address that belongs to no subnet, such as one on a dummy interface, may come
+    // through any interface.
     is_in_subnet(addresses, own)
         && of_link.peek().is_some()
         && !of_link.any(|found| found.shares_subnet_with(own))
@@ -291,7 +294,8 @@ mod tests {
         assert_eq!(network.nics[0].address.unwrap().to_string(), "192.168.0.1");
     }
 
-    /// Whoever can send through another interface, such as one to the internet, could otherwise spoof a node.
+    /// Whoever can send through another interface, such as one to the internet, could otherwise
+    /// spoof a node.
     #[test]
     fn vxlan_is_trusted_only_on_interfaces_of_the_nodes_network() {
         let links = [link(2, "eth0"), link(3, "eth1"), link(4, "eth2")];

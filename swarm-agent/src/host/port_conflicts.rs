@@ -20,8 +20,8 @@ use tracing::{info, warn};
 /// Time between two dumps of the host's sockets.
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
 
-/// Watches the ports that processes of this host hold, in the form that is reported to the managers. It ends when all receivers are
-/// dropped.
+/// Watches the ports that processes of this host hold, in the form that is reported to the
+/// managers. It ends when all receivers are dropped.
 pub(crate) async fn follow() -> watch::Receiver<Vec<HeldPort>> {
     let (reported, ports) = watch::channel(Vec::new());
     let sockets = match Sockets::open() {
@@ -32,7 +32,8 @@ pub(crate) async fn follow() -> watch::Receiver<Vec<HeldPort>> {
         }
     };
     let mut reports = HostPortReporter::default();
-    // The first message of the node to a manager contains the ports, so they must be known before this function returns.
+    // The first message of the node to a manager contains the ports, so they must be known before
+    // this function returns.
     poll(&sockets, &mut reports, &reported).await;
     tokio::spawn(async move {
         while !reported.is_closed() {
@@ -70,8 +71,8 @@ fn first_outgoing_port(range: &str) -> u16 {
     first.and_then(|first| first.parse().ok()).unwrap_or(32_768)
 }
 
-/// Selects the ports that belong to a service of the host. A UDP socket with a port that the kernel has chosen belongs to a client,
-/// and closes after the reply.
+/// Selects the ports that belong to a service of the host. A UDP socket with a port that the kernel
+/// has chosen belongs to a client, and closes after the reply.
 fn of_servers(receiving: &ListeningPorts, first_outgoing: u16) -> BTreeSet<HeldPort> {
     let bound = |protocol| {
         move |port: &u16| HeldPort {
@@ -80,7 +81,8 @@ fn of_servers(receiving: &ListeningPorts, first_outgoing: u16) -> BTreeSet<HeldP
         }
     };
     let udp = receiving.udp.range(..first_outgoing);
-    // The agent's own socket has only the address on the ingress network, where no port is published.
+    // The agent's own socket has only the address on the ingress network, where no port is
+    // published.
     let udp = udp.filter(|port| **port != notifications::PORT);
     let tcp = receiving.tcp.iter().map(bound(Protocol::Tcp));
     tcp.chain(udp.map(bound(Protocol::Udp))).collect()

@@ -2,8 +2,8 @@
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, UdpSocket};
 
-/// This host's address on the route to `remote`: the source that the kernel chooses when a UDP socket is connected. Nothing is
-/// sent.
+/// This host's address on the route to `remote`: the source that the kernel chooses when a UDP
+/// socket is connected. Nothing is sent.
 pub(crate) fn source_towards(remote: &str) -> Option<IpAddr> {
     let socket = UdpSocket::bind(SocketAddr::from((Ipv4Addr::UNSPECIFIED, 0))).ok()?;
     socket.connect(remote).ok()?;

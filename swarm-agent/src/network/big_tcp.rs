@@ -7,7 +7,8 @@ use swarm_agent_datapath::gso_max_size;
 use swarm_agent_net::{NetError, Netlink, NetlinkMonitor, Sandboxes};
 use tracing::{debug, info, warn};
 
-/// Follows the interface for packets between nodes, whose offloads an operator may change at any time.
+/// Follows the interface for packets between nodes, whose offloads an operator may change at any
+/// time.
 pub(crate) async fn follow(netlink: Netlink, sandboxes: Sandboxes, own: IpAddr) {
     let mut changes = match NetlinkMonitor::open() {
         Ok(changes) => changes,

@@ -48,7 +48,8 @@ impl Network {
         Ok(applied.netns_path)
     }
 
-    /// Disconnects a container and releases its node-local address. Succeeds if it is not connected.
+    /// Disconnects a container and releases its node-local address. Succeeds if it is not
+    /// connected.
     pub(crate) async fn disconnect(&self, owner: &Owner) -> Result<(), NetworkError> {
         let resolver = lock(&self.endpoints).remove(owner).flatten();
         if let Some(resolver) = resolver {

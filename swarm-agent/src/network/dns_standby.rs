@@ -120,7 +120,8 @@ fn socket(run_dir: &Path) -> PathBuf {
     run_dir.join("stand-in.sock")
 }
 
-/// Starts the process apart from the agent's process group, so that Ctrl-C in a terminal does not end it.
+/// Starts the process apart from the agent's process group, so that Ctrl-C in a terminal does not
+/// end it.
 fn spawn(options: &Options) -> io::Result<Child> {
     Command::new(std::env::current_exe()?)
         .arg("--run-dir")
@@ -161,7 +162,8 @@ fn write(file: &Path, served: &Mutex<Served>) -> io::Result<()> {
     swarm_disk::replace(file, &serde_json::to_vec(&states)?, 0o644, Survives::Crash)
 }
 
-/// The process itself: waits for the end of its agent, and then serves until the next agent dismisses it.
+/// The process itself: waits for the end of its agent, and then serves until the next agent
+/// dismisses it.
 pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
     // An agent that cannot be read from is gone, too.
     drop(io::stdin().read_to_end(&mut Vec::new()));
@@ -192,7 +194,8 @@ async fn take_over(options: &Options) -> anyhow::Result<()> {
         return Ok(swarm_disk::remove(&socket)?); // the host may have left the swarm
     }
     info!(tasks = resolvers.len(), "serving DNS while no agent runs");
-    // The connection stays open until this process has ended, which tells the agent that the resolvers are closed.
+    // The connection stays open until this process has ended, which tells the agent that the
+    // resolvers are closed.
     let dismissed = next_agent.accept().await?;
     drop(resolvers);
     swarm_disk::remove(&socket)?;

@@ -52,7 +52,8 @@ impl Watcher {
         }
     }
 
-    /// Returns when the netlink subscription ends, with an error when there is no data plane any more.
+    /// Returns when the netlink subscription ends, with an error when there is no data plane any
+    /// more.
     async fn follow(
         &mut self,
         netlink: &Netlink,

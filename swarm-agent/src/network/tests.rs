@@ -1,4 +1,5 @@
-//! Containers that belong to no task, with the real programs, while the host joins and leaves a swarm.
+//! Containers that belong to no task, with the real programs, while the host joins and leaves a
+//! swarm.
 
 use std::{
     fs,

@@ -5,7 +5,8 @@ use tracing::{info, warn};
 
 use crate::network::datapath::DataPlane;
 
-/// Creates the interface and returns its index. Without it the node works, but bulk transfers take more CPU time.
+/// Creates the interface and returns its index. Without it the node works, but bulk transfers take
+/// more CPU time.
 pub(crate) async fn create(netlink: &Netlink, port: u16) -> Option<u32> {
     let made = vxlan::ensure(netlink, port).await;
     made.inspect_err(|error| {
@@ -14,7 +15,8 @@ pub(crate) async fn create(netlink: &Netlink, port: u16) -> Option<u32> {
     .ok()
 }
 
-/// Activates the interface while all other nodes can cope with it. Nodes of an earlier release cannot.
+/// Activates the interface while all other nodes can cope with it. Nodes of an earlier release
+/// cannot.
 pub(crate) async fn follow(netlink: Netlink, plane: DataPlane, ifindex: u32) {
     if let Err(error) = plane.block(ifindex).await {
         // Whoever can send to the port through the loopback interface could spoof any address.

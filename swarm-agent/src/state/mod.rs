@@ -68,17 +68,20 @@ pub(crate) enum StateError {
     },
 }
 
-/// Format of the agent's files. It rises only when an older agent would misread them: a field that it may ignore changes nothing.
+/// Format of the agent's files. It rises only when an older agent would misread them: a field that
+/// it may ignore changes nothing.
 const FORMAT: u32 = 1;
 
-/// Content of `format.json`: what the files beside it are written in. Files of 0.1.0 have none and are of format 1.
+/// Content of `format.json`: what the files beside it are written in. Files of 0.1.0 have none and
+/// are of format 1.
 #[derive(Debug, Serialize, Deserialize)]
 struct Format {
     version: u32,
     written_by: String,
 }
 
-/// The identity of this host as a node. Its role is not stored here, because the certificate contains it.
+/// The identity of this host as a node. Its role is not stored here, because the certificate
+/// contains it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct NodeState {
     /// Common name of the certificate.
@@ -217,8 +220,8 @@ impl StateDir {
         write_json(&self.root.join("node.json"), node)
     }
 
-    /// Saves where the managers are, if this host still is a node: those it joined through may be gone when the agent
-    /// starts again.
+    /// Saves where the managers are, if this host still is a node: those it joined through may be
+    /// gone when the agent starts again.
     pub(crate) fn save_managers(&self, managers: &[KnownManager]) -> Result<(), StateError> {
         let _alone = self.writing.lock().unwrap_or_else(PoisonError::into_inner);
         let Some(mut node) = self.node()? else {
@@ -236,8 +239,8 @@ impl StateDir {
         remove(&self.root.join("manager"), |path| fs::remove_dir_all(path))
     }
 
-    /// The assignments of the last session; `None` if there was none, or if they cannot be read. The managers send them again, so an
-    /// unreadable file is only put aside.
+    /// The assignments of the last session; `None` if there was none, or if they cannot be read.
+    /// The managers send them again, so an unreadable file is only put aside.
     pub(crate) fn assignments(&self) -> Result<Option<Assignments>, StateError> {
         let consequence =
             "tasks and packets stay as they are until a manager has sent the assignments again";
@@ -246,7 +249,8 @@ impl StateDir {
         Ok(all.map(|all| all.into_iter().collect()))
     }
 
-    /// The file that stores the assignments, except for secrets and configs: those never touch the disk.
+    /// The file that stores the assignments, except for secrets and configs: those never touch the
+    /// disk.
     pub(crate) fn assignments_file<'a>(
         &self,
         assignments: impl IntoIterator<Item = (&'a AssignmentKey, &'a Assignment)>,
@@ -269,7 +273,8 @@ impl StateDir {
         PendingWrite::new(self.root.join("tasks.json"), tasks)
     }
 
-    /// Forgets the swarm: identity, assignments and the manager's data; as much of it as can be removed.
+    /// Forgets the swarm: identity, assignments and the manager's data; as much of it as can be
+    /// removed.
     pub(crate) fn forget(&self) -> Result<(), StateError> {
         let _alone = self.writing.lock().unwrap_or_else(PoisonError::into_inner);
         let files = [

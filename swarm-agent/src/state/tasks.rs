@@ -1,5 +1,5 @@
-//! What the agent knows of its tasks beyond their assignments: last status, container and node-local address. It is saved, so that
-//! the next agent continues with it.
+//! What the agent knows of its tasks beyond their assignments: last status, container and
+//! node-local address. It is saved, so that the next agent continues with it.
 
 use std::{collections::BTreeMap, net::Ipv4Addr};
 

@@ -23,8 +23,8 @@ use super::{
 use crate::state::LocalTask;
 
 impl Worker {
-    /// Makes the runner of a task. `None` if the node cannot take the task on, which is reported, or if its secrets are still to
-    /// come from a manager.
+    /// Makes the runner of a task. `None` if the node cannot take the task on, which is reported,
+    /// or if its secrets are still to come from a manager.
     pub(super) fn runner(&mut self, mut task: Task) -> Option<Runner> {
         let files = self.complete(&mut task);
         if files.is_err() && !self.has_files {
@@ -65,7 +65,8 @@ impl Worker {
         })
     }
 
-    /// What this node knows of the task. A new one gets its container's identifier; one that is on no overlay gets an address.
+    /// What this node knows of the task. A new one gets its container's identifier; one that is on
+    /// no overlay gets an address.
     fn admit(&mut self, task: &Task) -> Result<LocalTask, String> {
         let mut local = match self.local.get(&task.id) {
             Some(known) => known.clone(),
@@ -91,8 +92,9 @@ impl Worker {
         Ok(local)
     }
 
-    /// Fills in the templates of a task whose container is still to be made, and returns its secrets and configs. They are not
-    /// on disk, so after a restart this node has them only when a manager has sent them again.
+    /// Fills in the templates of a task whose container is still to be made, and returns its
+    /// secrets and configs. They are not on disk, so after a restart this node has them only when a
+    /// manager has sent them again.
     fn complete(&self, task: &mut Task) -> Result<Vec<ContainerFile>, String> {
         let known = self.local.get(&task.id).map(|local| local.status.state);
         if known.unwrap_or(task.status.state) >= TaskState::Ready {
@@ -119,7 +121,8 @@ fn new_local_task(task: &Task) -> Result<LocalTask, String> {
     getrandom::fill(&mut bytes).map_err(|error| format!("no random numbers: {error}"))?;
     let mut local = LocalTask::new(ContainerId::from_random(bytes).to_string());
     if task.status.state > TaskState::Assigned {
-        // The managers have seen the task run here, and its container is gone: it must not run twice.
+        // The managers have seen the task run here, and its container is gone: it must not run
+        // twice.
         local.status = task.status.clone();
         local.status.state = adopt(task.status.state, None);
     }

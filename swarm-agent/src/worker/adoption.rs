@@ -16,8 +16,9 @@ use super::{Worker, runner::Runner, spec};
 use crate::state::LocalTask;
 
 impl Worker {
-    /// Takes over the tasks of an earlier agent. The data path learns every interface before it gets its first plan; otherwise
-    /// entries would vanish and come back while packets use them. Returns whether the kernel's maps are programmed.
+    /// Takes over the tasks of an earlier agent. The data path learns every interface before it
+    /// gets its first plan; otherwise entries would vanish and come back while packets use them.
+    /// Returns whether the kernel's maps are programmed.
     pub(super) async fn adopt_tasks(&mut self) -> bool {
         let tasks: Vec<Task> = dispatch::tasks(&self.assignments).cloned().collect();
         let runners: Vec<Runner> = tasks
@@ -77,7 +78,8 @@ impl Worker {
         }
     }
 
-    /// Takes a container as its task's if nothing else is known of the task, because the file with the tasks' states was lost.
+    /// Takes a container as its task's if nothing else is known of the task, because the file with
+    /// the tasks' states was lost.
     fn adopt_by_label(&mut self, container: &Container) {
         let label = container.spec.labels.get(spec::TASK_LABEL);
         let Some(task) = label.and_then(|id| id.parse::<TaskId>().ok()) else {

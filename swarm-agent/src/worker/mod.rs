@@ -95,13 +95,15 @@ pub(crate) struct Worker {
     persister: Persister,
     host: Arc<WorkerContext>,
     assignments: Assignments,
-    /// Whether the assignments are those of some session, now or before a restart. Until then nothing that runs here is touched:
-    /// neither its containers nor the kernel's maps.
+    /// Whether the assignments are those of some session, now or before a restart. Until then
+    /// nothing that runs here is touched: neither its containers nor the kernel's maps.
     assigned: bool,
     local: LocalTasks,
-    /// Whether a manager has sent the assignments to this agent. Saved ones lack secrets and configs.
+    /// Whether a manager has sent the assignments to this agent. Saved ones lack secrets and
+    /// configs.
     has_files: bool,
-    /// Whether an earlier agent may have started containers that this one has not seen, because they could not be listed.
+    /// Whether an earlier agent may have started containers that this one has not seen, because
+    /// they could not be listed.
     unseen: bool,
     running: BTreeMap<TaskId, Handle>,
     reports: mpsc::UnboundedSender<Report>,
@@ -123,8 +125,8 @@ pub(crate) struct Worker {
 }
 
 impl Worker {
-    /// Starts the worker with what an earlier agent saved. Files that cannot be read are not needed: the managers send the
-    /// assignments again, and containers name their tasks.
+    /// Starts the worker with what an earlier agent saved. Files that cannot be read are not
+    /// needed: the managers send the assignments again, and containers name their tasks.
     pub(crate) async fn start(
         state: StateDir,
         host: Arc<WorkerContext>,
@@ -199,7 +201,8 @@ impl Worker {
         }
     }
 
-    /// Executes commands. Generations of assignments that follow each other are programmed together.
+    /// Executes commands. Generations of assignments that follow each other are programmed
+    /// together.
     async fn follow_commands(&mut self, commands: impl Iterator<Item = Command>) {
         let mut deltas = Vec::new();
         for command in commands {
@@ -334,7 +337,8 @@ impl Worker {
         }
     }
 
-    /// Makes data path, names and runners follow the assignments. Returns whether the kernel's maps are programmed.
+    /// Makes data path, names and runners follow the assignments. Returns whether the kernel's maps
+    /// are programmed.
     async fn follow(&mut self) -> bool {
         if self.shutdown.as_ref().is_some_and(Shutdown::is_over) {
             return false; // the data path is being removed
@@ -370,7 +374,8 @@ impl Worker {
         programmed
     }
 
-    /// The assignments without the tasks that are known to have ended, or go down with this host. The other nodes are notified of this node's.
+    /// The assignments without the tasks that are known to have ended, or go down with this host.
+    /// The other nodes are notified of this node's.
     fn in_service(&self) -> Assignments {
         let is_ending = |task: &LocalTask| self.shutdown.is_some() || is_finished(task);
         let has_ended = |task: &TaskId| self.local.get(task).is_some_and(is_ending);
@@ -420,7 +425,8 @@ impl Worker {
 
     /// Chooses the containers that are to end, and removes the namespaces that no task uses.
     async fn strays(&mut self, found: &[Container]) -> Vec<sweep::Stray> {
-        // Without a runner: an earlier agent was killed after the assignment had been taken back and before the task was forgotten.
+        // Without a runner: an earlier agent was killed after the assignment had been taken back
+        // and before the task was forgotten.
         let running = &self.running;
         self.local.retain(|id, _| running.contains_key(id));
         let (network, known) = (&self.host.network, |name: &str| {

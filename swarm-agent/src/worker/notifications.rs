@@ -63,7 +63,8 @@ async fn exchange(
 ) {
     let served = async {
         let socket = UdpSocket::bind((address, PORT)).await?;
-        // A neighbour could reach the address through another interface, where no program checks the sender.
+        // A neighbour could reach the address through another interface, where no program checks
+        // the sender.
         socket.bind_device(Some(host_pair::HOST_NAME.as_bytes()))?;
         tokio::select! {
             () = send(&socket, own) => Ok(()),

@@ -37,7 +37,8 @@ impl Persister {
         self.tasks = true;
     }
 
-    /// Begins to write what has changed, unless a write is in progress. [`written`](Self::written) tells when to call this again.
+    /// Begins to write what has changed, unless a write is in progress. [`written`](Self::written)
+    /// tells when to call this again.
     pub(super) fn save(&mut self, assignments: &Assignments, tasks: &LocalTasks) {
         if self.writing.is_some() || !(self.assignments || self.tasks) {
             return;

@@ -3,7 +3,8 @@
 use base64::{Engine as _, engine::general_purpose::URL_SAFE, prelude::BASE64_STANDARD};
 use swarm_agent_executor::RegistryCredentials;
 
-/// Decodes what the docker client sends as X-Registry-Auth; without a user name or a token the registry is asked anonymously.
+/// Decodes what the docker client sends as X-Registry-Auth; without a user name or a token the
+/// registry is asked anonymously.
 pub(crate) fn credentials(encoded: &str) -> Option<RegistryCredentials> {
     let bytes = URL_SAFE
         .decode(encoded)

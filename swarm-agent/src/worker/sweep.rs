@@ -1,5 +1,6 @@
-//! Ends containers that run on this node although no task asks for them. They stay behind when an agent is killed, or containerd does
-//! not respond, while a task is being removed. Only containers with our label, in our containerd namespace, are considered.
+//! Ends containers that run on this node although no task asks for them. They stay behind when an
+//! agent is killed, or containerd does not respond, while a task is being removed. Only containers
+//! with our label, in our containerd namespace, are considered.
 
 use std::sync::Arc;
 
@@ -19,8 +20,9 @@ pub(super) struct Stray {
     action: Action,
 }
 
-/// Lists the containers, has the worker choose the strays and ends them. The worker chooses after the list was made: a container that
-/// was created meanwhile is not on it, and the task of every other one is known to the worker.
+/// Lists the containers, has the worker choose the strays and ends them. The worker chooses after
+/// the list was made: a container that was created meanwhile is not on it, and the task of every
+/// other one is known to the worker.
 pub(super) async fn run(executor: Arc<dyn Executor>, worker: mpsc::UnboundedSender<Report>) {
     let found = match executor.list().await {
         Ok(found) => found,
@@ -79,7 +81,8 @@ async fn end(executor: &dyn Executor, stray: &Stray) {
     }
 }
 
-/// Stops the containers of all tasks, each with its signal and grace period. Returns what went wrong.
+/// Stops the containers of all tasks, each with its signal and grace period. Returns what went
+/// wrong.
 pub(crate) async fn stop_containers(executor: &dyn Executor) -> Vec<String> {
     let containers = match executor.list().await {
         Ok(containers) => containers,

@@ -1,4 +1,5 @@
-//! What becomes of tasks while containerd does not respond, and of containers that no task asks for.
+//! What becomes of tasks while containerd does not respond, and of containers that no task asks
+//! for.
 
 use std::path::Path;
 
@@ -207,7 +208,8 @@ async fn a_task_waits_for_containerd_before_it_is_rejected() {
         status.err.contains("cannot connect to containerd"),
         "{status:?}"
     );
-    // The registry does not have this image any more: the response shows that containerd was asked again.
+    // The registry does not have this image any more: the response shows that containerd was asked
+    // again.
     bench
         .containers
         .fail_pull(IMAGE, swarm_agent_executor::PullFailure::NotFound)

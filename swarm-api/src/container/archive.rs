@@ -1,4 +1,5 @@
-//! `/containers/{id}/archive` and `/changes`: how files in a container are described to `docker cp` and `docker diff`.
+//! `/containers/{id}/archive` and `/changes`: how files in a container are described to `docker cp`
+//! and `docker diff`.
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use serde::{Deserialize, Serialize};

@@ -229,7 +229,8 @@ impl Container {
     }
 }
 
-/// Finds a container by its identifier, its name (with or without a slash), or a prefix that only one identifier has.
+/// Finds a container by its identifier, its name (with or without a slash), or a prefix that only
+/// one identifier has.
 pub fn find<'a>(containers: &'a [Container], reference: &str) -> Result<&'a Container, HttpError> {
     let name = reference.strip_prefix('/').unwrap_or(reference);
     let exact = containers

@@ -75,7 +75,8 @@ pub struct ContainerSpec {
     pub capability_drop: Vec<String>,
     /// Resource limits.
     pub ulimits: Vec<Ulimit>,
-    /// Adjusts how likely the kernel is to kill the container when memory runs out, from -1000 (never) to 1000.
+    /// Adjusts how likely the kernel is to kill the container when memory runs out, from -1000
+    /// (never) to 1000.
     #[range(-1000..=1000, "Invalid value {}, range for oom score adj is [-1000, 1000]")]
     pub oom_score_adj: i64,
 }

@@ -144,7 +144,8 @@ pub struct Top {
 }
 
 impl Top {
-    /// Selects the container's processes from what `ps` has printed. `None` if there is no column with their numbers.
+    /// Selects the container's processes from what `ps` has printed. `None` if there is no column
+    /// with their numbers.
     pub fn from_ps(printed: &str, container: &[u32]) -> Option<Self> {
         let mut lines = printed.lines();
         let titles: Vec<String> = words(lines.next()?);

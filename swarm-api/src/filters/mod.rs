@@ -1,7 +1,7 @@
 //! Filters of lists: their two JSON forms, the filters that each list supports, and the matching.
 //!
-//! An object must match every given filter. Of several values of one filter, one must match; of several labels, all must match.
-//! Names and identifiers of swarm objects match by prefix.
+//! An object must match every given filter. Of several values of one filter, one must match; of
+//! several labels, all must match. Names and identifiers of swarm objects match by prefix.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -31,8 +31,8 @@ enum Values {
 pub struct Filters(BTreeMap<String, BTreeSet<String>>);
 
 impl Filters {
-    /// Parses the `filters` parameter: `{"k":{"v":true}}`, or the older form `{"k":["v"]}`. `known` contains the permitted
-    /// filters.
+    /// Parses the `filters` parameter: `{"k":{"v":true}}`, or the older form `{"k":["v"]}`. `known`
+    /// contains the permitted filters.
     pub fn parse(text: Option<&str>, known: &[&str]) -> Result<Self, HttpError> {
         let text = text.unwrap_or_default();
         if text.is_empty() {
@@ -49,7 +49,8 @@ impl Filters {
                 Values::Set(values) => values.into_keys().collect(),
                 Values::List(values) => values,
             };
-            // Only lists of networks have types that are checked. Nothing happens to a kind of object that does not exist.
+            // Only lists of networks have types that are checked. Nothing happens to a kind of
+            // object that does not exist.
             let is_event_type = kind == "type" && known == EVENTS;
             for value in values.iter().filter(|_| !is_event_type) {
                 check_value(&kind, value)?;
@@ -80,7 +81,8 @@ impl Filters {
         self.any(kind, |value| value == text)
     }
 
-    /// Whether the text contains a value of the filter. The anchors `^` and `$` work as in Docker's regular expressions.
+    /// Whether the text contains a value of the filter. The anchors `^` and `$` work as in Docker's
+    /// regular expressions.
     fn pattern(&self, kind: &str, text: &str) -> bool {
         self.any(kind, |value| matches_pattern(value, text))
     }
@@ -148,8 +150,8 @@ pub const EVENTS: &[&str] = &[
     "volume",
 ];
 
-/// Fails if the filter does not permit the value. The check does not depend on the listed objects. Docker has a different message
-/// for each filter.
+/// Fails if the filter does not permit the value. The check does not depend on the listed objects.
+/// Docker has a different message for each filter.
 fn check_value(kind: &str, value: &str) -> Result<(), HttpError> {
     let is_flag = matches!(value, "true" | "false" | "1" | "0");
     let one_of = |what: &str, permitted: &str| {
@@ -285,7 +287,8 @@ mod tests {
         assert_eq!(missing.to_string(), "No such container: zzz");
     }
 
-    /// The messages are those of Docker 28.5. They do not depend on whether there is anything to list.
+    /// The messages are those of Docker 28.5. They do not depend on whether there is anything to
+    /// list.
     #[test]
     fn invalid_filter_values_have_dockers_messages() {
         for (known, text, refusal) in [

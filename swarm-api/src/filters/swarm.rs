@@ -14,7 +14,8 @@ use crate::{HttpError, json::enum_names::EnumName as _};
 /// Filters of `/nodes`.
 pub const NODES: &[&str] = &["id", "label", "node.label", "membership", "name", "role"];
 
-/// Whether a node matches. Every node in the store is a member, so `membership=pending` matches none.
+/// Whether a node matches. Every node in the store is a member, so `membership=pending` matches
+/// none.
 pub fn node(filters: &Filters, node: &model::Node) -> bool {
     let description = node.description.as_ref();
     let hostname = description.map_or("", |description| description.hostname.as_str());
@@ -74,7 +75,8 @@ pub struct TaskFilters {
 }
 
 impl TaskFilters {
-    /// Checks the values. `services` and `nodes` are the objects that the filters of that name refer to.
+    /// Checks the values. `services` and `nodes` are the objects that the filters of that name
+    /// refer to.
     pub fn new(
         filters: Filters,
         services: Option<BTreeSet<ServiceId>>,
@@ -108,8 +110,9 @@ impl TaskFilters {
         self.up_to_date
     }
 
-    /// Whether a task matches. `service` is the task's service, if it still exists. A task that was made from an older
-    /// specification is not up to date, unless only the placement differs and its `node` still fits.
+    /// Whether a task matches. `service` is the task's service, if it still exists. A task that was
+    /// made from an older specification is not up to date, unless only the placement differs and
+    /// its `node` still fits.
     pub fn matches(
         &self,
         task: &model::Task,

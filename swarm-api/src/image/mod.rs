@@ -139,7 +139,8 @@ pub fn merge(entries: impl IntoIterator<Item = Image>) -> Vec<Image> {
     images
 }
 
-/// The name of an image as its entry has it: `name:tag` or `name@digest`. `None` if the text is no reference.
+/// The name of an image as its entry has it: `name:tag` or `name@digest`. `None` if the text is no
+/// reference.
 fn entry_name(reference: &str) -> Option<String> {
     let wanted = ImageReference::parse(reference).ok()?;
     Some(match wanted.digest() {
@@ -180,8 +181,8 @@ pub struct Removal {
 }
 
 impl Removal {
-    /// Decides what `image rm REFERENCE` removes, with Docker's rules: a name is removed alone while the image has another
-    /// one, and an image that containers use stays.
+    /// Decides what `image rm REFERENCE` removes, with Docker's rules: a name is removed alone
+    /// while the image has another one, and an image that containers use stays.
     pub fn new(
         image: &Image,
         reference: &str,
@@ -214,7 +215,8 @@ impl Removal {
             return Err(conflict("must be forced", why));
         }
         let mut users = containers.iter().filter(|user| image.is_used_by(user));
-        // A container that runs needs its image. A stopped one only needs it to be started again, which never happens here.
+        // A container that runs needs its image. A stopped one only needs it to be started again,
+        // which never happens here.
         if let Some(user) = users.clone().find(|user| user.is_running()) {
             let why = format!(
                 "image is being used by running container {}",
@@ -270,7 +272,8 @@ pub struct ImagesPruned {
     pub space_reclaimed: u64,
 }
 
-/// Whether `image prune` removes an image: no container uses it, and unless `all` is set, it has no tag.
+/// Whether `image prune` removes an image: no container uses it, and unless `all` is set, it has no
+/// tag.
 pub fn is_prunable(image: &Image, containers: &[Container], all: bool) -> bool {
     (all || image.tags.is_empty()) && !containers.iter().any(|user| image.is_used_by(user))
 }
@@ -383,7 +386,8 @@ impl ImageSummary {
         }
     }
 
-    /// Makes the entry of an image for `system df`, with the figures that need all images and containers.
+    /// Makes the entry of an image for `system df`, with the figures that need all images and
+    /// containers.
     pub fn with_sizes(image: &Image, all: &[Image], containers: &[Container]) -> Self {
         let elsewhere = |digest: &str| {
             all.iter()

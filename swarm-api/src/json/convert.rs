@@ -45,7 +45,8 @@ pub(crate) fn set_from_json<T: FromJson<J, Rule>, J, Rule>(
     core.set_from_json(json)
 }
 
-/// Refuses a number outside of its range. `{}` in the reason stands for the number. An omitted number is always accepted.
+/// Refuses a number outside of its range. `{}` in the reason stands for the number. An omitted
+/// number is always accepted.
 pub(crate) fn check(
     number: impl Into<Option<i64>>,
     range: impl RangeBounds<i64>,
@@ -240,7 +241,8 @@ impl FromJson<f64, Ratio> for u32 {
     }
 }
 
-/// The rule for a value that may be missing in JSON but not in core. If it is missing, the core value does not change.
+/// The rule for a value that may be missing in JSON but not in core. If it is missing, the core
+/// value does not change.
 pub(crate) enum LeftOut {}
 
 impl<T: ToJson<J, Rule>, J, Rule> ToJson<Option<J>, (LeftOut, Rule)> for T {

@@ -1,6 +1,8 @@
-//! Reads JSON as Go does. The names of fields are compared without regard to case. If a field occurs twice, the last value is
-//! used. `null` means the zero value. If a request contains a field that the engine does not know or support, the error names
-//! it ([`crate::json::unsupported_fields`]), so that nothing is ignored silently. The keys of maps belong to the user and are not changed.
+//! Reads JSON as Go does. The names of fields are compared without regard to case. If a field
+//! occurs twice, the last value is used. `null` means the zero value. If a request contains a field
+//! that the engine does not know or support, the error names it
+//! ([`crate::json::unsupported_fields`]), so that nothing is ignored silently. The keys of maps
+//! belong to the user and are not changed.
 
 use serde::{
     Deserializer,
@@ -68,7 +70,8 @@ struct UnsupportedField<T>(T);
 /// The position in the JSON value that is being read, and the first unsupported field.
 #[derive(Debug, Default)]
 struct Context {
-    /// Names of the fields that enclose the current value. After an error: the position of the error.
+    /// Names of the fields that enclose the current value. After an error: the position of the
+    /// error.
     path: Vec<String>,
     /// The error about the first field that is not supported.
     unsupported: Option<HttpError>,

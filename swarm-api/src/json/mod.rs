@@ -54,8 +54,8 @@ pub fn rfc3339(time: Timestamp) -> String {
         .map_or_else(|_| String::from(ZERO_TIME), |time| time.to_string())
 }
 
-/// Formats a time as Docker does in front of log lines: with nine fractional digits, so that lines are aligned and can be
-/// sorted.
+/// Formats a time as Docker does in front of log lines: with nine fractional digits, so that lines
+/// are aligned and can be sorted.
 pub fn rfc3339_fixed(time: Timestamp) -> String {
     jiff::Timestamp::from_nanosecond(i128::from(time.0))
         .map_or_else(|_| String::from(ZERO_TIME), |time| format!("{time:.9}"))
@@ -75,7 +75,8 @@ pub fn unix_seconds(time: Timestamp) -> i64 {
     i64::try_from(time.0 / 1_000_000_000).unwrap_or(i64::MAX)
 }
 
-/// Parses the parameters `since` and `until`: seconds since the epoch with an optional fraction, or RFC 3339.
+/// Parses the parameters `since` and `until`: seconds since the epoch with an optional fraction, or
+/// RFC 3339.
 pub fn parse_timestamp(text: &str) -> Option<Timestamp> {
     if text.is_empty() {
         return Some(Timestamp::default());

@@ -6,7 +6,8 @@ use serde_json::Value;
 
 use crate::{HttpError, json::is_empty};
 
-/// Fields that support only one value besides their zero value. The engine always behaves as this value demands.
+/// Fields that support only one value besides their zero value. The engine always behaves as this
+/// value demands.
 const ONLY_VALUES: [(&str, &str); 10] = [
     ("TaskSpec.Runtime", "container"),
     ("ContainerSpec.Isolation", "default"),
@@ -33,7 +34,8 @@ const SELINUX: &str = "containers have no labels of SELinux";
 const IPV4: &str = "tasks have IPv4 addresses";
 const SINGLE_NODES: &str = "it is for networks of single nodes";
 
-/// Why a field, or all its values but one, cannot have an effect. The errors about other fields say "yet".
+/// Why a field, or all its values but one, cannot have an effect. The errors about other fields say
+/// "yet".
 const REASONS: [(&str, &str); 15] = [
     (
         "CaConfig.ExternalCAs",

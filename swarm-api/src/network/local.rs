@@ -1,4 +1,5 @@
-//! The networks `bridge`, `host` and `none` of the nodes. They have other identifiers for services than for their node.
+//! The networks `bridge`, `host` and `none` of the nodes. They have other identifiers for services
+//! than for their node.
 
 use core::net::Ipv4Addr;
 use std::collections::BTreeMap;

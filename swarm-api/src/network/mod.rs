@@ -1,5 +1,5 @@
-//! Networks: the request to create one, the entries of `/networks` for networks of the swarm and of the node, and the form that
-//! tasks contain.
+//! Networks: the request to create one, the entries of `/networks` for networks of the swarm and of
+//! the node, and the form that tasks contain.
 
 use core::net::{Ipv4Addr, Ipv6Addr};
 use std::collections::{BTreeMap, BTreeSet};
@@ -231,7 +231,8 @@ fn exact_subnet(text: &str) -> Result<Subnet, HttpError> {
     }
 }
 
-/// Names that Docker reserves for networks of the host. They are refused even if the host has no such network.
+/// Names that Docker reserves for networks of the host. They are refused even if the host has no
+/// such network.
 const PREDEFINED: &[&str] = &["bridge", "host", "none", "default"];
 
 /// Fails if a network of the cluster cannot have this name.
@@ -258,7 +259,8 @@ pub struct NetworkResource {
     /// Name.
     #[core(spec.annotations.name)]
     pub name: String,
-    /// Identifier. It has 25 characters for networks of the swarm, and 64 hexadecimal digits for those of the node.
+    /// Identifier. It has 25 characters for networks of the swarm, and 64 hexadecimal digits for
+    /// those of the node.
     pub id: String,
     /// When it was created.
     #[core(meta.created_at)]
@@ -296,7 +298,8 @@ pub struct NetworkResource {
     /// Always false.
     #[core(none)]
     pub config_only: bool,
-    /// This node's containers on the network, by identifier. `null` for a network of the swarm without containers.
+    /// This node's containers on the network, by identifier. `null` for a network of the swarm
+    /// without containers.
     #[core(none)]
     pub containers: Option<BTreeMap<String, NetworkContainer>>,
     /// Driver options and the VNI.

@@ -1,5 +1,6 @@
-//! The addresses that a manager listens on and advertises. These are Docker's rules for `--listen-addr`, `--advertise-addr` and
-//! `--data-path-addr`, as functions of the request and the host's addresses.
+//! The addresses that a manager listens on and advertises. These are Docker's rules for
+//! `--listen-addr`, `--advertise-addr` and `--data-path-addr`, as functions of the request and the
+//! host's addresses.
 
 use core::net::{IpAddr, Ipv4Addr, SocketAddr};
 
@@ -44,7 +45,8 @@ fn of_interface(name: &str, host: &[InterfaceAddress]) -> Option<IpAddr> {
     Some(of_name.find(IpAddr::is_ipv4).unwrap_or(first))
 }
 
-/// The IP address that a text stands for, which may be the name of an interface, and the port if the text has one.
+/// The IP address that a text stands for, which may be the name of an interface, and the port if
+/// the text has one.
 fn resolve(text: &str, host: &[InterfaceAddress]) -> Option<(IpAddr, Option<u16>)> {
     let (name, port) = split(text)?;
     let address = name.parse().ok().or_else(|| of_interface(name, host))?;
@@ -70,8 +72,8 @@ pub fn listen_address(text: &str, host: &[InterfaceAddress]) -> Result<SocketAdd
     ))
 }
 
-/// The address at which others reach the manager: the requested one, or else the address it listens on, or else the host's only
-/// address.
+/// The address at which others reach the manager: the requested one, or else the address it listens
+/// on, or else the host's only address.
 pub fn advertise_address(
     text: &str,
     listen: SocketAddr,

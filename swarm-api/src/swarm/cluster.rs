@@ -138,7 +138,8 @@ pub struct EncryptionConfig {
 }
 
 impl ClusterSpec {
-    /// The root certificate and key in the request. They do not become part of the settings. A missing part is empty.
+    /// The root certificate and key in the request. They do not become part of the settings. A
+    /// missing part is empty.
     pub fn signing_root(&self) -> Option<SigningRoot> {
         let config = &self.ca_config;
         let given = !config.signing_ca_cert.is_empty() || !config.signing_ca_key.is_empty();
@@ -148,7 +149,8 @@ impl ClusterSpec {
         })
     }
 
-    /// Converts the settings. Omitted ones are taken from `base`: the current settings, or the defaults for a new cluster.
+    /// Converts the settings. Omitted ones are taken from `base`: the current settings, or the
+    /// defaults for a new cluster.
     pub fn into_core(mut self, base: &model::ClusterSpec) -> Result<model::ClusterSpec, HttpError> {
         self.labels = self.labels.filter(|labels| !labels.is_empty());
         let mut spec = base.clone();
@@ -290,7 +292,8 @@ impl InitRequest {
 
     /// The pools. Each must be large enough for subnets of the requested size.
     pub fn pools(&self) -> Result<Vec<Subnet>, HttpError> {
-        // The Docker client always sends a size. Docker stores, and shows, the default pool only if a client sends none.
+        // The Docker client always sends a size. Docker stores, and shows, the default pool only if
+        // a client sends none.
         if self.default_addr_pool.is_empty() && self.subnet_size == 0 {
             return Ok(vec![model::DEFAULT_ADDRESS_POOL]);
         }

@@ -149,7 +149,8 @@ pub struct ServiceUpdated {
 }
 
 impl Service {
-    /// Makes the API's representation of a service. `insert_defaults` adds the defaults of settings that the user omitted.
+    /// Makes the API's representation of a service. `insert_defaults` adds the defaults of settings
+    /// that the user omitted.
     pub fn from_core(service: &model::Service, insert_defaults: bool) -> Self {
         let previous = service.previous_spec.as_ref();
         Self {

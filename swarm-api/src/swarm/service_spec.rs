@@ -1,4 +1,5 @@
-//! The specification of a service. Users send it to create or update a service, and get it back unchanged.
+//! The specification of a service. Users send it to create or update a service, and get it back
+//! unchanged.
 
 use std::collections::BTreeMap;
 
@@ -21,7 +22,8 @@ use crate::{
     },
 };
 
-/// The identifiers of networks, by the name or identifier that the request contains. The caller resolves them.
+/// The identifiers of networks, by the name or identifier that the request contains. The caller
+/// resolves them.
 pub type ResolvedNetworks = BTreeMap<String, NetworkId>;
 
 /// A service's specification.
@@ -47,7 +49,8 @@ pub struct ServiceSpec {
     #[omitempty]
     #[core(rollback)]
     pub rollback_config: Option<UpdateConfig>,
-    /// Networks, at the position that old clients use. Ignored if `task_template` contains networks.
+    /// Networks, at the position that old clients use. Ignored if `task_template` contains
+    /// networks.
     #[omitempty]
     #[core(none)]
     pub networks: Vec<NetworkAttachmentConfig>,
@@ -148,7 +151,8 @@ impl ServiceSpec {
         targets.filter(|target| local::find(target).is_none())
     }
 
-    /// Converts the request to a core specification. `networks` must contain every target of [`Self::network_targets`].
+    /// Converts the request to a core specification. `networks` must contain every target of
+    /// [`Self::network_targets`].
     pub fn into_core(
         mut self,
         networks: &ResolvedNetworks,
@@ -168,12 +172,14 @@ impl ServiceSpec {
         Ok(spec)
     }
 
-    /// Makes the API's representation. `insert_defaults` adds the defaults of settings that the user omitted.
+    /// Makes the API's representation. `insert_defaults` adds the defaults of settings that the
+    /// user omitted.
     pub fn from_core(spec: &model::ServiceSpec, insert_defaults: bool) -> Self {
         let mut spec = spec.clone();
         if insert_defaults {
             let configs = [&mut spec.update, &mut spec.rollback];
-            // Jobs cannot have these settings. A client that sends the specification back would be refused.
+            // Jobs cannot have these settings. A client that sends the specification back would be
+            // refused.
             for config in configs.into_iter().filter(|_| !spec.mode.is_job()) {
                 config.get_or_insert_default().monitor_left_out = false;
             }
@@ -406,7 +412,8 @@ mod tests {
         assert_eq!(filled["EndpointSpec"], json!({"Mode": "vip"}));
     }
 
-    /// Some clients compare the specification that they sent with the one they get back, and must find no difference.
+    /// Some clients compare the specification that they sent with the one they get back, and must
+    /// find no difference.
     #[test]
     fn omitted_settings_of_a_policy_are_not_added() {
         let sent = json!({

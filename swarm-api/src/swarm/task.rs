@@ -118,7 +118,8 @@ pub struct NetworkAttachment {
 }
 
 impl Task {
-    /// Makes the API's representation of a task. Networks that no longer exist are shown only by their identifier.
+    /// Makes the API's representation of a task. Networks that no longer exist are shown only by
+    /// their identifier.
     pub fn from_core(task: &model::Task, networks: &BTreeMap<NetworkId, model::Network>) -> Self {
         let removed = |id: &NetworkId| model::Network {
             id: id.clone(),

@@ -1,4 +1,5 @@
-//! The network that a task contains. It has SwarmKit's format, which differs from that of `/networks`.
+//! The network that a task contains. It has SwarmKit's format, which differs from that of
+//! `/networks`.
 
 use std::collections::BTreeMap;
 
@@ -110,7 +111,8 @@ impl SwarmNetwork {
 }
 
 impl SwarmNetworkSpec {
-    /// Sets the drivers. The network of the routing mesh has none, because the cluster creates it without naming them.
+    /// Sets the drivers. The network of the routing mesh has none, because the cluster creates it
+    /// without naming them.
     fn set_drivers(&mut self, spec: &model::NetworkSpec) {
         let driver = |name: &str| Driver::plain(if spec.ingress { "" } else { name });
         self.driver_configuration = Driver {

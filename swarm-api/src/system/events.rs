@@ -326,14 +326,16 @@ impl EventFilters {
         }
     }
 
-    /// Whether the client asked for events of tasks. Docker has none, and they are many, so others do not get them.
+    /// Whether the client asked for events of tasks. Docker has none, and they are many, so others
+    /// do not get them.
     pub fn wants_tasks(&self) -> bool {
         let is_given = |kind: &str| self.filters.values(kind).is_some();
         let mut kinds = self.filters.values("type").into_iter().flatten();
         is_given("task") || kinds.any(|kind| kind == "task")
     }
 
-    /// Whether the client wants an event. An event of a task's container also belongs to its service, node and task.
+    /// Whether the client wants an event. An event of a task's container also belongs to its
+    /// service, node and task.
     pub fn accept(&self, event: &Event) -> bool {
         let names = |kind: &str, wanted: &str| {
             let name = event.attributes.get("name");

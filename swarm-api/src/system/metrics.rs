@@ -146,7 +146,8 @@ impl Metrics {
         self.add_waits(tasks);
     }
 
-    /// Adds how many tasks wait for the scheduler or at the barrier before their end, and for how many a node was late there.
+    /// Adds how many tasks wait for the scheduler or at the barrier before their end, and for how
+    /// many a node was late there.
     fn add_waits(&mut self, tasks: &[Task]) {
         let count = |is_one: fn(&Task) -> bool| tasks.iter().filter(|task| is_one(task)).count();
         self.one(

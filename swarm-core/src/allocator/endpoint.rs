@@ -94,8 +94,8 @@ pub(super) fn ingress(draft: &Draft<'_>) -> Result<NetworkAttachmentConfig, Allo
     })
 }
 
-/// One address on each network, in order; addresses in `before` are kept. Either every network gives its address or the
-/// draft stays as it was.
+/// One address on each network, in order; addresses in `before` are kept. Either every network
+/// gives its address or the draft stays as it was.
 pub(super) fn attach(
     draft: &mut Draft<'_>,
     wanted: &[NetworkAttachmentConfig],

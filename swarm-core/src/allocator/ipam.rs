@@ -16,7 +16,8 @@ use crate::{
     store::{Draft, Store, may_share, subnets},
 };
 
-/// The network whose subnet, allocated or asked for, overlaps `subnet`, which `spec` asks for and may not share with it.
+/// The network whose subnet, allocated or asked for, overlaps `subnet`, which `spec` asks for and
+/// may not share with it.
 pub fn clashing_network<'a>(
     store: &'a Store,
     spec: &NetworkSpec,
@@ -63,7 +64,8 @@ fn first_free(pool: Subnet, size: u8, taken: &[Subnet]) -> Option<Subnet> {
         let Some(other) = taken.iter().find(|other| other.overlaps(candidate)) else {
             return Some(candidate);
         };
-        // Continue behind the larger of candidate and taken subnet, so that a large subnet is skipped in one step.
+        // Continue behind the larger of candidate and taken subnet, so that a large subnet is
+        // skipped in one step.
         let behind = u32::from(other.address).checked_add(other.last_host())?;
         let next = behind.checked_add(1)?;
         address = next
@@ -132,8 +134,8 @@ fn choose_subnet(draft: &Draft<'_>, network: &Network) -> Result<Subnet, Allocat
         .ok_or(AllocationError::NoSubnet)
 }
 
-/// The next free address of a network with its prefix length, and the network with its cursor moved behind the address.
-/// The caller stores the network when it uses the address.
+/// The next free address of a network with its prefix length, and the network with its cursor moved
+/// behind the address. The caller stores the network when it uses the address.
 pub(super) fn free_address(
     draft: &Draft<'_>,
     id: &NetworkId,

@@ -22,7 +22,8 @@ use crate::{
     model::{Protocol, Subnet},
 };
 
-/// Why an address, identifier or port could not be allocated. Tasks that wait for it show this as their error.
+/// Why an address, identifier or port could not be allocated. Tasks that wait for it show this as
+/// their error.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum AllocationError {
     /// No subnet is left in the address pools.

@@ -14,8 +14,9 @@ use alloc::{
 };
 use core::iter;
 
-/// Fills in the numbers of a service's ports. Ports that had a number before keep it. The scheduler chooses
-/// the numbers of host-mode ports, for each task and its node. The search for free ports starts at `cursor` and moves it.
+/// Fills in the numbers of a service's ports. Ports that had a number before keep it. The scheduler
+/// chooses the numbers of host-mode ports, for each task and its node. The search for free ports
+/// starts at `cursor` and moves it.
 pub(super) fn assign(
     draft: &Draft<'_>,
     service: &ServiceId,

@@ -1,6 +1,6 @@
-//! Addresses of tasks: on the ingress network first if the service publishes ports there, then on the networks of the
-//! specification in their order. A task with all its addresses moves from New to Pending. If one is missing, the task stays New
-//! and its status says why.
+//! Addresses of tasks: on the ingress network first if the service publishes ports there, then on
+//! the networks of the specification in their order. A task with all its addresses moves from New
+//! to Pending. If one is missing, the task stays New and its status says why.
 
 use alloc::{
     collections::BTreeMap,

@@ -1,5 +1,5 @@
-//! Which subnets, addresses and ports are allocated, and a property test that none is allocated twice: the addresses of live
-//! objects are distinct, and the store's index holds exactly these.
+//! Which subnets, addresses and ports are allocated, and a property test that none is allocated
+//! twice: the addresses of live objects are distinct, and the store's index holds exactly these.
 
 use alloc::{
     collections::{BTreeMap, BTreeSet},

@@ -1,5 +1,6 @@
-//! VXLAN network identifiers (VNIs): the ingress network always has the one that the data path knows it by. All others are allocated in
-//! ascending order, and used again only after the counter has wrapped.
+//! VXLAN network identifiers (VNIs): the ingress network always has the one that the data path
+//! knows it by. All others are allocated in ascending order, and used again only after the counter
+//! has wrapped.
 
 use swarm_common::maps::{ENCRYPTED, INGRESS_VNI, LAST_VNI};
 
@@ -21,8 +22,8 @@ pub(super) fn take(draft: &mut Draft<'_>, spec: &NetworkSpec) -> Result<u32, All
     Ok(INGRESS_VNI)
 }
 
-/// Takes the next free identifier and moves the cluster's cursor behind it. The data path knows encrypted networks by a bit in theirs
-/// ([`ENCRYPTED`]); besides, both kinds are counted together.
+/// Takes the next free identifier and moves the cluster's cursor behind it. The data path knows
+/// encrypted networks by a bit in theirs ([`ENCRYPTED`]); besides, both kinds are counted together.
 fn next(draft: &mut Draft<'_>, encrypted: bool) -> Result<u32, AllocationError> {
     /// The last identifier without the bit, for which there is one with it as well.
     const LAST: u32 = LAST_VNI & !ENCRYPTED;

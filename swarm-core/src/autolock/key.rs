@@ -14,13 +14,15 @@ const KEY_BYTES: usize = 32;
 const PREFIX: &str = "SWMKEY-1-";
 const ALPHABET: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
 
-/// Why a text is not an unlock key. The messages are Docker's. They do not quote the text, which may be a secret.
+/// Why a text is not an unlock key. The messages are Docker's. They do not quote the text, which
+/// may be a secret.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum InvalidUnlockKey {
     /// The text does not have the form of an unlock key.
     #[error("invalid key string")]
     Form,
-    /// The text has the form of an unlock key but does not encode 32 bytes, so it cannot be the right key.
+    /// The text has the form of an unlock key but does not encode 32 bytes, so it cannot be the
+    /// right key.
     #[error("swarm could not be unlocked: invalid key provided")]
     Length,
 }
@@ -48,8 +50,8 @@ impl SecretKey {
         &self.0
     }
 
-    /// As an operator reads and types it: `SWMKEY-1-` and raw standard base64. Not `Display`, so that it is not printed by
-    /// accident.
+    /// As an operator reads and types it: `SWMKEY-1-` and raw standard base64. Not `Display`, so
+    /// that it is not printed by accident.
     pub fn to_human(&self) -> String {
         let mut text = String::from(PREFIX);
         for group in self.0.chunks(3) {
@@ -125,8 +127,8 @@ impl fmt::Debug for SecretKey {
     }
 }
 
-/// Identifies a key without revealing it. Random, so that the keys of a node have different identifiers. Never 0, which means "no
-/// key".
+/// Identifies a key without revealing it. Random, so that the keys of a node have different
+/// identifiers. Never 0, which means "no key".
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
@@ -154,20 +156,21 @@ impl NamedKey {
     }
 }
 
-/// The key that managers must be locked with (SwarmKit's `Cluster.UnlockKeys`). It is part of the cluster object, which is sealed on
-/// every manager's disk, and is sent to members of Raft only.
+/// The key that managers must be locked with (SwarmKit's `Cluster.UnlockKeys`). It is part of the
+/// cluster object, which is sealed on every manager's disk, and is sent to members of Raft only.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct ManagerLock {
-    /// Grows with each change of the key. It is a time in nanoseconds, so that it also grows after an old state was restored.
+    /// Grows with each change of the key. It is a time in nanoseconds, so that it also grows after
+    /// an old state was restored.
     pub version: u64,
     /// The unlock key; `None` while managers are not locked.
     pub key: Option<SecretKey>,
 }
 
 impl ManagerLock {
-    /// The lock after an update of the cluster. There is a new key when locking is turned on or the key is rotated, and none when
-    /// locking is turned off.
+    /// The lock after an update of the cluster. There is a new key when locking is turned on or the
+    /// key is rotated, and none when locking is turned off.
     #[must_use]
     pub fn updated(self, wanted: bool, rotate: bool, now: Timestamp, rng: &mut dyn Random) -> Self {
         let key = match (wanted, &self.key) {

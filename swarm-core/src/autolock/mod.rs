@@ -1,4 +1,5 @@
-//! Autolock: the unlock key that an operator enters at a restarted manager, and the keys that encrypt the data on its disk.
+//! Autolock: the unlock key that an operator enters at a restarted manager, and the keys that
+//! encrypt the data on its disk.
 //!
 //! ```text
 //!   unlock key (in the cluster object; the operator keeps a copy)
@@ -7,9 +8,10 @@
 //!            └─ node keys:  seal the private key of the node's certificate; the first one is the current one
 //! ```
 //!
-//! The unlock key encrypts one file only, so changing it is one atomic replacement of that file. At every moment exactly one unlock key
-//! opens the whole disk. Afterwards the data is sealed again with new keys, step by step ([`next_step`]); the old keys stay in
-//! `seal.key` until no data needs them.
+//! The unlock key encrypts one file only, so changing it is one atomic replacement of that file. At
+//! every moment exactly one unlock key opens the whole disk. Afterwards the data is sealed again
+//! with new keys, step by step ([`next_step`]); the old keys stay in `seal.key` until no data needs
+//! them.
 
 mod key;
 mod step;

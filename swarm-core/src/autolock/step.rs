@@ -7,7 +7,8 @@ use serde::{Deserialize, Serialize};
 use super::{KeyId, ManagerLock, NamedKey};
 use crate::id::Random;
 
-/// The content of `seal.key`: the keys that the unlock key protects. The first key of each list seals new data.
+/// The content of `seal.key`: the keys that the unlock key protects. The first key of each list
+/// seals new data.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct KeyRing {
@@ -57,8 +58,8 @@ pub struct DiskKeys {
     pub ring: KeyRing,
     /// Which data keys the Raft state is sealed with; `None` if not known.
     pub in_use: Option<BTreeSet<KeyId>>,
-    /// How the node's private key is sealed, as the agent last reported it; `None` if it has not reported since the manager
-    /// started.
+    /// How the node's private key is sealed, as the agent last reported it; `None` if it has not
+    /// reported since the manager started.
     pub node_key: Option<NodeKeySeal>,
 }
 
@@ -94,10 +95,11 @@ pub enum Step {
     },
 }
 
-/// The next step towards the lock that the cluster wants. `None` if there is nothing to do, or if the agent or a snapshot has to
-/// make progress first.
+/// The next step towards the lock that the cluster wants. `None` if there is nothing to do, or if
+/// the agent or a snapshot has to make progress first.
 ///
-/// A wanted lock counts only if it is newer than the held one: a restarted manager sees old locks while it replays its log.
+/// A wanted lock counts only if it is newer than the held one: a restarted manager sees old locks
+/// while it replays its log.
 pub fn next_step(held: &DiskKeys, wanted: &ManagerLock) -> Option<Step> {
     if wanted.version > held.lock.version {
         // Without a lock the keys are on the disk in plain text, so new ones would protect nothing.
@@ -122,7 +124,8 @@ pub fn next_step(held: &DiskKeys, wanted: &ManagerLock) -> Option<Step> {
     unsealed.then_some(Step::Reseal)
 }
 
-/// The node keys that are no longer needed: all but the wanted one, once the agent has reported that it uses that.
+/// The node keys that are no longer needed: all but the wanted one, once the agent has reported
+/// that it uses that.
 fn unneeded_node_keys(held: &DiskKeys) -> BTreeSet<KeyId> {
     let wanted = held.node_key_wanted();
     if held.node_key != Some(wanted) {

@@ -47,7 +47,8 @@ fn a_key_is_not_printed() {
     assert_eq!(format!("{key:?}"), "SecretKey(..)");
 }
 
-/// Turning locking on creates a key, rotating replaces it, and turning locking off drops it. Other updates do not change the lock.
+/// Turning locking on creates a key, rotating replaces it, and turning locking off drops it. Other
+/// updates do not change the lock.
 #[test]
 fn the_lock_follows_updates_of_the_cluster() {
     let mut rng = SeededRandom::new(5);
@@ -128,8 +129,8 @@ impl Disk {
     }
 }
 
-/// Random orders of changes, restarts and reports of the agent: the disk can always be opened. In the end it has one data key, and one
-/// node key if managers are locked.
+/// Random orders of changes, restarts and reports of the agent: the disk can always be opened. In
+/// the end it has one data key, and one node key if managers are locked.
 #[test]
 fn every_order_of_changes_and_stops_leaves_a_disk_that_opens() {
     for seed in 0..500 {

@@ -32,7 +32,8 @@ const SECRET_DIGITS: usize = 25;
 #[error("invalid join token")]
 pub struct InvalidToken;
 
-/// A join token: the digest of the root certificate to trust, and the secret that proves the right to join.
+/// A join token: the digest of the root certificate to trust, and the secret that proves the right
+/// to join.
 #[derive(Clone, derive_more::Debug, PartialEq, Eq)]
 pub struct JoinToken {
     /// SHA-256 of the root certificate's PEM text.
@@ -82,7 +83,8 @@ pub fn join_token(root: &RootCa, role: Role) -> Option<JoinToken> {
     })
 }
 
-/// The role whose token has this secret. Always compares every byte, so that the time it takes says nothing about the secret.
+/// The role whose token has this secret. Always compares every byte, so that the time it takes says
+/// nothing about the secret.
 pub fn role_of_secret(root: &RootCa, secret: &str) -> Option<Role> {
     let worker = same(&root.worker_secret, secret);
     let manager = same(&root.manager_secret, secret);

@@ -30,7 +30,8 @@ pub enum Rejection {
     Demoted,
 }
 
-/// Whether the list of nodes accepts a certificate of this node and role. Only the leader always has the current list.
+/// Whether the list of nodes accepts a certificate of this node and role. Only the leader always
+/// has the current list.
 pub fn check_node_role(store: &Store, node: &NodeId, role: Role) -> Result<(), Rejection> {
     let known = store.node(node).ok_or(Rejection::NoMember)?;
     if role == Role::Manager && known.spec.role == Role::Worker {

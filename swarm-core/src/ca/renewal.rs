@@ -7,7 +7,8 @@ use crate::{id::Random, time::Timestamp};
 
 /// Shortest pause after a failure.
 const RETRY_BASE: Duration = Duration::from_secs(1);
-/// The longest random addition to the pause after the first failure; it doubles with each further failure.
+/// The longest random addition to the pause after the first failure; it doubles with each further
+/// failure.
 const RETRY_FACTOR: Duration = Duration::from_secs(2);
 /// The longest random addition to any pause.
 const RETRY_MAX: Duration = Duration::from_hours(1);
@@ -15,10 +16,12 @@ const RETRY_MAX: Duration = Duration::from_hours(1);
 const RETRY_DIVISOR: u32 = 8;
 /// When all nodes have to renew at once, they spread their requests over this time.
 const JITTER: Duration = Duration::from_millis(500);
-/// The shortest time between two renewals, whatever the managers ask for. It is short compared to a rotation of the root.
+/// The shortest time between two renewals, whatever the managers ask for. It is short compared to a
+/// rotation of the root.
 const MIN_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The moment of the regular renewal: random, so that nodes do not all renew at once, and early enough to retry after failures.
+/// The moment of the regular renewal: random, so that nodes do not all renew at once, and early
+/// enough to retry after failures.
 fn renew_at(not_before: Timestamp, not_after: Timestamp, rng: &mut dyn Random) -> Timestamp {
     let life = u64::try_from(not_after.since(not_before).as_nanos()).unwrap_or(u64::MAX);
     let earliest = life / 2;
@@ -49,7 +52,8 @@ pub struct Renewal {
     due: Timestamp,
     /// Not before this moment.
     earliest: Timestamp,
-    /// Whether an early renewal was asked for. Asking again does not shorten the pause after a failed attempt.
+    /// Whether an early renewal was asked for. Asking again does not shorten the pause after a
+    /// failed attempt.
     requested: bool,
     failures: u32,
 }
@@ -78,8 +82,9 @@ impl Renewal {
         self.validity.expired(now)
     }
 
-    /// Asks for a renewal soon: the managers want certificates of another issuer, or the key was stored in plain text. May be
-    /// called again and again; that does not shorten the pause after a failure.
+    /// Asks for a renewal soon: the managers want certificates of another issuer, or the key was
+    /// stored in plain text. May be called again and again; that does not shorten the pause after a
+    /// failure.
     pub fn request_early(&mut self, now: Timestamp, rng: &mut dyn Random) {
         if core::mem::replace(&mut self.requested, true) {
             return;

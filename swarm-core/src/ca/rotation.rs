@@ -1,9 +1,11 @@
 //! Rotation of the root certificate, as SwarmKit does it.
 //!
-//! During a rotation the new root signs all node certificates. Each is handed out with an intermediate certificate, the new
-//! root's key signed by the old root, so nodes that trust only the old root accept it. Nodes are instructed to trust both roots and to
-//! renew their certificates. When every node has a certificate of the new root, the old root is dropped and the join tokens
-//! change. The state of the rotation is in the cluster object, so a new leader continues it.
+//! During a rotation the new root signs all node certificates. Each is handed out with an
+//! intermediate certificate, the new root's key signed by the old root, so nodes that trust only
+//! the old root accept it. Nodes are instructed to trust both roots and to renew their
+//! certificates. When every node has a certificate of the new root, the old root is dropped and the
+//! join tokens change. The state of the rotation is in the cluster object, so a new leader
+//! continues it.
 
 use alloc::string::String;
 use core::time::Duration;
@@ -15,7 +17,8 @@ use crate::{
     time::Timestamp,
 };
 
-/// How long a root certificate that an operator supplies must still be valid: 365 days, SwarmKit's limit.
+/// How long a root certificate that an operator supplies must still be valid: 365 days, SwarmKit's
+/// limit.
 const MIN_VALIDITY: Duration = Duration::from_hours(365 * 24);
 
 /// A root certificate with its key, to which the cluster is to rotate.
@@ -68,8 +71,8 @@ pub fn trust_bundle(root: &RootCa) -> String {
     bundle
 }
 
-/// The issuer that every node's certificate must have. A node with a certificate of another issuer renews it; that is also the
-/// case after a rotation was cancelled.
+/// The issuer that every node's certificate must have. A node with a certificate of another issuer
+/// renews it; that is also the case after a rotation was cancelled.
 pub fn issuer(root: &RootCa) -> &CertificateIssuer {
     let rotation = root.rotation.as_ref();
     rotation.map_or(&root.issuer, |rotation| &rotation.issuer)
@@ -80,7 +83,8 @@ pub fn is_issued_by(tls: &NodeTls, issuer: &CertificateIssuer) -> bool {
     tls.issuer_subject == issuer.subject && tls.issuer_public_key == issuer.public_key
 }
 
-/// Whether a rotation waits for this node, because it has not reported a certificate of the new root.
+/// Whether a rotation waits for this node, because it has not reported a certificate of the new
+/// root.
 pub fn is_waited_for(rotation: &RootRotation, node: &Node) -> bool {
     let reported = node.description.as_ref().map(|found| &found.tls);
     !reported.is_some_and(|tls| is_issued_by(tls, &rotation.issuer))
@@ -99,8 +103,8 @@ pub enum RootAction {
     Cancel,
 }
 
-/// What an update does to the root. `force` is the counter in the new settings, `given` the digest (64 hex digits) of a root
-/// certificate that the operator supplied.
+/// What an update does to the root. `force` is the counter in the new settings, `given` the digest
+/// (64 hex digits) of a root certificate that the operator supplied.
 pub fn root_action(cluster: &Cluster, force: u64, given: Option<&str>) -> RootAction {
     let root = &cluster.root_ca;
     let target = root.rotation.as_ref().map(|found| &*found.cert_digest);
@@ -113,13 +117,14 @@ pub fn root_action(cluster: &Cluster, force: u64, given: Option<&str>) -> RootAc
     }
 }
 
-/// Whether a supplied root that expires at `not_after` expires too soon. This also counts for the cluster's present root.
+/// Whether a supplied root that expires at `not_after` expires too soon. This also counts for the
+/// cluster's present root.
 pub fn ends_too_soon(not_after: Timestamp, now: Timestamp) -> bool {
     not_after < now + MIN_VALIDITY
 }
 
-/// The cluster after its rotation has ended, with the new root and new join tokens. `None` if no rotation runs or some node still
-/// has a certificate of the old root.
+/// The cluster after its rotation has ended, with the new root and new join tokens. `None` if no
+/// rotation runs or some node still has a certificate of the old root.
 pub fn finish_rotation<'a>(
     cluster: &Cluster,
     mut nodes: impl Iterator<Item = &'a Node>,

@@ -41,7 +41,8 @@ pub struct InitRequest {
     pub node: NewNode,
 }
 
-/// Checks the request and makes the first objects. The leader allocates subnets and addresses afterwards.
+/// Checks the request and makes the first objects. The leader allocates subnets and addresses
+/// afterwards.
 pub fn bootstrap(
     request: InitRequest,
     now: Timestamp,

@@ -1,4 +1,5 @@
-//! Finds the object that a user names: by exact identifier, by exact name, or by an identifier prefix that only one object has.
+//! Finds the object that a user names: by exact identifier, by exact name, or by an identifier
+//! prefix that only one object has.
 
 use alloc::{format, vec::Vec};
 
@@ -25,7 +26,8 @@ fn only<'a, T>(mut found: Vec<&'a T>, kind: &str, given: &str) -> Result<&'a T, 
     }
 }
 
-/// Searches by exact identifier, then by exact name, then by identifier prefix. Several matches at one step are an error.
+/// Searches by exact identifier, then by exact name, then by identifier prefix. Several matches at
+/// one step are an error.
 fn find<'a, T: 'a>(
     objects: impl Iterator<Item = &'a T> + Clone,
     id: impl Fn(&T) -> &str,
@@ -65,7 +67,8 @@ pub fn find_network<'a>(store: &'a Store, given: &str) -> Result<&'a Network, Co
     find_network_among(&networks, given)
 }
 
-/// The network that a user names, out of `networks`. For workers, which know only some of the cluster's networks.
+/// The network that a user names, out of `networks`. For workers, which know only some of the
+/// cluster's networks.
 pub fn find_network_among<'a>(
     networks: &[&'a Network],
     given: &str,
@@ -95,7 +98,8 @@ pub fn find_file<'a>(
     )
 }
 
-/// The node that a user names by hostname, name, identifier or its prefix. The caller resolves "self".
+/// The node that a user names by hostname, name, identifier or its prefix. The caller resolves
+/// "self".
 pub fn find_node<'a>(store: &'a Store, given: &str) -> Result<&'a Node, ControlError> {
     let nodes: Vec<&Node> = store.nodes().collect();
     let named = |node: &Node| {
@@ -112,8 +116,8 @@ pub fn find_node<'a>(store: &'a Store, given: &str) -> Result<&'a Node, ControlE
     )
 }
 
-/// The task a user names: by identifier, its prefix, or the name `service.slot.id` or `service.slot` of a task
-/// (`service.node` of a global service's).
+/// The task a user names: by identifier, its prefix, or the name `service.slot.id` or
+/// `service.slot` of a task (`service.node` of a global service's).
 pub fn find_task<'a>(store: &'a Store, given: &str) -> Result<&'a Task, ControlError> {
     let tasks: Vec<&Task> = store.tasks().collect();
     find(

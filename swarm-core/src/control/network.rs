@@ -1,4 +1,5 @@
-//! Creating and removing networks. Services can use a network as soon as it is stored; the leader allocates its subnet and VNI.
+//! Creating and removing networks. Services can use a network as soon as it is stored; the leader
+//! allocates its subnet and VNI.
 
 use alloc::{format, string::String};
 
@@ -28,8 +29,8 @@ pub(super) fn ingress_spec() -> NetworkSpec {
     }
 }
 
-/// Creates a network. Several may have the same subnet; only the ingress network's is its own. SwarmKit stores a second network
-/// with the same subnet, which then never works.
+/// Creates a network. Several may have the same subnet; only the ingress network's is its own.
+/// SwarmKit stores a second network with the same subnet, which then never works.
 pub fn create_network(
     store: &Store,
     mut spec: NetworkSpec,

@@ -38,7 +38,8 @@ pub fn create_file(
     Ok((id, Transaction::new(now).create(Object::File(file))))
 }
 
-/// Replaces the labels. `spec` may repeat the content or have none, because users do not see that of a secret.
+/// Replaces the labels. `spec` may repeat the content or have none, because users do not see that
+/// of a secret.
 pub fn update_file(
     store: &Store,
     kind: FileKind,

@@ -1,5 +1,5 @@
-//! Creating, updating, rolling back and removing services. The specification is checked by itself, and against the store where it
-//! depends on other objects (names, ports, networks).
+//! Creating, updating, rolling back and removing services. The specification is checked by itself,
+//! and against the store where it depends on other objects (names, ports, networks).
 
 use alloc::{borrow::ToOwned as _, boxed::Box, format, vec::Vec};
 use core::mem::discriminant;
@@ -60,8 +60,8 @@ pub fn create_service(
     ))
 }
 
-/// Changes a service that the caller saw at `version`. With `rollback` the previous specification comes back and `spec` is
-/// ignored.
+/// Changes a service that the caller saw at `version`. With `rollback` the previous specification
+/// comes back and `spec` is ignored.
 pub fn update_service(
     store: &Store,
     id: &ServiceId,
@@ -100,7 +100,8 @@ pub fn update_service(
     Ok(Transaction::new(now).put(Object::Service(Box::new(service)), current))
 }
 
-/// Removes a service at once, as Docker does. The leader then stops the tasks, because they have no service any more.
+/// Removes a service at once, as Docker does. The leader then stops the tasks, because they have no
+/// service any more.
 pub fn remove_service(
     store: &Store,
     id: &ServiceId,
@@ -156,8 +157,8 @@ fn check_labels(store: &Store, spec: &ServiceSpec) -> Result<(), ControlError> {
     }
 }
 
-/// Checks the specification against other objects. All but the kind of the networks is checked again when the transaction is
-/// applied.
+/// Checks the specification against other objects. All but the kind of the networks is checked
+/// again when the transaction is applied.
 fn check_needs(
     store: &Store,
     spec: &ServiceSpec,

@@ -221,7 +221,8 @@ fn names_ports_and_networks_are_checked_against_the_cluster() {
     );
     other.endpoint.as_mut().unwrap().ports[0].protocol = Protocol::Udp;
     let api = cluster.create(other.clone()).unwrap();
-    // Two services can publish the same port in host mode, but not one in host mode and one through the mesh.
+    // Two services can publish the same port in host mode, but not one in host mode and one through
+    // the mesh.
     other.annotations.name = "api2".into();
     cluster.create(other.clone()).unwrap();
     other.annotations.name = "api3".into();
@@ -308,7 +309,8 @@ fn what_an_update_may_not_do() {
     }
 }
 
-/// A client reads an object, and a manager writes an address or a state before the client's change arrives.
+/// A client reads an object, and a manager writes an address or a state before the client's change
+/// arrives.
 #[test]
 fn only_a_changed_specification_makes_an_update_late() {
     let mut cluster = Cluster::new(&["n1"]);

@@ -1,7 +1,9 @@
-//! Plans the data path of one node: computes the content of every map from the node's assignments and its interfaces.
+//! Plans the data path of one node: computes the content of every map from the node's assignments
+//! and its interfaces.
 //!
-//! Endpoints of this node are taken from its interfaces instead of its assignments. So they are reachable before the managers have
-//! advertised them to other nodes, and never point at a removed interface.
+//! Endpoints of this node are taken from its interfaces instead of its assignments. So they are
+//! reachable before the managers have advertised them to other nodes, and never point at a removed
+//! interface.
 
 use alloc::{
     collections::{BTreeMap, BTreeSet},
@@ -31,7 +33,8 @@ use crate::{
     model::{Subnet, Task},
 };
 
-/// The desired content of a node's maps. Names of fields and types are those of `swarm_common::maps`.
+/// The desired content of a node's maps. Names of fields and types are those of
+/// `swarm_common::maps`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct DesiredMaps {
     /// `endpoints`
@@ -63,7 +66,8 @@ pub struct DesiredMaps {
 }
 
 impl DesiredMaps {
-    /// Whether this node's kernel may use GRO for VXLAN: all peers mark the packets that must not be merged.
+    /// Whether this node's kernel may use GRO for VXLAN: all peers mark the packets that must not
+    /// be merged.
     pub fn may_use_gro(&self) -> bool {
         let mut peers = self.peers.values();
         peers.all(|peer| peer.flags & PEER_GRO != 0)
@@ -81,7 +85,8 @@ pub struct LocalFacts {
     pub interfaces: Vec<LocalInterface>,
     /// The interface that encrypts what is sent to each other node.
     pub secure: BTreeMap<NodeId, u32>,
-    /// The only sources that reach published ports on this node. `None`: every source that their services allow.
+    /// The only sources that reach published ports on this node. `None`: every source that their
+    /// services allow.
     pub allowed_sources: Option<Vec<Subnet>>,
 }
 
@@ -105,8 +110,8 @@ pub struct Nic {
     pub mtu: u32,
     /// Whether packets have an Ethernet header. Those of most VPNs have none.
     pub has_ethernet: bool,
-    /// Whether it is apart from the nodes' network: there are only machines on this host behind it, such as containers on a bridge, or it
-    /// belongs to another network.
+    /// Whether it is apart from the nodes' network: there are only machines on this host behind it,
+    /// such as containers on a bridge, or it belongs to another network.
     pub is_untrusted: bool,
     /// Whether it decrypts what other nodes have encrypted.
     pub is_wireguard: bool,
@@ -274,7 +279,8 @@ impl<'a> View<'a> {
 
 fn local_endpoints(view: &View<'_>, maps: &mut DesiredMaps) {
     for interface in &view.facts.interfaces {
-        // The programs find the host under the number of the ingress network, also in a swarm that has none.
+        // The programs find the host under the number of the ingress network, also in a swarm that
+        // has none.
         let of_host = (interface.owner == Owner::Host).then_some(INGRESS_VNI);
         let Some(vni) = of_host.or_else(|| view.vni(interface.network.as_ref())) else {
             continue; // the last task on this network is being removed, and its assignment has gone already

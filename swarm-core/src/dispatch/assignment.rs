@@ -1,5 +1,5 @@
-//! The assignment set of one node: what its agent needs to run its tasks and to program its data path. A delta between two sets
-//! holds the changed items and the keys of the removed ones.
+//! The assignment set of one node: what its agent needs to run its tasks and to program its data
+//! path. A delta between two sets holds the changed items and the keys of the removed ones.
 
 use alloc::{collections::BTreeMap, string::String, vec::Vec};
 use core::net::{IpAddr, Ipv4Addr};
@@ -23,7 +23,8 @@ pub enum AssignmentKey {
     Network(NetworkId),
     /// A live task anywhere on one of those networks.
     Endpoint(NetworkId, Ipv4Addr),
-    /// A service on one of those networks, one with ports in the mesh, or one whose task publishes ports on this node.
+    /// A service on one of those networks, one with ports in the mesh, or one whose task publishes
+    /// ports on this node.
     Service(ServiceId),
     /// Another node of the data path.
     Peer(NodeId),
@@ -76,7 +77,8 @@ pub struct EndpointInfo {
     pub serving: bool,
     /// Whether it is about to stop: it keeps its connections and gets no new ones.
     pub draining: bool,
-    /// How many connections it gets beside the others of its service. 0 is sent by managers of an earlier release, and means 1.
+    /// How many connections it gets beside the others of its service. 0 is sent by managers of an
+    /// earlier release, and means 1.
     pub weight: u32,
     /// Whether it is Starting only because it does not listen yet. Its peers can resolve it.
     pub discoverable: bool,
@@ -103,7 +105,8 @@ impl EndpointInfo {
         }
     }
 
-    /// Those of a service's endpoints that get new connections: the serving ones, or the draining ones if there are no others.
+    /// Those of a service's endpoints that get new connections: the serving ones, or the draining
+    /// ones if there are no others.
     pub fn backends<'e>(endpoints: impl Iterator<Item = &'e Self>) -> Vec<&'e Self> {
         let (mut serving, mut draining) = (Vec::new(), Vec::new());
         for endpoint in endpoints {
@@ -139,7 +142,8 @@ impl Default for EndpointInfo {
     }
 }
 
-/// A service as other nodes need it to resolve its name and to balance its virtual IPs and published ports.
+/// A service as other nodes need it to resolve its name and to balance its virtual IPs and
+/// published ports.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct ServiceInfo {
@@ -159,9 +163,11 @@ pub struct ServiceInfo {
     pub stack: String,
     /// The networks and aliases of a service without virtual IPs.
     pub dnsrr_networks: Vec<NetworkAttachmentConfig>,
-    /// Whether it was removed, while its last tasks still serve the connections that they have. Managers do not send that: the agent notes it.
+    /// Whether it was removed, while its last tasks still serve the connections that they have.
+    /// Managers do not send that: the agent notes it.
     pub removed: bool,
-    /// What updates took away, while tasks of that time still serve its connections. Noted by the agent as well.
+    /// What updates took away, while tasks of that time still serve its connections. Noted by the
+    /// agent as well.
     pub former: Vec<Former>,
 }
 
@@ -239,7 +245,8 @@ pub fn tasks(assignments: &Assignments) -> impl Iterator<Item = &Task> {
 /// The difference between two assignment sets. `T` is the form of the assignments.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Delta<T = Assignment> {
-    /// Index of the store that the set reflects to which the delta leads. The agent acknowledges it.
+    /// Index of the store that the set reflects to which the delta leads. The agent acknowledges
+    /// it.
     pub index: u64,
     /// Whether the agent must first drop its whole previous set.
     pub snapshot: bool,

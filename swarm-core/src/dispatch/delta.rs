@@ -36,8 +36,9 @@ pub fn snapshot(set: &Assignments, index: u64) -> Delta {
     }
 }
 
-/// Applies a delta to a set. A removed service stays in the set as long as it has tasks, marked as [`ServiceInfo::removed`], and a port or virtual IP that an
-/// update took away as long as there are tasks of before: connections go on, and the rules for them.
+/// Applies a delta to a set. A removed service stays in the set as long as it has tasks, marked as
+/// [`ServiceInfo::removed`], and a port or virtual IP that an update took away as long as there are
+/// tasks of before: connections go on, and the rules for them.
 pub fn apply(set: &mut Assignments, delta: Delta) {
     let former = changed_services(set, &delta);
     let before = if former.is_empty() {

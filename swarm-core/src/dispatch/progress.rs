@@ -1,7 +1,7 @@
 //! Tracks, for one session, which store index the node's kernel has programmed.
 
-/// The progress of one session. Each delta carries the index of the store that it was made from, and the agent acknowledges that index
-/// when its kernel's maps hold the delta.
+/// The progress of one session. Each delta carries the index of the store that it was made from,
+/// and the agent acknowledges that index when its kernel's maps hold the delta.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Progress {
     /// Index of the last delta that was sent.
@@ -21,7 +21,8 @@ impl Progress {
         self.same_until = index;
     }
 
-    /// Notes that the store has reached an index at which the node's assignments are still those of the last delta.
+    /// Notes that the store has reached an index at which the node's assignments are still those of
+    /// the last delta.
     pub fn unchanged(&mut self, index: u64) {
         self.same_until = index;
     }

@@ -186,7 +186,8 @@ fn a_node_keeps_ports_and_virtual_ips_until_the_tasks_that_served_them_are_gone(
     assert!(web(&set).former.is_empty());
 }
 
-/// A worker shows its users the networks that it was assigned. Allocating an address does not count as a change of the network.
+/// A worker shows its users the networks that it was assigned. Allocating an address does not count
+/// as a change of the network.
 #[test]
 fn a_node_knows_when_its_networks_were_made_and_not_which_address_comes_next() {
     let mut cluster = published_and_private();
@@ -296,7 +297,8 @@ impl AgentSession {
     }
 }
 
-/// A set without the progress of tasks, which their node has itself reported, and without what it keeps of services by itself.
+/// A set without the progress of tasks, which their node has itself reported, and without what it
+/// keeps of services by itself.
 fn normalized(set: &Assignments) -> Assignments {
     let item = |item: &Assignment| {
         if let Assignment::Service(service) = item {
@@ -442,7 +444,8 @@ fn live(cluster: &mut Cluster, rng: &mut SeededRandom, networks: &mut Vec<Networ
     }
 }
 
-/// Whatever happens, and however far a session is behind, its deltas lead to what a new session would get.
+/// Whatever happens, and however far a session is behind, its deltas lead to what a new session
+/// would get.
 #[test]
 fn deltas_lead_to_the_same_set_as_a_snapshot() {
     for seed in 0..20 {
@@ -463,7 +466,8 @@ fn deltas_lead_to_the_same_set_as_a_snapshot() {
     }
 }
 
-/// A node that runs nothing of the service never learns the content, and forgets it with the last task.
+/// A node that runs nothing of the service never learns the content, and forgets it with the last
+/// task.
 #[test]
 fn only_nodes_with_a_live_task_get_its_secrets_and_configs() {
     let mut cluster = Cluster::new(&["n1", "n2"]);

@@ -64,7 +64,8 @@ pub(super) const fn is_allocated(network: &Network) -> bool {
     network.allocation.is_some()
 }
 
-/// The network as nodes see it. The allocator's cursor, and with it the version, changes with each address and means nothing to them.
+/// The network as nodes see it. The allocator's cursor, and with it the version, changes with each
+/// address and means nothing to them.
 pub(super) fn network(network: &Network) -> Assignment {
     let mut network = network.clone();
     network.meta = Meta {

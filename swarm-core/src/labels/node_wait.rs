@@ -1,5 +1,6 @@
-//! Services whose data is on their nodes, in a local volume for example. Their label `swarm.node.wait` says how long a slot waits for its
-//! node when that is down. Until then its tasks run there or nowhere. Docker has no option for this, and every client can set labels.
+//! Services whose data is on their nodes, in a local volume for example. Their label
+//! `swarm.node.wait` says how long a slot waits for its node when that is down. Until then its
+//! tasks run there or nowhere. Docker has no option for this, and every client can set labels.
 //!
 //! | label | effect |
 //! |---|---|

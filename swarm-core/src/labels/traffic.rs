@@ -11,7 +11,8 @@
 //! | `swarm.traffic.allow=10.0.0.0/8,192.0.2.7` | only these sources reach the service's published ports |
 //! | `swarm.traffic.allow.8080=...`, `swarm.traffic.allow.53/udp=...` | the same for one published port, instead of the list above |
 //!
-//! A node may have the label `swarm.traffic.weight=3`: its tasks then get three times as many connections as others.
+//! A node may have the label `swarm.traffic.weight=3`: its tasks then get three times as many
+//! connections as others.
 //!
 //! An unknown label with this prefix is refused: a list with a spelling mistake would protect
 //! nothing.
@@ -69,7 +70,8 @@ pub enum InvalidRule {
     /// There is one preference.
     #[error("label {PREFIX}{PREFER}: {0:?} is not supported, only \"{LOCAL}\"")]
     Preference(String),
-    /// A node has another label than `swarm.traffic.weight`, or its value is no number in the range.
+    /// A node has another label than `swarm.traffic.weight`, or its value is no number in the
+    /// range.
     #[error(
         "label {0} is not supported on a node, only {PREFIX}{WEIGHT} with a number from 1 to {MAX_WEIGHT}"
     )]
@@ -151,7 +153,8 @@ pub struct Rules {
     pub direct: bool,
     /// Whether socket-level load balancing is used: the VIP is translated at `connect`.
     pub at_connect: bool,
-    /// How long a task that is to stop waits for the nodes to take it out of service, if not the usual time.
+    /// How long a task that is to stop waits for the nodes to take it out of service, if not the
+    /// usual time.
     pub drain_timeout: Option<Duration>,
     /// Sources that reach the ports without a list of their own. `None`: any source.
     common: Option<Vec<Subnet>>,
@@ -222,7 +225,8 @@ pub fn check_container(container: &Labels) -> Result<(), InvalidRule> {
     }
 }
 
-/// How many connections the tasks of a node with these labels get beside those of others. Fails if one of our labels means nothing.
+/// How many connections the tasks of a node with these labels get beside those of others. Fails if
+/// one of our labels means nothing.
 pub fn weight(node: &Labels) -> Result<u32, InvalidRule> {
     let mut weight = 1;
     for (label, value) in labels(node) {

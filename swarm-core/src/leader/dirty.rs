@@ -1,5 +1,5 @@
-//! Marks objects as dirty after changes of the store. A changed task makes its service dirty; a changed node makes the services with
-//! tasks on it dirty, and all global services.
+//! Marks objects as dirty after changes of the store. A changed task makes its service dirty; a
+//! changed node makes the services with tasks on it dirty, and all global services.
 
 use super::{Leader, waiting::Waiting};
 use crate::{
@@ -104,8 +104,8 @@ impl Leader {
         };
     }
 
-    /// Marks everything as dirty: at the first step of a leader, and when the store no longer remembers all changes since the
-    /// last step.
+    /// Marks everything as dirty: at the first step of a leader, and when the store no longer
+    /// remembers all changes since the last step.
     fn note_everything(&mut self, store: &Store) {
         self.tracker.clear();
         self.programmed.forget_deleted_tasks(store);

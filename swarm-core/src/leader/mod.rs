@@ -1,5 +1,6 @@
-//! The leader's controllers as one level-triggered step: it reads what changed since the last step, decides, and returns one
-//! transaction. The state here is volatile. A new leader builds it from the store.
+//! The leader's controllers as one level-triggered step: it reads what changed since the last step,
+//! decides, and returns one transaction. The state here is volatile. A new leader builds it from
+//! the store.
 //!
 //! ```text
 //!  store changes ─► dirty services, nodes, tasks ─► allocator ─► orchestrators ─► allocator ─► scheduler ─► reaper
@@ -35,7 +36,8 @@ use crate::{
 /// What a step decided.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Step {
-    /// The transaction to propose; `None` when there is nothing to do. Call again after it was applied or refused.
+    /// The transaction to propose; `None` when there is nothing to do. Call again after it was
+    /// applied or refused.
     pub transaction: Option<Transaction>,
     /// Call again after this time even if nothing happens.
     pub rest: Option<Duration>,
@@ -63,7 +65,8 @@ pub struct Leader {
     placements: Placements,
     /// The store states that the nodes' kernels reflect.
     programmed: Programmed,
-    /// Services with tasks that are to stop, and the nodes that have yet to take them out of traffic.
+    /// Services with tasks that are to stop, and the nodes that have yet to take them out of
+    /// traffic.
     pub(crate) draining: BTreeMap<ServiceId, Vec<Wait>>,
 }
 
@@ -118,7 +121,8 @@ impl Leader {
         Self { capacity, ..self }
     }
 
-    /// Decides about everything that changed. Call after every commit and after `rest`, until it returns no transaction.
+    /// Decides about everything that changed. Call after every commit and after `rest`, until it
+    /// returns no transaction.
     pub fn step(
         &mut self,
         store: &Store,
@@ -164,13 +168,15 @@ impl Leader {
         self.programmed.note(node, index);
     }
 
-    /// The highest index of the store that a task waits for nodes to reach before it is stopped; 0 if none does.
+    /// The highest index of the store that a task waits for nodes to reach before it is stopped; 0
+    /// if none does.
     pub fn awaited(&self) -> u64 {
         let waits = self.draining.values().flatten();
         waits.map(|wait| wait.index).max().unwrap_or(0)
     }
 
-    /// Marks services as dirty with a task that gets no new connections any more and can be stopped.
+    /// Marks services as dirty with a task that gets no new connections any more and can be
+    /// stopped.
     fn mark_drained(&mut self) {
         if !self.programmed.take_advanced() {
             return;

@@ -18,8 +18,8 @@ const WARNINGS: usize = 16;
 const HELD_PORTS: usize = 2048;
 /// Most keys for encrypted networks. A node has two while it changes from one to the next.
 const TUNNEL_KEYS: usize = 2;
-/// Largest description of a host besides its warnings and ports, as an approximate number of bytes. Most of it are the labels of the
-/// agent's configuration and the trusted root.
+/// Largest description of a host besides its warnings and ports, as an approximate number of bytes.
+/// Most of it are the labels of the agent's configuration and the trusted root.
 const DESCRIPTION: usize = 64 * 1024;
 
 /// The status as it is stored.
@@ -33,7 +33,8 @@ pub(super) fn status(task: &Task, mut status: TaskStatus) -> TaskStatus {
     status
 }
 
-/// The description as it is stored. Too many labels are refused, because a part of them could be missed by a constraint.
+/// The description as it is stored. Too many labels are refused, because a part of them could be
+/// missed by a constraint.
 pub(super) fn description(given: &NodeDescription) -> Result<NodeDescription, ControlError> {
     let mut stored = given.clone();
     stored.warnings.truncate(WARNINGS);

@@ -19,7 +19,8 @@ use crate::{
 const BATCH_INTERVAL: Duration = Duration::from_millis(100);
 /// Writes that may follow each other without a pause after a quiet time.
 const BURST: u32 = 5;
-/// Most tasks in one report. Reports are not split between transactions, so this bounds the size of a transaction.
+/// Most tasks in one report. Reports are not split between transactions, so this bounds the size of
+/// a transaction.
 const MAX_TASKS: usize = 256;
 
 /// A message of an agent that may change the store.
@@ -93,14 +94,16 @@ impl Pace {
 pub struct Decided {
     /// The transaction to propose; may be empty.
     pub transaction: Transaction,
-    /// The outcome of each report in the transaction, in order. Further reports did not fit and have to wait.
+    /// The outcome of each report in the transaction, in order. Further reports did not fit and
+    /// have to wait.
     pub outcomes: Vec<Result<(), ControlError>>,
     /// Sessions that begin when the transaction is committed, see [`Leader::open_sessions`].
     pub sessions: BTreeMap<NodeId, Opening>,
 }
 
 impl Leader {
-    /// Decides on reports in the order of their arrival. If the transaction is refused, call it again with the same reports.
+    /// Decides on reports in the order of their arrival. If the transaction is refused, call it
+    /// again with the same reports.
     pub fn decide_reports<'r>(
         &self,
         store: &Store,
@@ -260,7 +263,8 @@ mod tests {
         let mut cluster = Cluster::new(&["n1"]);
         let left = (id("n1"), Report::Left(Left::Closed));
         let back = (id("n1"), registered("again"));
-        // The old session's end is reported before the registration, or after it. The node is ready in both cases.
+        // The old session's end is reported before the registration, or after it. The node is ready
+        // in both cases.
         let first = [left.clone(), back.clone()];
         for (open, reports) in [("n1", first), ("again", [back, left.clone()])] {
             assert!(close(&mut cluster, open));
@@ -275,7 +279,8 @@ mod tests {
         assert_eq!(cluster.node_state("n1"), NodeState::Disconnected);
     }
 
-    /// The agent learns that its registration failed and sends no heartbeats, so the leader must not expect any.
+    /// The agent learns that its registration failed and sends no heartbeats, so the leader must
+    /// not expect any.
     #[test]
     fn a_registration_that_was_not_written_opens_no_session() {
         let mut cluster = Cluster::new(&["n1"]);

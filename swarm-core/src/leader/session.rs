@@ -1,16 +1,18 @@
 //! Agent sessions and failure detection: which nodes are connected, and which have missed their
 //! heartbeats.
 //!
-//! An agent sends a heartbeat every tenth of the cluster's heartbeat period, but not more often than every 500 ms. A node is
-//! down after five missed heartbeats: 2.5 s with Docker's default period of 5 s. There are five exceptions:
+//! An agent sends a heartbeat every tenth of the cluster's heartbeat period, but not more often
+//! than every 500 ms. A node is down after five missed heartbeats: 2.5 s with Docker's default
+//! period of 5 s. There are five exceptions:
 //!
-//! - A session that is *closed* shows that the host is alive: its kernel closed the connection, and its agent probably restarts. Such
-//!   a node keeps its tasks for three whole periods. They begin again whenever the next agent says that it is starting.
-//! - A silent node whose own manager was lost, but whose host refuses connections to it, has the same time: its host is alive, and both
-//!   daemons probably restart.
-//! - A silent node may have lost its manager: the follower that forwarded its session, or the previous leader. Its agent opens a
-//!   session elsewhere, and has twice the usual time for it. This does not apply to a node whose own manager is silent, too: its host
-//!   is gone.
+//! - A session that is *closed* shows that the host is alive: its kernel closed the connection, and
+//!   its agent probably restarts. Such a node keeps its tasks for three whole periods. They begin
+//!   again whenever the next agent says that it is starting.
+//! - A silent node whose own manager was lost, but whose host refuses connections to it, has the
+//!   same time: its host is alive, and both daemons probably restart.
+//! - A silent node may have lost its manager: the follower that forwarded its session, or the
+//!   previous leader. Its agent opens a session elsewhere, and has twice the usual time for it.
+//!   This does not apply to a node whose own manager is silent, too: its host is gone.
 //! - After a restore, a worker has [`REJOIN_GRACE`] for its first session.
 //! - Time in which the leader did not listen does not count ([`ActiveClock`]).
 
@@ -41,14 +43,16 @@ use crate::{
 const MIN_HEARTBEAT_INTERVAL: Duration = Duration::from_millis(500);
 /// Missed heartbeats after which a silent node is down.
 const MISSED_HEARTBEATS: u32 = 5;
-/// Heartbeat periods within which a node must reconnect after its session was closed or the leader changed.
+/// Heartbeat periods within which a node must reconnect after its session was closed or the leader
+/// changed.
 const GRACE_PERIODS: u32 = 3;
 /// Longest interval between two checks of the sessions.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 /// The most time that counts between two checks. Longer than [`CHECK_INTERVAL`], so that a busy CPU
 /// does not slow down failure detection.
 const MAX_TICK: Duration = Duration::from_secs(1);
-/// An agent that has been starting for so long hangs, or dies again and again. Its tasks are better off elsewhere.
+/// An agent that has been starting for so long hangs, or dies again and again. Its tasks are better
+/// off elsewhere.
 const MAX_STARTUP: Duration = Duration::from_mins(2);
 /// What `node inspect` says after a change of leader (SwarmKit's text).
 const LEADERSHIP_CHANGED: &str =
@@ -96,7 +100,8 @@ impl HeartbeatTimes {
 pub struct Opening {
     /// The new session.
     pub session: SessionId,
-    /// The manager that forwards the session to the leader; `None` if the agent reaches the leader itself.
+    /// The manager that forwards the session to the leader; `None` if the agent reaches the leader
+    /// itself.
     pub relay: Option<NodeId>,
 }
 
@@ -289,7 +294,8 @@ impl Sessions {
         }
     }
 
-    /// The new deadline of a late node whose silence may have another cause than its own end; `None` if there is none.
+    /// The new deadline of a late node whose silence may have another cause than its own end;
+    /// `None` if there is none.
     fn extension(&self, node: &NodeId, times: HeartbeatTimes, at: Duration) -> Option<Duration> {
         let session = self.nodes.get(node).filter(|late| late.deadline <= at)?;
         match self.lost_managers.get(node) {
@@ -371,8 +377,9 @@ impl Leader {
         self.sessions.lost_managers = lost;
     }
 
-    /// Notes a heartbeat. Returns whether the session is the current one; if not, the agent must open a new one. The same is true for a
-    /// node that is not ready: it may have been taken for dead while its registration was being written.
+    /// Notes a heartbeat. Returns whether the session is the current one; if not, the agent must
+    /// open a new one. The same is true for a node that is not ready: it may have been taken for
+    /// dead while its registration was being written.
     pub fn heartbeat(
         &mut self,
         store: &Store,
@@ -396,7 +403,8 @@ impl Leader {
         true
     }
 
-    /// Gives a node whose agent is starting a new grace period. The first heartbeat of its session ends that.
+    /// Gives a node whose agent is starting a new grace period. The first heartbeat of its session
+    /// ends that.
     pub fn starting(&mut self, store: &Store, node: &NodeId, uptime: Duration) {
         let at = self.sessions.clock.tick(uptime);
         if let Some(entry) = self.sessions.nodes.get_mut(node) {
@@ -408,8 +416,8 @@ impl Leader {
         }
     }
 
-    /// Ends a session and starts the node's grace period. Returns whether it was the current session; then the caller must add a
-    /// [`Report::Left`](super::Report::Left).
+    /// Ends a session and starts the node's grace period. Returns whether it was the current
+    /// session; then the caller must add a [`Report::Left`](super::Report::Left).
     pub fn close_session(
         &mut self,
         store: &Store,
@@ -436,8 +444,9 @@ impl Leader {
     }
 }
 
-/// Stores the status that a node reports for a task. Reports on other nodes' tasks and on earlier states are dropped: an agent that
-/// was disconnected may report a task that the cluster has given up.
+/// Stores the status that a node reports for a task. Reports on other nodes' tasks and on earlier
+/// states are dropped: an agent that was disconnected may report a task that the cluster has given
+/// up.
 pub(super) fn take_status(draft: &mut Draft<'_>, node: &NodeId, id: &TaskId, status: TaskStatus) {
     let Some(task) = draft.task(id).filter(|task| task.node == *node) else {
         return;
@@ -489,8 +498,8 @@ pub(super) fn left(node: &Node, why: Left, now: Timestamp) -> Node {
     }
 }
 
-/// The status to store. A task that has to leave its node because of the constraints ends as rejected with that reason, as in
-/// SwarmKit.
+/// The status to store. A task that has to leave its node because of the constraints ends as
+/// rejected with that reason, as in SwarmKit.
 fn merged(current: &TaskStatus, mut next: TaskStatus) -> TaskStatus {
     if next.err.is_empty() && current.err.starts_with(NOT_ACKNOWLEDGED) {
         next.err.clone_from(&current.err);

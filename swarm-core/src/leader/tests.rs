@@ -1,4 +1,5 @@
-//! Sessions, heartbeats and changes of the leader, and that the controllers stop writing when there is nothing left to do.
+//! Sessions, heartbeats and changes of the leader, and that the controllers stop writing when there
+//! is nothing left to do.
 
 use alloc::vec::Vec;
 use core::time::Duration;
@@ -65,7 +66,8 @@ fn a_silent_node_is_down_and_a_registration_brings_it_back() {
     assert_eq!(cluster.node_state("n2"), NodeState::Ready);
 }
 
-/// The leader may take a node for dead while its registration is being written. The session is there then, but the node is down.
+/// The leader may take a node for dead while its registration is being written. The session is
+/// there then, but the node is down.
 #[test]
 fn a_node_that_is_down_must_register_again_although_its_session_lasts() {
     let mut cluster = Cluster::new(&["n1"]);
@@ -171,7 +173,8 @@ fn a_removed_node_gets_no_session() {
     assert_eq!(cluster.leader.session(&id("gone")), None);
 }
 
-/// A new leader has no sessions yet. Nodes are unknown and keep their tasks; those that do not reconnect in time are down.
+/// A new leader has no sessions yet. Nodes are unknown and keep their tasks; those that do not
+/// reconnect in time are down.
 #[test]
 fn after_a_change_of_leader_nodes_are_unknown_until_they_come_back() {
     let mut cluster = Cluster::new(&["n1", "n2"]);
@@ -198,7 +201,8 @@ fn after_a_change_of_leader_nodes_are_unknown_until_they_come_back() {
     assert!(cluster.table(&service).contains(&lost.into()));
 }
 
-/// The leader gets no heartbeats from a node whose session another manager forwards, once that manager is gone. The node opens a session elsewhere.
+/// The leader gets no heartbeats from a node whose session another manager forwards, once that
+/// manager is gone. The node opens a session elsewhere.
 #[test]
 fn a_node_that_lost_its_manager_has_time_to_find_another_one() {
     for returns in [true, false] {
@@ -272,7 +276,8 @@ fn the_lost_leaders_host_is_down_as_soon_as_any_other_and_the_rest_stay_ready() 
     assert_eq!(nodes, [id("n2"), id("n2"), id("n2")]);
 }
 
-/// The leader and the agent beside it were killed. Their host refuses connections, so it is alive, and so are its tasks.
+/// The leader and the agent beside it were killed. Their host refuses connections, so it is alive,
+/// and so are its tasks.
 #[test]
 fn a_host_that_refuses_connections_has_the_time_of_a_restarting_agent() {
     let mut cluster = Cluster::new(&["n1", "n2"]);
@@ -323,7 +328,8 @@ fn a_restarting_agent_keeps_its_time_when_the_leader_changes() {
     assert_eq!(cluster.node_state("n2"), NodeState::Down);
 }
 
-/// Heartbeats that arrived while the leader was suspended, or waited for its disk, are read only afterwards.
+/// Heartbeats that arrived while the leader was suspended, or waited for its disk, are read only
+/// afterwards.
 #[test]
 fn a_leader_that_was_paused_marks_no_node_as_down() {
     let mut cluster = Cluster::new(&["n1", "n2"]);
@@ -381,7 +387,8 @@ fn a_lost_race_is_decided_again() {
     );
 }
 
-/// All services are dirty for a new leader. No Raft entry may be larger than a message between managers.
+/// All services are dirty for a new leader. No Raft entry may be larger than a message between
+/// managers.
 #[test]
 fn many_large_services_are_written_in_bounded_transactions() {
     let mut cluster = Cluster::new(&["n1"]);

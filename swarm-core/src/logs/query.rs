@@ -24,7 +24,8 @@ pub struct LogQuery {
     pub stderr: bool,
     /// Continue with new output after the existing output, until the container has ended.
     pub follow: bool,
-    /// The number of lines at the end of each task's output, both streams together. `None` means all lines.
+    /// The number of lines at the end of each task's output, both streams together. `None` means
+    /// all lines.
     pub tail: Option<u64>,
     /// Only output since this time. Zero means no limit.
     pub since: Timestamp,

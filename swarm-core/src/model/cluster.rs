@@ -1,4 +1,5 @@
-//! The cluster object: cluster-wide settings, the certificate authority and the join tokens. There is exactly one.
+//! The cluster object: cluster-wide settings, the certificate authority and the join tokens. There
+//! is exactly one.
 
 use alloc::{string::String, vec::Vec};
 use core::{net::Ipv4Addr, time::Duration};
@@ -17,8 +18,9 @@ pub const DEFAULT_ADDRESS_POOL: Subnet = Subnet {
     address: Ipv4Addr::new(10, 0, 0, 0),
     prefix_len: 8,
 };
-/// Subnet of the ingress network, unless the operator chose pools or sizes. Every node and every published task has an address there, and
-/// each node a route to it. Docker's is 10.0.0.0/24, which ends at 250 of them and is a common subnet of hosts.
+/// Subnet of the ingress network, unless the operator chose pools or sizes. Every node and every
+/// published task has an address there, and each node a route to it. Docker's is 10.0.0.0/24, which
+/// ends at 250 of them and is a common subnet of hosts.
 pub const INGRESS_SUBNET: Subnet = Subnet {
     address: Ipv4Addr::new(10, 255, 0, 0),
     prefix_len: 16,
@@ -35,7 +37,8 @@ pub const DEFAULT_DATA_PATH_PORT: u16 = 4789;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Cluster {
-    /// Identifier. It never changes, not even when a cluster with one manager is rebuilt from a surviving one.
+    /// Identifier. It never changes, not even when a cluster with one manager is rebuilt from a
+    /// surviving one.
     pub id: ClusterId,
     /// Version and times.
     pub meta: Meta,
@@ -54,7 +57,8 @@ pub struct Cluster {
     pub subnet_size: u8,
     /// UDP port of the data path on every node.
     pub data_path_port: u16,
-    /// Where the next search for a free VNI starts; freed numbers are used again only after the cursor wraps.
+    /// Where the next search for a free VNI starts; freed numbers are used again only after the
+    /// cursor wraps.
     pub next_vni: u32,
     /// Where the next search for a free dynamic published port starts (30000-32767).
     pub next_dynamic_port: u16,
@@ -62,8 +66,8 @@ pub struct Cluster {
     pub feature_level: FeatureLevel,
 }
 
-/// The newest stored format that managers may write. Each release that adds to the format raises the number (see
-/// [`crate::feature_level`]).
+/// The newest stored format that managers may write. Each release that adds to the format raises
+/// the number (see [`crate::feature_level`]).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct FeatureLevel(pub u32);
@@ -76,7 +80,8 @@ impl Default for FeatureLevel {
 }
 
 impl Default for Cluster {
-    /// The cluster that `swarm init` makes without options, before it has identifiers, keys and secrets.
+    /// The cluster that `swarm init` makes without options, before it has identifiers, keys and
+    /// secrets.
     fn default() -> Self {
         Self {
             id: ClusterId::default(),
@@ -172,10 +177,11 @@ pub struct RootCa {
     /// Root key, PEM (PKCS #8). The manager encrypts it on disk and removes it from every response.
     #[debug(skip)]
     pub key_pem: String,
-    /// SHA-256 of the root certificate's PEM text as 64 hex digits; the token's second part encodes it in base 36.
+    /// SHA-256 of the root certificate's PEM text as 64 hex digits; the token's second part encodes
+    /// it in base 36.
     pub cert_digest: String,
-    /// The issuer field of certificates signed by this root. Empty if an earlier release stored the cluster; then it is read
-    /// from the certificate.
+    /// The issuer field of certificates signed by this root. Empty if an earlier release stored the
+    /// cluster; then it is read from the certificate.
     pub issuer: CertificateIssuer,
     /// The secret part (25 characters of base 36) of the worker token.
     #[debug(skip)]

@@ -5,13 +5,13 @@ use core::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-/// How the health of a container is checked. A value that is zero or empty is taken from the image, and if the image has none,
-/// Docker's default applies (see [`crate::worker::HealthPlan`]).
+/// How the health of a container is checked. A value that is zero or empty is taken from the image,
+/// and if the image has none, Docker's default applies (see [`crate::worker::HealthPlan`]).
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Healthcheck {
-    /// The probe: `CMD` with a command and its arguments, `CMD-SHELL` with a line for the container's shell, or `NONE` to
-    /// switch the image's check off.
+    /// The probe: `CMD` with a command and its arguments, `CMD-SHELL` with a line for the
+    /// container's shell, or `NONE` to switch the image's check off.
     pub test: Vec<String>,
     /// Pause between two probes, and before the first one.
     pub interval: Duration,
@@ -19,7 +19,8 @@ pub struct Healthcheck {
     pub timeout: Duration,
     /// How many probes in a row must fail before the container is unhealthy. Not negative.
     pub retries: i64,
-    /// How long after the container's start failed probes do not count, until the first one has succeeded.
+    /// How long after the container's start failed probes do not count, until the first one has
+    /// succeeded.
     pub start_period: Duration,
     /// Pause between probes during the start period.
     pub start_interval: Duration,

@@ -4,7 +4,8 @@ use alloc::{collections::BTreeMap, string::String};
 
 use serde::{Deserialize, Serialize};
 
-/// A log driver and its options, as the user gave them. [`crate::logs::driver`] checks and reads them.
+/// A log driver and its options, as the user gave them. [`crate::logs::driver`] checks and reads
+/// them.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct LogDriver {

@@ -1,5 +1,5 @@
-//! The object model, with SwarmKit's objects. The user's specification (`*Spec`) is kept apart from what managers decided or
-//! observed.
+//! The object model, with SwarmKit's objects. The user's specification (`*Spec`) is kept apart from
+//! what managers decided or observed.
 
 pub mod cluster;
 pub mod health;
@@ -38,8 +38,9 @@ use crate::time::Timestamp;
 /// Key-value labels. The map is ordered, so that equal objects have equal encodings.
 pub type Labels = BTreeMap<String, String>;
 
-/// The version of an object: the Raft index of its last write. A request to change an object names the version it was
-/// made from, and is refused ("update out of sequence") if the specification has changed since.
+/// The version of an object: the Raft index of its last write. A request to change an object names
+/// the version it was made from, and is refused ("update out of sequence") if the specification has
+/// changed since.
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
@@ -64,8 +65,9 @@ pub struct Meta {
 }
 
 impl Meta {
-    /// Whether version `seen` of the object has the current specification. Managers write new versions with the same
-    /// specification when they store addresses, states or the progress of an update.
+    /// Whether version `seen` of the object has the current specification. Managers write new
+    /// versions with the same specification when they store addresses, states or the progress of an
+    /// update.
     pub fn has_spec_of(&self, seen: Version) -> bool {
         let since = self
             .older_spec
@@ -73,8 +75,8 @@ impl Meta {
         (since..=self.version).contains(&seen)
     }
 
-    /// The fields of a new object that users can change. `index` is the store's index; every version of the object will be
-    /// higher.
+    /// The fields of a new object that users can change. `index` is the store's index; every
+    /// version of the object will be higher.
     pub(crate) fn of_new_object(index: u64) -> Self {
         Self {
             older_spec: Some(Version(index)),
@@ -82,7 +84,8 @@ impl Meta {
         }
     }
 
-    /// Orders tasks by age, also those that were made after a clock had been set back. Their specification never changes.
+    /// Orders tasks by age, also those that were made after a clock had been set back. Their
+    /// specification never changes.
     pub(crate) fn age(&self) -> (Option<Version>, Timestamp) {
         (self.older_spec, self.created_at)
     }

@@ -74,8 +74,8 @@ pub struct VolumeMount {
     pub no_copy: bool,
     /// Labels that a new volume gets.
     pub labels: Labels,
-    /// Options that a new volume gets: `type`, `device` and `o` of the file system that is mounted as the volume. Empty makes a
-    /// directory.
+    /// Options that a new volume gets: `type`, `device` and `o` of the file system that is mounted
+    /// as the volume. Empty makes a directory.
     pub options: BTreeMap<String, String>,
     /// The directory of the volume that is mounted. Empty means the whole volume.
     pub subpath: String,

@@ -56,14 +56,16 @@ pub struct IpamConfig {
     pub subnet: Subnet,
     /// The gateway. `None` means the first address of the range.
     pub gateway: Option<Ipv4Addr>,
-    /// The part of the subnet from which tasks and services get their addresses. `None` means all of it.
+    /// The part of the subnet from which tasks and services get their addresses. `None` means all
+    /// of it.
     pub range: Option<Subnet>,
     /// Addresses that are never allocated, by the name of their user.
     pub reserved: BTreeMap<String, Ipv4Addr>,
 }
 
 impl NetworkSpec {
-    /// The part of the subnet from which tasks and services get their addresses, if it is not all of it.
+    /// The part of the subnet from which tasks and services get their addresses, if it is not all
+    /// of it.
     pub fn range(&self) -> Option<Subnet> {
         self.ipam.first()?.range
     }
@@ -79,13 +81,14 @@ pub struct NetworkAllocation {
     pub subnet: Subnet,
     /// Gateway address inside the subnet. The data path replies for it.
     pub gateway: Ipv4Addr,
-    /// Host part where the next search for a free address starts. A released address is used again only after the search has
-    /// wrapped around.
+    /// Host part where the next search for a free address starts. A released address is used again
+    /// only after the search has wrapped around.
     pub next_host: u32,
 }
 
 impl Default for NetworkAllocation {
-    /// An unusable value, for fields that are missing in a stored object. Managers always write both the VNI and the subnet.
+    /// An unusable value, for fields that are missing in a stored object. Managers always write
+    /// both the VNI and the subnet.
     fn default() -> Self {
         Self {
             vni: 0,
@@ -111,7 +114,8 @@ pub struct Attachment {
 }
 
 impl Default for Attachment {
-    /// An unusable value, for fields that are missing in a stored object. Managers always write an address.
+    /// An unusable value, for fields that are missing in a stored object. Managers always write an
+    /// address.
     fn default() -> Self {
         Self {
             network: NetworkId::default(),

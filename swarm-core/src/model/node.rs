@@ -29,7 +29,8 @@ pub struct Node {
     pub status: NodeStatus,
     /// Raft membership; `None` on workers.
     pub manager: Option<ManagerStatus>,
-    /// The node's own address on the ingress network. Processes on the node use it to reach published ports.
+    /// The node's own address on the ingress network. Processes on the node use it to reach
+    /// published ports.
     pub attachment: Option<Attachment>,
 }
 
@@ -158,8 +159,8 @@ pub struct NodeDescription {
     pub held_ports: Vec<HeldPort>,
     /// What an operator should know about the host. `node inspect` shows it in the status.
     pub warnings: Vec<String>,
-    /// With which other nodes encrypt what they send to this one on encrypted networks, one for each epoch
-    /// ([`crate::network_encryption`]).
+    /// With which other nodes encrypt what they send to this one on encrypted networks, one for
+    /// each epoch ([`crate::network_encryption`]).
     pub tunnel_keys: Vec<TunnelKey>,
     /// The host reboots or powers off. Its tasks are stopped, and it gets no new ones.
     pub shutting_down: bool,
@@ -225,14 +226,16 @@ pub struct ManagerStatus {
     pub raft_id: u64,
     /// Where other nodes reach the manager.
     pub addr: SocketAddr,
-    /// Whether the manager was the leader when this was stored. The API replaces it by the current state.
+    /// Whether the manager was the leader when this was stored. The API replaces it by the current
+    /// state.
     pub leader: bool,
     /// Whether the leader can reach the manager.
     pub reachability: Reachability,
 }
 
 impl Default for ManagerStatus {
-    /// An unusable value, for fields that are missing in a stored object. Managers always write number and address.
+    /// An unusable value, for fields that are missing in a stored object. Managers always write
+    /// number and address.
     fn default() -> Self {
         Self {
             raft_id: 0,
@@ -270,8 +273,8 @@ pub enum Reachability {
 }
 
 impl Node {
-    /// The role that the node has now. A demoted manager stays one until it has been removed from Raft, because its vote may be
-    /// needed for its own removal.
+    /// The role that the node has now. A demoted manager stays one until it has been removed from
+    /// Raft, because its vote may be needed for its own removal.
     pub fn role_now(&self) -> Role {
         match self.manager {
             Some(_) => Role::Manager,

@@ -8,9 +8,11 @@ use serde::{Deserialize, Serialize};
 
 use crate::{id::NodeId, time::Timestamp};
 
-/// How much longer an entry stays than the certificate is valid by the clock of the manager that removes the node. The clocks of two
-/// managers may differ by half an hour (see `control::check_clock`). That difference counts twice: the manager that signed may be
-/// ahead of the one that removes the node, and the one that checks a certificate behind the one that drops the entry.
+/// How much longer an entry stays than the certificate is valid by the clock of the manager that
+/// removes the node. The clocks of two managers may differ by half an hour (see
+/// `control::check_clock`). That difference counts twice: the manager that signed may be ahead of
+/// the one that removes the node, and the one that checks a certificate behind the one that drops
+/// the entry.
 pub(crate) const CLOCK_SKEW_MARGIN: Duration = Duration::from_hours(1);
 
 /// The removed nodes, each kept until its last certificate has expired.
@@ -33,7 +35,8 @@ impl RemovedNodes {
         self.nodes.iter().map(|(node, until)| (node, *until))
     }
 
-    /// Notes that a node is removed at `now`. `lifetime` is the present lifetime of new certificates.
+    /// Notes that a node is removed at `now`. `lifetime` is the present lifetime of new
+    /// certificates.
     pub fn add(&mut self, node: NodeId, lifetime: Duration, now: Timestamp) {
         let until = (now + lifetime + CLOCK_SKEW_MARGIN).max(self.earlier_end);
         self.nodes.insert(node, until);

@@ -17,9 +17,11 @@ pub struct ResourceRequirements {
     pub limits: Resources,
     /// Maximal number of processes. 0 means no limit.
     pub pids_limit: i64,
-    /// Swap space in bytes, beside the memory limit. -1 means no limit, and `None` as much swap as memory.
+    /// Swap space in bytes, beside the memory limit. -1 means no limit, and `None` as much swap as
+    /// memory.
     pub swap_bytes: Option<i64>,
-    /// How readily the kernel moves the task's memory to the swap space, from 0 to 100. `None` and -1 mean the node's value.
+    /// How readily the kernel moves the task's memory to the swap space, from 0 to 100. `None` and
+    /// -1 mean the node's value.
     pub memory_swappiness: Option<i64>,
     /// Amounts that the scheduler reserves on the node.
     pub reservations: Resources,
@@ -37,7 +39,8 @@ pub struct Resources {
     pub memory_bytes: i64,
 }
 
-/// A user-defined resource, such as a GPU: what operators say that a node has, and what tasks get of it.
+/// A user-defined resource, such as a GPU: what operators say that a node has, and what tasks get
+/// of it.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum GenericResource {
     /// One item with a name.
@@ -77,8 +80,8 @@ impl GenericResource {
         }
     }
 
-    /// Reads texts such as `SSD=2`, `GPU=first` and `GPU=second`, with Docker's rules: a kind has either one number or names. The
-    /// result is in the order of the kinds.
+    /// Reads texts such as `SSD=2`, `GPU=first` and `GPU=second`, with Docker's rules: a kind has
+    /// either one number or names. The result is in the order of the kinds.
     pub fn parse_all<T: AsRef<str>>(texts: &[T]) -> Result<Vec<Self>, String> {
         let mut kinds: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
         for text in texts.iter().map(AsRef::as_ref) {
@@ -123,7 +126,8 @@ fn counted(kind: &str, count: i64) -> Result<GenericResource, String> {
     })
 }
 
-/// The variables that list a container's user-defined resources: `DOCKER_RESOURCE_GPU=first,second`.
+/// The variables that list a container's user-defined resources:
+/// `DOCKER_RESOURCE_GPU=first,second`.
 pub fn resource_variables(given: &[GenericResource]) -> Vec<String> {
     let mut values: BTreeMap<String, Vec<String>> = BTreeMap::new();
     for resource in given {

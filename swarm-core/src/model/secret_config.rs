@@ -1,5 +1,6 @@
-//! Secrets and configs: content that users store in the cluster and that containers see as files. Both are the same kind of
-//! object. They differ in their limits, in their default place in the container, and in whether the API shows the content.
+//! Secrets and configs: content that users store in the cluster and that containers see as files.
+//! Both are the same kind of object. They differ in their limits, in their default place in the
+//! container, and in whether the API shows the content.
 
 use alloc::{format, string::String, sync::Arc, vec::Vec};
 use core::fmt;
@@ -72,7 +73,8 @@ pub struct FileSpec {
     pub is_template: bool,
 }
 
-/// The content of a file. Clones share it. `Debug` prints only its length, because it may be secret.
+/// The content of a file. Clones share it. `Debug` prints only its length, because it may be
+/// secret.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct FileData(Arc<[u8]>);
 

@@ -25,7 +25,8 @@ pub struct Service {
     pub meta: Meta,
     /// The user's specification.
     pub spec: ServiceSpec,
-    /// Increases with every change of `spec`. A task with a lower number was made from an earlier specification.
+    /// Increases with every change of `spec`. A task with a lower number was made from an earlier
+    /// specification.
     pub spec_version: u64,
     /// The specification before the last update, for `service rollback`.
     pub previous_spec: Option<ServiceSpec>,
@@ -35,7 +36,8 @@ pub struct Service {
     pub update_status: Option<UpdateStatus>,
     /// The current run of a job. `None` for a service that is no job.
     pub job_status: Option<JobStatus>,
-    /// Whether the service is being removed. Its tasks are shut down first, then the object is deleted.
+    /// Whether the service is being removed. Its tasks are shut down first, then the object is
+    /// deleted.
     pub pending_delete: bool,
 }
 
@@ -55,7 +57,8 @@ pub struct ServiceSpec {
     pub rollback: Option<UpdateConfig>,
     /// How clients reach the service. `None` means a virtual IP and no published ports.
     pub endpoint: Option<EndpointSpec>,
-    /// Whether the user gave the networks of the tasks beside the template, as old clients do. `service inspect` shows them there.
+    /// Whether the user gave the networks of the tasks beside the template, as old clients do.
+    /// `service inspect` shows them there.
     pub task_networks_left_out: bool,
 }
 
@@ -159,7 +162,8 @@ pub struct UpdateConfig {
     pub max_failure_ratio_ppm: u32,
     /// Whether the old or the new task goes first.
     pub order: UpdateOrder,
-    /// Whether the user gave no `monitor`. It then has the default value, and `service inspect` does not show it.
+    /// Whether the user gave no `monitor`. It then has the default value, and `service inspect`
+    /// does not show it.
     pub monitor_left_out: bool,
 }
 

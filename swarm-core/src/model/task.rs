@@ -31,8 +31,8 @@ pub struct Task {
     pub service: ServiceId,
     /// Name and labels of the service when the task was made.
     pub service_annotations: Annotations,
-    /// Slot of a replicated service, counted from 1, or of a replicated job, counted from 0 as in SwarmKit. 0 for tasks that
-    /// belong to a node.
+    /// Slot of a replicated service, counted from 1, or of a replicated job, counted from 0 as in
+    /// SwarmKit. 0 for tasks that belong to a node.
     pub slot: u64,
     /// The node that runs the task. Empty until the scheduler has chosen one.
     pub node: NodeId,
@@ -42,30 +42,33 @@ pub struct Task {
     pub desired_state: TaskState,
     /// Addresses. The ingress network's comes first.
     pub attachments: Vec<Attachment>,
-    /// Published ports of the service when the task was made. The scheduler has chosen the numbers of host-mode ports without one.
+    /// Published ports of the service when the task was made. The scheduler has chosen the numbers
+    /// of host-mode ports without one.
     pub endpoint: Option<Endpoint>,
     /// Whether new connections are no longer sent to this task, because it is about to stop.
     pub draining: bool,
-    /// The earliest time at which this task, a `Ready` replacement, may be started (restart delay). Zero means at once.
+    /// The earliest time at which this task, a `Ready` replacement, may be started (restart delay).
+    /// Zero means at once.
     pub start_after: Timestamp,
     /// When the task was first seen running; `None` if it never ran.
     pub started: Option<Started>,
-    /// How many tasks before this one, without interruption, ended in this slot by themselves soon after their start. The delay
-    /// before the next replacement grows with this number.
+    /// How many tasks before this one, without interruption, ended in this slot by themselves soon
+    /// after their start. The delay before the next replacement grows with this number.
     pub early_ends: u32,
-    /// Whether processes of earlier tasks of the service have listened on a port, so that this one is expected to.
+    /// Whether processes of earlier tasks of the service have listened on a port, so that this one
+    /// is expected to.
     pub serves: bool,
     /// The iteration of the job that the task belongs to. `None` for a task of any other service.
     pub job_iteration: Option<Version>,
-    /// Where the output goes: the driver of the service, or the cluster's default when the task was made. `None` means the
-    /// node's default.
+    /// Where the output goes: the driver of the service, or the cluster's default when the task was
+    /// made. `None` means the node's default.
     pub log_driver: Option<LogDriver>,
     /// The user-defined resources that the scheduler has given to the task.
     pub generic_resources: Vec<GenericResource>,
 }
 
-/// The part of a task that changes during its life. Every intermediate state is written to the log of every manager; the rest of the task
-/// is ten times as long and stays the same.
+/// The part of a task that changes during its life. Every intermediate state is written to the log
+/// of every manager; the rest of the task is ten times as long and stays the same.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct TaskProgress {
@@ -112,8 +115,8 @@ impl Task {
         }
     }
 
-    /// Whether the managers want the task to run. The desired state of a job's task is Complete, because it runs until its
-    /// container has succeeded.
+    /// Whether the managers want the task to run. The desired state of a job's task is Complete,
+    /// because it runs until its container has succeeded.
     pub fn is_wanted(&self) -> bool {
         self.desired_state <= TaskState::Complete
     }
@@ -124,7 +127,8 @@ impl Task {
         ports.filter(|port| port.publish_mode == PublishMode::Host)
     }
 
-    /// Name of the task's container: `service.slot.id`. For a global service the node's identifier replaces the slot.
+    /// Name of the task's container: `service.slot.id`. For a global service the node's identifier
+    /// replaces the slot.
     pub fn container_name(&self) -> String {
         alloc::format!("{}.{}", self.name(), self.id)
     }
@@ -250,10 +254,11 @@ pub struct ContainerStatus {
     pub pid: u32,
     /// Exit code. 0 while the container runs.
     pub exit_code: i32,
-    /// Whether the container's health check has failed. The agent is stopping the container, which may take the whole grace
-    /// period, and new connections go to other tasks meanwhile.
+    /// Whether the container's health check has failed. The agent is stopping the container, which
+    /// may take the whole grace period, and new connections go to other tasks meanwhile.
     pub unhealthy: bool,
-    /// Whether its processes have listened on a port. Not known if the container has a health check.
+    /// Whether its processes have listened on a port. Not known if the container has a health
+    /// check.
     pub listens: bool,
     /// Whether neither the service nor the image gives it a health check. Known from Ready on.
     pub no_health_check: bool,
@@ -273,8 +278,8 @@ pub struct TaskSpec {
     pub placement: Placement,
     /// Networks in the user's order, without the ingress network.
     pub networks: Vec<NetworkAttachmentConfig>,
-    /// The network of the node itself that the tasks use instead. `None` and [`NodeNetwork::Bridge`] mean the same for tasks
-    /// without other networks.
+    /// The network of the node itself that the tasks use instead. `None` and
+    /// [`NodeNetwork::Bridge`] mean the same for tasks without other networks.
     pub node_network: Option<NodeNetwork>,
     /// A counter. Raising it replaces the tasks of a service that is otherwise unchanged.
     pub force_update: u64,
@@ -302,7 +307,8 @@ pub struct NetworkAttachmentConfig {
     pub network: NetworkId,
     /// Additional DNS names of the service on this network.
     pub aliases: Vec<String>,
-    /// Options of the interface in the container, by Docker's names. See [`crate::network_options`].
+    /// Options of the interface in the container, by Docker's names. See
+    /// [`crate::network_options`].
     pub driver_opts: BTreeMap<String, String>,
 }
 
@@ -336,7 +342,8 @@ pub struct ContainerSpec {
     pub read_only: bool,
     /// Whether an init process runs as PID 1. `None` means the node's default, which is no.
     pub init: Option<bool>,
-    /// Signal that asks the process to stop. Empty means the image's signal, or SIGTERM if it has none.
+    /// Signal that asks the process to stop. Empty means the image's signal, or SIGTERM if it has
+    /// none.
     pub stop_signal: String,
     /// Time between the stop signal and SIGKILL. `None` means [`DEFAULT_STOP_GRACE_PERIOD`].
     pub stop_grace_period: Option<Duration>,
@@ -358,7 +365,8 @@ pub struct ContainerSpec {
     pub privileges: Privileges,
     /// Resource limits of the process.
     pub ulimits: Vec<Ulimit>,
-    /// Adjusts how likely the kernel is to kill the container when memory runs out, from -1000 (never) to 1000.
+    /// Adjusts how likely the kernel is to kill the container when memory runs out, from -1000
+    /// (never) to 1000.
     pub oom_score_adj: i64,
     /// Secrets that the container sees as files.
     pub secrets: Vec<FileReference>,
@@ -439,9 +447,11 @@ pub struct RestartPolicy {
     pub max_attempts: u64,
     /// The period in which restarts are counted. Zero counts all of them.
     pub window: Duration,
-    /// Whether the user gave no `delay`. It then has the default value, and `service inspect` does not show it.
+    /// Whether the user gave no `delay`. It then has the default value, and `service inspect` does
+    /// not show it.
     pub delay_left_out: bool,
-    /// Whether the user gave no `window`. `service inspect` shows a window of zero only if the user gave it.
+    /// Whether the user gave no `window`. `service inspect` shows a window of zero only if the user
+    /// gave it.
     pub window_left_out: bool,
 }
 

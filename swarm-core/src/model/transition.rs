@@ -1,6 +1,6 @@
-//! Which component may change a task's observed state, and from which state to which. Every other change is refused. The
-//! observed state never decreases (SwarmKit's design/task_model.md). Each transition belongs to one component, so that two
-//! components never write the same one.
+//! Which component may change a task's observed state, and from which state to which. Every other
+//! change is refused. The observed state never decreases (SwarmKit's design/task_model.md). Each
+//! transition belongs to one component, so that two components never write the same one.
 
 use super::{TaskState, TaskStatus};
 
@@ -29,16 +29,16 @@ pub struct ForbiddenTransition {
     pub to: TaskState,
 }
 
-/// Whether `component` may move a task's observed state from `from` to `to`. A component may also keep a state that it can set,
-/// in order to change the texts of the status.
+/// Whether `component` may move a task's observed state from `from` to `to`. A component may also
+/// keep a state that it can set, in order to change the texts of the status.
 pub fn allowed(component: Component, from: TaskState, to: TaskState) -> bool {
     use TaskState as S;
     let forward = from <= to && !from.is_terminal();
     match component {
         Component::Allocator => matches!((from, to), (S::New, S::New | S::Pending)),
         Component::Scheduler => matches!((from, to), (S::Pending, S::Pending | S::Assigned)),
-        // The agent may skip states: it reports the current state and not every transition, and reports can arrive out of
-        // order.
+        // The agent may skip states: it reports the current state and not every transition, and
+        // reports can arrive out of order.
         Component::Agent => forward && from >= S::Assigned && to > S::Assigned && to <= S::Rejected,
         Component::Orchestrator => match to {
             // The task was never placed, so no agent knows it.

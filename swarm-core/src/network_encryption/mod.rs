@@ -11,7 +11,8 @@
 //!   no node needs the earlier epoch any more, or after an hour        ─► the earlier interface is removed
 //! ```
 //!
-//! So no packet reaches a node that lacks its key, and no manager has to lead the change. The next change begins when this one has ended.
+//! So no packet reaches a node that lacks its key, and no manager has to lead the change. The next
+//! change begins when this one has ended.
 
 use alloc::{collections::BTreeMap, collections::BTreeSet, vec::Vec};
 use core::time::Duration;
@@ -23,7 +24,8 @@ use crate::{
     id::NodeId,
 };
 
-/// How long the earlier interface stays at least, if others have one: packets may still be in flight.
+/// How long the earlier interface stays at least, if others have one: packets may still be in
+/// flight.
 const LINGER: Duration = Duration::from_secs(10);
 /// How long after a new key the peers' handshakes are polled frequently.
 const FAST_POLL_PERIOD: Duration = Duration::from_mins(1);

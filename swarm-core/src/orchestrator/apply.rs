@@ -188,7 +188,8 @@ fn write_status(draft: &mut Draft<'_>, id: &ServiceId, status: UpdateStatus) {
     }
 }
 
-/// Returns to the previous specification. Afterwards the service has none, so that a failed rollback does not roll back again.
+/// Returns to the previous specification. Afterwards the service has none, so that a failed
+/// rollback does not roll back again.
 fn roll_back(draft: &mut Draft<'_>, id: &ServiceId, message: alloc::string::String) {
     let Some(mut service) = draft.service(id).cloned() else {
         return;

@@ -1,9 +1,10 @@
 //! Restart delay and exponential backoff.
 //!
-//! The pause between the end of a task and the start of its replacement is the policy's delay. When tasks of a slot end
-//! early several times in a row, the pause grows: 1 s after the second, doubled with each further one, at most a minute.
-//! With Docker's default delay of 5 s this shows from the fifth early end on; with a delay of zero from the second. After a task
-//! that succeeded (exit code 0) the pause grows to 4 s at most.
+//! The pause between the end of a task and the start of its replacement is the policy's delay. When
+//! tasks of a slot end early several times in a row, the pause grows: 1 s after the second, doubled
+//! with each further one, at most a minute. With Docker's default delay of 5 s this shows from the
+//! fifth early end on; with a delay of zero from the second. After a task that succeeded (exit
+//! code 0) the pause grows to 4 s at most.
 
 use core::time::Duration;
 
@@ -13,7 +14,8 @@ use crate::{
     time::Timestamp,
 };
 
-/// A task that ran this long before it ended did not end early, and those before it no longer count.
+/// A task that ran this long before it ended did not end early, and those before it no longer
+/// count.
 const HEALTHY: Duration = Duration::from_secs(10);
 /// The pause after the second early end in a row.
 const FIRST_BACKOFF: Duration = Duration::from_secs(1);
@@ -40,7 +42,8 @@ pub(super) fn ran_for(task: &Task) -> Option<Duration> {
     Some(task.status.timestamp.since(started.reported))
 }
 
-/// How many tasks in a row ended early in the slot, up to and including this one, which has ended by itself.
+/// How many tasks in a row ended early in the slot, up to and including this one, which has ended
+/// by itself.
 pub(super) fn early_ends(task: &Task) -> u32 {
     let ends = earlier_ends(task).saturating_add(1);
     if task.status.state == TaskState::Complete {
@@ -68,8 +71,8 @@ pub(super) fn pause(task: &Task) -> Duration {
     policy.delay.max(backoff.min(max_backoff(policy)))
 }
 
-/// A limit of attempts within a window must be reached as it would be with the policy's delay alone, so the backoff leaves
-/// room for that many attempts.
+/// A limit of attempts within a window must be reached as it would be with the policy's delay
+/// alone, so the backoff leaves room for that many attempts.
 fn max_backoff(policy: &RestartPolicy) -> Duration {
     if policy.max_attempts == 0 || policy.window.is_zero() {
         return MAX_BACKOFF;

@@ -13,8 +13,8 @@ use crate::{
 /// The reason in the task's status (SwarmKit's text).
 pub const ENFORCED: &str = "assigned node no longer meets constraints";
 
-/// Whether the node no longer fits the task. Tasks of an older specification are left to the update, unless that is paused and the node
-/// does not meet their own constraints either.
+/// Whether the node no longer fits the task. Tasks of an older specification are left to the
+/// update, unless that is paused and the node does not meet their own constraints either.
 pub(super) fn violates(context: Context<'_>, task: &Task, node: &Node) -> bool {
     let meets_own = || {
         Constraint::parse_all(&task.spec.placement.constraints)

@@ -4,8 +4,9 @@
 //! has the rules of each service mode, `restart` and `update` replace tasks, `barrier` drains them
 //! before they stop, and `apply` writes the resulting plan.
 //!
-//! A *slot* is one wanted place: a number of a replicated service, or a node of a global one. A slot holds one task after
-//! another, because a restart or an update makes a new task beside the old one.
+//! A *slot* is one wanted place: a number of a replicated service, or a node of a global one. A
+//! slot holds one task after another, because a restart or an update makes a new task beside the
+//! old one.
 
 mod orphans;
 mod reaper;
@@ -86,7 +87,8 @@ struct Plan {
     created: BTreeSet<SlotKey>,
     /// Tasks that are to stop.
     stopping: BTreeSet<TaskId>,
-    /// Tasks that run on a node that they must leave until their turn comes or their replacement runs.
+    /// Tasks that run on a node that they must leave until their turn comes or their replacement
+    /// runs.
     staying: BTreeSet<TaskId>,
 }
 

@@ -7,7 +7,8 @@
 //! - has no place: another task has the host port, for example,
 //! - has failed: it may need something that the old task holds.
 //!
-//! While a replacement cannot even be prepared, because its image does not exist any more, the old task stays.
+//! While a replacement cannot even be prepared, because its image does not exist any more, the old
+//! task stays.
 
 use alloc::vec::Vec;
 
@@ -28,7 +29,8 @@ enum Move<'t> {
     Over,
 }
 
-/// Begins as many replacements as may be under way, and chooses the tasks that stay where they are for now.
+/// Begins as many replacements as may be under way, and chooses the tasks that stay where they are
+/// for now.
 pub(super) fn decide(context: Context<'_>, slots: &[(&SlotKey, &Slot<'_>)], plan: &mut Plan) {
     let config = context.service.spec.update.clone().unwrap_or_default();
     let mut room = match config.parallelism {
@@ -139,7 +141,8 @@ fn is_moving(context: Context<'_>, slot: &Slot<'_>) -> bool {
         && must_leave(context, before)
 }
 
-/// Whether the replacement on another node may run at the same time. Volumes and directories may be the same on all nodes.
+/// Whether the replacement on another node may run at the same time. Volumes and directories may be
+/// the same on all nodes.
 fn may_run_beside(task: &Task) -> bool {
     let mut mounts = task.spec.container.mounts.iter();
     mounts.all(|mount| {

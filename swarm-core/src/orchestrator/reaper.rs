@@ -1,5 +1,5 @@
-//! Deletes tasks from the store: those with the desired state Remove once they have stopped, and the oldest dead tasks of a slot beyond
-//! the cluster's history limit.
+//! Deletes tasks from the store: those with the desired state Remove once they have stopped, and
+//! the oldest dead tasks of a slot beyond the cluster's history limit.
 
 use alloc::{collections::BTreeMap, vec::Vec};
 
@@ -14,7 +14,8 @@ use crate::{
     store::Draft,
 };
 
-/// Deletes the tasks of a service that are no longer needed. `service` is `None` if the service was removed.
+/// Deletes the tasks of a service that are no longer needed. `service` is `None` if the service was
+/// removed.
 pub(super) fn reap(
     draft: &mut Draft<'_>,
     id: &ServiceId,
@@ -64,7 +65,8 @@ fn may_go(task: &Task) -> bool {
     task.desired_state == TaskState::Remove && task.status.state.is_terminal()
 }
 
-/// The oldest dead tasks beyond the limit. With a maximum of restart attempts, as many tasks stay as have to be counted.
+/// The oldest dead tasks beyond the limit. With a maximum of restart attempts, as many tasks stay
+/// as have to be counted.
 pub(super) fn surplus(slot: &[&Task], limit: i64) -> Vec<TaskId> {
     let attempts = slot.last().map(|newest| {
         let policy = newest.spec.restart.as_ref();

@@ -1,4 +1,5 @@
-//! What happens when a task ends or loses its node: its slot gets a replacement if the restart policy allows one.
+//! What happens when a task ends or loses its node: its slot gets a replacement if the restart
+//! policy allows one.
 //!
 //! A task that ended by itself is replaced after a pause, see [`backoff`]. Its replacement is
 //! created at once with the desired state Ready, so that its node pulls the image during the pause,
@@ -6,8 +7,10 @@
 //! during its pause is itself replaced only when the pause is over; otherwise an image that does
 //! not exist would make new tasks as fast as nodes can reject them.
 //!
-//! A task that lost its node (down, shutting down, drained, removed, constraints) did not fail: it is always replaced, without a pause. On a node that
-//! still works it may stay for a while, see [`super::node_drain`]. If the node was down and returns before the replacement runs, it keeps the task.
+//! A task that lost its node (down, shutting down, drained, removed, constraints) did not fail: it
+//! is always replaced, without a pause. On a node that still works it may stay for a while, see
+//! [`super::node_drain`]. If the node was down and returns before the replacement runs, it keeps
+//! the task.
 
 use alloc::vec::Vec;
 use core::time::Duration;
@@ -26,7 +29,8 @@ use crate::{
 /// How long a replacement waits at most for the old task to stop.
 const OLD_TASK_TIMEOUT: Duration = Duration::from_mins(1);
 
-/// Whether a slot needs no new task: something in it is wanted, or its last task ended and is not to be replaced.
+/// Whether a slot needs no new task: something in it is wanted, or its last task ended and is not
+/// to be replaced.
 pub(super) fn is_filled(slot: &Slot<'_>) -> bool {
     slot.live().next().is_some() || is_finished(slot)
 }
@@ -37,7 +41,8 @@ pub(super) fn is_finished(slot: &Slot<'_>) -> bool {
         .is_some_and(|task| ended_by_itself(task) && !should_restart(slot, task))
 }
 
-/// Whether the task's end counts for its restart policy: it was neither stopped nor taken off its node.
+/// Whether the task's end counts for its restart policy: it was neither stopped nor taken off its
+/// node.
 pub(super) fn ended_by_itself(task: &Task) -> bool {
     match task.status.state {
         TaskState::Complete | TaskState::Failed => true,
@@ -68,8 +73,8 @@ fn should_restart(slot: &Slot<'_>, task: &Task) -> bool {
     policy.max_attempts == 0 || restarts(slot, task, policy) < policy.max_attempts
 }
 
-/// Replacements made in the slot for this version of the specification, within the window if there is one. All moments are
-/// on the managers' clocks; the task was last written when it ended.
+/// Replacements made in the slot for this version of the specification, within the window if there
+/// is one. All moments are on the managers' clocks; the task was last written when it ended.
 fn restarts(slot: &Slot<'_>, task: &Task, policy: &RestartPolicy) -> u64 {
     let of_version = slot
         .tasks
@@ -166,8 +171,9 @@ pub(super) fn reconcile_slot(
     }
 }
 
-/// Stops all but one of a slot's tasks. There are several if the node was activated again or returned before the old one was stopped, and if
-/// an update was replaced by another one or paused while the slot had its turn. An update under way needs two: the old and the new one.
+/// Stops all but one of a slot's tasks. There are several if the node was activated again or
+/// returned before the old one was stopped, and if an update was replaced by another one or paused
+/// while the slot had its turn. An update under way needs two: the old and the new one.
 fn stop_surplus(context: Context<'_>, slot: &Slot<'_>, plan: &mut Plan) {
     let present = slot
         .live()
@@ -189,7 +195,8 @@ fn runs(task: &Task) -> bool {
     task.status.state == TaskState::Running
 }
 
-/// Whether the task may still run on a node that is down. The node takes it back if it returns in time.
+/// Whether the task may still run on a node that is down. The node takes it back if it returns in
+/// time.
 fn may_return(context: Context<'_>, task: &Task) -> bool {
     let node = context.node(&task.node);
     let is_down = node.is_some_and(|node| {
@@ -205,7 +212,8 @@ fn may_replace(context: Context<'_>, task: &Task, plan: &mut Plan) -> bool {
         return true;
     }
     if is_outdated(context, task) {
-        // The update may come to the slot before; after the delay the slot gets the new specification in any case.
+        // The update may come to the slot before; after the delay the slot gets the new
+        // specification in any case.
         return plan.has_passed(task.meta.updated_at, delay(task), context.now);
     }
     let created_at = task.meta.created_at;
@@ -231,8 +239,8 @@ fn replacement(context: Context<'_>, key: &SlotKey, task: &Task) -> NewTask {
     }
 }
 
-/// Whether the service's specification has changed since the task was made: how the task ended says nothing about the new
-/// one.
+/// Whether the service's specification has changed since the task was made: how the task ended says
+/// nothing about the new one.
 fn is_outdated(context: Context<'_>, task: &Task) -> bool {
     is_task_dirty(context.service, task, context.node(&task.node))
 }
@@ -252,7 +260,8 @@ fn release(context: Context<'_>, slot: &Slot<'_>, task: &Task, plan: &mut Plan) 
     let stopping = |other: &&Task| {
         other.id != task.id
             && !other.status.state.is_terminal()
-            // A draining task is about to be stopped: its desired state is written once the nodes have acknowledged.
+            // A draining task is about to be stopped: its desired state is written once the nodes
+            // have acknowledged.
             && (!other.is_wanted() || other.draining || plan.stopping.contains(&other.id))
             && reachable(context, &other.node)
     };

@@ -41,8 +41,8 @@ pub(super) fn frees_capacity(context: Context<'_>, slot: &Slot<'_>) -> bool {
     })
 }
 
-/// Whether `old` has to end before the slot's new task can get a node. While `capacity_expected`, the new
-/// task waits for that instead.
+/// Whether `old` has to end before the slot's new task can get a node. While `capacity_expected`,
+/// the new task waits for that instead.
 pub(super) fn blocks_replacement(
     context: Context<'_>,
     slot: &Slot<'_>,

@@ -1,12 +1,14 @@
-//! Rolling updates and rollbacks: slots whose tasks are of an older specification get new ones, so many at a time, with
-//! a pause in between.
+//! Rolling updates and rollbacks: slots whose tasks are of an older specification get new ones, so
+//! many at a time, with a pause in between.
 //!
-//! Each new task is watched from the moment it runs. It has failed if it ends within the monitored time, or without ever
-//! running; the failure action of the service says what follows. While a node still pulls its image, the update waits.
+//! Each new task is watched from the moment it runs. It has failed if it ends within the monitored
+//! time, or without ever running; the failure action of the service says what follows. While a node
+//! still pulls its image, the update waits.
 //!
-//! Progress is read from the stored tasks, so a new leader continues where the old one was. A slot is *dirty* while it
-//! only has tasks of the old specification, *moving* from the creation of its new task until that runs (start-first: until
-//! the old one has the desired state Shutdown), and *done* after that.
+//! Progress is read from the stored tasks, so a new leader continues where the old one was. A slot
+//! is *dirty* while it only has tasks of the old specification, *moving* from the creation of its
+//! new task until that runs (start-first: until the old one has the desired state Shutdown), and
+//! *done* after that.
 
 use alloc::{format, string::String, vec::Vec};
 use core::time::Duration;
@@ -25,8 +27,9 @@ use crate::{
     time::Timestamp,
 };
 
-/// Whether a task has to be replaced to match the service's current specification. Replica counts, labels, update settings and
-/// registry credentials do not matter, nor do placement constraints that the task's node meets.
+/// Whether a task has to be replaced to match the service's current specification. Replica counts,
+/// labels, update settings and registry credentials do not matter, nor do placement constraints
+/// that the task's node meets.
 pub fn is_task_dirty(service: &Service, task: &Task, node: Option<&Node>) -> bool {
     if task.spec_version == service.spec_version {
         return false;
@@ -84,7 +87,8 @@ struct Phase {
     began: Timestamp,
 }
 
-/// Whether an update or rollback has stopped half-way. It continues only with a new update by the user.
+/// Whether an update or rollback has stopped half-way. It continues only with a new update by the
+/// user.
 pub(super) fn is_paused(service: &Service) -> bool {
     let status = service.update_status.as_ref();
     status.is_some_and(|status| {
@@ -165,7 +169,8 @@ pub(super) fn max_batch(service: &Service) -> usize {
     }
 }
 
-/// Whether a slot with this running task matters to the update of others: one of its new tasks has ended, or its pause is not over.
+/// Whether a slot with this running task matters to the update of others: one of its new tasks has
+/// ended, or its pause is not over.
 pub(super) fn watches(context: Context<'_>, slot: &Slot<'_>, task: &Task) -> bool {
     let Some(phase) = Phase::of(context.service, context.now).filter(|phase| phase.running) else {
         return false;
@@ -186,7 +191,8 @@ fn fresh<'t>(context: Context<'_>, slot: &'t Slot<'_>) -> impl Iterator<Item = &
     tasks.filter(move |task| task.spec_version == version)
 }
 
-/// Where the slot stands. Unless an update is `running`, only a task of an older specification makes it anything but clean.
+/// Where the slot stands. Unless an update is `running`, only a task of an older specification
+/// makes it anything but clean.
 fn stage(
     context: Context<'_>,
     key: &SlotKey,
@@ -234,12 +240,14 @@ fn done_at(task: &Task) -> Option<Timestamp> {
     if task.status.state >= TaskState::Running {
         return Some(task.meta.updated_at);
     }
-    // The slot's first new task has ended, and this one replaces it: the update does not wait for restarts.
+    // The slot's first new task has ended, and this one replaces it: the update does not wait for
+    // restarts.
     (task.early_ends > 0).then_some(task.meta.created_at)
 }
 
-/// Whether the service can return to its previous specification. That may have lost its port or a network meanwhile; then
-/// the store would refuse the rollback each time, and with it everything else in the leader's transaction.
+/// Whether the service can return to its previous specification. That may have lost its port or a
+/// network meanwhile; then the store would refuse the rollback each time, and with it everything
+/// else in the leader's transaction.
 fn may_return(context: Context<'_>, previous: &ServiceSpec) -> Result<(), ControlError> {
     let own = &context.service.id;
     Ok(context.draft.check_references(previous, own)?)
@@ -255,7 +263,8 @@ impl Progress<'_> {
         })
     }
 
-    /// How long a new task is watched after it began to run; always longer than the pause between slots.
+    /// How long a new task is watched after it began to run; always longer than the pause between
+    /// slots.
     fn monitor(&self) -> Duration {
         let config = &self.config;
         if config.delay >= config.monitor {
@@ -286,8 +295,8 @@ impl Progress<'_> {
             .then(|| self.react(context, last))
     }
 
-    /// Whether a task that the update made ended by itself before it ran, or within the monitored time after. Restarts of
-    /// such tasks are the restart policy's and do not count.
+    /// Whether a task that the update made ended by itself before it ran, or within the monitored
+    /// time after. Restarts of such tasks are the restart policy's and do not count.
     fn has_failed(&self, task: &Task) -> bool {
         task.early_ends == 0
             && restart::ended_by_itself(task)
@@ -362,8 +371,8 @@ impl Progress<'_> {
         }
     }
 
-    /// Begins the slots that lack room, and returns whether there were any. Nothing runs in them, so
-    /// the parallelism does not apply. They come first, or their old tasks would take the places
+    /// Begins the slots that lack room, and returns whether there were any. Nothing runs in them,
+    /// so the parallelism does not apply. They come first, or their old tasks would take the places
     /// that the update frees.
     fn begin_waiting(&self, context: Context<'_>, plan: &mut Plan) -> bool {
         let mut begun = 0;
@@ -397,8 +406,8 @@ impl Progress<'_> {
         self.config.order == UpdateOrder::StopFirst || unschedulable::lacks_capacity(slot)
     }
 
-    /// Makes the slot's new task. Returns false if one failed beside the old task before (start-first) and its pause is not
-    /// over.
+    /// Makes the slot's new task. Returns false if one failed beside the old task before
+    /// (start-first) and its pause is not over.
     fn begin(&self, context: Context<'_>, key: &SlotKey, slot: &Slot<'_>, plan: &mut Plan) -> bool {
         let failed = fresh(context, slot).filter(|task| restart::ended_by_itself(task));
         let failed = failed.last();

@@ -1,4 +1,5 @@
-//! The text for a task that fits no node: the number of refused nodes for each reason, most frequent first, in SwarmKit's words.
+//! The text for a task that fits no node: the number of refused nodes for each reason, most
+//! frequent first, in SwarmKit's words.
 
 use alloc::{collections::BTreeMap, format, string::String, vec::Vec};
 

@@ -1,4 +1,5 @@
-//! Checks whether a node can take a task, in SwarmKit's order. The first failed check is the reason.
+//! Checks whether a node can take a task, in SwarmKit's order. The first failed check is the
+//! reason.
 
 use alloc::{string::String, vec::Vec};
 

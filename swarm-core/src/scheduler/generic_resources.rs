@@ -45,7 +45,8 @@ impl Claimed {
         }
     }
 
-    /// What a task gets that wants `wanted` on a node that has `offered`. `None` if too little is left.
+    /// What a task gets that wants `wanted` on a node that has `offered`. `None` if too little is
+    /// left.
     pub(super) fn choose(
         &self,
         wanted: &[GenericResource],

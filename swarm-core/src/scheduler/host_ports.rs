@@ -1,6 +1,8 @@
-//! Numbers for host-mode ports whose user gave none: free on the task's node, from the range of all ports that are chosen.
+//! Numbers for host-mode ports whose user gave none: free on the task's node, from the range of all
+//! ports that are chosen.
 //!
-//! The search begins at the end of the range, and the one for ports of the mesh at its beginning, so that the two rarely meet.
+//! The search begins at the end of the range, and the one for ports of the mesh at its beginning,
+//! so that the two rarely meet.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 

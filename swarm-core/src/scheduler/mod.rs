@@ -1,5 +1,6 @@
-//! Chooses nodes for tasks. Tasks of one service and specification are placed together: the nodes that pass all filters are ranked
-//! once, and each placement lowers the rank of one node. The status of a task that fits no node says why.
+//! Chooses nodes for tasks. Tasks of one service and specification are placed together: the nodes
+//! that pass all filters are ranked once, and each placement lowers the rank of one node. The
+//! status of a task that fits no node says why.
 
 mod explain;
 mod filter;
@@ -54,7 +55,8 @@ pub(crate) fn schedule(draft: &mut Draft<'_>, placements: &mut Placements, waiti
     }
 }
 
-/// The nodes of `nodes` that cannot take the task, by reason, with the texts that [`schedule`] writes.
+/// The nodes of `nodes` that cannot take the task, by reason, with the texts that [`schedule`]
+/// writes.
 pub(crate) fn refused_nodes<'a>(
     task: &Task,
     draft: &Draft<'_>,

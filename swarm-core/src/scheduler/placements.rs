@@ -102,7 +102,8 @@ impl Placements {
     pub(crate) fn account(&mut self, task: &Task) -> bool {
         let held = self.forget(&task.id);
         self.remember_failure(task);
-        // A task of a global service has a node from the start, but uses it only after the scheduler has placed it.
+        // A task of a global service has a node from the start, but uses it only after the
+        // scheduler has placed it.
         let placed = task.status.state >= TaskState::Assigned;
         let live = placed && !task.status.state.is_terminal();
         if live {

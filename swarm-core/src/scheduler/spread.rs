@@ -1,5 +1,6 @@
-//! Ranks nodes. Tasks are spread evenly over the values of the spread preferences; among equal nodes the one with the fewest tasks of
-//! the service is best, then the one with the fewest tasks. Nodes where the service failed often come last.
+//! Ranks nodes. Tasks are spread evenly over the values of the spread preferences; among equal
+//! nodes the one with the fewest tasks of the service is best, then the one with the fewest tasks.
+//! Nodes where the service failed often come last.
 
 use alloc::{
     collections::{BTreeMap, BTreeSet},

@@ -340,7 +340,8 @@ fn a_task_waits_while_no_number_is_free_on_its_node() {
     assert_eq!(waiting(&cluster, &id), [text]);
 }
 
-/// Tasks are spread over the zones first. The one node of zone `b` gets as many as the three nodes of zone `a` together.
+/// Tasks are spread over the zones first. The one node of zone `b` gets as many as the three nodes
+/// of zone `a` together.
 #[test]
 fn spread_preferences_come_before_the_nodes() {
     let mut cluster = Cluster::new(&["n1", "n2", "n3", "n4"]);

@@ -37,8 +37,8 @@ pub struct Context<'a> {
 }
 
 impl Context<'_> {
-    /// The container's specification with its templates filled in. Docker has them in the hostname, in the values of the
-    /// environment, and in mounts.
+    /// The container's specification with its templates filled in. Docker has them in the hostname,
+    /// in the values of the environment, and in mounts.
     pub fn container(&self) -> Result<ContainerSpec, String> {
         let mut spec = self.task.spec.container.clone();
         let mut expander = self.expander();
@@ -63,7 +63,8 @@ impl Context<'_> {
         self.expander().hostname(&self.task.spec.container.hostname)
     }
 
-    /// The content of a secret or config that is a template. It can contain others of the same task, and the task's environment.
+    /// The content of a secret or config that is a template. It can contain others of the same
+    /// task, and the task's environment.
     pub fn file(&self, template: &FileData, contents: &Contents<'_>) -> Result<FileData, String> {
         let functions = SwarmFunctions {
             files: Some((&self.task.spec.container, contents)),
@@ -152,7 +153,8 @@ impl Expander {
     }
 }
 
-/// Fills in the templates of a service as for a task of it, so that mistakes are found before there is one.
+/// Fills in the templates of a service as for a task of it, so that mistakes are found before there
+/// is one.
 pub fn example(service: &ServiceSpec) -> Result<ContainerSpec, String> {
     let task = Task {
         id: EXAMPLE_ID.parse::<TaskId>().unwrap_or_default(),

@@ -1,5 +1,5 @@
-//! The data types of writes: objects of any kind, changes to them, the transaction in one Raft entry, and the events that
-//! result from applying it.
+//! The data types of writes: objects of any kind, changes to them, the transaction in one Raft
+//! entry, and the events that result from applying it.
 
 use alloc::{boxed::Box, string::String, vec::Vec};
 use core::fmt;
@@ -101,7 +101,8 @@ pub enum Object {
     Cluster(Cluster),
     /// A node.
     Node(Node),
-    /// A service. With its two specifications it would double the size of every task that is moved as an object.
+    /// A service. With its two specifications it would double the size of every task that is moved
+    /// as an object.
     Service(Box<Service>),
     /// A task.
     Task(Task),
@@ -148,8 +149,8 @@ impl Object {
     }
 }
 
-/// One write. `expect` is the version that the writer saw. `None` writes without a check, and version 0 means that the object
-/// must not exist yet.
+/// One write. `expect` is the version that the writer saw. `None` writes without a check, and
+/// version 0 means that the object must not exist yet.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[expect(
     clippy::large_enum_variant,
@@ -163,7 +164,8 @@ pub enum Change {
         /// The version the writer saw.
         expect: Option<Version>,
     },
-    /// Changes the progress of a task, without its specification. Managers of the first feature level do not know this change.
+    /// Changes the progress of a task, without its specification. Managers of the first feature
+    /// level do not know this change.
     Advance {
         /// The task.
         id: TaskId,
@@ -172,7 +174,8 @@ pub enum Change {
         /// The version the writer saw.
         expect: Option<Version>,
     },
-    /// Removes an object. If the object does not exist, the change is refused unless `expect` is `None`.
+    /// Removes an object. If the object does not exist, the change is refused unless `expect` is
+    /// `None`.
     Remove {
         /// The object to remove.
         id: ObjectId,
@@ -185,7 +188,8 @@ pub enum Change {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Transaction {
-    /// The time by the clock of the manager that proposed it. It becomes the objects' time of creation or change.
+    /// The time by the clock of the manager that proposed it. It becomes the objects' time of
+    /// creation or change.
     pub now: Timestamp,
     /// The changes, in order.
     pub changes: Vec<Change>,
@@ -277,7 +281,8 @@ pub enum StoreError {
         /// The name.
         name: String,
     },
-    /// The checks of the request passed, but a transaction that was committed since then conflicts with it.
+    /// The checks of the request passed, but a transaction that was committed since then conflicts
+    /// with it.
     #[error(transparent)]
     Overtaken(#[from] Conflict),
     /// The transaction would create a second cluster object.

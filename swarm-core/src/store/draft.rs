@@ -1,5 +1,6 @@
-//! Uncommitted changes on top of the store. Each phase of a leader step reads what the earlier phases decided. The result
-//! becomes one transaction, and each of its writes names the version that was read.
+//! Uncommitted changes on top of the store. Each phase of a leader step reads what the earlier
+//! phases decided. The result becomes one transaction, and each of its writes names the version
+//! that was read.
 //!
 //! A draft holds only objects that differ from the stored ones. So a full draft is never an empty
 //! transaction, and a loop that stops at a full draft gets further in the next one.
@@ -150,8 +151,8 @@ impl<'a> Draft<'a> {
             .map(|service| self.over.services.get(&service.id).unwrap_or(service))
     }
 
-    /// Whether a service may have this specification. Both the stored objects and the draft must permit it, because the store
-    /// checks the transaction against the stored ones.
+    /// Whether a service may have this specification. Both the stored objects and the draft must
+    /// permit it, because the store checks the transaction against the stored ones.
     pub(crate) fn check_references(
         &self,
         spec: &ServiceSpec,
@@ -199,7 +200,8 @@ impl<'a> Draft<'a> {
         self.over.tasks.get(id).or_else(|| self.base.task(id))
     }
 
-    /// The tasks of a service: first the stored ones that the draft does not change, then those in the draft.
+    /// The tasks of a service: first the stored ones that the draft does not change, then those in
+    /// the draft.
     pub(crate) fn tasks_of_service(&self, id: &ServiceId) -> impl Iterator<Item = &Task> {
         let stored = self.base.tasks_of_service(id);
         stored
@@ -305,7 +307,8 @@ impl<'a> Draft<'a> {
         self.put(Object::Network(network));
     }
 
-    /// Stores a task. A new task gets its creation time now, because later phases of the step read it.
+    /// Stores a task. A new task gets its creation time now, because later phases of the step read
+    /// it.
     pub(crate) fn put_task(&mut self, mut task: Task) {
         if task.meta.version == Version(0) {
             task.meta.created_at = self.now;

@@ -1,5 +1,6 @@
-//! The tables of objects and their secondary indexes. Only inserting and removing an object change the indexes. The allocator
-//! reads the indexes of addresses, VNIs and ports to find free ones, so an address is free exactly when no live object has it.
+//! The tables of objects and their secondary indexes. Only inserting and removing an object change
+//! the indexes. The allocator reads the indexes of addresses, VNIs and ports to find free ones, so
+//! an address is free exactly when no live object has it.
 
 use alloc::{
     boxed::Box,
@@ -31,7 +32,8 @@ pub(crate) struct Tables {
 struct Indexes {
     /// Nodes that are recorded as members of Raft.
     members: BTreeSet<NodeId>,
-    /// These two share the tasks with the table, so that reading those of a large service takes no look-up for each.
+    /// These two share the tasks with the table, so that reading those of a large service takes no
+    /// look-up for each.
     tasks_by_service: BTreeMap<ServiceId, Table<TaskId, Task>>,
     tasks_by_node: BTreeMap<NodeId, Table<TaskId, Task>>,
     services_by_name: BTreeMap<String, ServiceId>,

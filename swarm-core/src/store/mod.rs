@@ -1,6 +1,7 @@
-//! The replicated state as a reducer: (state, transaction) -> (state, events). Applying a transaction is deterministic, and
-//! either all of its changes are made or none. The version of an object is the Raft index of its last write. A snapshot
-//! contains the index and the objects; everything else is computed from them.
+//! The replicated state as a reducer: (state, transaction) -> (state, events). Applying a
+//! transaction is deterministic, and either all of its changes are made or none. The version of an
+//! object is the Raft index of its last write. A snapshot contains the index and the objects;
+//! everything else is computed from them.
 //!
 //! **Frozen.** Managers of different releases apply the same log. If one of them accepted a
 //! transaction that another one refused, their states would differ permanently. [`Store::apply`]
@@ -40,7 +41,8 @@ use crate::{
     model::{Cluster, FileKind, Meta, Network, Node, Protocol, Service, StoredFile, Task, Version},
 };
 
-/// How many recent changes are kept for [`Store::changes_since`]: a few seconds of the quickest growth. Each takes some 200 bytes.
+/// How many recent changes are kept for [`Store::changes_since`]: a few seconds of the quickest
+/// growth. Each takes some 200 bytes.
 const RECENT_CHANGES: usize = 16_384;
 
 /// An applied change without the object. The leader marks the object as dirty.
@@ -58,8 +60,8 @@ pub struct Touched {
     pub slot: u64,
 }
 
-/// The replicated state. A clone shares the objects with the original, so that a snapshot can be written from a clone while
-/// changes continue.
+/// The replicated state. A clone shares the objects with the original, so that a snapshot can be
+/// written from a clone while changes continue.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(from = "(u64, Vec<Object>)")]
 pub struct Store {
@@ -100,8 +102,8 @@ impl Store {
         Self::default()
     }
 
-    /// An empty store at the Raft index `index`. [`Store::restore`] then adds the objects of a snapshot one at a time, so that
-    /// the encoded snapshot never has to be in memory as a whole.
+    /// An empty store at the Raft index `index`. [`Store::restore`] then adds the objects of a
+    /// snapshot one at a time, so that the encoded snapshot never has to be in memory as a whole.
     pub fn at_index(index: u64) -> Self {
         Self {
             index,
@@ -175,8 +177,9 @@ impl Store {
         }
     }
 
-    /// Checks the expected versions and the names, counting the transaction's own earlier changes. The networks and ports that
-    /// services need are looked up in the store as it was before the transaction.
+    /// Checks the expected versions and the names, counting the transaction's own earlier changes.
+    /// The networks and ports that services need are looked up in the store as it was before the
+    /// transaction.
     fn check(&self, index: u64, transaction: &Transaction) -> Result<(), StoreError> {
         let mut seen: BTreeMap<ObjectId, Version> = BTreeMap::new();
         for change in &transaction.changes {
@@ -212,7 +215,8 @@ impl Store {
         references::check_managers(self, transaction)
     }
 
-    /// Fails if the name of a service, network, secret or config is taken, or if there is another cluster.
+    /// Fails if the name of a service, network, secret or config is taken, or if there is another
+    /// cluster.
     fn check_name(
         &self,
         object: &Object,
@@ -443,7 +447,8 @@ impl Store {
         self.tables.files.values()
     }
 
-    /// The addresses in use on a network, with the objects that have them: live tasks, services (virtual IPs) and nodes.
+    /// The addresses in use on a network, with the objects that have them: live tasks, services
+    /// (virtual IPs) and nodes.
     pub fn address_holders(
         &self,
         network: &NetworkId,

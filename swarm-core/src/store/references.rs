@@ -1,6 +1,7 @@
-//! Conditions between objects: a service needs its networks, secrets, configs and ports, a network a subnet that no other one
-//! has, and the cluster a manager. Two conflicting requests may both pass their checks before either is committed. The store then refuses
-//! the one that is applied second, on every manager alike.
+//! Conditions between objects: a service needs its networks, secrets, configs and ports, a network
+//! a subnet that no other one has, and the cluster a manager. Two conflicting requests may both
+//! pass their checks before either is committed. The store then refuses the one that is applied
+//! second, on every manager alike.
 //!
 //! ```text
 //!   remove network n    ─► checked: no service uses n   ─► committed
@@ -148,13 +149,14 @@ pub(super) fn check_put(store: &Store, object: &Object) -> Result<(), StoreError
 /// From this level on, networks may have the same subnet.
 const SHARED_SUBNETS: FeatureLevel = FeatureLevel(2);
 
-/// Whether two networks may share addresses. Every node has an address on the ingress network itself, so none may share that
-/// network's.
+/// Whether two networks may share addresses. Every node has an address on the ingress network
+/// itself, so none may share that network's.
 pub(crate) fn may_share(level: FeatureLevel, one: &NetworkSpec, other: &NetworkSpec) -> bool {
     level >= SHARED_SUBNETS && !one.ingress && !other.ingress
 }
 
-/// Fails if there would be a second ingress network, or two networks with overlapping subnets that may not share addresses.
+/// Fails if there would be a second ingress network, or two networks with overlapping subnets that
+/// may not share addresses.
 fn check_network(store: &Store, network: &Network) -> Result<(), Conflict> {
     let others = || store.networks().filter(|other| other.id != network.id);
     if network.spec.ingress
@@ -188,8 +190,8 @@ pub(crate) fn subnets(network: &Network) -> impl Iterator<Item = Subnet> {
     given.into_iter().chain(wanted)
 }
 
-/// Fails if no manager would be left. Of two simultaneous demotions, each passed its check because of the manager that the
-/// other one demotes.
+/// Fails if no manager would be left. Of two simultaneous demotions, each passed its check because
+/// of the manager that the other one demotes.
 pub(super) fn check_managers(store: &Store, transaction: &Transaction) -> Result<(), StoreError> {
     let is_member = |node: &Node| node.spec.role == Role::Manager && node.manager.is_some();
     let put = |id: &NodeId| {
@@ -242,8 +244,8 @@ pub(super) fn check_remove(store: &Store, id: &ObjectId) -> Result<(), StoreErro
     }
 }
 
-/// Fails if a network, secret or config of the specification does not exist, or if a port is taken by a service other than
-/// `own`.
+/// Fails if a network, secret or config of the specification does not exist, or if a port is taken
+/// by a service other than `own`.
 pub(crate) fn check_references(
     objects: &impl Lookup,
     spec: &ServiceSpec,
@@ -267,8 +269,8 @@ pub(crate) fn check_references(
     check_ports(objects, spec, own)
 }
 
-/// Fails if a port with a fixed number is taken. Only one service can publish a port and protocol through the routing mesh, and
-/// then no other service can publish it on its nodes.
+/// Fails if a port with a fixed number is taken. Only one service can publish a port and protocol
+/// through the routing mesh, and then no other service can publish it on its nodes.
 fn check_ports(
     objects: &impl Lookup,
     spec: &ServiceSpec,
@@ -309,7 +311,8 @@ fn check_ports(
     Ok(())
 }
 
-/// Fails if a service needs the network. Services that have not been given their mesh ports yet also need the ingress network.
+/// Fails if a service needs the network. Services that have not been given their mesh ports yet
+/// also need the ingress network.
 pub(crate) fn check_unused(store: &Store, network: &Network) -> Result<(), Conflict> {
     if network.spec.ingress {
         let mut services = store.services();
@@ -396,8 +399,8 @@ mod tests {
         control::ControlError::from(refused.unwrap_err()).message
     }
 
-    /// Creates a service and removes the network it needs, both checked against the same state. Returns why the second was
-    /// refused.
+    /// Creates a service and removes the network it needs, both checked against the same state.
+    /// Returns why the second was refused.
     fn at_odds(service_first: bool, meshed: bool) -> String {
         let mut cluster = Cluster::new(&["n1"]);
         let (network, spec) = if meshed {

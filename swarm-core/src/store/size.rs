@@ -1,4 +1,5 @@
-//! The approximate size of objects in a Raft entry. Serde visits every field, so that new fields count without a change here.
+//! The approximate size of objects in a Raft entry. Serde visits every field, so that new fields
+//! count without a change here.
 
 use alloc::string::ToString as _;
 use core::fmt;
@@ -11,8 +12,8 @@ use serde::{
     },
 };
 
-/// The approximate size of a value in a Raft entry, in bytes: the length of its texts, and one word for each number, field name and
-/// list.
+/// The approximate size of a value in a Raft entry, in bytes: the length of its texts, and one word
+/// for each number, field name and list.
 pub fn size_of<T: Serialize>(value: &T) -> usize {
     let mut count = Count(0);
     match value.serialize(&mut count) {

@@ -1,5 +1,6 @@
-//! A table whose clones share the objects. A snapshot is written from a clone of the store while changes continue. Cloning
-//! copies only references, so a snapshot does not double the memory in use.
+//! A table whose clones share the objects. A snapshot is written from a clone of the store while
+//! changes continue. Cloning copies only references, so a snapshot does not double the memory in
+//! use.
 
 use alloc::{collections::BTreeMap, sync::Arc};
 

@@ -14,7 +14,8 @@ const NAMES: &[&str] = &[
     "and", "or", "not", "eq", "ne", "lt", "le", "gt", "ge", "len", "index", "slice", "print",
     "printf", "println",
 ];
-/// Longest text in bytes that `printf` makes. Its widths could otherwise make a short template fill the memory.
+/// Longest text in bytes that `printf` makes. Its widths could otherwise make a short template fill
+/// the memory.
 const MAX_PRINTED: usize = 4 * 1024 * 1024;
 
 /// Whether a function of this name exists.

@@ -1,7 +1,9 @@
-//! The part of Go's text/template that Docker's users need: fields, `range`, `if`, `with`, variables, pipelines and comparisons.
-//! What is not supported (`define`, `block`, `template`, `break`, `continue`) is an error with its place in the template.
+//! The part of Go's text/template that Docker's users need: fields, `range`, `if`, `with`,
+//! variables, pipelines and comparisons. What is not supported (`define`, `block`, `template`,
+//! `break`, `continue`) is an error with its place in the template.
 //!
-//! The command line uses it for `--format`, and [`spec_templates`](crate::spec_templates) for the specifications of services.
+//! The command line uses it for `--format`, and [`spec_templates`](crate::spec_templates) for the
+//! specifications of services.
 
 mod eval;
 mod functions;
@@ -18,12 +20,12 @@ pub use show::show;
 
 /// The member of a table row's data that holds the object's labels, for `{{.Label "name"}}`.
 pub const LABELS: &str = "\0labels";
-/// The member of an object that holds the fields which the Engine API left out. `null` marks a map, in which every key may be
-/// missing.
+/// The member of an object that holds the fields which the Engine API left out. `null` marks a map,
+/// in which every key may be missing.
 pub const ABSENT: &str = "\0absent";
 
-/// Whether a member is for templates alone and never printed. No name of the Engine API and no label
-/// starts with a zero byte.
+/// Whether a member is for templates alone and never printed. No name of the Engine API and no
+/// label starts with a zero byte.
 pub fn is_hidden(name: &str) -> bool {
     name.starts_with('\0')
 }
@@ -93,8 +95,8 @@ pub enum Mode {
     Rows,
     /// The headers of a table's columns, which additional functions do not change.
     Headers,
-    /// What a service's templates may use. A missing field is always an error, and the work is limited, because managers and
-    /// agents run templates that others wrote.
+    /// What a service's templates may use. A missing field is always an error, and the work is
+    /// limited, because managers and agents run templates that others wrote.
     Strict,
 }
 

@@ -323,7 +323,8 @@ impl Parser<'_> {
         }))
     }
 
-    /// The first part of an operand, or `None` when no operand starts here. Its last token is not consumed.
+    /// The first part of an operand, or `None` when no operand starts here. Its last token is not
+    /// consumed.
     fn base(&mut self, fields: &mut Vec<String>) -> Result<Option<Base>, TemplateError> {
         let Some(kind) = self.peek().cloned() else {
             return Err(self.error("unclosed action"));

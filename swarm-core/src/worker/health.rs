@@ -1,5 +1,5 @@
-//! The health of a container: when the next probe is due, and what the result of a probe changes. The rules and the defaults
-//! are Docker's.
+//! The health of a container: when the next probe is due, and what the result of a probe changes.
+//! The rules and the defaults are Docker's.
 //!
 //! ```text
 //!              a probe succeeds                 `retries` probes in a row fail
@@ -39,15 +39,17 @@ pub struct HealthPlan {
     pub timeout: Duration,
     /// How many probes in a row must fail before the container is unhealthy.
     pub retries: u32,
-    /// How long after the container's start failed probes do not count, until the first one has succeeded.
+    /// How long after the container's start failed probes do not count, until the first one has
+    /// succeeded.
     pub start_period: Duration,
     /// Pause between probes during the start period.
     pub start_interval: Duration,
 }
 
 impl HealthPlan {
-    /// The check of a container: the user's values, then those of the image, then the defaults. `shell` is the image's shell,
-    /// if it names one. `None` if the container's health is not checked.
+    /// The check of a container: the user's values, then those of the image, then the defaults.
+    /// `shell` is the image's shell, if it names one. `None` if the container's health is not
+    /// checked.
     pub fn of(
         user: Option<&Healthcheck>,
         image: Option<&Healthcheck>,
@@ -169,7 +171,8 @@ impl Health {
     }
 }
 
-/// The output of a probe as it is kept: bytes that are not UTF-8 are replaced, and what is too long is truncated.
+/// The output of a probe as it is kept: bytes that are not UTF-8 are replaced, and what is too long
+/// is truncated.
 pub fn probe_output(bytes: &[u8]) -> String {
     let kept = bytes.get(..MAX_PROBE_OUTPUT).unwrap_or(bytes);
     let text = String::from_utf8_lossy(kept);
@@ -280,7 +283,8 @@ mod tests {
         assert_eq!(defaults, expected);
     }
 
-    /// Each row: retries, start period, the probes (second of their start and exit code), and status and streak after them.
+    /// Each row: retries, start period, the probes (second of their start and exit code), and
+    /// status and streak after them.
     #[test]
     fn probes_decide_about_the_health() {
         for (retries, start_period, probes, status, streak) in [

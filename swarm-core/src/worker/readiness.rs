@@ -6,9 +6,11 @@ use core::{ops::RangeInclusive, time::Duration};
 
 use crate::model::{NodeNetwork, Protocol, Task};
 
-/// How long a task may take to listen on its published ports, or on any port if earlier tasks of its service did.
+/// How long a task may take to listen on its published ports, or on any port if earlier tasks of
+/// its service did.
 const LISTEN_TIMEOUT: Duration = Duration::from_secs(30);
-/// How long one published port may stay closed after another one has opened. Some services publish ports that they do not use.
+/// How long one published port may stay closed after another one has opened. Some services publish
+/// ports that they do not use.
 const REMAINING_PORTS_TIMEOUT: Duration = Duration::from_secs(3);
 /// The timeout for a task that is not known to be a server.
 const UNKNOWN_SERVER_TIMEOUT: Duration = Duration::from_secs(1);
@@ -19,7 +21,8 @@ const REPORT_AFTER: Duration = Duration::from_secs(5);
 const POOL: usize = 8;
 /// Ports or ranges that a message names; the others are counted.
 const NAMED: usize = 5;
-/// The kernel gives ports from this one on to sockets whose process asks for none. A UDP socket with such a port belongs to a client.
+/// The kernel gives ports from this one on to sockets whose process asks for none. A UDP socket
+/// with such a port belongs to a client.
 const FIRST_EPHEMERAL: u16 = 32_768;
 
 /// The ports on which processes of a task receive from other hosts.
@@ -48,7 +51,8 @@ impl OpenPorts<'_> {
 /// The ports that a task should listen on.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ReadinessCheck {
-    /// The published ports of the service outside of pools. If there are none, then any port will do.
+    /// The published ports of the service outside of pools. If there are none, then any port will
+    /// do.
     published: BTreeSet<(Protocol, u16)>,
     /// The pools among the published ports.
     pools: Vec<Run>,
@@ -74,7 +78,8 @@ pub enum Readiness {
 }
 
 impl ReadinessCheck {
-    /// What to wait for; `None` if no connections are sent to the task, or if its sockets are not its own.
+    /// What to wait for; `None` if no connections are sent to the task, or if its sockets are not
+    /// its own.
     pub fn of(task: &Task) -> Option<Self> {
         let on_host = task.spec.node_network == Some(NodeNetwork::Host);
         if task.job_iteration.is_some() || on_host {

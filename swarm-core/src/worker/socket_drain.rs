@@ -1,9 +1,10 @@
 //! Draining of a task's sockets on its own node, before the stop signal and after its processes
 //! have exited.
 //!
-//! The barrier ensures that no node sends the task a new SYN. It says nothing about connections whose SYN has arrived already. Their
-//! handshake may wait for a distant client, or they may wait in the queue of a busy server. Most servers close their listener at the stop
-//! signal, and the kernel then resets both kinds.
+//! The barrier ensures that no node sends the task a new SYN. It says nothing about connections
+//! whose SYN has arrived already. Their handshake may wait for a distant client, or they may wait
+//! in the queue of a busy server. Most servers close their listener at the stop signal, and the
+//! kernel then resets both kinds.
 //!
 //! A server ends when it has written its last response. The kernel sends it afterwards, and needs
 //! the task's interfaces for it.
@@ -13,8 +14,9 @@ use core::time::Duration;
 use super::ReadinessCheck;
 use crate::model::{DEFAULT_STOP_GRACE_PERIOD, Task, TaskState};
 
-/// Long enough for one lost segment of a handshake, which is repeated after a second (RFC 6298). The waits need a limit, because a
-/// client may never reply, and because the last task of a service goes on getting new connections.
+/// Long enough for one lost segment of a handshake, which is repeated after a second (RFC 6298).
+/// The waits need a limit, because a client may never reply, and because the last task of a service
+/// goes on getting new connections.
 const STALL_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// What a task's sockets may have left.
@@ -41,7 +43,8 @@ impl SocketDrain {
             .then_some(Self { grace })
     }
 
-    /// The wait before the stop signal. Whoever gives a task a short grace period wants it to end quickly.
+    /// The wait before the stop signal. Whoever gives a task a short grace period wants it to end
+    /// quickly.
     pub fn for_connections(self) -> Pending {
         Pending::new(Unfinished::Connections, self.grace.min(STALL_TIMEOUT))
     }
@@ -68,7 +71,8 @@ impl Pending {
         Self { what, limit, least }
     }
 
-    /// Whether the wait goes on when this much is left. It ends early if the rest has stopped shrinking.
+    /// Whether the wait goes on when this much is left. It ends early if the rest has stopped
+    /// shrinking.
     pub fn keep_waiting(&mut self, left: usize, waited: Duration) -> bool {
         if left < self.least.0 {
             self.least = (left, waited);

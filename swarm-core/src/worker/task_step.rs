@@ -1,5 +1,6 @@
-//! The life of a task on its node as two functions: from the observed and the desired state to the next action, and from the action's
-//! outcome to the next status. Both are defined for every combination of states.
+//! The life of a task on its node as two functions: from the observed and the desired state to the
+//! next action, and from the action's outcome to the next status. Both are defined for every
+//! combination of states.
 
 use alloc::{format, string::String};
 
@@ -66,8 +67,8 @@ pub enum ContainerState {
 
 /// The next action for a task in the state `observed` with the desired state `desired`.
 ///
-/// The order of the rules is SwarmKit's. Nothing is done for a dead task; stopping comes before progress; and progress is made one
-/// state at a time, so that every state is reported.
+/// The order of the rules is SwarmKit's. Nothing is done for a dead task; stopping comes before
+/// progress; and progress is made one state at a time, so that every state is reported.
 pub fn task_step(observed: TaskState, desired: TaskState) -> Action {
     if observed.is_terminal() {
         return Action::Rest;
@@ -94,7 +95,8 @@ pub fn task_step(observed: TaskState, desired: TaskState) -> Action {
     }
 }
 
-/// The state, message and error after `action` ended with `outcome`. `None` if nothing is to be reported.
+/// The state, message and error after `action` ended with `outcome`. `None` if nothing is to be
+/// reported.
 pub fn conclude(action: Action, outcome: Outcome) -> Option<(TaskState, &'static str, String)> {
     let text = |outcome: Outcome| match outcome {
         Outcome::Failed(text) | Outcome::NotListening(text) => text,
@@ -140,19 +142,22 @@ pub fn conclude(action: Action, outcome: Outcome) -> Option<(TaskState, &'static
     }
 }
 
-/// The state of a task after a restart of its agent, from the last reported state and the container.
+/// The state of a task after a restart of its agent, from the last reported state and the
+/// container.
 pub fn adopt(last: TaskState, container: Option<ContainerState>) -> TaskState {
     if last.is_terminal() {
         return last;
     }
     match container {
-        // It may not have been healthy yet. Starting a container again changes nothing, and returns its state.
+        // It may not have been healthy yet. Starting a container again changes nothing, and returns
+        // its state.
         Some(ContainerState::Running | ContainerState::Exited { .. })
             if last == TaskState::Starting =>
         {
             TaskState::Starting
         }
-        // Waiting for a container that has ended returns its exit code, so this case needs no other treatment.
+        // Waiting for a container that has ended returns its exit code, so this case needs no other
+        // treatment.
         Some(ContainerState::Running | ContainerState::Exited { .. }) => TaskState::Running,
         Some(ContainerState::Created) if last >= TaskState::Starting => TaskState::Starting,
         Some(ContainerState::Created) => TaskState::Ready,

@@ -172,8 +172,8 @@ fn to_endpoint(
     vip::deliver(packet, parsed, vni, endpoint)
 }
 
-/// The gateway replies to echo requests. Whatever else is sent to it is the reply to a connection of a
-/// task to itself, or of a task to its own node.
+/// The gateway replies to echo requests. Whatever else is sent to it is the reply to a connection
+/// of a task to itself, or of a task to its own node.
 #[inline(always)]
 fn to_gateway(
     packet: Packet,

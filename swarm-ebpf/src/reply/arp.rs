@@ -1,4 +1,5 @@
-//! Replies to ARP requests of tasks. The MAC address of an endpoint is computed from its IPv4 address.
+//! Replies to ARP requests of tasks. The MAC address of an endpoint is computed from its IPv4
+//! address.
 
 use swarm_common::Addr;
 use swarm_common::hdr::{ArpHdr, EthHdr, eth};
@@ -9,8 +10,8 @@ use crate::ip::{Family, V4};
 use crate::maps;
 use crate::packet::Packet;
 
-/// Replies to a request for an endpoint, a VIP or the gateway, not for the sender's own address (that
-/// would break duplicate address detection); drops every other ARP.
+/// Replies to a request for an endpoint, a VIP or the gateway, not for the sender's own address
+/// (that would break duplicate address detection); drops every other ARP.
 #[inline(always)]
 pub fn reply(packet: Packet, interface: &InterfaceValue) -> Result<Verdict, DropReason> {
     let request: ArpHdr = packet.load(eth::LEN)?;

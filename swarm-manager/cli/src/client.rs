@@ -327,7 +327,8 @@ impl Client {
     }
 }
 
-/// Refuses an empty name of an object, in the words of Docker's client: `/nodes/` is the path of the list.
+/// Refuses an empty name of an object, in the words of Docker's client: `/nodes/` is the path of
+/// the list.
 fn check_reference(path: &str) -> Result<(), CliError> {
     let mut parts = path.trim_start_matches('/').split('/');
     let kind = match parts.next() {
@@ -429,8 +430,8 @@ pub(crate) fn decode<T: DeserializeOwned>(route: &str, text: &str) -> Result<T, 
     json::parse_response(text.as_bytes()).map_err(|refusal| CliError::json(route, refusal))
 }
 
-/// The path of the first member of `sent` that `kept` does not have, unless its value is the same as
-/// none: `null`, `false`, zero, or an empty text or list.
+/// The path of the first member of `sent` that `kept` does not have, unless its value is the same
+/// as none: `null`, `false`, zero, or an empty text or list.
 fn lost(sent: &Value, kept: &Value) -> Option<String> {
     match (sent, kept) {
         (Value::Object(sent), Value::Object(kept)) => sent.iter().find_map(|(name, value)| {

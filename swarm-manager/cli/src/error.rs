@@ -80,7 +80,8 @@ pub(crate) enum CliError {
     /// A `--format` template is wrong or does not fit the data.
     #[error("template parsing error: {0}")]
     Template(#[from] TemplateError),
-    /// The template of `info` or `version` does not parse. Docker has an exit code of its own for that.
+    /// The template of `info` or `version` does not parse. Docker has an exit code of its own for
+    /// that.
     #[error("template parsing error: {0}")]
     TemplateSyntax(TemplateError),
     /// A file or stream named by the user could not be read.
@@ -135,7 +136,8 @@ impl CliError {
         }
     }
 
-    /// The process's exit code: 125 for flags, 64 for templates of `info` and `version`, 1 for everything else.
+    /// The process's exit code: 125 for flags, 64 for templates of `info` and `version`, 1 for
+    /// everything else.
     pub(crate) fn exit_code(&self) -> u8 {
         match self {
             Self::Flag { .. } => 125,

@@ -76,7 +76,8 @@ pub async fn run_with(args: &[String], host: Option<String>, terminal: Terminal)
     let outcome = dispatch(&mut app, args, host).await;
     match outcome {
         Ok(()) => 0,
-        // The reader closed the pipe, as `head` does. The code is the shell's for the signal SIGPIPE.
+        // The reader closed the pipe, as `head` does. The code is the shell's for the signal
+        // SIGPIPE.
         Err(CliError::Output(error)) if error.kind() == std::io::ErrorKind::BrokenPipe => 141,
         Err(error) => {
             report(&mut app.terminal, &error);

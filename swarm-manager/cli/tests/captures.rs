@@ -356,8 +356,8 @@ fn a_template_of_info_or_version_that_does_not_parse_exits_with_64() {
     }
 }
 
-/// The stock client runs templates over Go's types, which have fields that the recorded objects leave out
-/// or spell differently.
+/// The stock client runs templates over Go's types, which have fields that the recorded objects
+/// leave out or spell differently.
 #[test]
 fn a_template_prints_fields_that_the_server_left_out() {
     for (name, kind, object, format, shown) in [

@@ -1,8 +1,9 @@
 //! The part of the crate `base2histogram` that openraft uses, without any data.
 //!
-//! openraft counts the sizes of its batches in histograms, and shows them only with its feature `runtime-stats`, which we do not use. The
-//! real crate calculates 26 MB of tables for them when a manager starts: half of the memory that a manager needs at rest.
-//! `Cargo.toml` of the workspace puts this crate in its place.
+//! openraft counts the sizes of its batches in histograms, and shows them only with its feature
+//! `runtime-stats`, which we do not use. The real crate calculates 26 MB of tables for them when a
+//! manager starts: half of the memory that a manager needs at rest. `Cargo.toml` of the workspace
+//! puts this crate in its place.
 
 use core::{fmt, marker::PhantomData};
 

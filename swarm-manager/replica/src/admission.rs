@@ -57,17 +57,17 @@ fn classify(membership: &Membership, sender: &NodeId, number: RaftId) -> Sender 
 }
 
 impl Admission {
-    /// Whether a message is accepted that node `sender` sends as Raft member `number`. A sender that is not in the membership
-    /// is accepted only during a silence. Otherwise a manager that was offline while all others were replaced would wait
-    /// forever for the members it knows.
+    /// Whether a message is accepted that node `sender` sends as Raft member `number`. A sender
+    /// that is not in the membership is accepted only during a silence. Otherwise a manager that
+    /// was offline while all others were replaced would wait forever for the members it knows.
     pub(crate) fn accepts(&self, sender: &NodeId, number: RaftId, message: Message) -> bool {
         if self.removed {
             return false;
         }
         match (classify(&self.membership, sender, number), message) {
             (Sender::Member, _) => true,
-            // A leader that hands over to this manager has already sent it the whole log, with the membership that contains the
-            // leader.
+            // A leader that hands over to this manager has already sent it the whole log, with the
+            // membership that contains the leader.
             (Sender::Impostor, _)
             | (Sender::NonMember, Message::Transfer | Message::Vote { by_transfer: true }) => false,
             (
@@ -80,7 +80,8 @@ impl Admission {
         }
     }
 
-    /// Whether any message of node `sender` may be accepted. If not, its messages are not even decoded.
+    /// Whether any message of node `sender` may be accepted. If not, its messages are not even
+    /// decoded.
     pub(crate) fn admits_sender(&self, sender: &NodeId) -> bool {
         let is_named = || {
             let mut members = self.membership.nodes();
@@ -126,12 +127,13 @@ mod tests {
             ("b", 2, true, [true; 6]),
             // a member that uses another member's number
             ("b", 1, true, [false; 6]),
-            // not in this membership: added later, removed, or a member that uses an invented number
+            // not in this membership: added later, removed, or a member that uses an invented
+            // number
             ("c", 3, false, [false; 6]),
             ("b", 3, false, [false; 6]),
             ("c", 3, true, of_non_member),
-            // a node that was demoted but not removed is treated like any unknown sender, because it may have been promoted
-            // again
+            // a node that was demoted but not removed is treated like any unknown sender, because
+            // it may have been promoted again
             ("b", 4, true, of_non_member),
         ] {
             for removed in [false, true] {

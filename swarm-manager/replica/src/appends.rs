@@ -20,7 +20,8 @@ use openraft::{
 
 use crate::types::Types;
 
-/// How long a message without entries waits for the next one. A follower applies the last of a series of writes so much later.
+/// How long a message without entries waits for the next one. A follower applies the last of a
+/// series of writes so much later.
 const LINGER: Duration = Duration::from_millis(2);
 
 /// A follower's replies, in openraft's form.
@@ -36,7 +37,8 @@ pub fn send<C: Types>(
     stream_append_sequential(follower, without_superseded(messages), option)
 }
 
-/// Leaves out each message without entries that another one follows at once. A heartbeat is a stream of one message, so it does not wait.
+/// Leaves out each message without entries that another one follows at once. A heartbeat is a
+/// stream of one message, so it does not wait.
 fn without_superseded<C: Types>(
     messages: impl Stream<Item = AppendEntriesRequest<C>> + Send + Unpin + 'static,
 ) -> impl Stream<Item = AppendEntriesRequest<C>> + Send + Unpin + 'static {

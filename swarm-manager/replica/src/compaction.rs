@@ -1,5 +1,5 @@
-//! Makes snapshots and deletes old log entries according to the cluster's settings. openraft's own policy cannot change after
-//! the start, but the settings can.
+//! Makes snapshots and deletes old log entries according to the cluster's settings. openraft's own
+//! policy cannot change after the start, but the settings can.
 
 use openraft::{async_runtime::watch::WatchReceiver as _, type_config::TypeConfigExt as _};
 use swarm_core::log_compaction::{Compaction, LogExtent, compaction};

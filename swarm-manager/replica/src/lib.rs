@@ -8,8 +8,8 @@
 //!            drive ────┘ the leader's loop; decides with swarm_core::leader
 //! ```
 //!
-//! Time, sleeps and random numbers come from the [`Platform`]. Where code waits for several things at once, it checks them in a
-//! fixed order (`biased`), because a simulated run must be repeatable.
+//! Time, sleeps and random numbers come from the [`Platform`]. Where code waits for several things
+//! at once, it checks them in a fixed order (`biased`), because a simulated run must be repeatable.
 #![forbid(unsafe_code)]
 
 mod admission;

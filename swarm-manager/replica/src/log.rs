@@ -1,4 +1,5 @@
-//! openraft's log and vote on a disk. An entry is acknowledged only after it has been synced to the disk.
+//! openraft's log and vote on a disk. An entry is acknowledged only after it has been synced to the
+//! disk.
 
 use std::{
     fmt::Debug,
@@ -22,8 +23,8 @@ pub struct LogEnds {
     pub last: Option<LogId>,
 }
 
-/// Storage for the log and the vote. Writes are synced to the disk before a method returns, except in `append`, which reports
-/// that with `flushed`. Cheap to clone.
+/// Storage for the log and the vote. Writes are synced to the disk before a method returns, except
+/// in `append`, which reports that with `flushed`. Cheap to clone.
 pub trait LogDisk<C: Types>: Clone + Send + Sync + 'static {
     /// The entries from `start` up to but not including `end`.
     fn entries(&self, start: u64, end: u64) -> impl Future<Output = io::Result<Vec<Entry>>> + Send;
@@ -37,8 +38,9 @@ pub trait LogDisk<C: Types>: Clone + Send + Sync + 'static {
     /// Stores the vote.
     fn save_vote(&self, vote: Vote) -> impl Future<Output = io::Result<()>> + Send;
 
-    /// Appends entries. When this returns they can be read, so that they are sent to followers while this disk still syncs.
-    /// They count towards the majority only after `flushed` has been called.
+    /// Appends entries. When this returns they can be read, so that they are sent to followers
+    /// while this disk still syncs. They count towards the majority only after `flushed` has been
+    /// called.
     fn append(
         &self,
         entries: Vec<Entry>,

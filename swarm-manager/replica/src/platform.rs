@@ -9,7 +9,8 @@ use crate::types::{Snapshot, Types};
 pub trait Platform: Clone + Send + Sync + 'static {
     /// openraft's types. Their runtime runs all tasks of this crate.
     type Types: Types;
-    /// The state machine that entries are applied to: [`StateMachine`](crate::StateMachine), or a wrapper around it.
+    /// The state machine that entries are applied to: [`StateMachine`](crate::StateMachine), or a
+    /// wrapper around it.
     type Machine: RaftStateMachine<Self::Types>;
 
     /// The current time by this host's clock.

@@ -1,5 +1,5 @@
-//! The content of a snapshot: all objects of the store as a sequence, so that the encoded snapshot never has to be in memory as
-//! a whole.
+//! The content of a snapshot: all objects of the store as a sequence, so that the encoded snapshot
+//! never has to be in memory as a whole.
 
 use std::io::{self, Read, Write};
 

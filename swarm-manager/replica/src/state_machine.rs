@@ -1,5 +1,6 @@
-//! The state machine: `swarm_core::store::Store` in memory. At a start, the entries after the last snapshot are replayed from
-//! the log. Readers share the store, and can wait for a change of the applied index.
+//! The state machine: `swarm_core::store::Store` in memory. At a start, the entries after the last
+//! snapshot are replayed from the log. Readers share the store, and can wait for a change of the
+//! applied index.
 
 use std::{fmt::Debug, io};
 
@@ -21,8 +22,8 @@ use crate::{
     types::{LogId, Reply, Snapshot, SnapshotMeta, StoredMembership, Types},
 };
 
-/// Storage for snapshots, and for the removed nodes, which must be known before the log is replayed. Writes are on the disk
-/// before a method returns. Cheap to clone.
+/// Storage for snapshots, and for the removed nodes, which must be known before the log is
+/// replayed. Writes are on the disk before a method returns. Cheap to clone.
 pub trait Snapshots: Clone + Debug + Send + Sync + 'static {
     /// A snapshot's content.
     type Data: Send + 'static;
@@ -52,8 +53,8 @@ pub trait Snapshots: Clone + Debug + Send + Sync + 'static {
     /// The removed nodes that were stored last.
     fn removed(&self) -> io::Result<RemovedNodes>;
 
-    /// Stores the removed nodes. `current` is called when the write begins, so that of two waiting writes the later one
-    /// includes what the earlier one wrote.
+    /// Stores the removed nodes. `current` is called when the write begins, so that of two waiting
+    /// writes the later one includes what the earlier one wrote.
     fn note_removed(
         &self,
         current: impl FnOnce() -> RemovedNodes + Send + 'static,
@@ -105,7 +106,8 @@ impl<S: Snapshots> StateMachine<S> {
         let reply = applied
             .map(|events| self.shared.publish(now, events))
             .map_err(ControlError::from);
-        // If the feature level is too high for this release, it may misread the entries that follow.
+        // If the feature level is too high for this release, it may misread the entries that
+        // follow.
         feature_level::check_state(&self.shared.read()).map_err(too_new)?;
         if let Some(now) = removes
             && reply.is_ok()

@@ -35,14 +35,15 @@ pub struct SharedStore {
     store: Arc<RwLock<Store>>,
     applied: Arc<watch::Sender<u64>>,
     changes: broadcast::Sender<Applied>,
-    /// Removed nodes that this manager knows about for certain, as they are on the disk: it applied the removal before a
-    /// restart, or got the list when it joined. The store may not contain them yet.
+    /// Removed nodes that this manager knows about for certain, as they are on the disk: it applied
+    /// the removal before a restart, or got the list when it joined. The store may not contain them
+    /// yet.
     confirmed: Arc<RwLock<RemovedNodes>>,
-    /// Removed nodes that other managers reported after this one was offline. They are less certain, because a reporting
-    /// manager may itself have been removed.
+    /// Removed nodes that other managers reported after this one was offline. They are less
+    /// certain, because a reporting manager may itself have been removed.
     reported: Arc<RwLock<RemovedNodes>>,
-    /// The feature levels that the other members can read, according to their latest replies. Members that do not reply are
-    /// missing.
+    /// The feature levels that the other members can read, according to their latest replies.
+    /// Members that do not reply are missing.
     levels: Arc<watch::Sender<BTreeMap<RaftId, FeatureLevel>>>,
     /// Members whose hosts refused the last connection.
     refusing: Arc<Mutex<BTreeSet<RaftId>>>,
@@ -82,7 +83,8 @@ impl SharedStore {
         });
     }
 
-    /// Stores whether a member's host refused the last connection: the host is alive, but no manager listens there.
+    /// Stores whether a member's host refused the last connection: the host is alive, but no
+    /// manager listens there.
     pub fn set_connection_refused(&self, member: RaftId, is_refused: bool) {
         let mut refusing = self.refusing.lock().unwrap_or_else(PoisonError::into_inner);
         if is_refused {
@@ -103,15 +105,16 @@ impl SharedStore {
         self.levels.subscribe()
     }
 
-    /// Locks the store for reading. Release it quickly and never hold it across an await, because applying entries waits for
-    /// it.
+    /// Locks the store for reading. Release it quickly and never hold it across an await, because
+    /// applying entries waits for it.
     pub fn read(&self) -> RwLockReadGuard<'_, Store> {
-        // A panic while an entry is applied is a bug that stops Raft. The state applied before it stays readable.
+        // A panic while an entry is applied is a bug that stops Raft. The state applied before it
+        // stays readable.
         self.store.read().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Whether this manager knows for certain that a node was removed. Unlike the applied state, which falls back to the last
-    /// snapshot at a restart, this knowledge is never lost.
+    /// Whether this manager knows for certain that a node was removed. Unlike the applied state,
+    /// which falls back to the last snapshot at a restart, this knowledge is never lost.
     pub fn knows_removed(&self, node: &NodeId) -> bool {
         let confirmed = self
             .confirmed
@@ -122,13 +125,15 @@ impl SharedStore {
         confirmed.contains(node) || applied.is_some_and(|removed| removed.contains(node))
     }
 
-    /// Whether messages from a node must be refused: this manager knows that it was removed, or another one reported it.
+    /// Whether messages from a node must be refused: this manager knows that it was removed, or
+    /// another one reported it.
     pub fn was_removed(&self, node: &NodeId) -> bool {
         let reported = || self.reported.read().unwrap_or_else(PoisonError::into_inner);
         self.knows_removed(node) || reported().contains(node)
     }
 
-    /// The removed nodes that this manager knows about for certain. Only these are reported to others.
+    /// The removed nodes that this manager knows about for certain. Only these are reported to
+    /// others.
     pub fn removed_nodes(&self) -> RemovedNodes {
         let mut all = self
             .confirmed
@@ -158,8 +163,9 @@ impl SharedStore {
         reported.learn(removed)
     }
 
-    /// Called after a removal was applied at `now`. Drops the entries whose certificates have expired, and returns whether the
-    /// rest has to be written to disk. That is not necessary during a replay of the log.
+    /// Called after a removal was applied at `now`. Drops the entries whose certificates have
+    /// expired, and returns whether the rest has to be written to disk. That is not necessary
+    /// during a replay of the log.
     pub(crate) fn merge_applied_removals(&self, now: Timestamp) -> bool {
         let mut reported = self
             .reported
@@ -183,7 +189,8 @@ impl SharedStore {
         self.applied.subscribe()
     }
 
-    /// The changes that are applied from now on. What a snapshot of another manager brings is not among them.
+    /// The changes that are applied from now on. What a snapshot of another manager brings is not
+    /// among them.
     pub fn changes(&self) -> broadcast::Receiver<Applied> {
         self.changes.subscribe()
     }

@@ -1,4 +1,5 @@
-//! All timeouts and intervals. They depend on each other, so they are in one place. The simulator uses the same values.
+//! All timeouts and intervals. They depend on each other, so they are in one place. The simulator
+//! uses the same values.
 
 use std::time::Duration;
 
@@ -18,20 +19,21 @@ pub const HEARTBEAT_MS: u64 = 100;
 pub const ELECTION_MIN_MS: u64 = 150;
 /// See [`HEARTBEAT_MS`].
 pub const ELECTION_MAX_MS: u64 = 300;
-/// How long a follower may take to sync and acknowledge entries. openraft's default is the heartbeat interval. A busy disk
-/// exceeds that, and the entries would be sent again and again.
+/// How long a follower may take to sync and acknowledge entries. openraft's default is the
+/// heartbeat interval. A busy disk exceeds that, and the entries would be sent again and again.
 pub const APPEND_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long the transfer of a snapshot may make no progress.
 pub const STALL: Duration = Duration::from_secs(15);
-/// A leader without a majority pauses its heartbeats for this long. Followers that receive its messages but cannot reply to it
-/// can then elect another leader.
+/// A leader without a majority pauses its heartbeats for this long. Followers that receive its
+/// messages but cannot reply to it can then elect another leader.
 pub const QUORUM_PROBE_MS: u64 = 700;
-/// A leader that no majority has replied to for this long stops acting as the leader. The others have elected a new one by
-/// then.
+/// A leader that no majority has replied to for this long stops acting as the leader. The others
+/// have elected a new one by then.
 pub const QUORUM_SILENCE: Duration = Duration::from_secs(1);
 /// How often a leader checks whether a majority still replies.
 pub const QUORUM_CHECK: Duration = Duration::from_millis(250);
-/// No requests are sent to a leader that has been silent for this long. They wait for its next message or for a new leader.
+/// No requests are sent to a leader that has been silent for this long. They wait for its next
+/// message or for a new leader.
 pub const LEADER_SILENCE: Duration = Duration::from_millis(350);
 /// A manager that has had no contact with a known leader for this long also accepts messages from
 /// unknown members. This is far longer than any election.
@@ -40,7 +42,8 @@ pub const NON_MEMBER_SILENCE: Duration = Duration::from_secs(10);
 /// of a member. This is longer than an election, because elections must not wait for the replies of
 /// other managers.
 pub const AWAY_AFTER: Duration = Duration::from_secs(3);
-/// How long a manager that was offline waits for the others' lists of removed nodes before it votes or accepts messages.
+/// How long a manager that was offline waits for the others' lists of removed nodes before it votes
+/// or accepts messages.
 pub const REMOVAL_SYNC_TIMEOUT: Duration = Duration::from_secs(1);
 /// For how long these lists need not be requested again. This is enough for an election.
 pub const REMOVAL_SYNC_TTL: Duration = Duration::from_secs(2);
@@ -48,8 +51,8 @@ pub const REMOVAL_SYNC_TTL: Duration = Duration::from_secs(2);
 pub const LEADER_WAIT_TIMEOUT: Duration = Duration::from_secs(5);
 /// A manager that has been silent for this long counts as unreachable.
 pub const UNREACHABLE_AFTER: Duration = Duration::from_secs(3);
-/// Agents whose sessions were forwarded by a manager that has been silent for this long need time to open others. Shorter than the
-/// silence after which a node is down.
+/// Agents whose sessions were forwarded by a manager that has been silent for this long need time
+/// to open others. Shorter than the silence after which a node is down.
 pub const LOST_AFTER: Duration = Duration::from_secs(1);
 /// How long a new leader waits for the first replies of the others.
 pub const FIRST_REPLIES_TIMEOUT: Duration = Duration::from_secs(1);
@@ -62,5 +65,6 @@ pub const HAND_OVER_TIMEOUT: Duration = Duration::from_secs(2);
 pub const TRANSFER_TARGET_CONTACT: Duration = Duration::from_millis(500);
 /// Pause after a refused proposal, to avoid a busy loop when other writes keep coming first.
 pub const RETRY_PAUSE: Duration = Duration::from_millis(50);
-/// Pause of those who watch Raft's metrics and are in no hurry. The metrics change several times in each write, and waking their watchers delays it.
+/// Pause of those who watch Raft's metrics and are in no hurry. The metrics change several times in
+/// each write, and waking their watchers delays it.
 pub const METRICS_PAUSE: Duration = Duration::from_millis(10);

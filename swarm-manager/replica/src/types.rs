@@ -1,4 +1,5 @@
-//! The types that openraft is used with, and their encoding: CBOR with field names, so that fields can be added.
+//! The types that openraft is used with, and their encoding: CBOR with field names, so that fields
+//! can be added.
 
 use std::{fmt, io, sync::Arc};
 
@@ -29,8 +30,8 @@ pub type SnapshotMeta = openraft::SnapshotMeta<LeaderId, RaftId, Member>;
 /// openraft's snapshot with our types and content `D`.
 pub type Snapshot<D> = openraft::Snapshot<LeaderId, RaftId, Member, D>;
 
-/// The configurations of openraft that this crate works with. `declare_raft_types!` makes them. They differ only in their
-/// runtime.
+/// The configurations of openraft that this crate works with. `declare_raft_types!` makes them.
+/// They differ only in their runtime.
 pub trait Types:
     RaftTypeConfig<
         D = Command,
@@ -46,7 +47,8 @@ pub trait Types:
 {
 }
 
-/// A command in the log: one transaction. It is shared, because an entry is copied for the disk and for each follower.
+/// A command in the log: one transaction. It is shared, because an entry is copied for the disk and
+/// for each follower.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct Command(pub Arc<Transaction>);

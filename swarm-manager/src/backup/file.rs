@@ -72,8 +72,8 @@ struct Header {
     written_by: String,
     /// The feature level that a reader needs.
     level: FeatureLevel,
-    /// An empty value sealed with the key, hexadecimal. It distinguishes a wrong key from damage, and its
-    /// random nonce makes the header unique.
+    /// An empty value sealed with the key, hexadecimal. It distinguishes a wrong key from damage,
+    /// and its random nonce makes the header unique.
     key_check: String,
 }
 

@@ -1,5 +1,5 @@
-//! Starts a rotation: the present root signs the new root's name and key. Nodes that trust only the present root then accept
-//! certificates of the new one.
+//! Starts a rotation: the present root signs the new root's name and key. Nodes that trust only the
+//! present root then accept certificates of the new one.
 
 use rcgen::{
     BasicConstraints, CertificateParams, DistinguishedName, DnType, DnValue, IsCa, Issuer,

@@ -1,4 +1,5 @@
-//! Signs node certificates. Only the public key is taken from a request; the manager sets subject, names and validity.
+//! Signs node certificates. Only the public key is taken from a request; the manager sets subject,
+//! names and validity.
 
 use std::time::Duration;
 
@@ -95,7 +96,8 @@ mod tests {
     use super::{super::new_root, *};
     use crate::clock::SystemRandom;
 
-    /// The certificate contains the key of the request, verifies against the root, and has the subject that the manager chose.
+    /// The certificate contains the key of the request, verifies against the root, and has the
+    /// subject that the manager chose.
     #[test]
     fn a_node_certificate_has_the_managers_subject_and_the_requested_key() {
         let keys = new_root().unwrap();

@@ -1,5 +1,5 @@
-//! Converts private keys from OpenSSL's own formats (`EC PRIVATE KEY`, `RSA PRIVATE KEY`) to PKCS #8, the format that the
-//! manager stores.
+//! Converts private keys from OpenSSL's own formats (`EC PRIVATE KEY`, `RSA PRIVATE KEY`) to PKCS
+//! #8, the format that the manager stores.
 
 /// DER of `ecPublicKey` (RFC 5480).
 const EC: &[u8] = &[0x06, 0x07, 0x2a, 0x86, 0x48, 0xce, 0x3d, 0x02, 0x01];

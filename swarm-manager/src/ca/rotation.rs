@@ -81,8 +81,8 @@ mod tests {
         })
     }
 
-    /// During a rotation, every node recognises the issuer of a new certificate, whether it trusts the old root, the new one or
-    /// both.
+    /// During a rotation, every node recognises the issuer of a new certificate, whether it trusts
+    /// the old root, the new one or both.
     #[test]
     fn certificates_issued_during_a_rotation_have_the_new_root_as_their_issuer() {
         let mut present = root();

@@ -72,8 +72,8 @@ pub(crate) fn supplied_root(
     }))
 }
 
-/// The PEM text of the only certificate, without surrounding text and with uniform line ends. The same certificate then always
-/// has the same digest.
+/// The PEM text of the only certificate, without surrounding text and with uniform line ends. The
+/// same certificate then always has the same digest.
 fn one_certificate(text: &str) -> Result<String, SuppliedRootError> {
     let (_, rest) = text
         .split_once(BEGIN)

@@ -1,6 +1,7 @@
-//! Keeps the encryption of this manager's disk in step with the cluster's lock. `swarm_core::autolock` decides each step, and this
-//! module executes it. It also gives the agent the key that encrypts the node's private key. The key file contains the
-//! cluster's feature level, too.
+//! Keeps the encryption of this manager's disk in step with the cluster's lock.
+//! `swarm_core::autolock` decides each step, and this module executes it. It also gives the agent
+//! the key that encrypts the node's private key. The key file contains the cluster's feature level,
+//! too.
 
 use std::{io, sync::Arc, time::Duration};
 
@@ -23,7 +24,8 @@ use crate::{
     },
 };
 
-/// Pause after a failed step (on a full disk, for example), and while a write still uses earlier keys.
+/// Pause after a failed step (on a full disk, for example), and while a write still uses earlier
+/// keys.
 const RETRY_PAUSE: Duration = Duration::from_secs(5);
 /// How long init and join wait until the disk is locked.
 const FIRST_LOCK: Duration = Duration::from_secs(5);
@@ -100,8 +102,8 @@ pub(crate) async fn keep(manager: Arc<Manager>, running: Arc<Running>) {
     }
 }
 
-/// Waits until the disk has reached the cluster's lock as this manager knows it. The wait is limited, because an operator may
-/// be waiting, too.
+/// Waits until the disk has reached the cluster's lock as this manager knows it. The wait is
+/// limited, because an operator may be waiting, too.
 pub(crate) async fn followed(manager: &Manager, running: &Running) {
     let version = wanted(&running.raft).lock.version;
     let mut followed = manager.node_keys.followed.subscribe();

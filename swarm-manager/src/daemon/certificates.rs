@@ -1,4 +1,5 @@
-//! The node's certificate in the manager. The agent owns the files and notifies the manager when they have changed.
+//! The node's certificate in the manager. The agent owns the files and notifies the manager when
+//! they have changed.
 
 use std::sync::Arc;
 
@@ -41,8 +42,8 @@ impl Manager {
         })
     }
 
-    /// Reads the certificate files again and uses them. Waits for a start in progress, because that may have read the old
-    /// files.
+    /// Reads the certificate files again and uses them. Waits for a start in progress, because that
+    /// may have read the old files.
     pub(crate) async fn reload_certificates(&self) -> Result<(), ControlError> {
         let _alone = self.changing.lock().await;
         let refused =

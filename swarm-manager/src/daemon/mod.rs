@@ -240,7 +240,8 @@ pub(crate) struct Manager {
     pub(crate) changing: tokio::sync::Mutex<()>,
     /// Whether the state on disk is locked and waits for the unlock key.
     locked: AtomicBool,
-    /// Passes the key that encrypts the node's private key to the agent, and the agent's confirmations back.
+    /// Passes the key that encrypts the node's private key to the agent, and the agent's
+    /// confirmations back.
     pub(crate) node_keys: NodeKeyChannel,
     error: Mutex<Option<String>>,
     /// Why the process has to stop, if it does.
@@ -322,8 +323,8 @@ impl Manager {
         }
     }
 
-    /// The keys that encrypt the node's private key: the current ones, and new ones after each change, until this process
-    /// stops.
+    /// The keys that encrypt the node's private key: the current ones, and new ones after each
+    /// change, until this process stops.
     pub(crate) fn watch_node_keys(
         &self,
     ) -> impl Stream<Item = Result<wire::NodeKeys, Status>> + use<> {
@@ -369,7 +370,8 @@ impl Manager {
         )
     }
 
-    /// Unlocks the state on disk with the operator's key and starts with it. If that fails, nothing changes.
+    /// Unlocks the state on disk with the operator's key and starts with it. If that fails, nothing
+    /// changes.
     pub(crate) async fn unlock(self: &Arc<Self>, key: &SecretKey) -> Result<(), ControlError> {
         let _alone = self.changing.lock().await;
         if !self.is_locked() {

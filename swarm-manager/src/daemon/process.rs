@@ -1,4 +1,5 @@
-//! The manager process: its directories, its unix socket, the servers on both sockets, and how it stops.
+//! The manager process: its directories, its unix socket, the servers on both sockets, and how it
+//! stops.
 
 use std::{
     fs, io, net::SocketAddr, os::unix::fs::PermissionsExt as _, path::Path, sync::Arc,
@@ -33,22 +34,25 @@ use crate::{
     raft::{node::Leadership, storage::StateError},
 };
 
-/// A connection that has been silent for this long is probed. It is closed after the same time without a reply.
+/// A connection that has been silent for this long is probed. It is closed after the same time
+/// without a reply.
 const KEEP_ALIVE: Duration = Duration::from_secs(5);
-/// Maximal number of concurrent calls on one connection. An agent has one session, one log stream and short calls. A follower
-/// forwards the sessions of all agents that are connected to it.
+/// Maximal number of concurrent calls on one connection. An agent has one session, one log stream
+/// and short calls. A follower forwards the sessions of all agents that are connected to it.
 pub(super) const NODE_CALLS: u32 = 10_000;
 /// The same without a certificate: a joining node sends one request at a time. Responses that a
 /// client does not read take memory.
 pub(super) const ANONYMOUS_CALLS: u32 = 8;
-/// Maximal number of streams that a peer has opened and reset at once, as in the attack CVE-2023-44487.
+/// Maximal number of streams that a peer has opened and reset at once, as in the attack
+/// CVE-2023-44487.
 const MAX_RESET_CALLS: usize = 64;
 /// Maximal size of a call's headers in bytes.
 const MAX_HEADER_BYTES: u32 = 16 * 1024;
 /// How long open calls may continue when the process stops.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Number of connections that may wait to be accepted. Linux takes no more than `net.core.somaxconn` of them, which is 4096 unless it was changed.
+/// Number of connections that may wait to be accepted. Linux takes no more than
+/// `net.core.somaxconn` of them, which is 4096 unless it was changed.
 const BACKLOG: u32 = 4096;
 
 /// Opens the TCP port.
@@ -67,7 +71,8 @@ fn open(addr: SocketAddr) -> io::Result<TcpListener> {
     socket.listen(BACKLOG)
 }
 
-/// Serves calls on one of the sockets until `stop`. `calls`: how many a connection may have at once.
+/// Serves calls on one of the sockets until `stop`. `calls`: how many a connection may have at
+/// once.
 pub(super) async fn serve<S>(
     manager: Arc<Manager>,
     incoming: Incoming<S>,
@@ -106,7 +111,8 @@ where
         .await
 }
 
-/// Runs the manager until `stop`. A leader keeps serving until it has handed over, because the new leader may need its vote.
+/// Runs the manager until `stop`. A leader keeps serving until it has handed over, because the new
+/// leader may need its vote.
 pub(crate) async fn run(
     settings: Settings,
     socket: &Path,
@@ -141,7 +147,8 @@ pub(crate) async fn run(
     outcome
 }
 
-/// Returns when the process has to end: Raft has failed, or the manager was asked to stop and has handed over.
+/// Returns when the process has to end: Raft has failed, or the manager was asked to stop and has
+/// handed over.
 async fn until_end(manager: &Manager, stop: &CancellationToken) -> Result<(), DaemonError> {
     tokio::select! {
         reason = manager.failed() => Err(reason),
@@ -152,7 +159,8 @@ async fn until_end(manager: &Manager, stop: &CancellationToken) -> Result<(), Da
     }
 }
 
-/// Hands over the leadership before the process stops, so that the cluster need not wait for an election.
+/// Hands over the leadership before the process stops, so that the cluster need not wait for an
+/// election.
 async fn transfer_leadership(manager: &Manager) {
     let Some(running) = manager.running.load_full() else {
         return;

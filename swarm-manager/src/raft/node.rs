@@ -1,4 +1,5 @@
-//! This manager as a member of Raft: `swarm_manager_replica` on tokio, with the encrypted disk and gRPC.
+//! This manager as a member of Raft: `swarm_manager_replica` on tokio, with the encrypted disk and
+//! gRPC.
 
 use std::{io, ops::Deref, sync::Arc};
 

@@ -112,7 +112,8 @@ pub(crate) fn main(arguments: Vec<String>) -> ExitCode {
     match run(&args, &mut io::stdin().lock(), &mut output) {
         Ok(true) => ExitCode::SUCCESS,
         Ok(false) => ExitCode::from(3),
-        // The reader of the output has gone away, as with `| head`. This is the exit code that a shell reports for SIGPIPE.
+        // The reader of the output has gone away, as with `| head`. This is the exit code that a
+        // shell reports for SIGPIPE.
         Err(RecoverError::Io(error)) if error.kind() == io::ErrorKind::BrokenPipe => {
             ExitCode::from(141)
         }
@@ -158,7 +159,8 @@ pub(crate) fn run(
     Ok(after.problems.is_empty())
 }
 
-/// The operator's key. It is not a command-line argument, because every user of the host can read those.
+/// The operator's key. It is not a command-line argument, because every user of the host can read
+/// those.
 fn unlock_key(
     args: &RecoverArgs,
     input: &mut dyn BufRead,
@@ -246,7 +248,8 @@ fn repair(
     Ok(done)
 }
 
-/// The node that becomes the only manager: the one that the certificate names, or else the one in the member record.
+/// The node that becomes the only manager: the one that the certificate names, or else the one in
+/// the member record.
 fn sole_member(
     args: &RecoverArgs,
     found: &IntegrityReport,

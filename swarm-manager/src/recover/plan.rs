@@ -47,7 +47,8 @@ pub(crate) struct Plan {
     pub(crate) end: u64,
     /// Whether confirmed changes may be lost.
     pub(crate) lossy: bool,
-    /// Set if entries are damaged that the snapshot also contains: the log can be purged up to this entry.
+    /// Set if entries are damaged that the snapshot also contains: the log can be purged up to this
+    /// entry.
     pub(crate) purge: Option<LogId>,
     /// Whether the vote, the member record or other records of this manager are damaged.
     pub(crate) needs_new_cluster: bool,

@@ -128,7 +128,8 @@ fn damaged_records_or_snapshots_require_a_new_cluster() {
     damage_meta(dir.path(), "vote");
     let refused = recover(dir.path(), &["--repair"]).unwrap_err();
     assert!(refused.contains("own records are damaged"), "{refused}");
-    // The snapshot of the sample state contains no cluster object, so no cluster can be made from it.
+    // The snapshot of the sample state contains no cluster object, so no cluster can be made from
+    // it.
     let refused = recover(dir.path(), &["--force-new-cluster"]).unwrap_err();
     assert!(refused.contains("holds no cluster"), "{refused}");
 

@@ -1,4 +1,5 @@
-//! A host for the tests: the manager's binary with its own directories and its own loopback address.
+//! A host for the tests: the manager's binary with its own directories and its own loopback
+//! address.
 
 pub(crate) mod fixtures;
 mod log;
@@ -40,8 +41,8 @@ pub(crate) async fn within<T>(what: &str, event: impl Future<Output = T>) -> T {
         .unwrap_or_else(|_| panic!("{what} did not come within {DEADLINE:?}"))
 }
 
-/// Checks a condition repeatedly until it is true, at most for [`DEADLINE`]. There is a pause between checks, because each one
-/// costs all managers a round of messages.
+/// Checks a condition repeatedly until it is true, at most for [`DEADLINE`]. There is a pause
+/// between checks, because each one costs all managers a round of messages.
 pub(crate) async fn until(what: &str, mut is_so: impl AsyncFnMut() -> bool) {
     let mut pace = tokio::time::interval(Duration::from_millis(20));
     let asking = async {
@@ -138,7 +139,8 @@ impl Host {
         }
     }
 
-    /// Starts a new manager process with the directories of one that has ended. It uses the same address.
+    /// Starts a new manager process with the directories of one that has ended. It uses the same
+    /// address.
     pub(crate) async fn start_again(dir: TempDir) -> Self {
         let (child, log) = spawn(dir.path()).await;
         Self {
@@ -167,7 +169,8 @@ impl Host {
         Credentials::load(&self.certificates()).unwrap().unwrap()
     }
 
-    /// The directory where this host's agent would keep its certificate, and the client that it would notify the manager with.
+    /// The directory where this host's agent would keep its certificate, and the client that it
+    /// would notify the manager with.
     pub(crate) fn keeper(&self) -> (PathBuf, LocalClient) {
         (self.certificates(), self.local())
     }
@@ -292,7 +295,8 @@ impl Host {
         all
     }
 
-    /// Tries to make this host a manager of `first`'s cluster with an advertised address that may be wrong.
+    /// Tries to make this host a manager of `first`'s cluster with an advertised address that may
+    /// be wrong.
     pub(crate) async fn try_join_managers(
         &self,
         control: &ControlClient,

@@ -24,13 +24,14 @@ const UNKNOWN_FIELD: &str = "a field that a later release adds";
 /// Numbers go from 1 to this, so that they fit every type.
 const MAX_NUMBER: u64 = 100;
 
-/// Full values of a type: as many as it takes for every variant of every enum to occur in every place.
+/// Full values of a type: as many as it takes for every variant of every enum to occur in every
+/// place.
 pub fn samples<T: DeserializeOwned>() -> Result<Vec<T>, Error> {
     all(Walk::default())
 }
 
-/// Like [`samples`], but each text is another one, and an identifier: for conversions, which refuse identifiers of another
-/// form and could mix up two fields.
+/// Like [`samples`], but each text is another one, and an identifier: for conversions, which refuse
+/// identifiers of another form and could mix up two fields.
 pub fn distinct_samples<T: DeserializeOwned>() -> Result<Vec<T>, Error> {
     all(Walk {
         texts: Some(0),

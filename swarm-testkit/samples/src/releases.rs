@@ -8,10 +8,12 @@ use std::{
 
 use serde_json::Value;
 
-/// Set by `cargo xtask release-files`, which has the tests write the files of the present version first.
+/// Set by `cargo xtask release-files`, which has the tests write the files of the present version
+/// first.
 const WRITE: &str = "SWARM_WRITE_RELEASE_FILES";
 
-/// `releases/VERSION/PART` of every release, the oldest first. What a release wrote is never written again.
+/// `releases/VERSION/PART` of every release, the oldest first. What a release wrote is never
+/// written again.
 pub fn releases(
     part: &str,
     write: impl FnOnce(&Path) -> io::Result<()>,
@@ -42,8 +44,8 @@ fn named(path: &Path, error: &io::Error) -> io::Error {
     io::Error::new(error.kind(), format!("{}: {error}", path.display()))
 }
 
-/// What of a value that a release wrote is missing from, or different in, the same value as today's code writes it. Fields
-/// that came later do not matter.
+/// What of a value that a release wrote is missing from, or different in, the same value as today's
+/// code writes it. Fields that came later do not matter.
 pub fn lost(then: &Value, now: &Value) -> Option<String> {
     match (then, now) {
         (Value::Object(then), Value::Object(now)) => then.iter().find_map(|(name, value)| {

@@ -142,7 +142,8 @@ impl Host {
 
     /// Starts the agent and waits until its API responds.
     pub fn spawn_agent(&mut self) -> anyhow::Result<()> {
-        // A supervised process has blocked signals. The agent would pass them on to its manager, which could then not be terminated.
+        // A supervised process has blocked signals. The agent would pass them on to its manager,
+        // which could then not be terminated.
         SigSet::empty().thread_set_mask()?;
         let log = OpenOptions::new()
             .create(true)

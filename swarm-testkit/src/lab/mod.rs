@@ -60,7 +60,8 @@ impl Plan {
         Self::with_binaries(hosts, "SWARM_AGENT", "SWARM_MANAGER")
     }
 
-    /// The same with those of the release before this one, which `SWARM_PREVIOUS_AGENT` and `SWARM_PREVIOUS_MANAGER` name.
+    /// The same with those of the release before this one, which `SWARM_PREVIOUS_AGENT` and
+    /// `SWARM_PREVIOUS_MANAGER` name.
     pub fn of_previous_release(hosts: usize) -> anyhow::Result<Self> {
         Self::with_binaries(hosts, "SWARM_PREVIOUS_AGENT", "SWARM_PREVIOUS_MANAGER")
     }
@@ -150,7 +151,8 @@ impl Lab {
         Netns::named(&self.claim.slot.namespace("net"))
     }
 
-    /// Has the hosts, the client and the switch between them send short frames, see [`netns::shorten_frames`].
+    /// Has the hosts, the client and the switch between them send short frames, see
+    /// [`netns::shorten_frames`].
     pub fn shorten_frames(&self) -> anyhow::Result<()> {
         let switch = self.switch();
         for port in 0..=self.hosts.len() {
@@ -179,7 +181,8 @@ impl Lab {
         format!("{}/web:1", self.registry.address())
     }
 
-    /// Makes an image whose name has no domain, such as `alpine` or `alpine:3.10`. The lab's registry is a mirror of Docker's.
+    /// Makes an image whose name has no domain, such as `alpine` or `alpine:3.10`. The lab's
+    /// registry is a mirror of Docker's.
     pub fn push_to_hub_mirror(
         &self,
         name: &str,

@@ -74,7 +74,8 @@ pub(super) fn stop(slot: &Slot, directory: &Path) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Kills all processes of the lab, parents before their children, until none is left. Gives the cgroups of its containers.
+/// Kills all processes of the lab, parents before their children, until none is left. Gives the
+/// cgroups of its containers.
 fn kill_all(directory: &Path) -> anyhow::Result<BTreeSet<PathBuf>> {
     let mut cgroups = BTreeSet::new();
     wait::until("the lab's processes to end", TIMEOUT, || {
@@ -185,7 +186,8 @@ fn hierarchy(controllers: &str) -> PathBuf {
     }
 }
 
-/// Removes the cgroups of the lab's hosts, with those of containers that had no process when the lab ended.
+/// Removes the cgroups of the lab's hosts, with those of containers that had no process when the
+/// lab ended.
 fn remove_cgroups(prefix: &str) -> anyhow::Result<()> {
     let root = Path::new("/sys/fs/cgroup");
     let hierarchies = entries(root).into_iter().chain([root.to_owned()]);

@@ -181,8 +181,9 @@ fn report(bench: &str, rows: &[table::Row]) -> (String, String, bool) {
     (table::text(rows), table::json(bench, rows), met)
 }
 
-/// Everything measured, and what it starts, shares one core: between idle cores of a virtual machine the wake-up of a sleeping core costs
-/// five times what any of the paths does, and hides their difference.
+/// Everything measured, and what it starts, shares one core: between idle cores of a virtual
+/// machine the wake-up of a sleeping core costs five times what any of the paths does, and hides
+/// their difference.
 fn stay_on_one_core() -> anyhow::Result<()> {
     let mut cores = CpuSet::new();
     cores.set(0)?;

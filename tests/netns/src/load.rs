@@ -140,7 +140,8 @@ impl Load {
         std::mem::take(&mut tally.0)
     }
 
-    /// Ends the clients. Returns what became of the last requests, those included that were in progress.
+    /// Ends the clients. Returns what became of the last requests, those included that were in
+    /// progress.
     pub fn stop(mut self) -> anyhow::Result<Tally> {
         self.shared.stop.store(true, Ordering::Relaxed);
         for client in self.clients.drain(..) {

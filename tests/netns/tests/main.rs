@@ -18,7 +18,8 @@ mod stacks;
 
 use swarm_testkit::lab::Host;
 
-/// Whether the lines of `node ls` are the wanted ones, apart from which manager leads: an election can happen at any time.
+/// Whether the lines of `node ls` are the wanted ones, apart from which manager leads: an election
+/// can happen at any time.
 fn same_but_for_the_leader(seen: &[String], wanted: &[&str]) -> bool {
     let leaders = seen.iter().filter(|line| line.ends_with(" Leader")).count();
     let role = |line: &str| line.replace(" Leader", " Reachable");

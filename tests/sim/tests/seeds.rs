@@ -87,8 +87,9 @@ fn another_seed_gives_other_events() {
     assert_ne!(digest(3), digest(4));
 }
 
-/// The message of the invariant that a planted bug breaks. The search starts with a seed that has found the bug within seconds. Later
-/// ones find it too, after a change that gives every seed another run, but a cluster with a bug can take minutes to its end.
+/// The message of the invariant that a planted bug breaks. The search starts with a seed that has
+/// found the bug within seconds. Later ones find it too, after a change that gives every seed
+/// another run, but a cluster with a bug can take minutes to its end.
 fn found(sabotage: Sabotage) -> String {
     let first = match sabotage {
         Sabotage::AddressTwice | Sabotage::SilenceUnnoticed | Sabotage::AcknowledgedEarly => 0,
@@ -101,7 +102,8 @@ fn found(sabotage: Sabotage) -> String {
     found.next().expect("the bug is found")
 }
 
-/// Which invariant breaks first depends on the seed: there may be two histories, two leaders, or a member that never catches up.
+/// Which invariant breaks first depends on the seed: there may be two histories, two leaders, or a
+/// member that never catches up.
 #[test]
 fn a_vote_that_is_not_synced_breaks_an_invariant() {
     found(Sabotage::VoteNotSynced);

@@ -33,7 +33,8 @@ const CLOSED: u16 = 9;
 const START_TIMEOUT: Duration = Duration::from_secs(30);
 /// Connections of each kind.
 const EACH: usize = 50;
-/// By how much a process may grow: what is allocated once under load stays, and a leak grows with the hours.
+/// By how much a process may grow: what is allocated once under load stays, and a leak grows with
+/// the hours.
 const ALLOWED_KIB: u64 = 40 * 1024;
 
 #[derive(Debug, Parser)]
@@ -170,7 +171,8 @@ fn servers(swarm: &Swarm, tasks: &[Task]) -> anyhow::Result<Servers> {
     Ok(servers)
 }
 
-/// Changes the second service, and kills the agents in turn, apart from the one whose memory is looked at. Returns how many.
+/// Changes the second service, and kills the agents in turn, apart from the one whose memory is
+/// looked at. Returns how many.
 fn change_until(swarm: &mut Swarm, end: Instant) -> anyhow::Result<u32> {
     const STAYING: usize = 3;
     let mut killed = 0;

@@ -16,7 +16,8 @@ use swarm_testkit::netns::Netns;
 const STEP_TIMEOUT: Duration = Duration::from_secs(5);
 /// A lost packet costs a new connection one second at least before it is sent again.
 const REPEATED: Duration = Duration::from_millis(900);
-/// The byte after which the server closes. Whoever closes first keeps the port for a minute, and servers have one port only.
+/// The byte after which the server closes. Whoever closes first keeps the port for a minute, and
+/// servers have one port only.
 const LAST: u8 = b'q';
 /// Threads that accept connections, or open them.
 const THREADS: u32 = 16;
@@ -179,7 +180,8 @@ fn request_once(to: SocketAddr) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Sends single datagrams, each from a port of its own and so a new flow, in bursts. Returns how many.
+/// Sends single datagrams, each from a port of its own and so a new flow, in bursts. Returns how
+/// many.
 pub(crate) fn flood(from: &Netns, to: SocketAddr, end: Instant) -> JoinHandle<anyhow::Result<u64>> {
     const BURST: u64 = 5_000;
     from.spawn(move || {

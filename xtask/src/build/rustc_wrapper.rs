@@ -36,7 +36,8 @@ pub(crate) fn is_clean() -> anyhow::Result<bool> {
     Ok(!messages.lines().any(is_finding))
 }
 
-/// Whether cargo's message is about the source: cargo repeats these for crates that it finds compiled.
+/// Whether cargo's message is about the source: cargo repeats these for crates that it finds
+/// compiled.
 fn is_finding(message: &str) -> bool {
     message.starts_with(r#"{"reason":"compiler-message""#)
 }
@@ -49,7 +50,8 @@ pub(crate) fn invocation() -> Option<Vec<OsString>> {
     (program == "rustc").then_some(words)
 }
 
-/// Whatever a lint finds, the tests still run: a denied lint is a warning, and a warning fails the kind `lint`.
+/// Whatever a lint finds, the tests still run: a denied lint is a warning, and a warning fails the
+/// kind `lint`.
 const NEVER_STOP: [&str; 2] = ["--cap-lints", "warn"];
 
 /// Compiles a crate as asked, then reads its documentation.

@@ -5,7 +5,8 @@ use std::fs;
 
 use crate::{ebpf, process, setup, workspace};
 
-/// The crates that have such files. Each writes its own in the test that reads those of every release.
+/// The crates that have such files. Each writes its own in the test that reads those of every
+/// release.
 const PACKAGES: [&str; 6] = [
     "--package",
     "swarm-manager-replica",

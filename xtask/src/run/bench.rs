@@ -83,7 +83,8 @@ pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
     Err(process::exec(&mut command(&program, binaries, options)?))
 }
 
-/// Measures under an emulated kernel, because not every machine's own has IPVS. `earlier` are the rows of JSON that come before these.
+/// Measures under an emulated kernel, because not every machine's own has IPVS. `earlier` are the
+/// rows of JSON that come before these.
 fn beside_ipvs(program: &Path, options: &Options, earlier: &str) -> anyhow::Result<()> {
     let tool = debian::ensure("ipvsadm", "ipvsadm")?;
     let (program, tool, rounds) = (program.display(), tool.display(), options.rounds);

@@ -47,8 +47,9 @@ const PACKAGES: &[(&str, &str, &str)] = &[
     ("passwd", "nologin", "the manager's unprivileged user"),
 ];
 
-/// Debian's policy file for services. While packages are installed it forbids to start any: demo and tests start their own containerd and
-/// registry, and no package should open a port on this machine.
+/// Debian's policy file for services. While packages are installed it forbids to start any: demo
+/// and tests start their own containerd and registry, and no package should open a port on this
+/// machine.
 const POLICY: &str = "/usr/sbin/policy-rc.d";
 
 /// Packages whose binary is nowhere on the search path.

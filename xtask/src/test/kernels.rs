@@ -21,7 +21,8 @@ use crate::{
     workspace,
 };
 
-/// Debian's suites, each with a kernel: 6.1, the oldest that is supported, 6.12, and the newest that Debian has for a release.
+/// Debian's suites, each with a kernel: 6.1, the oldest that is supported, 6.12, and the newest
+/// that Debian has for a release.
 const SUITES: [&str; 3] = ["bookworm", "bookworm-backports", "trixie-backports"];
 /// A suite whose kernel, 5.10, is not supported.
 const TOO_OLD: &str = "bullseye";
@@ -86,7 +87,8 @@ fn refusal() -> anyhow::Result<Count> {
     Ok(count)
 }
 
-/// The command that starts a virtual machine with a suite's kernel. `tests/bpf/vm.sh` says what else it takes.
+/// The command that starts a virtual machine with a suite's kernel. `tests/bpf/vm.sh` says what
+/// else it takes.
 pub(crate) fn machine(suite: &str) -> anyhow::Result<Command> {
     debian::ensure_qemu()?;
     for (package, program) in TOOLS {

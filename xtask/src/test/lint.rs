@@ -16,7 +16,8 @@ pub(super) fn run() -> anyhow::Result<Count> {
     Ok(count(text, output.status.success()))
 }
 
-/// Counts the checks in the table that `verify` prints. A run that fails without a failed check counts as one failure.
+/// Counts the checks in the table that `verify` prints. A run that fails without a failed check
+/// counts as one failure.
 fn count(text: String, passed: bool) -> Count {
     let ending = |word: &str| {
         let rows = text

@@ -1,7 +1,8 @@
-//! Replaces several files together. All new contents are first written to one file, `next`, which is created atomically. While
-//! it exists, it takes precedence over the files it contains. Then the files are replaced one by one, and `next` is deleted. A
-//! crash can therefore never leave a key with a certificate that it does not belong to. A reader may read while the files are
-//! being replaced, so it repeats its reads until no file has changed between two of them.
+//! Replaces several files together. All new contents are first written to one file, `next`, which
+//! is created atomically. While it exists, it takes precedence over the files it contains. Then the
+//! files are replaced one by one, and `next` is deleted. A crash can therefore never leave a key
+//! with a certificate that it does not belong to. A reader may read while the files are being
+//! replaced, so it repeats its reads until no file has changed between two of them.
 
 use std::{
     fs,
@@ -93,7 +94,8 @@ fn overlaid<const N: usize>(
     Ok(texts)
 }
 
-/// A file as it was read. A replaced file has another inode or time of change, even if its text is the same.
+/// A file as it was read. A replaced file has another inode or time of change, even if its text is
+/// the same.
 #[derive(PartialEq, Eq)]
 pub(super) struct Snapshot {
     pub(super) text: String,
@@ -192,7 +194,8 @@ mod tests {
         (a.unwrap(), b.unwrap())
     }
 
-    /// After a crash at any step, a reader gets either all old or all new files. The same is true for the next writer.
+    /// After a crash at any step, a reader gets either all old or all new files. The same is true
+    /// for the next writer.
     #[test]
     fn files_change_together_despite_a_crash_at_any_step() {
         let old = ("old a\n".to_owned(), "old b".to_owned());

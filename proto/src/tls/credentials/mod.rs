@@ -52,13 +52,14 @@ impl CredentialsError {
 }
 
 impl Credentials {
-    /// Reads the three files in `dir`. The private key must be in plain text. `None` if a file does not exist.
+    /// Reads the three files in `dir`. The private key must be in plain text. `None` if a file does
+    /// not exist.
     pub fn load(dir: &Path) -> Result<Option<Self>, CredentialsError> {
         Self::load_with(dir, &NodeKeys::default())
     }
 
-    /// Reads the three files in `dir`. The private key may be in plain text or encrypted with one of `keys`. The files always
-    /// belong together.
+    /// Reads the three files in `dir`. The private key may be in plain text or encrypted with one
+    /// of `keys`. The files always belong together.
     pub fn load_with(dir: &Path, keys: &NodeKeys) -> Result<Option<Self>, CredentialsError> {
         let [key, cert, ca] = atomic::read_together(dir, [KEY_FILE, CERT_FILE, CA_FILE])?;
         Ok(match (key, cert, ca) {
@@ -76,8 +77,9 @@ impl Credentials {
         self.save_with(dir, &NodeKeys::default())
     }
 
-    /// Writes the three files. `keys` determines how the private key is encrypted. Its file has mode 0640, so that the
-    /// manager's group can read it. The files change together: a crash leaves either all old or all new ones.
+    /// Writes the three files. `keys` determines how the private key is encrypted. Its file has
+    /// mode 0640, so that the manager's group can read it. The files change together: a crash
+    /// leaves either all old or all new ones.
     pub fn save_with(&self, dir: &Path, keys: &NodeKeys) -> Result<(), CredentialsError> {
         atomic::finish(dir)?;
         let before = match read_key(dir) {
@@ -100,14 +102,15 @@ impl Credentials {
         )
     }
 
-    /// Completes a change of the files that a crash interrupted. The process that writes the files must call this first.
+    /// Completes a change of the files that a crash interrupted. The process that writes the files
+    /// must call this first.
     pub fn recover(dir: &Path) -> Result<(), CredentialsError> {
         atomic::finish(dir)
     }
 }
 
-/// Encrypts the private key on disk again as `keys` demands. Returns `false` if there is no key. A crash leaves the key file
-/// either in its old or in its new form.
+/// Encrypts the private key on disk again as `keys` demands. Returns `false` if there is no key. A
+/// crash leaves the key file either in its old or in its new form.
 pub fn reseal_key(dir: &Path, keys: &NodeKeys) -> Result<bool, CredentialsError> {
     atomic::finish(dir)?;
     let path = dir.join(KEY_FILE);
@@ -161,7 +164,8 @@ mod tests {
         }
     }
 
-    /// A reader always gets a key with its own certificate, however reads and writes are interleaved.
+    /// A reader always gets a key with its own certificate, however reads and writes are
+    /// interleaved.
     #[test]
     fn a_reader_never_gets_files_of_two_identities() {
         // The files are in memory, so that writing is not much slower than reading.

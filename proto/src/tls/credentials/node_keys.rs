@@ -1,4 +1,5 @@
-//! Encryption of a node's private key on disk while managers are locked. Only the unlocked manager knows the key for it.
+//! Encryption of a node's private key on disk while managers are locked. Only the unlocked manager
+//! knows the key for it.
 
 use swarm_core::autolock::{KeyId, NamedKey, SecretKey};
 use zeroize::Zeroizing;
@@ -6,8 +7,8 @@ use zeroize::Zeroizing;
 use crate::{ConvertError, Wire, wire};
 
 const BEGIN: &str = "-----BEGIN SEALED PRIVATE KEY-----\nKey: ";
-/// A header line after the key's identifier. It says that the private key was in plain text before. It is authenticated with
-/// the rest.
+/// A header line after the key's identifier. It says that the private key was in plain text before.
+/// It is authenticated with the rest.
 const EXPOSED: &str = "\nExposed: yes";
 const END: &str = "\n-----END SEALED PRIVATE KEY-----\n";
 /// The associated data (AEAD) of an encrypted private key, so that it cannot replace another kind
@@ -40,7 +41,8 @@ pub struct NodeKeys {
 }
 
 impl NodeKeys {
-    /// The identifier of the key that the text of a key file is encrypted with. `None` if the text is not encrypted.
+    /// The identifier of the key that the text of a key file is encrypted with. `None` if the text
+    /// is not encrypted.
     pub fn sealed_with(text: &str) -> Option<KeyId> {
         let id = text.strip_prefix(BEGIN)?.get(..16)?;
         u64::from_str_radix(id, 16).ok().map(KeyId)
@@ -59,7 +61,8 @@ impl NodeKeys {
         self.seal_as(key_pem, false)
     }
 
-    /// Encrypts a private key that replaces `before` on the disk. `before` may be the same key in plain text.
+    /// Encrypts a private key that replaces `before` on the disk. `before` may be the same key in
+    /// plain text.
     pub(super) fn seal_over(
         &self,
         key_pem: &str,
@@ -195,8 +198,8 @@ mod tests {
         assert_eq!(NodeKeys::sealed_with(PEM), None);
     }
 
-    /// An encrypted private key keeps the mark that it was in plain text, however often it is encrypted again, until another
-    /// private key replaces it.
+    /// An encrypted private key keeps the mark that it was in plain text, however often it is
+    /// encrypted again, until another private key replaces it.
     #[test]
     fn a_private_key_that_was_in_plain_text_is_marked_until_it_is_replaced() {
         let (one, two) = (keys(&[7], Some(7)), keys(&[8, 7], Some(8)));

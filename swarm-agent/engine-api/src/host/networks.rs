@@ -9,8 +9,8 @@ use super::HostError;
 /// What the routes need of this node's networks.
 #[async_trait]
 pub trait Networks: Send + Sync + 'static {
-    /// Networks of the cluster that reach this node, for nodes that cannot ask the cluster: the mesh's, and those of
-    /// its tasks.
+    /// Networks of the cluster that reach this node, for nodes that cannot ask the cluster: the
+    /// mesh's, and those of its tasks.
     async fn assigned_networks(&self) -> Result<Vec<Network>, HostError>;
 
     /// Networks of this node alone.

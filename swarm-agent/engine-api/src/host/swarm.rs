@@ -33,7 +33,8 @@ pub struct HostInit {
     pub address_pools: Vec<Subnet>,
     /// Prefix length of overlay subnets.
     pub subnet_size: u8,
-    /// Make the cluster from the Raft state on this node, with this node's manager as the only member.
+    /// Make the cluster from the Raft state on this node, with this node's manager as the only
+    /// member.
     pub force_new_cluster: bool,
 }
 
@@ -42,7 +43,8 @@ pub struct HostInit {
 pub struct HostJoin {
     /// Where a manager would listen.
     pub listen: SocketAddr,
-    /// Where others would reach it; `None` takes the address from which this host reaches the remote manager.
+    /// Where others would reach it; `None` takes the address from which this host reaches the
+    /// remote manager.
     pub advertise: Option<SocketAddr>,
     /// Address of the data path; `None` takes the advertised one.
     pub data_path: Option<IpAddr>,
@@ -79,11 +81,12 @@ pub trait Swarm: Send + Sync + 'static {
     /// Addresses of the host's interfaces, from which advertised addresses are chosen.
     async fn addresses(&self) -> Result<Vec<InterfaceAddress>, HostError>;
 
-    /// Makes a cluster; returns when its manager lists this node as ready, or with an error after 20 seconds.
+    /// Makes a cluster; returns when its manager lists this node as ready, or with an error after
+    /// 20 seconds.
     async fn init(&self, request: HostInit) -> Result<NodeId, HostError>;
 
-    /// Joins a cluster; returns when its managers list this node as ready and `membership` says so, or with an error after
-    /// Docker's 20 seconds. The attempt then goes on in the background.
+    /// Joins a cluster; returns when its managers list this node as ready and `membership` says so,
+    /// or with an error after Docker's 20 seconds. The attempt then goes on in the background.
     async fn join(&self, request: HostJoin) -> Result<(), HostError>;
 
     /// Points a member without a session to other managers of its own swarm, and returns when it
@@ -103,7 +106,7 @@ pub trait Swarm: Send + Sync + 'static {
     /// Gives this host's locked manager the key, and returns when the manager has started.
     async fn unlock(&self, key: &SecretKey) -> Result<(), HostError>;
 
-    /// Leaves the cluster: stops and removes its containers, the manager and all state. The API has checked that a
-    /// manager leaves only when forced.
+    /// Leaves the cluster: stops and removes its containers, the manager and all state. The API has
+    /// checked that a manager leaves only when forced.
     async fn leave(&self) -> Result<(), HostError>;
 }

@@ -24,7 +24,8 @@ use crate::{
     routes::lookup::manager,
 };
 
-/// How long to wait before this node's manager is asked again. It may be starting, or there may be none.
+/// How long to wait before this node's manager is asked again. It may be starting, or there may be
+/// none.
 const MANAGER_RETRY_DELAY: Duration = Duration::from_secs(1);
 
 pub(crate) async fn events(

@@ -1,4 +1,5 @@
-//! `/images` and `/distribution/{name}/json`. Names of images contain slashes, so their routes take the whole rest of the path.
+//! `/images` and `/distribution/{name}/json`. Names of images contain slashes, so their routes take
+//! the whole rest of the path.
 
 use std::sync::Arc;
 
@@ -82,7 +83,8 @@ async fn inspect(
     }
 }
 
-/// Clients ask for an image's digest before they create a service, and put it into the specification.
+/// Clients ask for an image's digest before they create a service, and put it into the
+/// specification.
 async fn distribution(
     State(image_host): State<Arc<dyn Images>>,
     Path(rest): Path<String>,
@@ -101,8 +103,8 @@ async fn log_in(State(image_host): State<Arc<dyn Images>>, request: Request) -> 
     ok(&LoggedIn::new())
 }
 
-/// Pulls an image. A pull that fails before anything has arrived has an HTTP status of its own; later failures are part of the
-/// stream.
+/// Pulls an image. A pull that fails before anything has arrived has an HTTP status of its own;
+/// later failures are part of the stream.
 async fn pull(
     State(image_host): State<Arc<dyn Images>>,
     State(events): State<EventBus>,

@@ -36,7 +36,8 @@ pub(crate) async fn networks_by_id(api: &Api) -> Result<BTreeMap<NetworkId, Netw
     Ok(networks.into_iter().map(entry).collect())
 }
 
-/// The networks that a specification names. Fails with Docker's text if one exists on this node only.
+/// The networks that a specification names. Fails with Docker's text if one exists on this node
+/// only.
 pub(crate) async fn service_networks(
     api: &Api,
     spec: &ServiceSpec,

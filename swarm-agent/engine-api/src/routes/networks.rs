@@ -46,8 +46,8 @@ async fn swarm_networks(api: &Api) -> Result<Vec<Network>, ApiError> {
     }
 }
 
-/// The networks that were assigned to this worker. A manager that is not ready shows none, because the client would take a part of the
-/// cluster's networks for all of them.
+/// The networks that were assigned to this worker. A manager that is not ready shows none, because
+/// the client would take a part of the cluster's networks for all of them.
 async fn assigned(api: &Api, refusal: &NotManager) -> Result<Vec<Network>, ApiError> {
     match refusal {
         NotManager::Worker => Ok(api.networks.assigned_networks().await?),
@@ -109,7 +109,8 @@ async fn list(State(api): State<Api>, query: Query) -> HandlerResult {
     ok(&listed)
 }
 
-/// Removes the cluster's networks that no service uses. The networks of the node itself always stay.
+/// Removes the cluster's networks that no service uses. The networks of the node itself always
+/// stay.
 async fn prune(State(api): State<Api>, query: Query) -> HandlerResult {
     let filters = parse_filters(&query, filters::PRUNE)?;
     let mut pruned = NetworksPruned::default();

@@ -76,7 +76,8 @@ async fn info(State(api): State<Api>) -> HandlerResult {
         ),
     };
     let swarm = SwarmInfo::new(&membership, cluster);
-    // Clients ask for this before they list nodes or join, so it must work while containerd is down.
+    // Clients ask for this before they list nodes or join, so it must work while containerd is
+    // down.
     let mut warnings = facts::warnings(&swarm);
     let mut warn = |what: &str, error: HostError| {
         warnings.push(format!("WARNING: {what} cannot be counted: {error}"));

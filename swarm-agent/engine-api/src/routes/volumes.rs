@@ -110,7 +110,8 @@ async fn remove_volume(
     Ok(())
 }
 
-/// Removes volumes that no container has: those without a name, and with the filter `all` the others as well.
+/// Removes volumes that no container has: those without a name, and with the filter `all` the
+/// others as well.
 async fn prune(
     State(container_host): State<Arc<dyn Containers>>,
     State(volume_host): State<Arc<dyn Volumes>>,

@@ -24,7 +24,8 @@ const BACKLOG: usize = 1024;
 pub(crate) struct EventBus {
     past: Arc<Mutex<VecDeque<Event>>>,
     sender: broadcast::Sender<Event>,
-    /// Notified when this node may have got a manager, so that the first changes of the cluster are not missed.
+    /// Notified when this node may have got a manager, so that the first changes of the cluster are
+    /// not missed.
     pub(crate) new_manager: Arc<Notify>,
 }
 

@@ -277,8 +277,8 @@ async fn the_cluster_is_shown_and_changed() {
     assert_eq!(unlock.refusal(), refused(409, "swarm is not locked"));
 }
 
-/// The unlock key is shown on request only. A locked manager refuses every call, names the command that unlocks it, and says what is
-/// wrong with a key that does not fit.
+/// The unlock key is shown on request only. A locked manager refuses every call, names the command
+/// that unlocks it, and says what is wrong with a key that does not fit.
 #[tokio::test]
 async fn managers_are_unlocked_with_the_key_and_nothing_else() {
     let engine = Engine::start(World::manager()).await;

@@ -1,4 +1,5 @@
-//! The stock `docker` client against our socket, its output compared with what it prints against a real engine.
+//! The stock `docker` client against our socket, its output compared with what it prints against a
+//! real engine.
 //!
 //! Needs the client, which `cargo xtask setup` fetches where it is missing. `DOCKER_CLIENT` names
 //! another binary than `docker`.

@@ -491,7 +491,8 @@ impl Executor for FakeExecutor {
         let tail = query.tail.and_then(|tail| usize::try_from(tail).ok());
         let start = tail.map_or(0, |tail| present.saturating_sub(tail));
         let (query, follow) = (query.clone(), query.follow);
-        // Each new line, and the end of the container, wakes the stream, which then sends the lines that are new.
+        // Each new line, and the end of the container, wakes the stream, which then sends the lines
+        // that are new.
         let ended = exit.clone();
         let wakes = stream::select(
             WatchStream::new(lines.clone()).map(|_| ()),

@@ -1,5 +1,5 @@
-//! What the fake executor remembers: images, containers and volumes, and what happens to one of them.
-//! Announces nothing; the events are the executor's.
+//! What the fake executor remembers: images, containers and volumes, and what happens to one of
+//! them. Announces nothing; the events are the executor's.
 
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -16,8 +16,9 @@ use crate::spec::ContainerId;
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 const MAX_POLLS: u32 = 500;
 
-/// Whether the kernel killed a process of the container for its memory limit. To be asked between the end of the
-/// container and the deletion of its task, which removes the cgroup. False when the cgroup cannot be read.
+/// Whether the kernel killed a process of the container for its memory limit. To be asked between
+/// the end of the container and the deletion of its task, which removes the cgroup. False when the
+/// cgroup cannot be read.
 pub(crate) fn was_oom_killed(cgroups_path: &str) -> bool {
     let [v1, v2] = directories(cgroups_path);
     [v1.join("memory.oom_control"), v2.join("memory.events")]
@@ -25,8 +26,8 @@ pub(crate) fn was_oom_killed(cgroups_path: &str) -> bool {
         .any(|file| fs::read_to_string(file).is_ok_and(|text| kills(&text) > 0))
 }
 
-/// Ends what still runs in the container's cgroup: processes that containerd has forgotten, for example because its own
-/// files were lost. Returns when none is left.
+/// Ends what still runs in the container's cgroup: processes that containerd has forgotten, for
+/// example because its own files were lost. Returns when none is left.
 pub(crate) async fn kill_processes(id: &ContainerId, cgroups_path: &str) -> Result<(), Error> {
     // A damaged record may have no path, and the root cgroup has the host's processes.
     if cgroups_path.trim_matches('/').is_empty() {
@@ -39,7 +40,8 @@ pub(crate) async fn kill_processes(id: &ContainerId, cgroups_path: &str) -> Resu
         }
         tracing::warn!(container = %id, ?processes, "killing processes that containerd has lost track of");
         let [_, v2] = directories(cgroups_path);
-        // Version 2 kills the whole cgroup at once; with version 1 new processes may appear in between.
+        // Version 2 kills the whole cgroup at once; with version 1 new processes may appear in
+        // between.
         if fs::write(v2.join("cgroup.kill"), "1").is_err() {
             for process in processes {
                 if let Err(errno) = kill(process, Signal::SIGKILL) {

@@ -1,5 +1,6 @@
-//! The connection to containerd: clients of its services, the metadata that each call needs, and the conversion of its
-//! errors. The channel reconnects by itself when containerd has been restarted.
+//! The connection to containerd: clients of its services, the metadata that each call needs, and
+//! the conversion of its errors. The channel reconnects by itself when containerd has been
+//! restarted.
 
 use std::error::Error as _;
 use std::path::{Path, PathBuf};

@@ -43,8 +43,9 @@ impl Engine {
         }
     }
 
-    /// Keeps one subscription. containerd sends nothing, not even headers, before the first event. So the agent
-    /// publishes a marker until it receives the marker itself: from then on no event can be missed.
+    /// Keeps one subscription. containerd sends nothing, not even headers, before the first event.
+    /// So the agent publishes a marker until it receives the marker itself: from then on no event
+    /// can be missed.
     async fn watch(engine: &Arc<Self>, delay: &mut Duration) -> Result<(), Error> {
         let marker = crate::sys::random::random_hex()?;
         let live = Notify::new();
@@ -121,7 +122,8 @@ impl Engine {
         }
     }
 
-    /// Records the end of a container's own process. Processes started with `exec` have another identifier.
+    /// Records the end of a container's own process. Processes started with `exec` have another
+    /// identifier.
     fn on_exit(engine: &Arc<Self>, envelope: &Envelope) {
         let Some(event) = &envelope.event else { return };
         let Ok(exit) = TaskExit::decode(event.value.as_slice()) else {
@@ -144,7 +146,8 @@ impl Engine {
         });
     }
 
-    /// Compares containerd's tasks with the recorded history of each container, and records what is missing.
+    /// Compares containerd's tasks with the recorded history of each container, and records what is
+    /// missing.
     pub(crate) async fn resync(&self) -> Result<(), Error> {
         let mut tasks = self.tasks_by_id().await?;
         for stored in self.stored_containers().await? {
@@ -189,8 +192,9 @@ impl Engine {
         }
     }
 
-    /// Removes a task that was made but never started, because the agent died in between. The container can be started
-    /// again. A start that is in progress holds the lock, so its task is not touched.
+    /// Removes a task that was made but never started, because the agent died in between. The
+    /// container can be started again. A start that is in progress holds the lock, so its task is
+    /// not touched.
     async fn undo_start(&self, id: &ContainerId) -> Result<(), Error> {
         let _undoing = self.containers.lock(id.as_str()).await;
         let created = self
@@ -203,8 +207,8 @@ impl Engine {
         self.discard_task(id).await
     }
 
-    /// Marks a started container without a task as ended. Its processes are ended first, because containerd may only have
-    /// forgotten the task. Nothing more will be logged.
+    /// Marks a started container without a task as ended. Its processes are ended first, because
+    /// containerd may only have forgotten the task. Nothing more will be logged.
     pub(crate) async fn close(&self, id: &ContainerId) -> Result<(), Error> {
         let _closing = self.containers.lock(id.as_str()).await;
         let directory = self.directories.directory(id);

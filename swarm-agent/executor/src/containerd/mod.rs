@@ -67,7 +67,8 @@ pub struct ContainerdConfig {
     pub namespace: String,
     /// Holds container directories, logs and volumes, and must survive a reboot.
     pub state_dir: PathBuf,
-    /// Holds the pipes of running commands and the file systems with secrets and configs. May be empty after a reboot.
+    /// Holds the pipes of running commands and the file systems with secrets and configs. May be
+    /// empty after a reboot.
     pub run_dir: PathBuf,
     /// Of images and new containers. Existing containers keep theirs.
     pub snapshotter: String,
@@ -83,7 +84,8 @@ pub struct ContainerdConfig {
     /// Binary that is started as `<binary> log-shim <file>` beside each container; must call
     /// [`crate::log_shim_main`].
     pub log_shim: PathBuf,
-    /// Runs as process 1 of containers with `--init`; must need no shared library. `None`: the one in this crate.
+    /// Runs as process 1 of containers with `--init`; must need no shared library. `None`: the one
+    /// in this crate.
     pub init_binary: Option<PathBuf>,
     /// Log rotation of containers without settings of their own.
     pub log: LogRotation,
@@ -154,8 +156,8 @@ struct Engine {
 }
 
 impl ContainerdExecutor {
-    /// Connects, removes what an earlier agent left half-made, records which containers have ended in the meantime, and
-    /// watches from then on. Containers that run are taken over as they are.
+    /// Connects, removes what an earlier agent left half-made, records which containers have ended
+    /// in the meantime, and watches from then on. Containers that run are taken over as they are.
     pub async fn connect(config: ContainerdConfig) -> Result<Self, Error> {
         let engine = Arc::new(Engine::new(config).await?);
         for warning in engine.warnings() {
@@ -176,8 +178,8 @@ impl ContainerdExecutor {
         Ok(Self { engine, watchers })
     }
 
-    /// Removes the images that [`ContainerdConfig::images`] gives up now, and returns their names. It happens by itself
-    /// every ten minutes.
+    /// Removes the images that [`ContainerdConfig::images`] gives up now, and returns their names.
+    /// It happens by itself every ten minutes.
     pub async fn remove_unused_images(&self) -> Result<Vec<String>, Error> {
         self.engine.gc_images(time::now()).await
     }
@@ -225,7 +227,8 @@ impl Executor for ContainerdExecutor {
         self.engine.remove_image(image).await
     }
 
-    // The next two calls run to their end even if the caller stops waiting, so that no half-made container is left.
+    // The next two calls run to their end even if the caller stops waiting, so that no half-made
+    // container is left.
 
     async fn create(&self, id: &ContainerId, setup: &ContainerSetup) -> Result<(), Error> {
         let (engine, id, setup) = (Arc::clone(&self.engine), id.clone(), setup.clone());

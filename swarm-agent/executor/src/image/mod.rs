@@ -36,7 +36,8 @@ pub enum PullOutcome {
     Pulled(Image),
     /// A digest reference that was already complete here: the registry was not asked.
     Present(Image),
-    /// The registry could not provide it, the copy from an earlier pull is used (as Docker nodes do).
+    /// The registry could not provide it, the copy from an earlier pull is used (as Docker nodes
+    /// do).
     Kept {
         image: Image,
         failure: crate::PullFailure,

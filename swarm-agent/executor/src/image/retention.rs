@@ -7,7 +7,8 @@ use crate::Timestamp;
 /// When images that no container uses are removed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ImageRetention {
-    /// An image stays at least this long after its last pull and after the removal of its last container.
+    /// An image stays at least this long after its last pull and after the removal of its last
+    /// container.
     pub unused_for: Duration,
     /// Nothing is removed until the disk with the images is fuller than this. 100: nothing ever.
     pub disk_percent: u8,

@@ -1,4 +1,5 @@
-//! The connection to a syslog server at `tcp://`, `tcp+tls://`, `udp://` or `unix://`. It is made with the first line, and again after a failure.
+//! The connection to a syslog server at `tcp://`, `tcp+tls://`, `udp://` or `unix://`. It is made
+//! with the first line, and again after a failure.
 
 use std::io::{self, Write as _};
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, TcpStream, ToSocketAddrs as _, UdpSocket};
@@ -13,7 +14,8 @@ use super::tls::Session;
 
 /// How long a server may take for a line before it is no longer waited for.
 pub(super) const IO_TIMEOUT: Duration = Duration::from_secs(1);
-/// A server is left alone this many times as long as its failure took. So it takes a small part of the container's time at most.
+/// A server is left alone this many times as long as its failure took. So it takes a small part of
+/// the container's time at most.
 const PAUSE_FACTOR: u32 = 20;
 /// The shortest time between two warnings in a container's log.
 const WARNING_INTERVAL: Duration = Duration::from_mins(10);
@@ -47,14 +49,16 @@ impl Connection {
         }
     }
 
-    /// Sends an entry, which may be lost. In a stream it must show where it ends. Now and then a failure returns a line for the user.
+    /// Sends an entry, which may be lost. In a stream it must show where it ends. Now and then a
+    /// failure returns a line for the user.
     pub(super) fn send(&mut self, entry: &[u8]) -> Option<String> {
         use io::ErrorKind::{InvalidData, TimedOut, WouldBlock};
         let begin = Instant::now();
         if begin < self.paused_until {
             return None;
         }
-        // A server that was restarted gets the entry over a new connection. One that does not read, or has refused us, would do the same again.
+        // A server that was restarted gets the entry over a new connection. One that does not read,
+        // or has refused us, would do the same again.
         let sent = match self.socket.take().map(|socket| socket.send(entry)) {
             Some(Ok(socket)) => Ok(socket),
             Some(Err(error)) if matches!(error.kind(), InvalidData | TimedOut | WouldBlock) => {

@@ -130,8 +130,8 @@ pub(crate) fn rotate(log: &Path, max_files: u32) -> io::Result<()> {
     Ok(())
 }
 
-/// Every existing file, oldest first, opened. A rotation in between can neither hide nor repeat one:
-/// files only move to higher numbers while we walk up, and one met twice is recognised.
+/// Every existing file, oldest first, opened. A rotation in between can neither hide nor repeat
+/// one: files only move to higher numbers while we walk up, and one met twice is recognised.
 pub(crate) fn open_all(log: &Path) -> io::Result<Vec<LogFile>> {
     let mut newest_first = Vec::new();
     // During a rotation one number is unused.

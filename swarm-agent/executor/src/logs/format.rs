@@ -20,8 +20,8 @@ struct Record<'a> {
     time: Cow<'a, str>,
 }
 
-/// Appends the record and a newline to `buffer`. `time` is in RFC 3339. Bytes that are not UTF-8 become U+FFFD, as in
-/// Docker.
+/// Appends the record and a newline to `buffer`. `time` is in RFC 3339. Bytes that are not UTF-8
+/// become U+FFFD, as in Docker.
 pub(crate) fn encode(
     buffer: &mut Vec<u8>,
     source: LogSource,

@@ -1,5 +1,6 @@
-//! Passes the lines of a container on to the host's journal or to a syslog server. They are written to files as well, so a server
-//! that is down or too slow costs no line of `service logs` and never stops a container.
+//! Passes the lines of a container on to the host's journal or to a syslog server. They are written
+//! to files as well, so a server that is down or too slow costs no line of `service logs` and never
+//! stops a container.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -50,7 +51,8 @@ pub(crate) fn check_logger(driver: Option<&LogDriver>) -> Result<(), Error> {
     }
 }
 
-/// The datagram socket of a syslog server on this host; `None` for a server that needs a connection.
+/// The datagram socket of a syslog server on this host; `None` for a server that needs a
+/// connection.
 fn local_server(address: &str) -> Option<PathBuf> {
     if address.is_empty() {
         return Some(PathBuf::from(SYSLOG));
@@ -199,7 +201,8 @@ impl Form {
 }
 
 impl Syslog {
-    /// What comes before the text. As in Docker, the tag is also the message's identifier of RFC 5424.
+    /// What comes before the text. As in Docker, the tag is also the message's identifier of
+    /// RFC 5424.
     fn head(&self, severity: u8, time: Timestamp) -> String {
         let Self { host, tag, .. } = self;
         let (priority, process) = (self.facility * 8 + severity, std::process::id());
@@ -222,7 +225,8 @@ impl Syslog {
         }
     }
 
-    /// Marks the end of a message in a stream: by its length (RFC 5425 section 4.3), or by a newline (RFC 6587 section 3.4.2).
+    /// Marks the end of a message in a stream: by its length (RFC 5425 section 4.3), or by a
+    /// newline (RFC 6587 section 3.4.2).
     fn framed(&self, message: &[u8]) -> Vec<u8> {
         let (scheme, _) = self.address.split_once("://").unwrap_or_default();
         match (scheme, self.format) {
@@ -235,7 +239,8 @@ impl Syslog {
     }
 }
 
-/// A field of the header of RFC 5424 (section 6): at most so many printable ASCII characters, without spaces.
+/// A field of the header of RFC 5424 (section 6): at most so many printable ASCII characters,
+/// without spaces.
 fn word(text: &str, length: usize) -> String {
     let printable = |letter: char| {
         if letter.is_ascii_graphic() {
@@ -248,7 +253,8 @@ fn word(text: &str, length: usize) -> String {
     text.chars().map(printable).take(length).collect()
 }
 
-/// The fields of Docker's journald driver. Names of labels and variables are turned into such that the journal takes.
+/// The fields of Docker's journald driver. Names of labels and variables are turned into such that
+/// the journal takes.
 fn journal_fields(origin: &Origin) -> Vec<(String, String)> {
     let short = origin.id.get(..12).unwrap_or(&origin.id);
     let own = [
@@ -270,8 +276,8 @@ fn journal_fields(origin: &Origin) -> Vec<(String, String)> {
         .collect()
 }
 
-/// Adds a field in the journal's native form: `NAME=value`, or the value's length (64 bits, little endian) before a value that
-/// has a newline.
+/// Adds a field in the journal's native form: `NAME=value`, or the value's length (64 bits, little
+/// endian) before a value that has a newline.
 fn add_field(entry: &mut Vec<u8>, name: &str, value: &[u8]) {
     entry.extend_from_slice(name.as_bytes());
     if value.contains(&b'\n') {
@@ -376,8 +382,8 @@ mod tests {
         assert!(missing.contains("/no/ca.pem cannot be used"), "{missing}");
     }
 
-    /// The connection to a server that has a certificate for `name` and demands the same one. The client has it in these `files`. The thread
-    /// returns what the server has read.
+    /// The connection to a server that has a certificate for `name` and demands the same one. The
+    /// client has it in these `files`. The thread returns what the server has read.
     fn to_tls_server(
         name: &str,
         format: &str,

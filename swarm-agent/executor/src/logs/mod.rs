@@ -6,10 +6,12 @@
 //!                                            reader (in the agent) -- inotify ----+
 //! ```
 //!
-//! With the drivers `journald` and `syslog` the shim also sends each line to that server (`forward`).
+//! With the drivers `journald` and `syslog` the shim also sends each line to that server
+//! (`forward`).
 //!
 //! The writer is a process of its own, started by containerd's shim (`binary://`), because then the
-//! agent may be killed at any instant: nothing that a container wrote ever passes through the agent.
+//! agent may be killed at any instant: nothing that a container wrote ever passes through the
+//! agent.
 
 mod connection;
 pub(crate) mod files;
@@ -34,7 +36,8 @@ use crate::{Error, Timestamp};
 pub struct LogLine {
     pub source: LogSource,
     pub time: Timestamp,
-    /// Ends with a newline, unless it is a part of a line longer than 16 KiB, or the container ended without one.
+    /// Ends with a newline, unless it is a part of a line longer than 16 KiB, or the container
+    /// ended without one.
     pub text: String,
     /// What the log driver adds to each line: its tag, labels and variables of the container.
     pub attributes: BTreeMap<String, String>,

@@ -1,5 +1,5 @@
-//! The process that writes one container's log. containerd's shim starts it with the read ends of the
-//! container's pipes as descriptors 3 (stdout) and 4 (stderr) and waits until it closes 5
+//! The process that writes one container's log. containerd's shim starts it with the read ends of
+//! the container's pipes as descriptors 3 (stdout) and 4 (stderr) and waits until it closes 5
 //! (containerd `runtime/v2/README.md`, "Logging"). It ends when both pipes have ended.
 //!
 //! It is started as `<binary> log-shim <configuration file>`.
@@ -172,7 +172,8 @@ struct Pipe {
 }
 
 impl Pipe {
-    /// Re-opens an inherited descriptor through /proc, which needs no unsafe code, and non-blocking.
+    /// Re-opens an inherited descriptor through /proc, which needs no unsafe code, and
+    /// non-blocking.
     fn take(descriptor: i32, source: LogSource) -> io::Result<Self> {
         let file = File::options()
             .read(true)

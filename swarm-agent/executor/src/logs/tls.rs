@@ -39,8 +39,8 @@ pub(super) fn config(files: &SyslogTls) -> io::Result<Arc<ClientConfig>> {
     Ok(Arc::new(config.map_err(|error| unusable(key, &error))?))
 }
 
-/// A socket that waits until a certain moment at most. A limit for each call would let a server that sends single bytes hold the
-/// container's output up for hours.
+/// A socket that waits until a certain moment at most. A limit for each call would let a server
+/// that sends single bytes hold the container's output up for hours.
 #[derive(Debug)]
 struct Timed {
     stream: TcpStream,
@@ -90,7 +90,8 @@ pub(super) struct Session {
 }
 
 impl Session {
-    /// `server` is `HOST:PORT`. The files are read for each connection, because certificates are renewed while containers run.
+    /// `server` is `HOST:PORT`. The files are read for each connection, because certificates are
+    /// renewed while containers run.
     pub(super) fn open(files: &SyslogTls, server: &str, stream: TcpStream) -> io::Result<Self> {
         let (host, _port) = server.rsplit_once(':').unwrap_or_default();
         let name = ServerName::try_from(host.trim_matches(['[', ']']).to_owned());
@@ -111,8 +112,9 @@ impl Session {
         })
     }
 
-    /// Fails with [`io::ErrorKind::InvalidData`] if the server does not want this client. In TLS 1.3 it checks the client's certificate
-    /// after the handshake, and then sends an alert or just hangs up.
+    /// Fails with [`io::ErrorKind::InvalidData`] if the server does not want this client. In TLS
+    /// 1.3 it checks the client's certificate after the handshake, and then sends an alert or just
+    /// hangs up.
     pub(super) fn send(&mut self, bytes: &[u8]) -> io::Result<()> {
         self.socket.deadline = Instant::now() + IO_TIMEOUT;
         let sent = self.poll_server().and_then(|()| {
@@ -150,8 +152,8 @@ impl Session {
         Ok(())
     }
 
-    /// Waits until the server has read everything. A socket that is closed with unread data, such as the server's session tickets, sends
-    /// a reset, and the server then loses the last lines.
+    /// Waits until the server has read everything. A socket that is closed with unread data, such
+    /// as the server's session tickets, sends a reset, and the server then loses the last lines.
     pub(super) fn close(mut self) -> io::Result<()> {
         self.socket.deadline = Instant::now() + IO_TIMEOUT;
         self.tls.send_close_notify();
@@ -179,7 +181,8 @@ mod tests {
         let (mut server, _) = listener.accept().unwrap();
         server.set_read_timeout(Some(IO_TIMEOUT / 10)).unwrap();
         std::thread::spawn(move || {
-            // The header of a handshake record of 16 KiB, then a byte after each read that has waited in vain.
+            // The header of a handshake record of 16 KiB, then a byte after each read that has
+            // waited in vain.
             let mut sent = server.write_all(&[22, 3, 3, 0x40, 0]);
             while sent.is_ok() {
                 drop(server.read(&mut [0; 4096]));

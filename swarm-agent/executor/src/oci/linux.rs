@@ -41,7 +41,8 @@ pub const READONLY_PATHS: [&str; 5] = [
     "/proc/sysrq-trigger",
 ];
 
-/// Docker lets any user in a container ping and bind low ports: the namespace is the container's own.
+/// Docker lets any user in a container ping and bind low ports: the namespace is the container's
+/// own.
 const DEFAULT_SYSCTLS: [(&str, &str); 2] = [
     ("net.ipv4.ip_unprivileged_port_start", "0"),
     ("net.ipv4.ping_group_range", "0 2147483647"),

@@ -1,8 +1,8 @@
-//! Turns a container's setup into the OCI runtime specification (a JSON document) that Docker would have written for
-//! it. Pure: paths, users and what the host can do come in resolved.
+//! Turns a container's setup into the OCI runtime specification (a JSON document) that Docker would
+//! have written for it. Pure: paths, users and what the host can do come in resolved.
 //!
-//! An option of containers needs one line here and none elsewhere in this crate, because the user's specification is
-//! handed through, and kept, as a whole:
+//! An option of containers needs one line here and none elsewhere in this crate, because the user's
+//! specification is handed through, and kept, as a whole:
 //!
 //! | what the option concerns | where its line is |
 //! |---|---|

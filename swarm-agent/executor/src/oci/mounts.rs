@@ -129,7 +129,8 @@ pub(crate) fn bind(source: &Path, target: &str, options: &[&str]) -> OciMount {
     }
 }
 
-/// What the runtime does for a user's mount. `source` is where its data is on the host; memory has none.
+/// What the runtime does for a user's mount. `source` is where its data is on the host; memory has
+/// none.
 pub(crate) fn of_user(mount: &Mount, source: &Path) -> OciMount {
     let target = normalise(&mount.target);
     let mut read_only: &[&str] = &["ro"];
@@ -175,8 +176,8 @@ fn propagation(bind: &BindMount) -> &str {
     }
 }
 
-/// Whether a read-only mount covers what is mounted below its source. With another propagation that may change later, so Docker
-/// leaves it as it is.
+/// Whether a read-only mount covers what is mounted below its source. With another propagation that
+/// may change later, so Docker leaves it as it is.
 fn is_read_only_below(bind: &BindMount) -> bool {
     match bind.read_only_below {
         ReadOnlyBelow::Never => false,

@@ -63,8 +63,8 @@ const OTHER_CAPABILITIES: [&str; 27] = [
     "CAP_WAKE_ALARM",
 ];
 
-/// ENTRYPOINT and CMD with the user's overrides: a user's entrypoint drops the image's CMD, an empty
-/// one (`--entrypoint ""`) only removes the image's.
+/// ENTRYPOINT and CMD with the user's overrides: a user's entrypoint drops the image's CMD, an
+/// empty one (`--entrypoint ""`) only removes the image's.
 pub(crate) fn arguments(spec: &ContainerSpec, image: &ImageDefaults) -> Result<Vec<String>, Error> {
     let args = spec.args.as_slice();
     let mut arguments: Vec<String> = match spec.command.as_slice() {

@@ -1,8 +1,8 @@
-//! Which system calls a container may make: the rules of Docker's default profile as of May 2026 (moby/profiles,
-//! `seccomp/default.json`). What no rule allows fails with EPERM.
+//! Which system calls a container may make: the rules of Docker's default profile as of May 2026
+//! (moby/profiles, `seccomp/default.json`). What no rule allows fails with EPERM.
 //!
-//! Docker allows ptrace and its relatives from Linux 4.8 on. Every kernel that we run on is newer, so they are simply
-//! allowed.
+//! Docker allows ptrace and its relatives from Linux 4.8 on. Every kernel that we run on is newer,
+//! so they are simply allowed.
 
 use serde_json::{Value, json};
 
@@ -112,7 +112,8 @@ const WITH_ARGUMENT: [(&str, &str, u64); 8] = [
     ("personality", "SCMP_CMP_EQ", 0xffff_ffff),
 ];
 
-/// The flags of clone(2) that make a namespace: NEWNS, NEWCGROUP, NEWUTS, NEWIPC, NEWUSER, NEWPID, NEWNET.
+/// The flags of clone(2) that make a namespace: NEWNS, NEWCGROUP, NEWUTS, NEWIPC, NEWUSER, NEWPID,
+/// NEWNET.
 const CLONE_NAMESPACES: u64 = 0x7e02_0000;
 
 /// The filter for a container with these capabilities.
@@ -137,7 +138,8 @@ pub(crate) fn profile(capabilities: &[&str]) -> Value {
         rules.push(
             json!({ "names": ["clone"], "action": "SCMP_ACT_ALLOW", "args": [no_namespace] }),
         );
-        // Its flags are behind a pointer that a filter cannot read. The C library falls back to clone.
+        // Its flags are behind a pointer that a filter cannot read. The C library falls back to
+        // clone.
         rules.push(json!({ "names": ["clone3"], "action": "SCMP_ACT_ERRNO", "errnoRet": ENOSYS }));
     }
     json!({

@@ -59,7 +59,8 @@ const ARCH: (&str, &str) = ("amd64", "SCMP_ARCH_X86_64");
 #[cfg(target_arch = "aarch64")]
 const ARCH: (&str, &str) = ("arm64", "SCMP_ARCH_AARCH64");
 
-/// The filter that a profile means for a container with these capabilities on a kernel of this release.
+/// The filter that a profile means for a container with these capabilities on a kernel of this
+/// release.
 pub(super) fn read(profile: &[u8], capabilities: &[&str], kernel: &str) -> Result<Value, Error> {
     let profile: Profile = serde_json::from_slice(profile).map_err(|error| Error::Seccomp {
         reason: error.to_string(),

@@ -1,5 +1,6 @@
 //! Who a container's process is: `--user` and `--group` resolved against the image's own passwd and
-//! group files, with runc's rules (an unknown number is used as it is, an unknown name is an error).
+//! group files, with runc's rules (an unknown number is used as it is, an unknown name is an
+//! error).
 
 use crate::error::UserError;
 

@@ -1,5 +1,5 @@
-//! One asynchronous lock per key: two pulls of one image, two operations on one container wait for each
-//! other, all others do not.
+//! One asynchronous lock per key: two pulls of one image, two operations on one container wait for
+//! each other, all others do not.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};

@@ -1,5 +1,5 @@
-//! The clock, and points in time as containerd and log files write them. Only the parts of the crate that talk to the
-//! outside read the clock; everything else gets its times passed in.
+//! The clock, and points in time as containerd and log files write them. Only the parts of the
+//! crate that talk to the outside read the clock; everything else gets its times passed in.
 
 use std::path::Path;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};

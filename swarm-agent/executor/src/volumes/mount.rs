@@ -1,5 +1,5 @@
-//! Volumes that are other file systems, such as a share of an NFS server: the options `type`, `device` and `o` of Docker's
-//! `local` driver, which are those of mount(8).
+//! Volumes that are other file systems, such as a share of an NFS server: the options `type`,
+//! `device` and `o` of Docker's `local` driver, which are those of mount(8).
 
 use std::collections::BTreeMap;
 use std::io;
@@ -134,7 +134,8 @@ pub(super) fn unmount(target: &Path) -> Result<(), Error> {
     }
 }
 
-/// The flags and the data of mount(2) for the options of mount(8). Of two opposite options, the last one counts.
+/// The flags and the data of mount(2) for the options of mount(8). Of two opposite options, the
+/// last one counts.
 fn split_options(options: &str) -> (MsFlags, String) {
     const FLAGS: [(&str, &str, MsFlags); 10] = [
         ("ro", "rw", MsFlags::MS_RDONLY),

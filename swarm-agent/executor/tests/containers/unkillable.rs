@@ -16,7 +16,8 @@ use swarm_agent_executor::{Error, Executor as _};
 use super::bind;
 use super::support::{World, id, shell, within};
 
-// Requests to a file system in user space, see `linux/fuse.h`. A request begins with its length, kind and number.
+// Requests to a file system in user space, see `linux/fuse.h`. A request begins with its length,
+// kind and number.
 const LOOKUP: u32 = 1;
 const FORGET: u32 = 2;
 const GETATTR: u32 = 3;
@@ -25,8 +26,8 @@ const INTERRUPT: u32 = 36;
 /// The kernel refuses to fill a shorter buffer.
 const BUFFER: usize = 1 << 17;
 
-/// Mounts an empty directory that replies to no request about its files. The receiver gets a message
-/// for each request.
+/// Mounts an empty directory that replies to no request about its files. The receiver gets a
+/// message for each request.
 fn mount_silent(directory: &Path) -> mpsc::Receiver<()> {
     let device = File::options().read(true).write(true).open("/dev/fuse");
     let mut device = device.unwrap();

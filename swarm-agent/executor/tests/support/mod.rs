@@ -1,6 +1,6 @@
-//! A private containerd and a private registry, started for one test and gone after it, with images built
-//! on the spot from the busybox of this machine. Needs root, containerd, runc, docker-registry and
-//! busybox-static; a missing one fails the test.
+//! A private containerd and a private registry, started for one test and gone after it, with images
+//! built on the spot from the busybox of this machine. Needs root, containerd, runc,
+//! docker-registry and busybox-static; a missing one fails the test.
 
 #![allow(dead_code, reason = "each test program uses its part")]
 
@@ -107,7 +107,8 @@ pub(crate) struct World {
 }
 
 impl World {
-    /// containerd, a registry and the images `app:exit7`, `app:server`, `app:stubborn`, `app:broken`.
+    /// containerd, a registry and the images `app:exit7`, `app:server`, `app:stubborn`,
+    /// `app:broken`.
     pub(crate) async fn new() -> Self {
         let directory = tempfile::Builder::new().prefix("swx").tempdir().unwrap();
         let (registry_daemon, registry) = start_registry(directory.path());
@@ -246,8 +247,8 @@ impl World {
     }
 }
 
-/// Containers outlive containerd: each is removed before it goes. Nothing here may panic, the test may
-/// have.
+/// Containers outlive containerd: each is removed before it goes. Nothing here may panic, the test
+/// may have.
 impl Drop for World {
     fn drop(&mut self) {
         if self.containerd.is_none() {

@@ -1,6 +1,7 @@
-//! The manager's process: the agent starts it as an unprivileged user, starts it again when it dies, and ends it when the node stops
-//! being a manager. The manager outlives the agent on purpose, because every restart of a manager may cost the swarm an election.
-//! An agent that starts beside a running manager adopts it, unless its binary was replaced meanwhile.
+//! The manager's process: the agent starts it as an unprivileged user, starts it again when it
+//! dies, and ends it when the node stops being a manager. The manager outlives the agent on
+//! purpose, because every restart of a manager may cost the swarm an election. An agent that starts
+//! beside a running manager adopts it, unless its binary was replaced meanwhile.
 
 pub(crate) mod failure;
 mod user;
@@ -48,7 +49,8 @@ const RESTART: Backoff = Backoff::new(Duration::from_millis(100), Duration::from
 const LOG_LIMIT_BYTES: u64 = 16 << 20;
 /// After a run of this length, the cause that ended the manager before counts as gone.
 const LONG_RUN: Duration = Duration::from_secs(30);
-/// Pause before the kernel is asked again to watch the manager's process, after it had no descriptor left.
+/// Pause before the kernel is asked again to watch the manager's process, after it had no
+/// descriptor left.
 const WATCH_RETRY: Duration = Duration::from_millis(500);
 /// How long a manager may take to end after SIGTERM. A leader hands over to another manager first.
 const STOP_DEADLINE: Duration = Duration::from_secs(10);
@@ -128,8 +130,9 @@ impl ManagerCommand {
         })
     }
 
-    /// The option that names the address at which others reach this manager now. The manager keeps the address of its init or join
-    /// on disk, which is wrong after the host has moved. `None` before the host is a node.
+    /// The option that names the address at which others reach this manager now. The manager keeps
+    /// the address of its init or join on disk, which is wrong after the host has moved. `None`
+    /// before the host is a node.
     fn address(&self) -> Result<Option<String>, StateError> {
         let node = self.state.node()?;
         Ok(node.map(|node| format!("--advertise-addr={}", node.advertise_addr)))
@@ -175,7 +178,8 @@ impl ManagerCommand {
         })
     }
 
-    /// Starts the manager in a process group of its own, so that Ctrl-C in the agent's terminal does not end it.
+    /// Starts the manager in a process group of its own, so that Ctrl-C in the agent's terminal
+    /// does not end it.
     fn spawn(&self) -> Result<Pid, SupervisorError> {
         self.prepare()?;
         let failed = |source| SupervisorError::Spawn {
@@ -215,7 +219,8 @@ impl ManagerCommand {
 
     /// The manager that an earlier agent of this host started, if it still runs.
     fn running(&self) -> Option<Pid> {
-        // The number may belong to another process by now. Only our manager has this state directory among its arguments.
+        // The number may belong to another process by now. Only our manager has this state
+        // directory among its arguments.
         let is_ours = |pid: &i32| {
             let command = fs::read(format!("/proc/{pid}/cmdline")).unwrap_or_default();
             let mut arguments = command.split(|byte| *byte == 0);
@@ -244,7 +249,8 @@ impl ManagerCommand {
         real.is_none_or(|uid: u32| uid == self.user.uid)
     }
 
-    /// Whether the process runs the binary as it is on disk now. After an upgrade it does not: the file was replaced.
+    /// Whether the process runs the binary as it is on disk now. After an upgrade it does not: the
+    /// file was replaced.
     fn is_current(&self, pid: Pid) -> bool {
         let file = |path: &Path| fs::metadata(path).map(|found| (found.dev(), found.ino()));
         let running = file(Path::new(&format!("/proc/{pid}/exe")));
@@ -278,7 +284,8 @@ impl ManagerCommand {
     }
 }
 
-/// Opens the manager's log. A large one is put aside first, in place of the one that was put aside before.
+/// Opens the manager's log. A large one is put aside first, in place of the one that was put aside
+/// before.
 fn open_log(path: &Path) -> io::Result<fs::File> {
     if fs::metadata(path).is_ok_and(|log| log.len() > LOG_LIMIT_BYTES) {
         fs::rename(path, path.with_extension("log.1"))?;
@@ -468,8 +475,8 @@ mod tests {
         fs::read(format!("/proc/{pid}/cmdline")).is_ok_and(|command| !command.is_empty())
     }
 
-    /// Another process writes the file: a program that this one has open for writing, or a child that was forked meanwhile, could not
-    /// be started.
+    /// Another process writes the file: a program that this one has open for writing, or a child
+    /// that was forked meanwhile, could not be started.
     fn install(path: &Path) {
         let copied = Command::new("cp").arg("/bin/sleep").arg(path).status();
         assert!(copied.unwrap().success());

@@ -1,5 +1,5 @@
-//! `swarm init`: this host's manager makes a cluster with itself as the only member. The cluster is new, or with
-//! `--force-new-cluster` it is made from the Raft state on this host's disk.
+//! `swarm init`: this host's manager makes a cluster with itself as the only member. The cluster is
+//! new, or with `--force-new-cluster` it is made from the Raft state on this host's disk.
 
 use std::{net::IpAddr, time::Duration};
 
@@ -28,8 +28,8 @@ use crate::{
 const REPLY_GRACE: Duration = Duration::from_secs(2);
 
 impl Member {
-    /// Has this host's manager make a cluster from its Raft state. Tasks and packets go on meanwhile, and the node keeps its
-    /// identity.
+    /// Has this host's manager make a cluster from its Raft state. Tasks and packets go on
+    /// meanwhile, and the node keeps its identity.
     pub(crate) async fn force_new_cluster(
         &self,
         phase: &mut Phase,
@@ -118,8 +118,8 @@ impl Member {
         Ok(state)
     }
 
-    /// Refuses `--force-new-cluster` where a Raft state is on disk but no record of which node this host was: neither rebuilding it
-    /// nor removing it would be what the operator asked for.
+    /// Refuses `--force-new-cluster` where a Raft state is on disk but no record of which node this
+    /// host was: neither rebuilding it nor removing it would be what the operator asked for.
     pub(crate) fn check_nothing_to_rebuild(&self, request: &HostInit) -> Result<(), HostError> {
         let leftover = self.parts().options.manager_state_dir().join("raft.redb");
         if !request.force_new_cluster || !leftover.exists() {
@@ -134,7 +134,8 @@ impl Member {
 
     /// Makes a new cluster and starts this host as its first node.
     pub(crate) async fn initialize(&self, request: &HostInit) -> Result<Node, HostError> {
-        // An agent that was killed during an init or a join may have left a manager with a cluster that no node belongs to.
+        // An agent that was killed during an init or a join may have left a manager with a cluster
+        // that no node belongs to.
         self.clear().await;
         interfaces::check_port(request.data_path_port)
             .map_err(|error| failed("initializing the swarm", &error))?;

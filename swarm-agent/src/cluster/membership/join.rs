@@ -1,5 +1,6 @@
-//! `swarm join`: asks the given managers until one accepts or refuses this host. After [`READY_DEADLINE`] the command returns and
-//! the attempts go on in the background, until they succeed, a manager refuses, or `swarm leave` ends them.
+//! `swarm join`: asks the given managers until one accepts or refuses this host. After
+//! [`READY_DEADLINE`] the command returns and the attempts go on in the background, until they
+//! succeed, a manager refuses, or `swarm leave` ends them.
 
 use std::{
     future::ready,
@@ -36,8 +37,9 @@ use crate::{
 
 /// Pause between attempts to reach the managers.
 const JOIN_RETRY: Duration = Duration::from_millis(500);
-/// How often all managers are asked for a certificate. If they refuse the connection at once, this takes 10 s, as with Docker. If nothing responds, it
-/// takes longer than the command waits, and the node goes on in the background.
+/// How often all managers are asked for a certificate. If they refuse the connection at once, this
+/// takes 10 s, as with Docker. If nothing responds, it takes longer than the command waits, and the
+/// node goes on in the background.
 const MAX_ATTEMPTS: usize = 20;
 
 /// Docker's text for a join that goes on in the background.
@@ -54,7 +56,8 @@ struct Issued {
 /// A join that is in progress.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Attempt {
-    /// Asks the attempt to end. It checks this between its steps; a step that has begun is finished or undone first.
+    /// Asks the attempt to end. It checks this between its steps; a step that has begun is finished
+    /// or undone first.
     cancel: CancellationToken,
     /// Cancelled when the attempt has ended and the phase no longer refers to it.
     ended: CancellationToken,
@@ -79,8 +82,8 @@ impl Attempt {
         *last_error = error.to_string();
     }
 
-    /// Ends the attempt and waits until it has removed what it made. The caller must not hold the phase, which the attempt needs
-    /// for that.
+    /// Ends the attempt and waits until it has removed what it made. The caller must not hold the
+    /// phase, which the attempt needs for that.
     pub(crate) async fn end(self) {
         self.cancel.cancel();
         self.ended.cancelled().await;
@@ -118,7 +121,8 @@ impl Member {
         in_time.unwrap_or_else(|_| Err(HttpError::new(503, JOIN_TIMEOUT).into()))
     }
 
-    /// Joins and changes the phase accordingly. Returns the new node's sessions, the first of which may not have opened yet.
+    /// Joins and changes the phase accordingly. Returns the new node's sessions, the first of which
+    /// may not have opened yet.
     async fn keep_joining(
         &self,
         request: HostJoin,
@@ -140,7 +144,8 @@ impl Member {
         }
     }
 
-    /// Asks the managers in turn until one accepts or refuses. Gives up after [`MAX_ATTEMPTS`], unless the swarm knows the node already.
+    /// Asks the managers in turn until one accepts or refuses. Gives up after [`MAX_ATTEMPTS`],
+    /// unless the swarm knows the node already.
     async fn try_managers(&self, request: &HostJoin, attempt: &Attempt) -> Result<Node, HostError> {
         let mut issued = None;
         let mut attempts = MAX_ATTEMPTS * request.remotes.len();
@@ -187,8 +192,8 @@ impl Member {
         self.join_at(remote, request, certificate).await
     }
 
-    /// Whether others will reach this host through a NAT. Fails if it cannot be a node with the requested addresses, which is found out before a
-    /// manager lists it as one.
+    /// Whether others will reach this host through a NAT. Fails if it cannot be a node with the
+    /// requested addresses, which is found out before a manager lists it as one.
     async fn is_behind_nat(&self, remote: &str, request: &HostJoin) -> Result<bool, HostError> {
         let Some(advertise) = advertised(remote, request) else {
             return Ok(false); // there is no route to the manager yet
@@ -198,7 +203,8 @@ impl Member {
         checked.map_err(|error| failed("joining the swarm", &error))
     }
 
-    /// Gets a certificate for the join token. Each certificate adds a node to the cluster's list, so later attempts use this one.
+    /// Gets a certificate for the join token. Each certificate adds a node to the cluster's list,
+    /// so later attempts use this one.
     async fn get_certificate(&self, remote: &str, request: &HostJoin) -> Result<Issued, HostError> {
         let csr = new_csr().map_err(|error| failed("generating a key", &error))?;
         let issued = CaClient::join(remote, &request.token, &csr, request.availability)
@@ -237,8 +243,9 @@ impl Member {
         let manager = match issued.role {
             Role::Worker => None,
             Role::Manager => {
-                // If the agent is killed now, the next one finishes the join as it finishes a promotion. Without this file it would
-                // take this host for one outside the swarm, and end a manager whose vote the others may need.
+                // If the agent is killed now, the next one finishes the join as it finishes a
+                // promotion. Without this file it would take this host for one outside the swarm,
+                // and end a manager whose vote the others may need.
                 let saved = self.parts().state.save_node(&state);
                 saved.map_err(|error| failed("saving the node's state", &error))?;
                 let joined = self.join_managers(remote, request.listen, advertise);
@@ -254,7 +261,8 @@ impl Member {
     }
 }
 
-/// The address at which others will reach a manager on this host: the requested one, or the one from which this host reaches the remote one.
+/// The address at which others will reach a manager on this host: the requested one, or the one
+/// from which this host reaches the remote one.
 fn advertised(remote: &str, request: &HostJoin) -> Option<SocketAddr> {
     let towards = || {
         let ip = source_towards(remote)?;
@@ -268,11 +276,13 @@ fn own_address(remote: &str, request: &HostJoin) -> bool {
     let Ok(remote_addr) = remote.parse::<SocketAddr>() else {
         return false;
     };
-    // For a packet to one of the host's own addresses the kernel chooses that address as the source.
+    // For a packet to one of the host's own addresses the kernel chooses that address as the
+    // source.
     remote_addr.port() == request.listen.port() && source_towards(remote) == Some(remote_addr.ip())
 }
 
-/// The manager that was asked, known by its address alone: the first session brings its node's identifier.
+/// The manager that was asked, known by its address alone: the first session brings its node's
+/// identifier.
 pub(crate) async fn remote_manager(remote: &str) -> Result<Vec<KnownManager>, HostError> {
     let unknown = |reason: String| {
         let text = format!("looking up {remote}: {reason}");
@@ -300,7 +310,8 @@ fn unreachable(error: &HostError) -> bool {
     )
 }
 
-/// Docker reports a malformed token and one of another cluster without the prefix of the cluster's errors.
+/// Docker reports a malformed token and one of another cluster without the prefix of the cluster's
+/// errors.
 fn refused_token(error: ControlError, token: &str) -> HostError {
     if error.reason == Some(Reason::OtherAuthority) || token.parse::<JoinToken>().is_err() {
         HttpError::new(500, error.message).into()

@@ -1,6 +1,6 @@
 //! Makes this host a node of a swarm, and ends that: [`init`], [`join`], [`rejoin`], [`restore`],
-//! `swarm leave`, [`role_change`] and [`shutdown`]. One change is in progress at a time, and a change
-//! that fails leaves nothing behind.
+//! `swarm leave`, [`role_change`] and [`shutdown`]. One change is in progress at a time, and a
+//! change that fails leaves nothing behind.
 
 pub(crate) mod init;
 pub(crate) mod join;
@@ -47,9 +47,11 @@ use crate::{
 const MANAGER_START_DEADLINE: Duration = Duration::from_secs(15);
 /// Time between two polls of a manager that is starting.
 const MANAGER_POLL: Duration = Duration::from_millis(20);
-/// How long `swarm init` and `join` wait until the swarm can use the node (Docker's for a join). The node goes on trying after that.
+/// How long `swarm init` and `join` wait until the swarm can use the node (Docker's for a join).
+/// The node goes on trying after that.
 pub(crate) const READY_DEADLINE: Duration = Duration::from_secs(20);
-/// How long `swarm unlock` waits for the node's session. There is none while a majority of the managers is still locked.
+/// How long `swarm unlock` waits for the node's session. There is none while a majority of the
+/// managers is still locked.
 const UNLOCKED_DEADLINE: Duration = Duration::from_secs(5);
 
 /// This host as a possible member of a swarm.
@@ -155,8 +157,8 @@ impl Member {
         }
     }
 
-    /// Makes a swarm of this host alone. Returns when the swarm is usable: the node is listed as ready, so a service can be created
-    /// and gets its tasks.
+    /// Makes a swarm of this host alone. Returns when the swarm is usable: the node is listed as
+    /// ready, so a service can be created and gets its tasks.
     pub(crate) async fn init(&self, request: HostInit) -> Result<NodeId, HostError> {
         self.create_swarm(&request).await?.ready().await
     }
@@ -196,8 +198,8 @@ impl Member {
         Ok(())
     }
 
-    /// Leaves the swarm. The Engine API has checked whether a manager may. A step that fails does not keep the others from being
-    /// done.
+    /// Leaves the swarm. The Engine API has checked whether a manager may. A step that fails does
+    /// not keep the others from being done.
     pub(crate) async fn leave(&self) -> Result<(), HostError> {
         let mut phase = self.phase.lock().await;
         if let Phase::Pending(attempt) = &*phase {
@@ -227,7 +229,8 @@ impl Member {
         }
         let error = failed_text("leaving the swarm", &problems.join("; "));
         if !matches!(self.parts.state.node(), Ok(None)) {
-            // The next agent would find the node's state and continue as a member, so this one says that it still is.
+            // The next agent would find the node's state and continue as a member, so this one says
+            // that it still is.
             *phase = Phase::Error {
                 text: error.to_string(),
                 expired: false,
@@ -296,7 +299,8 @@ impl Member {
             .map_err(|error| failed("handing the certificate to the manager", &error))
     }
 
-    /// Removes what an earlier membership, or a failed attempt at one, left on this host. Returns what could not be removed.
+    /// Removes what an earlier membership, or a failed attempt at one, left on this host. Returns
+    /// what could not be removed.
     pub(crate) async fn clear(&self) -> Vec<String> {
         cleanup::remove(&self.parts).await
     }
@@ -307,7 +311,8 @@ impl Member {
 pub(crate) struct Created {
     pub(crate) node: NodeId,
     pub(crate) sessions: watch::Receiver<SessionStatus>,
-    /// SessionStatus that were opened before the swarm was made; the node is ready when another one opens.
+    /// SessionStatus that were opened before the swarm was made; the node is ready when another one
+    /// opens.
     pub(crate) before: u64,
 }
 
@@ -337,7 +342,8 @@ impl Created {
     }
 }
 
-/// Waits for a session after the first `before` ones. When a session opens, the managers have committed that the node is ready.
+/// Waits for a session after the first `before` ones. When a session opens, the managers have
+/// committed that the node is ready.
 pub(crate) async fn until_ready(
     mut sessions: watch::Receiver<SessionStatus>,
     before: u64,
@@ -347,7 +353,8 @@ pub(crate) async fn until_ready(
     opened.map(drop).map_err(|_ended| HostError::NotMember)
 }
 
-/// Starts the node that this host was, at its new address if the command line names one or a worker has got one.
+/// Starts the node that this host was, at its new address if the command line names one or a worker
+/// has got one.
 async fn resumed(
     parts: &Parts,
     mut state: NodeState,

@@ -78,7 +78,8 @@ struct ActiveView {
 }
 
 impl View {
-    /// What the Engine API shows. Whether the manager responds is not known here: see `LocalHost::membership`.
+    /// What the Engine API shows. Whether the manager responds is not known here: see
+    /// `LocalHost::membership`.
     fn membership(&self) -> Membership {
         let without_node = |state, error, certificate_expired| Membership {
             state,
@@ -190,7 +191,8 @@ mod tests {
         let node = Node::bare(testing::node_state(), Role::Manager, None);
         *change = Phase::Active(Box::new(node));
         drop(change);
-        // The lock is held for a while, for example until the managers have confirmed the role of a node that has just joined.
+        // The lock is held for a while, for example until the managers have confirmed the role of a
+        // node that has just joined.
         let _next = phase.lock().await;
         let seen = phase.membership();
         assert_eq!((seen.state, seen.manager), (MembershipState::Active, true));

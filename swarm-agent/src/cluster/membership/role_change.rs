@@ -1,6 +1,7 @@
-//! Promotion and demotion of this node. The operator asks any manager for it; the session notifies this agent, which starts or ends the
-//! manager on this host. Each step first checks whether it is done already, so a change that failed, or that an earlier agent did
-//! not finish, is simply tried again.
+//! Promotion and demotion of this node. The operator asks any manager for it; the session notifies
+//! this agent, which starts or ends the manager on this host. Each step first checks whether it is
+//! done already, so a change that failed, or that an earlier agent did not finish, is simply tried
+//! again.
 
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
@@ -24,11 +25,13 @@ use crate::cluster::{
 /// Pauses before a change of role is tried again.
 const ROLE_RETRY: Backoff = Backoff::new(Duration::from_millis(200), Duration::from_secs(5));
 
-/// How long the cluster may take to say whether it knows this manager. `swarm leave` has to wait for that response.
+/// How long the cluster may take to say whether it knows this manager. `swarm leave` has to wait
+/// for that response.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 
 impl Member {
-    /// Starts or ends this host's manager when the node's role changes. Tries until it is done or the role changes again.
+    /// Starts or ends this host's manager when the node's role changes. Tries until it is done or
+    /// the role changes again.
     pub(crate) async fn follow_roles(
         self: Arc<Self>,
         mut desired: mpsc::UnboundedReceiver<DesiredRole>,
@@ -88,9 +91,10 @@ impl Member {
         demoted.map_err(|error| failed("removing the manager's state", &error))
     }
 
-    /// Makes sure that the manager here is a member of Raft. It may not be: if the operator demoted the node and promoted it again
-    /// before this host followed, Raft may have removed the manager; and an earlier agent may have ended after the node got its
-    /// certificate and before the manager joined.
+    /// Makes sure that the manager here is a member of Raft. It may not be: if the operator demoted
+    /// the node and promoted it again before this host followed, Raft may have removed the manager;
+    /// and an earlier agent may have ended after the node got its certificate and before the
+    /// manager joined.
     async fn stay_manager(&self, node: &Node) -> Result<(), HostError> {
         let state = self.local().status().await?;
         if state.phase == ManagerPhase::Locked {
@@ -163,7 +167,8 @@ impl Member {
         Ok(recorded.is_some_and(|manager| manager.raft_id == state.raft_id))
     }
 
-    /// Has the manager join. If it still holds the state of a membership that has ended, it removes that first.
+    /// Has the manager join. If it still holds the state of a membership that has ended, it removes
+    /// that first.
     async fn join_again(
         &self,
         state: &ManagerState,

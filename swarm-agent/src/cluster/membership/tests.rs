@@ -1,4 +1,5 @@
-//! Hosts whose node cannot be started, whose join reaches no manager, and that cannot remove everything when they leave.
+//! Hosts whose node cannot be started, whose join reaches no manager, and that cannot remove
+//! everything when they leave.
 
 use std::{fs, path::Path};
 
@@ -135,7 +136,8 @@ async fn leaving_names_what_cannot_be_removed_and_removes_the_rest() {
     assert!(said.contains("cannot list the containers"), "{said}");
     assert_eq!(state.node().unwrap(), None, "a restart would be a member");
     assert_eq!(member.membership(), Membership::default());
-    // If the file that names the node stays, the host remains a member until that file can be removed.
+    // If the file that names the node stays, the host remains a member until that file can be
+    // removed.
     let dir = tempfile::tempdir().unwrap();
     let parts = expired(dir.path());
     let node = parts.options.state_dir.join("node.json");
@@ -181,7 +183,8 @@ async fn leaving_ends_a_join_that_reaches_no_manager() {
     assert_eq!(member.leave().await, Err(HostError::NotMember));
 }
 
-/// After an agent was killed in the middle of a change of role, the certificate says which role the node has.
+/// After an agent was killed in the middle of a change of role, the certificate says which role the
+/// node has.
 #[tokio::test]
 async fn a_restarted_node_has_the_role_in_its_certificate() {
     for (role, said, keeps_state) in [

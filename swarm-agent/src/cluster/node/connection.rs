@@ -43,8 +43,9 @@ pub(super) struct Connection {
 }
 
 impl Connection {
-    /// Keeps a session open, renews the certificate and publishes logs until `stop` becomes true. While the swarm is locked
-    /// there is no certificate to open a session with; tasks and packets go on meanwhile.
+    /// Keeps a session open, renews the certificate and publishes logs until `stop` becomes true.
+    /// While the swarm is locked there is no certificate to open a session with; tasks and packets
+    /// go on meanwhile.
     pub(super) async fn run(self, mut stop: watch::Receiver<bool>) {
         let opened = tokio::select! {
             opened = self.key.unlocked() => opened,

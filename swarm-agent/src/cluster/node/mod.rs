@@ -75,7 +75,8 @@ impl NodeError {
 pub(crate) struct Node {
     /// Which node it is.
     pub(crate) state: NodeState,
-    /// The role that is in effect. During a promotion or demotion the certificate already names the next one.
+    /// The role that is in effect. During a promotion or demotion the certificate already names the
+    /// next one.
     pub(crate) role: Role,
     /// Its certificate, shared with all its connections; `None` while the swarm is locked.
     pub(crate) certificates: watch::Receiver<Option<Arc<Certificates>>>,
@@ -97,7 +98,8 @@ pub(crate) struct Node {
 }
 
 impl Node {
-    /// Starts everything. `manager` is the manager's process if it runs already, because it made or joined the swarm.
+    /// Starts everything. `manager` is the manager's process if it runs already, because it made or
+    /// joined the swarm.
     pub(crate) async fn start(
         parts: &Parts,
         state: NodeState,
@@ -177,7 +179,8 @@ impl Node {
         }
     }
 
-    /// Has the agent start again when the host has another address, unless an operator has chosen one.
+    /// Has the agent start again when the host has another address, unless an operator has chosen
+    /// one.
     fn watch_address(&self, parts: &Parts) {
         if parts.options.advertise_addr.is_some() {
             return;
@@ -206,8 +209,9 @@ impl Node {
         Some(self.supervisor.as_ref()?.error.clone())
     }
 
-    /// Ends the manager and removes its Raft state, because a node that is promoted again joins as a new member. The node counts as a
-    /// worker only after that, so a demotion that fails half-way is tried again.
+    /// Ends the manager and removes its Raft state, because a node that is promoted again joins as
+    /// a new member. The node counts as a worker only after that, so a demotion that fails half-way
+    /// is tried again.
     pub(crate) async fn demote(&mut self, parts: &Parts) -> Result<(), StateError> {
         self.sealing = None;
         end_manager(parts, self.supervisor.take()).await?;
@@ -215,7 +219,8 @@ impl Node {
         Ok(())
     }
 
-    /// Ends the session, the tasks and the manager. `cleanup` then removes the overlay state, and what did not end.
+    /// Ends the session, the tasks and the manager. `cleanup` then removes the overlay state, and
+    /// what did not end.
     pub(crate) async fn leave(self) {
         self.stop.send_replace(true);
         if let Err(error) = self.session.await {
@@ -313,8 +318,8 @@ async fn supervise(
     }
 }
 
-/// The role in the node's certificate. Fails if the certificate has expired or its key cannot be read, except on a manager whose key
-/// is sealed: that one waits to be unlocked.
+/// The role in the node's certificate. Fails if the certificate has expired or its key cannot be
+/// read, except on a manager whose key is sealed: that one waits to be unlocked.
 fn certified_role(key: &NodeKey) -> Result<Role, NodeError> {
     key.check_files()?;
     let peer = key.peer()?;

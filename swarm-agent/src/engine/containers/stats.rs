@@ -126,7 +126,8 @@ fn host_time(stat: &str) -> CpuStats {
     }
 }
 
-/// The limit of a container, at most what the host has. Without a limit there is a word or a huge number.
+/// The limit of a container, at most what the host has. Without a limit there is a word or a huge
+/// number.
 fn memory_limit(limit: &str, meminfo: &str) -> u64 {
     let total = meminfo
         .lines()
@@ -167,7 +168,8 @@ fn disks(text: &str) -> Vec<DiskBytes> {
     found
 }
 
-/// Traffic from `/proc/PID/net/dev`: eight numbers of what was received, then eight of what was sent.
+/// Traffic from `/proc/PID/net/dev`: eight numbers of what was received, then eight of what was
+/// sent.
 fn interfaces(text: &str) -> BTreeMap<String, InterfaceStats> {
     let interface = |line: &str| {
         let (name, numbers) = line.split_once(':')?;

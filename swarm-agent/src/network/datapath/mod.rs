@@ -197,7 +197,8 @@ fn respond<T>(
 
 #[cfg(test)]
 impl DataPlane {
-    /// A data plane without a kernel. It replies to the first requests with these results, in order, and then ends.
+    /// A data plane without a kernel. It replies to the first requests with these results, in
+    /// order, and then ends.
     pub(crate) fn scripted(results: impl IntoIterator<Item = Result<(), DataPlaneError>>) -> Self {
         let (requests, inbox) = channel();
         let results: Vec<_> = results.into_iter().collect();

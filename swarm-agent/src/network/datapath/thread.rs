@@ -47,8 +47,8 @@ struct Plane {
     datapath: DataPath,
     facts: LocalFacts,
     interfaces: BTreeMap<Owner, Vec<LocalInterface>>,
-    /// `None` until the first ones arrive. Nothing is planned before that, because an empty plan would remove what an earlier agent
-    /// programmed.
+    /// `None` until the first ones arrive. Nothing is planned before that, because an empty plan
+    /// would remove what an earlier agent programmed.
     assignments: Option<Arc<Assignments>>,
     /// Entries that were not as planned since the agent has started.
     repaired: usize,
@@ -106,7 +106,8 @@ impl Plane {
                 Err(RecvTimeoutError::Disconnected) => return,
             };
             let mut waiting = Vec::new();
-            // All changes that are waiting share one plan, so a hundred tasks that start together cost one pass over the maps.
+            // All changes that are waiting share one plan, so a hundred tasks that start together
+            // cost one pass over the maps.
             for request in std::iter::once(first).chain(inbox.try_iter()) {
                 match request {
                     Request::Load(settings, reply) => match self.reopen(*settings) {

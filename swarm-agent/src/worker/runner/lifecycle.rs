@@ -1,5 +1,6 @@
-//! The life of a task's container: started, watched, ended. An end is reported only when the executor is sure that no process of the
-//! container runs any more, because the managers then start a replacement, which may use the same volume.
+//! The life of a task's container: started, watched, ended. An end is reported only when the
+//! executor is sure that no process of the container runs any more, because the managers then start
+//! a replacement, which may use the same volume.
 
 use std::time::Duration;
 
@@ -17,8 +18,9 @@ pub(super) const RETRY: Backoff = Backoff::new(Duration::from_millis(200), Durat
 pub(super) const PREPARE_TIMEOUT: Duration = Duration::from_secs(30);
 
 impl Runner {
-    /// Starts the container and waits until it can serve. While containerd is unreachable it is not known
-    /// whether the container runs, so this tries again until it responds. `None` if the managers want the task to stop meanwhile.
+    /// Starts the container and waits until it can serve. While containerd is unreachable it is not
+    /// known whether the container runs, so this tries again until it responds. `None` if the
+    /// managers want the task to stop meanwhile.
     pub(super) async fn start(&mut self) -> Option<Outcome> {
         let mut pauses = RETRY;
         loop {
@@ -92,8 +94,8 @@ impl Runner {
         self.host.executor.health(&self.container_id().ok()?)
     }
 
-    /// Stops an unhealthy container. It may take as long as its grace period allows, so the managers learn at once that it serves
-    /// no longer.
+    /// Stops an unhealthy container. It may take as long as its grace period allows, so the
+    /// managers learn at once that it serves no longer.
     async fn give_up(&mut self) -> Outcome {
         self.container_status().unhealthy = true;
         self.send(Report::Status(self.task.clone(), self.local.clone()));
@@ -132,8 +134,9 @@ impl Runner {
         self.host.executor.wait(&self.container_id()?).await
     }
 
-    /// Stops the container if it runs, and returns when it is certain that no process of it is left. Until then the task keeps its
-    /// state, and its status says what is in the way. Returns how the container ended, if that is known.
+    /// Stops the container if it runs, and returns when it is certain that no process of it is
+    /// left. Until then the task keeps its state, and its status says what is in the way. Returns
+    /// how the container ended, if that is known.
     pub(super) async fn end_container(&mut self) -> Option<Exit> {
         let mut pauses = RETRY;
         while self.may_run {
@@ -161,7 +164,8 @@ impl Runner {
             Err(error) if has_ended(&error) => return Ok(None),
             Err(error) => error,
         };
-        // It may have been stopped all the same, for example if only its exit code could not be written to a full disk.
+        // It may have been stopped all the same, for example if only its exit code could not be
+        // written to a full disk.
         match self.host.executor.inspect(&id).await {
             Ok(found) if !matches!(found.status, Status::Running { .. }) => Ok(None),
             Err(missing) if has_ended(&missing) => Ok(None),
@@ -183,7 +187,8 @@ async fn found(
     }
 }
 
-/// Whether the error means that no process of the container runs, see [`swarm_agent_executor::Executor`].
+/// Whether the error means that no process of the container runs, see
+/// [`swarm_agent_executor::Executor`].
 pub(in crate::worker) fn has_ended(error: &ExecutorError) -> bool {
     matches!(
         error,

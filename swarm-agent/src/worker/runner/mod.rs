@@ -1,5 +1,6 @@
-//! Drives one task on this node: asks `worker::task_step` what to do, does it and reports the outcome, until the task is to be
-//! forgotten. Every step can be repeated, because an agent may be killed in the middle of any of them.
+//! Drives one task on this node: asks `worker::task_step` what to do, does it and reports the
+//! outcome, until the task is to be forgotten. Every step can be repeated, because an agent may be
+//! killed in the middle of any of them.
 
 mod lifecycle;
 mod readiness;
@@ -60,7 +61,8 @@ pub(super) struct Runner {
     pub(super) task: Task,
     /// What this node knows of it.
     pub(super) local: LocalTask,
-    /// Whether a process of its container may exist. False as long as no agent can have started the container.
+    /// Whether a process of its container may exist. False as long as no agent can have started the
+    /// container.
     pub(super) may_run: bool,
     /// Its networks.
     pub(super) networks: BTreeMap<NetworkId, Network>,
@@ -90,7 +92,8 @@ impl Runner {
         }
     }
 
-    /// Runs until the task is forgotten, or until the worker has ended: the node then left the swarm.
+    /// Runs until the task is forgotten, or until the worker has ended: the node then left the
+    /// swarm.
     pub(super) async fn run(mut self) {
         let worker = self.reports.clone();
         tokio::select! {
@@ -153,7 +156,8 @@ impl Runner {
         }
     }
 
-    /// Does a step that may be dropped half-way; `None` if the managers want the task to stop meanwhile.
+    /// Does a step that may be dropped half-way; `None` if the managers want the task to stop
+    /// meanwhile.
     pub(super) async fn unless_stopped(
         &mut self,
         step: impl AsyncFnOnce(&mut Self) -> Outcome,
@@ -165,8 +169,9 @@ impl Runner {
         }
     }
 
-    /// Pulls the image and makes the network and the container. Nothing runs yet, so this waits only for a while for a containerd
-    /// that is unreachable: after a rejection the managers may choose another node.
+    /// Pulls the image and makes the network and the container. Nothing runs yet, so this waits
+    /// only for a while for a containerd that is unreachable: after a rejection the managers may
+    /// choose another node.
     async fn prepare(&mut self) -> Outcome {
         let deadline = Instant::now() + PREPARE_TIMEOUT;
         let mut pauses = RETRY;
@@ -275,8 +280,8 @@ impl Runner {
         }
     }
 
-    /// Removes what is left of a task that has ended: its container with its log. What cannot be removed now is left to the worker's
-    /// sweep.
+    /// Removes what is left of a task that has ended: its container with its log. What cannot be
+    /// removed now is left to the worker's sweep.
     async fn forget(&mut self) {
         let result = async {
             self.disconnect().await?;

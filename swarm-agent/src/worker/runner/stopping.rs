@@ -1,5 +1,6 @@
 //! The graceful stop of a task. Its signal waits until the task has accepted its connections, and
-//! its network stays until the kernel has sent its last replies. [`SocketDrain`] decides for how long.
+//! its network stays until the kernel has sent its last replies. [`SocketDrain`] decides for how
+//! long.
 
 use std::time::Duration;
 

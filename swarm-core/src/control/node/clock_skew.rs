@@ -6,12 +6,12 @@ use core::time::Duration;
 use crate::control::{Code, ControlError};
 use crate::time::Timestamp;
 
-/// Largest difference of two clocks at a join. Certificates are valid from an hour before they are signed; half of that is left
-/// for drift after the join.
+/// Largest difference of two clocks at a join. Certificates are valid from an hour before they are
+/// signed; half of that is left for drift after the join.
 const MAX_SKEW: Duration = Duration::from_mins(30);
 
-/// Refuses a join when the clocks of this host and of the manager differ so much that one of them would reject the other's
-/// certificate.
+/// Refuses a join when the clocks of this host and of the manager differ so much that one of them
+/// would reject the other's certificate.
 pub fn check_clock(ours: Timestamp, managers: Timestamp) -> Result<(), ControlError> {
     let ahead = ours.since(managers);
     let behind = managers.since(ours);

@@ -88,8 +88,9 @@ pub fn set_manager(
     Ok(Transaction::new(now).put(Object::Node(node), version))
 }
 
-/// `swarm init --force-new-cluster`: makes this node the only manager. Services, networks, tasks, tokens and the cluster's
-/// identifier stay. The other managers become workers, because they are no members of the new Raft group.
+/// `swarm init --force-new-cluster`: makes this node the only manager. Services, networks, tasks,
+/// tokens and the cluster's identifier stay. The other managers become workers, because they are no
+/// members of the new Raft group.
 pub fn force_new_cluster(
     store: &Store,
     id: &NodeId,
@@ -158,8 +159,8 @@ pub fn update_node(
     Ok(Transaction::new(now).put(Object::Node(node), current))
 }
 
-/// Refuses to demote the last manager, or one without which the others would have no quorum. A promoted node that is not a
-/// member of Raft yet does not vote, so it can be demoted at any time.
+/// Refuses to demote the last manager, or one without which the others would have no quorum. A
+/// promoted node that is not a member of Raft yet does not vote, so it can be demoted at any time.
 fn check_demotion(
     store: &Store,
     id: &NodeId,
@@ -180,7 +181,8 @@ fn check_demotion(
     check_quorum_without(&members, &reachable.collect(), &id)
 }
 
-/// `node rm`: removes a node that is down and orphans its unfinished tasks. Managers refuse its certificates from then on.
+/// `node rm`: removes a node that is down and orphans its unfinished tasks. Managers refuse its
+/// certificates from then on.
 pub fn remove_node(
     store: &Store,
     id: &NodeId,
@@ -218,7 +220,8 @@ pub fn remove_node(
     Ok(transaction)
 }
 
-/// Removes the node's object, and notes the node in the cluster's list of removed nodes, because its certificates are still valid.
+/// Removes the node's object, and notes the node in the cluster's list of removed nodes, because
+/// its certificates are still valid.
 pub(in crate::control) fn without(store: &Store, node: &Node, now: Timestamp) -> Transaction {
     let transaction =
         Transaction::new(now).remove(ObjectId::Node(node.id.clone()), node.meta.version);

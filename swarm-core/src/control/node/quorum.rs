@@ -11,7 +11,8 @@ const LAST_MANAGER: &str = "attempting to demote the last manager of the swarm";
 const LOSS_OF_QUORUM: &str =
     "can't remove member from the raft: this would result in a loss of quorum";
 
-/// The refusal to remove the only member of Raft. If other nodes were promoted and are no members yet, the text names the quorum.
+/// The refusal to remove the only member of Raft. If other nodes were promoted and are no members
+/// yet, the text names the quorum.
 pub(in crate::control) fn only_member(store: &Store) -> ControlError {
     let managers = store.nodes().filter(|node| node.spec.role == Role::Manager);
     last_manager(managers.count() > 1)

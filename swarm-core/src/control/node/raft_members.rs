@@ -22,7 +22,8 @@ pub struct RaftMember {
     pub node: NodeId,
     /// Where others reach it.
     pub addr: SocketAddr,
-    /// Whether the member votes. A learner does not: it is catching up, or its join was interrupted.
+    /// Whether the member votes. A learner does not: it is catching up, or its join was
+    /// interrupted.
     pub voter: bool,
 }
 
@@ -39,8 +40,8 @@ pub struct UnreadableMember {
 }
 
 impl RaftMember {
-    /// Reads the record of a member. The caller must not skip an unreadable one: [`member_fixes`] treats nodes that are missing in
-    /// its list as no members.
+    /// Reads the record of a member. The caller must not skip an unreadable one: [`member_fixes`]
+    /// treats nodes that are missing in its list as no members.
     pub fn read(
         raft_id: u64,
         node: &str,
@@ -82,8 +83,8 @@ pub enum MemberFix {
     },
 }
 
-/// Compares all of Raft's members with the node objects. `this` is the leader's own number. Must not run while a manager joins,
-/// because the two records differ then.
+/// Compares all of Raft's members with the node objects. `this` is the leader's own number. Must
+/// not run while a manager joins, because the two records differ then.
 pub fn member_fixes(store: &Store, members: &[RaftMember], this: u64) -> Vec<MemberFix> {
     let is_kept = |member: &&RaftMember| {
         let node = store.node(&member.node);
@@ -120,7 +121,8 @@ fn unrecorded(store: &Store, member: &RaftMember) -> Option<MemberFix> {
     })
 }
 
-/// Removes a node whose join failed after it had got its certificate. The transaction is empty if the node has ever had a session.
+/// Removes a node whose join failed after it had got its certificate. The transaction is empty if
+/// the node has ever had a session.
 pub fn remove_unjoined_node(
     store: &Store,
     id: &NodeId,
@@ -221,7 +223,8 @@ mod tests {
         }
     }
 
-    /// A promoted node can be demoted before it is a member of Raft. Until it is one, the only member cannot be demoted.
+    /// A promoted node can be demoted before it is a member of Raft. Until it is one, the only
+    /// member cannot be demoted.
     #[test]
     fn a_promoted_node_that_is_no_member_yet_does_not_vote() {
         let mut cluster = managers(&["n1"]);

@@ -43,7 +43,8 @@ impl PortConflicts {
         found
     }
 
-    /// The task with an error if it runs and one of its published ports does not lead to it everywhere.
+    /// The task with an error if it runs and one of its published ports does not lead to it
+    /// everywhere.
     pub fn shown_in(&self, store: &Store, mut task: Task) -> Task {
         let runs = task.status.state == TaskState::Running && task.is_wanted();
         if runs {
@@ -140,7 +141,8 @@ fn first_warnings(mut all: impl Iterator<Item = String>) -> Vec<String> {
     first
 }
 
-/// On the network `host`, tasks are reached at their own ports, and a process that has such a port may be theirs.
+/// On the network `host`, tasks are reached at their own ports, and a process that has such a port
+/// may be theirs.
 fn discarded(port: &PortConfig) -> Option<String> {
     let (published, target) = (port.published_port, port.target_port);
     (published != 0 && published != target).then(|| {

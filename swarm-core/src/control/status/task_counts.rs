@@ -11,13 +11,14 @@ use crate::{
     time::Timestamp,
 };
 
-/// How many tasks of a service run, and how many should. Of a job, only the tasks of its current run count.
+/// How many tasks of a service run, and how many should. Of a job, only the tasks of its current
+/// run count.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct TaskCounts {
     /// Tasks that are wanted, and run on a node that is not down.
     pub running: u64,
-    /// Tasks that should run: the replicas, or the tasks of a job that may run at the same time. If each node has its own
-    /// task, the nodes whose task is wanted and has not succeeded.
+    /// Tasks that should run: the replicas, or the tasks of a job that may run at the same time. If
+    /// each node has its own task, the nodes whose task is wanted and has not succeeded.
     pub desired: u64,
     /// Tasks of a job that have succeeded.
     pub completed: u64,

@@ -1,4 +1,5 @@
-//! Refusals of what a specification says about jobs, health checks, logs, resources and networks of nodes.
+//! Refusals of what a specification says about jobs, health checks, logs, resources and networks of
+//! nodes.
 
 use super::*;
 use crate::model::{

@@ -46,7 +46,8 @@ fn invalid(message: impl Into<alloc::string::String>) -> ControlError {
     ControlError::new(Code::InvalidArgument, message)
 }
 
-/// Checks that the name is one label of a DNS name. Like SwarmKit, accepts hyphens and underscores inside it.
+/// Checks that the name is one label of a DNS name. Like SwarmKit, accepts hyphens and underscores
+/// inside it.
 pub(in crate::control) fn name(name: &str) -> Result<(), ControlError> {
     if name.is_empty() {
         return Err(invalid("meta: name must be provided"));
@@ -93,7 +94,8 @@ pub(in crate::control) fn service_spec(spec: &ServiceSpec) -> Result<(), Control
     Ok(())
 }
 
-/// Checks the numbers of a job, and that the specification does not say how to update it: an update runs the whole job again.
+/// Checks the numbers of a job, and that the specification does not say how to update it: an update
+/// runs the whole job again.
 fn mode(spec: &ServiceSpec) -> Result<(), ControlError> {
     if let ServiceMode::ReplicatedJob {
         max_concurrent,
@@ -205,8 +207,8 @@ fn container(spec: &ContainerSpec) -> Result<(), ControlError> {
     files(spec, &targets)
 }
 
-/// Checks the references to secrets and configs. No two of them may have the same place in the container, and none that of a
-/// mount.
+/// Checks the references to secrets and configs. No two of them may have the same place in the
+/// container, and none that of a mount.
 fn files(spec: &ContainerSpec, mounts: &BTreeSet<&str>) -> Result<(), ControlError> {
     let mut places = BTreeMap::new();
     for (kind, file) in spec.files() {
@@ -341,8 +343,9 @@ fn node_network(spec: &TaskSpec) -> Result<(), ControlError> {
     }
 }
 
-/// Checks the published ports of a service on a network of the node itself. With the node's own interfaces, nothing leads from a
-/// port to another one. Publishing a port reserves it, so that no two tasks that use it are placed on one node.
+/// Checks the published ports of a service on a network of the node itself. With the node's own
+/// interfaces, nothing leads from a port to another one. Publishing a port reserves it, so that no
+/// two tasks that use it are placed on one node.
 fn ports_of_node_network(network: NodeNetwork, ports: &[PortConfig]) -> Result<(), ControlError> {
     for port in ports {
         match (network, port.publish_mode) {

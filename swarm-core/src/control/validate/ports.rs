@@ -53,8 +53,8 @@ fn refuse(message: String) -> Result<(), ControlError> {
     Err(ControlError::new(Code::InvalidArgument, message))
 }
 
-/// What the swarm itself listens on cannot be published: on every node its packets would go to the service, and the swarm would
-/// lose its managers or its networks.
+/// What the swarm itself listens on cannot be published: on every node its packets would go to the
+/// service, and the swarm would lose its managers or its networks.
 fn check_own_ports(store: &Store, ports: &[PortConfig]) -> Result<(), ControlError> {
     let managers = store.members().filter_map(|node| node.manager.as_ref());
     let of_managers: BTreeSet<u16> = managers.map(|manager| manager.addr.port()).collect();

@@ -292,7 +292,8 @@ fn vips_and_ports_lead_to_all_serving_tasks() {
         pad: 0,
     };
     let vip = maps.services[&key];
-    // 10.0.1.7 is a backend on a node without a data path address. Its share of the flows is lost until the node counts as down.
+    // 10.0.1.7 is a backend on a node without a data path address. Its share of the flows is lost
+    // until the node counts as down.
     assert_eq!(vip.backend_count, 3);
     let table = &maps.maglev[&vip.service];
     assert_eq!(table.len(), MAGLEV_SIZE);
@@ -380,7 +381,8 @@ fn the_plan_of_two_nodes_agrees_on_tables() {
     assert_eq!(here.backends, there.backends);
 }
 
-/// The service of [`assignments`] with these labels, whose task on this node publishes port 80 as 32767 of this node.
+/// The service of [`assignments`] with these labels, whose task on this node publishes port 80 as
+/// 32767 of this node.
 fn labelled(labels: &[(&str, &str)]) -> Assignments {
     let mut assignments = assignments(false);
     let (key, _) = service();

@@ -110,8 +110,9 @@ struct Item<T> {
 /// Assignments with the same fingerprint are equal for their node.
 #[derive(Clone, Debug, PartialEq)]
 enum Fingerprint {
-    /// The specification of a task never changes, and its node has itself reported its states. All that the node has to know of them is that
-    /// the managers have seen the task run: a task that its node forgets must not run twice.
+    /// The specification of a task never changes, and its node has itself reported its states. All
+    /// that the node has to know of them is that the managers have seen the task run: a task that
+    /// its node forgets must not run twice.
     Task {
         desired: TaskState,
         has_run: bool,
@@ -246,8 +247,8 @@ impl<T: Clone + PartialEq> Feed<T> {
         }
     }
 
-    /// The changes after `since` for a node, whose own part was `before` then and is `now`. `None` if a log does not reach back that
-    /// far.
+    /// The changes after `since` for a node, whose own part was `before` then and is `now`. `None`
+    /// if a log does not reach back that far.
     fn changes(
         &self,
         node: &NodeId,

@@ -2,7 +2,8 @@
 
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 
-/// Changes that a log keeps at least. A longer log than there are items is never worth more than the items themselves.
+/// Changes that a log keeps at least. A longer log than there are items is never worth more than
+/// the items themselves.
 const MIN_LOG: usize = 1024;
 
 #[derive(Debug)]
@@ -47,7 +48,8 @@ impl<K: Ord + Clone, V: PartialEq> Topic<K, V> {
         self.items.iter()
     }
 
-    /// The keys of the items that changed after `index`. `None` if the log does not reach back that far.
+    /// The keys of the items that changed after `index`. `None` if the log does not reach back that
+    /// far.
     pub(super) fn since(&self, index: u64) -> Option<BTreeSet<&K>> {
         let newer = self.log.partition_point(|(at, _)| *at <= index);
         let newer = self.log.range(newer..).map(|(_, key)| key);

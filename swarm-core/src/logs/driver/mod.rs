@@ -16,8 +16,8 @@ mod tag;
 
 pub use tag::TagFields;
 
-/// Where the output of a container goes. Unless it is discarded, it is also kept in rotated files on the node, from which
-/// `service logs` reads it.
+/// Where the output of a container goes. Unless it is discarded, it is also kept in rotated files
+/// on the node, from which `service logs` reads it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum LogTarget {
     /// Only to the files: Docker's `json-file` and `local`.
@@ -27,7 +27,8 @@ pub enum LogTarget {
     Journald,
     /// To a syslog server.
     Syslog {
-        /// `unixgram:///path`, `unix:///path`, or `udp://`, `tcp://` or `tcp+tls://` with `host:port`. Empty means the node's own server.
+        /// `unixgram:///path`, `unix:///path`, or `udp://`, `tcp://` or `tcp+tls://` with
+        /// `host:port`. Empty means the node's own server.
         address: String,
         /// The facility's number (RFC 5424 section 6.2.1).
         facility: u8,
@@ -59,7 +60,8 @@ pub enum SyslogFormat {
 /// The PEM files for TLS to a syslog server, as paths on the node.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SyslogTls {
-    /// The authorities that may have signed the server's certificate. `None` means those that the node trusts.
+    /// The authorities that may have signed the server's certificate. `None` means those that the
+    /// node trusts.
     pub ca_cert: Option<String>,
     /// The client's certificate and its key.
     pub identity: Option<(String, String)>,
@@ -77,7 +79,8 @@ pub struct LogPlan {
     pub max_size: Option<u64>,
     /// Largest number of files. `None` means the node's default.
     pub max_files: Option<u32>,
-    /// Template of the tag. `None` means the container's short identifier for journald and syslog, and no tag else.
+    /// Template of the tag. `None` means the container's short identifier for journald and syslog,
+    /// and no tag else.
     pub tag: Option<String>,
     /// Rotated files are compressed.
     pub compress: bool,
@@ -313,7 +316,8 @@ impl LogPlan {
         Ok(())
     }
 
-    /// The labels and variables of a container that are logged with each of its lines. `env` has the form `NAME=value`.
+    /// The labels and variables of a container that are logged with each of its lines. `env` has
+    /// the form `NAME=value`.
     pub fn attributes(&self, labels: &Labels, env: &[String]) -> BTreeMap<String, String> {
         let labels = labels
             .iter()

@@ -1,9 +1,10 @@
 //! The drain barrier: the graceful stop of a task after scaling down, an update, a node drain or
 //! the removal of its service.
 //!
-//! A task that takes connections is stopped in two writes. The first marks it as *draining*, so that nodes send it no new
-//! connections. The second changes its desired state, when every node that may send it connections has programmed the first, or
-//! after a timeout. The agent sends the stop signal only then, and the task finishes its connections in its grace period.
+//! A task that takes connections is stopped in two writes. The first marks it as *draining*, so
+//! that nodes send it no new connections. The second changes its desired state, when every node
+//! that may send it connections has programmed the first, or after a timeout. The agent sends the
+//! stop signal only then, and the task finishes its connections in its grace period.
 
 pub(crate) mod programmed;
 
@@ -38,8 +39,8 @@ pub const NOT_ACKNOWLEDGED: &str = "stopped while it may still have got new conn
 #[derive(Debug)]
 pub(super) struct Barrier<'p> {
     programmed: &'p Programmed,
-    /// The nodes of a network that have not reached an index. Tasks that began to drain together share the result, so removing a large service
-    /// does not cost the square of its size.
+    /// The nodes of a network that have not reached an index. Tasks that began to drain together
+    /// share the result, so removing a large service does not cost the square of its size.
     waits: BTreeMap<(NetworkId, u64), Option<Wait>>,
     /// When the first task is stopped in any case.
     until: Option<Timestamp>,
@@ -120,7 +121,8 @@ fn is_up(node: &Node) -> bool {
     node.status.state != NodeState::Down
 }
 
-/// The nodes that may send connections on a network: those with a task on it. Every node carries the ingress network.
+/// The nodes that may send connections on a network: those with a task on it. Every node carries
+/// the ingress network.
 fn senders(draft: &Draft<'_>, network: &NetworkId) -> Vec<NodeId> {
     let ingress = draft.ingress_network().map(|network| &network.id);
     let nodes: BTreeSet<&NodeId> = if Some(network) == ingress {

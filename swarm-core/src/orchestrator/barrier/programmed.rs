@@ -19,14 +19,16 @@ pub(crate) struct Wait {
     pub(crate) nodes: Vec<NodeId>,
 }
 
-/// The states that the nodes' kernels reflect. What a kernel has stays true when its agent or the agent's session ends.
+/// The states that the nodes' kernels reflect. What a kernel has stays true when its agent or the
+/// agent's session ends.
 #[derive(Debug, Default)]
 pub(crate) struct Programmed {
     nodes: BTreeMap<NodeId, u64>,
     /// Whether a node has advanced since the last call of [`Self::take_advanced`].
     advanced: bool,
-    /// For each task that drains: the index of a state in which it does, and the uptime at which this leader first saw that. The task's own version and
-    /// time would not do, because every report about it changes them, and because the clock may be set.
+    /// For each task that drains: the index of a state in which it does, and the uptime at which
+    /// this leader first saw that. The task's own version and time would not do, because every
+    /// report about it changes them, and because the clock may be set.
     marks: BTreeMap<TaskId, (u64, Duration)>,
     /// The manager's uptime in the present step.
     uptime: Duration,
@@ -81,7 +83,8 @@ impl Programmed {
         self.nodes.get(node).copied().unwrap_or(0)
     }
 
-    /// What is left to wait for until these nodes have reached the state at `index`; `None` if they all have.
+    /// What is left to wait for until these nodes have reached the state at `index`; `None` if they
+    /// all have.
     pub(crate) fn wait(&self, mut nodes: Vec<NodeId>, index: u64) -> Option<Wait> {
         nodes.retain(|node| self.reached(node) < index);
         (!nodes.is_empty()).then_some(Wait { index, nodes })

@@ -1,6 +1,6 @@
-//! Global services and global jobs: one task on every node that fits the constraints. A paused node keeps its task but gets no new
-//! one. A node that is drained, down or no longer fits loses its task. On a node where the task of a job has succeeded, nothing is
-//! left to do.
+//! Global services and global jobs: one task on every node that fits the constraints. A paused node
+//! keeps its task but gets no new one. A node that is drained, down or no longer fits loses its
+//! task. On a node where the task of a job has succeeded, nothing is left to do.
 
 use alloc::{collections::BTreeSet, vec::Vec};
 

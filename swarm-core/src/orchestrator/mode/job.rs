@@ -1,5 +1,6 @@
-//! Jobs: services whose tasks run until they have succeeded. A failed task is replaced as the restart policy allows, a task that
-//! succeeded never. Every update of a job runs all of it again: the tasks of earlier runs are removed.
+//! Jobs: services whose tasks run until they have succeeded. A failed task is replaced as the
+//! restart policy allows, a task that succeeded never. Every update of a job runs all of it again:
+//! the tasks of earlier runs are removed.
 
 use alloc::collections::BTreeSet;
 
@@ -17,13 +18,15 @@ pub(in crate::orchestrator) fn remove_earlier_runs(context: Context<'_>, plan: &
     }
 }
 
-/// Whether a task of the job has succeeded in this slot. Tasks of other services may exit with code 0 and be started again.
+/// Whether a task of the job has succeeded in this slot. Tasks of other services may exit with code
+/// 0 and be started again.
 pub(in crate::orchestrator) fn has_succeeded(slot: &Slot<'_>) -> bool {
     let mut tasks = slot.tasks.iter();
     tasks.any(|task| task.job_iteration.is_some() && task.status.state == TaskState::Complete)
 }
 
-/// Replicated jobs: one slot for each wanted success, of which only some are worked on at the same time.
+/// Replicated jobs: one slot for each wanted success, of which only some are worked on at the same
+/// time.
 pub(in crate::orchestrator) fn decide(
     context: Context<'_>,
     slots: &Slots<'_>,

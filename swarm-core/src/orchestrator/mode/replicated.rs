@@ -1,5 +1,6 @@
-//! Replicated services: as many filled slots as replicas. New slots get the lowest free numbers. Scaling down first removes slots
-//! without a running task, then slots on the nodes with the most tasks of the service.
+//! Replicated services: as many filled slots as replicas. New slots get the lowest free numbers.
+//! Scaling down first removes slots without a running task, then slots on the nodes with the most
+//! tasks of the service.
 
 use alloc::{
     collections::{BTreeMap, BTreeSet},
@@ -36,7 +37,8 @@ pub(in crate::orchestrator) fn decide(
     }
     add_missing(context, &kept, replicas, plan);
     for (key, slot) in &slots.by_key {
-        // Removes all tasks of slots that were scaled away, and of dead slots whose number was not used again.
+        // Removes all tasks of slots that were scaled away, and of dead slots whose number was not
+        // used again.
         if !kept.contains(key) && !plan.created.contains(key) {
             for task in &slot.tasks {
                 plan.stop(&task.id, TaskState::Remove);

@@ -30,7 +30,8 @@ fn program(cluster: &mut Cluster, name: &str) {
     cluster.settle();
 }
 
-/// A task with addresses is stopped only after every node on its network has programmed that it drains.
+/// A task with addresses is stopped only after every node on its network has programmed that it
+/// drains.
 #[test]
 fn a_serving_task_drains_until_the_nodes_have_programmed_it() {
     let (mut cluster, service) = serving(&["n1", "n2"]);
@@ -150,7 +151,8 @@ fn removing_a_service_takes_its_tasks_with_it() {
     assert!(cluster.table(&id).is_empty());
 }
 
-/// A draining task still has the desired state Running. Its replacement must wait for it all the same.
+/// A draining task still has the desired state Running. Its replacement must wait for it all the
+/// same.
 #[test]
 fn stop_first_waits_for_a_task_that_still_drains() {
     let (mut cluster, service) = serving(&["n1"]);

@@ -1,4 +1,5 @@
-//! The leader's clock is set while services run: the time stamps of newer tasks are then earlier than those of older ones.
+//! The leader's clock is set while services run: the time stamps of newer tasks are then earlier
+//! than those of older ones.
 
 use super::*;
 use crate::model::{ServiceSpec, Task};

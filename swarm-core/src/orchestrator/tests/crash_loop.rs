@@ -112,7 +112,8 @@ fn keep_dead_tasks(cluster: &mut Cluster, limit: i64) {
     cluster.settle();
 }
 
-/// Draining moves the task at once; that it fails on the next node as well must not move it back and forth.
+/// Draining moves the task at once; that it fails on the next node as well must not move it back
+/// and forth.
 #[test]
 fn a_task_that_left_a_drained_node_and_fails_elsewhere_is_paced_too() {
     let (mut cluster, id) = started(&["n1", "n2"], 1);

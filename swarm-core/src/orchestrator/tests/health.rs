@@ -1,10 +1,11 @@
-//! Updates with health checks. A task stays Starting until its container is healthy, so the update waits for it; an unhealthy one
-//! ends as failed.
+//! Updates with health checks. A task stays Starting until its container is healthy, so the update
+//! waits for it; an unhealthy one ends as failed.
 
 use super::*;
 use crate::{model::Task, time::Timestamp};
 
-/// The second image is healthy after so many seconds; with zero it never is, and its container is given up after five.
+/// The second image is healthy after so many seconds; with zero it never is, and its container is
+/// given up after five.
 fn second_image<const HEALTHY_AFTER: u64>(task: &Task, now: Timestamp) -> TaskState {
     let since = now.since(task.status.timestamp);
     let waits = task.desired_state < TaskState::Running;
@@ -21,8 +22,8 @@ fn second_image<const HEALTHY_AFTER: u64>(task: &Task, now: Timestamp) -> TaskSt
     }
 }
 
-/// Updates two tasks to the second image. Returns how the update ended, and the running tasks of the first and of the second
-/// image at the moment with the fewest and the most of them.
+/// Updates two tasks to the second image. Returns how the update ended, and the running tasks of
+/// the first and of the second image at the moment with the fewest and the most of them.
 fn update(
     conduct: crate::testing::Conduct,
     order: UpdateOrder,

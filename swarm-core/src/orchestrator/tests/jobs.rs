@@ -1,4 +1,5 @@
-//! Jobs: each of their tasks runs until it has succeeded once, and every update runs the whole job again.
+//! Jobs: each of their tasks runs until it has succeeded once, and every update runs the whole job
+//! again.
 
 use super::*;
 use crate::{

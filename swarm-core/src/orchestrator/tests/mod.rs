@@ -1,4 +1,5 @@
-//! Tests of the orchestrators through the leader. Most compare the complete table of a service's tasks.
+//! Tests of the orchestrators through the leader. Most compare the complete table of a service's
+//! tasks.
 
 mod barrier;
 mod clock_steps;

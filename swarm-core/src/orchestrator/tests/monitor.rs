@@ -3,8 +3,8 @@
 use super::*;
 use crate::{model::Task, time::Timestamp};
 
-/// The new image takes twenty seconds to pull. Its tasks end so many seconds after they began to run; with zero they cannot
-/// start.
+/// The new image takes twenty seconds to pull. Its tasks end so many seconds after they began to
+/// run; with zero they cannot start.
 fn slow_image<const RUNS_FOR: u64>(task: &Task, now: Timestamp) -> TaskState {
     let (state, since) = (task.status.state, now.since(task.status.timestamp));
     if task.spec.container.image != "nginx:2" {
@@ -24,7 +24,8 @@ fn slow_image<const RUNS_FOR: u64>(task: &Task, now: Timestamp) -> TaskState {
     }
 }
 
-/// Where an update of three tasks to the slow image stands after so many seconds, and how many old tasks still run.
+/// Where an update of three tasks to the slow image stands after so many seconds, and how many old
+/// tasks still run.
 fn updated(
     conduct: crate::testing::Conduct,
     order: UpdateOrder,

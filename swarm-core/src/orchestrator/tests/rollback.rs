@@ -1,4 +1,5 @@
-//! Rollbacks after a failure and by hand, and rollbacks that are impossible because a port or network of the old specification is gone.
+//! Rollbacks after a failure and by hand, and rollbacks that are impossible because a port or
+//! network of the old specification is gone.
 
 use super::*;
 use crate::testing::{port, publish};
@@ -25,8 +26,8 @@ fn a_failing_update_rolls_back_if_so_asked() {
     );
 }
 
-/// Updates a service from one port and network to others. Its new task fails after `meanwhile`. Returns the update's state and
-/// message, and whether the previous specification is still there.
+/// Updates a service from one port and network to others. Its new task fails after `meanwhile`.
+/// Returns the update's state and message, and whether the previous specification is still there.
 fn failing_after(meanwhile: impl FnOnce(&mut Cluster)) -> (UpdateState, String, bool) {
     let mut cluster = Cluster::new(&["n1"]);
     let network = cluster.create_network("old");
@@ -53,7 +54,8 @@ fn failing_after(meanwhile: impl FnOnce(&mut Cluster)) -> (UpdateState, String, 
     (state, message, kept)
 }
 
-/// The store would refuse such a rollback each time, together with everything else in the leader's transaction.
+/// The store would refuse such a rollback each time, together with everything else in the leader's
+/// transaction.
 #[test]
 fn a_rollback_that_is_no_longer_possible_pauses_instead() {
     let (state, _message, kept) = failing_after(|_cluster| {});

@@ -8,8 +8,9 @@ use crate::error::{CliError, Outcome, join};
 use crate::format::json;
 use crate::format::template::Template;
 
-/// Prints the objects that were found, in the form that `--format` asks for, then fails with the errors
-/// of the others. `T` is the objects' type, which gives templates the fields that were left out.
+/// Prints the objects that were found, in the form that `--format` asks for, then fails with the
+/// errors of the others. `T` is the objects' type, which gives templates the fields that were left
+/// out.
 pub(super) fn print<T: DeserializeOwned>(
     app: &mut App,
     format: &str,

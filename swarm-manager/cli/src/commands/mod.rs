@@ -255,7 +255,8 @@ const fn filter_flag() -> Flag {
     .short('f')
 }
 
-/// Removes the objects that the arguments name and prints their names. `list` is the path of the list of such objects.
+/// Removes the objects that the arguments name and prints their names. `list` is the path of the
+/// list of such objects.
 async fn remove(app: &mut App, matches: &Matches, list: &str, query: Query<'_>) -> Outcome {
     let mut errors = Vec::new();
     for name in &matches.args {

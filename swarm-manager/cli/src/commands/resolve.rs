@@ -26,7 +26,8 @@ impl Names {
         }
     }
 
-    /// The name of an object. An object that cannot be asked for, because it was removed, is shown by its id.
+    /// The name of an object. An object that cannot be asked for, because it was removed, is shown
+    /// by its id.
     async fn name(&mut self, id: &str, ask: impl Future<Output = Option<String>>) -> String {
         if self.off || id.is_empty() {
             return id.to_owned();

@@ -23,7 +23,8 @@ use crate::format::time;
 use crate::values::input::{self, MAX_CONTENT};
 use crate::values::pairs;
 
-/// The commands of a kind, after its `create`. `$word` and `$place` are its name in texts and in usage lines.
+/// The commands of a kind, after its `create`. `$word` and `$place` are its name in texts and in
+/// usage lines.
 macro_rules! commands {
     ($kind:expr, $word:literal, $place:literal, $create:expr) => {
         &[

@@ -83,7 +83,8 @@ fn every_flag_has_a_test_or_a_reason_on_its_page() {
     }
 }
 
-/// The help texts that Docker's client printed are part of this repository. They have the flags of the version that printed them.
+/// The help texts that Docker's client printed are part of this repository. They have the flags of
+/// the version that printed them.
 #[test]
 fn the_page_has_every_flag_of_dockers_help_texts() {
     for section in sections() {

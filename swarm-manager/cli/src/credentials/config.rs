@@ -139,7 +139,8 @@ impl Config {
     }
 }
 
-/// Whether a name in the file means the registry. Clients have stored URLs, with and without a path.
+/// Whether a name in the file means the registry. Clients have stored URLs, with and without a
+/// path.
 fn names(name: &str, key: &str) -> bool {
     !name.is_empty() && super::key(name).eq_ignore_ascii_case(key)
 }

@@ -199,7 +199,8 @@ impl Flag {
         Self { default, ..self }
     }
 
-    /// Marks a flag that Docker has and that is refused, because it can have no effect in this swarm.
+    /// Marks a flag that Docker has and that is refused, because it can have no effect in this
+    /// swarm.
     pub(crate) const fn refused(self, reason: &'static str) -> Self {
         Self {
             refusal: Some(reason),

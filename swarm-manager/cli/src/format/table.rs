@@ -21,7 +21,8 @@ pub(crate) struct Columns {
     pub raw: &'static str,
 }
 
-/// The fields of one object, and its labels under the name [`LABELS`](crate::format::template::LABELS).
+/// The fields of one object, and its labels under the name
+/// [`LABELS`](crate::format::template::LABELS).
 pub(crate) type Row = Map<String, Value>;
 
 /// A row with these fields.

@@ -8,8 +8,8 @@ pub(crate) fn short_id(id: &str) -> &str {
     bare.get(..12).unwrap_or(bare)
 }
 
-/// Truncates a text to `width` columns; the last is then an ellipsis. East Asian wide characters take
-/// two columns.
+/// Truncates a text to `width` columns; the last is then an ellipsis. East Asian wide characters
+/// take two columns.
 pub(crate) fn ellipsis(text: &str, width: usize) -> String {
     if text.width() <= width {
         return text.to_owned();

@@ -18,8 +18,8 @@ use swarm_core::time::Timestamp;
 use modes::Mode;
 pub(crate) use screen::Screen;
 
-/// How long the tasks of a converged service must go on running, unless its update configuration says
-/// otherwise; nanoseconds.
+/// How long the tasks of a converged service must go on running, unless its update configuration
+/// says otherwise; nanoseconds.
 const DEFAULT_MONITOR: i64 = 5_000_000_000;
 
 /// A line of progress.

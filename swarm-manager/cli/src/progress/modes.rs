@@ -103,7 +103,8 @@ fn truncate_error(error: &str) -> String {
     format!("{}…", &flat[..end])
 }
 
-/// For each place, a slot or a node, the task that has the most states ahead: the first of those with the lowest `rank`.
+/// For each place, a slot or a node, the task that has the most states ahead: the first of those
+/// with the lowest `rank`.
 fn least_advanced<'a, K: Ord, R: Ord>(
     tasks: impl Iterator<Item = &'a TaskView>,
     place: impl Fn(&'a TaskView) -> K,
@@ -126,8 +127,8 @@ fn expected(total: u64, lines: &mut Vec<Line>) {
     }
 }
 
-/// Shows the tasks of a service that is no job, each with the label of its place, until all `total` tasks run. Returns whether
-/// they do.
+/// Shows the tasks of a service that is no job, each with the label of its place, until all `total`
+/// tasks run. Returns whether they do.
 fn running<K>(
     done: &mut bool,
     tasks: &BTreeMap<K, &TaskView>,

@@ -11,7 +11,8 @@ use super::{Line, Verdict};
 
 const DIGEST: &str = "desired root digest";
 const CERTIFICATES: &str = "  rotated TLS certificates";
-/// Docker pads the text of this line by one space, so that its bar stands below that of the line above.
+/// Docker pads the text of this line by one space, so that its bar stands below that of the line
+/// above.
 const ROOTS: &str = "  rotated CA certificates";
 
 /// The lines before the first poll.

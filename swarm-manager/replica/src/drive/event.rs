@@ -1,4 +1,5 @@
-//! The events that the sessions of agents send to the leader's loop, and the handle for sending them.
+//! The events that the sessions of agents send to the leader's loop, and the handle for sending
+//! them.
 
 use std::net::IpAddr;
 
@@ -94,14 +95,15 @@ impl DriveHandle {
             .map_err(|_| ControlError::new(Code::Unavailable, "the manager is stopping"))
     }
 
-    /// Whether the loop is acting as the leader. This becomes false when another manager is elected or no majority replies. All
-    /// sessions end with it.
+    /// Whether the loop is acting as the leader. This becomes false when another manager is elected
+    /// or no majority replies. All sessions end with it.
     pub fn leading(&self) -> watch::Receiver<bool> {
         self.leading.clone()
     }
 
-    /// The highest index of the store that the loop waits for nodes' kernels to reflect. A session reports what its node's reflects up to
-    /// that, see [`swarm_core::dispatch::Progress::take_update`].
+    /// The highest index of the store that the loop waits for nodes' kernels to reflect. A session
+    /// reports what its node's reflects up to that, see
+    /// [`swarm_core::dispatch::Progress::take_update`].
     pub fn awaited(&self) -> watch::Receiver<u64> {
         self.awaited.clone()
     }

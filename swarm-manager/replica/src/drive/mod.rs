@@ -27,7 +27,8 @@ use crate::{
 /// Maximal number of events that wait during a commit.
 const QUEUE: usize = 4096;
 
-/// Makes the loop, which has to run until the manager stops, and the handle for sending events to it.
+/// Makes the loop, which has to run until the manager stops, and the handle for sending events to
+/// it.
 pub fn new<P: Platform>(raft: RaftNode<P>) -> (DriveHandle, Drive<P>) {
     let (sender, events) = mpsc::channel(QUEUE);
     let (leads, leading) = watch::channel(false);
@@ -89,8 +90,8 @@ impl<P: Platform> Drive<P> {
         }
     }
 
-    /// Waits until this manager is the leader and returns the term. Events that arrive before then are dropped, which ends the
-    /// sessions they belong to.
+    /// Waits until this manager is the leader and returns the term. Events that arrive before then
+    /// are dropped, which ends the sessions they belong to.
     async fn await_leadership(&mut self) -> Option<u64> {
         let mut metrics = self.raft.raft().server_metrics();
         loop {
@@ -111,8 +112,8 @@ impl<P: Platform> Drive<P> {
         }
     }
 
-    /// Decides and commits. The caller drops this future when the manager is no longer the leader, even while a commit still
-    /// waits for a majority.
+    /// Decides and commits. The caller drops this future when the manager is no longer the leader,
+    /// even while a commit still waits for a majority.
     async fn lead(&mut self, predecessor: Option<Duration>) {
         let began = self.raft.uptime();
         let lately = |seen: &Duration| began.saturating_sub(*seen) < AWAY_AFTER;
@@ -128,7 +129,8 @@ impl<P: Platform> Drive<P> {
             let now = self.raft.now();
             if reports.due(now).is_some_and(|due| due <= now) {
                 reports.write(&self.raft, &mut leader).await;
-                // A step follows even if more reports are due, or a storm of them would hold up all decisions.
+                // A step follows even if more reports are due, or a storm of them would hold up all
+                // decisions.
                 self.take_events(&mut leader, &mut reports);
             }
             leader.note_lost_managers(self.raft.lost_managers(began));
@@ -177,8 +179,8 @@ impl<P: Platform> Drive<P> {
         leader.step(&self.raft.store().read(), now, uptime, &mut random)
     }
 
-    /// Commits a transaction of the controllers. If it is refused, they decide again. It is normal that another write came
-    /// first.
+    /// Commits a transaction of the controllers. If it is refused, they decide again. It is normal
+    /// that another write came first.
     async fn commit(&self, transaction: Transaction) {
         let Err(error) = self.raft.propose(transaction).await else {
             return;
@@ -224,8 +226,9 @@ impl<P: Platform> Drive<P> {
         }
     }
 
-    /// Removes demoted managers from Raft, and completes or undoes membership changes that a crash interrupted. If a manager is
-    /// joining at the moment, nothing happens; this function is called again afterwards.
+    /// Removes demoted managers from Raft, and completes or undoes membership changes that a crash
+    /// interrupted. If a manager is joining at the moment, nothing happens; this function is called
+    /// again afterwards.
     async fn reconcile_members(&self) {
         let Ok(_alone) = self.raft.changing.try_lock() else {
             return;
@@ -254,7 +257,8 @@ impl<P: Platform> Drive<P> {
         self.raise_level().await;
     }
 
-    /// Raises the feature level to the highest one that all managers can read. No manager can join meanwhile.
+    /// Raises the feature level to the highest one that all managers can read. No manager can join
+    /// meanwhile.
     async fn raise_level(&self) {
         let (store, this) = (self.raft.store(), self.raft.raft_id());
         let raised = {

@@ -1,6 +1,8 @@
-//! Reports of agents that have not been committed yet. One transaction carries all waiting reports: first the beginnings and ends of
-//! sessions, then the others, each in the order of their arrival. After a change of leader all agents register and report all their tasks;
-//! an agent that waited behind the tasks of the others would be taken for dead. It gets its response once its registration is committed.
+//! Reports of agents that have not been committed yet. One transaction carries all waiting reports:
+//! first the beginnings and ends of sessions, then the others, each in the order of their arrival.
+//! After a change of leader all agents register and report all their tasks; an agent that waited
+//! behind the tasks of the others would be taken for dead. It gets its response once its
+//! registration is committed.
 
 use std::collections::VecDeque;
 
@@ -19,8 +21,8 @@ use crate::{node::RaftNode, platform::Platform, timing::RETRY_PAUSE};
 /// Number of failed attempts after which the pause between attempts no longer grows.
 const PAUSES: u32 = 16;
 
-/// Maximal number of waiting reports. A transaction carries about a thousand nodes' reports, and there are ten transactions a
-/// second.
+/// Maximal number of waiting reports. A transaction carries about a thousand nodes' reports, and
+/// there are ten transactions a second.
 const MAX_WAITING: usize = 20_000;
 
 /// Reports that wait for a commit.
@@ -69,7 +71,8 @@ impl Reports {
         });
     }
 
-    /// Whether the limit is reached. The loop then takes no more events, their queue fills up, and the sessions stop reading.
+    /// Whether the limit is reached. The loop then takes no more events, their queue fills up, and
+    /// the sessions stop reading.
     pub(super) fn is_full(&self) -> bool {
         self.sessions.len() + self.others.len() >= MAX_WAITING
     }
@@ -118,7 +121,8 @@ impl Reports {
         }
     }
 
-    /// Responds to an agent that registered. If the agent no longer waits for the response, its session is closed.
+    /// Responds to an agent that registered. If the agent no longer waits for the response, its
+    /// session is closed.
     fn response<P: Platform>(
         &mut self,
         raft: &RaftNode<P>,

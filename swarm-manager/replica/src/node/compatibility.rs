@@ -2,9 +2,10 @@
 //! newer fields and fail at unknown variants, so such a transaction is refused while they are
 //! members.
 //!
-//! `releases/VERSION/raft/specs.json` lists the fields that a release knows. To check a specification, all other fields are
-//! removed from it and the rest is read again. The result must be equal, so a newer field may only have its default value. This
-//! applies to what users write. Fields that the leader writes by itself are not checked: earlier releases lose them, which must
+//! `releases/VERSION/raft/specs.json` lists the fields that a release knows. To check a
+//! specification, all other fields are removed from it and the rest is read again. The result must
+//! be equal, so a newer field may only have its default value. This applies to what users write.
+//! Fields that the leader writes by itself are not checked: earlier releases lose them, which must
 //! be harmless (`docs/internals/releases.md`).
 
 use std::{collections::BTreeMap, io};
@@ -20,7 +21,8 @@ use swarm_core::{
 
 use crate::types::{decode, encode};
 
-/// The known fields of the specifications, one entry per feature level below the current one, starting with level 1.
+/// The known fields of the specifications, one entry per feature level below the current one,
+/// starting with level 1.
 const KNOWN: [&str; feature_level::CURRENT.0 as usize - 1] = [
     include_str!("../../../../releases/0.1.0/raft/specs.json"),
     include_str!("../../../../releases/0.2.0/raft/specs.json"),
@@ -85,7 +87,8 @@ where
     Ok(Some(field.unwrap_or_else(|| "this".to_owned())))
 }
 
-/// Removes the flags that say that the user gave no value. Only `service inspect` uses them, so an earlier release may lose them.
+/// Removes the flags that say that the user gave no value. Only `service inspect` uses them, so an
+/// earlier release may lose them.
 fn strip_left_out(value: &mut Value) {
     if let Value::Map(fields) = value {
         let is_flag = |name: &Value| {
@@ -120,7 +123,8 @@ fn strip_unknown(value: &mut Value, known: &Value) {
                 strip_unknown(item, known);
             }
         }
-        // This is a variant without data. An empty name is never valid, so reading the value will fail.
+        // This is a variant without data. An empty name is never valid, so reading the value will
+        // fail.
         (Value::Text(name), Value::Map(known))
             if !known.iter().any(|(known, _)| known.as_text() == Some(name)) =>
         {
@@ -130,7 +134,8 @@ fn strip_unknown(value: &mut Value, known: &Value) {
     }
 }
 
-/// The first variant that was removed from a value. Nothing is left in its place, so the rest cannot be read.
+/// The first variant that was removed from a value. Nothing is left in its place, so the rest
+/// cannot be read.
 fn unknown_variant(whole: &Value, stripped: &Value) -> Option<String> {
     match (whole, stripped) {
         (Value::Map(whole), Value::Map(stripped)) if stripped.is_empty() => {

@@ -12,7 +12,8 @@ pub(crate) fn timed_out() -> ControlError {
     ControlError::new(Code::DeadlineExceeded, NO_LEADER).because(Reason::NoLeader)
 }
 
-/// The refusal of a leader that is handing over. The write was not begun, so the caller can send it to the next leader.
+/// The refusal of a leader that is handing over. The write was not begun, so the caller can send it
+/// to the next leader.
 pub(crate) fn moving() -> ControlError {
     let text = "the leadership is being handed over to another manager";
     ControlError::new(Code::Unavailable, text).because(Reason::LeaderMoved)

@@ -1,4 +1,5 @@
-//! How the leader adds and removes managers. It changes Raft's membership and the node object one after the other.
+//! How the leader adds and removes managers. It changes Raft's membership and the node object one
+//! after the other.
 
 use std::net::SocketAddr;
 
@@ -22,9 +23,10 @@ pub fn new_raft_id(random: &mut dyn Random) -> RaftId {
 }
 
 impl<P: Platform> RaftNode<P> {
-    /// Handles both calls of a joining manager. With `raft_id` 0 the manager gets a number. With that number it then becomes a
-    /// voter, and its node object records this. Calls may be repeated; a member that repeats one with a different address has
-    /// moved. The membership is not changed before `reachable` has confirmed the new address. `reads` is the highest feature
+    /// Handles both calls of a joining manager. With `raft_id` 0 the manager gets a number. With
+    /// that number it then becomes a voter, and its node object records this. Calls may be
+    /// repeated; a member that repeats one with a different address has moved. The membership is
+    /// not changed before `reachable` has confirmed the new address. `reads` is the highest feature
     /// level that the manager can read.
     pub async fn join(
         &self,
@@ -78,7 +80,8 @@ impl<P: Platform> RaftNode<P> {
         if voters.get(&raft_id) == Some(&member) {
             return Ok(());
         }
-        // The address is checked before a voter is removed, so that a mistyped address does not cost a vote.
+        // The address is checked before a voter is removed, so that a mistyped address does not
+        // cost a vote.
         if let Err(refusal) = reachable.await {
             self.remove_unjoined_node(node).await;
             return Err(refusal);
@@ -89,8 +92,8 @@ impl<P: Platform> RaftNode<P> {
                 if raft_id == self.raft_id() {
                     return self.set_address(raft_id, member).await;
                 }
-                // openraft keeps using the address that a member was added with. The member is therefore removed and added
-                // again; its log stays.
+                // openraft keeps using the address that a member was added with. The member is
+                // therefore removed and added again; its log stays.
                 self.remove_voter(raft_id).await?;
             }
             Some(_) | None => {}
@@ -99,7 +102,8 @@ impl<P: Platform> RaftNode<P> {
             .iter()
             .find(|(id, known)| **id != raft_id && known.node_id == member.node_id);
         if let Some((other, known)) = other {
-            // The node lost its state and rejoins with a new number. Its old member will never reply again.
+            // The node lost its state and rejoins with a new number. Its old member will never
+            // reply again.
             tracing::warn!(%node, raft_id = other, addr = %known.addr, "removing a node's old member");
             self.remove_voter(*other).await?;
         }

@@ -35,7 +35,8 @@ use crate::{
 const MAX_TRANSFER_LAG: u64 = 500;
 
 impl<P: Platform> RaftNode<P> {
-    /// Makes another manager a voter. It is first added as a learner and becomes a voter once it has caught up.
+    /// Makes another manager a voter. It is first added as a learner and becomes a voter once it
+    /// has caught up.
     pub async fn add_voter(&self, id: RaftId, member: Member) -> Result<(), ControlError> {
         let join = async {
             self.raft().add_learner(id, member, true).await?;
@@ -57,8 +58,9 @@ impl<P: Platform> RaftNode<P> {
         Err(failure)
     }
 
-    /// Waits until this manager has applied the log entry that makes it a voter, and returns whether that happened in time.
-    /// Before that it knows neither the other members nor the cluster's settings.
+    /// Waits until this manager has applied the log entry that makes it a voter, and returns
+    /// whether that happened in time. Before that it knows neither the other members nor the
+    /// cluster's settings.
     pub async fn await_membership(&self, limit: Duration) -> bool {
         let is_voter = |metrics: &RaftMetrics<P::Types>| {
             let membership = &metrics.membership_config;
@@ -100,8 +102,8 @@ impl<P: Platform> RaftNode<P> {
         }
     }
 
-    /// Completes a membership change that was interrupted between its two log entries. Until then a commit needs a majority of
-    /// both the old and the new members.
+    /// Completes a membership change that was interrupted between its two log entries. Until then a
+    /// commit needs a majority of both the old and the new members.
     pub(crate) async fn leave_joint_config(&self) -> Result<(), ControlError> {
         if self.membership().get_joint_config().len() < 2 {
             return Ok(());
@@ -111,7 +113,8 @@ impl<P: Platform> RaftNode<P> {
         self.change_members(no_change).await
     }
 
-    /// The nodes whose managers have not replied to this leader for a while. It has led since the uptime `began`.
+    /// The nodes whose managers have not replied to this leader for a while. It has led since the
+    /// uptime `began`.
     pub(crate) fn lost_managers(&self, began: Duration) -> BTreeMap<NodeId, Lost> {
         let led = self.uptime().saturating_sub(began);
         let heartbeat = self.raft().metrics().borrow_watched().heartbeat.clone();
@@ -137,8 +140,8 @@ impl<P: Platform> RaftNode<P> {
             .collect()
     }
 
-    /// Waits until enough of the other voters reply to continue without member `id`. The wait is short; it is needed because a
-    /// new leader has not received any replies yet.
+    /// Waits until enough of the other voters reply to continue without member `id`. The wait is
+    /// short; it is needed because a new leader has not received any replies yet.
     async fn await_quorum_without(&self, id: RaftId) -> Result<(), ControlError> {
         let mut metrics = self.raft().metrics();
         let check = || {
@@ -169,15 +172,17 @@ impl<P: Platform> RaftNode<P> {
         others.chain([self.raft_id()]).collect()
     }
 
-    /// Removes a voter if the remaining ones still form a quorum. A leader that removes itself must hand over first.
+    /// Removes a voter if the remaining ones still form a quorum. A leader that removes itself must
+    /// hand over first.
     pub(crate) async fn remove_voter(&self, id: RaftId) -> Result<(), ControlError> {
         self.await_quorum_without(id).await?;
         self.change_members(ChangeMembers::RemoveVoters(BTreeSet::from([id])))
             .await
     }
 
-    /// Hands the leadership to another voter that is up to date. Returns `None` if there is none. openraft must not be asked in
-    /// that case, because a transfer in a cluster with one voter blocks writes permanently.
+    /// Hands the leadership to another voter that is up to date. Returns `None` if there is none.
+    /// openraft must not be asked in that case, because a transfer in a cluster with one voter
+    /// blocks writes permanently.
     ///
     /// Writes in flight are finished first, and new ones are refused until the end. A write that
     /// meets the transfer itself would leave its caller without a response.
@@ -208,8 +213,8 @@ impl<P: Platform> RaftNode<P> {
         }
     }
 
-    /// Chooses the voter to hand over to: of those that replied to the latest heartbeats, the one whose log is longest. Handing
-    /// over to a voter that does not reply would cost an election.
+    /// Chooses the voter to hand over to: of those that replied to the latest heartbeats, the one
+    /// whose log is longest. Handing over to a voter that does not reply would cost an election.
     fn transfer_target(&self) -> Option<RaftId> {
         let metrics = self.raft().metrics().borrow_watched().clone();
         let last = metrics.last_log_index.unwrap_or(0);

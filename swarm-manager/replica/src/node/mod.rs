@@ -1,4 +1,5 @@
-//! A manager as a member of Raft: it knows the leader, proposes transactions and reads the committed state.
+//! A manager as a member of Raft: it knows the leader, proposes transactions and reads the
+//! committed state.
 
 mod cancel_safe;
 mod compatibility;
@@ -54,7 +55,8 @@ pub fn config() -> Result<Arc<Config>, Box<ConfigError>> {
         election_timeout_max: ELECTION_MAX_MS,
         enable_pre_vote: Some(true),
         quorum_loss_probe_interval: Some(QUORUM_PROBE_MS),
-        // A restarted leader may have been replaced meanwhile, so it has to win an election like every other member.
+        // A restarted leader may have been replaced meanwhile, so it has to win an election like
+        // every other member.
         enable_leader_restore: Some(false),
         // Both are settings of the cluster and can change while the manager runs: see `compaction`.
         snapshot_policy: SnapshotPolicy::Never,
@@ -148,7 +150,8 @@ impl<P: Platform> std::fmt::Debug for RaftNode<P> {
 }
 
 impl<P: Platform> RaftNode<P> {
-    /// Wraps a Raft instance that was started with [`config`] and a state machine over `store`, and that runs as this member.
+    /// Wraps a Raft instance that was started with [`config`] and a state machine over `store`, and
+    /// that runs as this member.
     pub async fn new(
         platform: P,
         raft: Raft<P>,
@@ -217,7 +220,8 @@ impl<P: Platform> RaftNode<P> {
         &self.platform
     }
 
-    /// The present leader as this manager knows it. A leader to which no majority replies does not count.
+    /// The present leader as this manager knows it. A leader to which no majority replies does not
+    /// count.
     pub fn leadership(&self) -> Leadership {
         let metrics = self.raft.server_metrics().borrow_watched().clone();
         let Some(leader) = metrics.current_leader else {
@@ -253,7 +257,8 @@ impl<P: Platform> RaftNode<P> {
         }
     }
 
-    /// Whether a majority replied to this leader recently. A new leader has not received any replies yet.
+    /// Whether a majority replied to this leader recently. A new leader has not received any
+    /// replies yet.
     fn has_quorum(&self) -> bool {
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow_watched();
@@ -293,7 +298,8 @@ impl<P: Platform> RaftNode<P> {
         self.await_leader_if(limit, |_leadership| true).await
     }
 
-    /// Waits for a leader that sends heartbeats. A silent leader is about to be replaced, and requests sent to it may be lost.
+    /// Waits for a leader that sends heartbeats. A silent leader is about to be replaced, and
+    /// requests sent to it may be lost.
     pub async fn await_live_leader(&self, limit: Duration) -> Leadership {
         self.await_leader_if(limit, |leadership| match leadership {
             Leadership::Here { .. } => true,
@@ -338,8 +344,8 @@ impl<P: Platform> RaftNode<P> {
         while self.leadership() == led && metrics.changed().await.is_ok() {}
     }
 
-    /// Returns when this manager is no longer the leader in `term`, or when no majority replies to it. Until then it learns of
-    /// every removal, so it does not count as having been offline.
+    /// Returns when this manager is no longer the leader in `term`, or when no majority replies to
+    /// it. Until then it learns of every removal, so it does not count as having been offline.
     pub async fn until_deposed(&self, term: u64) {
         let mut metrics = self.raft.server_metrics();
         while self.leadership() == (Leadership::Here { term }) {
@@ -357,7 +363,8 @@ impl<P: Platform> RaftNode<P> {
         self.commit(transaction).await.map(drop)
     }
 
-    /// Like [`propose`](Self::propose), but returns the index of the entry. `None` if there was nothing to write.
+    /// Like [`propose`](Self::propose), but returns the index of the entry. `None` if there was
+    /// nothing to write.
     pub async fn commit(&self, transaction: Transaction) -> Result<Option<u64>, ControlError> {
         if transaction.is_empty() {
             return Ok(None);
@@ -374,7 +381,8 @@ impl<P: Platform> RaftNode<P> {
         }
     }
 
-    /// Returns once this store contains everything that was committed before the call. Works only on the leader.
+    /// Returns once this store contains everything that was committed before the call. Works only
+    /// on the leader.
     pub async fn linearize(&self) -> Result<(), ControlError> {
         let raft = self.raft.clone();
         let read = async move { raft.ensure_linearizable(ReadPolicy::ReadIndex).await };
@@ -470,7 +478,8 @@ impl<P: Platform> RaftNode<P> {
             && !matches!(self.leadership(), Leadership::Here { .. })
     }
 
-    /// Stores the removed nodes that other managers reported. Returns whether some were new and have to be written to disk.
+    /// Stores the removed nodes that other managers reported. Returns whether some were new and
+    /// have to be written to disk.
     pub fn finish_removal_sync(&self, removed: &RemovedNodes) -> bool {
         let is_new = self.store.add_reported_removals(removed);
         self.silence().queried_at = Some(P::Types::now());
@@ -511,7 +520,8 @@ impl<P: Platform> RaftNode<P> {
         metrics.membership_config.membership().clone()
     }
 
-    /// The reason, if Raft has stopped because of an error: the disk refused a write, or its data is damaged.
+    /// The reason, if Raft has stopped because of an error: the disk refused a write, or its data
+    /// is damaged.
     pub fn failure(&self) -> Option<String> {
         match &self.raft.metrics().borrow_watched().running_state {
             Err(fatal @ (Fatal::StorageError(_) | Fatal::Panicked)) => Some(fatal.to_string()),

@@ -23,10 +23,12 @@ pub struct Written<T> {
 /// Decides and commits, and decides again if another write changed the same objects first. `decide`
 /// itself must detect that a specification has been changed by another writer.
 ///
-/// The first attempt decides from the local store without asking the other managers whether this one is still the leader. That
-/// is safe: a deposed leader cannot commit, and the versions that a transaction expects are checked when it is applied, so
-/// every manager refuses a decision that was made from an old state. An error, or a decision that nothing has to change, is
-/// never checked in that way. Such a result is returned only after `decide` has seen everything that was committed before.
+/// The first attempt decides from the local store without asking the other managers whether this
+/// one is still the leader. That is safe: a deposed leader cannot commit, and the versions that a
+/// transaction expects are checked when it is applied, so every manager refuses a decision that was
+/// made from an old state. An error, or a decision that nothing has to change, is never checked in
+/// that way. Such a result is returned only after `decide` has seen everything that was committed
+/// before.
 pub async fn write<P: Platform, T: Send>(
     raft: &RaftNode<P>,
     decide: impl Fn(&Store, Timestamp) -> Result<(T, Transaction), ControlError> + Send + Sync,

@@ -1,5 +1,5 @@
-//! A log with every kind of change, and with every field and variant of the objects. For each rule of the store it also has a
-//! transaction that the rule refuses.
+//! A log with every kind of change, and with every field and variant of the objects. For each rule
+//! of the store it also has a transaction that the rule refuses.
 
 use std::{collections::BTreeMap, str::FromStr};
 

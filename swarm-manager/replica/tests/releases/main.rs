@@ -1,5 +1,5 @@
-//! Managers of several releases share a log, and a manager can start with the state that an earlier release left on its disk.
-//! `releases/` contains these files of every release, in `raft/`:
+//! Managers of several releases share a log, and a manager can start with the state that an earlier
+//! release left on its disk. `releases/` contains these files of every release, in `raft/`:
 //!
 //! ```text
 //! log.cbor        the log entries in sequence, as the database contains them after decryption
@@ -89,8 +89,8 @@ fn the_log_and_snapshot_of_every_release_still_give_the_same_state() {
     }
 }
 
-/// If a missing field were an error, the logs of earlier releases would become unreadable. If an unknown field were one, those
-/// of later releases would.
+/// If a missing field were an error, the logs of earlier releases would become unreadable. If an
+/// unknown field were one, those of later releases would.
 #[test]
 fn fields_of_the_log_may_be_missing_or_unknown() {
     let forever = [

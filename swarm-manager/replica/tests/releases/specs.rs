@@ -25,7 +25,8 @@ fn tree<T: Serialize + DeserializeOwned>() -> Value {
     written.map(names).fold(Value::Null, merged)
 }
 
-/// The names of the fields and variants in a value. `*` stands for any key, and null for a value without names.
+/// The names of the fields and variants in a value. `*` stands for any key, and null for a value
+/// without names.
 #[expect(
     clippy::wildcard_enum_match_arm,
     reason = "only these three hold names"

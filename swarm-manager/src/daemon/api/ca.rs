@@ -1,4 +1,5 @@
-//! The certificate service. A node with a join token gets its first certificate; a node with a certificate can renew it.
+//! The certificate service. A node with a join token gets its first certificate; a node with a
+//! certificate can renew it.
 
 use std::sync::Arc;
 
@@ -43,7 +44,8 @@ impl Ca for CaApi {
         _request: Request<wire::Empty>,
     ) -> Result<Response<wire::RootCertificate>, Status> {
         let running = self.manager.running().map_err(refuse)?;
-        // Join tokens contain the digest of this root, which during a rotation is still the old one.
+        // Join tokens contain the digest of this root, which during a rotation is still the old
+        // one.
         let stored = running.raft.store().read().cluster().cloned();
         let cert_pem = stored.map(|cluster| cluster.root_ca.cert_pem);
         Ok(Response::new(wire::RootCertificate {
@@ -76,7 +78,8 @@ impl Ca for CaApi {
             let transaction = control::add_node(&store, new, now()).map_err(refuse)?;
             (cluster, id, role, transaction)
         };
-        // The store is not locked here, because entries could not be applied while the certificate is signed.
+        // The store is not locked here, because entries could not be applied while the certificate
+        // is signed.
         let certificate = issue(&cluster, &request.csr_pem, node, role).map_err(refuse)?;
         running.raft.propose(transaction).await.map_err(refuse)?;
         tracing::info!(node = %certificate.node_id, role = ?certificate.role, "issued a certificate to a joining node");
@@ -116,8 +119,8 @@ fn cluster(store: &Store) -> Result<&Cluster, ControlError> {
     })
 }
 
-/// Checks a token against the root certificate and the secrets. The texts are SwarmKit's and do not reveal anything about the
-/// secrets.
+/// Checks a token against the root certificate and the secrets. The texts are SwarmKit's and do not
+/// reveal anything about the secrets.
 fn role_of_token(cluster: &Cluster, token: &str) -> Result<Role, ControlError> {
     let invalid = || {
         ControlError::new(

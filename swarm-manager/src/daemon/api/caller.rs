@@ -76,7 +76,8 @@ impl Caller {
         }
     }
 
-    /// The caller at the other end of the connection, or the one in the headers if the other end is a manager.
+    /// The caller at the other end of the connection, or the one in the headers if the other end is
+    /// a manager.
     pub(crate) fn of(origin: &Origin, headers: &HeaderMap) -> Self {
         let direct = Self::direct(origin);
         match direct.principal {
@@ -106,8 +107,8 @@ impl Caller {
         }
     }
 
-    /// Names this caller in the headers of a call that is forwarded. The local agent is named as `this_node`, because it acts with its
-    /// manager's identity.
+    /// Names this caller in the headers of a call that is forwarded. The local agent is named as
+    /// `this_node`, because it acts with its manager's identity.
     pub(crate) fn set_forwarded_headers(&self, headers: &mut HeaderMap, this_node: &NodeId) {
         for name in [NODE, ROLE, ADDR, FORWARDED] {
             headers.remove(name);

@@ -1,5 +1,6 @@
-//! Accepts connections on the unix socket and on the TCP port, which uses mutual TLS. Each TLS handshake runs in a task of its own with a
-//! deadline, so that a silent client does not block others.
+//! Accepts connections on the unix socket and on the TCP port, which uses mutual TLS. Each TLS
+//! handshake runs in a task of its own with a deadline, so that a silent client does not block
+//! others.
 
 use std::{
     io,
@@ -29,7 +30,8 @@ use super::{
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Number of simultaneous handshakes.
 const MAX_HANDSHAKES: usize = 256;
-/// Number of simultaneous connections without a client certificate. A joining node needs two of them for less than a second.
+/// Number of simultaneous connections without a client certificate. A joining node needs two of
+/// them for less than a second.
 const MAX_ANONYMOUS: usize = 512;
 /// Number of bytes that such a connection may send. A joining node sends less than 4 KiB. Without a
 /// limit, an anonymous client could keep the manager busy with frames that request nothing, such as

@@ -11,7 +11,8 @@ use std::{
 use swarm_common::config::DEFAULT_MASQUERADE_PORT_MAX;
 use tokio_util::sync::{CancellationToken, WaitForCancellationFutureOwned};
 
-/// The processes or the tasks of one machine. The connections of tasks carry their node's address, and ports that the node's own processes do not get.
+/// The processes or the tasks of one machine. The connections of tasks carry their node's address,
+/// and ports that the node's own processes do not get.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Client {
     addr: IpAddr,

@@ -1,5 +1,5 @@
-//! The Raft service: messages between managers, and joining and leaving the group. A message is accepted only if it is addressed to this
-//! member and its sender is not known to be removed.
+//! The Raft service: messages between managers, and joining and leaving the group. A message is
+//! accepted only if it is addressed to this member and its sender is not known to be removed.
 
 use std::{net::SocketAddr, sync::Arc};
 
@@ -71,8 +71,8 @@ impl RaftApi {
         Err(refuse(not_a_member(&sender)))
     }
 
-    /// Decodes a message and checks that its sender may send it. `what` returns the member that the message names as its sender, and its
-    /// purpose.
+    /// Decodes a message and checks that its sender may send it. `what` returns the member that the
+    /// message names as its sender, and its purpose.
     async fn receive<Q: DeserializeOwned>(
         &self,
         request: Request<RaftMessage>,
@@ -194,7 +194,8 @@ impl raft_server::Raft for RaftApi {
         reply(&response.map_err(refuse)?)
     }
 
-    /// Each message is checked like a call of its own, because its sender may have been removed since the stream began.
+    /// Each message is checked like a call of its own, because its sender may have been removed
+    /// since the stream began.
     async fn append_stream(
         &self,
         request: Request<Streaming<RaftMessage>>,
@@ -294,8 +295,9 @@ fn sender_id(vote: &Vote) -> RaftId {
     vote.leader_id.node_id
 }
 
-/// The next message of a stream. The time for it is limited: half a message holds memory even after its sender's removal, and the
-/// snapshot of another leader may be waiting. A leader opens its stream of appends again when it has more.
+/// The next message of a stream. The time for it is limited: half a message holds memory even after
+/// its sender's removal, and the snapshot of another leader may be waiting. A leader opens its
+/// stream of appends again when it has more.
 async fn next_message<T>(messages: &mut Streaming<T>) -> Result<Option<T>, Status> {
     let next = tokio::time::timeout(STALL, messages.message()).await;
     next.map_err(|_elapsed| Status::deadline_exceeded("timeout waiting for the next message"))?

@@ -1,5 +1,6 @@
-//! `swarm init --force-new-cluster`: this manager becomes the only member of a cluster with the state on its disk, even if
-//! other managers still run. The node keeps its identity, and services, networks, tasks and tokens are kept.
+//! `swarm init --force-new-cluster`: this manager becomes the only member of a cluster with the
+//! state on its disk, even if other managers still run. The node keeps its identity, and services,
+//! networks, tasks and tokens are kept.
 
 use std::{net::SocketAddr, path::Path, sync::Arc, time::Duration};
 
@@ -31,7 +32,8 @@ const RELEASE_POLL: Duration = Duration::from_millis(20);
 const ELECTION: Duration = Duration::from_secs(10);
 
 impl Manager {
-    /// Makes a cluster with one manager from the state on disk. If that fails, the manager continues as before.
+    /// Makes a cluster with one manager from the state on disk. If that fails, the manager
+    /// continues as before.
     pub(crate) async fn force_new_cluster(
         self: &Arc<Self>,
         request: &InitRequest,

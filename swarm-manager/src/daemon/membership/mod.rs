@@ -1,5 +1,5 @@
-//! How this manager becomes a member of a cluster and stops being one: init, join and leave. If one of them fails, it leaves no
-//! traces.
+//! How this manager becomes a member of a cluster and stops being one: init, join and leave. If one
+//! of them fails, it leaves no traces.
 
 mod force_new_cluster;
 mod restore;
@@ -130,8 +130,8 @@ impl Manager {
         joined
     }
 
-    /// Removes the node from the cluster's list of nodes after its join was refused. It stays in the list if another attempt
-    /// may succeed.
+    /// Removes the node from the cluster's list of nodes after its join was refused. It stays in
+    /// the list if another attempt may succeed.
     async fn undo_join(&self, remote_addrs: &[String], refusal: &ControlError) {
         if is_unknown(refusal) {
             return;
@@ -176,8 +176,9 @@ impl Manager {
         let raft = self.start_raft(this, &identity, &removed).await?;
         let running = self.serve(raft, identity, listener).map_err(refused)?;
         join_as(&mut remote, advertise_addr, raft_id).await?;
-        // The wait has two reasons. Until this manager knows the other members, it could not send them a new address after a
-        // restart. Until it has the cluster's settings, it would not lock its disk.
+        // The wait has two reasons. Until this manager knows the other members, it could not send
+        // them a new address after a restart. Until it has the cluster's settings, it would not
+        // lock its disk.
         if !running.raft.await_membership(CATCH_UP_TIMEOUT).await {
             tracing::warn!("the swarm's log has not been received yet");
         }
@@ -279,7 +280,8 @@ impl Manager {
         let dir = &self.settings.state_dir;
         StateDb::remove(dir).map_err(refused)?; // remains of an interrupted init or join
         let db = StateDb::open(dir).map_err(refused)?;
-        // The removed nodes are stored before Raft starts, so that it never accepts messages from them.
+        // The removed nodes are stored before Raft starts, so that it never accepts messages from
+        // them.
         db.note_removed(|| removed.clone()).map_err(refused)?;
         db.put_meta(key::MEMBER, &this).map_err(refused)?;
         RaftNode::start(&db, this, Arc::clone(identity))
@@ -288,7 +290,8 @@ impl Manager {
     }
 }
 
-/// One attempt to announce the address: first to the leader, then to any manager that may know the leader.
+/// One attempt to announce the address: first to the leader, then to any manager that may know the
+/// leader.
 async fn announce(running: &Running, this: &ThisMember) -> Result<(), ControlError> {
     let addr: SocketAddr = this.member.addr.parse().map_err(|_| {
         ControlError::new(

@@ -4,8 +4,8 @@ use std::{fs, path::Path};
 
 use super::StateError;
 
-/// The right to use a state directory, which one process at a time can have. It is an advisory lock (flock) on the directory
-/// itself. It needs no file and ends with the process.
+/// The right to use a state directory, which one process at a time can have. It is an advisory lock
+/// (flock) on the directory itself. It needs no file and ends with the process.
 #[derive(Debug)]
 pub(crate) struct DirLock(fs::File);
 

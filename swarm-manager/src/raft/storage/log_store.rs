@@ -26,7 +26,8 @@ pub(crate) fn open(db: StateDb) -> io::Result<LogStore> {
 
 impl LogDisk<TypeConfig> for SealedLog {
     async fn entries(&self, start: u64, end: u64) -> io::Result<Vec<Entry>> {
-        // Memory must be read first: an entry that is synced meanwhile is then found twice, but never missed.
+        // Memory must be read first: an entry that is synced meanwhile is then found twice, but
+        // never missed.
         let mut found = self.writer.recent(start, end);
         let wanted = end.saturating_sub(start);
         if u64::try_from(found.len()) != Ok(wanted) {

@@ -1,6 +1,6 @@
-//! The thread that writes the log. openraft's core never waits for the disk: it passes entries to this thread, and continues to
-//! send heartbeats and replicate while they are synced. Writes keep their order. Appends that wait together share one sync
-//! (group commit).
+//! The thread that writes the log. openraft's core never waits for the disk: it passes entries to
+//! this thread, and continues to send heartbeats and replicate while they are synced. Writes keep
+//! their order. Appends that wait together share one sync (group commit).
 
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -102,7 +102,8 @@ impl LogWriter {
         Ok(Self { jobs, recent })
     }
 
-    /// The entries from `start` up to but not including `end` that are in memory, among them all that are not on disk yet.
+    /// The entries from `start` up to but not including `end` that are in memory, among them all
+    /// that are not on disk yet.
     pub(super) fn recent(&self, start: u64, end: u64) -> BTreeMap<u64, Entry> {
         let recent = self.recent.lock();
         recent
@@ -162,8 +163,8 @@ struct Writer {
     db: StateDb,
     queue: mpsc::Receiver<Job>,
     recent: Recent,
-    /// The error of the first failed write. Nothing is written after it, because a later entry must not be on disk without the
-    /// earlier ones.
+    /// The error of the first failed write. Nothing is written after it, because a later entry must
+    /// not be on disk without the earlier ones.
     so_far: io::Result<()>,
 }
 
@@ -194,8 +195,8 @@ impl Writer {
         copy(&self.so_far)
     }
 
-    /// Writes these entries and those of all appends that directly follow in the queue, with one sync. Returns the next other
-    /// write, if it has taken one from the queue.
+    /// Writes these entries and those of all appends that directly follow in the queue, with one
+    /// sync. Returns the next other write, if it has taken one from the queue.
     fn append_together(
         &mut self,
         mut entries: Vec<Entry>,

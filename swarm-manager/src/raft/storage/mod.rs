@@ -127,8 +127,9 @@ impl StateDb {
         Ok(self.meta(key::SNAPSHOTS)?.unwrap_or_default())
     }
 
-    /// Changes the list of valid snapshots and syncs it. Nothing is written if `change` returns `None`. Only one change happens
-    /// at a time: openraft may build a snapshot while another one arrives, and neither may overwrite the other's record.
+    /// Changes the list of valid snapshots and syncs it. Nothing is written if `change` returns
+    /// `None`. Only one change happens at a time: openraft may build a snapshot while another one
+    /// arrives, and neither may overwrite the other's record.
     pub(crate) fn change_snapshots<T>(
         &self,
         change: impl FnOnce(&mut Vec<Stored>) -> Option<T>,
@@ -155,8 +156,8 @@ impl StateDb {
         Ok(self.meta(key::REPORTED)?.unwrap_or_default())
     }
 
-    /// Stores the removed nodes that this manager knows about, and syncs them. `current` is called when the write begins, so
-    /// that an older list never replaces a newer one.
+    /// Stores the removed nodes that this manager knows about, and syncs them. `current` is called
+    /// when the write begins, so that an older list never replaces a newer one.
     pub(crate) fn note_removed(&self, current: impl FnOnce() -> RemovedNodes) -> io::Result<()> {
         self.note(key::REMOVED, current)
     }
@@ -187,8 +188,8 @@ impl StateDb {
         }
     }
 
-    /// Begins to read: the database as it is now, and the keys that its values are encrypted with. Keys that are deleted meanwhile are
-    /// held for this read.
+    /// Begins to read: the database as it is now, and the keys that its values are encrypted with.
+    /// Keys that are deleted meanwhile are held for this read.
     fn begin_read(&self) -> io::Result<(ReadTransaction, Arc<Keys>)> {
         loop {
             let keys = self.sealer.keys();
@@ -221,8 +222,9 @@ impl StateDb {
         self.write(|_, meta| put(meta, name, &sealed))
     }
 
-    /// Replaces the whole state by a snapshot, with an empty log after it, in one transaction. The list of removed nodes is
-    /// then the snapshot's, because the managers that reported others no longer belong to this cluster.
+    /// Replaces the whole state by a snapshot, with an empty log after it, in one transaction. The
+    /// list of removed nodes is then the snapshot's, because the managers that reported others no
+    /// longer belong to this cluster.
     pub(crate) fn replace(
         &self,
         member: &ThisMember,
@@ -299,7 +301,8 @@ impl StateDb {
         };
         let sealed = entries.iter().map(seal).collect::<io::Result<Vec<_>>>()?;
         let mut journal = self.journal();
-        // The first release does not read the journal, and a host may return to it until the level rises.
+        // The first release does not read the journal, and a host may return to it until the level
+        // rises.
         if journal.device.is_none() && self.sealer.level() > feature_level::FIRST {
             if !journal.entries().is_empty() {
                 self.commit(&mut journal, |_, _| Ok(()))?;

@@ -27,7 +27,8 @@ impl StateDb {
     /// Deletes the state in `dir`, including its key.
     pub(crate) fn remove(dir: &Path) -> Result<(), StateError> {
         let failed = StateError::directory(dir);
-        // The database is deleted first. Without it, the remaining files are unused, and the next init removes them.
+        // The database is deleted first. Without it, the remaining files are unused, and the next
+        // init removes them.
         for name in [FILE, NEW_FILE, JOURNAL_FILE, KEY_FILE] {
             let path = dir.join(name);
             swarm_disk::remove(&path).map_err(|source| StateError::Value { path, source })?;
@@ -41,8 +42,8 @@ impl StateDb {
         Self::unlock(dir, None)
     }
 
-    /// Opens the state in `dir` with the unlock key, if it is locked, or creates one. An existing state is checked completely
-    /// before anything is written to it.
+    /// Opens the state in `dir` with the unlock key, if it is locked, or creates one. An existing
+    /// state is checked completely before anything is written to it.
     pub(crate) fn unlock(dir: &Path, key: Option<&SecretKey>) -> Result<Self, StateError> {
         fs::create_dir_all(dir).map_err(StateError::directory(dir))?;
         let lock = DirLock::take(dir)?;

@@ -1,6 +1,7 @@
-//! Makes a cluster with one manager from the state on this disk, for `swarm init --force-new-cluster` and `swarm-manager
-//! recover`. The new state is one snapshot, which is synced first. One transaction then replaces member, vote, log and snapshot
-//! together, so a crash leaves either the old state or the new one.
+//! Makes a cluster with one manager from the state on this disk, for
+//! `swarm init --force-new-cluster` and `swarm-manager recover`. The new state is one snapshot,
+//! which is synced first. One transaction then replaces member, vote, log and snapshot together, so
+//! a crash leaves either the old state or the new one.
 //!
 //! The member gets a new Raft ID. If other managers of the old cluster return, they know only the
 //! old number. Their messages are refused, and they cannot outvote this manager.
@@ -43,8 +44,8 @@ pub(crate) struct Contents {
 }
 
 impl Contents {
-    /// The newest snapshot and the whole log after it. Entries that may not have been committed are included, because every
-    /// confirmed change is among them.
+    /// The newest snapshot and the whole log after it. Entries that may not have been committed are
+    /// included, because every confirmed change is among them.
     pub(crate) fn read(db: &StateDb) -> io::Result<Self> {
         let newest = db.snapshots()?.into_iter().next();
         Self::read_until(db, newest.as_ref(), u64::MAX)
@@ -109,7 +110,8 @@ pub(crate) struct SoleMember {
     pub(crate) listen_addr: SocketAddr,
 }
 
-/// Replaces the state on disk by that of a cluster with one manager and the same objects. Raft must not be running.
+/// Replaces the state on disk by that of a cluster with one manager and the same objects. Raft must
+/// not be running.
 pub(crate) fn force_new_cluster(
     db: &StateDb,
     mut contents: Contents,

@@ -1,5 +1,6 @@
-//! After a change of the data key: finds out which keys the values on disk are encrypted with, and encrypts them with the new
-//! one. The files of snapshots have their own keys, which are stored as values in the database.
+//! After a change of the data key: finds out which keys the values on disk are encrypted with, and
+//! encrypts them with the new one. The files of snapshots have their own keys, which are stored as
+//! values in the database.
 
 use std::io;
 
@@ -15,7 +16,8 @@ use super::{
 const BATCH: usize = 128;
 
 impl StateDb {
-    /// The data keys that values on disk are encrypted with. `None` while a write still uses earlier keys.
+    /// The data keys that values on disk are encrypted with. `None` while a write still uses
+    /// earlier keys.
     pub(crate) fn keys_in_use(&self) -> io::Result<Option<KeyIds>> {
         if !self.sealer.is_settled() {
             return Ok(None);
@@ -36,8 +38,9 @@ impl StateDb {
         Ok(Some(ids))
     }
 
-    /// Encrypts all values that use another key with the first data key, in batches that are synced one by one. It can be
-    /// interrupted at any time, because every value contains the identifier of its key.
+    /// Encrypts all values that use another key with the first data key, in batches that are synced
+    /// one by one. It can be interrupted at any time, because every value contains the identifier
+    /// of its key.
     pub(crate) fn reseal(&self) -> io::Result<()> {
         while self.reseal_meta()? || self.reseal_log()? {}
         Ok(())
@@ -107,8 +110,8 @@ mod tests {
         ring.renewed(&mut SystemRandom)
     }
 
-    /// Values that were encrypted with three successive keys are all encrypted with the last one, and none is lost. The unlock
-    /// key that opens the state changes as well.
+    /// Values that were encrypted with three successive keys are all encrypted with the last one,
+    /// and none is lost. The unlock key that opens the state changes as well.
     #[test]
     fn all_values_are_encrypted_with_the_new_key_and_can_be_read() {
         let dir = tempfile::tempdir().unwrap();
@@ -149,7 +152,8 @@ mod tests {
         assert_eq!(db.keys_in_use().unwrap().unwrap().len(), 2);
     }
 
-    /// A read sees the values as they were when it began, so it needs the keys of that time, whatever happens to them meanwhile.
+    /// A read sees the values as they were when it began, so it needs the keys of that time,
+    /// whatever happens to them meanwhile.
     #[test]
     fn values_are_read_while_their_keys_are_replaced_and_deleted() {
         let dir = tempfile::tempdir().unwrap();

@@ -1,8 +1,9 @@
 //! The gRPC stream on which a leader sends entries to one follower. A unary call for each append
 //! costs both sides headers, tasks and three TCP segments instead of one.
 //!
-//! The stream only saves time. Until it is open, and when it fails, an append is a call of its own, whose error is the one that counts.
-//! Raft allows a message to arrive twice. A manager of release 0.1.0 never opens the stream.
+//! The stream only saves time. Until it is open, and when it fails, an append is a call of its own,
+//! whose error is the one that counts. Raft allows a message to arrive twice. A manager of release
+//! 0.1.0 never opens the stream.
 
 use futures::FutureExt as _;
 use swarm_proto::wire::{RaftMessage, raft_client::RaftClient};
@@ -29,8 +30,8 @@ pub(super) struct Open {
 }
 
 impl AppendStream {
-    /// Sends an append and returns the reply. If the caller stops waiting, the stream is closed, so a late reply is never taken for
-    /// that of the next append.
+    /// Sends an append and returns the reply. If the caller stops waiting, the stream is closed, so
+    /// a late reply is never taken for that of the next append.
     pub(super) async fn append(
         &mut self,
         mut client: RaftClient<Channel>,

@@ -1,5 +1,6 @@
-//! Sends Raft messages to other managers over gRPC. Each connection accepts only the node that it is meant for. An unreachable
-//! manager is reported to openraft, which then waits before it tries again.
+//! Sends Raft messages to other managers over gRPC. Each connection accepts only the node that it
+//! is meant for. An unreachable manager is reported to openraft, which then waits before it tries
+//! again.
 
 mod append_stream;
 pub(crate) mod removed_nodes;
@@ -43,16 +44,20 @@ use super::{
 
 /// Number of snapshot chunks that are read ahead of the connection.
 const CHUNKS_IN_FLIGHT: usize = 4;
-/// Approximate size in bytes of the entries in one message. The remaining entries follow in the next one. A message to a follower
-/// that is far behind would otherwise exceed the receiver's limit.
+/// Approximate size in bytes of the entries in one message. The remaining entries follow in the
+/// next one. A message to a follower that is far behind would otherwise exceed the receiver's
+/// limit.
 const MAX_APPEND_BYTES: usize = 4 * 1024 * 1024;
-/// If a connection has had no reply for this long, a new one is made. After an interruption of the network, data that waits in
-/// an old connection is sent only at the kernel's next retransmission, which can be seconds after the network is back.
+/// If a connection has had no reply for this long, a new one is made. After an interruption of the
+/// network, data that waits in an old connection is sent only at the kernel's next retransmission,
+/// which can be seconds after the network is back.
 const SILENCE: Duration = Duration::from_millis(500);
-/// How long the receiver may take to check and install a whole snapshot. If the receiver fails, the connection reports it.
+/// How long the receiver may take to check and install a whole snapshot. If the receiver fails, the
+/// connection reports it.
 const INSTALL_TIMEOUT: Duration = Duration::from_mins(10);
 
-/// Connections to the other managers. They stay open, because an election must not wait for handshakes.
+/// Connections to the other managers. They stay open, because an election must not wait for
+/// handshakes.
 #[derive(Clone, Debug)]
 pub(crate) struct Transport {
     identity: Arc<tls::Identity>,
@@ -188,7 +193,8 @@ pub(crate) struct Connection {
 }
 
 impl Connection {
-    /// Fails if the node has been removed. Its replies must not count, but the local membership may still contain it.
+    /// Fails if the node has been removed. Its replies must not count, but the local membership may
+    /// still contain it.
     fn check_wanted(&self) -> io::Result<()> {
         let node = self.peer.member.node_id.parse::<NodeId>();
         if node.is_ok_and(|node| self.all.store.was_removed(&node)) {
@@ -198,8 +204,9 @@ impl Connection {
         Ok(())
     }
 
-    /// Called before a vote request and before a reply counts, because a removed manager's vote or reply must not count. A
-    /// leader that was suspended or disconnected for a long time may have missed a removal, too.
+    /// Called before a vote request and before a reply counts, because a removed manager's vote or
+    /// reply must not count. A leader that was suspended or disconnected for a long time may have
+    /// missed a removal, too.
     async fn catch_up(&self) {
         if let Some(removals) = self.all.removals.get().and_then(Weak::upgrade) {
             removals.catch_up().await;
@@ -250,7 +257,8 @@ impl Connection {
     }
 }
 
-/// Drops entries from the end until the message is small enough. If any were dropped, returns the last entry that is left.
+/// Drops entries from the end until the message is small enough. If any were dropped, returns the
+/// last entry that is left.
 fn shorten(rpc: &mut AppendEntriesRequest<TypeConfig>) -> Option<LogId> {
     let mut bytes = 0;
     let too_many = rpc.entries.iter().position(|entry| {
@@ -389,7 +397,8 @@ impl RaftNetworkV2<TypeConfig> for Connection {
     }
 }
 
-/// The messages of a snapshot, which are read from disk as the connection needs them, and a counter of the messages taken.
+/// The messages of a snapshot, which are read from disk as the connection needs them, and a counter
+/// of the messages taken.
 fn stream_snapshot(
     target: RaftId,
     vote: &Vote,
@@ -418,8 +427,8 @@ fn stream_snapshot(
     Ok((ReceiverStream::new(receiver), moved))
 }
 
-/// Waits for the reply to a transfer. While chunks are being taken there is no limit; after the last one, the limit is the time
-/// for installing the snapshot.
+/// Waits for the reply to a transfer. While chunks are being taken there is no limit; after the
+/// last one, the limit is the time for installing the snapshot.
 async fn moving<T>(
     mut moved: watch::Receiver<u64>,
     reply: impl Future<Output = Result<T, Status>>,

@@ -31,8 +31,8 @@ pub(crate) struct RemovalSync {
     db: StateDb,
 }
 
-/// Sends the requests. It has no access to the disk: a request that is still open when this manager stops must not keep the
-/// state directory locked.
+/// Sends the requests. It has no access to the disk: a request that is still open when this manager
+/// stops must not keep the state directory locked.
 #[derive(Clone, Debug)]
 struct Requester {
     node: swarm_manager_replica::RaftNode<Process>,
@@ -82,10 +82,10 @@ impl RemovalSync {
 }
 
 impl Requester {
-    /// Queries all other managers and returns whether a reply contained something new. Managers that
-    /// are known to be removed are not asked, because they could name others wrongly. A manager
-    /// that does not respond in time is skipped: if one of three managers fails, the other two must
-    /// be able to continue with each other.
+    /// Queries all other managers and returns whether a reply contained something new. Managers
+    /// that are known to be removed are not asked, because they could name others wrongly. A
+    /// manager that does not respond in time is skipped: if one of three managers fails, the other
+    /// two must be able to continue with each other.
     async fn query_all(&self) -> bool {
         let _one_at_a_time = self.one_at_a_time.lock().await;
         if !self.node.needs_removal_sync() {

@@ -19,7 +19,8 @@ const IMAGES: &[&str] = &[
     "hello-world:linux",
 ];
 
-/// Runs the command with `DOCKER_HOST` naming the host's socket. How the command ends is how this ends.
+/// Runs the command with `DOCKER_HOST` naming the host's socket. How the command ends is how this
+/// ends.
 pub(crate) fn run(
     agent: PathBuf,
     manager: PathBuf,

@@ -40,7 +40,8 @@ pub(crate) fn measure(binary: &Path, trials: u32) -> anyhow::Result<Vec<Series>>
         .build()?;
     let mut managers = Managers::start(binary)?;
     let outside = managers.outside();
-    // Everything on this thread, so that every connection begins outside of the managers' namespaces.
+    // Everything on this thread, so that every connection begins outside of the managers'
+    // namespaces.
     outside.run(|| runtime.block_on(all_trials(&mut managers, trials)))
 }
 
@@ -111,7 +112,8 @@ async fn one_trial(
     Ok(times)
 }
 
-/// Repeats a write until it is confirmed. After "outcome unknown" it looks the object up, as a user would.
+/// Repeats a write until it is confirmed. After "outcome unknown" it looks the object up, as a user
+/// would.
 async fn written(control: &ControlClient, name: &str) -> anyhow::Result<()> {
     let deadline = Instant::now() + TIMEOUT;
     loop {

@@ -240,7 +240,8 @@ impl Managers {
         }
     }
 
-    /// Cuts the link of a manager at the switch, so that the manager itself notices nothing but silence.
+    /// Cuts the link of a manager at the switch, so that the manager itself notices nothing but
+    /// silence.
     fn line(&self, position: usize, state: &str) -> anyhow::Result<()> {
         let set = format!("link set port{} {state}", position + 1);
         ip(self.sandbox.switch(), &set).map(drop)

@@ -147,7 +147,8 @@ fn ours(swarm: &Swarm) -> anyhow::Result<Vec<Measured>> {
     let manager = swarm.manager();
     manager.swarm(&["network", "create", "--driver", "overlay", "app"])?;
     let mut all = from_task(swarm)?;
-    // Each port has a task of its own: connections of one client through two nodes to one task get in each other's way.
+    // Each port has a task of its own: connections of one client through two nodes to one task get
+    // in each other's way.
     for (name, host, port, flags) in [
         ("port, task here", 2, 9001, &[][..]),
         ("port, elsewhere", 1, 9002, &[]),
@@ -208,7 +209,8 @@ fn route(from: Netns, address: (Ipv4Addr, u16), to: &Task) -> Route {
     }
 }
 
-/// A published port leads to the task's address on the ingress network, and a name to any of the networks that both tasks have.
+/// A published port leads to the task's address on the ingress network, and a name to any of the
+/// networks that both tasks have.
 fn everywhere(netns: Netns) -> Endpoint {
     Endpoint {
         netns,

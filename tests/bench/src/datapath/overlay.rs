@@ -19,10 +19,12 @@ use crate::{
     table::{Peer, Row, Wanted, median},
 };
 
-/// Length of a transfer, divided among its streams. It takes a quarter of a second, for the same reason as the exchanges.
+/// Length of a transfer, divided among its streams. It takes a quarter of a second, for the same
+/// reason as the exchanges.
 const BULK_BYTES: u64 = 1 << 28;
 const BULK_GIGABITS: f64 = 2.147_483_648;
-/// Exchanges per turn. A turn takes a tenth of a second, so that other load on the machine affects all paths alike.
+/// Exchanges per turn. A turn takes a tenth of a second, so that other load on the machine affects
+/// all paths alike.
 const EXCHANGES: usize = 5_000;
 /// How often each path is measured in a round.
 const TURNS: u32 = 4;

@@ -84,8 +84,8 @@ pub(crate) fn vxlan_on_bridge(lab: &impl Namespaces) -> anyhow::Result<Path> {
     Ok(Path { from, to, cable })
 }
 
-/// A client of a host that translates two of its ports with nftables: one to a container of its own, one to a container of another host, as
-/// Docker's routing mesh does with IPVS.
+/// A client of a host that translates two of its ports with nftables: one to a container of its
+/// own, one to a container of another host, as Docker's routing mesh does with IPVS.
 pub(crate) fn translated(lab: &Lab) -> anyhow::Result<[Route; 2]> {
     const PORTS: [u16; 2] = [9001, 9002];
     let inside = vxlan_on_bridge(lab)?;

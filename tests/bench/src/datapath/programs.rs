@@ -19,7 +19,8 @@ use crate::{
 };
 
 const PORT: u16 = 7000;
-/// The number of the measured service and of its only backend. The other services have the following ones.
+/// The number of the measured service and of its only backend. The other services have the
+/// following ones.
 const NUMBER: u32 = 77;
 /// Exchanges per turn, a tenth of a second.
 const EXCHANGES: usize = 5_000;
@@ -27,7 +28,8 @@ const EXCHANGES: usize = 5_000;
 const TURNS: u32 = 4;
 /// The programs that a request through a VIP passes.
 const PROGRAMS: [Program; 2] = [Program::TaskIngress, Program::UnderlayIngress];
-/// Name, number of services, and whether the programs can log. The others are compared with the first one.
+/// Name, number of services, and whether the programs can log. The others are compared with the
+/// first one.
 const VARIANTS: [(&str, u16, bool); 4] = [
     ("1 service", 1, false),
     ("100 services", 100, false),

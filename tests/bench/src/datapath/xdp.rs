@@ -26,7 +26,8 @@ use swarm_tests_bpf::{
 
 use crate::table::{Peer, Row, Wanted, median};
 
-/// Frames per turn. The figures are differences between contenders, and short turns let a change of the machine's speed hit all of them alike.
+/// Frames per turn. The figures are differences between contenders, and short turns let a change of
+/// the machine's speed hit all of them alike.
 const FRAMES: u32 = 4 * 64 * BURST;
 /// Turns of each contender per round.
 const TURNS: u32 = 10;
@@ -213,7 +214,8 @@ fn add_neighbour(host: &Netns, address: [u8; 4], interface: &str) -> Result<()> 
     host.ip(&words.split(' ').collect::<Vec<_>>())
 }
 
-/// A host with the address of node a that has nftables translate the same port for a machine behind another interface, and that machine.
+/// A host with the address of node a that has nftables translate the same port for a machine behind
+/// another interface, and that machine.
 fn translating() -> Result<(Netns, Netns)> {
     let (router, beyond) = (Netns::new("nft")?, Netns::new("nft2")?);
     let server = [198, 51, 100, 2];

@@ -106,7 +106,8 @@ fn row(
     }
 }
 
-/// The same containers without any orchestrator or network: nothing that uses containerd and runc can be faster.
+/// The same containers without any orchestrator or network: nothing that uses containerd and runc
+/// can be faster.
 struct Floor<'a> {
     lab: &'a Lab,
     image: String,
@@ -281,7 +282,8 @@ impl Engine {
         self.call("POST", &path, Some(&service["Spec"])).map(drop)
     }
 
-    /// Removes the service, and returns when nothing of it is left that could disturb the next benchmark.
+    /// Removes the service, and returns when nothing of it is left that could disturb the next
+    /// benchmark.
     fn remove(&self) -> anyhow::Result<()> {
         self.call("DELETE", &format!("/services/{SERVICE}"), None)?;
         self.until("the tasks to be gone", <[Value]>::is_empty)?;

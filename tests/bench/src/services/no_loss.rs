@@ -234,7 +234,8 @@ fn unplanned(swarm: &Swarm, routes: &[(Netns, SocketAddr)]) -> anyhow::Result<Ve
     Ok(rows)
 }
 
-/// One node each. The old task has to leave the port before the new one can have it, and there is no room for more replicas.
+/// One node each. The old task has to leave the port before the new one can have it, and there is
+/// no room for more replicas.
 fn on_a_port_of_the_host(plan: &Plan, dockerd: &Path) -> anyhow::Result<Vec<Row>> {
     let mut lab = Lab::start(plan)?;
     push_server(&lab, &server_binary()?)?;

@@ -1,5 +1,5 @@
-//! The agent's integration with the operating system: users, socket, confinement of tasks, networkd,
-//! journal, and a restart that touches nothing.
+//! The agent's integration with the operating system: users, socket, confinement of tasks,
+//! networkd, journal, and a restart that touches nothing.
 
 use anyhow::ensure;
 

@@ -1,5 +1,5 @@
-//! Every kind of name, resolved in the tasks of two stacks through Docker's client. So the same table
-//! can be filled by this swarm and by dockerd (`swarm-record-names`).
+//! Every kind of name, resolved in the tasks of two stacks through Docker's client. So the same
+//! table can be filled by this swarm and by dockerd (`swarm-record-names`).
 
 use std::{collections::BTreeMap, fmt::Write as _, process::Command};
 

@@ -185,7 +185,8 @@ fn dockers_client_prints_what_ours_prints() {
     .unwrap();
 }
 
-/// Docker's client shows the processes of the task on this host, what they use, and where their volume is.
+/// Docker's client shows the processes of the task on this host, what they use, and where their
+/// volume is.
 #[track_caller]
 fn shows_what_a_container_does(host: &Host) {
     let id = host.docker(&["ps", "--quiet"]).unwrap();

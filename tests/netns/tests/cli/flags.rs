@@ -147,7 +147,8 @@ const PRIVATE: &str = "127.0.0.1:5001";
 const USERS: &str = "user:$2b$04$abcdefghijklmnopqrstuuinwY/tkBVrn3xrxQI/TgnMHhkvl85RW\n";
 const HELPER: &str = "#!/bin/sh\necho '{\"Username\":\"user\",\"Secret\":\"sesame\"}'\n";
 
-/// Starts the registry, and writes a client's configuration whose credential helper knows the password.
+/// Starts the registry, and writes a client's configuration whose credential helper knows the
+/// password.
 fn private_registry(host: &Host, directory: &Path) -> Background {
     let shown = directory.display();
     let settings = format!(

@@ -75,7 +75,8 @@ fn assert_not_leaked(swarm: &Swarm, old_token: &str) {
         said.push(manager.swarm(&["node", "inspect", &node]).unwrap());
     }
     said.push(manager.swarm(&["service", "inspect", "web"]).unwrap());
-    // The last part of a token is its secret; the part before it is the digest of the root certificate, which is public.
+    // The last part of a token is its secret; the part before it is the digest of the root
+    // certificate, which is public.
     let secret = |token: &str| {
         token
             .trim()

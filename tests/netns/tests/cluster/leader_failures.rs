@@ -90,7 +90,8 @@ pub(crate) fn other_than(leader: usize) -> usize {
     MANAGERS.into_iter().find(|one| *one != leader).unwrap()
 }
 
-/// Creates a network and returns when it exists. After "outcome unknown" it looks the network up, as a user would.
+/// Creates a network and returns when it exists. After "outcome unknown" it looks the network up,
+/// as a user would.
 fn write(host: &Host, name: &str) {
     let done = || {
         let create = ["network", "create", "--driver", "overlay", name];
@@ -155,7 +156,8 @@ fn mute_leader(swarm: &Swarm) {
     one_way(swarm, "mute", |from, to| (from, to));
 }
 
-/// The leader receives nothing. Its heartbeats must not keep the others from electing another leader.
+/// The leader receives nothing. Its heartbeats must not keep the others from electing another
+/// leader.
 fn deaf_leader(swarm: &Swarm) {
     one_way(swarm, "deaf", |from, to| (to, from));
 }
@@ -173,7 +175,8 @@ fn one_way(swarm: &Swarm, name: &str, direction: fn(usize, usize) -> (usize, usi
     write(swarm.lab.host(leads), &format!("{name}-over"));
 }
 
-/// Kills agent and manager on the leader's host. After its return the host must have every write that it missed.
+/// Kills agent and manager on the leader's host. After its return the host must have every write
+/// that it missed.
 fn lost_managers_host(swarm: &mut Swarm) {
     let leads = leader(swarm, None);
     let manager = swarm.lab.host(leads).manager_pid().unwrap();

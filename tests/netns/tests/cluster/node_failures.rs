@@ -19,15 +19,16 @@ use swarm_tests_netns::{CONVERGE_TIMEOUT, Swarm, Task};
 use crate::cluster::leader_failures::{MANAGERS, leader, other_than};
 
 const HOSTS: usize = 5;
-/// A lost host's tasks run elsewhere after 3 s. This leaves room for a busy machine, and is far less than the 15 s that a restarting
-/// agent has.
+/// A lost host's tasks run elsewhere after 3 s. This leaves room for a busy machine, and is far
+/// less than the 15 s that a restarting agent has.
 const REPLACE_TIMEOUT: Duration = Duration::from_secs(10);
 /// A silent host is down after this time.
 const MAX_SILENCE: Duration = Duration::from_millis(2_500);
 /// Between two polls of the nodes.
 const PAUSE: Duration = Duration::from_millis(20);
 
-/// The sessions of both workers go through followers, because they cannot reach the leader for a while. One of these followers is cut off.
+/// The sessions of both workers go through followers, because they cannot reach the leader for a
+/// while. One of these followers is cut off.
 #[test]
 fn no_node_is_marked_down_for_a_lost_follower_or_a_broken_route_to_the_leader() {
     let swarm = Swarm::up_with(HOSTS, 3).unwrap();
@@ -81,7 +82,8 @@ fn the_tasks_of_the_lost_leaders_host_run_elsewhere_within_seconds() {
     assert_eq!(elsewhere(&after), HOSTS);
 }
 
-/// As after `killall` or during an upgrade: the tasks go on, and their host refuses connections instead of being silent.
+/// As after `killall` or during an upgrade: the tasks go on, and their host refuses connections
+/// instead of being silent.
 #[test]
 fn a_leader_and_its_agent_can_be_killed_and_return_without_the_loss_of_a_task() {
     let mut swarm = Swarm::up_with(3, 3).unwrap();
@@ -108,7 +110,8 @@ fn a_leader_and_its_agent_can_be_killed_and_return_without_the_loss_of_a_task() 
     assert_eq!(swarm.tasks().unwrap(), tasks);
 }
 
-/// The agent of host 2 waits for a file for longer than a killed agent has for its return, which host 3 shows.
+/// The agent of host 2 waits for a file for longer than a killed agent has for its return, which
+/// host 3 shows.
 #[test]
 fn an_agent_that_starts_slowly_keeps_its_tasks() {
     let mut swarm = Swarm::up(3).unwrap();
@@ -191,7 +194,8 @@ fn cut_off(swarm: &Swarm, number: usize) {
     swarm.lab.partition(&[number], &others).unwrap();
 }
 
-/// Waits until the agent has opened a session with another manager than `not`, and returns that one.
+/// Waits until the agent has opened a session with another manager than `not`, and returns that
+/// one.
 fn relay_other_than(swarm: &Swarm, number: usize, not: usize) -> usize {
     let found = || {
         let log = fs::read_to_string(swarm.lab.host(number).log())?;
@@ -207,7 +211,8 @@ fn relay_other_than(swarm: &Swarm, number: usize, not: usize) -> usize {
     wait::until("another manager", CONVERGE_TIMEOUT, found).unwrap()
 }
 
-/// Asks a manager for the nodes again and again while something happens, and returns those that were ever not ready.
+/// Asks a manager for the nodes again and again while something happens, and returns those that
+/// were ever not ready.
 fn blamed_while(swarm: &Swarm, asked: usize, happens: impl FnOnce()) -> BTreeSet<String> {
     let host = swarm.lab.host(asked);
     let (stop, stopped) = mpsc::channel::<()>();

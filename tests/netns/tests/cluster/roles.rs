@@ -72,7 +72,8 @@ fn a_node_changes_its_role_without_a_command_on_its_host() {
         Ok(())
     })
     .unwrap();
-    // A node that is promoted or demoted while its agent is down changes its role when the agent is back.
+    // A node that is promoted or demoted while its agent is down changes its role when the agent is
+    // back.
     swarm.lab.host_mut(1).kill_agent().unwrap();
     swarm
         .lab
@@ -213,7 +214,8 @@ fn a_join_that_cannot_work_says_why_and_can_be_abandoned() {
         web.contains("does not respond as a swarm manager does"),
         "{web}"
     );
-    // An advertised address that is not the host's: the leader refuses it and does not list the node.
+    // An advertised address that is not the host's: the leader refuses it and does not list the
+    // node.
     let manager = format!("{}:2377", one.ip());
     let words = [
         "swarm",
@@ -234,7 +236,8 @@ fn a_join_that_cannot_work_says_why_and_can_be_abandoned() {
     let closed = join(two, &format!("{}:2399", one.ip()));
     assert!(closed.contains("Connection refused"), "{closed}");
     assert!(two.swarm(&["info"]).unwrap().contains("Swarm: inactive"));
-    // An unused address: the join goes on in the background, `info` says why it fails, and `leave` ends it.
+    // An unused address: the join goes on in the background, `info` says why it fails, and `leave`
+    // ends it.
     let [a, b, c, _] = one.ip().octets();
     let timed_out = join(two, &format!("{a}.{b}.{c}.99:2377"));
     assert!(

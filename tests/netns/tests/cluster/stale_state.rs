@@ -61,7 +61,8 @@ fn the_last_manager_forces_a_new_cluster_with_its_state() {
     init(swarm.manager(), &["--force-new-cluster"]).unwrap();
     until_nodes(swarm.manager(), &["host1 Ready Leader", "host2 Down"]);
     assert_eq!(swarm.tasks().unwrap(), tasks, "tasks go on meanwhile");
-    // A restart of the manager changes nothing: it belongs to the new cluster and has the same address.
+    // A restart of the manager changes nothing: it belongs to the new cluster and has the same
+    // address.
     let killed = kill_manager(swarm.manager());
     wait::until("another manager process", CONVERGE_TIMEOUT, || {
         let pid = swarm.manager().manager_pid()?;
@@ -89,7 +90,8 @@ fn a_swarm_can_be_made_after_the_agent_was_killed_during_init() {
         .host(1)
         .swarm(&["node", "inspect", "self", "--format", "{{.ID}}"])
         .unwrap();
-    // The state of an agent that was killed after the manager had made the cluster and before the agent wrote its own files.
+    // The state of an agent that was killed after the manager had made the cluster and before the
+    // agent wrote its own files.
     lab.host_mut(1).kill_agent().unwrap();
     fs::remove_file(&node).unwrap();
     swarm_disk::remove(&node.with_file_name("assignments.json")).unwrap();
@@ -97,7 +99,8 @@ fn a_swarm_can_be_made_after_the_agent_was_killed_during_init() {
     let host = lab.host(1);
     let info = host.swarm(&["info"]).unwrap();
     assert!(info.contains("Swarm: inactive"), "{info}");
-    // Manager state without a node identity may be the only copy of a swarm, so `init` does not overwrite it.
+    // Manager state without a node identity may be the only copy of a swarm, so `init` does not
+    // overwrite it.
     let refused = match init(host, &["--force-new-cluster"]) {
         Ok(said) => panic!("a state without a node was rebuilt: {said}"),
         Err(refused) => format!("{refused:#}"),

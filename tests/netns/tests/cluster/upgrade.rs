@@ -54,7 +54,8 @@ fn leader(swarm: &Swarm, asked: usize) -> anyhow::Result<usize> {
     found.ok_or_else(|| anyhow::anyhow!("no leader:\n{nodes}"))
 }
 
-/// Waits until all hosts are ready and managers reachable; then the tasks are those that were there, and every host serves them.
+/// Waits until all hosts are ready and managers reachable; then the tasks are those that were
+/// there, and every host serves them.
 fn check(swarm: &Swarm, tasks: &[Task]) {
     wait::until("the swarm to be whole", CONVERGE_TIMEOUT, || {
         let nodes = swarm.lab.host(1).swarm(&["node", "ls"])?;
@@ -100,7 +101,8 @@ fn a_swarm_is_upgraded_host_by_host_while_it_serves() {
 
     // A leader of this release, which a follower of the previous one understands.
     if leader(&swarm, 2).unwrap() == 1 {
-        // It hands over. If it were killed, it could be back before the others elect another leader, and lead again.
+        // It hands over. If it were killed, it could be back before the others elect another
+        // leader, and lead again.
         end_manager(&swarm, 1, Signal::SIGTERM);
     }
     wait::until("an upgraded manager to lead", CONVERGE_TIMEOUT, || {
@@ -113,7 +115,8 @@ fn a_swarm_is_upgraded_host_by_host_while_it_serves() {
     write(&swarm, 1, "two-upgraded");
     assert!(!needs_this_release(&swarm, 1));
 
-    // All of them: from now on this release's features are used, and an older manager could not follow.
+    // All of them: from now on this release's features are used, and an older manager could not
+    // follow.
     install(&mut swarm, 1, &new);
     check(&swarm, &tasks);
     for number in 1..=MANAGERS {

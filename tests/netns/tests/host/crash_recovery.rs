@@ -52,7 +52,8 @@ fn a_killed_task_is_replaced_and_the_service_responds_again() {
     }
 }
 
-/// The clients have asked and wait. They send nothing that could be refused, and the lost host closes no connection.
+/// The clients have asked and wait. They send nothing that could be refused, and the lost host
+/// closes no connection.
 #[test]
 fn clients_that_wait_for_a_lost_host_are_reset() {
     let swarm = Swarm::up(2).unwrap();

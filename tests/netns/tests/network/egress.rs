@@ -72,7 +72,8 @@ fn source_ports_and_the_ttl_of_replies_are_as_behind_dockers_bridge() {
     let (_client, server) = connect(&other, address, &outside);
     assert!(server.peer_addr().unwrap().port() >= 32_768);
 
-    // A server whose replies must not pass a router, like a cloud's with the instance's credentials.
+    // A server whose replies must not pass a router, like a cloud's with the instance's
+    // credentials.
     let client = udp(&other, ANY, 0);
     let seen = exchange(&client, (address, 9_000), &peer);
     for ttl in [1, 2] {

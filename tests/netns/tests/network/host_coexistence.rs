@@ -31,7 +31,8 @@ fn two_hosts() -> (Swarm, Vec<Task>) {
     (swarm, tasks)
 }
 
-/// A machine whose router is host 1, behind an interface with an MTU of 1400 that has Ethernet or none.
+/// A machine whose router is host 1, behind an interface with an MTU of 1400 that has Ethernet or
+/// none.
 fn behind_first_host(swarm: &Swarm, has_ethernet: bool) -> Endpoint {
     let (name, subnet) = if has_ethernet {
         ("box", 30)
@@ -61,7 +62,8 @@ fn behind_first_host(swarm: &Swarm, has_ethernet: bool) -> Endpoint {
     Endpoint { netns, address }
 }
 
-/// Waits until an echo returns a datagram of this length. The first one may be lost while its sender learns the MTU.
+/// Waits until an echo returns a datagram of this length. The first one may be lost while its
+/// sender learns the MTU.
 fn until_echo(from: &Netns, server: SocketAddr, length: usize) {
     let socket = datagrams(from, 0);
     socket.set_read_timeout(Some(REFUSED_AFTER)).unwrap();

@@ -73,7 +73,8 @@ fn forges_vxlan(swarm: &Swarm, attacker: &Task, secret: &[Task]) {
     assert!(counters.contains(reason), "{counters}");
 }
 
-/// The node's address on the ingress network, which the task shares because it has a published port.
+/// The node's address on the ingress network, which the task shares because it has a published
+/// port.
 fn ingress_address(host: &Host) -> Ipv4Addr {
     let words = ["-4", "-oneline", "address", "show", "dev", "swhost0"];
     let text = host.exec("ip", &words).unwrap();

@@ -20,7 +20,8 @@ use swarm_tests_netns::{CONVERGE_TIMEOUT, Swarm, Task};
 const PORTS: (u16, u16) = (8081, 81);
 /// More flows than the maps of unconfirmed ones hold: each has an entry for either direction.
 const FLOOD_FLOWS: u16 = 33_000;
-/// Source ports that a client uses one after the other. The kernel gives none of them to others in the task.
+/// Source ports that a client uses one after the other. The kernel gives none of them to others in
+/// the task.
 const SOURCES: std::ops::Range<u16> = 5_000..30_000;
 /// CPU time of both agents for a service that is removed and another one that is created.
 /// Unoptimised binaries need half of it.
@@ -114,7 +115,8 @@ fn idle_connections_outlive_a_flood_and_its_source_ports_can_be_used_again() {
     a_change_costs_no_more_than_without_a_crowd(&scene);
 }
 
-/// With a system call for each flow, an agent was busy for many seconds after every removed service.
+/// With a system call for each flow, an agent was busy for many seconds after every removed
+/// service.
 fn a_change_costs_no_more_than_without_a_crowd(scene: &Scene) {
     let manager = scene.swarm.manager();
     let pids = scene.swarm.lab.hosts().iter().map(|host| {

@@ -129,7 +129,8 @@ fn only_the_clients_that_a_label_names_reach_a_published_port() {
     let flags = ["--publish", &publish, "--label", &label(client)];
     swarm.create("web", 1, &flags).unwrap();
     swarm.until_served().unwrap();
-    // From host 3, another client than the one outside, through each of the other two. One of them forwards, or host 3 has the task.
+    // From host 3, another client than the one outside, through each of the other two. One of them
+    // forwards, or host 3 has the task.
     let reached = |number: usize| {
         let server = SocketAddr::from((swarm.lab.host(number).ip(), PUBLISHED));
         let from = swarm.lab.host(3).netns();

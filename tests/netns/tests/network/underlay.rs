@@ -338,7 +338,8 @@ fn a_task_reaches_its_silent_client_after_the_host_with_the_address_was_lost() {
     server.read_exact(&mut [0]).unwrap();
 }
 
-/// Starts servers in these tasks, and waits until the published port has so many backends on every host.
+/// Starts servers in these tasks, and waits until the published port has so many backends on every
+/// host.
 fn serve(swarm: &Swarm, tasks: &[Task], backends: usize) {
     for task in tasks {
         echo_in(&task.netns());
@@ -466,8 +467,8 @@ fn a_host_behind_a_nat_and_a_narrow_path_takes_part() {
     until_page(&swarm.lab.client(), public);
 }
 
-/// Puts a router before host 2, whose own address no other host can use from then on. The path behind the router is narrower than any host's
-/// interface.
+/// Puts a router before host 2, whose own address no other host can use from then on. The path
+/// behind the router is narrower than any host's interface.
 fn behind_nat(lab: &Lab, public: Ipv4Addr) {
     let (_, router) = lab.namespace("nat").unwrap();
     let host = lab.host(2);

@@ -55,7 +55,8 @@ fn nft(task: &Task, rules: &str) -> String {
     run(task.netns().command("nft").arg(rules)).unwrap()
 }
 
-/// Loses the segments for the task that have only this one of the flags SYN and ACK, until [`lose_no_more`].
+/// Loses the segments for the task that have only this one of the flags SYN and ACK, until
+/// [`lose_no_more`].
 fn lose(task: &Task, flag: &str) {
     let chain = "add table t; add chain t in { type filter hook input priority 0; }";
     let rule = format!("iifname != lo tcp flags & (syn | ack) == {flag} counter drop");
@@ -76,7 +77,8 @@ fn until_closed(task: &Task) {
     wait::until_true("the listener to close", CONVERGE_TIMEOUT, is_closed).unwrap();
 }
 
-/// Scales the service to zero. Returns when the agent says that it waits, or when the task no longer listens.
+/// Scales the service to zero. Returns when the agent says that it waits, or when the task no
+/// longer listens.
 fn stop(swarm: &Swarm, task: &Task) {
     let manager = swarm.manager();
     let words = ["service", "scale", "--detach", "web=0"];
@@ -87,7 +89,8 @@ fn stop(swarm: &Swarm, task: &Task) {
     .unwrap();
 }
 
-/// The third segment of a distant client comes a round trip after the first. The nodes acknowledge a drain much sooner.
+/// The third segment of a distant client comes a round trip after the first. The nodes acknowledge
+/// a drain much sooner.
 #[test]
 fn a_handshake_that_has_begun_is_completed_before_the_task_is_stopped() {
     let (swarm, task) = serve();
@@ -110,7 +113,8 @@ fn a_handshake_that_never_ends_does_not_keep_a_task() {
     assert!(log.contains("despite connections"), "{log}");
 }
 
-/// A server that is busy, or that has used up its `--limit-cpu`, lets the kernel queue its connections.
+/// A server that is busy, or that has used up its `--limit-cpu`, lets the kernel queue its
+/// connections.
 #[test]
 fn connections_in_the_queue_are_accepted_before_the_task_is_stopped() {
     let (swarm, task) = serve();
@@ -125,7 +129,8 @@ fn connections_in_the_queue_are_accepted_before_the_task_is_stopped() {
     swarm.until_tasks(0).unwrap();
 }
 
-/// The SYN is repeated when the task no longer listens. A kept connection keeps the task and its address.
+/// The SYN is repeated when the task no longer listens. A kept connection keeps the task and its
+/// address.
 #[test]
 fn a_client_whose_syn_was_lost_reaches_the_replacement() {
     let (swarm, task) = serve();

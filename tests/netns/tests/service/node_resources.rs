@@ -111,7 +111,8 @@ Nodes that cannot take a further task:
     an_interface_is_as_the_user_wants_it(&swarm);
 }
 
-/// The network has a range of addresses, of which one is reserved, and shorter packets than the others.
+/// The network has a range of addresses, of which one is reserved, and shorter packets than the
+/// others.
 fn an_interface_is_as_the_user_wants_it(swarm: &Swarm) {
     let network = [
         "--driver=overlay",

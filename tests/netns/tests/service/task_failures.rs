@@ -187,7 +187,8 @@ fn cgroups(namespace: &str) -> usize {
         .sum()
 }
 
-/// The disk with the state of the first host becomes full, and has room again. Its manager and agent go on by themselves.
+/// The disk with the state of the first host becomes full, and has room again. Its manager and
+/// agent go on by themselves.
 fn full_disk(swarm: &Swarm) {
     let host = swarm.manager();
     let filler = host.state_dir().join("filler");
@@ -205,7 +206,8 @@ fn full_disk(swarm: &Swarm) {
             name,
         ])
     };
-    // The manager ends with the first write that fails. That may be one of its own, so the first refusal can be a broken connection.
+    // The manager ends with the first write that fails. That may be one of its own, so the first
+    // refusal can be a broken connection.
     assert!((0..100_000).any(|number| write(&format!("lost{number}")).is_err()));
     wait::until("the agent to say why", CONVERGE_TIMEOUT, || {
         let refused = host.swarm(&["node", "ls"]).err().context("no refusal")?;

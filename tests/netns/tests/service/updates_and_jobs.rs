@@ -24,7 +24,8 @@ fn names(tasks: &[Task]) -> BTreeSet<String> {
         .collect()
 }
 
-/// The container of the new version runs, and serves its page. Only the health check knows that it does not work.
+/// The container of the new version runs, and serves its page. Only the health check knows that it
+/// does not work.
 #[test]
 fn an_update_to_an_unhealthy_version_rolls_back_and_none_of_its_tasks_ever_serves() {
     let swarm = Swarm::up(2).unwrap();

@@ -92,7 +92,8 @@ fn is_as_written(swarm: &Swarm, container: &str) {
         .iter()
         .find(|task| task.container.starts_with(container))
         .unwrap();
-    // The limits are those of the task: of the processes that `exec` starts, runc 1.1 sets them in a race (its issue 4195).
+    // The limits are those of the task: of the processes that `exec` starts, runc 1.1 sets them in
+    // a race (its issue 4195).
     let script = "cat /run/secrets/key; echo; ls -ln /etc/key; cat /etc/motd; grep 'open files' /proc/1/limits; grep mail /etc/hosts; \
         echo $GREETING, $PRICE, $PLACE, $LEVEL, $TZ; cat /proc/mounts; ls -d /files";
     let host = swarm.lab.host(task.host);
@@ -215,7 +216,8 @@ fn is_gone(swarm: &Swarm) {
     }
 }
 
-/// Prometheus on a host, which finds its targets through the host's Engine API. It is killed with this value.
+/// Prometheus on a host, which finds its targets through the host's Engine API. It is killed with
+/// this value.
 struct Prometheus<'a> {
     host: &'a Host,
     process: Child,

@@ -5,7 +5,8 @@ use std::fs;
 use swarm_testkit::{netns::run, wait};
 use swarm_tests_netns::{CONVERGE_TIMEOUT, Swarm};
 
-/// Deploys the stack `st` from a file with these services, which have no tasks, and these other lines.
+/// Deploys the stack `st` from a file with these services, which have no tasks, and these other
+/// lines.
 fn deploy(swarm: &Swarm, services: &[(&str, &str)], rest: &str) -> anyhow::Result<String> {
     let service = |(name, fields): &(&str, &str)| format!("  {name}: {{<<: *idle, {fields}}}\n");
     let services = services.iter().map(service).collect::<Vec<_>>().concat();

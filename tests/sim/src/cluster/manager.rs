@@ -186,7 +186,8 @@ impl Process {
         self.if_alive(self.raft.linearize().await)
     }
 
-    /// Decides and commits a change as the control API does. Gives the log index, 0 if there was nothing to write, and the change.
+    /// Decides and commits a change as the control API does. Gives the log index, 0 if there was
+    /// nothing to write, and the change.
     pub(crate) async fn write(
         &self,
         decide: impl Fn(&Store, Timestamp) -> Result<Transaction, ControlError> + Send + Sync,
@@ -217,8 +218,8 @@ impl Process {
         self.cluster.env.trace(trace);
     }
 
-    /// Gives a node that is to be a manager a number (`raft_id` 0), or makes it a voter; says which nodes were removed, and up to
-    /// which place in the log that is all of them.
+    /// Gives a node that is to be a manager a number (`raft_id` 0), or makes it a voter; says which
+    /// nodes were removed, and up to which place in the log that is all of them.
     pub(crate) async fn join(
         &self,
         host: HostId,

@@ -1,5 +1,5 @@
-//! A simulated cluster: its hosts, and what runs on them. `manager`, `state_machine`, `transport` and
-//! `requests` are the manager's side; `session`, `worker` and `supervisor` are the agent's.
+//! A simulated cluster: its hosts, and what runs on them. `manager`, `state_machine`, `transport`
+//! and `requests` are the manager's side; `session`, `worker` and `supervisor` are the agent's.
 
 pub(crate) mod manager;
 pub(crate) mod reachability;

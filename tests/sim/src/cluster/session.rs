@@ -109,7 +109,8 @@ impl Process {
         Some(received)
     }
 
-    /// The changes that the agent does not have yet, and the index that its kernel has reached if the leader waits for it.
+    /// The changes that the agent does not have yet, and the index that its kernel has reached if
+    /// the leader waits for it.
     fn update(
         &self,
         host: &Host,
@@ -240,7 +241,8 @@ impl Route {
     }
 }
 
-/// Finds the first manager that accepts a connection, the one of the last attempt at the end, and asks it for the leader.
+/// Finds the first manager that accepts a connection, the one of the last attempt at the end, and
+/// asks it for the leader.
 async fn connect(
     cluster: &Arc<Cluster>,
     host: HostId,
@@ -279,7 +281,8 @@ async fn serve(route: Route) -> Option<()> {
     let (this, env) = (cluster.host(host), &cluster.env);
     let manager = cluster.process(route.leader)?;
     let id = SessionId(format!("{:016x}", env.below(u64::MAX)));
-    // An agent that waits for a lost manager shows only if the leader does not know why the node is silent.
+    // An agent that waits for a lost manager shows only if the leader does not know why the node is
+    // silent.
     let is_named = route.relay != route.leader && env.sabotage != Some(Sabotage::SilenceUnnoticed);
     let relay = is_named.then(|| cluster.host(route.relay).node_id.clone());
     let opened = async {

@@ -41,7 +41,8 @@ impl Acknowledged {
         self.removed.insert(name.to_owned());
     }
 
-    /// A change of scale is about to be asked for: until it is confirmed alone, the scale is not known.
+    /// A change of scale is about to be asked for: until it is confirmed alone, the scale is not
+    /// known.
     pub(crate) fn scaling(&mut self, name: &str) {
         self.scales.insert(name.to_owned(), None);
     }

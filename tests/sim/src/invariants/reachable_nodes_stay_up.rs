@@ -11,8 +11,8 @@ use swarm_core::{
 
 use crate::{env::elapsed, raft_types::Command};
 
-/// A node that could reach the same leader for so long has a session with it. An agent needs a second to notice that its manager is gone,
-/// and some time to find another one.
+/// A node that could reach the same leader for so long has a session with it. An agent needs a
+/// second to notice that its manager is gone, and some time to find another one.
 const ENOUGH: Duration = Duration::from_secs(4);
 
 /// Which nodes can reach the leader.

@@ -33,7 +33,8 @@ const CHAOS_MS: (u64, u64) = (7_000, 16_000);
 const REST_TIMEOUT: Duration = Duration::from_mins(4);
 /// A cluster that commits no entry for this long is at rest.
 const QUIET: Duration = Duration::from_secs(4);
-/// How long after the last one began all faults may take to end. What is asked of managers in between is answered or given up.
+/// How long after the last one began all faults may take to end. What is asked of managers in
+/// between is answered or given up.
 const FAULTS_TIMEOUT: Duration = Duration::from_secs(30);
 const SETUP_TIMEOUT: Duration = Duration::from_mins(1);
 const POLL: Duration = Duration::from_millis(250);
@@ -165,7 +166,8 @@ async fn whole_life(cluster: &Arc<Cluster>) -> Result<(), String> {
     }
 }
 
-/// The first manager makes the cluster, the other nodes join, two to four of them as managers. Gives the nodes that have no host.
+/// The first manager makes the cluster, the other nodes join, two to four of them as managers.
+/// Gives the nodes that have no host.
 pub(crate) async fn set_up(cluster: &Arc<Cluster>) -> Result<Vec<NodeId>, String> {
     let first = cluster.host(0);
     let raft_id = cluster.env.below(1 << 48) + 1;
@@ -266,7 +268,8 @@ fn first_transaction(cluster: &Cluster, host: &Host, raft_id: u64) -> Result<Tra
         .map_err(|error| error.to_string())
 }
 
-/// Whether every member has the same state, is a member as the nodes' roles say, and every service runs.
+/// Whether every member has the same state, is a member as the nodes' roles say, and every service
+/// runs.
 fn at_rest(cluster: &Arc<Cluster>) -> Result<(), String> {
     let leader = cluster.leader().ok_or("no leader")?;
     let store = leader.store().read().clone();

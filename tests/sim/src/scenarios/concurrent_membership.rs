@@ -24,8 +24,8 @@ use crate::{
 
 const HOSTS: usize = 6;
 
-/// Demotes a manager while another one requests an unreachable address. The refusal writes no entry, so only the end of the
-/// refused change can trigger the postponed demotion.
+/// Demotes a manager while another one requests an unreachable address. The refusal writes no
+/// entry, so only the end of the refused change can trigger the postponed demotion.
 pub fn a_demotion_during_a_join(seed: u64) -> Result<(), String> {
     let env = Env::new(seed, None, false);
     let cluster = Cluster::new(env, HOSTS);
@@ -67,7 +67,8 @@ async fn script(cluster: &Arc<Cluster>) -> Result<(), String> {
     until(cluster, "the demoted manager's end", || !is_member()).await
 }
 
-/// A manager asks for another address; whether that can be reached is not known before what is given back is used.
+/// A manager asks for another address; whether that can be reached is not known before what is
+/// given back is used.
 fn move_in_vain(
     cluster: &Cluster,
     leader: &Arc<Process>,

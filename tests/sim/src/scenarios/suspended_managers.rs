@@ -16,7 +16,8 @@ const HOSTS: usize = 6;
 /// A node is marked down after less than half of this.
 const SUSPENDED: Duration = Duration::from_secs(8);
 
-/// Suspends the managers, the leader first. Their connections stay open, and the agents that use them have to turn to another manager.
+/// Suspends the managers, the leader first. Their connections stay open, and the agents that use
+/// them have to turn to another manager.
 pub fn suspended_managers(seed: u64, sabotage: Option<Sabotage>) -> Result<(), String> {
     let env = Env::new(seed, sabotage, false);
     let cluster = Cluster::new(env, HOSTS);

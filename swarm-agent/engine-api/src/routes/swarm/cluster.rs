@@ -95,7 +95,8 @@ async fn read_join(api: &Api, body: &[u8], is_member: bool) -> Result<HostJoin, 
     }
     let addresses = api.swarm.addresses().await?;
     let listen = address::listen_address(&request.listen_addr, &addresses)?;
-    // Without a given address, the one from which this host reaches the remote manager is advertised.
+    // Without a given address, the one from which this host reaches the remote manager is
+    // advertised.
     let advertise = match address::advertise_address(&request.advertise_addr, listen, &addresses) {
         Ok(_) if is_member && request.advertise_addr.is_empty() => None, // it keeps its own
         Ok(address) => Some(address),
@@ -161,7 +162,8 @@ pub(crate) async fn unlock_key(State(api): State<Api>) -> HandlerResult {
     })
 }
 
-/// Gives a locked manager its key. Like Docker, it first checks whether the manager is locked, then the key.
+/// Gives a locked manager its key. Like Docker, it first checks whether the manager is locked, then
+/// the key.
 pub(crate) async fn unlock(State(api): State<Api>, request: Request) -> HandlerResult {
     let (_, body) = json_request(request).await?;
     let given: UnlockKey = json::parse(&body)?;

@@ -1,4 +1,5 @@
-//! `/secrets` and `/configs`. Both have the same handlers; the routes say which of the two is meant.
+//! `/secrets` and `/configs`. Both have the same handlers; the routes say which of the two is
+//! meant.
 
 use axum::{
     Extension,

@@ -132,7 +132,8 @@ pub(crate) async fn update(
     let spec = ServiceSpec::from_json(&body)?;
     let networks = service_networks(&api, &spec).await?;
     let mut spec = spec.into_core(&networks)?;
-    // Registry credentials are never shown, so a client that changes something else cannot send them back.
+    // Registry credentials are never shown, so a client that changes something else cannot send
+    // them back.
     let kept = match query.get("registryAuthFrom").map(String::as_str) {
         Some("previous-spec") => current.previous_spec.as_ref().unwrap_or(&current.spec),
         Some(_) | None => &current.spec,

@@ -1,4 +1,5 @@
-//! The cluster in memory, with the lookups and refusals of the real one as far as the tests need them.
+//! The cluster in memory, with the lookups and refusals of the real one as far as the tests need
+//! them.
 
 use std::{collections::BTreeMap, sync::Arc};
 

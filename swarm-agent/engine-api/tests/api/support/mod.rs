@@ -1,4 +1,5 @@
-//! An engine for tests: the real server on a real socket over in-memory fakes of the cluster and the host.
+//! An engine for tests: the real server on a real socket over in-memory fakes of the cluster and
+//! the host.
 
 pub(crate) mod client;
 pub(crate) mod fake_control;

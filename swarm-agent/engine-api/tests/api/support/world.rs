@@ -1,4 +1,5 @@
-//! What the fakes share: the objects of a small cluster, with the names and addresses of the captured one.
+//! What the fakes share: the objects of a small cluster, with the names and addresses of the
+//! captured one.
 
 use std::{
     collections::BTreeMap,

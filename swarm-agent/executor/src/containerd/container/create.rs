@@ -218,8 +218,8 @@ struct Creation {
 }
 
 impl Creation {
-    /// Everything that needs files: blocks while it reads and copies. Volumes are made last, when nothing else can be
-    /// refused any more.
+    /// Everything that needs files: blocks while it reads and copies. Volumes are made last, when
+    /// nothing else can be refused any more.
     fn prepare(mut self, rootfs: &[types::Mount]) -> Result<(Value, Record), Error> {
         let mounted = Mounted::new(rootfs, &self.directory.scratch())?;
         let root = mounted.root()?;
@@ -302,8 +302,8 @@ impl Creation {
         Ok(())
     }
 
-    /// The user's mounts, and an anonymous volume wherever the image declares one and nothing is mounted. Each with the
-    /// place of its data on the host.
+    /// The user's mounts, and an anonymous volume wherever the image declares one and nothing is
+    /// mounted. Each with the place of its data on the host.
     fn mounts(&self) -> Result<Vec<(Mount, PathBuf)>, Error> {
         let mut mounts = self.setup.spec.mounts.clone();
         for target in self

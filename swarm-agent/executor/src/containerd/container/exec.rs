@@ -1,5 +1,5 @@
-//! Commands in a running container. Their output comes through named pipes that this process reads, so a command does not
-//! survive the agent. Only the caller who started it needs it.
+//! Commands in a running container. Their output comes through named pipes that this process reads,
+//! so a command does not survive the agent. Only the caller who started it needs it.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -186,7 +186,8 @@ impl Engine {
         }
     }
 
-    /// Writes the input into the pipe, then closes both ends. The shim keeps its end open until it is told to close it.
+    /// Writes the input into the pipe, then closes both ends. The shim keeps its end open until it
+    /// is told to close it.
     fn feed(
         engine: &Arc<Self>,
         id: &ContainerId,
@@ -270,7 +271,8 @@ impl Engine {
         Ok(process)
     }
 
-    /// The file system as the container has it now, accounts that were added since its start included.
+    /// The file system as the container has it now, accounts that were added since its start
+    /// included.
     async fn running_root(&self, id: &ContainerId) -> Result<Root, Error> {
         let task = self.task(id).await?;
         let task = task.ok_or_else(|| Error::NotRunning { id: id.clone() })?;
@@ -278,8 +280,8 @@ impl Engine {
     }
 }
 
-/// Reads until the end is announced and the pipe is empty. The pipe is open for writing here too, so it
-/// has no end of its own: the shim opens its side late.
+/// Reads until the end is announced and the pipe is empty. The pipe is open for writing here too,
+/// so it has no end of its own: the shim opens its side late.
 async fn copy(
     mut pipe: pipe::Receiver,
     source: LogSource,
@@ -368,7 +370,8 @@ impl Pipes {
         };
         let stdin = if spec.stdin {
             let fifo = make_fifo(path, "stdin")?;
-            // Opened for reading too, because opening a pipe only for writing fails without a reader.
+            // Opened for reading too, because opening a pipe only for writing fails without a
+            // reader.
             let sender = pipe::OpenOptions::new().read_write(true).open_sender(&fifo);
             Some(sender.map_err(Error::file("open", fifo))?)
         } else {

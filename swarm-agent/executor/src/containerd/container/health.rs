@@ -1,8 +1,8 @@
-//! Checks the health of running containers. Each has a monitor, which runs its probes one after another with `exec`. What a
-//! result means is decided in `swarm_core::worker`.
+//! Checks the health of running containers. Each has a monitor, which runs its probes one after
+//! another with `exec`. What a result means is decided in `swarm_core::worker`.
 //!
-//! A monitor ends with its container. It does not survive the agent: the next one starts new monitors, which continue from
-//! "healthy" or "starting" and have no failed probes yet.
+//! A monitor ends with its container. It does not survive the agent: the next one starts new
+//! monitors, which continue from "healthy" or "starting" and have no failed probes yet.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -23,7 +23,8 @@ use crate::executor::{Event, ExecStream};
 use crate::spec::{ContainerId, ExecSpec};
 use crate::{Error, Timestamp, sys::time};
 
-/// The monitors of all containers that have been started by this agent or were running when it started.
+/// The monitors of all containers that have been started by this agent or were running when it
+/// started.
 #[derive(Debug, Default)]
 pub(crate) struct Monitors(Mutex<BTreeMap<ContainerId, Monitor>>);
 

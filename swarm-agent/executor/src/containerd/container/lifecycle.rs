@@ -25,10 +25,12 @@ use crate::{Error, ImageReference, Timestamp, sys::time};
 
 /// Between attempts to reach a containerd that is being restarted.
 const RECONNECT_DELAY: Duration = Duration::from_millis(200);
-/// Pause between attempts on a task whose shim has died. containerd cleans up after such a shim within five seconds.
+/// Pause between attempts on a task whose shim has died. containerd cleans up after such a shim
+/// within five seconds.
 const CLEANUP_DELAY: Duration = Duration::from_millis(20);
 const CLEANUP_ATTEMPTS: u32 = 500;
-/// How long killed processes may take to end. What takes longer waits in the kernel, and may never end.
+/// How long killed processes may take to end. What takes longer waits in the kernel, and may never
+/// end.
 const KILL_TIMEOUT: Duration = Duration::from_secs(10);
 
 impl Engine {
@@ -146,7 +148,8 @@ impl Engine {
             .mounts)
     }
 
-    /// If the runtime refused the container, the container has ended. Any other failure says nothing about the container.
+    /// If the runtime refused the container, the container has ended. Any other failure says
+    /// nothing about the container.
     fn start_error(&self, status: tonic::Status) -> Error {
         // tonic's message, without a source, for a call that was never sent because the agent is
         // ending.
@@ -278,7 +281,8 @@ impl Engine {
         Ok(exit)
     }
 
-    /// Deletes containerd's task, which waits until the log is written. Succeeds as well if there is none.
+    /// Deletes containerd's task, which waits until the log is written. Succeeds as well if there
+    /// is none.
     pub(crate) async fn delete_task(&self, id: &ContainerId) -> Result<(), Error> {
         let delete = DeleteTaskRequest {
             container_id: id.to_string(),
@@ -323,7 +327,8 @@ impl Engine {
         Ok(())
     }
 
-    /// A container that does not run needs no signal, and one whose shim died is being killed by containerd.
+    /// A container that does not run needs no signal, and one whose shim died is being killed by
+    /// containerd.
     async fn kill_if_running(&self, id: &ContainerId, signal: u32) -> Result<(), Error> {
         match self.kill(id, signal).await {
             Err(Error::NotRunning { .. } | Error::NoSuchContainer { .. }) => Ok(()),
@@ -337,7 +342,8 @@ impl Engine {
         id: &ContainerId,
         grace: Option<Duration>,
     ) -> Result<Exit, Error> {
-        // A start that is in progress must end first. Otherwise the container would run after it was reported as stopped.
+        // A start that is in progress must end first. Otherwise the container would run after it
+        // was reported as stopped.
         drop(self.containers.lock(id.as_str()).await);
         let record = self.record(id).await?;
         let grace = grace.unwrap_or_else(|| stop_grace_period(&record.setup.spec));
@@ -436,8 +442,8 @@ fn start_failure(error: &Error) -> Error {
     }
 }
 
-/// The connection between containerd and a shim that is gone, or what is left when it has been cleared
-/// up but the exit is not recorded yet.
+/// The connection between containerd and a shim that is gone, or what is left when it has been
+/// cleared up but the exit is not recorded yet.
 fn is_dead_shim(error: &Error) -> bool {
     let closed = |message: &String| message.contains("ttrpc: closed");
     matches!(error, Error::Containerd { message, .. } if closed(message))
@@ -469,7 +475,8 @@ pub(crate) fn timestamp(time: Option<prost_types::Timestamp>) -> Timestamp {
     time.map_or_else(time::now, |time| time::from_parts(time.seconds, time.nanos))
 }
 
-/// Whether containerd still has what an agent left that ended in the middle of making the same task. It makes the task after all, or cleans up.
+/// Whether containerd still has what an agent left that ended in the middle of making the same
+/// task. It makes the task after all, or cleans up.
 fn is_interrupted(status: &tonic::Status) -> bool {
     // The cleaning may also remove the directory that the new attempt has made.
     let has = |text| status.message().contains(text);

@@ -1,4 +1,5 @@
-//! Lists containers with their state, which combines containerd's containers and tasks with the recorded history.
+//! Lists containers with their state, which combines containerd's containers and tasks with the
+//! recorded history.
 
 use std::collections::BTreeMap;
 
@@ -71,8 +72,9 @@ impl Engine {
         }
     }
 
-    /// One message for each container: containerd refuses to send a list longer than 16 MiB, which is reached with a
-    /// thousand containers, or with a few whose images have very long environments.
+    /// One message for each container: containerd refuses to send a list longer than 16 MiB, which
+    /// is reached with a thousand containers, or with a few whose images have very long
+    /// environments.
     pub(crate) async fn stored_containers(&self) -> Result<Vec<Stored>, Error> {
         let failed = || self.api.failed("list containers");
         let request = self.api.request(ListContainersRequest::default());

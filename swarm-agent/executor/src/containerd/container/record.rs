@@ -1,5 +1,6 @@
-//! The record of a container, which containerd keeps for us as an extension of its own object: the setup and what was made
-//! of it. It is written once, and an agent that has lost its own files still finds it.
+//! The record of a container, which containerd keeps for us as an extension of its own object: the
+//! setup and what was made of it. It is written once, and an agent that has lost its own files
+//! still finds it.
 
 use std::collections::HashMap;
 
@@ -124,8 +125,8 @@ fn named_volume(mount: &Value) -> Option<Mount> {
     })
 }
 
-/// Turns a record of the first format into one of the second. The first had a flat specification of the executor's own
-/// (`spec`), in which `null` stood for what was not set.
+/// Turns a record of the first format into one of the second. The first had a flat specification of
+/// the executor's own (`spec`), in which `null` stood for what was not set.
 fn upgrade(mut record: Value) -> Value {
     let Some(Value::Object(mut spec)) = record.get_mut("spec").map(Value::take) else {
         return record;

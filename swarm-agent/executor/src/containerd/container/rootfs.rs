@@ -1,8 +1,10 @@
-//! Reads from a container's root file system: the image's account files, and the content that a new volume starts with.
+//! Reads from a container's root file system: the image's account files, and the content that a new
+//! volume starts with.
 //!
-//! Whoever made the image, or controls the container, decides what is in there. So every path is resolved as the
-//! container itself would see it (a link to `/etc/shadow` leads to the image's own file, never to the host's), nothing
-//! but regular files is opened, and what is copied goes where no container can reach it yet.
+//! Whoever made the image, or controls the container, decides what is in there. So every path is
+//! resolved as the container itself would see it (a link to `/etc/shadow` leads to the image's own
+//! file, never to the host's), nothing but regular files is opened, and what is copied goes where
+//! no container can reach it yet.
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Read};
@@ -49,7 +51,8 @@ impl Root {
     }
 
     fn small_file(&self, path: &str) -> io::Result<String> {
-        // O_PATH only finds the file: opening a named pipe would wait for a writer, and opening a device may have effects.
+        // O_PATH only finds the file: opening a named pipe would wait for a writer, and opening a
+        // device may have effects.
         let Some(found) = self.find(path, OFlag::O_PATH)? else {
             return Ok(String::new());
         };

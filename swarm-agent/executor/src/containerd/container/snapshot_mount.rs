@@ -36,7 +36,8 @@ pub(super) fn mount(snapshot: &Mount, target: &Path) -> io::Result<()> {
     Ok(mounted.unwrap_or_else(|panic| std::panic::resume_unwind(panic))?)
 }
 
-/// The flags and the data of mount(2). The host runs nothing of an image and uses none of its devices.
+/// The flags and the data of mount(2). The host runs nothing of an image and uses none of its
+/// devices.
 fn split_options(options: &[String]) -> (MsFlags, Vec<&str>) {
     let mut flags = MsFlags::MS_NOSUID | MsFlags::MS_NODEV | MsFlags::MS_NOEXEC;
     let mut data = Vec::new();

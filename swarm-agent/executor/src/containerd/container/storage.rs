@@ -1,4 +1,5 @@
-//! The files of containers, volumes that are mounted while a container has them, and what containers and volumes use of the disk.
+//! The files of containers, volumes that are mounted while a container has them, and what
+//! containers and volumes use of the disk.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -134,8 +135,8 @@ impl Engine {
         Ok(warnings)
     }
 
-    /// Unmounts those of these volumes that no container has. The caller holds their locks. A failure is only logged: the
-    /// volume stays mounted, and the next container finds it so.
+    /// Unmounts those of these volumes that no container has. The caller holds their locks. A
+    /// failure is only logged: the volume stays mounted, and the next container finds it so.
     pub(crate) async fn unmount_unused(&self, names: &BTreeSet<String>) {
         if names.is_empty() {
             return;

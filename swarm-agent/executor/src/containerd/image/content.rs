@@ -109,7 +109,8 @@ impl Api {
         Ok(())
     }
 
-    /// The whole blob; `None` if it is not in the store. Only for small blobs: manifests and configurations.
+    /// The whole blob; `None` if it is not in the store. Only for small blobs: manifests and
+    /// configurations.
     pub(crate) async fn read_content(&self, digest: &str) -> Result<Option<Vec<u8>>, Error> {
         let request = ReadContentRequest {
             digest: digest.to_owned(),

@@ -1,4 +1,5 @@
-//! Images in the local store, found by name or digest. An image of which a part is missing counts as not there.
+//! Images in the local store, found by name or digest. An image of which a part is missing counts
+//! as not there.
 
 use containerd_client::services::v1::{
     CreateImageRequest, DeleteImageRequest, GetImageRequest, Image as StoredImage,
@@ -26,7 +27,8 @@ pub(crate) struct LocalImage {
     pub(crate) last_used: Timestamp,
 }
 
-/// When an image was last pulled, or lost a container: each of them updates the image, and containerd notes when.
+/// When an image was last pulled, or lost a container: each of them updates the image, and
+/// containerd notes when.
 pub(crate) fn last_used(stored: &StoredImage) -> Timestamp {
     let updated = stored.updated_at.as_ref();
     updated.map_or_else(time::now, |time| time::from_parts(time.seconds, time.nanos))
@@ -47,7 +49,8 @@ fn registry_digest<'a>(stored: &'a StoredImage, target: &'a str) -> &'a str {
     pinned.or(index).unwrap_or(target)
 }
 
-/// Counts an image that cannot be read as missing. Only a lost connection to containerd is an error.
+/// Counts an image that cannot be read as missing. Only a lost connection to containerd is an
+/// error.
 pub(crate) fn if_readable(
     image: Result<Option<LocalImage>, Error>,
 ) -> Result<Option<LocalImage>, Error> {
@@ -249,8 +252,8 @@ impl Engine {
         })
     }
 
-    /// Removes the name. containerd's garbage collection removes the content, unless something else uses it. Returns false if
-    /// there was no such image.
+    /// Removes the name. containerd's garbage collection removes the content, unless something else
+    /// uses it. Returns false if there was no such image.
     pub(crate) async fn delete_image(&self, name: &str) -> Result<bool, Error> {
         let request = DeleteImageRequest {
             name: name.to_owned(),

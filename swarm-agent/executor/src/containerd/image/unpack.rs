@@ -1,5 +1,5 @@
-//! Unpacks layers into snapshots, one on top of the other. A state is named by its chain ID, so images
-//! share what they have in common, and a state that exists is never unpacked again.
+//! Unpacks layers into snapshots, one on top of the other. A state is named by its chain ID, so
+//! images share what they have in common, and a state that exists is never unpacked again.
 
 use std::path::PathBuf;
 

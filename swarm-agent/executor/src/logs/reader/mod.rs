@@ -93,7 +93,8 @@ impl Reader {
         ended: impl Fn() -> bool,
     ) -> io::Result<()> {
         loop {
-            // This is asked before reading, so that everything written before the end is read below.
+            // This is asked before reading, so that everything written before the end is read
+            // below.
             let over = ended();
             loop {
                 if let Some(open) = &mut current

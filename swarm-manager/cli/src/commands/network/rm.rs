@@ -27,7 +27,8 @@ pub(super) async fn run(app: &mut App, matches: &Matches) -> Outcome {
     let mut failed = false;
     for network in &matches.args {
         let path = format!("/networks/{network}");
-        // Only the ingress network matters here. The deletion reports a network that does not exist.
+        // Only the ingress network matters here. The deletion reports a network that does not
+        // exist.
         if let Ok(object) = app.client.get::<NetworkResource>(&path, &[]).await
             && object.ingress
             && !confirm(app, INGRESS_WARNING)?

@@ -64,11 +64,11 @@ fn merge(spec: &mut NodeSpec, matches: &Matches) -> Result<(), CliError> {
     Ok(())
 }
 
-/// Replaces a node's specification by what `edit` makes of it, unless `edit` returns `None` because the
-/// node is already as wanted. Then nothing is sent, and the node's id is returned.
+/// Replaces a node's specification by what `edit` makes of it, unless `edit` returns `None` because
+/// the node is already as wanted. Then nothing is sent, and the node's id is returned.
 ///
-/// A manager may write to the node in between (its status, a finished change of role) and refuse our
-/// version then. The change is still wanted, so it is made again on the new version.
+/// A manager may write to the node in between (its status, a finished change of role) and refuse
+/// our version then. The change is still wanted, so it is made again on the new version.
 async fn change(
     app: &App,
     name: &str,

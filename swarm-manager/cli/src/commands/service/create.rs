@@ -48,8 +48,8 @@ pub(super) async fn run(app: &mut App, matches: &Matches) -> Outcome {
     wait::for_service(app, &created.id, matches.on("quiet")).await
 }
 
-/// The specification of a new service, with networks by the names that the user wrote. The stock client
-/// always sends the groups that are here, if only empty ones.
+/// The specification of a new service, with networks by the names that the user wrote. The stock
+/// client always sends the groups that are here, if only empty ones.
 pub(super) fn new_spec(matches: &Matches) -> Result<ServiceSpec, CliError> {
     let (image, args) = matches
         .args

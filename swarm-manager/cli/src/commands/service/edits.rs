@@ -98,8 +98,8 @@ pub(super) fn set(list: &mut Vec<String>, edit: Edit<String>) -> Outcome {
     Ok(())
 }
 
-/// Placement preferences, which are removed by what they spread over. The first one counts most, so they
-/// keep their order.
+/// Placement preferences, which are removed by what they spread over. The first one counts most, so
+/// they keep their order.
 pub(super) fn preferences(list: &mut Vec<Preference>, edit: Edit<Preference>) -> Outcome {
     list.retain(|known| !edit.removed.contains(&known.spread.spread_descriptor));
     for preference in edit.added {
@@ -146,8 +146,8 @@ pub(super) fn ports(list: &mut Vec<PortConfig>, edit: Edit<PortConfig>) -> Outco
     Ok(())
 }
 
-/// Lines of `/etc/hosts`. `--host-rm` takes a name out of all lines, or out of those with one address.
-/// The first line with a name counts, so they keep their order.
+/// Lines of `/etc/hosts`. `--host-rm` takes a name out of all lines, or out of those with one
+/// address. The first line with a name counts, so they keep their order.
 pub(super) fn hosts(list: &mut Vec<String>, edit: Edit<String>) -> Outcome {
     for text in &edit.removed {
         let (gone, address) = text.split_once(':').unwrap_or((text, ""));
@@ -244,8 +244,8 @@ pub(super) fn networks(spec: &mut ServiceSpec, given: &Given<'_>) -> Outcome {
     Ok(())
 }
 
-/// `--secret`, by the names of the secrets: the commands look up the identifiers. An added file replaces the
-/// one that is in its place.
+/// `--secret`, by the names of the secrets: the commands look up the identifiers. An added file
+/// replaces the one that is in its place.
 pub(super) fn secrets(spec: &mut ServiceSpec, given: &Given<'_>) -> Outcome {
     let removed = given.matches.list("secret-rm");
     let list = &mut container(spec).secrets;
@@ -341,8 +341,8 @@ const ALL: &str = "ALL";
 /// Empties the list that the service has.
 const RESET: &str = "RESET";
 
-/// `--cap-add` and `--cap-drop`. Adding a capability that the service drops only ends the dropping, and
-/// the other way round; a capability that is both added and dropped is added.
+/// `--cap-add` and `--cap-drop`. Adding a capability that the service drops only ends the dropping,
+/// and the other way round; a capability that is both added and dropped is added.
 pub(super) fn capabilities(spec: &mut ServiceSpec, given: &Given<'_>) -> Outcome {
     let container = container(spec);
     let mut added = capabilities_of(&container.capability_add);

@@ -21,7 +21,8 @@ const HEALTH_FLAGS: [&str; 6] = [
     "health-timeout",
 ];
 
-/// `--health-*` and `--no-healthcheck`. Each `--health-*` flag ends what an earlier `--no-healthcheck` said.
+/// `--health-*` and `--no-healthcheck`. Each `--health-*` flag ends what an earlier
+/// `--no-healthcheck` said.
 pub(super) fn check(spec: &mut ServiceSpec, given: &Given<'_>) -> Outcome {
     let matches = given.matches;
     let check = container(spec).healthcheck.get_or_insert_default();

@@ -112,7 +112,8 @@ async fn rm(app: &mut App, matches: &Matches) -> Outcome {
     remove(app, matches, "/services", &[]).await
 }
 
-/// A service whose specification will be changed, without the defaults of what its creator left out.
+/// A service whose specification will be changed, without the defaults of what its creator left
+/// out.
 async fn fetch(app: &App, name: &str) -> Result<Service, CliError> {
     let query = [("insertDefaults", "false")];
     app.client

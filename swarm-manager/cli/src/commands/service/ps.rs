@@ -53,7 +53,8 @@ async fn services(app: &App, names: &[String]) -> Result<(Vec<String>, Vec<CliEr
     Ok((ids, missing))
 }
 
-/// Finds a service by its id, else by its name, else by the start of its id if no other id starts so.
+/// Finds a service by its id, else by its name, else by the start of its id if no other id starts
+/// so.
 fn find<'a>(
     wanted: &str,
     by_id: &'a [Service],

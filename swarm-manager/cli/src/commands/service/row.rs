@@ -36,8 +36,8 @@ pub(super) struct Row {
     pub(super) create: Vec<Flag>,
     /// The flags that `service update` has.
     pub(super) update: Vec<Flag>,
-    /// Writes the flags that were given into the specification: the one of a new service, which has only
-    /// its defaults, or the one that a service has now.
+    /// Writes the flags that were given into the specification: the one of a new service, which has
+    /// only its defaults, or the one that a service has now.
     pub(super) apply: Apply,
 }
 
@@ -77,7 +77,8 @@ impl Row {
     }
 }
 
-/// Flags of both commands. `service update` shows no default, because what is not given stays as it is.
+/// Flags of both commands. `service update` shows no default, because what is not given stays as it
+/// is.
 pub(super) fn both<const N: usize>(
     flags: [Flag; N],
     apply: impl Fn(&mut ServiceSpec, &Given<'_>) -> Outcome + 'static,
@@ -100,8 +101,8 @@ pub(super) fn field<T: Field + 'static>(flag: Flag, place: Place<T>) -> Row {
     })
 }
 
-/// The three flags of a map: `--X` to create, `--X-add` and `--X-rm` to update. Removing comes first, so
-/// a key that is removed and added has the new value.
+/// The three flags of a map: `--X` to create, `--X-add` and `--X-rm` to update. Removing comes
+/// first, so a key that is removed and added has the new value.
 pub(super) fn map([create, add, remove]: [Flag; 3], place: Place<BTreeMap<String, String>>) -> Row {
     Row::new([create], [add, remove], move |spec, given| {
         let map = place(spec);
@@ -114,8 +115,8 @@ pub(super) fn map([create, add, remove]: [Flag; 3], place: Place<BTreeMap<String
     })
 }
 
-/// The three flags of a list: `--X` to create, `--X-add` and `--X-rm` to update. A new service has the
-/// values in the order they were given; `edit` says what an update does.
+/// The three flags of a list: `--X` to create, `--X-add` and `--X-rm` to update. A new service has
+/// the values in the order they were given; `edit` says what an update does.
 pub(super) fn list<T: Item + 'static>(
     [create, add, remove]: [Flag; 3],
     place: Place<Vec<T>>,

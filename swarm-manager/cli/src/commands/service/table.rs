@@ -117,7 +117,8 @@ fn rows() -> Vec<Row> {
         both([flag("max-concurrent", Kind::Uint, "Number of job tasks to run concurrently (default equal to --replicas)")], edits::concurrency),
         field(flag("memory-swap", Kind::Swap, "Swap Bytes (-1 for unlimited)"), |s| &mut resources(s).swap_bytes),
         field(flag("memory-swappiness", Kind::Int, "Tune memory swappiness (0-100), -1 to reset to default").default("-1"), |s| &mut resources(s).memory_swappiness),
-        // The other flags depend on the mode, so a new service has it from the start: see `edits::mode`.
+        // The other flags depend on the mode, so a new service has it from the start: see
+        // `edits::mode`.
         option(flag("mode", Kind::Text, "Service mode (\"replicated\", \"global\", \"replicated-job\", \"global-job\")").default("replicated")).create_only(),
         list([
             flag("mount", Kind::Mount, "Attach a filesystem mount to the service"),

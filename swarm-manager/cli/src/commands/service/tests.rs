@@ -46,7 +46,8 @@ fn service() -> Value {
     })
 }
 
-/// `spec` after a `service update`. The networks `back` and `front` have the identifiers `n1` and `n2`.
+/// `spec` after a `service update`. The networks `back` and `front` have the identifiers `n1` and
+/// `n2`.
 fn updated(spec: &Value, words: &[&str]) -> Result<Value, String> {
     let words: Vec<String> = words.iter().map(ToString::to_string).collect();
     let matches = parse(&table::update_flags(), &words, true).map_err(|e| e.to_string())?;

@@ -43,7 +43,8 @@ impl<'a> Holders<'a> {
     }
 }
 
-/// Fails if a service asks for a port that the swarm has chosen for another one of the stack, which keeps it.
+/// Fails if a service asks for a port that the swarm has chosen for another one of the stack, which
+/// keeps it.
 pub(super) fn check_chosen(
     stack: &Stack,
     services: &[Planned<ServiceSpec>],

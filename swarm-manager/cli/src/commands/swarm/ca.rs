@@ -92,7 +92,8 @@ fn rotate(swarm: &mut Swarm, matches: &Matches) {
     }
 }
 
-/// Waits until no rotation is in progress and every node trusts the cluster's root, or the user interrupts.
+/// Waits until no rotation is in progress and every node trusts the cluster's root, or the user
+/// interrupts.
 async fn wait(app: &mut App, quiet: bool) -> Outcome {
     let mut screen = Screen::new(app.terminal.screen);
     let mut interrupt = signal(SignalKind::interrupt())?;

@@ -42,7 +42,8 @@ pub(super) async fn run(app: &mut App, matches: &Matches) -> Outcome {
     print_join_command(app, &info.swarm.node_id, worker, manager).await
 }
 
-/// Sends a cluster's specification back. `rotate` asks for a new worker token, manager token or unlock key.
+/// Sends a cluster's specification back. `rotate` asks for a new worker token, manager token or
+/// unlock key.
 pub(super) async fn update(app: &App, swarm: &Swarm, rotate: [bool; 3]) -> Outcome {
     let version = swarm.info.version.index.to_string();
     let [worker, manager, key] = rotate.map(|on| if on { "true" } else { "false" });

@@ -20,8 +20,8 @@ impl Template {
         template::Template::parse(source, &DockerFunctions).map(Self)
     }
 
-    /// Runs the template over an object that the server sent, which has the type `T`. A field that the
-    /// server left out has the zero value of its type.
+    /// Runs the template over an object that the server sent, which has the type `T`. A field that
+    /// the server left out has the zero value of its type.
     pub(crate) fn execute_over<T: DeserializeOwned>(
         &self,
         mut object: Value,

@@ -1,5 +1,6 @@
-//! The dispatcher service: sessions of agents with the leader. A session sends assignments as a snapshot and deltas, and
-//! receives reports. It ends when the node is removed, the leader changes or a new session of the node replaces it.
+//! The dispatcher service: sessions of agents with the leader. A session sends assignments as a
+//! snapshot and deltas, and receives reports. It ends when the node is removed, the leader changes
+//! or a new session of the node replaces it.
 
 mod session;
 
@@ -70,10 +71,12 @@ impl Dispatcher for DispatcherApi {
         let node = caller.node().map_err(refuse)?.clone();
         let mut incoming = request.into_inner();
         let hello = first_message(&mut incoming).await?;
-        // A partitioned manager may believe that it still leads. Its state is older than what the agent has already.
+        // A partitioned manager may believe that it still leads. Its state is older than what the
+        // agent has already.
         running.raft.linearize().await.map_err(refuse)?;
         let session = new_session();
-        // An agent of the first release ends its session when it gets a message that it does not know.
+        // An agent of the first release ends its session when it gets a message that it does not
+        // know.
         let acks_heartbeats = hello.description.feature_level > feature_level::FIRST;
         running
             .drive

@@ -41,8 +41,8 @@ use crate::{daemon::Running, daemon::api::refuse};
 const PAUSE_PER_NODE: Duration = Duration::from_micros(200);
 /// How long a full queue may take to accept the reason why the session ends.
 const CLOSE_TIMEOUT: Duration = Duration::from_millis(15);
-/// How long a full queue may take to accept another message. After that the session is closed, and the agent reconnects for a
-/// snapshot.
+/// How long a full queue may take to accept another message. After that the session is closed, and
+/// the agent reconnects for a snapshot.
 const SEND_TIMEOUT: Duration = Duration::from_secs(10);
 
 pub(super) fn heartbeat_interval(running: &Running) -> Duration {
@@ -89,7 +89,8 @@ pub(super) struct Session {
     node: NodeId,
     id: SessionId,
     sender: mpsc::Sender<Result<wire::ManagerMessage, Status>>,
-    /// The last heartbeat, until the leader's loop has counted it. The loop may have to wait for the disk.
+    /// The last heartbeat, until the leader's loop has counted it. The loop may have to wait for
+    /// the disk.
     heartbeat: Option<JoinHandle<bool>>,
     acks_heartbeats: bool,
     sent: Sent,
@@ -231,8 +232,8 @@ impl Session {
             let removed = ControlError::new(Code::PermissionDenied, text);
             return Err(End::Manager(removed.because(Reason::NotMember)));
         };
-        // A node that was demoted and promoted again is no member of Raft. Its agent learns that from the number, and lets the
-        // manager join again.
+        // A node that was demoted and promoted again is no member of Raft. Its agent learns that
+        // from the number, and lets the manager join again.
         let member = node.manager.as_ref().map(|manager| manager.raft_id);
         let desired = (node.role_now(), node.spec.availability, member);
         let mut feed = self
@@ -371,8 +372,9 @@ impl Session {
     }
 }
 
-/// The issuer that the node's certificate must have. A state that an older version stored does not contain it; then it is read from the
-/// root certificate. Without an issuer the node would renew its certificate again and again.
+/// The issuer that the node's certificate must have. A state that an older version stored does not
+/// contain it; then it is read from the root certificate. Without an issuer the node would renew
+/// its certificate again and again.
 fn named_issuer(trust: Trust) -> Result<Trust, End> {
     if trust.issuer != CertificateIssuer::default() {
         return Ok(trust);

@@ -106,7 +106,8 @@ impl Broker {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Removes an agent whose stream has ended, and returns the open requests. An agent that has connected again stays.
+    /// Removes an agent whose stream has ended, and returns the open requests. An agent that has
+    /// connected again stays.
     fn forget(&self, node: &NodeId, number: u64) -> Vec<String> {
         let mut state = self.state();
         let agent = state.agents.get(node);
@@ -137,8 +138,8 @@ impl Broker {
         }
     }
 
-    /// Notes that a node has gone before it had sent everything. A reader that follows the logs gets the rest when the agent is
-    /// back; any other gets a warning that output is missing.
+    /// Notes that a node has gone before it had sent everything. A reader that follows the logs
+    /// gets the rest when the agent is back; any other gets a warning that output is missing.
     async fn lost(&self, id: &str, node: &NodeId) {
         let waiting = {
             let state = self.state();
@@ -155,7 +156,8 @@ impl Broker {
         self.finished(id, node);
     }
 
-    /// Notes that a node has sent everything. Unless it follows the logs, the request ends with the last node.
+    /// Notes that a node has sent everything. Unless it follows the logs, the request ends with the
+    /// last node.
     fn finished(&self, id: &str, node: &NodeId) {
         let mut state = self.state();
         let Some(request) = state.requests.get_mut(id) else {
@@ -233,7 +235,8 @@ impl Logs for LogsApi {
         let absent = open_request(&broker, subscription, &nodes, reader.clone(), over.clone());
         let stop = running.stop.clone();
         tokio::spawn(async move {
-            // There may be more of them than the reader's queue holds, and it is read only after this call has returned.
+            // There may be more of them than the reader's queue holds, and it is read only after
+            // this call has returned.
             for warning in absent {
                 send_warning(&reader, warning).await;
             }
@@ -317,7 +320,8 @@ impl Logs for LogsApi {
     }
 }
 
-/// Opens a request and sends it to the agents concerned. Returns a warning for each node without a connection.
+/// Opens a request and sends it to the agents concerned. Returns a warning for each node without a
+/// connection.
 fn open_request(
     broker: &Broker,
     subscription: LogSubscription,

@@ -17,7 +17,8 @@ pub(super) struct Progress {
     tasks: BTreeMap<TaskId, Delivered>,
 }
 
-/// The end of the delivered output of one task. Lines of a task arrive in the order of their times; several can have the same.
+/// The end of the delivered output of one task. Lines of a task arrive in the order of their times;
+/// several can have the same.
 #[derive(Clone, Debug)]
 struct Delivered {
     node: NodeId,

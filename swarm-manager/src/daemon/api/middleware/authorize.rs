@@ -13,9 +13,10 @@ use swarm_manager_replica::SharedStore;
 use super::routes::{Route, admit, denied};
 use crate::daemon::api::caller::{Caller, Origin, Principal};
 
-/// Refuses calls of nodes that this manager knows to be removed, and calls that such a node forwards, without consulting the leader. A removed
-/// manager deletes its state after this refusal, so it must not depend on what another manager claims. Calls that need no certificate are
-/// left to the leader.
+/// Refuses calls of nodes that this manager knows to be removed, and calls that such a node
+/// forwards, without consulting the leader. A removed manager deletes its state after this refusal,
+/// so it must not depend on what another manager claims. Calls that need no certificate are left to
+/// the leader.
 pub(super) fn check_removed(
     store: &SharedStore,
     caller: &Caller,
@@ -46,8 +47,8 @@ fn disowned(id: &NodeId, why: Rejection) -> ControlError {
     }
 }
 
-/// Refuses nodes that were removed or demoted, although their certificates are still valid. A demoted manager can still make the calls
-/// of a worker, but cannot forward calls of others.
+/// Refuses nodes that were removed or demoted, although their certificates are still valid. A
+/// demoted manager can still make the calls of a worker, but cannot forward calls of others.
 pub(super) fn check_membership(
     store: &Store,
     caller: &Caller,
@@ -77,8 +78,8 @@ pub(super) fn check_membership(
     }
 }
 
-/// The caller, if its role allows the call. Identities in headers count only for calls to the leader, because managers forward no
-/// others.
+/// The caller, if its role allows the call. Identities in headers count only for calls to the
+/// leader, because managers forward no others.
 pub(super) fn caller(
     route: Route,
     extensions: &http::Extensions,

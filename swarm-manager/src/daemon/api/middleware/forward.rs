@@ -157,7 +157,8 @@ impl MiddlewareLayer {
         }
     }
 
-    /// Forwards a stream. It ends when the leader is replaced, so that no session stays with a partitioned leader.
+    /// Forwards a stream. It ends when the leader is replaced, so that no session stays with a
+    /// partitioned leader.
     pub(super) async fn forward_stream(
         &self,
         channel: Channel,
@@ -226,7 +227,8 @@ enum ForwardError {
 }
 
 impl ForwardError {
-    /// The refusal for the caller; `None` if the call can be repeated. A write that may have taken effect cannot.
+    /// The refusal for the caller; `None` if the call can be repeated. A write that may have taken
+    /// effect cannot.
     fn refusal(&self, is_read: bool, is_last: bool) -> Option<Status> {
         if !self.was_not_sent() && !is_read {
             return Some(Status::unavailable(format!(

@@ -100,7 +100,8 @@ where
 
     fn call(&mut self, request: http::Request<Body>) -> Self::Future {
         let layer = self.layer.clone();
-        // Only the polled service is known to be ready, so it takes this call and its clone stays for the next one.
+        // Only the polled service is known to be ready, so it takes this call and its clone stays
+        // for the next one.
         let waiting = self.inner.clone();
         let inner = std::mem::replace(&mut self.inner, waiting);
         Box::pin(async move {
@@ -132,8 +133,8 @@ where
     }
 }
 
-/// Reads the message of a call. The caller's role is checked first, and the size and duration are limited, so that callers without
-/// rights cannot use up memory.
+/// Reads the message of a call. The caller's role is checked first, and the size and duration are
+/// limited, so that callers without rights cannot use up memory.
 async fn read_body(
     route: Route,
     request: http::Request<Body>,
@@ -155,7 +156,8 @@ async fn read_body(
 }
 
 impl MiddlewareLayer {
-    /// Limits the simultaneous calls of callers without a certificate, which could use up memory otherwise.
+    /// Limits the simultaneous calls of callers without a certificate, which could use up memory
+    /// otherwise.
     fn take_slot(&self, request: &http::Request<Body>) -> Option<Slot> {
         match request.extensions().get::<Origin>() {
             Some(Origin::Remote { addr, peer: None }) => Some(self.anonymous.take(*addr)),
@@ -243,7 +245,8 @@ impl MiddlewareLayer {
     }
 }
 
-/// Waits until this leader has applied everything that earlier leaders committed. Before that, it may not know of removed nodes.
+/// Waits until this leader has applied everything that earlier leaders committed. Before that, it
+/// may not know of removed nodes.
 async fn await_leadership(
     running: &Running,
     term: u64,
@@ -262,7 +265,8 @@ async fn await_leadership(
     }
 }
 
-/// The refusal of a manager that knows no leader. If its own Raft has failed, the operator needs that reason instead.
+/// The refusal of a manager that knows no leader. If its own Raft has failed, the operator needs
+/// that reason instead.
 fn leaderless(running: &Running) -> ControlError {
     let failed = |reason| ControlError::new(Code::Unavailable, format!("raft: {reason}"));
     let failure = running.raft.failure();

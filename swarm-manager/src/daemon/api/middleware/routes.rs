@@ -26,7 +26,8 @@ pub(super) struct Route {
 }
 
 impl Route {
-    /// Largest message that is accepted from a caller. Only specifications, Raft messages and messages of the local agent are large.
+    /// Largest message that is accepted from a caller. Only specifications, Raft messages and
+    /// messages of the local agent are large.
     pub(super) fn max_message_bytes(self, caller: &Principal) -> usize {
         let large = match self.method {
             Some(Method::Control) => true,

@@ -59,7 +59,8 @@ impl CopyOnWrite {
         Ok(page.into_boxed_slice())
     }
 
-    /// Calls `each` for every page of a range, with the page's number, the first byte within it and the number of bytes.
+    /// Calls `each` for every page of a range, with the page's number, the first byte within it and
+    /// the number of bytes.
     fn pages_of(
         offset: u64,
         len: usize,

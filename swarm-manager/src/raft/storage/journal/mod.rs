@@ -37,7 +37,8 @@ impl Device for File {
     }
 }
 
-/// Opens the file for writing. A new one is filled with zeros, so that no later sync has to write data of the file system.
+/// Opens the file for writing. A new one is filled with zeros, so that no later sync has to write
+/// data of the file system.
 fn open_file(dir: &Path) -> io::Result<File> {
     let mut options = File::options();
     let file = (options.write(true).create(true).truncate(false)).open(dir.join(JOURNAL_FILE))?;
@@ -129,7 +130,8 @@ impl Journal {
         Ok(true)
     }
 
-    /// Begins a transaction of the database. Returns the epoch to store, if the transaction has to take the entries over.
+    /// Begins a transaction of the database. Returns the epoch to store, if the transaction has to
+    /// take the entries over.
     pub(super) fn begin_checkpoint(&mut self) -> Option<u64> {
         let is_first = self.device.is_some() && self.epoch.is_none();
         if self.entries.is_empty() && !self.is_in_doubt && !is_first {
@@ -169,7 +171,8 @@ mod tests {
     use super::*;
     use crate::raft::storage::{StateDb, database_file, tests::fixture};
 
-    /// A state whose entries up to `count` were appended one by one. The first append stores the epoch, so it goes to the database.
+    /// A state whose entries up to `count` were appended one by one. The first append stores the
+    /// epoch, so it goes to the database.
     fn appended(count: u64) -> tempfile::TempDir {
         let dir = tempfile::tempdir().unwrap();
         let db = fixture::open_with_journal(dir.path());

@@ -1,4 +1,5 @@
-//! A record of the journal begins at a block of its own, so that an interrupted write cannot harm an earlier one:
+//! A record of the journal begins at a block of its own, so that an interrupted write cannot harm
+//! an earlier one:
 //!
 //! ```text
 //! epoch (8 bytes) | length of the content (8) | SHA-256 of both and the content (32) | content: for each entry index (8), length (8), sealed value

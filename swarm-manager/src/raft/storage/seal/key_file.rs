@@ -1,4 +1,5 @@
-//! `seal.key`: the keys of a manager's disk, either in plain text (mode 0600) or encrypted with the unlock key.
+//! `seal.key`: the keys of a manager's disk, either in plain text (mode 0600) or encrypted with the
+//! unlock key.
 
 use std::{
     fs, io,
@@ -21,7 +22,8 @@ use crate::{
     raft::types::{decode, encode},
 };
 
-/// Format versions: the first release's, and one with a required feature level, which the first release refuses.
+/// Format versions: the first release's, and one with a required feature level, which the first
+/// release refuses.
 const VERSIONS: (u32, u32) = (2, 3);
 
 /// Why the keys cannot be used. No message contains a key.
@@ -100,7 +102,8 @@ impl KeyFile {
     }
 }
 
-/// The context that the encrypted keys are bound to, so that keys from an older file cannot be put into a newer one.
+/// The context that the encrypted keys are bound to, so that keys from an older file cannot be put
+/// into a newer one.
 fn context(lock: u64) -> String {
     format!("seal.key/{lock}")
 }

@@ -1,6 +1,7 @@
-//! Encryption of everything that is written to disk ("sealing"): XChaCha20-Poly1305 with a random nonce per value. Each value
-//! is bound to the place where it is stored, so that values cannot be swapped. A sealed value begins with the identifier of its
-//! key, because keys are replaced while old values still exist. The keys are in `seal.key` ([`key_file`]). `swarm_core::autolock`
+//! Encryption of everything that is written to disk ("sealing"): XChaCha20-Poly1305 with a random
+//! nonce per value. Each value is bound to the place where it is stored, so that values cannot be
+//! swapped. A sealed value begins with the identifier of its key, because keys are replaced while
+//! old values still exist. The keys are in `seal.key` ([`key_file`]). `swarm_core::autolock`
 //! decides when a key is made or deleted.
 
 mod key_file;
@@ -26,8 +27,9 @@ use swarm_proto::tls::NodeKeys;
 pub(crate) const KEY_FILE: &str = "seal.key";
 const ID_BYTES: usize = 8;
 
-/// The keys at one point in time, ready for use. No key is deleted while a write holds them. A write must therefore hold them
-/// until its value is on disk, and a read until it has decrypted everything.
+/// The keys at one point in time, ready for use. No key is deleted while a write holds them. A
+/// write must therefore hold them until its value is on disk, and a read until it has decrypted
+/// everything.
 #[derive(Debug)]
 pub(crate) struct Keys {
     lock: ManagerLock,
@@ -90,8 +92,8 @@ impl std::fmt::Debug for Sealer {
 }
 
 impl Sealer {
-    /// Reads the keys of `dir`, with the unlock key if they are locked. Creates them if `fresh` is set, which means that there
-    /// is no state yet.
+    /// Reads the keys of `dir`, with the unlock key if they are locked. Creates them if `fresh` is
+    /// set, which means that there is no state yet.
     pub(crate) fn open(
         dir: &Path,
         fresh: bool,
@@ -122,15 +124,16 @@ impl Sealer {
         (keys.lock.clone(), keys.ring.clone())
     }
 
-    /// Whether all writes that use keys from before the last change have ended. Only then can it be determined which keys are
-    /// in use.
+    /// Whether all writes that use keys from before the last change have ended. Only then can it be
+    /// determined which keys are in use.
     pub(crate) fn is_settled(&self) -> bool {
         let mut earlier = self.earlier();
         earlier.retain(|keys| keys.strong_count() > 0);
         earlier.is_empty()
     }
 
-    /// Replaces the key file, syncs it, and uses the new keys from then on. After an error the earlier keys stay in use.
+    /// Replaces the key file, syncs it, and uses the new keys from then on. After an error the
+    /// earlier keys stay in use.
     pub(crate) fn replace(&self, lock: ManagerLock, ring: KeyRing) -> Result<(), KeyError> {
         self.change(|keys| Keys {
             lock,
@@ -144,7 +147,8 @@ impl Sealer {
         self.shared.keys.load().level
     }
 
-    /// Records in the key file that earlier releases cannot use this state. A manager reads that file before everything else.
+    /// Records in the key file that earlier releases cannot use this state. A manager reads that
+    /// file before everything else.
     pub(crate) fn raise(&self, level: FeatureLevel) -> Result<(), KeyError> {
         self.change(|keys| Keys {
             lock: keys.lock.clone(),

@@ -53,8 +53,8 @@ fn the_key_file_has_mode_0600_and_the_error_says_if_it_is_missing() {
     ));
 }
 
-/// The lock is turned on, its key is rotated, and it is turned off. After each change, values of any earlier time can be read,
-/// but only with the unlock key of that time.
+/// The lock is turned on, its key is rotated, and it is turned off. After each change, values of
+/// any earlier time can be read, but only with the unlock key of that time.
 #[test]
 fn a_locked_key_file_can_be_read_only_with_its_unlock_key() {
     let dir = tempfile::tempdir().unwrap();

@@ -1,6 +1,7 @@
-//! The file of a snapshot: a sequence of encrypted chunks, each bound to its snapshot and its position. Length, digest and the
-//! file's own key are in the database record of the snapshot. The file therefore need not change when the manager's keys are
-//! replaced. A file without a record is left from an interrupted attempt and is deleted.
+//! The file of a snapshot: a sequence of encrypted chunks, each bound to its snapshot and its
+//! position. Length, digest and the file's own key are in the database record of the snapshot. The
+//! file therefore need not change when the manager's keys are replaced. A file without a record is
+//! left from an interrupted attempt and is deleted.
 //!
 //! ```text
 //!   <state-dir>/snapshots/<id>.snap    per chunk: 4 bytes length of the encrypted chunk, big endian; the encrypted chunk
@@ -26,8 +27,8 @@ use swarm_proto::SNAPSHOT_CHUNK_BYTES;
 const DIRECTORY: &str = "snapshots";
 /// Number of bytes of a chunk's length field.
 const LENGTH_BYTES: usize = 4;
-/// Maximal difference in length between an encrypted chunk and its content: nonce, authentication tag, and room for later
-/// formats.
+/// Maximal difference in length between an encrypted chunk and its content: nonce, authentication
+/// tag, and room for later formats.
 const SEAL_BYTES: usize = 256;
 
 /// The description of a snapshot's file, from its database record.
@@ -52,7 +53,8 @@ pub(crate) struct SnapshotDir {
     path: PathBuf,
 }
 
-/// An open snapshot file. It is deleted when it is no longer used, unless a database record refers to it.
+/// An open snapshot file. It is deleted when it is no longer used, unless a database record refers
+/// to it.
 #[derive(Debug)]
 struct OpenFile {
     path: PathBuf,
@@ -68,7 +70,8 @@ impl Drop for OpenFile {
     }
 }
 
-/// The content of a snapshot on disk. Clones read the same file, which stays readable after a newer snapshot has replaced it.
+/// The content of a snapshot on disk. Clones read the same file, which stays readable after a newer
+/// snapshot has replaced it.
 #[derive(Clone, Debug)]
 pub(crate) struct SnapshotData {
     info: FileInfo,
@@ -152,7 +155,8 @@ impl SnapshotDir {
         remove(&self.file_of(info));
     }
 
-    /// Deletes every file that no database record refers to. Must be called before anything writes snapshots.
+    /// Deletes every file that no database record refers to. Must be called before anything writes
+    /// snapshots.
     pub(crate) fn remove_others(&self, kept: &[&FileInfo]) {
         let entries = match fs::read_dir(&self.path) {
             Ok(entries) => entries,
@@ -213,7 +217,8 @@ impl Writer {
         (self.size_bytes, self.digest.clone().finalize().into())
     }
 
-    /// Syncs the file and gives it its final name. The snapshot is valid once a database record refers to it.
+    /// Syncs the file and gives it its final name. The snapshot is valid once a database record
+    /// refers to it.
     pub(crate) fn finish(mut self) -> io::Result<SnapshotData> {
         if !self.buffer.is_empty() {
             self.seal_chunk()?;
@@ -264,8 +269,8 @@ impl SnapshotData {
         &self.info
     }
 
-    /// Keeps the file when this process ends. This must be called before the database record is written, because a write that
-    /// reports an error may still have taken effect.
+    /// Keeps the file when this process ends. This must be called before the database record is
+    /// written, because a write that reports an error may still have taken effect.
     pub(crate) fn keep(&self) {
         self.open.kept.store(true, Ordering::Release);
     }
@@ -401,7 +406,8 @@ fn named(path: &Path, error: &io::Error) -> io::Error {
     io::Error::new(error.kind(), format!("{}: {error}", path.display()))
 }
 
-/// Sets the owner of a file to that of its directory, because `recover` runs as root and the manager does not.
+/// Sets the owner of a file to that of its directory, because `recover` runs as root and the
+/// manager does not.
 fn same_owner(path: &Path) -> io::Result<()> {
     let Some(parent) = path.parent() else {
         return Ok(());

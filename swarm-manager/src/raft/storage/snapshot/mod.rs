@@ -1,5 +1,6 @@
-//! Snapshots: the whole store as a sequence of objects, in a file of encrypted chunks. A snapshot is valid once a database
-//! record refers to its file. The code never holds the whole content in memory.
+//! Snapshots: the whole store as a sequence of objects, in a file of encrypted chunks. A snapshot
+//! is valid once a database record refers to its file. The code never holds the whole content in
+//! memory.
 
 mod file;
 
@@ -105,8 +106,8 @@ impl Snapshots for StateDb {
     }
 }
 
-/// Makes a snapshot valid and deletes all but `keep_old` of the earlier ones. If a newer snapshot has arrived while this one
-/// was built, this one is dropped.
+/// Makes a snapshot valid and deletes all but `keep_old` of the earlier ones. If a newer snapshot
+/// has arrived while this one was built, this one is dropped.
 pub(crate) fn save(
     db: &StateDb,
     meta: &SnapshotMeta,

@@ -192,8 +192,9 @@ fn a_transfer_with_a_missing_reordered_or_damaged_chunk_is_refused_and_leaves_no
     assert_eq!(rest.count(), 0);
 }
 
-/// Writing and transferring a state needs memory for a few chunks besides the state itself. `SWARM_SNAPSHOT_MB=500` transfers
-/// 500 MB. The measurement runs in a separate process, because other tests need memory too.
+/// Writing and transferring a state needs memory for a few chunks besides the state itself.
+/// `SWARM_SNAPSHOT_MB=500` transfers 500 MB. The measurement runs in a separate process, because
+/// other tests need memory too.
 #[test]
 #[expect(clippy::print_stderr, reason = "prints the measured figures")]
 fn transferring_a_state_needs_memory_for_a_few_chunks() {
@@ -239,7 +240,8 @@ fn measured() {
     );
 }
 
-/// A snapshot is built while a newer one arrives. The newer one must be valid afterwards, whichever is written last.
+/// A snapshot is built while a newer one arrives. The newer one must be valid afterwards, whichever
+/// is written last.
 #[test]
 fn of_two_concurrent_snapshots_the_newer_one_is_kept() {
     let dir = tempfile::tempdir().unwrap();

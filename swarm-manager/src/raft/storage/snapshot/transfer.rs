@@ -1,6 +1,7 @@
-//! Transfers of snapshots between managers: a header, chunks of the content, and a SHA-256 of the whole content. Both sides
-//! hold a few chunks in memory. The receiver writes the chunks to a file, which becomes valid only if everything matches. An
-//! interrupted transfer starts again from the beginning.
+//! Transfers of snapshots between managers: a header, chunks of the content, and a SHA-256 of the
+//! whole content. Both sides hold a few chunks in memory. The receiver writes the chunks to a file,
+//! which becomes valid only if everything matches. An interrupted transfer starts again from the
+//! beginning.
 
 use std::io::{self, Write as _};
 
@@ -33,7 +34,8 @@ pub(crate) fn vote_of(header: &wire::SnapshotHeader) -> io::Result<Vote> {
     Ok(vote)
 }
 
-/// The messages after the header: the content and its checksum. They are read from disk as the connection needs them.
+/// The messages after the header: the content and its checksum. They are read from disk as the
+/// connection needs them.
 pub(crate) fn chunks(
     data: &SnapshotData,
 ) -> impl Iterator<Item = io::Result<wire::SnapshotChunk>> + Send + use<> {
@@ -137,7 +139,8 @@ impl Incoming {
         }
     }
 
-    /// Checks the received snapshot, which is then complete on disk. It becomes valid when it is installed.
+    /// Checks the received snapshot, which is then complete on disk. It becomes valid when it is
+    /// installed.
     pub(crate) fn finish(self) -> Result<(Vote, SnapshotMeta, SnapshotData), IncomingError> {
         let (Some(header), Some(writer)) = (self.header, self.writer) else {
             return Err(IncomingError::Order);

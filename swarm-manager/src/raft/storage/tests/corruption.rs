@@ -1,5 +1,6 @@
-//! Tests with every kind of damage. They flip a byte of each kind of record. The manager must then refuse to start, name the
-//! damaged record, change nothing, and never continue with other data than what was written.
+//! Tests with every kind of damage. They flip a byte of each kind of record. The manager must then
+//! refuse to start, name the damaged record, change nothing, and never continue with other data
+//! than what was written.
 
 use std::{
     collections::BTreeMap,
@@ -96,7 +97,8 @@ fn a_flipped_byte_of_the_database_is_detected_or_was_unused() {
     }
 }
 
-/// Changes encrypted values through redb, whose checksums stay correct. Only the encryption can detect this.
+/// Changes encrypted values through redb, whose checksums stay correct. Only the encryption can
+/// detect this.
 fn tamper(dir: &Path, change: impl FnOnce(&redb::WriteTransaction)) {
     let database = Database::open(database_file(dir)).unwrap();
     let txn = database.begin_write().unwrap();
@@ -138,8 +140,8 @@ fn the_error_names_the_damaged_record() {
             assert!(text.contains("swarm-manager recover"), "{text}");
         }
     }
-    // a damaged entry; an entry stored at another's index; a missing entry; an entry of another index that is sealed for this
-    // place
+    // a damaged entry; an entry stored at another's index; a missing entry; an entry of another
+    // index that is sealed for this place
     let entry = log_value(dir.path(), 13);
     let mut flipped = entry.clone();
     flipped[40] ^= 1;

@@ -1,6 +1,7 @@
-//! Tests with a crash at every write and every sync. One kind of crash is SIGKILL, with a real file. The other is a loss of
-//! power, with a simulated disk that loses or tears writes that were not synced. Afterwards everything that was acknowledged
-//! must be present, the interrupted step must be complete or absent, and the log must have no gap.
+//! Tests with a crash at every write and every sync. One kind of crash is SIGKILL, with a real
+//! file. The other is a loss of power, with a simulated disk that loses or tears writes that were
+//! not synced. Afterwards everything that was acknowledged must be present, the interrupted step
+//! must be complete or absent, and the log must have no gap.
 
 use std::{
     fs,
@@ -46,8 +47,8 @@ impl Disk {
         Ok(())
     }
 
-    /// The content after a loss of power: of the writes that were not synced, some are complete, some are missing and some are
-    /// partial.
+    /// The content after a loss of power: of the writes that were not synced, some are complete,
+    /// some are missing and some are partial.
     fn after_power_loss(&self, seed: u64) -> Vec<u8> {
         let mut image = self.durable.clone();
         image.resize(self.current.len().max(image.len()), 0);
@@ -127,8 +128,8 @@ impl Device for Volatile {
     }
 }
 
-/// Executes all steps on disks that fail at one operation. Returns the disks of the database and of the journal, the acknowledged state, and the state
-/// that the interrupted step would have given.
+/// Executes all steps on disks that fail at one operation. Returns the disks of the database and of
+/// the journal, the acknowledged state, and the state that the interrupted step would have given.
 fn run_until_failure(
     dir: &Path,
     sealer: &Sealer,
@@ -260,7 +261,8 @@ const CHILD_DIR: &str = "SWARM_CRASH_DIR";
 const CHILD_FATAL: &str = "SWARM_CRASH_AT";
 const ALONE: &str = "SWARM_CRASH_ALONE";
 
-/// Runs in the process that is killed. Executes all steps and records each one that was acknowledged.
+/// Runs in the process that is killed. Executes all steps and records each one that was
+/// acknowledged.
 #[test]
 fn crash_child() {
     let Ok(dir) = std::env::var(CHILD_DIR) else {
@@ -290,8 +292,8 @@ fn crash_child() {
     }
 }
 
-/// Runs the test below in a separate process. A child process has copies of all open files while it starts, so other tests in
-/// the same process would find their state directories locked.
+/// Runs the test below in a separate process. A child process has copies of all open files while it
+/// starts, so other tests in the same process would find their state directories locked.
 #[test]
 fn sigkill_at_every_write_and_sync_loses_nothing_acknowledged() {
     let alone = Command::new(std::env::current_exe().unwrap())

@@ -1,4 +1,5 @@
-//! A small state for tests. It is written step by step, as openraft would, and has an expected content after each step.
+//! A small state for tests. It is written step by step, as openraft would, and has an expected
+//! content after each step.
 
 use std::{collections::BTreeMap, io};
 

@@ -1,11 +1,13 @@
-//! How much memory a manager needs for its state on disk. Such a test runs in a process of its own, because other tests need memory, too.
+//! How much memory a manager needs for its state on disk. Such a test runs in a process of its own,
+//! because other tests need memory, too.
 
 use std::{env, fs, process::Command};
 
 use super::fixture::fill;
 use crate::raft::storage::StateDb;
 
-/// Runs one test of this binary alone, with a variable that signals this to it. Returns what it printed.
+/// Runs one test of this binary alone, with a variable that signals this to it. Returns what it
+/// printed.
 pub(crate) fn alone(test: &str, variable: &str, value: &str) -> String {
     let run = Command::new(env::current_exe().unwrap())
         .args(["--exact", test, "--nocapture"])

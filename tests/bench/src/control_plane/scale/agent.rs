@@ -80,7 +80,8 @@ impl Board {
 enum Instruction {
     /// Report a changed health of the container of its task on the ingress network.
     Health { unhealthy: bool },
-    /// Fall silent, with the connection open: a host without power. Replies with how many tasks have to run elsewhere.
+    /// Fall silent, with the connection open: a host without power. Replies with how many tasks
+    /// have to run elsewhere.
     Die(oneshot::Sender<usize>),
 }
 
@@ -207,7 +208,8 @@ impl Worker {
                 Some(order) = self.instructions.recv() => match order {
                     Instruction::Health { unhealthy } => self.report_health(unhealthy),
                     Instruction::Die(reply) => {
-                        // The task of the global service, the only one with an endpoint, belongs to this node alone.
+                        // The task of the global service, the only one with an endpoint, belongs to
+                        // this node alone.
                         let runs = |task: &&Running| !task.has_endpoint && task.status.state == TaskState::Running;
                         let _waits = reply.send(self.tasks.values().filter(runs).count());
                         std::future::pending::<()>().await;

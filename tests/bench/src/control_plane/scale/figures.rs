@@ -57,7 +57,8 @@ impl Figure {
     }
 }
 
-/// The smallest time that this share of the sorted times does not exceed (nearest rank), in milliseconds.
+/// The smallest time that this share of the sorted times does not exceed (nearest rank), in
+/// milliseconds.
 pub(super) fn percentile(times: &[Duration], percent: usize) -> f64 {
     let rank = (times.len() * percent).div_ceil(100).max(1);
     let time = times.get(rank - 1).copied().unwrap_or_default();

@@ -189,7 +189,8 @@ impl Swarm<'_> {
         })
     }
 
-    /// Changes endpoints that all nodes know, one after the other. Returns the times until the last node had acknowledged each.
+    /// Changes endpoints that all nodes know, one after the other. Returns the times until the last
+    /// node had acknowledged each.
     async fn change_endpoints(&self) -> anyhow::Result<Vec<Duration>> {
         let all = self.agents.len();
         let mut times = Vec::new();
@@ -217,7 +218,8 @@ impl Swarm<'_> {
         Ok(began.elapsed())
     }
 
-    /// Removes a published service, whose tasks are stopped once all nodes have taken them out of traffic. Returns how long that takes.
+    /// Removes a published service, whose tasks are stopped once all nodes have taken them out of
+    /// traffic. Returns how long that takes.
     async fn remove_service(&self) -> anyhow::Result<Duration> {
         let control = self.managers.all[0].control();
         let before = *self.board.counts.borrow();

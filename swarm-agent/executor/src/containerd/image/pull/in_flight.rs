@@ -50,8 +50,8 @@ impl Pulls {
         outages
     }
 
-    /// The pull that is in progress for an equal request, else a new one. A pull is dropped with the
-    /// last caller that waits for it.
+    /// The pull that is in progress for an equal request, else a new one. A pull is dropped with
+    /// the last caller that waits for it.
     pub(super) fn join(&self, key: Key, start: impl FnOnce() -> Pull) -> Shared<Pull> {
         let mut running = self.running.lock().unwrap_or_else(PoisonError::into_inner);
         running.retain(|(_, pull)| pull.upgrade().is_some());
