@@ -13,7 +13,10 @@ use swarm_core::{
 use tracing::{error, info};
 
 use super::{Worker, runner::Runner, spec};
-use crate::state::LocalTask;
+use crate::{
+    network::Network,
+    state::{LocalTask, LocalTasks},
+};
 
 impl Worker {
     /// Takes over the tasks of an earlier agent. The data path learns every interface before it
@@ -66,18 +69,6 @@ impl Worker {
         }
     }
 
-    /// Keeps the node-local addresses of live tasks from being leased again.
-    pub(super) fn restore_leases(&self) {
-        let mut addresses = self.host.network.addresses();
-        for (id, local) in &self.local {
-            if let Some(address) = local.local_address
-                && !local.status.state.is_terminal()
-            {
-                addresses.restore(Owner::Task(id.clone()), address);
-            }
-        }
-    }
-
     /// Takes a container as its task's if nothing else is known of the task, because the file with
     /// the tasks' states was lost.
     fn adopt_by_label(&mut self, container: &Container) {
@@ -96,5 +87,17 @@ impl Worker {
             info!(%task, container = %container.id, "container adopted by its label");
             LocalTask::new(container.id.to_string())
         });
+    }
+}
+
+/// Leases their saved node-local addresses to the live tasks, and to no others.
+pub(crate) fn restore_leases(tasks: &LocalTasks, network: &Network) {
+    let mut addresses = network.addresses();
+    for (id, task) in tasks {
+        let owner = Owner::Task(id.clone());
+        match task.local_address {
+            Some(address) if !task.status.state.is_terminal() => addresses.restore(owner, address),
+            Some(_) | None => addresses.release(&owner),
+        }
     }
 }

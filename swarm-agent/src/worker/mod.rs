@@ -18,6 +18,7 @@ mod tests;
 
 use std::{collections::BTreeMap, net::Ipv4Addr, path::PathBuf, sync::Arc, time::Duration};
 
+pub(crate) use adoption::restore_leases;
 use persist::Persister;
 use shutdown::Shutdown;
 use swarm_agent_executor::{Container, Executor};
@@ -163,7 +164,7 @@ impl Worker {
             shutdown: None,
         };
         worker.adopt_containers().await;
-        worker.restore_leases();
+        restore_leases(&worker.local, &worker.host.network);
         if worker.assigned {
             worker.adopt_tasks().await;
         }

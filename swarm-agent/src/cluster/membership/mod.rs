@@ -41,6 +41,7 @@ use crate::{
     host::interfaces,
     network::datapath::DataPlane,
     state::{NodeState, make_dir},
+    worker,
 };
 
 /// How long a new manager may take to open its socket.
@@ -67,6 +68,10 @@ impl Member {
     /// Continues as what this host was under an earlier agent.
     pub(crate) async fn resume(parts: Parts) -> Arc<Self> {
         let (roles, desired) = mpsc::unbounded_channel();
+        // Tasks keep running, and their addresses, even if the node cannot start.
+        if let Ok(tasks) = parts.state.local_tasks() {
+            worker::restore_leases(&tasks, &parts.network);
+        }
         let mut has_address = true;
         let phase = match parts.state.node() {
             Ok(None) => Phase::Inactive,

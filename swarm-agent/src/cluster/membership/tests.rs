@@ -6,7 +6,10 @@ use std::{fs, path::Path};
 use swarm_agent_engine_api::HostJoin;
 use swarm_agent_executor::{ContainerId, ContainerSetup, PullRequest};
 use swarm_api::system::facts::MembershipState;
-use swarm_core::model::Availability;
+use swarm_core::{
+    datapath::Owner,
+    model::{Availability, TaskState},
+};
 use swarm_fake_executor::{Behaviour, FailingExecutor, FakeExecutor, Reaction};
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},
@@ -16,7 +19,7 @@ use tokio::{
 use tokio_util::sync::CancellationToken;
 
 use super::*;
-use crate::{testing, worker::spec::TASK_LABEL};
+use crate::{state::LocalTask, testing, worker::spec::TASK_LABEL};
 
 const AT_MOST: Duration = Duration::from_secs(10);
 
@@ -66,6 +69,24 @@ async fn an_expired_certificate_is_known_after_a_restart() {
     let text = "Swarm certificates have expired. To replace them, leave the swarm and join again.";
     assert!(response.contains(text), "{response}");
     stop.cancel();
+}
+
+#[tokio::test]
+async fn a_node_that_cannot_start_knows_the_local_addresses_of_its_live_tasks() {
+    let dir = tempfile::tempdir().unwrap();
+    let parts = expired(dir.path());
+    let tasks = [(2, TaskState::Running), (3, TaskState::Failed)].map(|(host, state)| {
+        let mut task = LocalTask::new(String::new());
+        (task.status.state, task.local_address) = (state, Some([172, 17, 0, host].into()));
+        (format!("{host:025}").parse().unwrap(), task)
+    });
+    let file = parts.state.local_tasks_file(&tasks.clone().into());
+    file.unwrap().write().unwrap();
+    let member = Member::resume(parts).await;
+    assert_eq!(member.membership().state, MembershipState::Error);
+    let addresses = member.parts().network.addresses();
+    let leased = tasks.map(|(id, _)| addresses.address_of(&Owner::Task(id)));
+    assert_eq!(leased, [Some([172, 17, 0, 2].into()), None]);
 }
 
 #[tokio::test]
