@@ -6,7 +6,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use swarm_core::model::ClusterSpec;
+use swarm_core::{control::TokenRotation, model::ClusterSpec};
 use swarm_proto::{MANAGER_FAILURE_FILE, client::Phase};
 use tempfile::TempDir;
 
@@ -67,7 +67,7 @@ fn damaged_copy(files: &Files, name: &Path, damage: Damage) -> TempDir {
 async fn files_of_a_manager(keeps_log: bool) -> Files {
     let host = Host::start().await;
     let spec = ClusterSpec {
-        snapshot_interval: if keeps_log { 20 } else { 10_000 },
+        snapshot_interval: 10_000,
         ..ClusterSpec::default()
     };
     host.try_init(spec).await.unwrap();
@@ -78,7 +78,14 @@ async fn files_of_a_manager(keeps_log: bool) -> Files {
     for number in 1..SERVICES {
         create(number).await;
     }
-    if !keeps_log {
+    if keeps_log {
+        // Only now, or a second snapshot could be half made when the manager is killed.
+        let mut cluster = host.control().cluster().await.unwrap();
+        cluster.spec.snapshot_interval = 20;
+        let (control, keep) = (host.control(), TokenRotation::default());
+        let updated = control.update_cluster(cluster.meta.version, &cluster.spec, keep, None);
+        updated.await.unwrap();
+    } else {
         host.force_new_cluster().await.unwrap();
     }
     let has_snapshot = async || host.local().status().await.unwrap().snapshot_index > 0;
