@@ -1,7 +1,7 @@
 //! The contract between the kernel programs and user space.
 //!
 //! Everything both sides must agree on is defined here exactly once: the bytes in the maps
-//! ([`maps`], [`allowed`], [`endpoint_cache`]), the read-only configuration ([`config`]), the
+//! ([`maps`], [`allow_list`], [`endpoint_cache`]), the read-only configuration ([`config`]), the
 //! reasons and verdicts that are counted ([`verdict`]), packet headers ([`hdr`]) and the arithmetic
 //! over them ([`conntrack`], [`csum`], [`flow`], [`lb`], [`mac`]). There is no allocation, no I/O
 //! and no policy: the planner in `swarm-core` fills the maps, and the programs in `swarm-ebpf` act

@@ -68,10 +68,6 @@ impl Member {
     /// Continues as what this host was under an earlier agent.
     pub(crate) async fn resume(parts: Parts) -> Arc<Self> {
         let (roles, desired) = mpsc::unbounded_channel();
-        // Tasks keep running, and their addresses, even if the node cannot start.
-        if let Ok(tasks) = parts.state.local_tasks() {
-            worker::restore_leases(&tasks, &parts.network);
-        }
         let mut has_address = true;
         let phase = match parts.state.node() {
             Ok(None) => Phase::Inactive,
@@ -84,6 +80,12 @@ impl Member {
             },
             Err(error) => Phase::failed(&error.into()),
         };
+        // Without a worker the tasks keep running, and so keep their addresses.
+        if let Phase::Error { .. } = phase
+            && let Ok(tasks) = parts.state.local_tasks()
+        {
+            worker::restore_leases(&tasks, &parts.network);
+        }
         let member = Arc::new(Self {
             parts,
             phase: SharedPhase::new(phase),
