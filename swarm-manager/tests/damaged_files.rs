@@ -6,8 +6,11 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use swarm_core::{control::TokenRotation, model::ClusterSpec};
-use swarm_proto::{MANAGER_FAILURE_FILE, client::Phase};
+use swarm_core::model::ClusterSpec;
+use swarm_proto::{
+    MANAGER_FAILURE_FILE,
+    client::{Phase, TokenRotation},
+};
 use tempfile::TempDir;
 
 use crate::host::{Host, fixtures::service, until};

@@ -406,10 +406,7 @@ fn nodes_meet_through_a_vpn_without_ethernet() {
     ip(one.netns(), "addr add 10.98.0.1/24 dev narrow0");
     ip(one.netns(), "link set narrow0 up mtu 400");
     let narrow = refusal(one, &["swarm", "init", "--advertise-addr", "10.98.0.1"]);
-    assert!(
-        narrow.contains("takes packets of up to 400 bytes"),
-        "{narrow}"
-    );
+    assert!(narrow.contains("has an MTU of 400"), "{narrow}");
 
     one.swarm(&["swarm", "init", "--advertise-addr", "vpn0"])
         .unwrap();
