@@ -17,7 +17,7 @@
 //! | requests and sessions | `control`, `dispatch`, `agent_call` |
 //! | controllers | `orchestrator`, `scheduler`, `allocator`, `ca`, `log_compaction` |
 //! | rules of specs | `feature_level`, `constraint`, `labels`, `logs`, `spec_templates` |
-//! | helpers | `template`, `limits`, `network_options`, `image_reference`, `byte_size`, `error` |
+//! | helpers | `standalone`, `template`, `limits`, `network_options`, `image_reference`, `byte_size`, `error` |
 //! | replicated state | `store`, `model`, `autolock`, `id`, `time` |
 #![no_std]
 #![forbid(unsafe_code)]
@@ -51,6 +51,7 @@ pub mod network_options;
 pub mod orchestrator;
 pub mod scheduler;
 pub mod spec_templates;
+pub mod standalone;
 pub mod store;
 pub mod template;
 #[cfg(test)]
