@@ -19,7 +19,7 @@ use nix::{
     unistd::Pid,
 };
 
-use super::{Plan, claim::Slot, teardown};
+use super::{Plan, builder, claim::Slot, teardown};
 use crate::{
     netns::{Netns, run},
     processes, wait,
@@ -287,9 +287,34 @@ impl Host {
 
     /// Docker's own client, with no configuration of the user's.
     pub fn docker_command(&self) -> Command {
-        let mut docker = Command::new("docker");
+        self.client("docker", &self.directory.join("docker"))
+    }
+
+    /// A recent release of Docker's client, with the plugins `buildx` and `compose`.
+    pub fn docker_with_plugins(&self) -> anyhow::Result<Command> {
+        let configuration = self.directory.join("docker-with-plugins");
+        builder::link_plugins(&configuration)?;
+        Ok(self.client(builder::CLIENT, &configuration))
+    }
+
+    /// Starts a BuildKit for this host, and returns its socket. The next agent that is started
+    /// builds with it.
+    pub fn start_builder(&mut self) -> anyhow::Result<PathBuf> {
+        let socket = builder::start(&builder::Setup {
+            netns: &self.netns,
+            directory: &self.directory.join("builder"),
+            containerd: &self.shared.containerd,
+            namespace: &self.containerd_namespace,
+            registry: &self.shared.registry,
+        })?;
+        self.add_option(&format!("--buildkit-addr=unix://{}", socket.display()));
+        Ok(socket)
+    }
+
+    fn client(&self, program: &str, configuration: &Path) -> Command {
+        let mut docker = Command::new(program);
         docker
-            .env("DOCKER_CONFIG", self.directory.join("docker"))
+            .env("DOCKER_CONFIG", configuration)
             .env("DOCKER_HOST", format!("unix://{}", self.socket().display()))
             .env("DOCKER_CLI_HINTS", "false")
             .env_remove("DOCKER_CONTEXT");

@@ -11,6 +11,7 @@
 //! The switch is a Linux bridge: it stands for hardware and is no part of the product. One
 //! private containerd serves all hosts, each through a containerd namespace of its own.
 
+mod builder;
 mod claim;
 mod containerd;
 mod faults;

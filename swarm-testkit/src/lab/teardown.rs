@@ -36,6 +36,8 @@ const PROGRAMS: &[&str] = &[
     "containerd-shim",
     "docker-registry",
     "dockerd",
+    "dockerd-sid",
+    "buildkitd",
     "prometheus",
     "qemu-system-x86",
     "ssh",

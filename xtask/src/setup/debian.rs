@@ -271,6 +271,8 @@ fn unpack_debs(directory: &Path, to: &Path) -> anyhow::Result<()> {
         let path = entry?.path();
         if path.extension().is_some_and(|extension| extension == "deb") {
             run(command("dpkg-deb").arg("--extract").arg(&path).arg(to))?;
+            // The next package may be downloaded into the same directory.
+            fs::remove_file(&path)?;
         }
     }
     Ok(())

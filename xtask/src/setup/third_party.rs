@@ -1,12 +1,15 @@
-//! Third-party binaries that tests use: Docker's own client, etcd, Prometheus and Traefik. They are
-//! taken out of their packages and kept below `target/`; nothing of them is installed on the
-//! machine.
+//! Third-party binaries that tests use: Docker's own client with buildx and Compose, dockerd for its
+//! BuildKit, etcd, Prometheus and Traefik. They are taken out of their packages and kept below
+//! `target/`; nothing of them is installed on the machine.
 
 use std::{
     fs,
     path::{Path, PathBuf},
 };
 
+use anyhow::Context as _;
+
+use super::debian::PrivateSource;
 use crate::{
     process::{self, command},
     workspace,
@@ -17,6 +20,23 @@ const DEBIAN: [(&str, &[&str]); 3] = [
     ("docker.io", &["docker"]),
     ("etcd-server", &["etcd"]),
     ("prometheus", &["prometheus", "promtool"]),
+];
+
+/// Packages of Debian's unstable suite, because Debian 12 has no buildx, no Compose v2 and no
+/// dockerd that builds into containerd: (package, its binary, the name under which that is kept).
+const SID: [(&str, &str, &str); 4] = [
+    ("docker.io", "usr/sbin/dockerd", "dockerd-sid"),
+    ("docker-cli", "usr/bin/docker", "docker-sid"),
+    (
+        "docker-buildx",
+        "usr/libexec/docker/cli-plugins/docker-buildx",
+        "buildx-sid",
+    ),
+    (
+        "docker-compose",
+        "usr/libexec/docker/cli-plugins/docker-compose",
+        "compose-sid",
+    ),
 ];
 
 /// What dockerd needs of the machine: packages, and a file of each.
@@ -40,6 +60,7 @@ pub(super) fn ensure() -> anyhow::Result<()> {
             super::debian::unpack(package, directory)
         })?;
     }
+    ensure_from_sid()?;
     if !missing("traefik") {
         return Ok(());
     }
@@ -54,6 +75,27 @@ pub(super) fn ensure() -> anyhow::Result<()> {
         create.args(["create", "--yes", "--quiet", "--channel", "conda-forge"]);
         process::output(create.arg("--prefix").arg(directory).arg("traefik")).map(drop)
     })
+}
+
+fn ensure_from_sid() -> anyhow::Result<()> {
+    let missing = SID.iter().filter(|row| process::find(row.2).is_none());
+    let missing: Vec<_> = missing.collect();
+    if missing.is_empty() {
+        return Ok(());
+    }
+    let source = PrivateSource::open("sid")?;
+    let directory = workspace::tools().join("unpacked-sid");
+    let kept = workspace::tools().join("bin");
+    fs::create_dir_all(&kept)?;
+    for (package, binary, name) in missing {
+        println!("fetching {package} from sid (for tests; kept under target/tools)");
+        let version = source.versions(package)?.into_iter().next();
+        let version = version.with_context(|| format!("sid has no package {package}"))?;
+        source.unpack(package, &version, &directory)?;
+        fs::rename(directory.join(binary), kept.join(name))
+            .with_context(|| format!("{package} {version} has no {binary}"))?;
+    }
+    Ok(fs::remove_dir_all(&directory)?)
 }
 
 /// The directory with `dockerd`, a peer in benchmarks.
