@@ -26,6 +26,7 @@
 
 pub mod container;
 pub mod error;
+pub mod dockerignore;
 pub mod filters;
 pub mod image;
 pub mod json;

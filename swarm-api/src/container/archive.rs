@@ -65,6 +65,26 @@ impl PathStat {
         let json = serde_json::to_vec(self).unwrap_or_default();
         STANDARD.encode(json)
     }
+
+    /// Parses the value of the header.
+    pub fn from_header(header: &[u8]) -> Option<Self> {
+        serde_json::from_slice(&STANDARD.decode(header).ok()?).ok()
+    }
+
+    /// Whether it is a directory.
+    pub const fn is_dir(&self) -> bool {
+        self.mode & KINDS[0].1 != 0
+    }
+
+    /// Whether it is a symbolic link.
+    pub const fn is_symlink(&self) -> bool {
+        self.mode & KINDS[1].1 != 0
+    }
+
+    /// Whether it is a device, a named pipe or a socket.
+    pub fn is_special(&self) -> bool {
+        KINDS[2..].iter().any(|(_, bits)| self.mode & bits != 0)
+    }
 }
 
 /// A file that a container has changed: an entry of `/containers/{id}/changes`.

@@ -2,6 +2,7 @@
 //! The modules have the spec, the JSON views, and the types of exec, archive and stats.
 
 pub mod archive;
+pub mod detach;
 pub mod exec;
 pub mod mount;
 pub mod spec;
