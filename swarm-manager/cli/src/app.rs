@@ -5,6 +5,7 @@ use std::io::{BufRead, IsTerminal, Write};
 
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
+use swarm_api::logs::LogSource;
 
 use crate::client::Client;
 use crate::error::CliError;
@@ -18,7 +19,7 @@ pub struct Terminal {
     #[debug(skip)]
     pub err: Box<dyn Write>,
     #[debug(skip)]
-    pub input: Box<dyn BufRead>,
+    pub input: Box<dyn BufRead + Send>,
     /// The columns of the terminal behind `out`, or `None` when `out` is a file or a pipe.
     pub screen: Option<usize>,
     /// Whether `input` is a terminal, so that the user can be prompted.
@@ -57,6 +58,26 @@ impl Terminal {
             zone: TimeZone::system(),
         }
     }
+
+    /// Writes a container's output as it is.
+    pub(crate) fn write(&mut self, stream: LogSource, bytes: &[u8]) -> std::io::Result<()> {
+        let out = match stream {
+            LogSource::Stdout => &mut self.out,
+            LogSource::Stderr => &mut self.err,
+        };
+        out.write_all(bytes)?;
+        out.flush()
+    }
+
+    /// Standard input, for a thread that reads it to its end.
+    pub(crate) fn take_input(&mut self) -> Box<dyn BufRead + Send> {
+        std::mem::replace(&mut self.input, Box::new(std::io::empty()))
+    }
+
+    /// The rows and columns of the terminal behind `out`.
+    pub(crate) fn size(&self) -> Option<[u16; 2]> {
+        self.screen.and_then(|_| screen_size())
+    }
 }
 
 nix::ioctl_read_bad!(
@@ -68,6 +89,11 @@ nix::ioctl_read_bad!(
 
 /// The width of the terminal on standard output, or 200 (as Docker assumes) when it is not known.
 fn screen_width() -> usize {
+    screen_size().map_or(200, |[_, columns]| columns.into())
+}
+
+/// The rows and columns of the terminal on standard output, if it knows them.
+pub(crate) fn screen_size() -> Option<[u16; 2]> {
     let mut size = nix::libc::winsize {
         ws_row: 0,
         ws_col: 0,
@@ -80,11 +106,7 @@ fn screen_width() -> usize {
     )]
     // SAFETY: TIOCGWINSZ writes one `winsize` through the pointer, which points at one.
     let asked = unsafe { terminal_size(1, &raw mut size) };
-    if asked.is_ok() && size.ws_col > 0 {
-        usize::from(size.ws_col)
-    } else {
-        200
-    }
+    (asked.is_ok() && size.ws_col > 0).then_some([size.ws_row, size.ws_col])
 }
 
 /// What a running command works with.

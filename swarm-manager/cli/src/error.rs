@@ -5,6 +5,7 @@
 
 use std::io;
 
+use swarm_api::logs::BadStream;
 use swarm_core::template::TemplateError;
 
 /// The outcome of a command.
@@ -117,12 +118,33 @@ pub(crate) enum CliError {
     /// The errors have been printed; the process ends with this exit code.
     #[error("exit status {0}")]
     Status(u8),
+    /// The process ends with this exit code, which is a container's if there is no text.
+    #[error("{text}")]
+    Exit {
+        /// The exit code.
+        code: u8,
+        /// What is printed before.
+        text: String,
+    },
+    /// A stream of frames has ended with an error.
+    #[error(transparent)]
+    Frames(#[from] BadStream),
 }
 
 impl CliError {
     /// A refusal by this client.
     pub(crate) fn refused(text: impl Into<String>) -> Self {
         Self::Refused { text: text.into() }
+    }
+
+    /// Ends the command with a process's exit code, of which the kernel keeps eight bits.
+    pub(crate) fn exit(code: i64) -> Outcome {
+        let [code, ..] = code.to_le_bytes();
+        let text = String::new();
+        match code {
+            0 => Ok(()),
+            code => Err(Self::Exit { code, text }),
+        }
     }
 
     /// JSON that could not be read or written.
@@ -142,7 +164,7 @@ impl CliError {
         match self {
             Self::Flag { .. } => 125,
             Self::TemplateSyntax(_) => 64,
-            Self::Status(code) => *code,
+            Self::Status(code) | Self::Exit { code, .. } => *code,
             Self::Arguments { .. }
             | Self::Refused { .. }
             | Self::Daemon { .. }
@@ -154,6 +176,7 @@ impl CliError {
             | Self::Template(_)
             | Self::Input { .. }
             | Self::Output(_)
+            | Self::Frames(_)
             | Self::Target { .. }
             | Self::Noted { .. }
             | Self::Several(_) => 1,

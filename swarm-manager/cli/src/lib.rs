@@ -3,9 +3,11 @@
 //!
 //! The binary calls [`run`]. `command` finds the command and `flags` reads its flags. A function in
 //! `commands` then calls the server through `client`. `format` and `progress` decide
-//! what is shown. Only `commands` and `client` have effects.
+//! what is shown, and `attach` connects the terminal to a process in a container. Only `commands`,
+//! `attach` and `client` have effects.
 
 mod app;
+mod attach;
 mod client;
 mod command;
 mod commands;
@@ -88,8 +90,10 @@ pub async fn run_with(args: &[String], host: Option<String>, terminal: Terminal)
 
 fn report(terminal: &mut Terminal, error: &CliError) {
     let text = format::escape::lines(&error.to_string());
-    // When standard error is closed, the exit code is the only report.
-    drop(writeln!(terminal.err, "{text}"));
+    if !text.is_empty() {
+        // When standard error is closed, the exit code is the only report.
+        drop(writeln!(terminal.err, "{text}"));
+    }
 }
 
 async fn dispatch(app: &mut App, args: &[String], env_host: Option<String>) -> Outcome {

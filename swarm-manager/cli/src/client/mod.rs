@@ -4,29 +4,34 @@
 //! Requests and responses have the types of `swarm-api`. Only `inspect` and templates work on the
 //! text that the server sent, because they show every field, also those that our types do not have.
 
+mod http;
+mod json;
+pub(crate) mod stream;
+
 use std::cell::OnceCell;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use bytes::Bytes;
-use futures_util::stream;
-use http_body_util::combinators::UnsyncBoxBody;
-use http_body_util::{BodyExt, Full, StreamBody};
-use hyper::body::{Frame, Incoming};
-use hyper::header::{CONTENT_TYPE, HOST, HeaderValue, USER_AGENT};
-use hyper::{Method, Request, Response};
+use hyper::body::Incoming;
+use hyper::upgrade::Upgraded;
+use hyper::{HeaderMap, Method, Response, StatusCode};
 use hyper_util::rt::TokioIo;
 use percent_encoding::{AsciiSet, utf8_percent_encode};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
-use swarm_api::json;
 use swarm_api::logs::UNRESERVED;
 use swarm_api::version::{self, ApiVersion};
 use tokio::net::UnixStream;
 
+pub(crate) use self::json::{decode, filters};
+pub(crate) use self::stream::each_line;
+
+use self::http::{Payload, collect, refusal};
+use self::json::lost;
+use self::stream::Chunks;
 use crate::command::BINARY;
-use crate::error::{CliError, Outcome};
+use crate::error::CliError;
 use crate::format::append;
 
 /// The API version of a server that sends no `Api-Version` header.
@@ -41,13 +46,8 @@ const PATH: &AsciiSet = &UNRESERVED.remove(b'/').remove(b':').remove(b'@');
 /// Query parameters. Those with an empty value are not sent.
 pub(crate) type Query<'a> = &'a [(&'a str, &'a str)];
 
-/// The body of a request.
-enum Payload {
-    None,
-    Json(String),
-    /// Sent while it is read, so its size does not matter.
-    Stream(Box<dyn io::Read + Send>),
-}
+/// A connection that has left HTTP: bytes go both ways, and each direction ends by itself.
+pub(crate) type Connection = TokioIo<Upgraded>;
 
 /// A client of one socket.
 #[derive(Debug)]
@@ -205,11 +205,42 @@ impl Client {
         body: &impl Serialize,
         headers: Query<'_>,
     ) -> Result<String, CliError> {
-        let body = serde_json::to_string(body)
-            .map_err(|error| CliError::json(&format!("POST {path}"), error))?;
-        let body = Some(body).filter(|body| body != "null");
-        let body = body.map_or(Payload::None, Payload::Json);
+        let body = Payload::json(path, body)?;
         self.call(Method::POST, path, query, body, headers).await
+    }
+
+    /// POST after which the connection carries the streams of a process.
+    pub(crate) async fn hijack(
+        &self,
+        path: &str,
+        query: Query<'_>,
+        body: &impl Serialize,
+    ) -> Result<Connection, CliError> {
+        let body = Payload::json(path, body)?;
+        let headers = [("Connection", "Upgrade"), ("Upgrade", "tcp")];
+        let response = self.request(Method::POST, path, query, body, &headers);
+        let upgraded = hyper::upgrade::on(response.await?).await;
+        let upgraded = upgraded.map_err(http::broken(&format!("POST {path}")))?;
+        Ok(TokioIo::new(upgraded))
+    }
+
+    /// HEAD.
+    pub(crate) async fn head(&self, path: &str, query: Query<'_>) -> Result<HeaderMap, CliError> {
+        let response = self.request(Method::HEAD, path, query, Payload::None, &[]);
+        Ok(response.await?.into_parts().0.headers)
+    }
+
+    /// A request whose body and response are streams.
+    pub(crate) async fn upload_stream(
+        &self,
+        method: Method,
+        path: &str,
+        query: Query<'_>,
+        body: Chunks,
+        headers: Query<'_>,
+    ) -> Result<Response<Incoming>, CliError> {
+        self.request(method, path, query, Payload::Stream(body), headers)
+            .await
     }
 
     /// POST of a file of any size.
@@ -220,7 +251,7 @@ impl Client {
         file: Box<dyn io::Read + Send>,
         headers: Query<'_>,
     ) -> Result<T, CliError> {
-        let body = Payload::Stream(file);
+        let body = Payload::Stream(Chunks::read(file));
         let text = self.call(Method::POST, path, query, body, headers).await?;
         decode(&format!("POST {path}"), &text)
     }
@@ -282,7 +313,9 @@ impl Client {
             .exchange(method.clone(), &target, body, headers)
             .await?;
         let status = response.status();
-        if status.is_success() {
+        // 304: the container is already started or stopped.
+        let fine = [StatusCode::SWITCHING_PROTOCOLS, StatusCode::NOT_MODIFIED];
+        if status.is_success() || fine.contains(&status) {
             return Ok(response);
         }
         let bytes = collect(response, &format!("{method} {path}")).await?;
@@ -297,22 +330,8 @@ impl Client {
         body: Payload,
         headers: Query<'_>,
     ) -> Result<Response<Incoming>, CliError> {
-        let route = format!("{method} {target}");
-        let broken = |source: Box<dyn std::error::Error + Send + Sync>| CliError::Transport {
-            route: route.clone(),
-            source,
-        };
-        let stream = self.connect().await?;
-        let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream))
-            .await
-            .map_err(|e| broken(e.into()))?;
-        // The connection ends with the request; its error, if any, reaches the request too.
-        drop(tokio::spawn(connection));
-        let request = request(method, target, body, headers).map_err(|e| broken(e.into()))?;
-        sender
-            .send_request(request)
-            .await
-            .map_err(|e| broken(e.into()))
+        let socket = self.connect().await?;
+        http::exchange(socket, method, target, body, headers).await
     }
 
     async fn connect(&self) -> Result<UnixStream, CliError> {
@@ -349,138 +368,8 @@ fn check_reference(path: &str) -> Result<(), CliError> {
     }
 }
 
-fn request(
-    method: Method,
-    target: &str,
-    body: Payload,
-    headers: Query<'_>,
-) -> Result<Request<UnsyncBoxBody<Bytes, io::Error>>, hyper::http::Error> {
-    let mut request = Request::builder()
-        .method(method)
-        .uri(target)
-        .header(HOST, HeaderValue::from_static("swarm"))
-        .header(
-            USER_AGENT,
-            concat!("swarm-manager/", env!("CARGO_PKG_VERSION"), " (linux)"),
-        );
-    for (name, value) in headers {
-        request = request.header(*name, *value);
-    }
-    let whole = |text: String| {
-        let body = Full::new(Bytes::from(text));
-        body.map_err(io::Error::other).boxed_unsync()
-    };
-    match body {
-        Payload::None => request.body(whole(String::new())),
-        Payload::Json(text) => request
-            .header(CONTENT_TYPE, "application/json")
-            .body(whole(text)),
-        Payload::Stream(mut file) => {
-            let frames = std::iter::from_fn(move || next_frame(&mut file).transpose());
-            request
-                .header(CONTENT_TYPE, "application/octet-stream")
-                .body(StreamBody::new(stream::iter(frames)).boxed_unsync())
-        }
-    }
-}
-
-fn next_frame(file: &mut impl io::Read) -> io::Result<Option<Frame<Bytes>>> {
-    let mut chunk = vec![0; 64 * 1024];
-    let length = file.read(&mut chunk)?;
-    chunk.truncate(length);
-    Ok((length > 0).then(|| Frame::data(chunk.into())))
-}
-
-async fn collect(response: Response<Incoming>, route: &str) -> Result<Bytes, CliError> {
-    let broken = |source: hyper::Error| CliError::Transport {
-        route: route.to_owned(),
-        source: source.into(),
-    };
-    Ok(response
-        .into_body()
-        .collect()
-        .await
-        .map_err(broken)?
-        .to_bytes())
-}
-
-/// Reads a stream of JSON values, one on each line.
-pub(crate) async fn each_line<T: DeserializeOwned>(
-    response: Response<Incoming>,
-    mut take: impl FnMut(T) -> Outcome,
-) -> Outcome {
-    let mut body = response.into_body();
-    let mut pending = Vec::new();
-    while let Some(frame) = body.frame().await {
-        let frame = frame.map_err(|source| CliError::Transport {
-            route: "reading the response".to_owned(),
-            source: source.into(),
-        })?;
-        pending.extend_from_slice(&frame.into_data().unwrap_or_default());
-        while let Some(end) = pending.iter().position(|byte| *byte == b'\n') {
-            let line: Vec<u8> = pending.drain(..=end).collect();
-            take(decode("the response", &String::from_utf8_lossy(&line))?)?;
-        }
-    }
-    Ok(())
-}
-
-/// Reads a response, as a type of `swarm-api` or as the [`Value`] that the server sent.
-pub(crate) fn decode<T: DeserializeOwned>(route: &str, text: &str) -> Result<T, CliError> {
-    json::parse_response(text.as_bytes()).map_err(|refusal| CliError::json(route, refusal))
-}
-
-/// The path of the first member of `sent` that `kept` does not have, unless its value is the same
-/// as none: `null`, `false`, zero, or an empty text or list.
-fn lost(sent: &Value, kept: &Value) -> Option<String> {
-    match (sent, kept) {
-        (Value::Object(sent), Value::Object(kept)) => sent.iter().find_map(|(name, value)| {
-            let inner = match kept.get(name) {
-                Some(kept) => lost(value, kept),
-                None => (value.is_object() || !json::is_empty(value)).then(String::new),
-            };
-            inner.map(|inner| format!(".{name}{inner}"))
-        }),
-        (Value::Array(sent), Value::Array(kept)) => sent
-            .iter()
-            .zip(kept)
-            .find_map(|(sent, kept)| lost(sent, kept)),
-        _ => None,
-    }
-}
-
-/// The error of a response: its `message`, its plain text, or at least its status.
-fn refusal(status: hyper::StatusCode, target: &str, body: &str) -> CliError {
-    let json: Option<Value> = serde_json::from_str(body).ok();
-    let message = json.as_ref().and_then(|value| value["message"].as_str());
-    let message = match (message, body.trim()) {
-        (Some(message), _) => message.trim().to_owned(),
-        (None, "") => format!(
-            "request returned {status} for API route and version {target}, \
-             check if the server supports the requested API version"
-        ),
-        (None, text) => text.to_owned(),
-    };
-    CliError::Daemon {
-        status: status.as_u16(),
-        message,
-    }
-}
-
-/// The `filters` parameter: `{"name":{"web":true}}`.
-pub(crate) fn filters<'a>(pairs: impl IntoIterator<Item = (&'a str, &'a str)>) -> String {
-    let mut map = std::collections::BTreeMap::<&str, std::collections::BTreeMap<&str, bool>>::new();
-    for (name, value) in pairs {
-        map.entry(name).or_default().insert(value, true);
-    }
-    serde_json::to_string(&map).unwrap_or_default()
-}
-
 #[cfg(test)]
 mod tests {
-    use hyper::StatusCode as S;
-    use serde_json::json;
-
     use super::*;
 
     #[test]
@@ -526,39 +415,5 @@ mod tests {
         ] {
             assert_eq!(refusal(path), Ok(()), "{path}");
         }
-    }
-
-    #[test]
-    fn a_member_that_would_be_lost_is_found() {
-        let kept = json!({"A": {"B": 1}, "L": [{"X": 1}, {"X": 2}]});
-        let find = |sent: Value| lost(&sent, &kept);
-        assert_eq!(
-            find(json!({"A": {"B": 1}, "New": null, "Off": false, "Few": []})),
-            None
-        );
-        assert_eq!(
-            find(json!({"A": {"B": 1, "C": "x"}})).as_deref(),
-            Some(".A.C")
-        );
-        assert_eq!(
-            find(json!({"L": [{"X": 1}, {"Y": 2}]})).as_deref(),
-            Some(".L.Y")
-        );
-        // An object may mean something by being there, as the modes of a service do.
-        assert_eq!(find(json!({"A": {"Mode": {}}})).as_deref(), Some(".A.Mode"));
-    }
-
-    #[test]
-    fn errors_are_the_servers_message() {
-        let text = |status, body| refusal(status, "/v1.51/x", body).to_string();
-        assert_eq!(
-            text(S::NOT_FOUND, r#"{"message":"service web not found"}"#),
-            "Error response from daemon: service web not found"
-        );
-        assert_eq!(
-            text(S::BAD_REQUEST, "too old\n"),
-            "Error response from daemon: too old"
-        );
-        assert!(text(S::BAD_GATEWAY, "").contains("502 Bad Gateway for API route"));
     }
 }

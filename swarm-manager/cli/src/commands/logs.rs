@@ -1,17 +1,16 @@
 //! Log streams: splits them into stdout and stderr, and puts the task's name in front of each line.
 
 use std::collections::BTreeMap;
-use std::io::Write;
 
-use http_body_util::BodyExt;
 use hyper::Response;
 use hyper::body::Incoming;
 use percent_encoding::percent_decode_str;
-use swarm_api::logs::{BadStream, FrameDecoder, LogSource};
+use swarm_api::logs::{FrameDecoder, LogSource};
 use swarm_api::swarm::task::Task;
 
 use super::resolve::Names;
 use crate::app::App;
+use crate::client::stream::next_chunk;
 use crate::error::{CliError, Outcome};
 use crate::flags::{Flag, Kind, Matches, flag};
 use crate::format::text::short_id;
@@ -67,11 +66,8 @@ pub(super) async fn request(
 /// Copies a stream without frames (a task with a terminal) to standard output.
 pub(super) async fn copy_raw(app: &mut App, response: Response<Incoming>) -> Outcome {
     let mut body = response.into_body();
-    while let Some(frame) = body.frame().await {
-        if let Ok(data) = frame.map_err(broken)?.into_data() {
-            app.terminal.out.write_all(&data)?;
-            app.terminal.out.flush()?;
-        }
+    while let Some(data) = next_chunk(&mut body).await? {
+        app.terminal.write(LogSource::Stdout, &data)?;
     }
     Ok(())
 }
@@ -84,13 +80,9 @@ pub(super) async fn copy_framed(
 ) -> Outcome {
     let mut body = response.into_body();
     let mut decoder = FrameDecoder::default();
-    while let Some(frame) = body.frame().await {
-        let Ok(data) = frame.map_err(broken)?.into_data() else {
-            continue;
-        };
+    while let Some(data) = next_chunk(&mut body).await? {
         decoder.push(&data);
-        let failed = |error: BadStream| CliError::refused(error.to_string());
-        while let Some((source, payload)) = decoder.next_frame().map_err(failed)? {
+        while let Some((source, payload)) = decoder.next_frame()? {
             let shown = match &mut prefix {
                 Some(prefix) => prefix
                     .apply(app, &String::from_utf8_lossy(&payload))
@@ -98,22 +90,10 @@ pub(super) async fn copy_framed(
                     .into(),
                 None => payload,
             };
-            let out = match source {
-                LogSource::Stdout => &mut app.terminal.out,
-                LogSource::Stderr => &mut app.terminal.err,
-            };
-            out.write_all(&shown)?;
-            out.flush()?;
+            app.terminal.write(source, &shown)?;
         }
     }
     Ok(())
-}
-
-fn broken(source: hyper::Error) -> CliError {
-    CliError::Transport {
-        route: "logs".to_owned(),
-        source: source.into(),
-    }
 }
 
 /// Puts `service.slot.task@node    | ` in front of service log lines.

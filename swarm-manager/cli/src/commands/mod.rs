@@ -3,6 +3,7 @@
 
 pub(crate) mod completion;
 mod container;
+mod exec;
 mod image;
 mod info;
 mod inspect;
@@ -128,6 +129,7 @@ const fn group(
 
 /// Every command.
 pub(crate) const COMMANDS: &[Command] = &[
+    container::EXEC.section(Section::Common),
     container::PS.section(Section::Common),
     image::PULL.section(Section::Common),
     image::IMAGES.section(Section::Common),

@@ -3,13 +3,14 @@
 use std::io::{BufRead, Read as _};
 
 use crate::app::App;
+use crate::attach::InputMode;
 use crate::error::CliError;
 use crate::values::input::MAX_LINE;
 
 /// A secret line: a terminal does not show it.
 pub(super) fn read_key(app: &mut App, prompt: &str) -> Result<String, CliError> {
     // Before the prompt, which a script may be waiting for.
-    let hidden = app.terminal.interactive.then(HiddenInput::begin);
+    let hidden = app.terminal.interactive.then(InputMode::hidden);
     if hidden.is_some() {
         app.put(prompt)?;
     }
@@ -34,31 +35,4 @@ pub(super) fn read_line(app: &mut App) -> Result<String, CliError> {
 pub(super) fn stdin_error(source: std::io::Error) -> CliError {
     let path = "stdin".to_owned();
     CliError::Input { path, source }
-}
-
-/// Switches the terminal's echo off until dropped.
-struct HiddenInput(Option<nix::sys::termios::Termios>);
-
-impl HiddenInput {
-    fn begin() -> Self {
-        use nix::sys::termios::{LocalFlags, SetArg, tcgetattr, tcsetattr};
-        let stdin = std::io::stdin();
-        let Ok(before) = tcgetattr(&stdin) else {
-            return Self(None);
-        };
-        let mut silent = before.clone();
-        silent.local_flags.remove(LocalFlags::ECHO);
-        let changed = tcsetattr(&stdin, SetArg::TCSANOW, &silent).is_ok();
-        Self(changed.then_some(before))
-    }
-}
-
-impl Drop for HiddenInput {
-    fn drop(&mut self) {
-        use nix::sys::termios::{SetArg, tcsetattr};
-        if let Some(before) = &self.0 {
-            // This fails only when the terminal is closed.
-            tcsetattr(std::io::stdin(), SetArg::TCSANOW, before).unwrap_or_default();
-        }
-    }
 }

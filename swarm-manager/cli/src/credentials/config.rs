@@ -79,6 +79,16 @@ impl Config {
         }
     }
 
+    /// The text at a path of field names.
+    pub(super) fn setting(&self, path: &[&str]) -> Option<&str> {
+        let (name, sections) = path.split_last()?;
+        let mut object = &self.0;
+        for section in sections {
+            object = field(object, section)?.as_object()?;
+        }
+        field(object, name)?.as_str()
+    }
+
     /// The name of the registry's credential helper, or else of the one for all registries.
     pub(super) fn helper(&self, key: &str) -> Option<&str> {
         let own = self.entries("credHelpers", key).next();

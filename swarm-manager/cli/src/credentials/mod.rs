@@ -116,6 +116,14 @@ impl Store {
         self.variable.credentials(key(server)) != Ok(None)
     }
 
+    /// The setting `detachKeys`. Like Docker's client, this goes on without a file that it cannot
+    /// read.
+    pub(crate) fn detach_keys(&self) -> String {
+        let config = self.read().unwrap_or_default();
+        let keys = config.setting(&["detachKeys"]).unwrap_or_default();
+        keys.to_owned()
+    }
+
     fn helper(&self, config: &Config, key: &str) -> Option<Helper> {
         Some(Helper::new(config.helper(key)?, self.command))
     }

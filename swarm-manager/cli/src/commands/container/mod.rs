@@ -6,8 +6,9 @@ mod rm;
 pub(super) use ls::with_sizes;
 
 use serde_json::Value;
+use swarm_api::container::exec::ExecCreated;
 
-use super::{Arguments, Command, handler, leaf, logs};
+use super::{Arguments, Command, exec, handler, leaf, logs};
 use crate::app::App;
 use crate::error::Outcome;
 use crate::flags::{Flag, Kind, Matches, flag};
@@ -23,6 +24,17 @@ pub(super) const PS: Command = leaf(
     (ls::flags, handler!(ls::run)),
 )
 .also(LS_NAMES);
+
+/// `exec`.
+pub(super) const EXEC: Command = leaf(
+    "exec",
+    "Execute a command in a running container",
+    "[OPTIONS] CONTAINER COMMAND [ARG...]",
+    Arguments::AtLeast(2),
+    (exec::flags, handler!(run_exec)),
+)
+.flags_first()
+.also("{} container exec, {} exec");
 
 /// `logs`.
 pub(super) const LOGS: Command = leaf(
@@ -45,7 +57,7 @@ pub(super) const RM: Command = leaf(
 .also("{} container rm, {} container remove, {} rm")
 .alias(&["remove"]);
 
-pub(super) const COMMANDS: &[Command] = &[LOGS, PS.named("ls", &["ps", "list"]), RM];
+pub(super) const COMMANDS: &[Command] = &[EXEC, LOGS, PS.named("ls", &["ps", "list"]), RM];
 
 fn logs_flags() -> Vec<Flag> {
     let until = "Show logs before a timestamp (e.g. \"2013-01-02T13:23:37Z\") or relative (e.g. \"42m\" for 42 minutes)";
@@ -67,4 +79,11 @@ async fn run_logs(app: &mut App, matches: &Matches) -> Outcome {
     } else {
         logs::copy_framed(app, response, None).await
     }
+}
+
+async fn run_exec(app: &mut App, matches: &Matches) -> Outcome {
+    let request = exec::request(app, matches, &matches.args[1..])?;
+    let path = format!("/containers/{}/exec", matches.args[0]);
+    let created: ExecCreated = app.client.post(&path, &[], &request).await?;
+    exec::start(app, &format!("/exec/{}", created.id), &request).await
 }
