@@ -19,7 +19,7 @@ const ELSEWHERE: [(&str, &str); 7] = [
     ),
     (
         "swarm_core::dispatch",
-        "Assignment AssignmentKey EndpointInfo ServiceInfo Peer FileInfo",
+        "Assignment AssignmentKey EndpointInfo ServiceInfo Peer FileInfo AttachRequest WantedNetwork",
     ),
     (
         "crate::client::session",

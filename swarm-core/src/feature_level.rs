@@ -17,8 +17,8 @@ use crate::{
     error::{Code, ControlError},
     logs::driver,
     model::{
-        FeatureLevel, FileKind, FileReference, LogDriver, Mount, MountKind, Privileges,
-        ReadOnlyBelow, TaskSpec,
+        FeatureLevel, FileKind, FileReference, LogDriver, Mount, MountKind, NetworkSpec,
+        Privileges, ReadOnlyBelow, TaskSpec,
     },
     network_options,
     store::{Change, Kind, Object, Store, Transaction},
@@ -54,6 +54,12 @@ pub const AGENT_CALLS: FeatureLevel = FeatureLevel(3);
 /// The first level with encrypted networks.
 pub const ENCRYPTION: FeatureLevel = FeatureLevel(2);
 
+/// The first level with standalone containers on attachable networks.
+pub const ATTACHMENTS: FeatureLevel = FeatureLevel(3);
+
+/// The first level with macvlan networks.
+const MACVLAN: FeatureLevel = FeatureLevel(3);
+
 /// The first level with log options such as `mode` and `compress`, and with `..` in the target of a
 /// secret or config.
 const MORE_OPTIONS: FeatureLevel = FeatureLevel(3);
@@ -74,13 +80,24 @@ pub struct TooNew {
 /// it.
 fn needed_by(object: &Object) -> FeatureLevel {
     match object {
-        Object::Network(network) if network_options::is_encrypted(&network.spec.options) => {
-            ENCRYPTION
-        }
+        Object::Network(network) => needed_for_network(&network.spec),
+        Object::Node(node) if !node.containers.is_empty() => ATTACHMENTS,
         Object::Service(service) => needed_for_options(&service.spec.task),
         Object::Cluster(cluster) => needed_for_logs(cluster.spec.task_log_driver.as_ref()),
-        Object::Node(_) | Object::Task(_) | Object::Network(_) => FIRST,
+        Object::Node(_) | Object::Task(_) => FIRST,
         Object::File(_) => FILES,
+    }
+}
+
+/// The level that managers and agents need for a network. Older agents would treat it as a plain
+/// overlay network.
+pub fn needed_for_network(spec: &NetworkSpec) -> FeatureLevel {
+    if spec.is_macvlan() {
+        MACVLAN
+    } else if network_options::is_encrypted(&spec.options) {
+        ENCRYPTION
+    } else {
+        FIRST
     }
 }
 
@@ -186,6 +203,11 @@ pub fn not_yet(what: &str, needed: FeatureLevel) -> ControlError {
         "{what} cannot be used yet: it needs version {release} on every manager, and some managers of this swarm are older"
     );
     ControlError::new(Code::FailedPrecondition, text)
+}
+
+/// Refuses a standalone container on an attachable network below [`ATTACHMENTS`].
+pub fn attachments_not_yet() -> ControlError {
+    not_yet("a standalone container on a swarm network", ATTACHMENTS)
 }
 
 /// Raises the cluster's level to the highest one that all `members` support; `None` if that is the

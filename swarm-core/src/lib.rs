@@ -17,7 +17,7 @@
 //! | requests and sessions | `control`, `dispatch`, `agent_call` |
 //! | controllers | `orchestrator`, `scheduler`, `allocator`, `ca`, `log_compaction` |
 //! | rules of specs | `feature_level`, `constraint`, `labels`, `logs`, `spec_templates` |
-//! | helpers | `standalone`, `template`, `limits`, `network_options`, `image_reference`, `byte_size`, `error` |
+//! | helpers | `standalone`, `template`, `limits`, `network_options`, `macvlan`, `image_reference`, `byte_size`, `error` |
 //! | replicated state | `store`, `model`, `autolock`, `id`, `time` |
 #![no_std]
 #![forbid(unsafe_code)]
@@ -45,6 +45,7 @@ pub mod leader;
 pub mod limits;
 pub mod log_compaction;
 pub mod logs;
+pub mod macvlan;
 pub mod model;
 pub mod network_encryption;
 pub mod network_options;

@@ -25,6 +25,8 @@ pub const MAX_ENV: usize = 10_000;
 pub const MAX_ITEMS: usize = 1000;
 /// Networks of a service.
 pub const MAX_NETWORKS: usize = 256;
+/// Bytes of the names and addresses of a node's standalone containers on attachable networks.
+pub const MAX_ATTACHED_BYTES: usize = MIB;
 /// Placement preferences of a service.
 pub const MAX_PREFERENCES: usize = 64;
 /// Ended tasks that a slot keeps.

@@ -26,7 +26,7 @@ const DOCKERS: &str = "com.docker.";
 /// The shortest MTU with which IPv4 works (RFC 791).
 const MIN_MTU: u32 = 68;
 /// Longest name of an interface: IFNAMSIZ without the final zero.
-const MAX_IFNAME: usize = 15;
+pub(crate) const MAX_IFNAME: usize = 15;
 
 /// The MTU that a network's options ask for.
 pub fn mtu(options: &BTreeMap<String, String>) -> Option<u32> {
@@ -67,17 +67,13 @@ fn is_placeholder(part: &str) -> bool {
 pub fn check_network(options: &BTreeMap<String, String>) -> Result<(), String> {
     for (name, value) in options {
         match name.as_str() {
-            MTU if mtu(options).is_none_or(|mtu| mtu < MIN_MTU) => {
-                return Err(format!(
-                    "invalid MTU {value:?}: a number from {MIN_MTU} on is expected"
-                ));
-            }
+            MTU => check_mtu(value)?,
             ENCRYPTED if !is_encrypted(options) && !matches!(value.as_str(), "false" | "0") => {
                 return Err(format!(
                     "invalid value {value:?} of the network option {ENCRYPTED}: expected no value, true or false"
                 ));
             }
-            MTU | ENCRYPTED => {}
+            ENCRYPTED => {}
             name => {
                 return Err(format!(
                     "network option {name} is not supported: overlay networks have the options {MTU} and {ENCRYPTED}"
@@ -86,6 +82,16 @@ pub fn check_network(options: &BTreeMap<String, String>) -> Result<(), String> {
         }
     }
     Ok(())
+}
+
+/// Checks the value of the option [`MTU`].
+pub fn check_mtu(value: &str) -> Result<(), String> {
+    if value.parse().is_ok_and(|mtu: u32| mtu >= MIN_MTU) {
+        return Ok(());
+    }
+    Err(format!(
+        "invalid MTU {value:?}: a number from {MIN_MTU} on is expected"
+    ))
 }
 
 /// Refuses options of an interface that have an effect in Docker and would have none here. Docker's

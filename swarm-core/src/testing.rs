@@ -92,6 +92,7 @@ pub(crate) fn node(name: &str) -> Node {
         },
         manager: None,
         attachment: None,
+        containers: Vec::new(),
     }
 }
 

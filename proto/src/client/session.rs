@@ -11,10 +11,13 @@ use bytes::Bytes;
 use prost::Message as _;
 use swarm_core::{
     control::{Code, ControlError},
-    dispatch::{Assignment, Delta},
+    dispatch::{Assignment, AttachRequest, Delta},
+    feature_level,
     id::{NodeId, TaskId},
     limits::shorten,
-    model::{Availability, CertificateIssuer, NodeDescription, Role, TaskStatus},
+    model::{
+        AttachedContainer, Availability, CertificateIssuer, NodeDescription, Role, TaskStatus,
+    },
 };
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
@@ -32,6 +35,9 @@ use crate::{
 
 /// Maximal number of the agent's messages that wait for the connection.
 const OUTGOING_QUEUE: usize = 64;
+
+/// How long the leader waits for nodes to program the addresses of a standalone container.
+pub const ATTACH_WAIT: Duration = Duration::from_secs(5);
 
 /// The first message of an agent.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -153,6 +159,17 @@ impl DispatcherClient {
         within(CALL_TIMEOUT, rpc.starting(wire::Empty {}))
             .await
             .map(drop)
+    }
+
+    /// Sets the attachable networks of one of this node's standalone containers.
+    pub async fn attach(&self, request: &AttachRequest) -> Result<AttachedContainer, ControlError> {
+        let mut rpc = self.inner.clone();
+        match within(CALL_TIMEOUT + ATTACH_WAIT, rpc.attach(request.to_wire())).await {
+            Err(old) if old.code == Code::Unimplemented => {
+                Err(feature_level::attachments_not_yet())
+            }
+            reply => read(reply?),
+        }
     }
 
     /// Opens a session: sends the hello and waits for the welcome.

@@ -5,7 +5,7 @@ use serde::de::DeserializeOwned;
 use swarm_core::{
     agent_call::{AgentRequest, CallFailure, ReplyItem},
     autolock::ManagerLock,
-    dispatch::{Assignment, AssignmentKey},
+    dispatch::{Assignment, AssignmentKey, AttachRequest},
     id::NodeId,
     model::{
         Cluster, Network, Node, PortConfig, Service, ServiceSpec, StoredFile, Task, TaskSpec,
@@ -47,6 +47,7 @@ fn every_value_is_received_as_it_was_sent() {
     survives::<RemovedNodes>();
     survives::<Assignment>();
     survives::<AssignmentKey>();
+    survives::<AttachRequest>();
     survives::<AgentEvent>();
     survives::<Welcome>();
     survives::<ManagerInfo>();

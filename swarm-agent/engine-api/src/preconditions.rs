@@ -188,6 +188,7 @@ mod tests {
                 reachability,
             }),
             attachment: None,
+            containers: Vec::new(),
         }
     }
 

@@ -48,7 +48,8 @@ impl LocalHost {
                 | Assignment::Service(_)
                 | Assignment::Peer(_)
                 | Assignment::IngressAddress(_)
-                | Assignment::File(_) => {}
+                | Assignment::File(_)
+                | Assignment::Container(_) => {}
             }
         }
         (tasks, networks)

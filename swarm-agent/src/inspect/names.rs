@@ -52,7 +52,8 @@ impl Names {
                 Assignment::Task(_)
                 | Assignment::Peer(_)
                 | Assignment::IngressAddress(_)
-                | Assignment::File(_) => {}
+                | Assignment::File(_)
+                | Assignment::Container(_) => {}
             }
         }
         names
@@ -200,7 +201,8 @@ fn networks(assigned: &Assignments) -> Networks<'_> {
         | Assignment::Service(_)
         | Assignment::Peer(_)
         | Assignment::IngressAddress(_)
-        | Assignment::File(_) => None,
+        | Assignment::File(_)
+        | Assignment::Container(_) => None,
     });
     let numbered = networks.filter_map(|network| {
         let vni = network.allocation?.vni;

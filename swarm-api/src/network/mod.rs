@@ -440,7 +440,7 @@ impl NetworkResource {
         }
     }
 
-    /// Adds the nodes with a running task on the network; the ingress network reaches every node.
+    /// Adds the nodes with a running container on the network; the ingress network reaches every node.
     pub fn add_peers(&mut self, tasks: &[model::Task], nodes: &[model::Node]) {
         let running = tasks.iter().filter(|task| {
             task.status.state == model::TaskState::Running
@@ -448,8 +448,8 @@ impl NetworkResource {
         });
         let mut peers: BTreeSet<&NodeId> = running.map(|task| &task.node).collect();
         let own = nodes.iter().filter(|node| {
-            let attachment = node.attachment.as_ref();
-            attachment.is_some_and(|attachment| attachment.network.as_str() == self.id)
+            let mut attachments = node.attachments();
+            attachments.any(|attachment| attachment.network.as_str() == self.id)
         });
         peers.extend(own.map(|node| &node.id));
         let described = peers.into_iter().map(|id| NetworkPeer {

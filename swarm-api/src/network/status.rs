@@ -27,9 +27,9 @@ impl NetworkResource {
         let attachments = endpoints
             .flat_map(|endpoint| &endpoint.virtual_ips)
             .chain(live.flat_map(|task| &task.attachments))
-            .chain(nodes.iter().filter_map(|node| node.attachment.as_ref()));
+            .chain(nodes.iter().flat_map(Node::attachments));
         let used: BTreeSet<u32> = attachments
-            .filter(|attachment| attachment.network == network.id)
+            .filter(|attachment| attachment.network == network.id && attachment.has_address())
             .map(|attachment| attachment.address)
             .chain(
                 wanted

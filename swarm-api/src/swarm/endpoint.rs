@@ -49,7 +49,8 @@ pub struct VirtualIp {
     /// The network.
     #[serde(rename = "NetworkID")]
     pub network_id: String,
-    /// `address/prefix`.
+    /// `address/prefix`; missing on a macvlan network.
+    #[omitempty]
     pub addr: String,
 }
 
@@ -57,7 +58,7 @@ impl ToJson<VirtualIp, Struct> for model::Attachment {
     fn to_json(&self) -> VirtualIp {
         VirtualIp {
             network_id: self.network.to_string(),
-            addr: format!("{}/{}", self.address, self.prefix_len),
+            addr: self.cidr().unwrap_or_default(),
         }
     }
 }

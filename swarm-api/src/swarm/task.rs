@@ -113,7 +113,8 @@ pub struct PortStatus {
 pub struct NetworkAttachment {
     /// The network.
     pub network: SwarmNetwork,
-    /// `address/prefix`.
+    /// `address/prefix`; missing if the node allocates it.
+    #[omitempty]
     pub addresses: Vec<String>,
 }
 
@@ -130,7 +131,7 @@ impl Task {
                 || SwarmNetwork::from_core(&removed(&attachment.network)),
                 SwarmNetwork::from_core,
             ),
-            addresses: vec![format!("{}/{}", attachment.address, attachment.prefix_len)],
+            addresses: Vec::from_iter(attachment.cidr()),
         };
         Self {
             networks_attachments: task.attachments.iter().map(attachment).collect(),

@@ -228,6 +228,9 @@ fn is_bookkeeping(old: &Object, new: &Object) -> bool {
                 && new.endpoint.as_ref().is_some_and(is_empty)
                 && (&old.spec, &old.update_status) == (&new.spec, &new.update_status)
         }
+        (Object::Node(old), Object::Node(new)) => {
+            old.containers != new.containers && (&old.spec, &old.status) == (&new.spec, &new.status)
+        }
         (_, _) => false,
     }
 }

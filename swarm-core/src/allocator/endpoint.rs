@@ -3,6 +3,7 @@
 //! ports.
 
 use alloc::vec::Vec;
+use core::net::Ipv4Addr;
 
 use super::{AllocationError, ipam, ports};
 use crate::{
@@ -71,7 +72,7 @@ pub(crate) fn allocate_service(
         }
         wanted.extend(service.spec.task.networks.iter().cloned());
     }
-    let virtual_ips = attach(draft, &wanted, &before.virtual_ips)?;
+    let virtual_ips = attach(draft, &wanted, &before.virtual_ips, Holder::Service)?;
     let cluster = draft.cluster().cloned();
     if let Some(mut cluster) = cluster.filter(|found| found.next_dynamic_port != next_port) {
         cluster.next_dynamic_port = next_port;
@@ -94,19 +95,41 @@ pub(super) fn ingress(draft: &Draft<'_>) -> Result<NetworkAttachmentConfig, Allo
     })
 }
 
+/// What gets addresses.
+#[derive(Clone, Copy)]
+pub(super) enum Holder {
+    Service,
+    /// A task or a standalone container.
+    Container,
+}
+
+impl Holder {
+    /// No program would translate a VIP on a macvlan network.
+    fn needs_address(self, network: &Network) -> bool {
+        match self {
+            Self::Service => !network.spec.is_macvlan(),
+            Self::Container => !network.spec.is_configured_by_nodes(),
+        }
+    }
+}
+
 /// One address on each network, in order; addresses in `before` are kept. Either every network
 /// gives its address or the draft stays as it was.
 pub(super) fn attach(
     draft: &mut Draft<'_>,
     wanted: &[NetworkAttachmentConfig],
     before: &[Attachment],
+    holder: Holder,
 ) -> Result<Vec<Attachment>, AllocationError> {
     let mut attachments: Vec<Attachment> = Vec::with_capacity(wanted.len());
     let mut moved: Vec<Network> = Vec::new();
     for config in wanted {
         let kept = before.iter().find(|old| old.network == config.network);
+        let network = draft.network(&config.network);
         let (address, prefix_len) = if let Some(old) = kept {
             (old.address, old.prefix_len)
+        } else if network.is_some_and(|network| !holder.needs_address(network)) {
+            (Ipv4Addr::UNSPECIFIED, 0)
         } else {
             let (network, address, prefix_len) = ipam::free_address(draft, &config.network)?;
             moved.push(network);

@@ -83,7 +83,7 @@ pub(crate) fn allocate_network(
         network: id.clone(),
     };
     let mut network = draft.network(id).cloned().ok_or_else(missing)?;
-    if network.allocation.is_some() {
+    if network.allocation.is_some() || network.spec.is_configured_by_nodes() {
         return Ok(());
     }
     let subnet = choose_subnet(draft, &network)?;
@@ -156,12 +156,8 @@ pub(super) fn free_address(
     let span = last.saturating_add(1).saturating_sub(first);
     let start = allocation.next_host.clamp(first, last.max(first)) - first;
     let mut hosts = (0..span).map(|step| first + (start + step) % span);
-    let reserved = network.spec.ipam.first().map(|wanted| &wanted.reserved);
-    let is_reserved = |address| reserved.is_some_and(|all| all.values().any(|one| *one == address));
-    let free = |host: &u32| {
-        let address = subnet.host(*host);
-        address != allocation.gateway && !is_reserved(address) && !draft.address_taken(id, address)
-    };
+    let gateway = allocation.gateway;
+    let free = |host: &u32| is_free(draft, (id, &network.spec), gateway, subnet.host(*host));
     let exhausted = || AllocationError::NoAddress {
         network: id.clone(),
         subnet,
@@ -169,4 +165,38 @@ pub(super) fn free_address(
     let host = hosts.find(free).ok_or_else(exhausted)?;
     allocation.next_host = if host == last { first } else { host + 1 };
     Ok((network, subnet.host(host), subnet.prefix_len))
+}
+
+fn is_free(
+    draft: &Draft<'_>,
+    (id, spec): (&NetworkId, &NetworkSpec),
+    gateway: Ipv4Addr,
+    address: Ipv4Addr,
+) -> bool {
+    let mut reserved = spec.ipam.iter().flat_map(|wanted| wanted.reserved.values());
+    address != gateway && !reserved.any(|one| *one == address) && !draft.address_taken(id, address)
+}
+
+/// Checks that a static address can be taken, and returns its prefix length. As in Docker, it need
+/// not be in the network's range.
+pub(super) fn check_static(
+    draft: &Draft<'_>,
+    network: &Network,
+    address: Ipv4Addr,
+) -> Result<u8, AllocationError> {
+    let NetworkAllocation {
+        subnet, gateway, ..
+    } = network
+        .allocation
+        .ok_or_else(|| AllocationError::NetworkPending {
+            network: network.id.clone(),
+        })?;
+    let (first, last) = subnet.hosts_in(None);
+    if !(subnet.host(first)..=subnet.host(last)).contains(&address) {
+        return Err(AllocationError::OutsideSubnet { address, subnet });
+    }
+    if !is_free(draft, (&network.id, &network.spec), gateway, address) {
+        return Err(AllocationError::AddressTaken { address });
+    }
+    Ok(subnet.prefix_len)
 }

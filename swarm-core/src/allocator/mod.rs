@@ -1,8 +1,9 @@
-//! The allocator: subnets and VNIs for networks, VIPs and ports for services, addresses for tasks
-//! and nodes. Allocations are fields of the objects themselves, so they are replicated and survive
-//! a leader change. The store's indexes say which addresses, VNIs and ports are in use; an address
-//! is free when no live object holds it.
+//! The allocator: subnets and VNIs for networks, VIPs and ports for services, addresses for tasks,
+//! nodes and standalone containers. Allocations are fields of the objects themselves, so they are
+//! replicated and survive a leader change. The store's indexes say which addresses, VNIs and ports
+//! are in use; an address is free when no live object holds it.
 
+mod container;
 mod endpoint;
 mod ipam;
 mod local;
@@ -10,7 +11,10 @@ mod ports;
 mod task;
 mod vni;
 
+use core::net::Ipv4Addr;
+
 use crate::model::{FIRST_DYNAMIC_PORT, LAST_DYNAMIC_PORT};
+pub(crate) use container::allocate_container;
 pub(crate) use endpoint::{allocate_node, allocate_service, is_allocated};
 pub(crate) use ipam::allocate_network;
 pub use ipam::{clashing_network, pool_is_exhausted};
@@ -49,6 +53,20 @@ pub enum AllocationError {
         network: NetworkId,
         /// Its subnet.
         subnet: Subnet,
+    },
+    /// A static address is no host address of the subnet.
+    #[error("invalid address {address}: it is no host address of the subnet {subnet}")]
+    OutsideSubnet {
+        /// The address.
+        address: Ipv4Addr,
+        /// The network's subnet.
+        subnet: Subnet,
+    },
+    /// A static address is held or reserved.
+    #[error("Address already in use: {address}")]
+    AddressTaken {
+        /// The address.
+        address: Ipv4Addr,
     },
     /// The network was removed.
     #[error("network {network} not found")]

@@ -68,7 +68,7 @@ fn attach_task(draft: &mut Draft<'_>, mut task: Task) -> Result<(), AllocationEr
         wanted.push(endpoint::ingress(draft)?);
     }
     wanted.extend(task.spec.networks.iter().cloned());
-    task.attachments = endpoint::attach(draft, &wanted, &[])?;
+    task.attachments = endpoint::attach(draft, &wanted, &[], endpoint::Holder::Container)?;
     task.endpoint = given;
     let next = TaskStatus {
         timestamp: draft.now(),

@@ -37,7 +37,7 @@ pub fn create_network(
     now: Timestamp,
     rng: &mut dyn Random,
 ) -> Result<(NetworkId, Transaction), ControlError> {
-    if !spec.ingress && is_encrypted_by_default(store) {
+    if !spec.ingress && !spec.is_macvlan() && is_encrypted_by_default(store) {
         let options = &mut spec.options;
         options
             .entry(String::from(network_options::ENCRYPTED))
@@ -85,7 +85,7 @@ fn check_subnets(store: &Store, spec: &NetworkSpec) -> Result<(), ControlError> 
             return Err(conflict.into());
         }
     }
-    if spec.ipam.is_empty() && pool_is_exhausted(store) {
+    if spec.ipam.is_empty() && !spec.is_configured_by_nodes() && pool_is_exhausted(store) {
         return Err(ControlError::new(
             Code::FailedPrecondition,
             "could not find an available, non-overlapping IPv4 address pool among the defaults to assign to the network",
@@ -94,7 +94,8 @@ fn check_subnets(store: &Store, spec: &NetworkSpec) -> Result<(), ControlError> 
     Ok(())
 }
 
-/// Removes a network that no service uses. Tasks that are still stopping do not prevent that.
+/// Removes a network that no service or standalone container uses. Tasks that are still stopping do
+/// not prevent that.
 pub fn remove_network(
     store: &Store,
     id: &NetworkId,

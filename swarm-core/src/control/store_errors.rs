@@ -1,10 +1,11 @@
 //! Converts the store's errors to Docker's error messages.
 
-use alloc::format;
+use alloc::{format, string::String};
 
 use super::{Code, ControlError, Reason, node::quorum::last_manager};
 use crate::{
-    model::PublishMode,
+    id::ServiceId,
+    model::{FileKind, PublishMode},
     store::{Conflict, StoreError},
 };
 
@@ -38,16 +39,10 @@ impl From<Conflict> for ControlError {
                 holder,
                 name,
                 mode,
-            } => {
-                let how = match mode {
-                    PublishMode::Ingress => "an ingress port",
-                    PublishMode::Host => "a host-published port",
-                };
-                let text = format!(
-                    "port '{port}' is already in use by service '{name}' ({holder}) as {how}"
-                );
-                (Code::InvalidArgument, text)
-            }
+            } => (
+                Code::InvalidArgument,
+                port_taken(port, &holder, &name, mode),
+            ),
             Conflict::SecondIngress(id) => {
                 let text = format!("ingress network ({id}) is already present");
                 return Self::new(Code::AlreadyExists, text).because(Reason::IngressPresent);
@@ -68,24 +63,41 @@ impl From<Conflict> for ControlError {
                 Code::FailedPrecondition,
                 format!("network {network} is in use by service {user}"),
             ),
+            Conflict::NetworkHasContainer {
+                network,
+                container,
+                node,
+            } => (
+                Code::FailedPrecondition,
+                format!("network {network} is in use by container {container:.12} on node {node}"),
+            ),
             Conflict::NoFile { kind, name } => (
                 Code::InvalidArgument,
                 format!("{} not found: {name}", kind.name()),
             ),
             Conflict::FileInUse { kind, name, users } => {
-                let services = if users.len() == 1 {
-                    "service"
-                } else {
-                    "services"
-                };
-                let (kind, users) = (kind.name(), users.join(", "));
-                (
-                    Code::InvalidArgument,
-                    format!("{kind} '{name}' is in use by the following {services}: {users}"),
-                )
+                (Code::InvalidArgument, file_in_use(kind, &name, &users))
             }
             Conflict::LastManager { others_promoted } => return last_manager(others_promoted),
         };
         Self::new(code, text)
     }
+}
+
+fn port_taken(port: u16, holder: &ServiceId, name: &str, mode: PublishMode) -> String {
+    let how = match mode {
+        PublishMode::Ingress => "an ingress port",
+        PublishMode::Host => "a host-published port",
+    };
+    format!("port '{port}' is already in use by service '{name}' ({holder}) as {how}")
+}
+
+fn file_in_use(kind: FileKind, name: &str, users: &[String]) -> String {
+    let services = if users.len() == 1 {
+        "service"
+    } else {
+        "services"
+    };
+    let (kind, users) = (kind.name(), users.join(", "));
+    format!("{kind} '{name}' is in use by the following {services}: {users}")
 }

@@ -16,7 +16,7 @@ pub use diff::{MapDelta, diff};
 pub use endpoint::{EndpointSpec, InterfaceSpec, NetworkMode, container_mtu, host_interface};
 pub use maglev::maglev;
 pub use maintenance::{MaintenanceJob, MaintenanceSchedule};
-pub use names::{NetworkNames, TaskNames, names};
+pub use names::{NetworkNames, TaskNames, names, standalone_names};
 pub use numbers::numbers;
 pub use plan::{DesiredMaps, HostNetwork, LocalFacts, LocalInterface, Nic, Owner, plan};
 pub use socket_lb::SocketLbBackends;

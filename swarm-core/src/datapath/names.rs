@@ -1,5 +1,5 @@
-//! The names that a task can resolve: the services, aliases and tasks on each of its networks. As
-//! in Docker, the ingress network has none: it only routes.
+//! The names that a container can resolve: the services, aliases, tasks and standalone containers
+//! on each of its networks. As in Docker, the ingress network has none: it only routes.
 
 #[cfg(test)]
 mod tests;
@@ -45,7 +45,7 @@ pub struct NetworkNames {
 /// of its service from its first instruction on, before the managers know that it has started.
 pub fn names(assignments: &Assignments, task: &Task, has_health_check: bool) -> TaskNames {
     let client = Client {
-        task,
+        task: Some(task),
         has_health_check,
     };
     let mut found = TaskNames::default();
@@ -64,6 +64,15 @@ pub fn names(assignments: &Assignments, task: &Task, has_health_check: bool) -> 
     found
 }
 
+/// The names that a standalone container resolves on a network of the swarm.
+pub fn standalone_names(assignments: &Assignments, network: &Network) -> NetworkNames {
+    let client = Client {
+        task: None,
+        has_health_check: false,
+    };
+    client.names_on(assignments, network).1
+}
+
 fn networks<'a>(assignments: &'a Assignments, task: &'a Task) -> impl Iterator<Item = &'a Network> {
     task.attachments.iter().filter_map(|attachment| {
         match assignments.get(&AssignmentKey::Network(attachment.network.clone())) {
@@ -73,10 +82,11 @@ fn networks<'a>(assignments: &'a Assignments, task: &'a Task) -> impl Iterator<I
     })
 }
 
-/// The task that sends the queries.
+/// The container that sends the queries.
 #[derive(Clone, Copy)]
 struct Client<'a> {
-    task: &'a Task,
+    /// `None` for a standalone container.
+    task: Option<&'a Task>,
     has_health_check: bool,
 }
 
@@ -88,7 +98,9 @@ impl Client<'_> {
             network: network.spec.annotations.name.clone(),
             ..NetworkNames::default()
         };
-        let stack = self.task.service_annotations.stack();
+        let stack = self
+            .task
+            .map_or("", |task| task.service_annotations.stack());
         let suffix = |name: &str| format!("{name}.{}", network.spec.annotations.name);
         for (service, tasks) in members(assignments, &network.id) {
             let is_own = !stack.is_empty() && service.is_some_and(|found| found.stack == stack);
@@ -150,9 +162,10 @@ impl Client<'_> {
     /// not listen yet if the client is their peer or if there are no others.
     fn visible(self, tasks: &[&EndpointInfo]) -> BTreeSet<Ipv4Addr> {
         let backends = EndpointInfo::backends(tasks.iter().copied());
-        let is_peer = |task: &EndpointInfo| task.service.as_ref() == Some(&self.task.service);
+        let is_peer =
+            |task: &EndpointInfo| task.service.as_ref() == self.task.map(|own| &own.service);
         let starting = tasks.iter().filter(|task| {
-            let is_client = task.task.as_ref() == Some(&self.task.id);
+            let is_client = task.task.as_ref() == self.task.map(|own| &own.id);
             (task.discoverable && (backends.is_empty() || is_peer(task)))
                 || (is_client && !task.draining && !self.has_health_check)
         });
@@ -161,25 +174,28 @@ impl Client<'_> {
     }
 }
 
-/// The services on a network, each with its tasks there. Tasks can outlive their service.
+/// The services on a network, each with its tasks there. Tasks can outlive their service, and
+/// standalone containers have none.
 fn members<'a>(
     assignments: &'a Assignments,
     network: &NetworkId,
 ) -> impl Iterator<Item = (Option<&'a ServiceInfo>, Vec<&'a EndpointInfo>)> + use<'a> {
     let key = |address| AssignmentKey::Endpoint(network.clone(), address);
-    let mut members: BTreeMap<&ServiceId, (_, Vec<_>)> = BTreeMap::new();
+    let mut members: BTreeMap<Option<&ServiceId>, (_, Vec<_>)> = BTreeMap::new();
     for (_, item) in assignments.range(key(Ipv4Addr::UNSPECIFIED)..=key(Ipv4Addr::BROADCAST)) {
-        if let Assignment::Endpoint(endpoint) = item
-            && let Some(service) = &endpoint.service
-        {
-            members.entry(service).or_default().1.push(endpoint);
+        if let Assignment::Endpoint(endpoint) = item {
+            members
+                .entry(endpoint.service.as_ref())
+                .or_default()
+                .1
+                .push(endpoint);
         }
     }
     for item in assignments.values() {
         if let Assignment::Service(service) = item
-            && (members.contains_key(&service.id) || aliases(service, network).is_some())
+            && (members.contains_key(&Some(&service.id)) || aliases(service, network).is_some())
         {
-            members.entry(&service.id).or_default().0 = Some(service);
+            members.entry(Some(&service.id)).or_default().0 = Some(service);
         }
     }
     members.into_values()

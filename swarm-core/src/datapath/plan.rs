@@ -262,7 +262,8 @@ impl<'a> View<'a> {
                 | Assignment::Task(_)
                 | Assignment::Peer(_)
                 | Assignment::IngressAddress(_)
-                | Assignment::File(_),
+                | Assignment::File(_)
+                | Assignment::Container(_),
             ) => {}
         }
     }

@@ -9,8 +9,8 @@ use serde::{Deserialize, Serialize};
 use crate::{
     id::{FileId, NetworkId, NodeId, ServiceId, TaskId},
     model::{
-        Attachment, EndpointMode, FeatureLevel, FileData, Labels, Network, NetworkAttachmentConfig,
-        PortConfig, Task, TunnelKey,
+        AttachedContainer, Attachment, EndpointMode, FeatureLevel, FileData, Labels, Network,
+        NetworkAttachmentConfig, PortConfig, Task, TunnelKey,
     },
 };
 
@@ -19,9 +19,9 @@ use crate::{
 pub enum AssignmentKey {
     /// A task of this node.
     Task(TaskId),
-    /// A network that one of its tasks (or the mesh) uses.
+    /// A network that one of its containers (or the mesh) uses.
     Network(NetworkId),
-    /// A live task anywhere on one of those networks.
+    /// A live task or standalone container anywhere on one of those networks.
     Endpoint(NetworkId, Ipv4Addr),
     /// A service on one of those networks, one with ports in the mesh, or one whose task publishes
     /// ports on this node.
@@ -32,6 +32,8 @@ pub enum AssignmentKey {
     IngressAddress,
     /// A secret or config that one of its tasks uses.
     File(FileId),
+    /// A standalone container of this node on attachable networks.
+    Container(String),
 }
 
 /// An item of an assignment set.
@@ -55,9 +57,12 @@ pub enum Assignment {
     IngressAddress(Attachment),
     /// See [`AssignmentKey::File`].
     File(FileInfo),
+    /// See [`AssignmentKey::Container`].
+    Container(AttachedContainer),
 }
 
-/// A live task, or a node's own ingress address, as other nodes on its network see it.
+/// A live task, a standalone container or a node's own ingress address, as other nodes on its
+/// network see it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct EndpointInfo {
@@ -67,9 +72,10 @@ pub struct EndpointInfo {
     pub address: Ipv4Addr,
     /// The node where it runs.
     pub node: NodeId,
-    /// The task; `None` for a node's own ingress address.
+    /// The task; `None` for a node's own ingress address. A standalone container has the beginning
+    /// of its identifier here, so that agents of 0.2.0 do not take it for a node.
     pub task: Option<TaskId>,
-    /// The service; `None` for a node's own ingress address.
+    /// The service; `None` for all but tasks.
     pub service: Option<ServiceId>,
     /// Names that resolve to it: the container's name first, then its hostname and short ID.
     pub names: Vec<String>,
@@ -161,7 +167,7 @@ pub struct ServiceInfo {
     pub labels: Labels,
     /// The stack that it belongs to, or empty.
     pub stack: String,
-    /// The networks and aliases of a service without virtual IPs.
+    /// The networks on which the service has no virtual IP, with its aliases.
     pub dnsrr_networks: Vec<NetworkAttachmentConfig>,
     /// Whether it was removed, while its last tasks still serve the connections that they have.
     /// Managers do not send that: the agent notes it.
@@ -238,7 +244,8 @@ pub fn tasks(assignments: &Assignments) -> impl Iterator<Item = &Task> {
         | Assignment::Service(_)
         | Assignment::Peer(_)
         | Assignment::IngressAddress(_)
-        | Assignment::File(_) => None,
+        | Assignment::File(_)
+        | Assignment::Container(_) => None,
     })
 }
 

@@ -23,6 +23,7 @@ pub fn key_of(item: &Assignment) -> AssignmentKey {
         Assignment::Peer(peer) => AssignmentKey::Peer(peer.node.clone()),
         Assignment::IngressAddress(_) => AssignmentKey::IngressAddress,
         Assignment::File(file) => AssignmentKey::File(file.id.clone()),
+        Assignment::Container(container) => AssignmentKey::Container(container.id.clone()),
     }
 }
 

@@ -3,6 +3,7 @@
 //! are in `leader::Leader`.
 
 mod assignment;
+mod attach;
 mod feed;
 mod progress;
 mod view;
@@ -11,6 +12,7 @@ pub use assignment::{
     Assignment, AssignmentKey, Assignments, Delta, EndpointInfo, FileInfo, Former, Peer, Phase,
     ServiceInfo, tasks,
 };
+pub use attach::{AttachRequest, WantedNetwork, corrections};
 pub use delta::{apply, key_of, snapshot};
 pub use feed::{Cursor, Feed, assignments_for};
 pub use notifications::{Notification, PeerNotifications, withdraw};

@@ -42,6 +42,7 @@ fn lines(set: &Assignments) -> Vec<String> {
         Assignment::Peer(peer) => Some(alloc::format!("peer {}", peer.hostname)),
         Assignment::IngressAddress(own) => Some(alloc::format!("own {}", own.address)),
         Assignment::File(file) => Some(alloc::format!("file of {:?}", file.data)),
+        Assignment::Container(own) => Some(alloc::format!("container {}", own.names[0])),
     };
     let mut lines: Vec<String> = set.values().filter_map(line).collect();
     lines.sort();
@@ -271,7 +272,8 @@ fn aliases_stand_for_tasks_where_there_is_no_vip() {
         | Assignment::Service(_)
         | Assignment::Peer(_)
         | Assignment::IngressAddress(_)
-        | Assignment::File(_) => None,
+        | Assignment::File(_)
+        | Assignment::Container(_) => None,
     });
     let task = cluster.store.tasks().next().unwrap();
     assert_eq!(*names.unwrap(), [task.container_name(), "www".to_string()]);

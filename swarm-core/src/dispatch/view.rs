@@ -5,7 +5,7 @@ use core::net::Ipv4Addr;
 
 use super::{Assignment, EndpointInfo, FileInfo, Peer, ServiceInfo};
 use crate::{
-    id::{NetworkId, NodeId, ServiceId},
+    id::{ID_LEN, NetworkId, NodeId, ServiceId},
     labels::traffic,
     model::{
         Attachment, EndpointMode, Meta, Network, Node, NodeState, PublishMode, Service, StoredFile,
@@ -40,10 +40,11 @@ pub(super) fn file(file: &StoredFile) -> Assignment {
     })
 }
 
-/// The networks that the node's tasks and the mesh use.
+/// The networks that the node's tasks, its standalone containers and the mesh use.
 pub(super) fn networks_of(store: &Store, node: &NodeId) -> BTreeSet<NetworkId> {
     let live = store.tasks_of_node(node).filter(|task| is_live(task));
-    let attachments = live.flat_map(|task| &task.attachments);
+    let standalone = store.node(node).into_iter().flat_map(Node::attachments);
+    let attachments = live.flat_map(|task| &task.attachments).chain(standalone);
     let ingress = store.ingress_network().map(|ingress| &ingress.id);
     let all = attachments.map(|attachment| &attachment.network);
     all.chain(ingress)
@@ -59,9 +60,9 @@ pub(super) fn services_on(store: &Store, node: &NodeId) -> BTreeSet<ServiceId> {
     publishing.map(|task| task.service.clone()).collect()
 }
 
-/// Whether the network has a subnet, so that nodes can carry it.
+/// Whether the network has a subnet or needs none, so that nodes can carry it.
 pub(super) const fn is_allocated(network: &Network) -> bool {
-    network.allocation.is_some()
+    network.allocation.is_some() || network.spec.is_configured_by_nodes()
 }
 
 /// The network as nodes see it. The allocator's cursor, and with it the version, changes with each
@@ -96,13 +97,8 @@ pub(super) fn endpoint(
             Some(task_endpoint(task, node, network, address))
         }
         ObjectId::Node(id) => {
-            store.node(id).filter(|node| is_reachable(node))?;
-            Some(EndpointInfo {
-                network: network.id.clone(),
-                address,
-                node: id.clone(),
-                ..EndpointInfo::default()
-            })
+            let node = store.node(id).filter(|node| is_reachable(node))?;
+            Some(node_endpoint(node, network, address))
         }
         ObjectId::Cluster(_) | ObjectId::Service(_) | ObjectId::Network(_) | ObjectId::File(..) => {
             None
@@ -112,6 +108,24 @@ pub(super) fn endpoint(
 
 fn is_reachable(node: &Node) -> bool {
     node.status.state != NodeState::Down
+}
+
+/// The node's own address, or that of one of its standalone containers.
+fn node_endpoint(node: &Node, network: &Network, address: Ipv4Addr) -> EndpointInfo {
+    let mut endpoint = EndpointInfo {
+        network: network.id.clone(),
+        address,
+        node: node.id.clone(),
+        ..EndpointInfo::default()
+    };
+    let mut containers = node.containers_on(&network.id);
+    if let Some((container, attachment)) = containers.find(|(_, it)| it.address == address) {
+        let task = container.id.get(..ID_LEN).and_then(|id| id.parse().ok());
+        endpoint.task = Some(task.unwrap_or_default());
+        endpoint.names = [&container.names[..], &attachment.aliases].concat();
+        endpoint.serving = true;
+    }
+    endpoint
 }
 
 fn task_endpoint(task: &Task, node: &Node, network: &Network, address: Ipv4Addr) -> EndpointInfo {
@@ -167,11 +181,14 @@ fn own_names(task: &Task, node: &Node) -> Vec<String> {
 pub(super) fn service(service: &Service, carried: impl Fn(&NetworkId) -> bool) -> ServiceInfo {
     let endpoint = service.endpoint.clone().unwrap_or_default();
     let mut virtual_ips: Vec<Attachment> = endpoint.virtual_ips;
-    virtual_ips.retain(|attachment| carried(&attachment.network));
-    let dnsrr_networks = match endpoint.spec.mode {
-        EndpointMode::DnsRoundRobin => service.spec.task.networks.clone(),
-        EndpointMode::Vip => Vec::new(),
-    };
+    let mut dnsrr_networks = service.spec.task.networks.clone();
+    if endpoint.spec.mode == EndpointMode::Vip {
+        dnsrr_networks.retain(|config| {
+            let mut vips = virtual_ips.iter();
+            vips.any(|vip| vip.network == config.network && !vip.has_address())
+        });
+    }
+    virtual_ips.retain(|attachment| attachment.has_address() && carried(&attachment.network));
     ServiceInfo {
         id: service.id.clone(),
         name: service.spec.annotations.name.clone(),

@@ -11,6 +11,7 @@
 //! A dirty object stays dirty until a pass over it has nothing to write, so a transaction that was
 //! refused is decided again.
 
+mod attach;
 mod reports;
 mod session;
 mod waiting;

@@ -6,9 +6,10 @@
 use alloc::{collections::BTreeMap, vec::Vec};
 use core::{net::IpAddr, time::Duration};
 
-use super::{Leader, Left, Opening, SessionId, report_limits, session};
+use super::{Leader, Left, Opening, SessionId, attach, report_limits, session};
 use crate::{
     control::ControlError,
+    dispatch::AttachRequest,
     id::{NodeId, TaskId},
     model::{Node, NodeDescription, TaskStatus},
     store::{Draft, Store, Transaction},
@@ -45,6 +46,8 @@ pub enum Report {
     Described(NodeDescription),
     /// States of tasks, see [`Report::tasks`].
     Tasks(Vec<(TaskId, TaskStatus)>),
+    /// The networks of a standalone container. As a report it never races with the allocator.
+    Attach(AttachRequest),
 }
 
 impl Report {
@@ -180,6 +183,7 @@ impl Leader {
                     session::take_status(draft, node, id, status.clone());
                 }
             }
+            Report::Attach(request) => attach::decide(draft, node, request)?,
         }
         Ok(())
     }
@@ -316,7 +320,10 @@ mod tests {
         let parts: Vec<_> = Report::tasks(all.clone())
             .map(|report| match report {
                 Report::Tasks(part) => part,
-                Report::Registered { .. } | Report::Left(_) | Report::Described(_) => {
+                Report::Registered { .. }
+                | Report::Left(_)
+                | Report::Described(_)
+                | Report::Attach(_) => {
                     panic!("{report:?}")
                 }
             })

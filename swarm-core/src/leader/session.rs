@@ -484,7 +484,7 @@ fn first_run(task: &Task, next: &TaskStatus, now: Timestamp) -> Option<Started> 
 
 /// The node after its session has ended.
 pub(super) fn left(node: &Node, why: Left, now: Timestamp) -> Node {
-    match why {
+    let mut node = match why {
         Left::Closed => moved(
             node,
             NodeState::Disconnected,
@@ -495,7 +495,11 @@ pub(super) fn left(node: &Node, why: Left, now: Timestamp) -> Node {
             moved(node, NodeState::Down, "the host was shut down", now)
         }
         Left::ForGood => moved(node, NodeState::Down, "the node left the swarm", now),
+    };
+    if why == Left::ForGood {
+        node.containers.clear();
     }
+    node
 }
 
 /// The status to store. A task that has to leave its node because of the constraints ends as

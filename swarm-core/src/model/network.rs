@@ -1,6 +1,6 @@
 //! A network and what attaches to it.
 
-use alloc::{collections::BTreeMap, string::String, vec::Vec};
+use alloc::{collections::BTreeMap, format, string::String, vec::Vec};
 use core::net::Ipv4Addr;
 
 use serde::{Deserialize, Serialize};
@@ -14,7 +14,10 @@ pub const FIRST_VNI: u32 = INGRESS_VNI + 1;
 /// Name of the ingress network.
 pub const INGRESS_NETWORK: &str = "ingress";
 
-/// An overlay network.
+/// The driver of networks whose containers have an interface on a NIC of their node.
+pub const MACVLAN: &str = "macvlan";
+
+/// A network of the swarm.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Network {
@@ -24,7 +27,8 @@ pub struct Network {
     pub meta: Meta,
     /// The user's specification.
     pub spec: NetworkSpec,
-    /// VNI, subnet and gateway. `None` until the allocator has chosen them.
+    /// VNI, subnet and gateway. `None` until the allocator has chosen them, and for a network
+    /// that [each node configures](NetworkSpec::config_from).
     pub allocation: Option<NetworkAllocation>,
 }
 
@@ -34,7 +38,7 @@ pub struct Network {
 pub struct NetworkSpec {
     /// Name and labels.
     pub annotations: Annotations,
-    /// Driver, always `overlay` for swarm networks.
+    /// Driver: `overlay` or [`MACVLAN`].
     pub driver: String,
     /// Driver options (`-o k=v`).
     pub options: BTreeMap<String, String>,
@@ -46,6 +50,9 @@ pub struct NetworkSpec {
     pub ingress: bool,
     /// Requested subnets. If empty, the allocator chooses one.
     pub ipam: Vec<IpamConfig>,
+    /// The name of the config-only network from which each node takes the options and the subnet,
+    /// or empty. The nodes then allocate the addresses.
+    pub config_from: String,
 }
 
 /// A requested subnet.
@@ -64,6 +71,16 @@ pub struct IpamConfig {
 }
 
 impl NetworkSpec {
+    /// Whether its packets bypass the data path.
+    pub fn is_macvlan(&self) -> bool {
+        self.driver == MACVLAN
+    }
+
+    /// Whether each node allocates the addresses of its own containers.
+    pub const fn is_configured_by_nodes(&self) -> bool {
+        !self.config_from.is_empty()
+    }
+
     /// The part of the subnet from which tasks and services get their addresses, if it is not all
     /// of it.
     pub fn range(&self) -> Option<Subnet> {
@@ -99,13 +116,14 @@ impl Default for NetworkAllocation {
     }
 }
 
-/// An address on a network, held by a task, a service (its virtual IP) or a node.
+/// An address on a network, held by a task, a service (its virtual IP), a node or a standalone
+/// container.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Attachment {
     /// The network.
     pub network: NetworkId,
-    /// The address.
+    /// The address, see [`Self::has_address`].
     pub address: Ipv4Addr,
     /// Prefix length of the network's subnet.
     pub prefix_len: u8,
@@ -113,9 +131,23 @@ pub struct Attachment {
     pub aliases: Vec<String>,
 }
 
+impl Attachment {
+    /// Whether the managers have allocated an address. A service has none on a macvlan network, and
+    /// nothing has one on a network that each node configures.
+    pub const fn has_address(&self) -> bool {
+        !self.address.is_unspecified()
+    }
+
+    /// `address/prefix`, if there is an address.
+    pub fn cidr(&self) -> Option<String> {
+        let (address, prefix_len) = (self.address, self.prefix_len);
+        self.has_address()
+            .then(|| format!("{address}/{prefix_len}"))
+    }
+}
+
 impl Default for Attachment {
-    /// An unusable value, for fields that are missing in a stored object. Managers always write an
-    /// address.
+    /// Without an address.
     fn default() -> Self {
         Self {
             network: NetworkId::default(),
@@ -124,4 +156,16 @@ impl Default for Attachment {
             aliases: Vec::new(),
         }
     }
+}
+
+/// A standalone container on attachable networks.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct AttachedContainer {
+    /// Container identifier: 64 hex digits.
+    pub id: String,
+    /// Its DNS names on all of these networks, the container's name first.
+    pub names: Vec<String>,
+    /// Its addresses and aliases.
+    pub attachments: Vec<Attachment>,
 }

@@ -9,9 +9,13 @@ use core::{
 use serde::{Deserialize, Serialize};
 
 use super::{
-    Annotations, Attachment, FeatureLevel, GenericResource, Labels, Meta, Protocol, Resources,
+    Annotations, AttachedContainer, Attachment, FeatureLevel, GenericResource, Labels, Meta,
+    Protocol, Resources,
 };
-use crate::{id::NodeId, time::Timestamp};
+use crate::{
+    id::{NetworkId, NodeId},
+    time::Timestamp,
+};
 
 /// A member of the cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -32,6 +36,8 @@ pub struct Node {
     /// The node's own address on the ingress network. Processes on the node use it to reach
     /// published ports.
     pub attachment: Option<Attachment>,
+    /// The node's standalone containers on attachable networks, ordered by identifier.
+    pub containers: Vec<AttachedContainer>,
 }
 
 /// The operator's specification of a node.
@@ -107,6 +113,23 @@ pub enum NodeState {
 }
 
 impl Node {
+    /// The node's own attachment and those of its standalone containers.
+    pub fn attachments(&self) -> impl Iterator<Item = &Attachment> {
+        let of_containers = self.containers.iter().flat_map(|found| &found.attachments);
+        self.attachment.iter().chain(of_containers)
+    }
+
+    /// The node's standalone containers on a network.
+    pub fn containers_on<'a>(
+        &'a self,
+        network: &'a NetworkId,
+    ) -> impl Iterator<Item = (&'a AttachedContainer, &'a Attachment)> {
+        self.containers.iter().filter_map(move |container| {
+            let mut attachments = container.attachments.iter();
+            Some((container, attachments.find(|it| it.network == *network)?))
+        })
+    }
+
     /// Whether the agent has announced a reboot or power-off. Its next session takes that back.
     pub fn is_shutting_down(&self) -> bool {
         let description = self.description.as_ref();

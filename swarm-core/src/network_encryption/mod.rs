@@ -58,7 +58,8 @@ impl Needs {
                 | Assignment::Endpoint(_)
                 | Assignment::Service(_)
                 | Assignment::IngressAddress(_)
-                | Assignment::File(_) => {}
+                | Assignment::File(_)
+                | Assignment::Container(_) => {}
             }
         }
         needs

@@ -9,7 +9,6 @@ use crate::{
     feature_level,
     id::ServiceId,
     model::{FeatureLevel, GenericResource, Node, Platform, PortConfig, Resources, Task},
-    network_options,
     store::Draft,
 };
 
@@ -29,14 +28,9 @@ impl Filters {
     pub(super) fn new(task: &Task, draft: &Draft<'_>) -> Self {
         let placement = &task.spec.placement;
         let networks = task.spec.networks.iter();
-        let mut networks = networks.filter_map(|wanted| draft.network(&wanted.network));
-        // An agent that does not know of encryption would do without.
-        let network =
-            if networks.any(|network| network_options::is_encrypted(&network.spec.options)) {
-                feature_level::ENCRYPTION
-            } else {
-                feature_level::FIRST
-            };
+        let networks = networks.filter_map(|wanted| draft.network(&wanted.network));
+        let levels = networks.map(|network| feature_level::needed_for_network(&network.spec));
+        let network = levels.max().unwrap_or(feature_level::FIRST);
         Self {
             service: task.service.clone(),
             constraints: Constraint::parse_all(&placement.constraints),

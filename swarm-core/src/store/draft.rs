@@ -180,17 +180,9 @@ impl<'a> Draft<'a> {
         self.networks().find(|network| network.spec.ingress)
     }
 
-    /// The committed tasks that have an address on a network.
-    pub(crate) fn tasks_on(&self, network: &NetworkId) -> impl Iterator<Item = &Task> {
-        let holders = self.base.address_holders(network);
-        holders.filter_map(|(_address, holder)| match holder {
-            ObjectId::Task(id) => self.base.task(id),
-            ObjectId::Cluster(_)
-            | ObjectId::Node(_)
-            | ObjectId::Service(_)
-            | ObjectId::Network(_)
-            | ObjectId::File(..) => None,
-        })
+    /// See [`Store::nodes_on`]. The draft's changes do not count.
+    pub(crate) fn nodes_on(&self, network: &NetworkId) -> BTreeSet<&NodeId> {
+        self.base.nodes_on(network)
     }
 
     pub(crate) fn task(&self, id: &TaskId) -> Option<&Task> {

@@ -13,7 +13,10 @@ use core::{net::Ipv4Addr, ops::Bound};
 use super::{Object, ObjectId, table::Table};
 use crate::{
     id::{FileId, NetworkId, NodeId, ServiceId, TaskId},
-    model::{Cluster, FileKind, Network, Node, Protocol, PublishMode, Service, StoredFile, Task},
+    model::{
+        Attachment, Cluster, FileKind, Network, Node, Protocol, PublishMode, Service, StoredFile,
+        Task,
+    },
 };
 
 /// All objects with their indexes.
@@ -231,7 +234,7 @@ impl Indexes {
                 if node.manager.is_some() {
                     self.members.insert(node.id.clone());
                 }
-                self.add_addresses(object, node.attachment.as_slice());
+                self.add_addresses(object, node.attachments());
             }
             Object::Service(service) => self.add_service(object, service),
             Object::Task(task) => self.add_task(object, task),
@@ -248,7 +251,7 @@ impl Indexes {
             Object::Cluster(_) => {}
             Object::Node(node) => {
                 self.members.remove(&node.id);
-                self.remove_addresses(object, node.attachment.as_slice());
+                self.remove_addresses(object, node.attachments());
             }
             Object::Service(service) => self.remove_service(object, service),
             Object::Task(task) => self.remove_addresses(object, &task.attachments),
@@ -332,14 +335,22 @@ impl Indexes {
         }
     }
 
-    fn add_addresses(&mut self, object: &Object, attachments: &[crate::model::Attachment]) {
-        for attachment in attachments {
+    fn add_addresses<'a>(
+        &mut self,
+        object: &Object,
+        attachments: impl IntoIterator<Item = &'a Attachment>,
+    ) {
+        for attachment in attachments.into_iter().filter(|it| it.has_address()) {
             let key = (attachment.network.clone(), attachment.address);
             self.addresses.insert(key, object.id());
         }
     }
 
-    fn remove_addresses(&mut self, object: &Object, attachments: &[crate::model::Attachment]) {
+    fn remove_addresses<'a>(
+        &mut self,
+        object: &Object,
+        attachments: impl IntoIterator<Item = &'a Attachment>,
+    ) {
         for attachment in attachments {
             let key = (attachment.network.clone(), attachment.address);
             if self.addresses.get(&key) == Some(&object.id()) {

@@ -20,7 +20,7 @@ mod table;
 
 use alloc::{
     boxed::Box,
-    collections::{BTreeMap, VecDeque},
+    collections::{BTreeMap, BTreeSet, VecDeque},
     vec::Vec,
 };
 use core::net::Ipv4Addr;
@@ -38,7 +38,10 @@ pub use size::size_of;
 
 use crate::{
     id::{ClusterId, FileId, NetworkId, NodeId, ServiceId, TaskId},
-    model::{Cluster, FileKind, Meta, Network, Node, Protocol, Service, StoredFile, Task, Version},
+    model::{
+        Cluster, FileKind, Meta, Network, Node, Protocol, Service, StoredFile, Task, TaskState,
+        Version,
+    },
 };
 
 /// How many recent changes are kept for [`Store::changes_since`]: a few seconds of the quickest
@@ -448,12 +451,31 @@ impl Store {
     }
 
     /// The addresses in use on a network, with the objects that have them: live tasks, services
-    /// (virtual IPs) and nodes.
+    /// (virtual IPs) and nodes, also for their standalone containers.
     pub fn address_holders(
         &self,
         network: &NetworkId,
     ) -> impl Iterator<Item = (Ipv4Addr, &ObjectId)> {
         self.tables.holders(network)
+    }
+
+    /// The nodes with an address on a network: their own, an assigned task's or a standalone
+    /// container's.
+    pub fn nodes_on(&self, network: &NetworkId) -> BTreeSet<&NodeId> {
+        let nodes = self
+            .address_holders(network)
+            .filter_map(|(_, holder)| match holder {
+                ObjectId::Task(id) => {
+                    let task = self.task(id)?;
+                    (task.status.state >= TaskState::Assigned).then_some(&task.node)
+                }
+                ObjectId::Node(id) => Some(id),
+                ObjectId::Cluster(_)
+                | ObjectId::Service(_)
+                | ObjectId::Network(_)
+                | ObjectId::File(..) => None,
+            });
+        nodes.collect()
     }
 
     /// The service that publishes the port through the routing mesh.

@@ -67,6 +67,16 @@ pub enum Conflict {
         /// The service that is attached.
         user: ServiceId,
     },
+    /// The network cannot be removed while a standalone container is attached to it.
+    #[error("container {container} needs network {network}")]
+    NetworkHasContainer {
+        /// The network.
+        network: NetworkId,
+        /// The container's identifier.
+        container: String,
+        /// Its node.
+        node: NodeId,
+    },
     /// A secret or config of a service does not exist.
     #[error("{} {name} not found", kind.name())]
     NoFile {
@@ -326,8 +336,22 @@ pub(crate) fn check_unused(store: &Store, network: &Network) -> Result<(), Confl
             network: network.id.clone(),
             user: service.id.clone(),
         }),
-        None => Ok(()),
+        None => check_no_containers(store, &network.id),
     }
+}
+
+/// Fails if a standalone container is attached. Below feature level 3 no node has any.
+fn check_no_containers(store: &Store, network: &NetworkId) -> Result<(), Conflict> {
+    for node in store.nodes() {
+        if let Some((container, _)) = node.containers_on(network).next() {
+            return Err(Conflict::NetworkHasContainer {
+                network: network.clone(),
+                container: container.id.clone(),
+                node: node.id.clone(),
+            });
+        }
+    }
+    Ok(())
 }
 
 /// Fails if services need the secret or config.

@@ -5,7 +5,7 @@ pub(crate) mod quorum;
 pub(crate) mod raft_members;
 pub(crate) mod restore;
 
-use alloc::{collections::BTreeSet, format};
+use alloc::{collections::BTreeSet, format, vec::Vec};
 use core::net::{IpAddr, SocketAddr};
 
 use super::{
@@ -58,6 +58,7 @@ pub(in crate::control) fn new_node(new: NewNode, index: u64) -> Node {
             .manager
             .map(|(raft_id, addr)| ManagerStatus::new(raft_id, addr)),
         attachment: None,
+        containers: Vec::new(),
     }
 }
 

@@ -18,11 +18,12 @@ use crate::{
     image_reference::ImageReference,
     labels::{node_wait, traffic},
     logs::driver,
+    macvlan,
     model::{
         ClusterSpec, ContainerSpec, EndpointMode, EndpointSpec, FileKind, FileSpec,
-        GenericResource, Healthcheck, IpamConfig, Labels, LogDriver, NetworkSpec, NodeNetwork,
-        PortConfig, PublishMode, ResourceRequirements, Resources, ServiceMode, ServiceSpec, Subnet,
-        TaskSpec, UpdateConfig,
+        GenericResource, Healthcheck, IpamConfig, Labels, LogDriver, MACVLAN, NetworkSpec,
+        NodeNetwork, PortConfig, PublishMode, ResourceRequirements, Resources, ServiceMode,
+        ServiceSpec, Subnet, TaskSpec, UpdateConfig,
     },
     network_options, spec_templates,
 };
@@ -405,12 +406,7 @@ pub(in crate::control) fn network_spec(spec: &NetworkSpec) -> Result<(), Control
     }
     network_name(&spec.annotations.name)?;
     labels(&spec.annotations.labels)?;
-    if spec.driver != "overlay" {
-        return Err(invalid(format!(
-            "driver {:?} is not available: swarm networks are overlay networks",
-            spec.driver
-        )));
-    }
+    network_driver(spec).map_err(invalid)?;
     if spec.ipam.len() > 1 {
         return Err(invalid("only one IPv4 subnet per network is supported"));
     }
@@ -433,7 +429,28 @@ pub(in crate::control) fn network_spec(spec: &NetworkSpec) -> Result<(), Control
             "the ingress network cannot be encrypted: its packets come from clients outside of the swarm",
         ));
     }
-    network_options::check_network(&spec.options).map_err(invalid)
+    Ok(())
+}
+
+/// Checks the driver, its options, and where its configuration comes from.
+fn network_driver(spec: &NetworkSpec) -> Result<(), alloc::string::String> {
+    let refusal = match (spec.driver.as_str(), spec.is_configured_by_nodes()) {
+        ("overlay", false) => return network_options::check_network(&spec.options),
+        ("overlay", true) => "ConfigFrom is not supported for overlay networks",
+        (MACVLAN, _) if spec.ingress => "the ingress network must be an overlay network",
+        (MACVLAN, true) if !spec.options.is_empty() => macvlan::OPTIONS_BESIDE_CONFIG,
+        (MACVLAN, true) if !spec.ipam.is_empty() => macvlan::SUBNET_BESIDE_CONFIG,
+        (MACVLAN, false) if macvlan::Options::parse(&spec.options)?.parent.is_none() => {
+            "a macvlan network of the swarm needs the option parent, or --config-from"
+        }
+        (MACVLAN, _) => return Ok(()),
+        (other, _) => {
+            return Err(format!(
+                "driver {other:?} is not available: swarm networks are overlay or macvlan networks"
+            ));
+        }
+    };
+    Err(refusal.into())
 }
 
 /// Checks that the range and the reserved addresses belong to the subnet.

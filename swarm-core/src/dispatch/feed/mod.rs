@@ -24,7 +24,7 @@ use super::{
 };
 use crate::{
     id::{NetworkId, NodeId, ServiceId},
-    model::{Attachment, TaskState},
+    model::{AttachedContainer, Attachment, TaskState},
     store::{ObjectId, Store},
 };
 
@@ -121,6 +121,7 @@ enum Fingerprint {
     /// The content of secrets and configs never changes.
     File,
     Address(Attachment),
+    Container(AttachedContainer),
 }
 
 /// Changes of a node's assignments; `None` is a removal.
@@ -220,6 +221,11 @@ impl<T: Clone + PartialEq> Feed<T> {
             let fingerprint = Fingerprint::Address(address.clone());
             let make = || Assignment::IngressAddress(address.clone());
             add(AssignmentKey::IngressAddress, fingerprint, &make);
+        }
+        for own in store.node(node).iter().flat_map(|node| &node.containers) {
+            let key = AssignmentKey::Container(own.id.clone());
+            let make = || Assignment::Container(own.clone());
+            add(key, Fingerprint::Container(own.clone()), &make);
         }
         NodeView {
             items,

@@ -7,7 +7,7 @@ use super::{OnNetwork, ServiceEntry, topic::Topic};
 use crate::dispatch::{Assignment, AssignmentKey, Feed, view};
 use crate::{
     id::{NetworkId, NodeId, ServiceId},
-    model::{Attachment, Service, Task},
+    model::{Attachment, Node, Service, Task},
     store::{ObjectId, Store, Touched},
 };
 
@@ -121,7 +121,7 @@ impl<T: Clone + PartialEq> Feed<T> {
             Some(_) => drop(self.touched.insert(id.clone(), index)),
             None => drop(self.touched.remove(id)),
         }
-        let held = node.map_or(&[][..], |node| node.attachment.as_slice());
+        let held = node.into_iter().flat_map(Node::attachments);
         self.note_holder(store, ObjectId::Node(id.clone()), held);
         // The endpoints of its tasks depend on whether it can be reached, and on its name.
         for task in store.tasks_of_node(id) {
@@ -163,8 +163,13 @@ impl<T: Clone + PartialEq> Feed<T> {
     }
 
     /// Updates the addresses that an object has and had.
-    fn note_holder(&mut self, store: &Store, id: ObjectId, now: &[Attachment]) {
-        let now = now.iter();
+    fn note_holder<'a>(
+        &mut self,
+        store: &Store,
+        id: ObjectId,
+        now: impl IntoIterator<Item = &'a Attachment>,
+    ) {
+        let now = now.into_iter();
         let now: Vec<(NetworkId, Ipv4Addr)> = now
             .map(|attachment| (attachment.network.clone(), attachment.address))
             .collect();

@@ -121,17 +121,14 @@ fn is_up(node: &Node) -> bool {
     node.status.state != NodeState::Down
 }
 
-/// The nodes that may send connections on a network: those with a task on it. Every node carries
-/// the ingress network.
+/// The nodes that may send connections on a network: those with a task or a standalone container
+/// on it. Every node carries the ingress network.
 fn senders(draft: &Draft<'_>, network: &NetworkId) -> Vec<NodeId> {
     let ingress = draft.ingress_network().map(|network| &network.id);
     let nodes: BTreeSet<&NodeId> = if Some(network) == ingress {
         draft.nodes().map(|node| &node.id).collect()
     } else {
-        let live = draft.tasks_on(network).filter(|task| {
-            task.status.state >= TaskState::Assigned && !task.status.state.is_terminal()
-        });
-        live.map(|task| &task.node).collect()
+        draft.nodes_on(network)
     };
     let up = nodes
         .into_iter()

@@ -79,7 +79,7 @@ impl Programmed {
     }
 
     /// The last index that a node has acknowledged to this leader; 0 if there is none.
-    fn reached(&self, node: &NodeId) -> u64 {
+    pub(crate) fn reached(&self, node: &NodeId) -> u64 {
         self.nodes.get(node).copied().unwrap_or(0)
     }
 

@@ -5,7 +5,8 @@ use std::net::IpAddr;
 
 use swarm_core::{
     control::{Code, ControlError},
-    id::{NodeId, TaskId},
+    dispatch::AttachRequest,
+    id::{NetworkId, NodeId, TaskId},
     leader::{Left, SessionId},
     model::{NodeDescription, TaskStatus},
 };
@@ -57,6 +58,26 @@ pub enum Event {
         /// Index of that state.
         index: u64,
     },
+    /// An agent sets the networks of a standalone container.
+    Attach {
+        /// The agent's node.
+        node: NodeId,
+        /// The container and its networks.
+        request: AttachRequest,
+        /// Receives the result once the request is committed or refused.
+        reply: oneshot::Sender<Result<(), ControlError>>,
+    },
+    /// See [`DriveHandle::until_programmed`].
+    Await(Awaited),
+}
+
+/// A wait until the nodes on some networks have programmed a state of the store.
+#[derive(Debug)]
+pub struct Awaited {
+    pub(super) networks: Vec<NetworkId>,
+    pub(super) index: u64,
+    /// Dropped at the end of the wait.
+    pub(super) done: oneshot::Sender<()>,
 }
 
 /// The start of a session.
@@ -116,6 +137,32 @@ impl DriveHandle {
         let (reply, response) = oneshot::channel();
         self.send(Event::Register(Box::new(make(reply)))).await?;
         response.await.map_err(|_| ControlError::no_leader())?
+    }
+
+    /// Sets the networks of a standalone container of the node.
+    pub async fn attach(&self, node: NodeId, request: AttachRequest) -> Result<(), ControlError> {
+        let (reply, response) = oneshot::channel();
+        self.send(Event::Attach {
+            node,
+            request,
+            reply,
+        })
+        .await?;
+        response.await.map_err(|_| ControlError::no_leader())?
+    }
+
+    /// Returns when the nodes on these networks have programmed the store at `index`, or this
+    /// manager no longer leads.
+    pub async fn until_programmed(&self, networks: Vec<NetworkId>, index: u64) {
+        let (done, ended) = oneshot::channel();
+        let awaited = Awaited {
+            networks,
+            index,
+            done,
+        };
+        if self.send(Event::Await(awaited)).await.is_ok() {
+            drop(ended.await); // nothing is ever sent
+        }
     }
 
     /// Counts a heartbeat and returns whether the session is still the current one.

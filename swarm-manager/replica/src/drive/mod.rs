@@ -16,7 +16,7 @@ use swarm_core::{
 };
 use tokio::sync::{mpsc, watch};
 
-pub use self::event::{DriveHandle, Event, Registration};
+pub use self::event::{Awaited, DriveHandle, Event, Registration};
 use self::reports::Reports;
 use crate::{
     node::{Leadership, RaftNode},
@@ -43,6 +43,7 @@ pub fn new<P: Platform>(raft: RaftNode<P>) -> (DriveHandle, Drive<P>) {
         events,
         leads,
         awaits,
+        waits: Vec::new(),
     };
     (handle, drive)
 }
@@ -55,6 +56,8 @@ pub struct Drive<P: Platform> {
     leads: watch::Sender<bool>,
     /// See [`DriveHandle::awaited`].
     awaits: watch::Sender<u64>,
+    /// See [`DriveHandle::until_programmed`].
+    waits: Vec<Awaited>,
 }
 
 /// Why the loop runs its next round.
@@ -86,6 +89,7 @@ impl<P: Platform> Drive<P> {
             }
             led = Some(self.raft.uptime());
             self.leads.send_replace(false);
+            self.waits.clear();
             tracing::info!(term, "this manager is no longer the leader");
         }
     }
@@ -135,9 +139,7 @@ impl<P: Platform> Drive<P> {
             }
             leader.note_lost_managers(self.raft.lost_managers(began));
             let step = self.step(&mut leader);
-            let awaited = leader.awaited();
-            self.awaits
-                .send_if_modified(|index| std::mem::replace(index, awaited) != awaited);
+            self.follow_waits(&leader);
             if let Some(transaction) = step.transaction {
                 self.commit(transaction).await;
                 continue;
@@ -162,6 +164,19 @@ impl<P: Platform> Drive<P> {
                 Wake::Ended => return,
             }
         }
+    }
+
+    /// Ends the waits that are over, and publishes the index that the sessions have to report.
+    fn follow_waits(&mut self, leader: &Leader) {
+        let store = self.raft.store();
+        self.waits.retain(|wait| {
+            !wait.done.is_closed()
+                && !leader.is_programmed(&store.read(), &wait.networks, wait.index)
+        });
+        let indexes = self.waits.iter().map(|wait| wait.index);
+        let awaited = indexes.fold(leader.awaited(), u64::max);
+        self.awaits
+            .send_if_modified(|index| std::mem::replace(index, awaited) != awaited);
     }
 
     /// Handles the events that wait, heartbeats among them.
@@ -194,7 +209,7 @@ impl<P: Platform> Drive<P> {
     }
 
     /// Handles an event. Changes to the store wait for the next write.
-    fn handle(&self, leader: &mut Leader, reports: &mut Reports, event: Event) {
+    fn handle(&mut self, leader: &mut Leader, reports: &mut Reports, event: Event) {
         let (store, uptime) = (self.raft.store(), self.raft.uptime());
         match event {
             Event::Starting(node) => leader.starting(&store.read(), &node, uptime),
@@ -223,6 +238,12 @@ impl<P: Platform> Drive<P> {
                 reports.add(node, Report::Described(*description));
             }
             Event::Programmed { node, index } => leader.programmed(&node, index),
+            Event::Attach {
+                node,
+                request,
+                reply,
+            } => reports.attach(node, request, reply),
+            Event::Await(awaited) => self.waits.push(awaited),
         }
     }
 

@@ -9,6 +9,7 @@ use std::collections::VecDeque;
 use openraft::type_config::TypeConfigExt as _;
 use swarm_core::{
     control::{Code, ControlError},
+    dispatch::AttachRequest,
     id::NodeId,
     leader::{Leader, Left, Pace, Report},
     time::Timestamp,
@@ -47,7 +48,7 @@ impl Reports {
     pub(super) fn add(&mut self, node: NodeId, report: Report) {
         let queue = match report {
             Report::Registered { .. } | Report::Left(_) => &mut self.sessions,
-            Report::Described(_) | Report::Tasks(_) => &mut self.others,
+            Report::Described(_) | Report::Tasks(_) | Report::Attach(_) => &mut self.others,
         };
         queue.push_back(Waiting {
             node,
@@ -68,6 +69,19 @@ impl Reports {
             node: registration.node,
             report,
             reply: Some(registration.reply),
+        });
+    }
+
+    pub(super) fn attach(
+        &mut self,
+        node: NodeId,
+        request: AttachRequest,
+        reply: oneshot::Sender<Result<(), ControlError>>,
+    ) {
+        self.others.push_back(Waiting {
+            node,
+            report: Report::Attach(request),
+            reply: Some(reply),
         });
     }
 
@@ -121,7 +135,7 @@ impl Reports {
         }
     }
 
-    /// Responds to an agent that registered. If the agent no longer waits for the response, its
+    /// Responds to an agent that waits for its report. If one that registered no longer waits, its
     /// session is closed.
     fn response<P: Platform>(
         &mut self,
@@ -137,7 +151,7 @@ impl Reports {
         if reply.send(outcome).is_ok() || failed {
             return;
         }
-        tracing::debug!(node = %one.node, "a session ended before its registration was committed");
+        tracing::debug!(node = %one.node, "an agent gave up before its report was committed");
         if let Report::Registered { session, .. } = &one.report
             && leader.close_session(&raft.store().read(), &one.node, session, raft.uptime())
         {

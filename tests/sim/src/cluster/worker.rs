@@ -82,7 +82,8 @@ impl Worker {
                 | Assignment::Service(_)
                 | Assignment::Peer(_)
                 | Assignment::IngressAddress(_)
-                | Assignment::File(_) => None,
+                | Assignment::File(_)
+                | Assignment::Container(_) => None,
             })
             .collect();
         let assigned: BTreeSet<&TaskId> = tasks.iter().map(|task| &task.id).collect();

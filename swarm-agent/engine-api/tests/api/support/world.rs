@@ -137,6 +137,7 @@ fn node(id: &str, hostname: &str, address: &str, role: Role) -> Node {
             reachability: Reachability::Reachable,
         }),
         attachment: None,
+        containers: Vec::new(),
     }
 }
 

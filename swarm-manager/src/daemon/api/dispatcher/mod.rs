@@ -7,11 +7,11 @@ mod session;
 use std::{pin::Pin, sync::Arc, time::Duration};
 
 use futures::Stream;
-use swarm_core::{feature_level, id::Random as _, leader::SessionId};
+use swarm_core::{dispatch::AttachRequest, feature_level, id::Random as _, leader::SessionId};
 use swarm_manager_replica::drive::{Event, Registration};
 use swarm_proto::{
     Wire,
-    client::session::{AgentEvent, Hello, Welcome},
+    client::session::{ATTACH_WAIT, AgentEvent, Hello, Welcome},
     wire::{self, dispatcher_server::Dispatcher},
 };
 use tokio::sync::mpsc;
@@ -60,6 +60,33 @@ impl Dispatcher for DispatcherApi {
             .await
             .map_err(refuse)?;
         Ok(Response::new(wire::Empty {}))
+    }
+
+    async fn attach(
+        &self,
+        request: Request<wire::AttachRequest>,
+    ) -> Result<Response<wire::AttachedContainer>, Status> {
+        let running = self.manager.running().map_err(refuse)?;
+        let caller = caller::of_request(&request)?;
+        let node = caller.node().map_err(refuse)?.clone();
+        let request = AttachRequest::from_wire(request.into_inner()).map_err(malformed)?;
+        let container = request.container.clone();
+        // A request that changes nothing is not committed, so a deposed leader could grant it.
+        running.raft.linearize().await.map_err(refuse)?;
+        let attached = running.drive.attach(node.clone(), request).await;
+        attached.map_err(refuse)?;
+        let (attached, index) = {
+            let store = running.raft.store().read();
+            let mut all = store.node(&node).into_iter().flat_map(|it| &it.containers);
+            let attached = all.find(|it| it.id == container).cloned();
+            (attached.unwrap_or_default(), store.index())
+        };
+        let networks = attached.attachments.iter().map(|it| it.network.clone());
+        let programmed = running.drive.until_programmed(networks.collect(), index);
+        if tokio::time::timeout(ATTACH_WAIT, programmed).await.is_err() {
+            tracing::warn!(%node, container, "not all nodes have acknowledged a standalone container in time; its first packets may be lost");
+        }
+        Ok(Response::new(attached.to_wire()))
     }
 
     async fn session(

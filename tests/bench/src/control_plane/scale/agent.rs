@@ -70,7 +70,8 @@ impl Board {
             | Assignment::Service(_)
             | Assignment::Peer(_)
             | Assignment::IngressAddress(_)
-            | Assignment::File(_) => false,
+            | Assignment::File(_)
+            | Assignment::Container(_) => false,
         })
     }
 }

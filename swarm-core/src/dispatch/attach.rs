@@ -1,0 +1,77 @@
+//! The request by which a node attaches a standalone container to attachable networks. It states
+//! all that the container is to have, so it can be repeated, and it also detaches.
+
+use alloc::{collections::BTreeMap, string::String, vec::Vec};
+use core::net::Ipv4Addr;
+
+use serde::{Deserialize, Serialize};
+
+use super::{Assignment, AssignmentKey, Assignments};
+use crate::model::{AttachedContainer, Attachment};
+
+/// The networks of one standalone container of the requesting node.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AttachRequest {
+    /// See [`AttachedContainer::id`].
+    pub container: String,
+    /// See [`AttachedContainer::names`].
+    pub names: Vec<String>,
+    /// The container is detached from all other networks.
+    pub networks: Vec<WantedNetwork>,
+}
+
+/// One network of an [`AttachRequest`].
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct WantedNetwork {
+    /// The network's name, identifier or a prefix of that.
+    pub network: String,
+    /// `None` keeps the container's address, or takes a free one.
+    pub address: Option<Ipv4Addr>,
+    /// Its additional DNS names there.
+    pub aliases: Vec<String>,
+}
+
+impl AttachRequest {
+    /// Detaches a container from all networks.
+    pub fn detach(container: &str) -> Self {
+        Self {
+            container: container.into(),
+            ..Self::default()
+        }
+    }
+
+    /// Asks for exactly what a container has.
+    pub fn keep(container: &AttachedContainer) -> Self {
+        let wanted = |attachment: &Attachment| WantedNetwork {
+            network: attachment.network.as_str().into(),
+            address: attachment.has_address().then_some(attachment.address),
+            aliases: attachment.aliases.clone(),
+        };
+        Self {
+            container: container.id.clone(),
+            names: container.names.clone(),
+            networks: container.attachments.iter().map(wanted).collect(),
+        }
+    }
+}
+
+/// The requests that make the managers hold what the node's containers have. They differ after a
+/// crash, after a request without a reply, and when a swarm is restored from a backup. Detaching
+/// comes first, because it may free an address that is asked for.
+pub fn corrections(
+    present: &BTreeMap<String, AttachedContainer>,
+    assignments: &Assignments,
+) -> Vec<AttachRequest> {
+    let first = AssignmentKey::Container(String::new());
+    let mut held = BTreeMap::new();
+    for (_, item) in assignments.range(first..) {
+        if let Assignment::Container(container) = item {
+            held.insert(&container.id, container);
+        }
+    }
+    let gone = held.keys().filter(|id| !present.contains_key(id.as_str()));
+    let differing = present.values().filter(|it| held.get(&it.id) != Some(it));
+    gone.map(|id| AttachRequest::detach(id))
+        .chain(differing.map(AttachRequest::keep))
+        .collect()
+}
