@@ -5,7 +5,7 @@
 use std::{
     collections::BTreeMap,
     fs::{self, File},
-    io,
+    io::{self, Write as _},
     os::unix::fs::PermissionsExt,
     path::{Path, PathBuf},
     sync::{Arc, Mutex, MutexGuard, PoisonError},
@@ -25,7 +25,7 @@ use crate::{
     sys::{blocking::blocking, damaged_file::report_damage, dir_tree, time},
 };
 
-/// What happened to a container so far.
+/// What happened in the latest run of a container.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct History {
     pub(crate) started_at: Option<Timestamp>,
@@ -35,11 +35,19 @@ pub(crate) struct History {
     /// A health check has succeeded once.
     #[serde(default)]
     pub(crate) was_healthy: bool,
+    /// How often the container was started before.
+    #[serde(default)]
+    pub(crate) earlier_runs: u64,
 }
 
 impl History {
-    /// Stands for a history that cannot be read. The container may have run, so it is never started
-    /// again; unless containerd still has its task, it has ended with an unknown exit code.
+    /// It was started, and no end has been recorded.
+    pub(crate) fn is_running(&self) -> bool {
+        self.started_at.is_some() && self.exit.is_none() && !self.closed
+    }
+
+    /// Stands for a history that cannot be read. The container may have run: unless containerd
+    /// still has its task, it has ended with an unknown exit code.
     fn lost(file: &Path) -> Self {
         Self {
             started_at: Some(time::modified(file)),
@@ -139,8 +147,8 @@ impl ContainerDir {
         self.path.join("volumes").join(index.to_string())
     }
 
-    /// Mount point that exists only while the container is made, or its files are opened after its
-    /// end.
+    /// Where the snapshot is mounted while the container is made, or files are copied while it does
+    /// not run.
     pub(crate) fn scratch(&self) -> PathBuf {
         self.path.join("scratch")
     }
@@ -204,10 +212,22 @@ impl ContainerDir {
         Ok(())
     }
 
+    /// Makes a history that was saved with [`Survives::Crash`] survive a power cut.
+    pub(crate) fn sync_history(&self) -> Result<(), Error> {
+        let path = self.history_file();
+        let synced = File::open(&path).and_then(|file| file.sync_all());
+        let synced = synced.and_then(|()| swarm_disk::sync_parent(&path));
+        synced.map_err(Error::file("sync", path))
+    }
+
     /// Saves what has happened and cannot be refused. On a full disk it is kept in memory, so that
     /// containers can still be stopped and removed, which makes room.
     pub(crate) fn record_history(&self, history: History) {
-        if let Err(error) = self.save_history(&history, Survives::PowerCut) {
+        self.record_history_with(history, Survives::PowerCut);
+    }
+
+    pub(crate) fn record_history_with(&self, history: History, survives: Survives) {
+        if let Err(error) = self.save_history(&history, survives) {
             tracing::warn!(%error, "cannot save a container's state; it is kept only until the agent ends");
             self.unsaved().insert(self.path.clone(), history);
             self.wake_log_readers();
@@ -232,9 +252,19 @@ impl ContainerDir {
     }
 }
 
-/// Writes a file in a container's directory.
+/// Writes a file in a container's directory. It keeps its inode, which may be mounted in the
+/// container, and is not empty in between.
 pub(crate) fn write_file(path: &Path, content: &[u8]) -> Result<(), Error> {
-    fs::write(path, content).map_err(Error::file("write", path))
+    let opened = File::options()
+        .write(true)
+        .create(true)
+        .truncate(false)
+        .open(path);
+    let written = opened.and_then(|mut file| {
+        file.write_all(content)?;
+        file.set_len(content.len() as u64)
+    });
+    written.map_err(Error::file("write", path))
 }
 
 #[cfg(test)]
@@ -262,6 +292,7 @@ mod tests {
             exit: Some(exit),
             closed: false,
             was_healthy: true,
+            earlier_runs: 2,
         };
         directory.record_history(history.clone());
         assert_eq!(directory.history(), history);

@@ -51,6 +51,12 @@ pub enum Error {
     Unkillable { id: ContainerId },
     #[error("Container {id} is not running")]
     NotRunning { id: ContainerId },
+    #[error("Container {id} is paused, unpause the container before exec")]
+    Paused { id: ContainerId },
+    #[error("container {id} is already paused")]
+    AlreadyPaused { id: ContainerId },
+    #[error("Container {id} is not paused")]
+    NotPaused { id: ContainerId },
     #[error("container {id} has ended, a container is started once")]
     Ended { id: ContainerId },
     #[error(

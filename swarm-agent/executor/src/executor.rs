@@ -15,7 +15,7 @@ use tokio::sync::{mpsc, oneshot, watch};
 
 use crate::image::ImageDefaults;
 use crate::logs::{LogQuery, LogSource, LogStream};
-use crate::spec::{ContainerId, ContainerSetup, ExecSpec, PullRequest};
+use crate::spec::{AttachSpec, ContainerId, ContainerSetup, ExecSpec, PullRequest};
 use crate::{ContainerFiles, Error, Image, Limit, PullOutcome, PullProgress, Timestamp, Volume};
 
 /// Runs containers. Every call may be repeated after a failure; no call leaves anything behind when
@@ -65,7 +65,25 @@ pub trait Executor: Send + Sync + fmt::Debug {
     /// Starts a container and returns the identifier of its process on the host. After
     /// [`Error::Start`] the container is still there and has ended with the error's exit code, as
     /// in Docker.
+    ///
+    /// A task's container is started once. A standalone one starts again after an exit, a failed
+    /// start or a reboot, with its files and its log; the other calls concern its latest run.
     async fn start(&self, id: &ContainerId) -> Result<u32, Error>;
+    /// Replaces `/etc/hosts` and `/etc/resolv.conf` of a standalone container, running or not.
+    async fn set_name_files(
+        &self,
+        id: &ContainerId,
+        hosts: &str,
+        resolv_conf: &str,
+    ) -> Result<(), Error>;
+    /// Freezes the processes of a running container. SIGKILL and its stop signal resume it.
+    async fn pause(&self, id: &ContainerId) -> Result<(), Error>;
+    async fn resume(&self, id: &ContainerId) -> Result<(), Error>;
+    /// Connects to the streams of the current run, or of the next one if the container does not
+    /// run. A client that does not read makes the container wait when it writes.
+    async fn attach(&self, id: &ContainerId, spec: AttachSpec) -> Result<Attachment, Error>;
+    /// Sets height and width of a running container's terminal.
+    async fn resize(&self, id: &ContainerId, size: [u16; 2]) -> Result<(), Error>;
     /// Settings that a started container runs without, as texts for the user.
     fn warnings(&self, _id: &ContainerId) -> Vec<String> {
         Vec::new()
@@ -79,7 +97,8 @@ pub trait Executor: Send + Sync + fmt::Debug {
     async fn kill(&self, id: &ContainerId, signal: u32) -> Result<(), Error>;
     /// Sends the stop signal and, after `grace` (`None`: the container's own), SIGKILL.
     async fn stop(&self, id: &ContainerId, grace: Option<Duration>) -> Result<Exit, Error>;
-    /// Removes a container with its log and anonymous volumes; `force` kills it first.
+    /// Removes a container with its log; `force` kills it first. The anonymous volumes of a task go
+    /// with it; those of a standalone container have names, and stay.
     async fn delete(&self, id: &ContainerId, force: bool) -> Result<(), Error>;
 
     async fn list(&self) -> Result<Vec<Container>, Error>;
@@ -89,8 +108,7 @@ pub trait Executor: Send + Sync + fmt::Debug {
     /// Runs a command in a running container and streams what it prints.
     async fn exec_stream(&self, id: &ContainerId, spec: &ExecSpec) -> Result<ExecStream, Error>;
 
-    /// The files of a container. Those of an ended one can only be read, and its volumes are not
-    /// among them.
+    /// The files of a container with its volumes and bind mounts, whether it runs or not.
     async fn files(&self, id: &ContainerId) -> Result<ContainerFiles, Error>;
 
     /// What a container has changed in the files of its image, sorted by path.
@@ -279,6 +297,8 @@ pub struct Container {
     pub command: Vec<String>,
     pub created_at: Timestamp,
     pub status: Status,
+    /// It runs, and its processes are frozen.
+    pub paused: bool,
     /// How its health is checked; `None` if it is not.
     pub health_plan: Option<HealthPlan>,
     /// What the check has found since the container, or this agent, was started.
@@ -310,6 +330,12 @@ pub enum Event {
     Signalled {
         id: ContainerId,
         signal: u32,
+    },
+    Paused {
+        id: ContainerId,
+    },
+    Resumed {
+        id: ContainerId,
     },
     /// It ran, and has ended after [`Executor::stop`].
     Stopped {
@@ -359,6 +385,18 @@ impl fmt::Debug for ExecStream {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("ExecStream").finish_non_exhaustive()
     }
+}
+
+/// A client's connection to the process of a container.
+#[derive(derive_more::Debug)]
+pub struct Attachment {
+    /// What the process writes, unchanged. It ends with the run, or when its start fails.
+    #[debug(skip)]
+    pub output: BoxStream<'static, (LogSource, Bytes)>,
+    /// Its standard input, if that is open and was asked for.
+    pub stdin: Option<mpsc::Sender<Bytes>>,
+    /// Whether dropping `stdin` closes the process's. Otherwise it stays open for other clients.
+    pub closes_stdin: bool,
 }
 
 #[cfg(test)]

@@ -35,12 +35,12 @@ mod sys;
 mod tls;
 mod volumes;
 
-pub use archive::{ContainerFiles, FileStat};
+pub use archive::{ContainerFiles, FileStat, UnpackOptions};
 pub use containerd::{ContainerdConfig, ContainerdExecutor};
 pub use error::{Error, PullFailure, UserError};
 pub use executor::{
-    Change, ChangeKind, Container, DiskUsage, EffectiveConfig, Event, EventStream, ExecOutput,
-    ExecStream, Executor, Exit, Isolation, Runtime, Status,
+    Attachment, Change, ChangeKind, Container, DiskUsage, EffectiveConfig, Event, EventStream,
+    ExecOutput, ExecStream, Executor, Exit, Isolation, Runtime, Status,
 };
 pub use host::Limit;
 pub use image::retention::ImageRetention;
@@ -54,7 +54,7 @@ pub use registry::{
 };
 pub use signal::{SIGKILL, SIGTERM, parse_signal};
 pub use spec::{
-    ContainerFile, ContainerId, ContainerSetup, ExecSpec, LogRotation, PullRequest,
+    AttachSpec, ContainerFile, ContainerId, ContainerSetup, ExecSpec, LogRotation, PullRequest,
     RegistryCredentials,
 };
 pub use swarm_core::{image_reference::ImageReference, time::Timestamp};

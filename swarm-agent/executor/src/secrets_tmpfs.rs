@@ -17,6 +17,7 @@ use nix::errno::Errno;
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
 
 use crate::Error;
+use crate::host::mount_table::is_mount_point;
 use crate::oci::mounts::{OciMount, bind, normalise};
 use crate::spec::{ContainerFile, ContainerId};
 use crate::sys::dir_tree::descriptor_path;
@@ -45,6 +46,14 @@ impl SecretsTmpfs {
             .and_then(|()| fs::set_permissions(&self.root, Permissions::from_mode(0o700)))
             .and_then(|()| mount_tmpfs(&directory));
         made.map_err(Error::file("mount a tmpfs on", &directory))
+    }
+
+    /// Makes the file system unless the container has it.
+    pub(crate) fn ensure(&self, id: &ContainerId) -> Result<(), Error> {
+        if is_mount_point(&self.directory(id)).unwrap_or(false) {
+            return Ok(());
+        }
+        self.make(id)
     }
 
     /// Where [`Self::mount_subpath`] mounts the subpath for the container's mount of this number.

@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 use swarm_core::model::{
     ContainerSpec, DEFAULT_STOP_GRACE_PERIOD, FileData, LogDriver, MountKind, ResourceRequirements,
 };
+use swarm_core::standalone::runtime::RuntimeOptions;
 
 use crate::Error;
 use crate::signal::{SIGTERM, parse_signal};
@@ -86,6 +87,8 @@ pub struct ContainerSetup {
     pub log: Option<LogRotation>,
     /// Where the output goes; `None`: as the executor is configured.
     pub log_driver: Option<LogDriver>,
+    /// `None` for a task.
+    pub standalone: Option<RuntimeOptions>,
 }
 
 /// A file that the container can read. Its content is only in memory.
@@ -146,6 +149,28 @@ pub struct ExecSpec {
     pub tty: bool,
     /// Open a standard input that [`crate::ExecStream`] can write to.
     pub stdin: bool,
+    /// Height and width of its terminal at the start.
+    pub console_size: Option<[u16; 2]>,
+    /// With all capabilities.
+    pub privileged: bool,
+}
+
+/// What a client wants of a container's streams.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct AttachSpec {
+    /// First what is in the log.
+    pub logs: bool,
+    /// The output from now on.
+    pub stream: bool,
+    /// Its standard input too; only with `stream`.
+    pub stdin: bool,
+}
+
+/// Whether the first client that ends its input closes the container's stdin. With a terminal
+/// that would hang up.
+pub(crate) fn closes_stdin(setup: &ContainerSetup) -> bool {
+    let standalone = setup.standalone.as_ref();
+    standalone.is_some_and(|options| options.stdin_once) && !setup.spec.tty
 }
 
 /// What to pull and as whom. Without credentials the registry is asked anonymously.

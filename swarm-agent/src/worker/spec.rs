@@ -41,6 +41,7 @@ pub(crate) fn container_spec(task: &Task, netns: PathBuf, names: NameFiles) -> C
         log: None,
         log_driver: task.log_driver.clone(),
         spec,
+        standalone: None,
     }
 }
 

@@ -5,9 +5,9 @@ use std::{collections::BTreeMap, path::PathBuf, sync::Arc, time::Duration};
 use async_trait::async_trait;
 use futures::{StreamExt, stream::BoxStream};
 use swarm_agent_executor::{
-    Change, Container, ContainerFiles, ContainerId, ContainerSetup, DiskUsage, Error, EventStream,
-    ExecOutput, ExecSpec, ExecStream, Executor, Exit, Image, LogQuery, LogStream, PullOutcome,
-    PullProgress, PullRequest, Runtime, Volume,
+    AttachSpec, Attachment, Change, Container, ContainerFiles, ContainerId, ContainerSetup,
+    DiskUsage, Error, EventStream, ExecOutput, ExecSpec, ExecStream, Executor, Exit, Image,
+    LogQuery, LogStream, PullOutcome, PullProgress, PullRequest, Runtime, Volume,
 };
 use swarm_core::worker::Health;
 use tokio::sync::watch;
@@ -97,6 +97,32 @@ impl Executor for FailingExecutor {
 
     async fn start(&self, id: &ContainerId) -> Result<u32, Error> {
         self.reach().await?.start(id).await
+    }
+
+    async fn set_name_files(
+        &self,
+        id: &ContainerId,
+        hosts: &str,
+        resolv_conf: &str,
+    ) -> Result<(), Error> {
+        let executor = self.reach().await?;
+        executor.set_name_files(id, hosts, resolv_conf).await
+    }
+
+    async fn pause(&self, id: &ContainerId) -> Result<(), Error> {
+        self.reach().await?.pause(id).await
+    }
+
+    async fn resume(&self, id: &ContainerId) -> Result<(), Error> {
+        self.reach().await?.resume(id).await
+    }
+
+    async fn attach(&self, id: &ContainerId, spec: AttachSpec) -> Result<Attachment, Error> {
+        self.reach().await?.attach(id, spec).await
+    }
+
+    async fn resize(&self, id: &ContainerId, size: [u16; 2]) -> Result<(), Error> {
+        self.reach().await?.resize(id, size).await
     }
 
     /// Is known without containerd.

@@ -18,17 +18,19 @@ use tokio::sync::{broadcast, oneshot, watch};
 use tokio_stream::wrappers::{BroadcastStream, WatchStream};
 
 mod failing;
+mod run;
 mod state;
 
 pub use failing::{Availability, FailingExecutor};
 
 use state::{Running, State, check_mounts};
 use swarm_agent_executor::{
-    Change, Container, ContainerFiles, ContainerId, ContainerSetup, DiskUsage, Error, Event,
-    EventStream, ExecOutput, ExecSpec, ExecStream, Executor, Exit, Image, ImageReference, LogLine,
-    LogQuery, LogSource, LogStream, PullFailure, PullOutcome, PullProgress, PullRequest, Runtime,
-    SIGKILL, Status, Volume, rules::check_name, rules::check_options, rules::sha256_digest,
-    rules::stop_grace_period, rules::stop_signal, rules::uses_volume,
+    AttachSpec, Attachment, Change, Container, ContainerFiles, ContainerId, ContainerSetup,
+    DiskUsage, Error, Event, EventStream, ExecOutput, ExecSpec, ExecStream, Executor, Exit, Image,
+    ImageReference, LogLine, LogQuery, LogSource, LogStream, PullFailure, PullOutcome,
+    PullProgress, PullRequest, Runtime, SIGKILL, Status, Volume, rules::check_name,
+    rules::check_options, rules::sha256_digest, rules::stop_grace_period, rules::stop_signal,
+    rules::uses_volume,
 };
 
 const EVENT_BACKLOG: usize = 1024;
@@ -133,10 +135,7 @@ impl FakeExecutor {
             text: format!("{text}\n"),
             attributes: BTreeMap::new(),
         };
-        state
-            .running(id)?
-            .lines
-            .send_modify(|lines| lines.push(line));
+        state.running(id)?.print(line);
         Ok(())
     }
 
@@ -165,6 +164,8 @@ impl FakeExecutor {
             started_at: Some(started_at),
             exit: exit.clone(),
         };
+        running.container.paused = false;
+        running.clients.clear();
         running.exit.send_replace(Some(exit.clone()));
         self.announce(Event::Exited {
             id: id.clone(),
@@ -283,6 +284,7 @@ impl Executor for FakeExecutor {
             command: spec.args.clone(),
             created_at: state.tick(),
             status: Status::Created,
+            paused: false,
             health_plan: HealthPlan::of(spec.healthcheck.as_ref(), None, &[]),
             health: None,
             log_driver: setup.log_driver.clone(),
@@ -298,6 +300,8 @@ impl Executor for FakeExecutor {
             exit,
             lines,
             health: checked.then(watch::Sender::default),
+            starts_again: setup.standalone.is_some(),
+            clients: Vec::new(),
         };
         state.containers.insert(id.clone(), running);
         self.announce(Event::Created { id: id.clone() });
@@ -305,40 +309,28 @@ impl Executor for FakeExecutor {
     }
 
     async fn start(&self, id: &ContainerId) -> Result<u32, Error> {
-        let mut state = self.state();
-        let at = state.tick();
-        state.next_pid += 1;
-        let new_pid = state.next_pid;
-        let running = state.running(id)?;
-        match &running.container.status {
-            Status::Created => {}
-            Status::Running { pid, .. } => return Ok(*pid),
-            Status::Exited { .. } | Status::Lost { .. } => {
-                return Err(Error::Ended { id: id.clone() });
-            }
-        }
-        if let Reaction::RefuseStart { exit_code, message } = running.behaviour.reaction.clone() {
-            let exit = running.refuse_start(exit_code, &message, at);
-            self.announce(Event::Exited {
-                id: id.clone(),
-                exit,
-            });
-            return Err(Error::Start { exit_code, message });
-        }
-        running.container.status = Status::Running {
-            pid: new_pid,
-            started_at: at,
-        };
-        running.write_lines(at);
-        let reaction = running.behaviour.reaction.clone();
-        self.announce(Event::Started {
-            id: id.clone(),
-            pid: new_pid,
-        });
-        if let Reaction::Exit(code) = reaction {
-            self.end(&mut state, id, code)?;
-        }
-        Ok(new_pid)
+        self.start_run(id)
+    }
+
+    /// Containers of this executor have no files of their own.
+    async fn set_name_files(&self, id: &ContainerId, _: &str, _: &str) -> Result<(), Error> {
+        self.state().running(id).map(drop)
+    }
+
+    async fn pause(&self, id: &ContainerId) -> Result<(), Error> {
+        self.set_paused(&mut self.state(), id, true)
+    }
+
+    async fn resume(&self, id: &ContainerId) -> Result<(), Error> {
+        self.set_paused(&mut self.state(), id, false)
+    }
+
+    async fn attach(&self, id: &ContainerId, spec: AttachSpec) -> Result<Attachment, Error> {
+        Ok(self.state().running(id)?.attach(spec))
+    }
+
+    async fn resize(&self, id: &ContainerId, _size: [u16; 2]) -> Result<(), Error> {
+        self.state().started(id).map(drop)
     }
 
     fn health(&self, id: &ContainerId) -> Option<watch::Receiver<Health>> {
@@ -368,12 +360,13 @@ impl Executor for FakeExecutor {
 
     async fn kill(&self, id: &ContainerId, signal: u32) -> Result<(), Error> {
         let mut state = self.state();
-        let running = state.running(id)?;
-        if !matches!(running.container.status, Status::Running { .. }) {
-            return Err(Error::NotRunning { id: id.clone() });
-        }
+        let running = state.started(id)?;
         let is_stop = signal == running.stop_signal;
-        let code = match &running.behaviour.reaction {
+        let reaction = running.behaviour.reaction.clone();
+        if running.container.paused && (is_stop || signal == SIGKILL) {
+            self.set_paused(&mut state, id, false)?;
+        }
+        let code = match &reaction {
             _ if signal == SIGKILL => 128 + SIGKILL,
             Reaction::RunUntilStopped(code) if is_stop => *code,
             Reaction::RunUntilStopped(_)
@@ -430,9 +423,9 @@ impl Executor for FakeExecutor {
 
     async fn exec(&self, id: &ContainerId, spec: &ExecSpec) -> Result<ExecOutput, Error> {
         let mut state = self.state();
-        let running = state.running(id)?;
-        if !matches!(running.container.status, Status::Running { .. }) {
-            return Err(Error::NotRunning { id: id.clone() });
+        let running = state.started(id)?;
+        if running.container.paused {
+            return Err(Error::Paused { id: id.clone() });
         }
         let Some(program) = spec.command.first() else {
             return Err(Error::NoCommand);

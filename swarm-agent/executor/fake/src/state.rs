@@ -6,8 +6,11 @@ use std::{
     path::PathBuf,
 };
 
+use bytes::Bytes;
+use futures::channel::mpsc::UnboundedSender;
 use swarm_agent_executor::{
-    Container, ContainerId, Error, Exit, LogLine, PullFailure, Status, Timestamp, Volume,
+    Container, ContainerId, Error, Exit, LogLine, LogSource, PullFailure, Status, Timestamp,
+    Volume,
     rules::{check_mount, check_name, check_options},
 };
 use swarm_core::{
@@ -39,6 +42,10 @@ pub(super) struct Running {
     pub(super) lines: watch::Sender<Vec<LogLine>>,
     /// `None` if the container's health is not checked.
     pub(super) health: Option<watch::Sender<Health>>,
+    /// It is a standalone container.
+    pub(super) starts_again: bool,
+    /// Attached to the current run, or waiting for the next.
+    pub(super) clients: Vec<UnboundedSender<(LogSource, Bytes)>>,
 }
 
 impl State {
@@ -50,6 +57,16 @@ impl State {
     pub(super) fn running(&mut self, id: &ContainerId) -> Result<&mut Running, Error> {
         let missing = || Error::NoSuchContainer { id: id.clone() };
         self.containers.get_mut(id).ok_or_else(missing)
+    }
+
+    /// A container whose process runs.
+    pub(super) fn started(&mut self, id: &ContainerId) -> Result<&mut Running, Error> {
+        let running = self.running(id)?;
+        if matches!(running.container.status, Status::Running { .. }) {
+            Ok(running)
+        } else {
+            Err(Error::NotRunning { id: id.clone() })
+        }
     }
 
     pub(super) fn ensure_volume(
@@ -84,35 +101,6 @@ impl State {
             }
         }
         Ok(())
-    }
-}
-
-impl Running {
-    /// The container ends without having run.
-    pub(super) fn refuse_start(&mut self, code: u32, message: &str, at: Timestamp) -> Exit {
-        let exit = Exit {
-            code,
-            at,
-            oom_killed: false,
-            error: Some(message.to_owned()),
-        };
-        self.container.status = Status::Exited {
-            started_at: None,
-            exit: exit.clone(),
-        };
-        self.exit.send_replace(Some(exit.clone()));
-        exit
-    }
-
-    /// Prints what its image prints at start.
-    pub(super) fn write_lines(&mut self, at: Timestamp) {
-        let lines = self.behaviour.lines.iter().map(|(source, text)| LogLine {
-            source: *source,
-            time: at,
-            text: text.clone(),
-            attributes: BTreeMap::new(),
-        });
-        self.lines.send_replace(lines.collect());
     }
 }
 

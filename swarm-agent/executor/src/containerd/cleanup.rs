@@ -55,6 +55,7 @@ impl Engine {
                 tolerate("remove secrets", self.secrets.remove(&id))?;
             }
         }
+        tolerate("remove streams", self.clean_up_streams(&known))?;
         tolerate("remove pipes", self.clean_up_pipes())
     }
 

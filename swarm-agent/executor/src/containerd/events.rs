@@ -14,7 +14,7 @@ use prost_types::Any;
 use tokio::sync::Notify;
 
 use super::container::lifecycle::timestamp;
-use super::{Engine, cgroup, tolerate};
+use super::{Engine, tolerate};
 use crate::executor::Event;
 use crate::spec::ContainerId;
 use crate::{Error, sys::time};
@@ -207,17 +207,13 @@ impl Engine {
         self.discard_task(id).await
     }
 
-    /// Marks a started container without a task as ended. Its processes are ended first, because
-    /// containerd may only have forgotten the task. Nothing more will be logged.
+    /// Marks a started container without a task as ended.
     pub(crate) async fn close(&self, id: &ContainerId) -> Result<(), Error> {
         let _closing = self.containers.lock(id.as_str()).await;
-        let directory = self.directories.directory(id);
-        let mut history = directory.history();
+        let history = self.directories.directory(id).history();
         if history.started_at.is_some() && !history.closed && self.task(id).await?.is_none() {
-            cgroup::kill_processes(id, &self.record(id).await?.cgroups_path).await?;
-            self.secrets.remove(id)?;
-            history.closed = true;
-            directory.record_history(history);
+            let record = self.record(id).await?;
+            self.close_without_task(id, &record, history).await?;
         }
         Ok(())
     }

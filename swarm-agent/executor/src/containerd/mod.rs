@@ -27,7 +27,6 @@ use std::time::Duration;
 use async_trait::async_trait;
 use futures::StreamExt;
 use futures::stream::BoxStream;
-use swarm_core::logs::driver::LogPlan;
 use swarm_core::model::Ulimit;
 use swarm_core::worker::Health;
 use tokio::sync::{broadcast, watch};
@@ -35,20 +34,23 @@ use tokio::task::JoinHandle;
 use tokio_stream::wrappers::BroadcastStream;
 
 use self::client::Api;
+use self::container::attach::Attachments;
 use self::container::health::Monitors;
 use self::image::pull::{Fallback, Pulls};
 use crate::container_dir::ContainerDirs;
 use crate::executor::{
-    Change, Container, DiskUsage, Event, EventStream, ExecOutput, ExecStream, Executor, Exit,
-    Runtime,
+    Attachment, Change, Container, DiskUsage, Event, EventStream, ExecOutput, ExecStream, Executor,
+    Exit, Runtime,
 };
 use crate::host::HostFeatures;
 use crate::host::apparmor::AppArmor;
 use crate::image::retention::ImageRetention;
-use crate::logs::{LogQuery, LogStream, reader};
+use crate::logs::{LogQuery, LogStream};
 use crate::registry::Registries;
 use crate::secrets_tmpfs::SecretsTmpfs;
-use crate::spec::{ContainerId, ContainerSetup, ExecSpec, LogRotation, PullRequest, uses_volume};
+use crate::spec::{
+    AttachSpec, ContainerId, ContainerSetup, ExecSpec, LogRotation, PullRequest, uses_volume,
+};
 use crate::sys::blocking::blocking;
 use crate::sys::keyed_lock::KeyedLock;
 use crate::volumes::VolumeStore;
@@ -151,6 +153,7 @@ struct Engine {
     /// Locks by volume: of those that are other file systems.
     mounting: KeyedLock,
     monitors: Monitors,
+    attachments: Attachments,
     events: broadcast::Sender<Event>,
     pulling: broadcast::Sender<PullProgress>,
 }
@@ -192,6 +195,7 @@ impl Drop for ContainerdExecutor {
             watcher.abort();
         }
         self.engine.monitors.end();
+        self.engine.attachments.end_all();
     }
 }
 
@@ -238,12 +242,36 @@ impl Executor for ContainerdExecutor {
     async fn start(&self, id: &ContainerId) -> Result<u32, Error> {
         let (engine, id) = (Arc::clone(&self.engine), id.clone());
         let starting = async move {
-            let pid = engine.start(&id).await?;
-            let record = engine.record(&id).await?;
+            let (pid, record) = engine.start(&id).await?;
             Engine::monitor(&engine, &id, record);
             Ok(pid)
         };
         joined(tokio::spawn(starting)).await
+    }
+
+    async fn set_name_files(
+        &self,
+        id: &ContainerId,
+        hosts: &str,
+        resolv_conf: &str,
+    ) -> Result<(), Error> {
+        self.engine.set_name_files(id, hosts, resolv_conf).await
+    }
+
+    async fn pause(&self, id: &ContainerId) -> Result<(), Error> {
+        self.engine.pause(id).await
+    }
+
+    async fn resume(&self, id: &ContainerId) -> Result<(), Error> {
+        self.engine.resume(id).await
+    }
+
+    async fn attach(&self, id: &ContainerId, spec: AttachSpec) -> Result<Attachment, Error> {
+        Engine::attach(&self.engine, id, spec).await
+    }
+
+    async fn resize(&self, id: &ContainerId, size: [u16; 2]) -> Result<(), Error> {
+        self.engine.resize_terminal(id, "", size).await
     }
 
     fn warnings(&self, id: &ContainerId) -> Vec<String> {
@@ -300,14 +328,7 @@ impl Executor for ContainerdExecutor {
 
     async fn logs(&self, id: &ContainerId, query: &LogQuery) -> Result<LogStream, Error> {
         let record = self.engine.record(id).await?;
-        if LogPlan::of(record.setup.log_driver.as_ref())?.no_files {
-            return Err(Error::LogsNotKept);
-        }
-        let directory = self.engine.directories.directory(id);
-        let log = directory.log();
-        // A container whose directory is gone writes no more lines.
-        let ended = move || !directory.exists() || directory.history().closed;
-        Ok(reader::read(log, query.clone(), ended))
+        self.engine.read_log(id, &record, query.clone())
     }
 
     fn events(&self) -> EventStream {
@@ -368,6 +389,7 @@ impl Engine {
             containers: KeyedLock::default(),
             mounting: KeyedLock::default(),
             monitors: Monitors::default(),
+            attachments: Attachments::default(),
             events: broadcast::Sender::new(EVENT_BACKLOG),
             pulling: broadcast::Sender::new(EVENT_BACKLOG),
         })

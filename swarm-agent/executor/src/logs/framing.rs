@@ -23,6 +23,11 @@ impl LineSplitter {
         self.pending.drain(..start);
     }
 
+    /// The line that is not complete yet.
+    pub(crate) fn pending(&self) -> &[u8] {
+        &self.pending
+    }
+
     /// The stream has ended: what is left is a line without a newline.
     pub(crate) fn finish(&mut self, mut emit: impl FnMut(&[u8])) {
         if !self.pending.is_empty() {

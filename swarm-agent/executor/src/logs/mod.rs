@@ -7,17 +7,17 @@
 //! ```
 //!
 //! With the drivers `journald` and `syslog` the shim also sends each line to that server
-//! (`forward`).
+//! (`forward`). Attached clients get the output from its socket, unchanged (`live`).
 //!
-//! The writer is a process of its own, started by containerd's shim (`binary://`), because then the
-//! agent may be killed at any instant: nothing that a container wrote ever passes through the
-//! agent.
+//! The writer is a process of its own, so the agent may be killed at any instant: nothing passes
+//! through the agent on its way to the log.
 
 mod connection;
 pub(crate) mod files;
 pub(crate) mod format;
 pub(crate) mod forward;
 pub(crate) mod framing;
+pub(crate) mod live;
 mod queue;
 pub(crate) mod reader;
 pub mod shim;

@@ -2,10 +2,13 @@
 //! the container's pipes as descriptors 3 (stdout) and 4 (stderr) and waits until it closes 5
 //! (containerd `runtime/v2/README.md`, "Logging"). It ends when both pipes have ended.
 //!
+//! The agent starts it where containerd cannot. It then reads two FIFOs, and writes a byte to its
+//! standard output when it is ready.
+//!
 //! It is started as `<binary> log-shim <configuration file>`.
 
 use std::fs::File;
-use std::io::{self, Read};
+use std::io::{self, Read, Write as _};
 use std::os::fd::AsFd;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
@@ -19,6 +22,7 @@ use swarm_core::logs::driver::LogTarget;
 use super::LogSource;
 use super::forward::{Forward, Origin};
 use super::framing::LineSplitter;
+use super::live::Clients;
 use super::queue::Queue;
 use super::writer::LogWriter;
 use crate::spec::LogRotation;
@@ -26,6 +30,9 @@ use crate::{Timestamp, sys::time};
 
 /// First argument that makes a binary the log shim.
 pub const LOG_SHIM_COMMAND: &str = "log-shim";
+
+/// The FIFOs of stdout and stderr in [`LogShimConfig::streams`].
+pub(crate) const FIFO_NAMES: [&str; 2] = ["stdout", "stderr"];
 
 const STDOUT_DESCRIPTOR: i32 = 3;
 const STDERR_DESCRIPTOR: i32 = 4;
@@ -46,6 +53,12 @@ pub(crate) struct LogShimConfig {
     pub(crate) no_files: bool,
     #[serde(default)]
     pub(crate) buffer_bytes: Option<u64>,
+    /// The directory of its socket. An agent of release 0.2.0 names none.
+    #[serde(default)]
+    pub(crate) streams: Option<PathBuf>,
+    /// Whether the output comes through FIFOs in that directory.
+    #[serde(default)]
+    pub(crate) reads_fifos: bool,
 }
 
 /// Takes a container's lines.
@@ -121,43 +134,72 @@ fn run(config: &Path) -> io::Result<()> {
     ignored.thread_block()?;
     let config: LogShimConfig = serde_json::from_slice(&std::fs::read(config)?)?;
     let buffer_bytes = config.buffer_bytes;
+    // Dropped last: the end of a connection shows that the log is complete.
+    let mut clients = Clients::listen(config.streams.as_deref())?;
+    let fifos = config.streams.clone().filter(|_| config.reads_fifos);
     let mut sink = Sink::open(config)?;
-    let streams = [
-        Pipe::take(STDOUT_DESCRIPTOR, LogSource::Stdout)?,
-        Pipe::take(STDERR_DESCRIPTOR, LogSource::Stderr)?,
-    ];
-    nix::unistd::close(READY_DESCRIPTOR)?;
+    let pipes = open_pipes(fifos.as_deref())?;
     let Some(max_bytes) = buffer_bytes else {
-        return copy(streams.into(), &mut sink);
+        return copy(pipes, &mut clients, &mut sink);
     };
     let mut queue = Queue::new(sink, max_bytes)?;
-    let copied = copy(streams.into(), &mut queue);
+    let copied = copy(pipes, &mut clients, &mut queue);
     queue.finish();
     copied
 }
 
-/// Until every pipe has ended.
-fn copy(mut pipes: Vec<Pipe>, sink: &mut impl Output) -> io::Result<()> {
-    let mut buffer = vec![0; READ_BYTES];
-    while !pipes.is_empty() {
-        wait_readable(&pipes)?;
-        let now = time::now();
-        let mut open = Vec::with_capacity(pipes.len());
-        for mut pipe in pipes {
-            if pipe.read_once(&mut buffer, sink, now)? {
-                open.push(pipe);
-            }
+/// Opens stdout and stderr of the container, and reports that this process is ready.
+fn open_pipes(fifos: Option<&Path>) -> io::Result<Vec<Pipe>> {
+    // Re-opening an inherited descriptor through /proc needs no unsafe code.
+    let descriptors = [STDOUT_DESCRIPTOR, STDERR_DESCRIPTOR];
+    let [stdout, stderr] = match fifos {
+        Some(directory) => FIFO_NAMES.map(|name| directory.join(name)),
+        None => descriptors.map(|number| format!("/proc/self/fd/{number}").into()),
+    };
+    let pipes = vec![
+        Pipe::open(&stdout, LogSource::Stdout)?,
+        Pipe::open(&stderr, LogSource::Stderr)?,
+    ];
+    if fifos.is_some() {
+        io::stdout().write_all(b"\n")?;
+    } else {
+        for descriptor in descriptors.into_iter().chain([READY_DESCRIPTOR]) {
+            nix::unistd::close(descriptor)?;
         }
-        pipes = open;
-        sink.flush(now);
     }
-    Ok(())
+    Ok(pipes)
 }
 
-fn wait_readable(pipes: &[Pipe]) -> io::Result<()> {
-    let mut descriptors: Vec<PollFd<'_>> = pipes
-        .iter()
-        .map(|pipe| PollFd::new(pipe.file.as_fd(), PollFlags::POLLIN))
+/// Until every pipe has ended.
+fn copy(mut pipes: Vec<Pipe>, clients: &mut Clients, sink: &mut impl Output) -> io::Result<()> {
+    loop {
+        for pipe in &mut pipes {
+            pipe.read_once()?;
+        }
+        let now = time::now();
+        // After reading, so that a client gets all that was written after it has connected.
+        let unfinished = pipes.iter().map(|pipe| (pipe.source, pipe.lines.pending()));
+        clients.accept(now, &unfinished.collect::<Vec<_>>());
+        for pipe in &mut pipes {
+            pipe.log(sink, now);
+        }
+        sink.flush(now);
+        for pipe in &pipes {
+            clients.send(pipe.source, &pipe.buffer[..pipe.filled]);
+        }
+        pipes.retain(|pipe| !pipe.has_ended);
+        if pipes.is_empty() {
+            return Ok(());
+        }
+        wait_readable(&pipes, clients)?;
+    }
+}
+
+fn wait_readable(pipes: &[Pipe], clients: &Clients) -> io::Result<()> {
+    let files = pipes.iter().map(|pipe| pipe.file.as_fd());
+    let mut descriptors: Vec<PollFd<'_>> = files
+        .chain(clients.listener())
+        .map(|descriptor| PollFd::new(descriptor, PollFlags::POLLIN))
         .collect();
     match poll(&mut descriptors, PollTimeout::NONE) {
         Ok(_) | Err(nix::errno::Errno::EINTR) => Ok(()),
@@ -169,51 +211,46 @@ struct Pipe {
     file: File,
     source: LogSource,
     lines: LineSplitter,
+    buffer: Vec<u8>,
+    /// How many bytes the last read has brought.
+    filled: usize,
+    has_ended: bool,
 }
 
 impl Pipe {
-    /// Re-opens an inherited descriptor through /proc, which needs no unsafe code, and
-    /// non-blocking.
-    fn take(descriptor: i32, source: LogSource) -> io::Result<Self> {
+    fn open(path: &Path, source: LogSource) -> io::Result<Self> {
         let file = File::options()
             .read(true)
             .custom_flags(nix::fcntl::OFlag::O_NONBLOCK.bits())
-            .open(format!("/proc/self/fd/{descriptor}"))?;
-        nix::unistd::close(descriptor)?;
+            .open(path)?;
         Ok(Self {
             file,
             source,
             lines: LineSplitter::default(),
+            buffer: vec![0; READ_BYTES],
+            filled: 0,
+            has_ended: false,
         })
     }
 
-    /// False when the pipe has ended.
-    fn read_once(
-        &mut self,
-        buffer: &mut [u8],
-        sink: &mut impl Output,
-        now: Timestamp,
-    ) -> io::Result<bool> {
-        let source = self.source;
-        match self.file.read(buffer) {
-            Ok(0) => {
-                self.lines.finish(|line| sink.push(source, now, line));
-                Ok(false)
-            }
-            Ok(count) => {
-                self.lines
-                    .push(&buffer[..count], |line| sink.push(source, now, line));
-                Ok(true)
-            }
-            Err(error)
-                if matches!(
-                    error.kind(),
-                    io::ErrorKind::WouldBlock | io::ErrorKind::Interrupted
-                ) =>
-            {
-                Ok(true)
-            }
-            Err(error) => Err(error),
+    fn read_once(&mut self) -> io::Result<()> {
+        use io::ErrorKind::{Interrupted, WouldBlock};
+        self.filled = 0;
+        match self.file.read(&mut self.buffer) {
+            Ok(0) => self.has_ended = true,
+            Ok(count) => self.filled = count,
+            Err(error) if matches!(error.kind(), WouldBlock | Interrupted) => {}
+            Err(error) => return Err(error),
+        }
+        Ok(())
+    }
+
+    /// Passes on the lines that the last read has completed.
+    fn log(&mut self, sink: &mut impl Output, now: Timestamp) {
+        let mut emit = |line: &[u8]| sink.push(self.source, now, line);
+        self.lines.push(&self.buffer[..self.filled], &mut emit);
+        if self.has_ended {
+            self.lines.finish(emit);
         }
     }
 }

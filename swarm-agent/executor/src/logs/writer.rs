@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::fs::{File, OpenOptions};
 use std::io::{self, Write};
-use std::os::unix::fs::OpenOptionsExt;
+use std::os::unix::fs::{FileExt as _, OpenOptionsExt};
 use std::path::PathBuf;
 use std::thread::{self, JoinHandle};
 
@@ -47,7 +47,16 @@ impl LogWriter {
     pub(crate) fn open(path: PathBuf, rotation: LogRotation) -> io::Result<Self> {
         let file = open_append(&path)?;
         let size_bytes = file.metadata()?.len();
-        let buffer = Vec::new();
+        // A power cut may have torn the last record of an earlier run.
+        let mut last = [b'\n'];
+        if let Some(offset) = size_bytes.checked_sub(1) {
+            File::open(&path)?.read_exact_at(&mut last, offset)?;
+        }
+        let buffer = if last == [b'\n'] {
+            Vec::new()
+        } else {
+            vec![b'\n']
+        };
         let time = (Timestamp::default(), time::rfc3339(Timestamp::default()));
         Ok(Self {
             path,
@@ -197,6 +206,22 @@ mod tests {
             .collect();
         let expected: Vec<String> = (4..10).map(|number| format!("line {number}\n")).collect();
         assert_eq!(numbers, expected, "two lines a file, three files");
+    }
+
+    #[test]
+    fn a_torn_record_of_an_earlier_run_costs_no_new_line() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("json.log");
+        fs::write(&path, "{\"log\":\"to").unwrap();
+        let mut writer = LogWriter::open(path.clone(), LogRotation::default()).unwrap();
+        writer.push(LogSource::Stdout, Timestamp(1), b"new\n");
+        writer.flush(Timestamp(1));
+        let text = fs::read_to_string(path).unwrap();
+        let lines = text
+            .lines()
+            .map(str::as_bytes)
+            .filter_map(super::super::format::decode);
+        assert_eq!(lines.map(|line| line.text).collect::<Vec<_>>(), ["new\n"]);
     }
 
     #[test]

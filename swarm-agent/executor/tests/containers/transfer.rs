@@ -5,7 +5,7 @@ use std::io::{self, Read};
 use std::os::unix::fs::MetadataExt;
 
 use bytes::Bytes;
-use swarm_agent_executor::{ChangeKind, ContainerId, Executor};
+use swarm_agent_executor::{ChangeKind, ContainerId, Executor, UnpackOptions};
 use swarm_core::model::ContainerSpec;
 use tokio::sync::mpsc;
 
@@ -68,7 +68,7 @@ async fn unpack(
     sender.send(archive).await.unwrap();
     drop(sender);
     let files = executor.files(id).await.unwrap();
-    within(files.write(directory, receiver)).await
+    within(files.write(directory, receiver, UnpackOptions::default())).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -139,11 +139,16 @@ async fn files_are_copied_out_of_a_container_and_into_it() {
         changes.contains(&("/etc".to_owned(), ChangeKind::Modified)),
         "{changes:?}"
     );
-    // What an ended container has left can still be read.
+    // What an ended container has left can still be read, and its volumes are there.
     let new = archive_of(&executor, &id, "/srv/new").await.unwrap();
     assert_eq!(new["it"], "from outside\n");
-    let left = unpack(&executor, &id, "/srv", archive(&[("late", "")])).await;
-    assert_eq!(left.unwrap_err().kind(), io::ErrorKind::ReadOnlyFilesystem);
+    let late = archive(&[("late", "after the end")]);
+    unpack(&executor, &id, "/data", late).await.unwrap();
+    let volume = archive_of(&executor, &id, "/data").await.unwrap();
+    assert_eq!(
+        [&volume["it/x"], &volume["it/late"]],
+        ["in the volume", "after the end"]
+    );
     executor.delete(&id, true).await.unwrap();
 }
 

@@ -5,7 +5,7 @@ use std::{io, os::unix::fs::MetadataExt as _, time::UNIX_EPOCH};
 use bytes::Bytes;
 use futures::StreamExt as _;
 use swarm_agent_engine_api::{FileStream, HostError};
-use swarm_agent_executor::{ChangeKind, ContainerFiles, Executor, FileStat};
+use swarm_agent_executor::{ChangeKind, ContainerFiles, Executor, FileStat, UnpackOptions};
 use swarm_api::{
     HttpError,
     container::{
@@ -73,7 +73,9 @@ pub(super) async fn write(
     archive: mpsc::Receiver<Bytes>,
 ) -> Result<(), HostError> {
     let files = open(executor, container).await?;
-    let written = files.write(directory, archive).await;
+    let written = files
+        .write(directory, archive, UnpackOptions::default())
+        .await;
     written.map_err(|error| failure(&error, container, directory))
 }
 

@@ -74,6 +74,8 @@ impl Watcher {
                     .await?
                     .with("signal", signal.to_string()),
             ],
+            Of::Paused { id } => vec![self.plain(&id, "pause").await?],
+            Of::Resumed { id } => vec![self.plain(&id, "unpause").await?],
             Of::Stopped { id } => vec![self.plain(&id, "stop").await?],
             Of::HealthChanged { id, status } => {
                 let action = match status {

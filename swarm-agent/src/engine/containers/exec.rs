@@ -21,6 +21,8 @@ pub(super) async fn run(
         user: given(request.user),
         tty: request.tty,
         stdin: request.attach_stdin,
+        console_size: request.console_size,
+        privileged: request.privileged,
     };
     let stream = executor.exec_stream(id, &spec).await.map_err(|error| {
         if let executor::Error::Exec { exit_code, message } = &error {

@@ -126,6 +126,7 @@ impl Engine {
     ) -> Result<(), Error> {
         self.remove_snapshot(snapshotter, id.as_str()).await?;
         self.secrets.remove(id)?;
+        self.remove_streams(id)?;
         let directory = self.directories.directory(id);
         // The container decided how much there is to remove.
         joined(tokio::task::spawn_blocking(move || directory.remove())).await

@@ -6,12 +6,9 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use containerd_client::services::v1::{
-    CloseIoRequest, DeleteProcessRequest, ExecProcessRequest, ResizePtyRequest, StartRequest,
-    WaitRequest,
+    DeleteProcessRequest, ExecProcessRequest, StartRequest, WaitRequest,
 };
 use futures::StreamExt;
-use nix::sys::stat::Mode;
-use nix::unistd::mkfifo;
 use prost_types::Any;
 use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -19,13 +16,15 @@ use tokio::net::unix::pipe;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio_stream::wrappers::ReceiverStream;
 
-use super::lifecycle::start_exit_code;
+use super::record::runtime_spec;
 use super::rootfs::Root;
+use super::start::start_exit_code;
+use super::stdio::make_fifo;
 use crate::containerd::Engine;
 use crate::containerd::client::unless_missing;
 use crate::executor::{ExecOutput, ExecStream};
 use crate::logs::LogSource;
-use crate::oci::process::{merge_environment, user_value};
+use crate::oci::process::{capabilities, merge_environment, user_value};
 use crate::spec::{ContainerId, ExecSpec};
 use crate::{Error, oci::user};
 
@@ -50,8 +49,7 @@ impl Engine {
             return Err(Error::NoCommand);
         }
         let process = engine.exec_process(id, spec).await?;
-        let profile = process["apparmorProfile"].as_str().unwrap_or_default();
-        engine.ensure_profile(profile)?;
+        engine.ensure_profile(process["apparmorProfile"].as_str().unwrap_or_default())?;
         let exec_id = format!("exec-{}", crate::sys::random::random_hex()?);
         let pipes = Pipes::create(&engine.pipes_dir().join(&exec_id), spec)?;
         let request = ExecProcessRequest {
@@ -68,18 +66,22 @@ impl Engine {
             exec_id: exec_id.clone(),
         };
         let added = unless_missing(engine.api.tasks().exec(engine.api.request(request)).await);
-        if added.map_err(engine.api.failed("exec"))?.is_none() {
-            engine.record(id).await?;
-            return Err(Error::NotRunning { id: id.clone() });
-        }
-        let pid = engine.start_exec(id, &exec_id).await?;
+        let started = match added {
+            Ok(Some(_)) => engine.start_exec(id, &exec_id).await,
+            Ok(None) => Err(engine.not_running(id).await),
+            Err(status) if status.message().contains("paused state") => {
+                Err(Error::Paused { id: id.clone() })
+            }
+            Err(status) => Err(engine.api.failed("exec")(status)),
+        };
+        let pid = started.inspect_err(|_| remove_pipes(&pipes.path))?;
         let resize = spec
             .tty
             .then(|| Self::follow_size(engine, id, exec_id.clone()));
         Ok(ExecStream {
             pid,
             resize,
-            ..Self::attach(engine, id, exec_id, pipes)
+            ..Self::follow_exec(engine, id, exec_id, pipes)
         })
     }
 
@@ -90,18 +92,11 @@ impl Engine {
         exec_id: String,
     ) -> mpsc::Sender<[u16; 2]> {
         let (sender, mut receiver) = mpsc::channel::<[u16; 2]>(1);
-        let (engine, container_id) = (Arc::clone(engine), id.to_string());
+        let (engine, id) = (Arc::clone(engine), id.clone());
         tokio::spawn(async move {
-            while let Some([height, width]) = receiver.recv().await {
-                let request = ResizePtyRequest {
-                    container_id: container_id.clone(),
-                    exec_id: exec_id.clone(),
-                    width: width.into(),
-                    height: height.into(),
-                };
-                let request = engine.api.request(request);
-                if let Err(status) = engine.api.tasks().resize_pty(request).await {
-                    tracing::debug!(%status, "cannot resize the terminal of a command");
+            while let Some(size) = receiver.recv().await {
+                if let Err(error) = engine.resize_terminal(&id, &exec_id, size).await {
+                    tracing::debug!(%error, "cannot resize the terminal of a command");
                 }
             }
         });
@@ -145,7 +140,12 @@ impl Engine {
     }
 
     /// Starts the tasks that read the output and the one that waits for the end.
-    fn attach(engine: &Arc<Self>, id: &ContainerId, exec_id: String, pipes: Pipes) -> ExecStream {
+    fn follow_exec(
+        engine: &Arc<Self>,
+        id: &ContainerId,
+        exec_id: String,
+        pipes: Pipes,
+    ) -> ExecStream {
         let (chunks, output) = mpsc::channel(CHANNEL_CHUNKS);
         let (exit_sender, exit_code) = oneshot::channel();
         let (ended, end) = watch::channel(false);
@@ -196,7 +196,7 @@ impl Engine {
     ) -> mpsc::Sender<Bytes> {
         let (sender, mut receiver) = mpsc::channel::<Bytes>(CHANNEL_CHUNKS);
         let engine = Arc::clone(engine);
-        let (container_id, exec_id) = (id.to_string(), exec_id.to_owned());
+        let (id, exec_id) = (id.clone(), exec_id.to_owned());
         tokio::spawn(async move {
             while let Some(bytes) = receiver.recv().await {
                 if let Err(error) = pipe.write_all(&bytes).await {
@@ -205,19 +205,7 @@ impl Engine {
                 }
             }
             drop(pipe);
-            let request = CloseIoRequest {
-                container_id,
-                exec_id,
-                stdin: true,
-            };
-            let closed = engine
-                .api
-                .tasks()
-                .close_io(engine.api.request(request))
-                .await;
-            if let Err(status) = unless_missing(closed) {
-                tracing::debug!(%status, "cannot close the input of a command");
-            }
+            engine.close_stdin(&id, &exec_id).await;
         });
         sender
     }
@@ -236,19 +224,9 @@ impl Engine {
 
     /// The container's own process with the command's changes.
     async fn exec_process(&self, id: &ContainerId, spec: &ExecSpec) -> Result<Value, Error> {
-        let stored = self.stored(id).await?;
-        let unusable = |reason: String| Error::BadResponse {
-            call: "get container",
-            reason,
-        };
-        let any = stored
-            .spec
-            .ok_or_else(|| unusable("no runtime specification".to_owned()))?;
-        let mut document: Value =
-            serde_json::from_slice(&any.value).map_err(|error| unusable(error.to_string()))?;
-        let mut process = document["process"].take();
-        let mut env: Vec<String> = serde_json::from_value(process["env"].take())
-            .map_err(|error| unusable(error.to_string()))?;
+        let mut process = runtime_spec(&self.stored(id).await?)?["process"].take();
+        let mut env: Vec<String> =
+            serde_json::from_value(process["env"].take()).unwrap_or_default();
         if spec.tty {
             merge_environment(&mut env, &["TERM=xterm".to_owned()]);
         }
@@ -256,6 +234,15 @@ impl Engine {
         process["env"] = json!(env);
         process["args"] = json!(spec.command);
         process["terminal"] = json!(spec.tty);
+        let size = spec.console_size.filter(|_| spec.tty);
+        process["consoleSize"] =
+            json!(size.map(|[height, width]| json!({ "height": height, "width": width })));
+        if spec.privileged {
+            let all = capabilities(&["ALL".to_owned()], &[])?;
+            process["capabilities"] =
+                json!({ "bounding": all, "permitted": all, "effective": all });
+            process["apparmorProfile"] = Value::Null;
+        }
         if let Some(workdir) = &spec.workdir {
             process["cwd"] = json!(workdir);
         }
@@ -392,13 +379,6 @@ impl Pipes {
             String::new()
         }
     }
-}
-
-fn make_fifo(path: &Path, name: &str) -> Result<PathBuf, Error> {
-    let fifo = path.join(name);
-    mkfifo(&fifo, Mode::S_IRUSR | Mode::S_IWUSR)
-        .map_err(|errno| Error::file("create", &fifo)(errno.into()))?;
-    Ok(fifo)
 }
 
 fn remove_pipes(path: &Path) {

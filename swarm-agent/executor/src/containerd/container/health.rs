@@ -17,6 +17,7 @@ use swarm_core::worker::{
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
+use super::pause::is_paused;
 use super::record::Record;
 use crate::containerd::Engine;
 use crate::executor::{Event, ExecStream};
@@ -53,7 +54,7 @@ impl Monitors {
         monitors.entry(id.clone()).or_insert_with(start);
     }
 
-    /// Ends the monitor of a container that is being removed.
+    /// Ends the monitor of a container that is being removed or started again.
     pub(crate) fn forget(&self, id: &ContainerId) {
         let mut monitors = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         monitors.remove(id);
@@ -72,7 +73,7 @@ impl Engine {
         let tasks = engine.tasks_by_id().await?;
         for stored in engine.stored_containers().await? {
             let task = tasks.get(&stored.id);
-            if task.is_some_and(|task| task.status() == TaskStatus::Running)
+            if task.is_some_and(|task| task.status() == TaskStatus::Running || is_paused(task))
                 && let Some(record) = Record::from_stored(&stored)
                 && let Ok(id) = ContainerId::new(stored.id)
             {
@@ -133,7 +134,7 @@ impl Check {
                 Ok(found) => found,
                 Err(Error::NotRunning { .. } | Error::NoSuchContainer { .. }) => return,
                 // This says nothing about the container, which runs on without containerd.
-                Err(error @ Error::Unreachable { .. }) => {
+                Err(error @ (Error::Unreachable { .. } | Error::Paused { .. })) => {
                     tracing::debug!(container = %self.id, %error, "skipping a health check");
                     continue;
                 }

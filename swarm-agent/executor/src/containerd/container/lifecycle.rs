@@ -1,4 +1,4 @@
-//! Starts, signals, stops and removes containers. The end of a container is recorded in its
+//! Waits for, signals, stops and removes containers. The end of a container is recorded in its
 //! directory before containerd's task is deleted, so an agent that is killed in between repeats the
 //! step and loses nothing.
 
@@ -6,16 +6,14 @@ use std::time::Duration;
 
 use containerd_client::services::v1::snapshots::MountsRequest;
 use containerd_client::services::v1::{
-    CreateTaskRequest, DeleteContainerRequest, DeleteTaskRequest, GetRequest, KillRequest,
-    StartRequest, WaitRequest,
+    DeleteContainerRequest, DeleteTaskRequest, GetRequest, KillRequest, WaitRequest,
 };
 use containerd_client::types::Mount;
 use containerd_client::types::v1::{Process, Status as TaskStatus};
 use swarm_disk::Survives;
-use tonic::Code;
 
 use super::record::Record;
-use crate::container_dir::{ContainerDir, History};
+use crate::container_dir::History;
 use crate::containerd::client::unless_missing;
 use crate::containerd::{Engine, cgroup, shims, tolerate};
 use crate::executor::{Event, Exit};
@@ -27,117 +25,13 @@ use crate::{Error, ImageReference, Timestamp, sys::time};
 const RECONNECT_DELAY: Duration = Duration::from_millis(200);
 /// Pause between attempts on a task whose shim has died. containerd cleans up after such a shim
 /// within five seconds.
-const CLEANUP_DELAY: Duration = Duration::from_millis(20);
-const CLEANUP_ATTEMPTS: u32 = 500;
+pub(super) const CLEANUP_DELAY: Duration = Duration::from_millis(20);
+pub(super) const CLEANUP_ATTEMPTS: u32 = 500;
 /// How long killed processes may take to end. What takes longer waits in the kernel, and may never
 /// end.
 const KILL_TIMEOUT: Duration = Duration::from_secs(10);
 
 impl Engine {
-    pub(crate) async fn start(&self, id: &ContainerId) -> Result<u32, Error> {
-        let _starting = self.containers.lock(id.as_str()).await;
-        let record = self.record(id).await?;
-        let directory = self.directories.directory(id);
-        let history = directory.history();
-        if history.exit.is_some() || history.closed {
-            return Err(Error::Ended { id: id.clone() });
-        }
-        match self.task(id).await? {
-            None => {}
-            // containerd could not be reached between the two steps of an earlier start.
-            Some(task) if task.status() == TaskStatus::Created => self.discard_task(id).await?,
-            Some(task) if task.status() == TaskStatus::Stopped => {
-                return Err(Error::Ended { id: id.clone() });
-            }
-            Some(task) => return Ok(task.pid),
-        }
-        let started = self.run_task(id, &record, &directory).await;
-        match &started {
-            Ok(pid) => self.publish(Event::Started {
-                id: id.clone(),
-                pid: *pid,
-            }),
-            Err(Error::Start { exit_code, message }) => {
-                cgroup::kill_processes(id, &record.cgroups_path).await?;
-                self.secrets.remove(id)?;
-                let exit = never_started(*exit_code, message, &directory);
-                self.publish(Event::Exited {
-                    id: id.clone(),
-                    exit,
-                });
-            }
-            // The container may run, and only the response was lost. `resync` finds out.
-            Err(_) => {}
-        }
-        started
-    }
-
-    async fn run_task(
-        &self,
-        id: &ContainerId,
-        record: &Record,
-        directory: &ContainerDir,
-    ) -> Result<u32, Error> {
-        let logger = self.prepare_start(id, record, directory).await;
-        self.create_task(id, record, logger.map_err(|error| start_failure(&error))?)
-            .await?;
-        let started = History {
-            started_at: Some(time::now()),
-            ..History::default()
-        };
-        // Without this on the disk, the container could be started a second time.
-        if let Err(error) = directory.save_history(&started, Survives::PowerCut) {
-            self.discard_task(id).await?;
-            return Err(start_failure(&error));
-        }
-        let start = StartRequest {
-            container_id: id.to_string(),
-            exec_id: String::new(),
-        };
-        match self.api.tasks().start(self.api.request(start)).await {
-            Ok(response) => Ok(response.into_inner().pid),
-            Err(status) => {
-                self.delete_task(id).await?;
-                Err(self.start_error(status))
-            }
-        }
-    }
-
-    async fn create_task(
-        &self,
-        id: &ContainerId,
-        record: &Record,
-        logger: String,
-    ) -> Result<(), Error> {
-        let rootfs = self.snapshot_mounts(id).await?;
-        let create = CreateTaskRequest {
-            container_id: id.to_string(),
-            rootfs,
-            stderr: if record.setup.spec.tty {
-                String::new()
-            } else {
-                logger.clone()
-            },
-            stdout: logger,
-            terminal: record.setup.spec.tty,
-            ..CreateTaskRequest::default()
-        };
-        let mut attempts = CLEANUP_ATTEMPTS;
-        loop {
-            let request = self.api.request(create.clone());
-            match self.api.tasks().create(request).await {
-                Err(status) if is_interrupted(&status) && attempts > 0 => attempts -= 1,
-                Err(status) => return Err(self.start_error(status)),
-                Ok(_) => return Ok(()),
-            }
-            tokio::time::sleep(CLEANUP_DELAY).await;
-            let made = self.task(id).await?;
-            if made.is_some_and(|task| task.status() == TaskStatus::Created) {
-                self.discard_task(id).await?;
-            }
-        }
-    }
-
     pub(crate) async fn snapshot_mounts(&self, id: &ContainerId) -> Result<Vec<Mount>, Error> {
         let (snapshotter, key) = (self.stored(id).await?.snapshotter, id.to_string());
         let request = self.api.request(MountsRequest { snapshotter, key });
@@ -146,25 +40,6 @@ impl Engine {
             .map_err(self.api.failed("snapshot mounts"))?
             .into_inner()
             .mounts)
-    }
-
-    /// If the runtime refused the container, the container has ended. Any other failure says
-    /// nothing about the container.
-    fn start_error(&self, status: tonic::Status) -> Error {
-        // tonic's message, without a source, for a call that was never sent because the agent is
-        // ending.
-        let is_unsent = status.message().starts_with("Service was not ready");
-        if !is_unsent
-            && status.code() != Code::Unavailable
-            && std::error::Error::source(&status).is_none()
-        {
-            let message = status.message().to_owned();
-            return Error::Start {
-                exit_code: start_exit_code(&message),
-                message,
-            };
-        }
-        self.api.failed("start task")(status)
     }
 
     pub(crate) async fn task(&self, id: &ContainerId) -> Result<Option<Process>, Error> {
@@ -246,6 +121,28 @@ impl Engine {
         at: Timestamp,
     ) -> Result<Exit, Error> {
         let _recording = self.containers.lock(id.as_str()).await;
+        let history = self.directories.directory(id).history();
+        // The report may be about an earlier run, so the task decides.
+        if history.earlier_runs > 0
+            && history.is_running()
+            && let Some(task) = self.task(id).await?
+        {
+            if task.status() != TaskStatus::Stopped {
+                return Ok(exit_of(code, at));
+            }
+            let at = timestamp(task.exited_at);
+            return self.close_task(id, task.exit_status, at).await;
+        }
+        self.close_task(id, code, at).await
+    }
+
+    /// [`Self::record_exit`] for a caller that holds the container's lock.
+    pub(super) async fn close_task(
+        &self,
+        id: &ContainerId,
+        code: u32,
+        at: Timestamp,
+    ) -> Result<Exit, Error> {
         let directory = self.directories.directory(id);
         let mut history = directory.history();
         let exit = if let Some(exit) = history.exit.clone() {
@@ -256,13 +153,17 @@ impl Engine {
             let record = self.record(id).await?;
             let oom_killed = code == 128 + SIGKILL && cgroup::was_oom_killed(&record.cgroups_path);
             let exit = Exit {
-                code,
-                at,
                 oom_killed,
-                error: None,
+                ..exit_of(code, at)
             };
             history.exit = Some(exit.clone());
-            directory.record_history(history.clone());
+            // The step below syncs it.
+            let survives = if history.closed {
+                Survives::PowerCut
+            } else {
+                Survives::Crash
+            };
+            directory.record_history_with(history.clone(), survives);
             if oom_killed {
                 self.publish(Event::OutOfMemory { id: id.clone() });
             }
@@ -270,19 +171,40 @@ impl Engine {
                 id: id.clone(),
                 exit: exit.clone(),
             });
+            self.attachments.end(id);
             exit
         };
         if !history.closed {
             self.delete_task(id).await?;
-            self.secrets.remove(id)?;
-            history.closed = true;
-            directory.record_history(history);
+            self.close_run(id, history).await?;
         }
         Ok(exit)
     }
 
-    /// Deletes containerd's task, which waits until the log is written. Succeeds as well if there
-    /// is none.
+    /// Ends a run of which containerd has no task. Its processes are killed first, because
+    /// containerd may only have forgotten it. The caller holds the container's lock.
+    pub(crate) async fn close_without_task(
+        &self,
+        id: &ContainerId,
+        record: &Record,
+        history: History,
+    ) -> Result<(), Error> {
+        cgroup::kill_processes(id, &record.cgroups_path).await?;
+        self.attachments.end(id);
+        self.close_run(id, history).await
+    }
+
+    /// Removes what only a run needs, and records that nothing more will be logged.
+    async fn close_run(&self, id: &ContainerId, mut history: History) -> Result<(), Error> {
+        self.wait_for_log_shim(id).await;
+        self.remove_streams(id)?;
+        self.secrets.remove(id)?;
+        history.closed = true;
+        self.directories.directory(id).record_history(history);
+        Ok(())
+    }
+
+    /// Deletes containerd's task. Succeeds as well if there is none.
     pub(crate) async fn delete_task(&self, id: &ContainerId) -> Result<(), Error> {
         let delete = DeleteTaskRequest {
             container_id: id.to_string(),
@@ -309,21 +231,34 @@ impl Engine {
         let killed = unless_missing(self.api.tasks().kill(self.api.request(kill)).await)
             .map_err(self.api.failed("kill task"))?;
         if killed.is_some() {
-            let id = id.clone();
-            self.publish(Event::Signalled { id, signal });
-            return Ok(());
+            self.publish(Event::Signalled {
+                id: id.clone(),
+                signal,
+            });
+            return self.resume_for_signal(id, signal).await;
         }
-        self.record(id).await?;
-        Err(Error::NotRunning { id: id.clone() })
+        Err(self.not_running(id).await)
+    }
+
+    /// The error of a call that has found no task.
+    pub(super) async fn not_running(&self, id: &ContainerId) -> Error {
+        let missing = self.record(id).await.err();
+        missing.unwrap_or_else(|| Error::NotRunning { id: id.clone() })
     }
 
     /// Ends a task that was made and not started.
     pub(crate) async fn discard_task(&self, id: &ContainerId) -> Result<(), Error> {
         self.kill_if_running(id, SIGKILL).await?;
         self.delete_task(id).await?;
-        self.directories
-            .directory(id)
-            .record_history(History::default());
+        let directory = self.directories.directory(id);
+        let history = directory.history();
+        // A closed history is that of the run before.
+        if !history.closed {
+            directory.record_history(History {
+                earlier_runs: history.earlier_runs,
+                ..History::default()
+            });
+        }
         Ok(())
     }
 
@@ -364,7 +299,7 @@ impl Engine {
         if let Ok(exit) = tokio::time::timeout(KILL_TIMEOUT, self.end(id)).await {
             return exit;
         }
-        if !cgroup::is_empty(&self.cgroups_path(id)) {
+        if !cgroup::is_empty(&self.record(id).await?.cgroups_path) {
             return Err(Error::Unkillable { id: id.clone() });
         }
         // Seen with containerd 1.7 and 2.1, after an agent had ended during a health check.
@@ -395,6 +330,7 @@ impl Engine {
             }
         }
         let _deleting = self.containers.lock(id.as_str()).await;
+        self.attachments.end(id);
         self.delete_task(id).await?;
         cgroup::kill_processes(id, &record.cgroups_path).await?;
         if let Ok(reference) = ImageReference::parse(&record.setup.spec.image) {
@@ -417,28 +353,12 @@ impl Engine {
     }
 }
 
-/// Records that the container could not be started. It is not tried again.
-fn never_started(code: u32, message: &str, directory: &ContainerDir) -> Exit {
-    let exit = Exit {
+fn exit_of(code: u32, at: Timestamp) -> Exit {
+    Exit {
         code,
-        at: time::now(),
+        at,
         oom_killed: false,
-        error: Some(message.to_owned()),
-    };
-    directory.record_history(History {
-        started_at: None,
-        exit: Some(exit.clone()),
-        closed: true,
-        ..History::default()
-    });
-    exit
-}
-
-/// A start that fails on the host ends the container, so that its task can run on another node.
-fn start_failure(error: &Error) -> Error {
-    Error::Start {
-        exit_code: 128,
-        message: error.to_string(),
+        error: None,
     }
 }
 
@@ -459,69 +379,6 @@ fn ended_elsewhere(id: &ContainerId, history: &History) -> Result<Exit, Error> {
     }
 }
 
-/// The exit code that Docker derives from runc's message.
-pub(crate) fn start_exit_code(message: &str) -> u32 {
-    let has = |text: &str| message.contains(text);
-    if has("executable file not found") || has("no such file or directory") {
-        127
-    } else if has("permission denied") || has("is a directory") || has("exec format error") {
-        126
-    } else {
-        128
-    }
-}
-
 pub(crate) fn timestamp(time: Option<prost_types::Timestamp>) -> Timestamp {
     time.map_or_else(time::now, |time| time::from_parts(time.seconds, time.nanos))
-}
-
-/// Whether containerd still has what an agent left that ended in the middle of making the same
-/// task. It makes the task after all, or cleans up.
-fn is_interrupted(status: &tonic::Status) -> bool {
-    // The cleaning may also remove the directory that the new attempt has made.
-    let has = |text| status.message().contains(text);
-    // containerd 2 gives only the path. The runtime's own errors may name it as well.
-    let names_bundle = has("io.containerd.runtime.v2.task") && !has("failed to create shim task");
-    let is_about_directory = has("failed to start shim") || names_bundle;
-    status.code() == Code::AlreadyExists
-        || (is_about_directory && (has("file exists") || has("no such file or directory")))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn runtime_refusals_have_dockers_exit_codes() {
-        let prefix = "failed to create shim task: OCI runtime create failed: runc create failed: unable to start container process: ";
-        for (message, code) in [
-            (
-                "exec: \"nosuch\": executable file not found in $PATH: unknown",
-                127,
-            ),
-            (
-                "exec: \"/nosuch\": stat /nosuch: no such file or directory: unknown",
-                127,
-            ),
-            ("exec: \"/etc/passwd\": permission denied: unknown", 126),
-            ("exec: \"/\": is a directory", 126),
-            ("error during container init: error mounting", 128),
-        ] {
-            assert_eq!(
-                start_exit_code(&format!("{prefix}{message}")),
-                code,
-                "{message}"
-            );
-        }
-    }
-
-    #[test]
-    fn the_remains_of_an_interrupted_start_are_recognised_with_containerd_2() {
-        let bundle = "/run/containerd/io.containerd.runtime.v2.task/swarm/c1";
-        let interrupted = |message| is_interrupted(&tonic::Status::unknown(message));
-        assert!(interrupted(format!("mkdir {bundle}: file exists")));
-        let start_failure =
-            format!("failed to create shim task: {bundle}/a: no such file or directory");
-        assert!(!interrupted(start_failure));
-    }
 }

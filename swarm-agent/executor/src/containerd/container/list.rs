@@ -9,6 +9,7 @@ use containerd_client::services::v1::{
 use containerd_client::types::v1::{Process, Status as TaskStatus};
 
 use super::lifecycle::timestamp;
+use super::pause::is_paused;
 use super::record::Record;
 use crate::Error;
 use crate::container_dir::History;
@@ -55,6 +56,7 @@ impl Engine {
             image_id: record.image_id,
             command: record.command,
             created_at: record.created_at,
+            paused: matches!(status, Status::Running { .. }) && task.is_some_and(is_paused),
             status,
             health: record
                 .health
@@ -109,7 +111,8 @@ fn status(record: &Record, history: &History, task: Option<&Process>) -> Status 
     if let Some(exit) = history.exit.clone() {
         return Status::Exited { started_at, exit };
     }
-    match (task, started_at) {
+    // The task of a start in progress does not belong to a closed history.
+    match (task.filter(|_| !history.closed), started_at) {
         (Some(task), _) if task.status() == TaskStatus::Stopped => {
             let at = timestamp(task.exited_at);
             let exit = Exit {

@@ -3,19 +3,25 @@
 //! | module | subject |
 //! |---|---|
 //! | `create`, `rootfs`, `snapshot_mount` | from a spec to a container |
-//! | `prepare_start`, `lifecycle` | start, wait, kill, stop, delete |
+//! | `prepare_start`, `start`, `lifecycle`, `pause` | start; wait, kill, stop, delete; pause |
+//! | `stdio`, `attach` | stdin, output and terminal of the container's process |
 //! | `record`, `list` | what is stored about a container, and its state |
 //! | `exec`, `health` | exec processes and health checks |
-//! | `storage`, `diff` | files, volume mounts and disk usage; `docker diff` |
+//! | `storage`, `files`, `diff` | volume mounts and disk usage; `docker cp`; `docker diff` |
 
+pub(crate) mod attach;
 pub(crate) mod create;
 pub(crate) mod diff;
 pub(crate) mod exec;
+pub(crate) mod files;
 pub(crate) mod health;
 pub(crate) mod lifecycle;
 pub(crate) mod list;
+pub(crate) mod pause;
 pub(crate) mod prepare_start;
 pub(crate) mod record;
 pub(crate) mod rootfs;
 pub(crate) mod snapshot_mount;
+pub(crate) mod start;
+pub(crate) mod stdio;
 pub(crate) mod storage;

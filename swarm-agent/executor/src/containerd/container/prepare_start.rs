@@ -4,29 +4,38 @@ use swarm_core::logs::driver::{LogPlan, TagFields};
 use swarm_disk::Survives;
 
 use super::record::Record;
+use super::stdio::Stdio;
 use crate::container_dir::{ContainerDir, History, write_file};
 use crate::containerd::Engine;
 use crate::logs::forward::Origin;
-use crate::logs::shim::{LOG_SHIM_COMMAND, LogShimConfig};
+use crate::logs::shim::LogShimConfig;
 use crate::spec::{ContainerId, LogRotation};
 use crate::sys::blocking::blocking;
 use crate::{Error, oci};
 
 impl Engine {
     /// All of it is made now, because a reboot or a power cut may lie between creation and start.
-    /// Returns the logger's URI.
     pub(super) async fn prepare_start(
         &self,
         id: &ContainerId,
         record: &Record,
         directory: &ContainerDir,
-    ) -> Result<String, Error> {
+    ) -> Result<Stdio, Error> {
         let setup = &record.setup;
-        directory.save_history(&History::default(), Survives::Crash)?;
+        if directory.history() == History::default() {
+            directory.save_history(&History::default(), Survives::Crash)?;
+        }
         let hostname = format!("{}\n", oci::hostname(id, &setup.spec));
         write_file(&directory.hostname(), hostname.as_bytes())?;
-        write_file(&directory.hosts(), setup.hosts.as_bytes())?;
-        write_file(&directory.resolv_conf(), setup.resolv_conf.as_bytes())?;
+        for (path, text) in [
+            (directory.hosts(), &setup.hosts),
+            (directory.resolv_conf(), &setup.resolv_conf),
+        ] {
+            // A standalone container has what `set_name_files` wrote last.
+            if setup.standalone.is_none() || !path.exists() {
+                write_file(&path, text.as_bytes())?;
+            }
+        }
         if setup.spec.init == Some(true) {
             blocking(|| self.install_init())?;
         }
@@ -37,25 +46,23 @@ impl Engine {
         }
         write_file(&directory.warnings(), warnings.join("\n").as_bytes())?;
         self.ensure_profile(&record.isolation.apparmor_profile)?;
-        self.write_log_config(
-            &log_config(id, record, directory, self.config.log)?,
-            directory,
-        )
+        let config = log_config(id, record, directory, self.config.log)?;
+        self.open_stdio(id, &setup.spec, config).await
     }
 
-    /// The URI of the binary that containerd starts beside the container to write its log.
-    fn write_log_config(
+    pub(crate) async fn set_name_files(
         &self,
-        config: &LogShimConfig,
-        directory: &ContainerDir,
-    ) -> Result<String, Error> {
-        let path = directory.log_shim_config();
-        let json = serde_json::to_vec(config)
-            .map_err(|error| Error::file("write", &path)(error.into()))?;
-        write_file(&path, &json)?;
-        let binary = percent_encode(&self.config.log_shim.to_string_lossy());
-        let argument = percent_encode(&path.to_string_lossy());
-        Ok(format!("binary://{binary}?{LOG_SHIM_COMMAND}={argument}"))
+        id: &ContainerId,
+        hosts: &str,
+        resolv_conf: &str,
+    ) -> Result<(), Error> {
+        let _writing = self.containers.lock(id.as_str()).await;
+        let directory = self.directories.directory(id);
+        if !directory.exists() {
+            return Err(Error::NoSuchContainer { id: id.clone() });
+        }
+        write_file(&directory.hosts(), hosts.as_bytes())?;
+        write_file(&directory.resolv_conf(), resolv_conf.as_bytes())
     }
 }
 
@@ -99,6 +106,8 @@ fn log_config(
         no_files: plan.no_files,
         buffer_bytes: plan.buffer_bytes,
         target: plan.target,
+        streams: None,
+        reads_fifos: false,
     })
 }
 
@@ -110,30 +119,5 @@ fn rotation(plan: &LogPlan, default: LogRotation) -> LogRotation {
             Some(size) => Some(size).filter(|size| *size > 0),
         },
         max_files: plan.max_files.unwrap_or(default.max_files),
-    }
-}
-
-/// Encodes every byte that has a meaning in a URI.
-fn percent_encode(text: &str) -> String {
-    let encode = |byte: u8| {
-        if byte.is_ascii_alphanumeric() || b"/._-~".contains(&byte) {
-            char::from(byte).to_string()
-        } else {
-            format!("%{byte:02X}")
-        }
-    };
-    text.bytes().map(encode).collect()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn paths_are_encoded_for_the_logger_uri() {
-        assert_eq!(
-            percent_encode("/a b/ü?x=1&y#%"),
-            "/a%20b/%C3%BC%3Fx%3D1%26y%23%25"
-        );
     }
 }

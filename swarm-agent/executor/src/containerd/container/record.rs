@@ -76,8 +76,7 @@ impl Record {
     /// What containerd's own object shows: enough to list, adopt, stop and remove the container,
     /// and to keep its volumes from being removed under it.
     fn salvage(stored: &Stored) -> Self {
-        let bytes = stored.spec.as_ref().map_or(&[][..], |any| &any.value);
-        let oci: Value = serde_json::from_slice(bytes).unwrap_or_default();
+        let oci = runtime_spec(stored).unwrap_or_default();
         let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
         let list = |value: &Value| value.as_array().cloned().unwrap_or_default();
         let spec = ContainerSpec {
@@ -175,6 +174,15 @@ fn upgrade_mount(kind: &Value) -> Value {
     }
     let number = |name: &str| kind["Tmpfs"][name].as_u64().unwrap_or(0);
     json!({ "Tmpfs": { "size_bytes": number("size_bytes"), "mode": number("mode") } })
+}
+
+/// The OCI runtime specification in containerd's object.
+pub(crate) fn runtime_spec(stored: &Stored) -> Result<Value, Error> {
+    let bytes = stored.spec.as_ref().map_or(&[][..], |any| &any.value);
+    serde_json::from_slice(bytes).map_err(|error| Error::BadResponse {
+        call: "get container",
+        reason: format!("runtime specification: {error}"),
+    })
 }
 
 /// Labels for people with `ctr`; those containerd would refuse are only in the record.

@@ -1,5 +1,5 @@
-//! The files of containers, volumes that are mounted while a container has them, and what
-//! containers and volumes use of the disk.
+//! Volumes that are mounted while a container has them, and what containers and volumes use of the
+//! disk.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -8,32 +8,16 @@ use containerd_client::services::v1::snapshots::UsageRequest;
 use swarm_core::model::{ContainerSpec, MountKind};
 use tokio::sync::OwnedMutexGuard;
 
-use super::rootfs::{Mounted, Root};
+use super::rootfs::Root;
 use crate::containerd::client::unless_missing;
 use crate::containerd::{Engine, joined};
 use crate::executor::{Container, DiskUsage, Status};
 use crate::spec::{ContainerId, uses_volume};
 use crate::sys::blocking::blocking;
 use crate::volumes::Kept;
-use crate::{ContainerFiles, Error, sys::time};
+use crate::{Error, sys::time};
 
 impl Engine {
-    /// The file system of a container as its process sees it, or as the process left it.
-    pub(crate) async fn files(&self, id: &ContainerId) -> Result<ContainerFiles, Error> {
-        if let Status::Running { pid, .. } = self.inspect(id).await?.status {
-            let root = Root::open(Path::new(&format!("/proc/{pid}/root")))?;
-            return Ok(ContainerFiles::new(root.into_file()));
-        }
-        let _mounting = self.containers.lock(id.as_str()).await;
-        let mut mounts = self.snapshot_mounts(id).await?;
-        for mount in &mut mounts {
-            mount.options.push("ro".to_owned());
-        }
-        // It stays mounted for as long as its root directory is open.
-        let mounted = Mounted::new(&mounts, &self.directories.directory(id).scratch())?;
-        Ok(ContainerFiles::new(mounted.root()?.into_file()))
-    }
-
     /// The named volumes of a container that are other file systems, or will be once they are made.
     pub(crate) fn mounted_volumes(&self, spec: &ContainerSpec) -> Result<BTreeSet<String>, Error> {
         let mut mounted = BTreeSet::new();
@@ -76,23 +60,43 @@ impl Engine {
         let _mounting = self.lock_volumes(&self.mounted_volumes(spec)?).await;
         // In an update, the old task has usually ended only now.
         let warnings = self.update_volumes(Some(id), spec).await?;
-        for mount in &spec.mounts {
-            if let MountKind::Volume(wanted) = &mount.kind
-                && !wanted.source.is_empty()
-            {
-                let (name, labels, options) = (&wanted.source, &wanted.labels, &wanted.options);
-                blocking(|| {
-                    let volume = self
-                        .volumes
-                        .ensure(name, labels, options, time::now(), |_| Ok(()))?;
+        blocking(|| self.restore_mount_sources(id, spec))?;
+        Ok(warnings)
+    }
+
+    /// Makes again what the container mounts, where a reboot, the end of a run or the operator has
+    /// taken it away. The caller holds the locks of the volumes.
+    pub(super) fn restore_mount_sources(
+        &self,
+        id: &ContainerId,
+        spec: &ContainerSpec,
+    ) -> Result<(), Error> {
+        for (number, mount) in spec.mounts.iter().enumerate() {
+            match &mount.kind {
+                MountKind::Bind(bind)
+                    if bind.create_source && !Path::new(&bind.source).exists() =>
+                {
+                    let source = &bind.source;
+                    std::fs::create_dir_all(source).map_err(Error::file("create", source))?;
+                }
+                MountKind::Volume(wanted) if !wanted.source.is_empty() => {
+                    let (name, labels, options) = (&wanted.source, &wanted.labels, &wanted.options);
+                    let volumes = &self.volumes;
+                    let volume = volumes.ensure(name, labels, options, time::now(), |_| Ok(()))?;
                     if volume.needs_mount() {
                         volume.mount()?;
                     }
-                    Ok::<_, Error>(())
-                })?;
+                    let part = &wanted.subpath;
+                    if !part.is_empty() && !self.secrets.subpath_mount(id, number).exists() {
+                        let found = Root::open(&volume.mountpoint)?.subpath(part)?;
+                        self.secrets.ensure(id)?;
+                        self.secrets.mount_subpath(id, number, &found)?;
+                    }
+                }
+                MountKind::Bind(_) | MountKind::Volume(_) | MountKind::Tmpfs(_) => {}
             }
         }
-        Ok(warnings)
+        Ok(())
     }
 
     /// Gives existing volumes the options that a container names, and returns a warning for each

@@ -4,20 +4,21 @@
 //! So a thread does the work whose own root directory is the container's: no path and no link leads
 //! out of it.
 
-use std::fs::{self, File, Metadata, OpenOptions};
+mod pack;
+mod unpack;
+
+use std::fs::{self, File, Metadata};
 use std::io::{self, Read, Write};
-use std::os::unix::fs::{FileTypeExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
-use nix::fcntl::OFlag;
 use nix::sched::{CloneFlags, unshare};
 use nix::unistd::{chroot, fchdir};
-use tar::{Archive, Builder, EntryType, Header};
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::{OwnedMutexGuard, mpsc, oneshot};
 
-/// Directories that the runtime fills. An archive has them empty.
-const RUNTIME_PATHS: [&str; 3] = ["/dev", "/proc", "/sys"];
+use self::pack::{Mounts, pack};
+use self::unpack::unpack;
+
 /// Chunks of an archive that wait for a slow client, of [`CHUNK_BYTES`] at most.
 const CHUNKS: usize = 16;
 const CHUNK_BYTES: usize = 64 * 1024;
@@ -30,17 +31,28 @@ pub struct FileStat {
     pub target: Option<PathBuf>,
 }
 
-/// The file system of a container, with its volumes if the container runs.
+/// How an archive is unpacked.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct UnpackOptions {
+    /// Files get the container's user, if it names one, and not the owners in the archive.
+    pub as_container_user: bool,
+    /// Fails where a directory would replace something else, or the reverse.
+    pub keep_directories: bool,
+}
+
+/// The file system of a container, with its volumes and bind mounts.
 #[derive(Debug)]
 pub struct ContainerFiles {
-    root: File,
+    pub(crate) root: File,
+    /// User and group of its process; `None` if neither the container nor its image names one.
+    pub(crate) user: Option<(u32, u32)>,
+    /// Of a container that does not run: holds the mounts that were made for the copy.
+    pub(crate) mount_namespace: Option<File>,
+    /// Keeps such a container from being started or removed while files are written.
+    pub(crate) lock: Option<OwnedMutexGuard<()>>,
 }
 
 impl ContainerFiles {
-    pub(crate) fn new(root: File) -> Self {
-        Self { root }
-    }
-
     /// Returns the metadata of a path. Does not follow a link at its end, unless a slash follows.
     pub async fn stat(&self, path: &str) -> io::Result<FileStat> {
         let path = absolute(path);
@@ -55,13 +67,30 @@ impl ContainerFiles {
 
     /// Streams what is at a path as a tar archive, in which it has the given name.
     pub fn read(self, path: &str, name: &str) -> mpsc::Receiver<io::Result<Bytes>> {
+        self.stream(absolute(path), PathBuf::from(name), Mounts::Included)
+    }
+
+    /// Streams the root file system as a tar archive, without what is mounted on it.
+    pub fn export(self) -> mpsc::Receiver<io::Result<Bytes>> {
+        self.stream(absolute(""), PathBuf::new(), Mounts::Empty)
+    }
+
+    fn stream(
+        self,
+        path: PathBuf,
+        name: PathBuf,
+        mounts: Mounts,
+    ) -> mpsc::Receiver<io::Result<Bytes>> {
         let (sender, receiver) = mpsc::channel(CHUNKS);
-        let (path, name) = (absolute(path), PathBuf::from(name));
+        // A slow reader must not hold the container up.
+        drop(self.lock);
+        let (root, namespace) = (self.root, self.mount_namespace);
         tokio::spawn(async move {
             let chunks = Chunks(sender.clone());
-            let packed = inside(self.root, move || {
+            let packed = inside(root, move || {
+                let _mounted = namespace;
                 let mut out = io::BufWriter::with_capacity(CHUNK_BYTES, chunks);
-                pack(&path, &name, &mut out)?;
+                pack(&path, &name, mounts, &mut out)?;
                 out.flush()
             });
             if let Err(error) = packed.await {
@@ -72,18 +101,27 @@ impl ContainerFiles {
         receiver
     }
 
-    /// Unpacks a tar archive into a directory. Files that are there are replaced.
-    pub async fn write(self, directory: &str, archive: mpsc::Receiver<Bytes>) -> io::Result<()> {
+    /// Unpacks a tar archive, which may be compressed, into a directory. Files that are there are
+    /// replaced.
+    pub async fn write(
+        self,
+        directory: &str,
+        archive: mpsc::Receiver<Bytes>,
+        options: UnpackOptions,
+    ) -> io::Result<()> {
         let directory = absolute(directory);
+        let owner = self.user.filter(|_| options.as_container_user);
+        let held = (self.mount_namespace, self.lock);
         let written = inside(self.root, move || {
-            let mut archive = Archive::new(Received {
+            let _held = held;
+            let chunk = Bytes::new();
+            let archive = Received { archive, chunk };
+            unpack(
                 archive,
-                chunk: Bytes::new(),
-            });
-            archive.set_preserve_permissions(true);
-            archive.set_preserve_ownerships(true);
-            archive.set_preserve_mtime(true);
-            archive.unpack(directory.canonicalize()?)
+                &directory.canonicalize()?,
+                owner,
+                options.keep_directories,
+            )
         });
         written.await
     }
@@ -121,69 +159,6 @@ async fn inside<T: Send + 'static>(
         })?;
     let stopped = |_| io::Error::other("the thread has panicked");
     receiver.await.map_err(stopped)?
-}
-
-/// Writes `path` and everything below it. What disappears meanwhile is left out.
-fn pack(path: &Path, name: &Path, out: &mut impl Write) -> io::Result<()> {
-    let mut archive = Builder::new(out);
-    let mut waiting = vec![(path.to_owned(), name.to_owned())];
-    let mut is_first = true;
-    while let Some((path, name)) = waiting.pop() {
-        match add(&mut archive, &path, &name) {
-            Ok(inner) => waiting.extend(inner),
-            Err(error) if error.kind() == io::ErrorKind::NotFound && !is_first => {}
-            Err(error) => return Err(error),
-        }
-        is_first = false;
-    }
-    archive.finish()
-}
-
-/// Adds one entry. Returns what is in a directory, with its names in the archive.
-fn add(
-    archive: &mut Builder<impl Write>,
-    path: &Path,
-    name: &Path,
-) -> io::Result<Vec<(PathBuf, PathBuf)>> {
-    let metadata = fs::symlink_metadata(path)?;
-    let mut header = Header::new_gnu();
-    header.set_metadata(&metadata);
-    let kind = metadata.file_type();
-    if kind.is_symlink() {
-        archive.append_link(&mut header, name, fs::read_link(path)?)?;
-    } else if kind.is_file() {
-        // It may be something else by now: neither follow a link, nor wait for the other end of a
-        // pipe.
-        let flags = OFlag::O_NOFOLLOW | OFlag::O_NONBLOCK;
-        let file = OpenOptions::new()
-            .read(true)
-            .custom_flags(flags.bits())
-            .open(path)?;
-        let metadata = file.metadata()?;
-        header.set_metadata(&metadata);
-        header.set_entry_type(EntryType::Regular);
-        // Logs grow and other files shrink while they are read. The archive has the length that was
-        // announced.
-        let content = file.chain(io::repeat(0)).take(metadata.len());
-        archive.append_data(&mut header, name, content)?;
-    } else if !kind.is_socket() {
-        header.set_size(0);
-        // With a slash at the end, as usual.
-        let shown = if kind.is_dir() {
-            name.join("")
-        } else {
-            name.to_owned()
-        };
-        archive.append_data(&mut header, shown, io::empty())?;
-    }
-    if !kind.is_dir() || RUNTIME_PATHS.iter().any(|own| path == Path::new(own)) {
-        return Ok(Vec::new());
-    }
-    let inner = fs::read_dir(path)?.map(|entry| {
-        let entry = entry?;
-        Ok((entry.path(), name.join(entry.file_name())))
-    });
-    inner.collect()
 }
 
 /// Hands an archive to the client chunk by chunk.

@@ -1,0 +1,128 @@
+//! Writes a tar archive of a directory tree that may change meanwhile.
+
+use std::collections::BTreeMap;
+use std::fs::{self, Metadata, OpenOptions};
+use std::io::{self, Read as _, Write};
+use std::os::unix::fs::{FileTypeExt as _, MetadataExt as _, OpenOptionsExt as _};
+use std::path::{Path, PathBuf};
+
+use nix::fcntl::OFlag;
+use rustix::fs::{AtFlags, CWD, StatxAttributes, StatxFlags, major, minor, statx};
+use tar::{Builder, EntryType, Header};
+
+/// Directories that the runtime fills. An archive has them empty.
+const RUNTIME_PATHS: [&str; 3] = ["/dev", "/proc", "/sys"];
+
+/// What an archive has of the mounts in a tree.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Mounts {
+    Included,
+    /// Only the mount points.
+    Empty,
+}
+
+/// Writes `path` and everything below it. What disappears meanwhile is left out. With an empty
+/// `name` the directory itself has no entry.
+pub(super) fn pack(path: &Path, name: &Path, mounts: Mounts, out: impl Write) -> io::Result<()> {
+    let mut packer = Packer {
+        archive: Builder::new(out),
+        mounts,
+        linked: BTreeMap::new(),
+    };
+    let mut waiting = if name.as_os_str().is_empty() {
+        children(path, name)?
+    } else {
+        packer.add(path, name)?
+    };
+    while let Some((path, name)) = waiting.pop() {
+        match packer.add(&path, &name) {
+            Ok(inner) => waiting.extend(inner),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+            Err(error) => return Err(error),
+        }
+    }
+    packer.archive.finish()
+}
+
+struct Packer<W: Write> {
+    archive: Builder<W>,
+    mounts: Mounts,
+    /// The names in the archive of files with several hard links, by device and inode.
+    linked: BTreeMap<(u64, u64), PathBuf>,
+}
+
+impl<W: Write> Packer<W> {
+    /// Adds one entry. Returns what is in a directory, with its names in the archive.
+    fn add(&mut self, path: &Path, name: &Path) -> io::Result<Vec<(PathBuf, PathBuf)>> {
+        let metadata = fs::symlink_metadata(path)?;
+        let is_emptied = RUNTIME_PATHS.iter().any(|own| path == Path::new(own))
+            || (self.mounts == Mounts::Empty && is_mount_point(path)?);
+        let (kind, mut header) = (metadata.file_type(), header(&metadata)?);
+        if kind.is_symlink() {
+            self.archive
+                .append_link(&mut header, name, fs::read_link(path)?)?;
+        } else if kind.is_file() && !is_emptied {
+            self.add_file(path, name)?;
+        } else if kind.is_dir() {
+            // With a slash at the end, as usual.
+            self.archive
+                .append_data(&mut header, name.join(""), io::empty())?;
+        } else if !kind.is_socket() {
+            self.archive.append_data(&mut header, name, io::empty())?;
+        }
+        if kind.is_dir() && !is_emptied {
+            children(path, name)
+        } else {
+            Ok(Vec::new())
+        }
+    }
+
+    fn add_file(&mut self, path: &Path, name: &Path) -> io::Result<()> {
+        // It may be something else by now: neither follow a link, nor wait for the other end of a
+        // pipe.
+        let flags = OFlag::O_NOFOLLOW | OFlag::O_NONBLOCK;
+        let file = OpenOptions::new()
+            .read(true)
+            .custom_flags(flags.bits())
+            .open(path)?;
+        let metadata = file.metadata()?;
+        let mut header = header(&metadata)?;
+        if metadata.nlink() > 1 {
+            let first = self.linked.entry((metadata.dev(), metadata.ino()));
+            let first = first.or_insert_with(|| name.to_owned());
+            if first != name {
+                header.set_entry_type(EntryType::Link);
+                return self.archive.append_link(&mut header, name, first);
+            }
+        }
+        header.set_entry_type(EntryType::Regular);
+        header.set_size(metadata.len());
+        // Logs grow and other files shrink while they are read. The archive has the length that was
+        // announced.
+        let content = file.chain(io::repeat(0)).take(metadata.len());
+        self.archive.append_data(&mut header, name, content)
+    }
+}
+
+/// Of an entry without content.
+fn header(metadata: &Metadata) -> io::Result<Header> {
+    let mut header = Header::new_gnu();
+    header.set_metadata(metadata);
+    header.set_size(0);
+    header.set_device_major(major(metadata.rdev()))?;
+    header.set_device_minor(minor(metadata.rdev()))?;
+    Ok(header)
+}
+
+fn children(path: &Path, name: &Path) -> io::Result<Vec<(PathBuf, PathBuf)>> {
+    let inner = fs::read_dir(path)?.map(|entry| {
+        let entry = entry?;
+        Ok((entry.path(), name.join(entry.file_name())))
+    });
+    inner.collect()
+}
+
+fn is_mount_point(path: &Path) -> io::Result<bool> {
+    let found = statx(CWD, path, AtFlags::SYMLINK_NOFOLLOW, StatxFlags::empty())?;
+    Ok(found.stx_attributes.contains(StatxAttributes::MOUNT_ROOT))
+}

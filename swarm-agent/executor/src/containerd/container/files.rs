@@ -1,0 +1,161 @@
+//! The files of a container, for `docker cp` and `export`.
+//!
+//! A running container's are behind `/proc/PID/root`. For another, a thread mounts the snapshot and
+//! the bind mounts of the runtime specification in a mount namespace of its own. That ends with
+//! its last descriptor, so nothing stays mounted if the agent is killed.
+
+use std::fs::{self, File};
+use std::io;
+use std::os::fd::AsRawFd as _;
+use std::os::unix::fs::OpenOptionsExt as _;
+use std::path::{Path, PathBuf};
+
+use containerd_client::types::Mount;
+use nix::fcntl::OFlag;
+use nix::mount::{MsFlags, mount};
+use nix::sched::{CloneFlags, unshare};
+use nix::unistd::{chroot, fchdir};
+use serde_json::Value;
+
+use super::record::runtime_spec;
+use super::rootfs::Root;
+use super::snapshot_mount;
+use crate::containerd::Engine;
+use crate::executor::Status;
+use crate::spec::ContainerId;
+use crate::sys::blocking::blocking;
+use crate::{ContainerFiles, Error};
+
+/// As many as the kernel follows.
+const MAX_LINKS: usize = 40;
+const NONE: Option<&str> = None;
+
+impl Engine {
+    pub(crate) async fn files(&self, id: &ContainerId) -> Result<ContainerFiles, Error> {
+        // A second mount of a running container's overlay would clear its work directory.
+        let lock = self.containers.lock(id.as_str()).await;
+        let mut container = self.inspect(id).await?;
+        let oci = runtime_spec(&self.stored(id).await?)?;
+        container.effective.apply(&mut container.spec);
+        let number = |name| u32::try_from(oci["process"]["user"][name].as_u64()?).ok();
+        let user = number("uid").zip(number("gid"));
+        let user = user.filter(|_| !container.spec.user.is_empty());
+        if let Status::Running { pid, .. } = container.status {
+            let root = Root::open(Path::new(&format!("/proc/{pid}/root")))?;
+            return Ok(ContainerFiles {
+                root: root.into_file(),
+                user,
+                mount_namespace: None,
+                lock: None,
+            });
+        }
+        let snapshot = self.snapshot_mounts(id).await?;
+        let _mounting = self
+            .lock_volumes(&self.mounted_volumes(&container.spec)?)
+            .await;
+        let place = self.directories.directory(id).scratch();
+        let (root, namespace) = blocking(|| {
+            self.restore_mount_sources(id, &container.spec)?;
+            let mounted = std::thread::scope(|scope| {
+                scope.spawn(|| assemble(&snapshot, &oci, &place)).join()
+            });
+            let mounted = mounted.unwrap_or_else(|panic| std::panic::resume_unwind(panic));
+            mounted.map_err(Error::file("mount the container's files on", &place))
+        })?;
+        Ok(ContainerFiles {
+            root,
+            user,
+            mount_namespace: Some(namespace),
+            lock: Some(lock),
+        })
+    }
+}
+
+/// Returns the root directory and the mount namespace. The calling thread is left in both.
+fn assemble(snapshot: &[Mount], oci: &Value, place: &Path) -> io::Result<(File, File)> {
+    fs::create_dir_all(place)?;
+    unshare(CloneFlags::CLONE_NEWNS)?;
+    mount(NONE, "/", NONE, MsFlags::MS_SLAVE | MsFlags::MS_REC, NONE)?;
+    let namespace = File::open("/proc/thread-self/ns/mnt")?;
+    for entry in snapshot {
+        snapshot_mount::mount(entry, place)?;
+    }
+    let mounts = oci["mounts"].as_array().into_iter().flatten();
+    let binds: Vec<_> = mounts.filter_map(Bind::open).collect();
+    let (root, descriptors) = (File::open(place)?, File::open("/proc/self/fd")?);
+    // From here on, links in a destination cannot lead out of the container, and the host's files
+    // are reached only by the numbers of their descriptors.
+    chroot(place)?;
+    fchdir(&descriptors)?;
+    for bind in binds {
+        bind.mount()?;
+    }
+    if oci["root"]["readonly"] == true {
+        make_read_only(Path::new("/"))?;
+    }
+    Ok((root, namespace))
+}
+
+/// A bind mount of the runtime specification.
+struct Bind<'a> {
+    source: File,
+    destination: &'a str,
+    options: Vec<&'a str>,
+}
+
+impl<'a> Bind<'a> {
+    /// `None` for other mounts, and for a source that exists only during a run, such as a secret.
+    fn open(mount: &'a Value) -> Option<Self> {
+        let options = mount["options"].as_array()?.iter();
+        let options: Vec<_> = options.filter_map(Value::as_str).collect();
+        if !options
+            .iter()
+            .any(|option| matches!(*option, "bind" | "rbind"))
+        {
+            return None;
+        }
+        let mut find = File::options();
+        find.read(true).custom_flags(OFlag::O_PATH.bits());
+        Some(Self {
+            source: find.open(mount["source"].as_str()?).ok()?,
+            destination: mount["destination"].as_str()?,
+            options,
+        })
+    }
+
+    fn mount(&self) -> io::Result<()> {
+        let target = follow_links(Path::new("/").join(self.destination));
+        if self.source.metadata()?.is_dir() {
+            fs::create_dir_all(&target)?;
+        } else if !target.exists() {
+            fs::create_dir_all(target.parent().unwrap_or(&target))?;
+            File::create_new(&target)?;
+        }
+        let mut flags = MsFlags::MS_BIND;
+        flags.set(MsFlags::MS_REC, self.options.contains(&"rbind"));
+        let source = self.source.as_raw_fd().to_string();
+        mount(Some(source.as_str()), &target, NONE, flags, NONE)?;
+        if self.options.contains(&"ro") {
+            make_read_only(&target)?;
+        }
+        Ok(())
+    }
+}
+
+/// Where a link at the end of a path leads, even if nothing is there yet.
+fn follow_links(mut path: PathBuf) -> PathBuf {
+    for _ in 0..MAX_LINKS {
+        let Ok(target) = fs::read_link(&path) else {
+            break;
+        };
+        path.pop();
+        path.push(target);
+    }
+    path
+}
+
+fn make_read_only(mount_point: &Path) -> io::Result<()> {
+    let flags = MsFlags::MS_BIND | MsFlags::MS_REMOUNT | MsFlags::MS_RDONLY;
+    let harmless = MsFlags::MS_NOSUID | MsFlags::MS_NODEV;
+    Ok(mount(NONE, mount_point, NONE, flags | harmless, NONE)?)
+}
