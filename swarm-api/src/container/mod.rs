@@ -1,7 +1,8 @@
 //! Containers of this node: what the executor knows about them, and how a reference selects one.
-//! The modules have the spec, the JSON views, and the types of exec, archive and stats.
+//! The modules have the spec, the JSON views, and the types of create, exec, archive and stats.
 
 pub mod archive;
+pub mod create;
 pub mod detach;
 pub mod exec;
 pub mod mount;
@@ -15,11 +16,13 @@ use core::{net::Ipv4Addr, time::Duration};
 use sha2::{Digest as _, Sha256};
 use swarm_core::{
     model::{ContainerSpec, Labels, LogDriver, NodeNetwork, PortConfig, ResourceRequirements},
+    standalone::networking::{Connected, Networking},
     time::Timestamp,
     worker::{Health, HealthPlan, HealthStatus},
 };
 use swarm_derive::docker;
 
+use self::create::ContainerCreate;
 use crate::HttpError;
 
 /// Label with the task's identifier.
@@ -82,6 +85,41 @@ pub struct Container {
     pub oom_killed: bool,
     /// Files that belong to it.
     pub paths: ContainerPaths,
+    /// `None` for a task's container.
+    pub standalone: Option<Box<Standalone>>,
+}
+
+/// What only a standalone container has.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Standalone {
+    /// What it was created with, and later updates.
+    pub request: ContainerCreate,
+    /// The networks and ports that it asks for now.
+    pub networking: Networking,
+    /// Those that it has while it runs.
+    pub connected: Option<Connected>,
+    /// How often its restart policy has started it.
+    pub restart_count: u32,
+    /// What [`ContainerState`] does not say.
+    pub phase: Phase,
+    /// The exit code and the reason, if its latest start has failed.
+    pub failure: Option<(u32, String)>,
+}
+
+/// The states that only a standalone container can have.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Phase {
+    /// None of them.
+    #[default]
+    Normal,
+    /// Its processes are frozen.
+    Paused,
+    /// It has exited, and waits to be started by its restart policy.
+    Restarting,
+    /// It is being removed.
+    Removing,
+    /// Its removal has failed.
+    Dead,
 }
 
 /// Paths that the inspection of a container shows.
@@ -188,12 +226,42 @@ impl Container {
         matches!(self.state, ContainerState::Running { .. })
     }
 
+    /// Always [`Phase::Normal`] for a task's container.
+    pub fn phase(&self) -> Phase {
+        self.standalone
+            .as_ref()
+            .map_or(Phase::Normal, |it| it.phase)
+    }
+
+    /// Whether Docker counts it as running, which includes the wait for a restart.
+    pub(crate) fn is_active(&self) -> bool {
+        self.is_running() || self.phase() == Phase::Restarting
+    }
+
+    /// The exit code and the reason, if the latest start of a standalone container has failed.
+    fn failure(&self) -> Option<&(u32, String)> {
+        self.standalone.as_ref()?.failure.as_ref()
+    }
+
+    /// The exit code of its latest run or failed start. 0 while it runs.
+    pub(crate) fn exit_code(&self) -> i64 {
+        match (&self.state, self.failure()) {
+            (ContainerState::Running { .. }, _) | (ContainerState::Created, None) => 0,
+            (_, Some((code, _))) => (*code).into(),
+            (ContainerState::Exited { code, .. }, None) => (*code).into(),
+        }
+    }
+
     /// Docker's name for the state.
     pub fn state_name(&self) -> &'static str {
-        match self.state {
-            ContainerState::Created => "created",
-            ContainerState::Running { .. } => "running",
-            ContainerState::Exited { .. } => "exited",
+        match (self.phase(), &self.state) {
+            (Phase::Paused, _) => "paused",
+            (Phase::Restarting, _) => "restarting",
+            (_, ContainerState::Running { .. }) => "running",
+            (Phase::Removing, _) => "removing",
+            (Phase::Dead, _) => "dead",
+            (Phase::Normal, ContainerState::Created) => "created",
+            (Phase::Normal, ContainerState::Exited { .. }) => "exited",
         }
     }
 
@@ -209,23 +277,32 @@ impl Container {
 
     /// Docker's description of the state.
     pub(crate) fn status_text(&self, now: Timestamp) -> String {
-        match self.state {
-            ContainerState::Created => String::from("Created"),
-            ContainerState::Running { started_at, .. } => {
-                let up = human_duration(now.since(started_at));
+        let since = |time| human_duration(now.since(time));
+        match (self.phase(), &self.state) {
+            (Phase::Paused, ContainerState::Running { started_at, .. }) => {
+                format!("Up {} (Paused)", since(*started_at))
+            }
+            (_, ContainerState::Running { started_at, .. }) => {
                 let health = self.health.as_ref().map(|health| match health.status {
                     HealthStatus::Starting => " (health: starting)",
                     HealthStatus::Healthy => " (healthy)",
                     HealthStatus::Unhealthy => " (unhealthy)",
                 });
-                format!("Up {up}{}", health.unwrap_or_default())
+                format!("Up {}{}", since(*started_at), health.unwrap_or_default())
             }
-            ContainerState::Exited {
-                code, finished_at, ..
-            } => format!(
-                "Exited ({code}) {} ago",
-                human_duration(now.since(finished_at))
-            ),
+            (Phase::Removing, _) => String::from("Removal In Progress"),
+            (Phase::Dead, _) => String::from("Dead"),
+            (_, ContainerState::Created) => String::from("Created"),
+            (Phase::Restarting, ContainerState::Exited { finished_at, .. }) => {
+                format!(
+                    "Restarting ({}) {} ago",
+                    self.exit_code(),
+                    since(*finished_at)
+                )
+            }
+            (_, ContainerState::Exited { finished_at, .. }) => {
+                format!("Exited ({}) {} ago", self.exit_code(), since(*finished_at))
+            }
         }
     }
 }

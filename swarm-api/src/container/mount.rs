@@ -14,6 +14,7 @@ use crate::{
 
 /// A mount.
 #[docker(omitempty)]
+#[derive(Eq)]
 pub struct Mount {
     /// `bind`, `volume` or `tmpfs`.
     #[serde(rename = "Type")]
@@ -39,6 +40,7 @@ pub struct Mount {
 
 /// Options of a bind mount.
 #[docker(omitempty)]
+#[derive(Eq)]
 pub struct BindOptions {
     /// Propagation: `rprivate`, `rshared`, ...
     pub propagation: String,
@@ -54,6 +56,7 @@ pub struct BindOptions {
 
 /// Options of an image mount.
 #[docker(omitempty)]
+#[derive(Eq)]
 pub struct ImageOptions {
     /// Directory of the image to mount.
     pub subpath: String,
@@ -61,6 +64,7 @@ pub struct ImageOptions {
 
 /// Options of a volume mount.
 #[docker(omitempty)]
+#[derive(Eq)]
 pub struct VolumeOptions {
     /// Do not copy the image's files into a new volume.
     pub no_copy: bool,
@@ -74,6 +78,7 @@ pub struct VolumeOptions {
 
 /// The driver of a new volume.
 #[docker(omitempty)]
+#[derive(Eq)]
 pub struct VolumeDriver {
     /// Name.
     pub name: String,
@@ -83,6 +88,7 @@ pub struct VolumeDriver {
 
 /// Options of a memory mount.
 #[docker(omitempty)]
+#[derive(Eq)]
 pub struct TmpfsOptions {
     /// Size limit in bytes.
     pub size_bytes: i64,
@@ -93,7 +99,7 @@ pub struct TmpfsOptions {
 }
 
 impl Mount {
-    fn into_core(self) -> Result<model::Mount, HttpError> {
+    pub(super) fn into_core(self) -> Result<model::Mount, HttpError> {
         let source = self.source;
         let kind = match self.kind.to_ascii_lowercase().as_str() {
             "bind" => MountKind::Bind(self.bind_options.unwrap_or_default().into_core(source)?),

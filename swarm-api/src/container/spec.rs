@@ -205,6 +205,7 @@ impl FromJson<AppArmor, Struct> for model::Privileges {
 
 /// A health check. Durations are in nanoseconds; 0 means the image's value.
 #[docker(omitempty, model::Healthcheck)]
+#[derive(Eq)]
 pub struct Healthcheck {
     /// `NONE`, or `CMD` or `CMD-SHELL` followed by the command. Empty means the image's command.
     pub test: Vec<String>,
@@ -317,6 +318,7 @@ pub struct DnsConfig {
 
 /// A limit of setrlimit(2).
 #[docker(model::Ulimit)]
+#[derive(Eq)]
 pub struct Ulimit {
     /// Name.
     pub name: String,

@@ -5,6 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use regex::Regex;
 use serde::Deserialize;
 use swarm_core::model::Labels;
 
@@ -81,8 +82,7 @@ impl Filters {
         self.any(kind, |value| value == text)
     }
 
-    /// Whether the text contains a value of the filter. The anchors `^` and `$` work as in Docker's
-    /// regular expressions.
+    /// Whether a value of the filter, as a regular expression, matches a part of the text.
     fn pattern(&self, kind: &str, text: &str) -> bool {
         self.any(kind, |value| matches_pattern(value, text))
     }
@@ -98,19 +98,12 @@ impl Filters {
     }
 }
 
+/// An invalid expression matches only itself, as in Docker.
 fn matches_pattern(pattern: &str, text: &str) -> bool {
-    let (rest, at_start) = pattern
-        .strip_prefix('^')
-        .map_or((pattern, false), |rest| (rest, true));
-    let (body, at_end) = rest
-        .strip_suffix('$')
-        .map_or((rest, false), |body| (body, true));
-    match (at_start, at_end) {
-        (true, true) => text == body,
-        (true, false) => text.starts_with(body),
-        (false, true) => text.ends_with(body),
-        (false, false) => text.contains(body),
+    if !pattern.contains(|c| "\\.+*?()|[]{}^$".contains(c)) {
+        return text.contains(pattern);
     }
+    text == pattern || Regex::new(pattern).is_ok_and(|regex| regex.is_match(text))
 }
 
 /// Filters of `/networks`.

@@ -8,7 +8,12 @@ use crate::{HttpError, json::is_empty};
 
 /// Fields that support only one value besides their zero value. The engine always behaves as this
 /// value demands.
-const ONLY_VALUES: [(&str, &str); 10] = [
+const ONLY_VALUES: &[(&str, &str)] = &[
+    // docker-py can send it here. Docker reads it only in `HostConfig`.
+    ("ContainerCreate.Runtime", "runc"),
+    ("HostConfig.Isolation", "default"),
+    ("HostConfig.UsernsMode", "host"),
+    ("HostConfig.VolumeDriver", "local"),
     ("TaskSpec.Runtime", "container"),
     ("ContainerSpec.Isolation", "default"),
     ("Driver.Name", "local"),
@@ -28,6 +33,18 @@ const REFUSED_VALUES: [(&str, &str); 2] = [
     ("NetworkCreate.EnableIPv4", "false"),
 ];
 
+/// Members that are no settings. Client libraries repeat parameters and headers in the body, and
+/// tools that recreate a container send back what inspect has shown about its endpoints.
+const NO_SETTINGS: [(&str, &str); 2] = [
+    ("ContainerCreate", "name platform authconfig"),
+    (
+        "EndpointSettings",
+        "NetworkID EndpointID Gateway IPAddress IPPrefixLen IPv6Gateway GlobalIPv6Address \
+         GlobalIPv6PrefixLen DNSNames",
+    ),
+];
+
+const KERNEL_MEMORY: &str = "Linux has deprecated this limit; Memory includes kernel memory";
 const WINDOWS: &str = "it concerns Windows nodes alone, and the nodes of a swarm run Linux";
 const PLUGINS: &str = "there are no plugins";
 const SELINUX: &str = "containers have no labels of SELinux";
@@ -36,7 +53,24 @@ const SINGLE_NODES: &str = "it is for networks of single nodes";
 
 /// Why a field, or all its values but one, cannot have an effect. The errors about other fields say
 /// "yet".
-const REASONS: [(&str, &str); 15] = [
+const REASONS: &[(&str, &str)] = &[
+    ("HostConfig.CpuCount", WINDOWS),
+    ("HostConfig.CpuPercent", WINDOWS),
+    ("HostConfig.IOMaximumIOps", WINDOWS),
+    ("HostConfig.IOMaximumBandwidth", WINDOWS),
+    ("HostConfig.Isolation", WINDOWS),
+    ("HostConfig.KernelMemory", KERNEL_MEMORY),
+    ("HostConfig.KernelMemoryTCP", KERNEL_MEMORY),
+    (
+        "HostConfig.StorageOpt",
+        "containerd's snapshotters have no quotas",
+    ),
+    (
+        "HostConfig.UsernsMode",
+        "containers use the host's user namespace",
+    ),
+    ("HostConfig.VolumeDriver", PLUGINS),
+    ("EndpointIpam.IPv6Address", "containers have IPv4 addresses"),
     (
         "CaConfig.ExternalCAs",
         "the managers sign all node certificates themselves",
@@ -95,6 +129,12 @@ pub(crate) fn check(
             .split_once('.')
             .is_some_and(|(of, field)| of == structure && field.eq_ignore_ascii_case(name))
     };
+    let is_no_setting = NO_SETTINGS.iter().any(|(of, names)| {
+        *of == structure && names.split(' ').any(|it| it.eq_ignore_ascii_case(name))
+    });
+    if is_no_setting {
+        return None;
+    }
     let text = value
         .as_str()
         .map_or_else(|| value.to_string(), str::to_owned);

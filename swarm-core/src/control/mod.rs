@@ -30,6 +30,7 @@ pub use secrets_configs::{create_file, remove_file, update_file};
 pub use service::{create_service, remove_service, update_service};
 pub use status::port_conflicts::{PortConflicts, port_warnings, with_port_conflicts};
 pub use status::task_counts::{TaskCounts, shown_task, task_counts};
+pub use validate::etc_files::check as check_etc_files;
 
 use crate::model::{Meta, Version};
 

@@ -30,6 +30,8 @@ pub struct EndpointConfig {
     pub aliases: Vec<String>,
     /// Its static address.
     pub address: Option<Ipv4Addr>,
+    /// Its additional addresses in 169.254.0.0/16.
+    pub link_local: Vec<Ipv4Addr>,
     /// Its MAC address.
     pub mac: Option<[u8; 6]>,
     /// Its private names for other containers there (`--link`).

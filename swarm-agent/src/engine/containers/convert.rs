@@ -63,6 +63,7 @@ pub(super) fn container(
         image_volumes: found.effective.volumes,
         oom_killed: matches!(&found.status, Status::Exited { exit, .. } if exit.oom_killed),
         paths: paths(found.name_files, found.netns),
+        standalone: None,
         spec,
     }
 }

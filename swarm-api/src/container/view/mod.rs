@@ -1,23 +1,25 @@
 //! The API's two representations of a container: the entry in a list, and the inspection.
 
+mod config;
+mod host_config;
+mod network;
+
 use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
 use swarm_core::{
-    model::{Labels, LogDriver, PortConfig, Privileges, ResourceRequirements, SeccompMode},
+    model::{Labels, MountKind},
+    standalone::ANONYMOUS_VOLUME_LABEL,
     time::Timestamp,
-    worker::{HealthPlan, Probe},
+    worker::Probe,
 };
 use swarm_derive::docker;
 
+pub(crate) use self::network::{exposed_ports, published_ports};
 use crate::{
-    container::{
-        Container, ContainerMount, ContainerNetwork, ContainerState, endpoint_id,
-        mount::Mount,
-        spec::{Healthcheck, Ulimit},
-    },
-    json::{convert::to_json, enum_names::EnumName as _, rfc3339, unix_seconds},
-    version::{ApiVersion, V1_52},
+    container::{Container, ContainerMount, ContainerState, Phase, create::bind_mode},
+    json::{rfc3339, unix_seconds},
+    version::ApiVersion,
 };
 
 /// An entry of `/containers/json`.
@@ -81,8 +83,10 @@ pub struct SummaryPort {
 /// Settings of a list entry that concern the host.
 #[docker(omitempty)]
 pub struct SummaryHostConfig {
-    /// `bridge`, `host` or `none`.
+    /// The primary network, or `container:ID`.
     pub network_mode: String,
+    /// Annotations for the OCI runtime.
+    pub annotations: Labels,
 }
 
 /// The networks of a container.
@@ -102,17 +106,22 @@ impl ContainerSummary {
             image_id: container.image_id.clone(),
             command: command_line(&container.command),
             created: unix_seconds(container.created_at),
-            ports: container.host_ports.iter().map(SummaryPort::new).collect(),
+            ports: network::summary_ports(container),
             labels: container.labels.clone(),
             state: container.state_name().to_owned(),
             status: container.status_text(now),
             host_config: SummaryHostConfig {
-                network_mode: network_mode(container),
+                network_mode: network::mode(container),
+                annotations: container
+                    .standalone
+                    .as_ref()
+                    .map(|it| it.request.host_config.annotations.clone())
+                    .unwrap_or_default(),
             },
             network_settings: NetworkSettings {
-                networks: networks(container),
+                networks: network::networks(container, crate::version::CURRENT),
             },
-            mounts: container.mounts.clone(),
+            mounts: mounts(container),
             ..Self::default()
         }
     }
@@ -124,17 +133,6 @@ impl ContainerSummary {
             .as_ref()
             .map_or(0, |health| health.failing_streak);
         self.health = Some(json!({"Status": container.health_name(), "FailingStreak": streak}));
-    }
-}
-
-impl SummaryPort {
-    fn new(port: &PortConfig) -> Self {
-        Self {
-            ip: String::from("0.0.0.0"),
-            private_port: port.target_port,
-            public_port: port.published_port,
-            kind: port.protocol.api_name().to_owned(),
-        }
     }
 }
 
@@ -150,82 +148,6 @@ fn command_line(command: &[String]) -> String {
     command.iter().map(quote).collect::<Vec<_>>().join(" ")
 }
 
-/// Docker has `bridge` here also for the tasks on networks of a swarm.
-fn network_mode(container: &Container) -> String {
-    container.node_network.api_name().to_owned()
-}
-
-/// Makes `NetworkSettings.Networks`.
-fn networks(container: &Container) -> BTreeMap<String, Value> {
-    let unattached = json!({
-        "IPAMConfig": null, "Links": null, "Aliases": null, "MacAddress": "", "DriverOpts": null,
-        "GwPriority": 0, "NetworkID": "", "EndpointID": "", "Gateway": "", "IPAddress": "",
-        "IPPrefixLen": 0, "IPv6Gateway": "", "GlobalIPv6Address": "", "GlobalIPv6PrefixLen": 0,
-        "DNSNames": null,
-    });
-    if container.networks.is_empty() {
-        return [(network_mode(container), unattached)].into();
-    }
-    let entry = |network: &ContainerNetwork| {
-        let mut value = merged(unattached.clone(), address(container, network));
-        value["NetworkID"] = json!(network.network_id);
-        if network.network != "bridge" {
-            let short_id = container.id.get(..12).unwrap_or(&container.id);
-            let mut names = vec![container.name.as_str(), short_id, &container.spec.hostname];
-            names.dedup();
-            value["DNSNames"] = json!(names);
-            value["IPAMConfig"] = json!({"IPv4Address": network.address.to_string()});
-            value["Aliases"] = list(&network.aliases);
-        }
-        (network.network.clone(), value)
-    };
-    container.networks.iter().map(entry).collect()
-}
-
-/// The fields about a container's address on a network.
-fn address(container: &Container, network: &ContainerNetwork) -> Value {
-    json!({
-        "EndpointID": endpoint_id(&container.name, &network.network_id),
-        "Gateway": network.gateway.map(|gateway| gateway.to_string()).unwrap_or_default(),
-        "IPAddress": network.address.to_string(),
-        "IPPrefixLen": network.prefix_len,
-        "MacAddress": network.mac_address,
-    })
-}
-
-fn network_settings(container: &Container, version: ApiVersion) -> Value {
-    let (id, key) = if container.is_running() {
-        (
-            endpoint_id(&container.name, "sandbox"),
-            container.paths.netns.as_str(),
-        )
-    } else {
-        (String::new(), "")
-    };
-    let settings = json!({
-        "SandboxID": id,
-        "SandboxKey": key,
-        "Ports": ports(container, "0.0.0.0"),
-        "Networks": networks(container),
-    });
-    if version >= V1_52 {
-        return settings;
-    }
-    // Earlier versions repeat the address on the network `bridge`.
-    let legacy = json!({
-        "Bridge": "", "HairpinMode": false, "LinkLocalIPv6Address": "", "LinkLocalIPv6PrefixLen": 0,
-        "SecondaryIPAddresses": null, "SecondaryIPv6Addresses": null, "EndpointID": "",
-        "Gateway": "", "GlobalIPv6Address": "", "GlobalIPv6PrefixLen": 0, "IPAddress": "",
-        "IPPrefixLen": 0, "IPv6Gateway": "", "MacAddress": "",
-    });
-    let bridge = container
-        .networks
-        .iter()
-        .find(|network| network.network == "bridge");
-    let of_bridge = bridge.map(|network| address(container, network));
-    merged(settings, merged(legacy, of_bridge.unwrap_or_default()))
-}
-
 /// The fields of two objects. Those of the second win.
 fn merged(mut object: Value, more: Value) -> Value {
     if let (Value::Object(object), Value::Object(more)) = (&mut object, more) {
@@ -237,12 +159,6 @@ fn merged(mut object: Value, more: Value) -> Value {
 /// Empty lists are `null`.
 fn list(values: &[String]) -> Value {
     json!(Some(values).filter(|values| !values.is_empty()))
-}
-
-/// Docker's form of a set: an object of empty objects.
-fn set(names: impl Iterator<Item = String>) -> Option<Value> {
-    let set: serde_json::Map<String, Value> = names.map(|name| (name, json!({}))).collect();
-    (!set.is_empty()).then_some(Value::Object(set))
 }
 
 /// Makes the reply to `/containers/{id}/json`.
@@ -264,41 +180,60 @@ pub fn inspect(container: &Container, version: ApiVersion) -> Value {
         "HostsPath": hosts,
         "LogPath": container.log_path,
         "Name": format!("/{}", container.name),
-        "RestartCount": 0,
+        "RestartCount": container.standalone.as_ref().map_or(0, |it| it.restart_count),
         "Driver": "overlayfs",
         "Platform": "linux",
         "MountLabel": "",
         "ProcessLabel": "",
         "AppArmorProfile": container.apparmor_profile,
         "ExecIDs": null,
-        "HostConfig": merged(host_config(container), fixed_host_config()),
+        "HostConfig": host_config::shown(container),
         "GraphDriver": {"Name": "overlayfs", "Data": null},
-        "Mounts": container.mounts,
-        "Config": config(container, version),
-        "NetworkSettings": network_settings(container, version),
+        "Mounts": mounts(container),
+        "Config": config::shown(container, version),
+        "NetworkSettings": network::settings(container, version),
     })
 }
 
+/// The mounts, with the modes that Docker shows for those of a standalone container.
+fn mounts(container: &Container) -> Vec<ContainerMount> {
+    let mut mounts = container.mounts.clone();
+    let Some(standalone) = &container.standalone else {
+        return mounts;
+    };
+    for shown in &mut mounts {
+        let is_anonymous = container.spec.mounts.iter().any(|mount| {
+            matches!(&mount.kind, MountKind::Volume(volume)
+                if volume.source == shown.name && volume.labels.contains_key(ANONYMOUS_VOLUME_LABEL))
+        });
+        let mode = bind_mode(&standalone.request.host_config, &shown.destination);
+        if let Some(mode) = mode.or_else(|| is_anonymous.then_some("")) {
+            mode.clone_into(&mut shown.mode);
+        }
+    }
+    mounts
+}
+
 fn state(container: &Container) -> Value {
-    let (pid, code, started_at, finished_at) = match container.state {
-        ContainerState::Created => (0, 0, Timestamp::default(), Timestamp::default()),
-        ContainerState::Running { pid, started_at } => (pid, 0, started_at, Timestamp::default()),
+    let (pid, started_at, finished_at) = match container.state {
+        ContainerState::Created => (0, Timestamp::default(), Timestamp::default()),
+        ContainerState::Running { pid, started_at } => (pid, started_at, Timestamp::default()),
         ContainerState::Exited {
-            code,
             started_at,
             finished_at,
-        } => (0, code, started_at, finished_at),
+            ..
+        } => (0, started_at, finished_at),
     };
     let mut state = json!({
         "Status": container.state_name(),
-        "Running": container.is_running(),
-        "Paused": false,
-        "Restarting": false,
+        "Running": container.is_active(),
+        "Paused": container.phase() == Phase::Paused,
+        "Restarting": container.phase() == Phase::Restarting,
         "OOMKilled": container.oom_killed,
-        "Dead": false,
+        "Dead": container.phase() == Phase::Dead,
         "Pid": pid,
-        "ExitCode": code,
-        "Error": container.error,
+        "ExitCode": container.exit_code(),
+        "Error": container.failure().map_or(&container.error, |(_, reason)| reason),
         "StartedAt": rfc3339(started_at),
         "FinishedAt": rfc3339(finished_at),
     });
@@ -319,203 +254,6 @@ fn probe(probe: &Probe) -> Value {
         "ExitCode": probe.exit_code,
         "Output": probe.output,
     })
-}
-
-/// The settings that the process was started with.
-fn config(container: &Container, version: ApiVersion) -> Value {
-    let (entrypoint, cmd) = container
-        .command
-        .split_at(container.entrypoint_words.min(container.command.len()));
-    let spec = &container.spec;
-    let mut config = json!({
-        "Hostname": spec.hostname,
-        "Domainname": "",
-        "User": spec.user,
-        "AttachStdin": false,
-        "AttachStdout": false,
-        "AttachStderr": false,
-        "Tty": spec.tty,
-        "OpenStdin": false,
-        "StdinOnce": false,
-        "Env": list(&spec.env),
-        "Cmd": list(cmd),
-        "Image": container.image,
-        "Volumes": set(container.image_volumes.iter().cloned()),
-        "WorkingDir": spec.dir,
-        "Entrypoint": list(entrypoint),
-        "Labels": container.labels,
-    });
-    let exposed = container.exposed_ports.iter().cloned();
-    let optional = [
-        (
-            "ExposedPorts",
-            set(exposed.chain(ports(container, "").into_keys())),
-        ),
-        ("Healthcheck", healthcheck(container)),
-        (
-            "StopSignal",
-            (!spec.stop_signal.is_empty()).then(|| json!(spec.stop_signal)),
-        ),
-        ("OnBuild", (version < V1_52).then_some(Value::Null)),
-    ];
-    for (name, value) in optional {
-        if let Some(value) = value {
-            config[name] = value;
-        }
-    }
-    config
-}
-
-/// The check as the user wrote it, or with all values if the image has added some.
-fn healthcheck(container: &Container) -> Option<Value> {
-    let plan = container.health_plan.as_ref()?;
-    let own = container.spec.healthcheck.as_ref();
-    let own = own.filter(|own| HealthPlan::of(Some(own), None, &[]).as_ref() == Some(plan));
-    let resolved = || Healthcheck {
-        test: plan.test.clone(),
-        interval: to_json(&plan.interval),
-        timeout: to_json(&plan.timeout),
-        start_period: to_json(&plan.start_period),
-        start_interval: to_json(&plan.start_interval),
-        retries: plan.retries.into(),
-    };
-    Some(json!(own.map_or_else(resolved, to_json)))
-}
-
-/// The settings that concern the host. Lists are `null` if they are empty.
-fn host_config(container: &Container) -> Value {
-    let (spec, resources) = (&container.spec, &container.resources);
-    let ulimits: Vec<Ulimit> = to_json(&spec.ulimits);
-    let mounts: Vec<Mount> = to_json(&spec.mounts);
-    let mut config = json!({
-        "LogConfig": log_config(&container.log_driver),
-        "NetworkMode": network_mode(container),
-        "PortBindings": ports(container, ""),
-        "CapAdd": list(&spec.capability_add),
-        "CapDrop": list(&spec.capability_drop),
-        "Dns": list(&spec.dns.nameservers),
-        "DnsOptions": list(&spec.dns.options),
-        "DnsSearch": list(&spec.dns.search),
-        "ExtraHosts": list(&extra_hosts(&spec.hosts)),
-        "GroupAdd": list(&spec.groups),
-        "OomScoreAdj": spec.oom_score_adj,
-        "ReadonlyRootfs": spec.read_only,
-        "SecurityOpt": list(&security_options(&spec.privileges)),
-        "Runtime": super::runtime_name(&container.runtime),
-        "CgroupnsMode": if container.cgroup_namespace { "private" } else { "host" },
-        "Init": spec.init,
-        "NanoCpus": resources.limits.nano_cpus,
-        "Memory": resources.limits.memory_bytes,
-        "MemorySwap": memory_and_swap(resources),
-        "MemorySwappiness": resources.memory_swappiness,
-        "PidsLimit": Some(resources.pids_limit).filter(|limit| *limit != 0),
-        "Ulimits": ulimits,
-        "MaskedPaths": container.paths.masked,
-        "ReadonlyPaths": container.paths.read_only,
-    });
-    if !mounts.is_empty() {
-        config["Mounts"] = json!(mounts);
-    }
-    if !spec.sysctls.is_empty() {
-        config["Sysctls"] = json!(spec.sysctls);
-    }
-    config
-}
-
-/// The settings that a service cannot change.
-fn fixed_host_config() -> Value {
-    let mut config = json!({
-        "RestartPolicy": {"Name": "no", "MaximumRetryCount": 0},
-        "ConsoleSize": [0, 0],
-        "IpcMode": "private",
-        "Isolation": "default",
-        "ShmSize": 64 << 20,
-    });
-    for (value, names) in [
-        (
-            json!(false),
-            "AutoRemove Privileged PublishAllPorts OomKillDisable",
-        ),
-        (
-            json!(""),
-            "ContainerIDFile VolumeDriver Cgroup CgroupParent PidMode UTSMode UsernsMode \
-            CpusetCpus CpusetMems",
-        ),
-        (
-            json!(0),
-            "CpuShares CpuPeriod CpuQuota CpuRealtimePeriod CpuRealtimeRuntime CpuCount \
-            CpuPercent BlkioWeight MemoryReservation IOMaximumIOps IOMaximumBandwidth",
-        ),
-        (
-            Value::Null,
-            "Binds VolumesFrom Links BlkioWeightDevice BlkioDeviceReadBps \
-            BlkioDeviceWriteBps BlkioDeviceReadIOps BlkioDeviceWriteIOps Devices \
-            DeviceCgroupRules DeviceRequests",
-        ),
-    ] {
-        for name in names.split(' ') {
-            config[name] = value.clone();
-        }
-    }
-    config
-}
-
-/// `address name...` is `name:address` here.
-fn extra_hosts(lines: &[String]) -> Vec<String> {
-    let entries = lines.iter().filter_map(|line| {
-        let (address, names) = line.split_once(' ')?;
-        let name = names.split_whitespace().next()?;
-        Some(format!("{name}:{address}"))
-    });
-    entries.collect()
-}
-
-/// The limit for both together. By default a container has as much swap as memory.
-fn memory_and_swap(resources: &ResourceRequirements) -> i64 {
-    let memory = resources.limits.memory_bytes;
-    match resources.swap_bytes.unwrap_or(memory) {
-        unlimited @ ..0 => unlimited,
-        swap => memory.saturating_add(swap),
-    }
-}
-
-fn security_options(privileges: &Privileges) -> Vec<String> {
-    let seccomp = match privileges.seccomp {
-        SeccompMode::Default => None,
-        SeccompMode::Unconfined => Some("unconfined".into()),
-        SeccompMode::Custom => Some(String::from_utf8_lossy(privileges.seccomp_profile.bytes())),
-    };
-    let options = [
-        privileges
-            .selinux_disabled
-            .then(|| "label=disable".to_owned()),
-        seccomp.map(|profile| format!("seccomp={profile}")),
-        privileges
-            .apparmor_disabled
-            .then(|| "apparmor=unconfined".to_owned()),
-        privileges
-            .no_new_privileges
-            .then(|| "no-new-privileges=true".to_owned()),
-    ];
-    options.into_iter().flatten().collect()
-}
-
-fn log_config(driver: &LogDriver) -> Value {
-    let kind = match driver.name.as_str() {
-        "" => "json-file",
-        name => name,
-    };
-    json!({"Type": kind, "Config": driver.options})
-}
-
-fn ports(container: &Container, host_ip: &str) -> BTreeMap<String, Value> {
-    let entry = |port: &PortConfig| {
-        (
-            format!("{}/{}", port.target_port, port.protocol.api_name()),
-            json!([{"HostIp": host_ip, "HostPort": port.published_port.to_string()}]),
-        )
-    };
-    container.host_ports.iter().map(entry).collect()
 }
 
 #[cfg(test)]

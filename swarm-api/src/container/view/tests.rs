@@ -3,6 +3,7 @@
 use swarm_core::model::NodeNetwork;
 
 use super::*;
+use crate::version::V1_52;
 
 #[test]
 fn a_container_shows_the_network_of_its_node_that_it_uses() {

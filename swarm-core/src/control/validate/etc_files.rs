@@ -28,7 +28,7 @@ pub(in crate::control) fn service(
 }
 
 /// Refuses invalid addresses, and text that would begin another line.
-fn check(spec: &ContainerSpec) -> Result<(), String> {
+pub fn check(spec: &ContainerSpec) -> Result<(), String> {
     single_line("hostname", &spec.hostname)?;
     for entry in &spec.hosts {
         host(entry)?;

@@ -1,0 +1,313 @@
+//! The networks, links and ports of a request. What depends on the networks of the node is checked
+//! there.
+
+use core::net::{IpAddr, Ipv4Addr};
+use std::collections::BTreeMap;
+
+use swarm_core::{
+    model::Protocol,
+    standalone::{
+        Definition,
+        networking::{self, EndpointConfig, Link},
+        parse_port,
+    },
+};
+use swarm_derive::docker;
+
+use super::{ContainerCreate, HostConfig, PortBinding, require};
+use crate::HttpError;
+
+/// The settings of a new container for each network.
+#[docker(omitempty)]
+#[derive(Eq)]
+pub struct NetworkingConfig {
+    /// By the network's name or identifier.
+    pub endpoints_config: BTreeMap<String, EndpointSettings>,
+}
+
+/// How a container wants to be connected to a network.
+#[docker(omitempty)]
+#[derive(Eq)]
+pub struct EndpointSettings {
+    /// Its static addresses.
+    #[serde(rename = "IPAMConfig")]
+    pub ipam_config: Option<EndpointIpam>,
+    /// Its private names for other containers, as `name[:alias]`.
+    pub links: Vec<String>,
+    /// Its additional DNS names.
+    pub aliases: Vec<String>,
+    /// Its MAC address.
+    pub mac_address: String,
+    /// Options of the network's driver.
+    pub driver_opts: BTreeMap<String, String>,
+    /// The network with the highest priority has the default route.
+    pub gw_priority: i64,
+}
+
+/// The static addresses of an endpoint.
+#[docker(omitempty)]
+#[derive(Eq)]
+pub struct EndpointIpam {
+    /// The address in the network's subnet.
+    #[serde(rename = "IPv4Address")]
+    pub ipv4_address: String,
+    /// Additional addresses in 169.254.0.0/16.
+    #[serde(rename = "LinkLocalIPs")]
+    pub link_local_ips: Vec<String>,
+}
+
+impl EndpointSettings {
+    /// Checks the settings for the network with this name or identifier.
+    pub fn config(&self, network: &str) -> Result<EndpointConfig, HttpError> {
+        self.read(network).map_err(|reason| {
+            HttpError::invalid(format!("invalid config for network {network}: {reason}"))
+        })
+    }
+
+    fn read(&self, network: &str) -> Result<EndpointConfig, String> {
+        let invalid =
+            |what: &str, text: &str| format!("invalid endpoint settings:\ninvalid {what}: {text}");
+        let ipam = self.ipam_config.clone().unwrap_or_default();
+        let address = Some(&ipam.ipv4_address).filter(|text| !text.is_empty());
+        let address = address.map(|text| text.parse().map_err(|_| invalid("IPv4 address", text)));
+        let link_local = ipam.link_local_ips.iter().map(|text| {
+            let address = text.parse().ok().filter(Ipv4Addr::is_link_local);
+            address.ok_or_else(|| invalid("link-local IP address", text))
+        });
+        let mac = Some(&self.mac_address).filter(|text| !text.is_empty());
+        let mac =
+            mac.map(|text| parse_mac(text).ok_or_else(|| format!("invalid MAC address {text}")));
+        let aliases = self.aliases.iter().filter(|alias| !alias.is_empty());
+        Ok(EndpointConfig {
+            network: network.to_owned(),
+            aliases: aliases
+                .map(|it| host_name("alias", it))
+                .collect::<Result<_, _>>()?,
+            address: address.transpose()?,
+            link_local: link_local.collect::<Result<_, _>>()?,
+            mac: mac.transpose()?,
+            links: self
+                .links
+                .iter()
+                .map(|it| link(it))
+                .collect::<Result<_, _>>()?,
+            driver_options: self.driver_opts.clone(),
+            gateway_priority: self.gw_priority,
+        })
+    }
+}
+
+/// A unicast address: the kernel gives an interface no other.
+fn parse_mac(text: &str) -> Option<[u8; 6]> {
+    let groups: Vec<_> = text.split([':', '-']).collect();
+    let mut mac = [0; 6];
+    hex::decode_to_slice(groups.concat(), &mut mac).ok()?;
+    let is_unicast = mac[0] & 1 == 0 && mac != [0; 6];
+    (is_unicast && groups.iter().all(|group| group.len() == 2)).then_some(mac)
+}
+
+/// A name that may end up in `/etc/hosts`.
+fn host_name(what: &str, name: &str) -> Result<String, String> {
+    if name.is_empty() || name.contains(|c: char| c.is_whitespace() || c.is_control()) {
+        return Err(format!("invalid {what} {name:?}"));
+    }
+    Ok(name.to_owned())
+}
+
+/// `name`, `name:alias`, or `/name:/owner/alias` as inspect shows it.
+fn link(text: &str) -> Result<Link, String> {
+    let (container, alias) = text.split_once(':').unwrap_or((text, text));
+    Ok(Link {
+        container: host_name("link", container.trim_start_matches('/'))?,
+        alias: host_name("link", alias.rsplit('/').next().unwrap_or(alias))?,
+    })
+}
+
+/// `name:address` as lines of `/etc/hosts`.
+pub(super) fn extra_hosts(entries: &[String]) -> Result<Vec<String>, HttpError> {
+    let line = |entry: &String| {
+        let pair = entry.split_once(':').filter(|(name, _)| !name.is_empty());
+        let bad = || HttpError::invalid(format!("bad format for add-host: {entry:?}"));
+        let (name, address) = pair.ok_or_else(bad)?;
+        Ok(format!("{} {name}", address.trim_matches(['[', ']'])))
+    };
+    entries.iter().map(line).collect()
+}
+
+/// Fills in the networks and ports.
+pub(super) fn read(
+    request: &ContainerCreate,
+    definition: &mut Definition,
+    warnings: &mut Vec<String>,
+) -> Result<(), HttpError> {
+    let host = &request.host_config;
+    let exposed = request.exposed_ports.keys().map(|text| port(text));
+    definition.exposed_ports = exposed.collect::<Result<_, _>>()?;
+    let ports = port_bindings(host)?;
+    if let Some(container) = host.network_mode.strip_prefix("container:") {
+        require(
+            !container.is_empty(),
+            || "invalid network mode: invalid container format container:<name|id>",
+        )?;
+        check_shared(request)?;
+        definition.networking.shared_with = Some(container.to_owned());
+        return Ok(());
+    }
+    definition.networking.endpoints = endpoints(request)?;
+    if host.network_mode != "host" {
+        definition.networking.ports = ports;
+        definition.publish_all = host.publish_all_ports;
+        return Ok(());
+    }
+    require(
+        host.links.is_empty(),
+        || "conflicting options: host type networking can't be used with links. This would result in undefined behavior",
+    )?;
+    if let Some(name) = host.sysctls.keys().find(|name| name.starts_with("net.")) {
+        let text = format!("sysctl {name:?} not allowed in host network namespace");
+        return Err(HttpError::invalid(text));
+    }
+    if !ports.is_empty() {
+        warnings.push("Published ports are discarded when using host network mode".to_owned());
+    }
+    Ok(())
+}
+
+/// Refuses what only the owner of a network namespace can set.
+fn check_shared(request: &ContainerCreate) -> Result<(), HttpError> {
+    let host = &request.host_config;
+    let mut endpoints = request.networking_config.endpoints_config.iter();
+    let has_networks = endpoints.any(|(name, settings)| {
+        let is_own = name == "default" || *name == host.network_mode;
+        !is_own || settings.read("").ok() != Some(EndpointConfig::default())
+    });
+    let publishes = !host.port_bindings.is_empty() || host.publish_all_ports;
+    for (is_set, conflict) in [
+        (
+            !request.hostname.is_empty(),
+            "hostname and the network mode",
+        ),
+        (
+            !host.links.is_empty(),
+            "container type network can't be used with links. This would result in undefined behavior",
+        ),
+        (!host.dns.is_empty(), "dns and the network mode"),
+        (
+            !host.extra_hosts.is_empty(),
+            "custom host-to-IP mapping and the network mode",
+        ),
+        (
+            !request.mac_address.is_empty(),
+            "mac-address and the network mode",
+        ),
+        (
+            publishes,
+            "port publishing and the container type network mode",
+        ),
+        (
+            !request.exposed_ports.is_empty(),
+            "port exposing and the container type network mode",
+        ),
+        (
+            has_networks,
+            "other networks and the container type network mode",
+        ),
+    ] {
+        require(!is_set, || format!("conflicting options: {conflict}"))?;
+    }
+    Ok(())
+}
+
+/// The networks, that of `NetworkMode` first. As in Docker, the mode adds no network to those of
+/// `EndpointsConfig`, where the same one may have its identifier instead of its name.
+fn endpoints(request: &ContainerCreate) -> Result<Vec<EndpointConfig>, HttpError> {
+    let host = &request.host_config;
+    if request.network_disabled {
+        return Ok(vec![EndpointSettings::default().config("none")?]);
+    }
+    let primary = match host.network_mode.as_str() {
+        "" | "default" => "bridge",
+        name => name,
+    };
+    let mut named = request.networking_config.endpoints_config.clone();
+    if let Some(settings) = named.remove("default").or_else(|| named.remove("")) {
+        named.entry(primary.to_owned()).or_insert(settings);
+    }
+    if named.is_empty() || matches!(primary, "host" | "none") {
+        named.entry(primary.to_owned()).or_default();
+    }
+    let mut named: Vec<_> = named.into_iter().collect();
+    named.sort_by_key(|(name, _)| name != primary);
+    if let Some((_, first)) = named.first_mut() {
+        if first.mac_address.is_empty() {
+            first.mac_address.clone_from(&request.mac_address);
+        }
+        let mac = &request.mac_address;
+        require(
+            mac.is_empty() || *mac == first.mac_address,
+            || "the container-wide MAC address must match the endpoint-specific MAC address for the main network, or be left empty",
+        )?;
+        for link in &host.links {
+            if !first.links.contains(link) {
+                first.links.push(link.clone());
+            }
+        }
+    }
+    let configs = named.iter().map(|(name, settings)| settings.config(name));
+    configs.collect()
+}
+
+fn invalid_port(text: &str) -> HttpError {
+    HttpError::invalid(format!("invalid port specification: {text:?}"))
+}
+
+fn port(text: &str) -> Result<(u16, Protocol), HttpError> {
+    parse_port(text).ok_or_else(|| invalid_port(text))
+}
+
+fn port_bindings(host: &HostConfig) -> Result<Vec<networking::PortBinding>, HttpError> {
+    let mut ports = Vec::new();
+    let any = [PortBinding::default()];
+    for (key, bindings) in &host.port_bindings {
+        let (target, protocol) = port(key)?;
+        if protocol == Protocol::Sctp {
+            let text = format!(
+                "HostConfig.PortBindings {key:?} is not supported: ports are published with TCP and UDP"
+            );
+            return Err(HttpError::new(501, text));
+        }
+        // Docker takes an empty list for an ephemeral port.
+        let bindings = if bindings.is_empty() {
+            &any
+        } else {
+            &bindings[..]
+        };
+        for binding in bindings {
+            ports.push(networking::PortBinding {
+                target,
+                protocol,
+                host_address: host_address(&binding.host_ip)?,
+                host_ports: host_ports(&binding.host_port)?,
+            });
+        }
+    }
+    Ok(ports)
+}
+
+fn host_address(text: &str) -> Result<Option<IpAddr>, HttpError> {
+    if matches!(text, "" | "0.0.0.0") {
+        return Ok(None);
+    }
+    let invalid = |_| HttpError::invalid(format!("invalid IP address: {text}"));
+    text.parse().map(Some).map_err(invalid)
+}
+
+fn host_ports(text: &str) -> Result<Option<(u16, u16)>, HttpError> {
+    if matches!(text, "" | "0") {
+        return Ok(None);
+    }
+    let (first, last) = text.split_once('-').unwrap_or((text, text));
+    let range = first.parse::<u16>().ok().zip(last.parse().ok());
+    let range = range.filter(|(first, last)| (1..=*last).contains(first));
+    range.map(Some).ok_or_else(|| invalid_port(text))
+}

@@ -1,0 +1,105 @@
+//! `Config`: the container's own settings, merged with its image's.
+
+use serde_json::{Value, json};
+use swarm_core::worker::HealthPlan;
+
+use super::{exposed_ports, list};
+use crate::{
+    container::{Container, create::ContainerCreate, spec::Healthcheck},
+    json::{convert::to_json, enum_names::EnumName as _, is_empty},
+    version::{ApiVersion, V1_52},
+};
+
+pub(super) fn shown(container: &Container, version: ApiVersion) -> Value {
+    let (entrypoint, cmd) = container
+        .command
+        .split_at(container.entrypoint_words.min(container.command.len()));
+    let (spec, of_task) = (&container.spec, ContainerCreate::default());
+    let request = container
+        .standalone
+        .as_ref()
+        .map_or(&of_task, |it| &it.request);
+    let mut config = json!({
+        "Hostname": hostname(container),
+        "Domainname": request.domainname,
+        "User": spec.user,
+        "AttachStdin": request.attach_stdin,
+        "AttachStdout": request.attach_stdout,
+        "AttachStderr": request.attach_stderr,
+        "Tty": spec.tty,
+        "OpenStdin": spec.open_stdin,
+        "StdinOnce": request.stdin_once,
+        "Env": list(&spec.env),
+        "Cmd": list(cmd),
+        "Image": if request.image.is_empty() { &container.image } else { &request.image },
+        "Volumes": set(container.image_volumes.iter().cloned()),
+        "WorkingDir": spec.dir,
+        "Entrypoint": list(entrypoint),
+        "Labels": container.labels,
+    });
+    for (name, value) in optional(container, request) {
+        if let Some(value) = value {
+            config[name] = value;
+        }
+    }
+    if version < V1_52 {
+        config["OnBuild"] = list(&request.on_build);
+    }
+    config
+}
+
+/// The members that Docker omits if they are not set.
+fn optional(
+    container: &Container,
+    request: &ContainerCreate,
+) -> [(&'static str, Option<Value>); 9] {
+    let if_set = |value: Value| Some(value).filter(|value| !is_empty(value));
+    let ports = exposed_ports(container).into_iter();
+    let ports = ports.map(|(port, protocol)| format!("{port}/{}", protocol.api_name()));
+    [
+        ("ExposedPorts", set(ports)),
+        ("Healthcheck", healthcheck(container)),
+        ("StopSignal", if_set(json!(container.spec.stop_signal))),
+        ("StopTimeout", request.stop_timeout.map(Value::from)),
+        ("ArgsEscaped", if_set(json!(request.args_escaped))),
+        ("NetworkDisabled", if_set(json!(request.network_disabled))),
+        ("MacAddress", if_set(json!(request.mac_address))),
+        ("OnBuild", if_set(json!(request.on_build))),
+        ("Shell", if_set(json!(request.shell))),
+    ]
+}
+
+pub(super) fn short_id(container: &Container) -> &str {
+    container.id.get(..12).unwrap_or(&container.id)
+}
+
+pub(super) fn hostname(container: &Container) -> &str {
+    match container.spec.hostname.as_str() {
+        "" => short_id(container),
+        name => name,
+    }
+}
+
+/// Docker's form of a set: an object of empty objects.
+fn set(names: impl Iterator<Item = String>) -> Option<Value> {
+    let set: serde_json::Map<String, Value> = names.map(|name| (name, json!({}))).collect();
+    (!set.is_empty()).then_some(Value::Object(set))
+}
+
+/// The check as the user wrote it, or with all values if the image has added some.
+fn healthcheck(container: &Container) -> Option<Value> {
+    let own = container.spec.healthcheck.as_ref();
+    let Some(plan) = &container.health_plan else {
+        return own.map(|own| json!(to_json::<_, Healthcheck, _>(own)));
+    };
+    let own = own.filter(|own| HealthPlan::of(Some(own), None, &[]).as_ref() == Some(plan));
+    let resolved = || Healthcheck {
+        test: plan.test.clone(),
+        interval: to_json(&plan.interval),
+        timeout: to_json(&plan.timeout),
+        start_period: to_json(&plan.start_period),
+        start_interval: to_json(&plan.start_interval),
+        retries: plan.retries.into(),
+    };
+    Some(json!(own.map_or_else(resolved, to_json)))
+}
