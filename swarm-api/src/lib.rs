@@ -25,8 +25,8 @@
 #![forbid(unsafe_code)]
 
 pub mod container;
-pub mod error;
 pub mod dockerignore;
+pub mod error;
 pub mod filters;
 pub mod image;
 pub mod json;

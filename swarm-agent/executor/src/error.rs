@@ -72,6 +72,9 @@ pub enum Error {
     },
     #[error("image {image} cannot be used: {reason}")]
     UnusableImage { image: String, reason: String },
+    /// An archive, a name or a platform from which no image can be made.
+    #[error("{0}")]
+    InvalidImage(String),
     #[error("no command specified")]
     NoCommand,
     #[error("{0}")]
@@ -174,7 +177,7 @@ pub enum PullFailure {
     #[error("pull access denied, repository does not exist or may require 'docker login'")]
     Unauthorized { registry: String },
     #[error("no matching manifest for {wanted} in the manifest list entries")]
-    NoPlatform { wanted: &'static str },
+    NoPlatform { wanted: String },
     #[error("digest of {what} is {found}, expected {expected}")]
     DigestMismatch {
         what: &'static str,

@@ -15,8 +15,8 @@ use tokio::sync::{mpsc, oneshot, watch};
 
 use crate::image::ImageDefaults;
 use crate::logs::{LogQuery, LogSource, LogStream};
-use crate::spec::{AttachSpec, ContainerId, ContainerSetup, ExecSpec, PullRequest};
-use crate::{ContainerFiles, Error, Image, Limit, PullOutcome, PullProgress, Timestamp, Volume};
+use crate::spec::{AttachSpec, ContainerId, ContainerSetup, ExecSpec};
+use crate::{ContainerFiles, Error, ImageStore, Limit, Timestamp, Volume};
 
 /// Runs containers. Every call may be repeated after a failure; no call leaves anything behind when
 /// it fails. Dropping a future stops waiting, not the container.
@@ -35,31 +35,11 @@ use crate::{ContainerFiles, Error, Image, Limit, PullOutcome, PullProgress, Time
 /// containerd returns instead of waiting for ever, and its text says what is wrong. Only `wait`
 /// itself goes on waiting while containerd is restarted.
 #[async_trait]
-pub trait Executor: Send + Sync + fmt::Debug {
+pub trait Executor: ImageStore + fmt::Debug {
     /// Name and version of what runs the containers. Fails when it cannot be reached.
     async fn runtime(&self) -> Result<Runtime, Error>;
 
-    /// Pulls an image. An image named by digest that is in the local store needs no registry.
-    /// Otherwise the registry is asked; if it cannot provide the image, one of the same name in the
-    /// local store is used.
-    async fn pull(&self, request: &PullRequest) -> Result<PullOutcome, Error>;
-    /// Like [`Executor::pull`], for a user who asked for the pull itself: an image in the local
-    /// store neither makes up for a failure nor shortens the wait for the registry.
-    async fn pull_or_fail(&self, request: &PullRequest) -> Result<Image, Error> {
-        match self.pull(request).await? {
-            PullOutcome::Pulled(image) | PullOutcome::Present(image) => Ok(image),
-            PullOutcome::Kept { failure, .. } => Err(Error::NoSuchImage {
-                image: request.image.clone(),
-                failure: Some(failure),
-            }),
-        }
-    }
-    /// What all pulls do from now on.
-    fn pulling(&self) -> BoxStream<'static, PullProgress>;
-    async fn images(&self) -> Result<Vec<Image>, Error>;
-    async fn remove_image(&self, image: &str) -> Result<(), Error>;
-
-    /// Makes a container of a pulled image, without starting it. Registry credentials in the
+    /// Makes a container of a local image, without starting it. Registry credentials in the
     /// specification are not kept.
     async fn create(&self, id: &ContainerId, setup: &ContainerSetup) -> Result<(), Error>;
     /// Starts a container and returns the identifier of its process on the host. After

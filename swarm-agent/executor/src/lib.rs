@@ -11,7 +11,7 @@
 //! |---|---|
 //! | `containerd` | the implementation |
 //! | `container_dir`, `secrets_tmpfs` | a container's files on the host |
-//! | `executor` | the trait |
+//! | `executor`, `image_store` | the traits |
 //! | `oci`, `registry` | the runtime spec; the registry client |
 //! | `archive`, `logs`, `volumes` | `docker cp`; log drivers; the `local` driver |
 //! | `host`, `image`, `tls` | kernel features; image configs; certificates |
@@ -25,6 +25,7 @@ mod error;
 mod executor;
 mod host;
 mod image;
+mod image_store;
 pub mod logs;
 mod oci;
 mod registry;
@@ -44,7 +45,8 @@ pub use executor::{
 };
 pub use host::Limit;
 pub use image::retention::ImageRetention;
-pub use image::{Image, PullOutcome, PullProgress, PullStep};
+pub use image::{BlobInfo, Image, ImageBlobs, PullOutcome, PullProgress, PullStep};
+pub use image_store::{BlobSource, BlobStream, ImageStore};
 pub use logs::shim::{LOG_SHIM_COMMAND, log_shim_main};
 pub use logs::{LogLine, LogQuery, LogSource, LogStream};
 pub use oci::linux::{MASKED_PATHS, READONLY_PATHS};

@@ -29,8 +29,9 @@ use futures::future::join_all;
 use serde_json::{Value, json};
 use support::{World, id, run_script, setup_of, within};
 use swarm_agent_executor::{
-    ContainerdConfig, ContainerdExecutor, Error, Executor, Image, ImageRetention, PullFailure,
-    PullOutcome, PullRequest, PullStep, Registries, RegistryCredentials, log_in, resolve_image,
+    ContainerdConfig, ContainerdExecutor, Error, Executor, Image, ImageRetention, ImageStore,
+    PullFailure, PullOutcome, PullRequest, PullStep, Registries, RegistryCredentials, log_in,
+    resolve_image,
 };
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
 

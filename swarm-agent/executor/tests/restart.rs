@@ -17,8 +17,8 @@ use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use support::{World, id, output, shell, wait_for_line, within};
 use swarm_agent_executor::{
-    ContainerSetup, ContainerdExecutor, Error, Event, Executor, LogQuery, PullRequest, SIGTERM,
-    Status,
+    ContainerSetup, ContainerdExecutor, Error, Event, Executor, ImageStore, LogQuery, PullRequest,
+    SIGTERM, Status,
 };
 use swarm_core::model::{BindMount, Mount, MountKind};
 

@@ -116,7 +116,7 @@ async fn report(executor: &dyn Executor, request: &PullRequest, client: &mpsc::S
     let mut steps = executor
         .pulling()
         .filter(|step| std::future::ready(step.image == name));
-    let mut pulling = executor.pull_or_fail(request);
+    let mut pulling = executor.pull_or_fail(request, "");
     let outcome = loop {
         match select(pulling, steps.next()).await {
             Either::Left((outcome, _)) => break outcome,
@@ -195,6 +195,7 @@ fn image(found: executor::Image) -> Image {
         tags: tagged.map(ImageReference::familiar).collect(),
         digests: reference
             .iter()
+            .filter(|name| found.pullable || found.pushed || name.digest().is_some())
             .map(|name| format!("{}@{}", name.familiar_name(), found.manifest_digest))
             .collect(),
         id: found.config_digest,
@@ -214,8 +215,6 @@ fn built_at(configuration: &Value) -> Timestamp {
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeMap;
-
     use super::*;
 
     #[test]
@@ -225,12 +224,8 @@ mod tests {
             image(executor::Image {
                 reference,
                 manifest_digest: digest.clone(),
-                config_digest: String::new(),
-                size_bytes: 0,
-                labels: BTreeMap::new(),
-                exposed_ports: Vec::new(),
-                layers: Vec::new(),
-                document: Value::Null,
+                pullable: true,
+                ..executor::Image::default()
             })
         };
         let tagged = image(String::from("docker.io/library/web:1"));

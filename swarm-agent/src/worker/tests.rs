@@ -3,6 +3,7 @@
 
 use std::path::Path;
 
+use swarm_agent_executor::ImageStore;
 use swarm_agent_executor::{ContainerId, ContainerSetup, PullRequest, Status};
 use swarm_core::{
     model::{Endpoint, Healthcheck, PortConfig, TaskStatus},

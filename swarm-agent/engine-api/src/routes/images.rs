@@ -180,6 +180,7 @@ async fn remove_image(
         events.publish(Event::of_host("image", "untag", name, now()));
     }
     if let Some(id) = &removal.id {
+        image_host.remove_image(id).await?;
         events.publish(Event::of_host("image", "delete", id, now()));
     }
     Ok(())

@@ -44,7 +44,8 @@ async fn the_client_pulls_shows_and_removes_images() {
         [
             "pull docker.io/library/alpine:3.10",
             "pull docker.io/library/nosuch:latest",
-            "remove image busybox:latest"
+            "remove image busybox:latest",
+            "remove image sha256:2414600c5d61"
         ]
     );
 }

@@ -5,9 +5,10 @@ use std::{collections::BTreeMap, path::PathBuf, sync::Arc, time::Duration};
 use async_trait::async_trait;
 use futures::{StreamExt, stream::BoxStream};
 use swarm_agent_executor::{
-    AttachSpec, Attachment, Change, Container, ContainerFiles, ContainerId, ContainerSetup,
-    DiskUsage, Error, EventStream, ExecOutput, ExecSpec, ExecStream, Executor, Exit, Image,
-    LogQuery, LogStream, PullOutcome, PullProgress, PullRequest, Runtime, Volume,
+    AttachSpec, Attachment, BlobSource, BlobStream, Change, Container, ContainerFiles, ContainerId,
+    ContainerSetup, DiskUsage, Error, EventStream, ExecOutput, ExecSpec, ExecStream, Executor,
+    Exit, Image, ImageBlobs, ImageStore, LogQuery, LogStream, PullOutcome, PullProgress,
+    PullRequest, Runtime, Volume,
 };
 use swarm_core::worker::Health;
 use tokio::sync::watch;
@@ -70,11 +71,7 @@ impl FailingExecutor {
 }
 
 #[async_trait]
-impl Executor for FailingExecutor {
-    async fn runtime(&self) -> Result<Runtime, Error> {
-        self.reach().await?.runtime().await
-    }
-
+impl ImageStore for FailingExecutor {
     async fn pull(&self, request: &PullRequest) -> Result<PullOutcome, Error> {
         self.reach().await?.pull(request).await
     }
@@ -89,6 +86,39 @@ impl Executor for FailingExecutor {
 
     async fn remove_image(&self, image: &str) -> Result<(), Error> {
         self.reach().await?.remove_image(image).await
+    }
+
+    async fn pull_from(
+        &self,
+        reference: &str,
+        manifest_digest: &str,
+        source: &dyn BlobSource,
+    ) -> Result<Image, Error> {
+        let store = self.reach().await?;
+        store.pull_from(reference, manifest_digest, source).await
+    }
+
+    async fn find_image(&self, reference: &str) -> Result<Image, Error> {
+        self.reach().await?.find_image(reference).await
+    }
+
+    async fn image_blobs(&self, reference: &str, platform: &str) -> Result<ImageBlobs, Error> {
+        self.reach().await?.image_blobs(reference, platform).await
+    }
+
+    async fn read_blob(&self, digest: &str, offset: u64) -> Result<BlobStream, Error> {
+        self.reach().await?.read_blob(digest, offset).await
+    }
+
+    async fn keep_image(&self, reference: &str) -> Result<(), Error> {
+        self.reach().await?.keep_image(reference).await
+    }
+}
+
+#[async_trait]
+impl Executor for FailingExecutor {
+    async fn runtime(&self) -> Result<Runtime, Error> {
+        self.reach().await?.runtime().await
     }
 
     async fn create(&self, id: &ContainerId, setup: &ContainerSetup) -> Result<(), Error> {

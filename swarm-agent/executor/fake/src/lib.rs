@@ -11,25 +11,25 @@ use std::time::Duration;
 use async_trait::async_trait;
 use bytes::Bytes;
 use futures::StreamExt;
-use futures::stream::{self, BoxStream};
-use serde_json::Value;
+use futures::stream;
 use swarm_core::worker::{Health, HealthPlan, HealthStatus};
 use tokio::sync::{broadcast, oneshot, watch};
 use tokio_stream::wrappers::{BroadcastStream, WatchStream};
 
 mod failing;
+mod images;
 mod run;
 mod state;
 
 pub use failing::{Availability, FailingExecutor};
 
+use images::image;
 use state::{Running, State, check_mounts};
 use swarm_agent_executor::{
     AttachSpec, Attachment, Change, Container, ContainerFiles, ContainerId, ContainerSetup,
-    DiskUsage, Error, Event, EventStream, ExecOutput, ExecSpec, ExecStream, Executor, Exit, Image,
-    ImageReference, LogLine, LogQuery, LogSource, LogStream, PullFailure, PullOutcome,
-    PullProgress, PullRequest, Runtime, SIGKILL, Status, Volume, rules::check_name,
-    rules::check_options, rules::sha256_digest, rules::stop_grace_period, rules::stop_signal,
+    DiskUsage, Error, Event, EventStream, ExecOutput, ExecSpec, ExecStream, Executor, Exit,
+    ImageReference, LogLine, LogQuery, LogSource, LogStream, PullFailure, Runtime, SIGKILL, Status,
+    Volume, rules::check_name, rules::check_options, rules::stop_grace_period, rules::stop_signal,
     rules::uses_volume,
 };
 
@@ -175,20 +175,6 @@ impl FakeExecutor {
     }
 }
 
-fn image(name: &str) -> Image {
-    let digest = sha256_digest(name.as_bytes());
-    Image {
-        reference: name.to_owned(),
-        manifest_digest: digest.clone(),
-        config_digest: digest,
-        size_bytes: 0,
-        labels: BTreeMap::new(),
-        exposed_ports: Vec::new(),
-        layers: Vec::new(),
-        document: Value::Null,
-    }
-}
-
 #[async_trait]
 impl Executor for FakeExecutor {
     async fn runtime(&self) -> Result<Runtime, Error> {
@@ -199,58 +185,6 @@ impl Executor for FakeExecutor {
             init_binary: "fake-init".into(),
             ..Runtime::default()
         })
-    }
-
-    async fn pull(&self, request: &PullRequest) -> Result<PullOutcome, Error> {
-        let reference = ImageReference::parse(&request.image)?;
-        let name = reference.to_string();
-        let mut state = self.state();
-        let local = state.local.contains_key(&name);
-        if local && reference.digest().is_some() {
-            return Ok(PullOutcome::Present(image(&name)));
-        }
-        let result = match state.failures.get(&name) {
-            Some(failure) => Err(failure.clone()),
-            None => state
-                .remote
-                .get(&name)
-                .cloned()
-                .ok_or(PullFailure::NotFound),
-        };
-        match result {
-            Ok(behaviour) => {
-                state.local.insert(name.clone(), behaviour);
-                Ok(PullOutcome::Pulled(image(&name)))
-            }
-            Err(failure) if local => Ok(PullOutcome::Kept {
-                image: image(&name),
-                failure,
-            }),
-            Err(failure) => Err(Error::NoSuchImage {
-                image: request.image.clone(),
-                failure: Some(failure),
-            }),
-        }
-    }
-
-    /// Images of this executor have no layers.
-    fn pulling(&self) -> BoxStream<'static, PullProgress> {
-        stream::pending().boxed()
-    }
-
-    async fn images(&self) -> Result<Vec<Image>, Error> {
-        Ok(self.state().local.keys().map(|name| image(name)).collect())
-    }
-
-    async fn remove_image(&self, image: &str) -> Result<(), Error> {
-        let name = ImageReference::parse(image)?.to_string();
-        match self.state().local.remove(&name) {
-            Some(_) => Ok(()),
-            None => Err(Error::NoSuchImage {
-                image: image.to_owned(),
-                failure: None,
-            }),
-        }
     }
 
     async fn create(&self, id: &ContainerId, setup: &ContainerSetup) -> Result<(), Error> {

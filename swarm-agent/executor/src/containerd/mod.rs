@@ -26,7 +26,6 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use futures::StreamExt;
-use futures::stream::BoxStream;
 use swarm_core::model::Ulimit;
 use swarm_core::worker::Health;
 use tokio::sync::{broadcast, watch};
@@ -36,7 +35,7 @@ use tokio_stream::wrappers::BroadcastStream;
 use self::client::Api;
 use self::container::attach::Attachments;
 use self::container::health::Monitors;
-use self::image::pull::{Fallback, Pulls};
+use self::image::pull::Pulls;
 use crate::container_dir::ContainerDirs;
 use crate::executor::{
     Attachment, Change, Container, DiskUsage, Event, EventStream, ExecOutput, ExecStream, Executor,
@@ -48,15 +47,11 @@ use crate::image::retention::ImageRetention;
 use crate::logs::{LogQuery, LogStream};
 use crate::registry::Registries;
 use crate::secrets_tmpfs::SecretsTmpfs;
-use crate::spec::{
-    AttachSpec, ContainerId, ContainerSetup, ExecSpec, LogRotation, PullRequest, uses_volume,
-};
+use crate::spec::{AttachSpec, ContainerId, ContainerSetup, ExecSpec, LogRotation, uses_volume};
 use crate::sys::blocking::blocking;
 use crate::sys::keyed_lock::KeyedLock;
 use crate::volumes::VolumeStore;
-use crate::{
-    ContainerFiles, Error, Image, PullOutcome, PullProgress, Volume, oci::init, sys::time,
-};
+use crate::{ContainerFiles, Error, PullProgress, Volume, oci::init, sys::time};
 
 /// Events a slow listener may be behind before it gets [`Event::Resynced`].
 const EVENT_BACKLOG: usize = 1024;
@@ -172,6 +167,7 @@ impl ContainerdExecutor {
         }
         engine.repair().await?;
         engine.clean_up().await?;
+        engine.mark_earlier_pulls().await?;
         engine.resync().await?;
         Engine::monitor_running(&engine).await?;
         let watchers = [
@@ -203,32 +199,6 @@ impl Drop for ContainerdExecutor {
 impl Executor for ContainerdExecutor {
     async fn runtime(&self) -> Result<Runtime, Error> {
         self.engine.runtime().await
-    }
-
-    async fn pull(&self, request: &PullRequest) -> Result<PullOutcome, Error> {
-        self.engine.pull(request, Fallback::LocalImage).await
-    }
-
-    async fn pull_or_fail(&self, request: &PullRequest) -> Result<Image, Error> {
-        let outcome = self.engine.pull(request, Fallback::Fail).await?;
-        Ok(outcome.image().clone())
-    }
-
-    fn pulling(&self) -> BoxStream<'static, PullProgress> {
-        let steps = BroadcastStream::new(self.engine.pulling.subscribe());
-        // A slow listener misses some steps.
-        steps
-            .filter_map(|step| std::future::ready(step.ok()))
-            .boxed()
-    }
-
-    async fn images(&self) -> Result<Vec<Image>, Error> {
-        let images = self.engine.local_images().await?;
-        Ok(images.into_iter().map(|local| local.image).collect())
-    }
-
-    async fn remove_image(&self, image: &str) -> Result<(), Error> {
-        self.engine.remove_image(image).await
     }
 
     // The next two calls run to their end even if the caller stops waiting, so that no half-made

@@ -1,25 +1,37 @@
 //! What this crate reads from an image: its configuration file, as far as a container needs it, and
 //! the identifiers of unpacked layers. Pure.
 
+pub(crate) mod lookup;
 pub(crate) mod retention;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use sha2::{Digest, Sha256};
 use swarm_core::model::Healthcheck;
+use swarm_core::time::Timestamp;
 
 /// An image in the local store.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Image {
-    /// The complete reference it was pulled as.
+    /// Its complete name; empty for an untagged image.
     pub reference: String,
     /// Digest by which its registry knows it: that of the index, if it came from one.
     pub manifest_digest: String,
+    /// Digests of its index and its manifest, as far as they are in the store.
+    pub stored_digests: Vec<String>,
     /// Digest of the configuration: Docker's image ID.
     pub config_digest: String,
+    /// For a committed image, the ID of its container's image.
+    pub parent: String,
+    /// It was pulled under this name: not built, loaded, imported, committed, tagged or copied.
+    pub pullable: bool,
+    /// It is not `pullable`, but its registry has had it under this name.
+    pub pushed: bool,
+    /// When it got this name or was last pushed; zero if it is `pullable`.
+    pub tagged_at: Timestamp,
     pub size_bytes: u64,
     pub labels: BTreeMap<String, String>,
     pub exposed_ports: Vec<String>,
@@ -27,6 +39,25 @@ pub struct Image {
     pub layers: Vec<(String, u64)>,
     /// The whole configuration file.
     pub document: Value,
+}
+
+/// A reference to a blob.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub struct BlobInfo {
+    pub media_type: String,
+    pub digest: String,
+    /// In bytes.
+    pub size: u64,
+}
+
+/// The blobs of one platform's image.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct ImageBlobs {
+    pub manifest: BlobInfo,
+    pub config: BlobInfo,
+    /// The lowest first.
+    pub layers: Vec<BlobInfo>,
 }
 
 /// Where a pulled image came from.

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use crate::Timestamp;
 
-/// When images that no container uses are removed.
+/// When pulled images that no container uses are removed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ImageRetention {
     /// An image stays at least this long after its last pull and after the removal of its last
@@ -30,6 +30,8 @@ pub(crate) struct ImageUse {
     pub(crate) last_used: Timestamp,
     /// A container, running or not, was made of it.
     pub(crate) in_use: bool,
+    /// It came from a registry. Any other image may exist nowhere else.
+    pub(crate) pullable: bool,
 }
 
 /// How full a disk is, in blocks.
@@ -55,7 +57,8 @@ impl ImageRetention {
         if !self.is_above_threshold(disk) {
             return Vec::new();
         }
-        images.retain(|image| !image.in_use && now.since(image.last_used) > self.unused_for);
+        images.retain(|image| image.pullable && !image.in_use);
+        images.retain(|image| now.since(image.last_used) > self.unused_for);
         images.sort_by_key(|image| image.last_used);
         images
     }
@@ -74,12 +77,14 @@ mod tests {
             ("last week", 22, false),
             ("long ago", 1, false),
             ("long ago, in use", 1, true),
+            ("built long ago", 1, false),
             ("tomorrow, by a clock that was wrong", 31, false),
         ]
         .map(|(name, day, in_use)| ImageUse {
             name: name.to_owned(),
             last_used: Timestamp(day * DAY),
             in_use,
+            pullable: !name.starts_with("built"),
         });
         let removable = |used, available, disk_percent| {
             let retention = ImageRetention {

@@ -7,18 +7,19 @@ use serde::Deserialize;
 
 use super::platform::Platform;
 use crate::image::sha256_digest;
-use crate::{ImageReference, PullFailure};
+use crate::{BlobInfo, ImageReference, PullFailure};
 
 /// Manifests and configurations have some kilobytes. containerd refuses longer manifests too.
 pub(crate) const MAX_BYTES: usize = 4 << 20;
 
 const OCI_MANIFEST: &str = "application/vnd.oci.image.manifest.v1+json";
 const OCI_INDEX: &str = "application/vnd.oci.image.index.v1+json";
+const DOCKER_INDEX: &str = "application/vnd.docker.distribution.manifest.list.v2+json";
 pub(super) const MEDIA_TYPES: [&str; 4] = [
     OCI_MANIFEST,
     OCI_INDEX,
     "application/vnd.docker.distribution.manifest.v2+json",
-    "application/vnd.docker.distribution.manifest.list.v2+json",
+    DOCKER_INDEX,
 ];
 
 /// A manifest or an index, with its exact bytes.
@@ -73,7 +74,29 @@ impl Descriptor {
     }
 }
 
+impl From<&Descriptor> for BlobInfo {
+    fn from(blob: &Descriptor) -> Self {
+        Self {
+            media_type: blob.media_type.clone(),
+            digest: blob.digest.clone(),
+            size: blob.size,
+        }
+    }
+}
+
+pub(crate) fn is_index(media_type: &str) -> bool {
+    [OCI_INDEX, DOCKER_INDEX].contains(&media_type)
+}
+
 impl Manifest {
+    pub(crate) fn info(&self) -> BlobInfo {
+        BlobInfo {
+            media_type: self.media_type.clone(),
+            digest: self.digest.clone(),
+            size: self.bytes.len() as u64,
+        }
+    }
+
     pub(crate) fn parse(bytes: Vec<u8>) -> Result<Self, PullFailure> {
         let malformed = |reason: &str| PullFailure::Malformed {
             what: "manifest",
@@ -120,7 +143,7 @@ pub(super) fn is_digest(text: &str) -> bool {
     parts.is_some_and(|(algorithm, hex)| is_word(algorithm) && is_word(hex))
 }
 
-pub(super) fn verify(what: &'static str, bytes: &[u8], expected: &str) -> Result<(), PullFailure> {
+pub(crate) fn verify(what: &'static str, bytes: &[u8], expected: &str) -> Result<(), PullFailure> {
     let found = sha256_digest(bytes);
     if found == expected {
         return Ok(());

@@ -24,8 +24,10 @@ mod tls;
 mod transport;
 
 pub use self::login::log_in;
-pub(crate) use self::manifest::{Content, Descriptor, ImageManifest, MAX_BYTES, Manifest, version};
-pub(crate) use self::platform::Search;
+pub(crate) use self::manifest::{
+    Content, Descriptor, ImageManifest, MAX_BYTES, Manifest, is_index, verify, version,
+};
+pub(crate) use self::platform::{Search, foreign_platform};
 pub use self::proxy::Proxies;
 pub(crate) use self::repository::Repository;
 pub use self::resolve::{ResolvedImage, resolve_image};

@@ -1,9 +1,9 @@
-//! Finds this machine's image in an index, which may contain further indexes.
+//! Finds a platform's image in an index, which may contain further indexes.
 
 use serde::Deserialize;
 
 use super::manifest::Descriptor;
-use crate::PullFailure;
+use crate::{Error, PullFailure};
 
 /// Manifests that one search reads at most. The registry decides how deep indexes are nested.
 const MAX_MANIFESTS: usize = 32;
@@ -13,16 +13,55 @@ const PLATFORM: &str = "linux/amd64";
 #[cfg(target_arch = "aarch64")]
 const PLATFORM: &str = "linux/arm64";
 
+/// Go's names for the architectures of Linux, and their common aliases.
+const ARCHITECTURES: &str =
+    "386 aarch64 amd64 arm arm64 i386 loong64 mips64le ppc64le riscv64 s390x wasm x86-64 x86_64";
+
 /// In an index, and at the top of an image's configuration.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default)]
-pub(super) struct Platform {
+pub(crate) struct Platform {
     pub(super) os: String,
     pub(super) architecture: String,
     variant: Option<String>,
 }
 
 impl Platform {
+    /// `OS/ARCHITECTURE[/VARIANT]`, or an architecture or `linux` alone. Empty for this machine's.
+    pub(crate) fn parse(text: &str) -> Result<Self, Error> {
+        let lowercase = text.to_lowercase();
+        let parts: Vec<&str> = lowercase.split('/').collect();
+        let is_word = |part: &&str| {
+            let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"_.-".contains(&byte);
+            !part.is_empty() && part.bytes().all(is_plain)
+        };
+        let (os, architecture, variant) = match parts[..] {
+            ["" | "linux"] => return Self::parse(PLATFORM),
+            [cpu] if ARCHITECTURES.split(' ').any(|known| known == cpu) => ("linux", cpu, None),
+            [os, cpu] | [os, cpu, _] if parts.iter().all(is_word) => (os, cpu, parts.get(2)),
+            _ => {
+                let reason = "unknown operating system or architecture";
+                return Err(Error::InvalidImage(format!(
+                    "invalid platform \"{text}\": {reason}"
+                )));
+            }
+        };
+        Ok(Self {
+            os: os.to_owned(),
+            architecture: architecture.to_owned(),
+            variant: variant.map(|variant| (*variant).to_owned()),
+        })
+    }
+
+    fn name(&self) -> String {
+        let os = if self.os.is_empty() {
+            "linux"
+        } else {
+            &self.os
+        };
+        format!("{os}/{}", self.cpu())
+    }
+
     /// `ARCHITECTURE[/VARIANT]` in Go's spelling, without the variant that is the baseline.
     fn cpu(&self) -> String {
         let architecture = match self.architecture.as_str() {
@@ -38,6 +77,16 @@ impl Platform {
             (_, variant) => format!("{architecture}/{variant}"),
         }
     }
+}
+
+/// A platform in the one spelling that [`Search::of`] takes: empty for this machine's.
+pub(crate) fn foreign_platform(text: &str) -> Result<String, Error> {
+    let name = Platform::parse(text)?.name();
+    Ok(if name == PLATFORM {
+        String::new()
+    } else {
+        name
+    })
 }
 
 /// What this machine runs, the best first. The baseline goes before later variants, so that all
@@ -58,23 +107,44 @@ fn supported() -> Vec<&'static str> {
     vec!["arm64", "arm/v8", "arm", "arm/v6", "arm/v5"]
 }
 
-/// Yields the entries that may be this machine's image, the best first. The caller reads each one,
+/// Yields the entries that may be the wanted image, the best first. The caller reads each one,
 /// and passes those that are indexes to [`Search::descend`].
 #[derive(Debug)]
 pub(crate) struct Search {
-    supported: Vec<&'static str>,
+    /// The best first.
+    supported: Vec<String>,
+    /// Other platforms are accepted, after those.
+    takes_any: bool,
     /// The best last.
     pending: Vec<Descriptor>,
     visited: usize,
 }
 
 impl Search {
-    pub(crate) fn new() -> Self {
+    /// For what this machine runs if `platform` is empty, else for exactly that platform.
+    pub(crate) fn of(platform: &str) -> Self {
+        let own = supported().into_iter().map(|cpu| format!("linux/{cpu}"));
         Self {
-            supported: supported(),
+            supported: match platform {
+                "" => own.collect(),
+                foreign => vec![foreign.to_owned()],
+            },
+            takes_any: false,
             pending: Vec::new(),
             visited: 0,
         }
+    }
+
+    /// For this machine's image, or else any.
+    pub(crate) fn any() -> Self {
+        Self {
+            takes_any: true,
+            ..Self::of("")
+        }
+    }
+
+    pub(crate) fn is_foreign(&self) -> bool {
+        self.supported[0] != PLATFORM
     }
 
     pub(crate) fn descend(&mut self, entries: &[Descriptor]) {
@@ -98,15 +168,27 @@ impl Search {
             || serde_json::from_slice(config).is_ok_and(|own| self.rank(&own).is_some())
     }
 
+    /// Whether an image's configuration names a wanted platform, or none.
+    pub(crate) fn allows(&self, config: &[u8]) -> bool {
+        let own: Platform = serde_json::from_slice(config).unwrap_or_default();
+        // Configurations often leave out the variant that their index has.
+        let family = format!("{}/", own.name());
+        own.architecture.is_empty()
+            || self.rank(&own).is_some()
+            || (own.variant.is_none() && self.supported[0].starts_with(&family))
+    }
+
     /// The failure of a search that has found nothing.
-    pub(crate) fn failure() -> PullFailure {
-        PullFailure::NoPlatform { wanted: PLATFORM }
+    pub(crate) fn failure(&self) -> PullFailure {
+        let wanted = self.supported[0].clone();
+        PullFailure::NoPlatform { wanted }
     }
 
     fn rank(&self, platform: &Platform) -> Option<usize> {
-        let cpu = platform.cpu();
-        let rank = self.supported.iter().position(|known| *known == cpu);
-        rank.filter(|_| matches!(platform.os.as_str(), "linux" | ""))
+        let name = platform.name();
+        let rank = self.supported.iter().position(|known| *known == name);
+        let is_other = self.takes_any && platform.os != "unknown";
+        rank.or_else(|| is_other.then_some(self.supported.len()))
     }
 }
 
@@ -143,8 +225,27 @@ mod tests {
 
     fn search() -> Search {
         Search {
-            supported: vec!["amd64", "amd64/v3", "amd64/v2", "386"],
-            ..Search::new()
+            supported: ["amd64", "amd64/v3", "amd64/v2", "386"]
+                .map(|cpu| format!("linux/{cpu}"))
+                .into(),
+            ..Search::of("")
+        }
+    }
+
+    #[test]
+    fn a_platform_has_one_spelling() {
+        for (text, expected) in [
+            ("", Some("")),
+            ("linux", Some("")),
+            (PLATFORM, Some("")),
+            ("s390x", Some("linux/s390x")),
+            ("Linux/ARM/v7", Some("linux/arm")),
+            ("linux/arm/v6", Some("linux/arm/v6")),
+            ("foobar", None),
+            ("linux/", None),
+            ("a/b/c/d", None),
+        ] {
+            assert_eq!(foreign_platform(text).ok().as_deref(), expected, "{text}");
         }
     }
 

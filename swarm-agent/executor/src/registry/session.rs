@@ -13,8 +13,8 @@ use super::manifest::{Descriptor, MEDIA_TYPES, Manifest, is_digest, verify};
 use super::retry::Fault;
 use super::settings::{Endpoint, Registries};
 use super::transport::{Body, NO_TLS, Transport, header, is_same_server, is_transient};
-use crate::PullFailure;
 use crate::spec::RegistryCredentials;
+use crate::{BlobInfo, PullFailure};
 
 const CONTENT_DIGEST: HeaderName = HeaderName::from_static("docker-content-digest");
 /// The first try, one for a token that has expired, and one for a wider scope.
@@ -101,20 +101,20 @@ impl Session {
     /// An image's configuration.
     pub(super) async fn config(&self, blob: &Descriptor) -> Result<Vec<u8>, Fault> {
         let what = "image configuration";
-        let response = self.request_blob(blob, 0).await?;
+        let response = self.request_blob(&blob.digest, 0).await?;
         let bytes = self.transport.read(what, response).await?;
         verify(what, &bytes, &blob.digest)?;
         Ok(bytes)
     }
 
     /// A blob from `offset` on. The stream ends with an error unless it has the blob's length.
-    pub(crate) async fn blob(&self, blob: &Descriptor, offset: u64) -> Result<Body, Fault> {
+    pub(crate) async fn blob(&self, blob: &BlobInfo, offset: u64) -> Result<Body, Fault> {
         if offset >= blob.size {
             return Ok(stream::empty().boxed());
         }
-        let mut response = self.request_blob(blob, offset).await?;
+        let mut response = self.request_blob(&blob.digest, offset).await?;
         if first_byte(&response).is_none_or(|start| start > offset) {
-            response = self.request_blob(blob, 0).await?;
+            response = self.request_blob(&blob.digest, 0).await?;
         }
         let start = first_byte(&response).filter(|start| *start <= offset);
         let wrong_range = || self.transport.failed("it sent the wrong range of a layer");
@@ -143,14 +143,14 @@ impl Session {
     }
 
     /// A success, or the refusal of the range.
-    async fn request_blob(&self, blob: &Descriptor, offset: u64) -> Result<Response, Fault> {
-        let path = format!("{}/blobs/{}", self.repository, blob.digest);
+    async fn request_blob(&self, digest: &str, offset: u64) -> Result<Response, Fault> {
+        let path = format!("{}/blobs/{digest}", self.repository);
         let range = (offset > 0).then(|| (RANGE, format!("bytes={offset}-")));
         let response = self.request(Method::GET, &path, range).await?;
         match response.status() {
             StatusCode::RANGE_NOT_SATISFIABLE if offset > 0 => Ok(response),
             StatusCode::NOT_FOUND => {
-                let reason = format!("unknown blob {}", blob.digest);
+                let reason = format!("unknown blob {digest}");
                 Err(self.transport.failed(&reason).into())
             }
             _ => self.transport.success(response).await,

@@ -5,6 +5,8 @@ use std::os::unix::fs::PermissionsExt;
 use swarm_agent_executor::Error;
 
 use super::support::Tmpfs;
+use swarm_agent_executor::ImageStore;
+
 use super::*;
 
 #[tokio::test(flavor = "multi_thread")]

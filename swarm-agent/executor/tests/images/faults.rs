@@ -190,13 +190,13 @@ async fn a_tag_costs_one_head_and_a_slow_registry_is_waited_for() {
     };
     front.script(|_| status(503));
     assert!(kept().await.ends_with("503 Service Unavailable"));
-    let explicit = within(executor.pull_or_fail(&request(image.clone()))).await;
+    let explicit = within(executor.pull_or_fail(&request(image.clone()), "")).await;
     assert!(explicit.unwrap_err().to_string().contains("503"));
     // During the outage a task does not wait for the timeout, which would be another failure.
     front.script(|_| Action::Silence);
     assert!(kept().await.ends_with("503 Service Unavailable"));
     // A user's pull does wait, and its success ends the outage for tasks.
     front.script_for("HEAD", repeat(Action::Delay(slow)));
-    let explicit = within(executor.pull_or_fail(&request(image.clone()))).await;
+    let explicit = within(executor.pull_or_fail(&request(image.clone()), "")).await;
     assert_eq!(explicit.unwrap(), pulled(&executor, &image).await);
 }

@@ -109,7 +109,7 @@ async fn containers(executor: &FakeExecutor) -> ContainerId {
         image: image.to_owned(),
         auth: None,
     };
-    swarm_agent_executor::Executor::pull(executor, &request)
+    swarm_agent_executor::ImageStore::pull(executor, &request)
         .await
         .unwrap();
     let ids = [1, 2].map(|byte| ContainerId::from_random([byte; 32]));

@@ -18,6 +18,7 @@ use tonic::Code;
 use super::record::{Record, visible_labels};
 use super::rootfs::{Mounted, Root};
 use crate::container_dir::ContainerDir;
+use crate::containerd::image::content::KEEPS_CONTENT;
 use crate::containerd::image::store::LocalImage;
 use crate::containerd::runtime::stored_runtime;
 use crate::containerd::{Engine, joined};
@@ -29,7 +30,7 @@ use crate::oci::{self, Prepared};
 use crate::secrets_tmpfs::SecretsTmpfs;
 use crate::spec::{ContainerId, ContainerSetup, stop_signal};
 use crate::volumes::{VolumeStore, copy::copy_tree};
-use crate::{Error, ImageReference, oci::user, sys::time};
+use crate::{Error, oci::user, sys::time};
 
 const SPEC_TYPE: &str = "types.containerd.io/opencontainers/runtime-spec/1/Spec";
 
@@ -39,19 +40,14 @@ impl Engine {
         id: &ContainerId,
         setup: ContainerSetup,
     ) -> Result<(), Error> {
-        let reference = ImageReference::parse(&setup.spec.image)?;
-        let image = self.local_image(&reference).await?;
-        let image = image.ok_or_else(|| Error::NoSuchImage {
-            image: setup.spec.image.clone(),
-            failure: None,
-        })?;
+        let image = self.runnable_image(&setup.spec.image).await?;
         let _creating = self.containers.lock(id.as_str()).await;
         let mounted = self.mounted_volumes(&setup.spec)?;
         let _mounting = self.lock_volumes(&mounted).await;
         // What cannot be changed now is tried again, and reported, at the start.
         self.update_volumes(None, &setup.spec).await?;
         let directory = self.new_directory(id).await?;
-        let rootfs = match self.prepare_snapshot(id, &image.top_snapshot).await {
+        let rootfs = match self.prepare_snapshot(id, &image).await {
             Ok(rootfs) => rootfs,
             Err(error) => {
                 directory.remove()?;
@@ -135,17 +131,24 @@ impl Engine {
     async fn prepare_snapshot(
         &self,
         id: &ContainerId,
-        parent: &str,
+        image: &LocalImage,
     ) -> Result<Vec<types::Mount>, Error> {
         let request = PrepareSnapshotRequest {
             snapshotter: self.config.snapshotter.clone(),
             key: id.to_string(),
-            parent: parent.to_owned(),
-            // Nothing refers to it until the container object exists.
-            labels: [(
-                "containerd.io/gc.root".to_owned(),
-                time::rfc3339(time::now()),
-            )]
+            parent: image.top_snapshot.clone(),
+            labels: [
+                // Nothing refers to it until the container object exists.
+                (
+                    "containerd.io/gc.root".to_owned(),
+                    time::rfc3339(time::now()),
+                ),
+                // A commit needs the image's blobs, also after the image was removed.
+                (
+                    format!("{KEEPS_CONTENT}.image"),
+                    image.selected.blobs.manifest.digest.clone(),
+                ),
+            ]
             .into(),
         };
         let prepared = self

@@ -1,4 +1,4 @@
-//! containerd's content store: blobs by digest, written under a lease and read back whole.
+//! containerd's content store: blobs by digest, written under a lease.
 
 use std::collections::HashMap;
 use std::pin::pin;
@@ -8,17 +8,47 @@ use containerd_client::services::v1::{
     AbortRequest, AddResourceRequest, Info, InfoRequest, ReadContentRequest, Resource,
     StatusRequest, UpdateRequest, WriteAction, WriteContentRequest,
 };
-use futures::TryStreamExt;
+use containerd_client::types;
 use futures::future::{Either, select};
-use futures::stream::BoxStream;
+use futures::stream::{self, BoxStream};
+use futures::{StreamExt, TryStreamExt};
 use prost_types::FieldMask;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Code, Status};
 
+use crate::containerd::Engine;
 use crate::containerd::client::{Api, unless_missing};
-use crate::registry::MAX_BYTES;
-use crate::{Error, PullFailure};
+use crate::image::sha256_digest;
+use crate::registry::{Content, MAX_BYTES, Manifest};
+use crate::{BlobInfo, BlobStream, Error, PullFailure};
+
+/// On a layer: its diff ID.
+pub(crate) const UNCOMPRESSED_LABEL: &str = "containerd.io/uncompressed";
+/// containerd's garbage collector keeps the blob that a label with this prefix names.
+pub(crate) const KEEPS_CONTENT: &str = "containerd.io/gc.ref.content";
+
+pub(super) fn descriptor(blob: &BlobInfo) -> types::Descriptor {
+    types::Descriptor {
+        media_type: blob.media_type.clone(),
+        digest: blob.digest.clone(),
+        size: i64::try_from(blob.size).unwrap_or(i64::MAX),
+        ..types::Descriptor::default()
+    }
+}
+
+/// A manifest keeps its configuration and its layers, an index its entries.
+pub(super) fn manifest_labels(manifest: &Manifest) -> HashMap<String, String> {
+    let (kind, blobs, config) = match &manifest.content {
+        Content::Image(image) => ("l", &image.layers, Some(&image.config)),
+        Content::Index(entries) => ("m", entries, None),
+    };
+    let numbered = blobs.iter().enumerate();
+    let named = numbered.map(|(index, blob)| (format!("{kind}.{index}"), blob));
+    let all = named.chain(config.map(|blob| ("config".to_owned(), blob)));
+    all.map(|(name, blob)| (format!("{KEEPS_CONTENT}.{name}"), blob.digest.clone()))
+        .collect()
+}
 
 /// A blob to store.
 #[derive(Clone, Debug)]
@@ -58,14 +88,69 @@ pub(crate) enum WriteError {
     Store(Error),
 }
 
+impl Engine {
+    /// Stores a small blob, or adds the labels to the one that is there. Returns its digest.
+    pub(super) async fn store_bytes(
+        &self,
+        bytes: &[u8],
+        labels: HashMap<String, String>,
+        lease: &str,
+    ) -> Result<String, Error> {
+        let digest = sha256_digest(bytes);
+        let blob = Blob::new(&digest, bytes.len() as u64, labels);
+        let _writing = self.images.lock(&digest).await;
+        if self.api.has_content(&digest, lease).await? {
+            return self.api.add_labels(&blob).await.map(|()| digest);
+        }
+        let body = stream::iter([Ok(bytes.to_vec().into())]).boxed();
+        match self.api.write_content(&blob, lease, 0, body).await {
+            Ok(()) => Ok(digest),
+            Err(WriteError::Store(error)) => Err(error),
+            Err(WriteError::Source(_) | WriteError::Busy | WriteError::Damaged) => {
+                Err(Error::BadResponse {
+                    call: "write content",
+                    reason: format!("{digest} was not accepted"),
+                })
+            }
+        }
+    }
+}
+
 impl Api {
-    /// Whether the blob is in the store. If it is, it is added to the lease, so that it stays.
-    pub(crate) async fn has_content(&self, digest: &str, lease: &str) -> Result<bool, Error> {
+    /// `None` if the blob is not in the store.
+    pub(crate) async fn content_info(&self, digest: &str) -> Result<Option<Info>, Error> {
         let request = self.request(InfoRequest {
             digest: digest.to_owned(),
         });
         let info = unless_missing(self.content().info(request).await)
             .map_err(self.failed("content info"))?;
+        Ok(info.and_then(|response| response.into_inner().info))
+    }
+
+    /// A blob from `offset` on.
+    pub(crate) async fn stream_content(
+        &self,
+        digest: &str,
+        offset: u64,
+    ) -> Result<BlobStream, Error> {
+        let request = self.request(ReadContentRequest {
+            digest: digest.to_owned(),
+            offset: i64::try_from(offset).unwrap_or(i64::MAX),
+            size: 0,
+        });
+        let response = self.content().read(request).await;
+        let messages = response.map_err(self.failed("read content"))?.into_inner();
+        let api = self.clone();
+        let chunks = messages.map(move |message| match message {
+            Ok(chunk) => Ok(chunk.data.into()),
+            Err(status) => Err(api.failed("read content")(status).into()),
+        });
+        Ok(chunks.boxed())
+    }
+
+    /// Whether the blob is in the store. If it is, it is added to the lease, so that it stays.
+    pub(crate) async fn has_content(&self, digest: &str, lease: &str) -> Result<bool, Error> {
+        let info = self.content_info(digest).await?;
         if info.is_some() {
             self.keep(lease, digest, "content").await?;
         }

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use nix::sys::statvfs::statvfs;
 
+use super::records::last_used;
 use crate::containerd::Engine;
 use crate::image::retention::{DiskUse, ImageUse};
 use crate::{Error, Timestamp, sys::time};
@@ -37,17 +38,18 @@ impl Engine {
         let used: BTreeSet<String> = containers.map(|container| container.image_id).collect();
         let images = images.into_iter().map(|local| ImageUse {
             in_use: used.contains(&local.image.config_digest),
-            name: local.image.reference,
-            last_used: local.last_used,
+            pullable: local.image.pullable,
+            last_used: last_used(&local.stored),
+            name: local.stored.name,
         });
         let mut removed = Vec::new();
         for image in retention.removable(images.collect(), disk, now) {
             // Under this lock a pull notes that the image is used now.
             let _not_pulled = self.images.lock(&image.name).await;
             let current = self.stored_image(&image.name).await?;
-            if current.is_some_and(|stored| super::store::last_used(&stored) == image.last_used) {
+            if current.is_some_and(|stored| last_used(&stored) == image.last_used) {
                 tracing::info!(image = %image.name, last_used = time::rfc3339(image.last_used), "removing an unused image");
-                self.delete_image(&image.name).await?;
+                self.delete_record(&image.name).await?;
                 removed.push(image.name);
             }
         }

@@ -1,57 +1,60 @@
-//! Images in the local store, found by name or digest. An image of which a part is missing counts
-//! as not there.
+//! Images in the local store, found by name, ID or digest. An image of which a part is missing
+//! counts as not there.
 
-use containerd_client::services::v1::{
-    CreateImageRequest, DeleteImageRequest, GetImageRequest, Image as StoredImage,
-    ListImagesRequest, UpdateImageRequest,
+use containerd_client::services::v1::Image as StoredImage;
+
+use super::records::{
+    self, ORIGIN_LABEL, PARENT_LABEL, PUSHED, is_dangling, is_pulled, label, store_name,
 };
-use tonic::Code;
-
 use crate::containerd::Engine;
-use crate::containerd::client::unless_missing;
+use crate::image::lookup::{by_digest, whole_id};
 use crate::image::{ImageConfig, ImageDefaults, chain_ids};
 use crate::registry::{Content, ImageManifest, Manifest, Search};
-use crate::{Error, Image, ImageReference, Timestamp, sys::time};
+use crate::{BlobInfo, Error, Image, ImageBlobs, ImageReference};
 
-/// On an image that was pulled through an index: that index's digest. The image's target is the
-/// manifest of this platform. `ctr` makes the index itself the target.
-pub(crate) const INDEX_LABEL: &str = "swarm.index";
-
-/// A complete image: everything a container needs is in the stores.
+/// A complete image: its layers are unpacked, or can be.
 #[derive(Clone, Debug)]
 pub(crate) struct LocalImage {
     pub(crate) image: Image,
     pub(crate) defaults: ImageDefaults,
     /// The snapshot its containers start from; empty for an image without layers.
     pub(crate) top_snapshot: String,
-    pub(crate) last_used: Timestamp,
+    pub(crate) selected: Selected,
+    pub(super) stored: StoredImage,
 }
 
-/// When an image was last pulled, or lost a container: each of them updates the image, and
-/// containerd notes when.
-pub(crate) fn last_used(stored: &StoredImage) -> Timestamp {
-    let updated = stored.updated_at.as_ref();
-    updated.map_or_else(time::now, |time| time::from_parts(time.seconds, time.nanos))
+/// The image of one platform.
+#[derive(Clone, Debug)]
+pub(crate) struct Selected {
+    pub(crate) blobs: ImageBlobs,
+    pub(crate) config: Vec<u8>,
 }
 
-/// The image's name in containerd's image store. A tag beside a digest is left out.
-pub(crate) fn store_name(reference: &ImageReference) -> String {
-    match reference.digest() {
-        Some(digest) => format!("{}/{}@{digest}", reference.domain(), reference.path()),
-        None => reference.to_string(),
+impl Selected {
+    pub(super) fn new(manifest: &Manifest, parts: &ImageManifest, config: Vec<u8>) -> Self {
+        let blobs = ImageBlobs {
+            manifest: manifest.info(),
+            config: BlobInfo::from(&parts.config),
+            layers: parts.layers.iter().map(BlobInfo::from).collect(),
+        };
+        Self { blobs, config }
     }
-}
 
-/// The digest by which the registry knows the image.
-fn registry_digest<'a>(stored: &'a StoredImage, target: &'a str) -> &'a str {
-    let pinned = stored.name.split_once('@').map(|(_, digest)| digest);
-    let index = stored.labels.get(INDEX_LABEL).map(String::as_str);
-    pinned.or(index).unwrap_or(target)
+    /// The configuration, which must have as many layers as the manifest.
+    pub(super) fn parse_config(&self) -> Result<ImageConfig, String> {
+        let config = ImageConfig::parse(&self.config).map_err(|error| error.to_string())?;
+        let (found, wanted) = (config.diff_ids().len(), self.blobs.layers.len());
+        if found == wanted {
+            Ok(config)
+        } else {
+            Err(format!("{found} layers, the manifest has {wanted}"))
+        }
+    }
 }
 
 /// Counts an image that cannot be read as missing. Only a lost connection to containerd is an
 /// error.
-pub(crate) fn if_readable(
+pub(super) fn if_readable(
     image: Result<Option<LocalImage>, Error>,
 ) -> Result<Option<LocalImage>, Error> {
     match image {
@@ -63,99 +66,93 @@ pub(crate) fn if_readable(
     }
 }
 
-fn unusable(stored: &StoredImage, reason: &dyn std::fmt::Display) -> Error {
+pub(super) fn unusable(image: &str, reason: &dyn std::fmt::Display) -> Error {
     Error::UnusableImage {
-        image: stored.name.clone(),
+        image: image.to_owned(),
         reason: reason.to_string(),
     }
 }
 
+pub(super) fn missing(image: &str) -> Error {
+    Error::NoSuchImage {
+        image: image.to_owned(),
+        failure: None,
+    }
+}
+
 impl Engine {
-    pub(crate) async fn local_image(
-        &self,
-        reference: &ImageReference,
-    ) -> Result<Option<LocalImage>, Error> {
-        let name = store_name(reference);
-        if let Some(stored) = self.stored_image(&name).await? {
-            return self.complete(&stored).await;
+    /// A name goes before an ID that begins like it.
+    pub(crate) async fn find_image(&self, reference: &str) -> Result<LocalImage, Error> {
+        if whole_id(reference).is_none()
+            && let Some(found) = self
+                .named_image(&store_name(&ImageReference::parse(reference)?))
+                .await?
+        {
+            return Ok(found);
         }
-        match reference.digest() {
-            Some(digest) => self.name_by_digest(reference, digest).await,
+        let mut all = self.local_images().await?;
+        let images: Vec<&Image> = all.iter().map(|local| &local.image).collect();
+        let position = by_digest(&images, reference).ok_or_else(|| missing(reference))?;
+        Ok(all.swap_remove(position))
+    }
+
+    pub(super) async fn named_image(&self, name: &str) -> Result<Option<LocalImage>, Error> {
+        match self.stored_image(name).await? {
+            Some(stored) => self.complete(&stored).await,
             None => Ok(None),
         }
     }
 
-    /// Gives the name `reference` to the image with this digest, if that is here under any name.
-    pub(crate) async fn name_by_digest(
-        &self,
-        reference: &ImageReference,
-        digest: &str,
-    ) -> Result<Option<LocalImage>, Error> {
-        let filters = vec![
-            format!("target.digest=={digest}"),
-            format!("labels.\"{INDEX_LABEL}\"=={digest}"),
-        ];
-        for mut stored in self.stored_images(filters).await? {
-            stored.name = store_name(reference);
-            if stored
-                .target
-                .as_ref()
-                .is_some_and(|own| own.digest == digest)
-            {
-                stored.labels.remove(INDEX_LABEL);
-            }
-            if let Some(complete) = if_readable(self.complete(&stored).await)? {
-                self.save_image(stored).await?;
-                return Ok(Some(complete));
-            }
+    /// All complete images, sorted by name.
+    pub(crate) async fn local_images(&self) -> Result<Vec<LocalImage>, Error> {
+        let mut images = Vec::new();
+        for stored in self.stored_images(Vec::new()).await? {
+            images.extend(if_readable(self.complete(&stored).await)?);
         }
-        Ok(None)
+        images.sort_by(|a, b| a.stored.name.cmp(&b.stored.name));
+        Ok(images)
     }
 
-    pub(crate) async fn stored_image(&self, name: &str) -> Result<Option<StoredImage>, Error> {
-        let name = name.to_owned();
-        let request = self.api.request(GetImageRequest { name });
-        let found = unless_missing(self.api.images().get(request).await)
-            .map_err(self.api.failed("get image"))?;
-        Ok(found.and_then(|response| response.into_inner().image))
-    }
-
-    /// Notes that the image is used now, if it is here.
-    pub(crate) async fn touch_image(&self, reference: &ImageReference) -> Result<(), Error> {
-        match self.stored_image(&store_name(reference)).await? {
-            Some(stored) => self.update_image(stored).await,
-            None => Ok(()),
+    /// The image of one platform, if all its blobs are here.
+    pub(crate) async fn image_blobs(
+        &self,
+        local: &LocalImage,
+        mut search: Search,
+    ) -> Result<ImageBlobs, Error> {
+        let (name, target) = (&local.stored.name, records::target(&local.stored));
+        let selected = self.select(name, target, &mut search).await?;
+        match selected.filter(|selected| search.allows(&selected.config)) {
+            Some(selected) if self.has_layers(&selected.blobs).await? => Ok(selected.blobs),
+            Some(_) => Err(unusable(name, &"a layer is missing in the content store")),
+            None => Err(Error::NoSuchImage {
+                image: name.clone(),
+                failure: Some(search.failure()),
+            }),
         }
     }
 
-    /// Those that match any of the filters; all without a filter.
-    async fn stored_images(&self, filters: Vec<String>) -> Result<Vec<StoredImage>, Error> {
-        let request = self.api.request(ListImagesRequest { filters });
-        let listed = self.api.images().list(request).await;
-        let listed = listed.map_err(self.api.failed("list images"))?;
-        Ok(listed.into_inner().images)
-    }
-
-    /// The manifest and the configuration for this machine. Of an index, the store usually has
-    /// only some entries.
-    async fn parts(
+    /// The best image below a manifest or index that is complete. Of an index, the store usually
+    /// has only some entries. `name` is for messages.
+    pub(crate) async fn select(
         &self,
-        stored: &StoredImage,
+        name: &str,
         target: &str,
-    ) -> Result<Option<(ImageManifest, Vec<u8>)>, Error> {
-        let mut search = Search::new();
+        search: &mut Search,
+    ) -> Result<Option<Selected>, Error> {
         let (mut digest, mut entry) = (target.to_owned(), None);
         loop {
             let bytes = self.api.read_content(&digest).await?;
             let manifest = bytes.map(Manifest::parse).transpose();
-            let manifest = manifest.map_err(|failure| unusable(stored, &failure))?;
-            match manifest.map(|manifest| manifest.content) {
-                Some(Content::Index(entries)) => search.descend(&entries),
-                Some(Content::Image(parts)) => {
+            let manifest = manifest.map_err(|failure| unusable(name, &failure))?;
+            match manifest.as_ref().map(|found| (found, &found.content)) {
+                Some((_, Content::Index(entries))) => search.descend(entries),
+                Some((manifest, Content::Image(parts))) => {
                     if let Some(config) = self.api.read_content(&parts.config.digest).await?
                         && entry.is_none_or(|entry| search.accepts(&entry, &config))
+                        && let selected = Selected::new(manifest, parts, config)
+                        && self.has_files(name, &selected).await?
                     {
-                        return Ok(Some((*parts, config)));
+                        return Ok(Some(selected));
                     }
                 }
                 None => {}
@@ -168,100 +165,56 @@ impl Engine {
         }
     }
 
-    /// `None` when a part is missing, for example because the operator removed it with `ctr`.
-    async fn complete(&self, stored: &StoredImage) -> Result<Option<LocalImage>, Error> {
-        let Some(target) = &stored.target else {
-            return Ok(None);
+    async fn has_files(&self, name: &str, image: &Selected) -> Result<bool, Error> {
+        let config = image.parse_config();
+        let config = config.map_err(|reason| unusable(name, &reason))?;
+        let Some(top) = chain_ids(config.diff_ids()).pop() else {
+            return Ok(true);
         };
-        let Some((manifest, bytes)) = self.parts(stored, &target.digest).await? else {
-            return Ok(None);
-        };
-        let unusable = |error: serde_json::Error| unusable(stored, &error);
-        let config = ImageConfig::parse(&bytes).map_err(unusable)?;
-        let document = serde_json::from_slice(&bytes).map_err(unusable)?;
-        let top_snapshot = chain_ids(config.diff_ids()).pop().unwrap_or_default();
-        if !top_snapshot.is_empty() && !self.has_snapshot(&top_snapshot).await? {
-            return Ok(None);
+        Ok(self.has_snapshot(&top).await? || self.has_layers(&image.blobs).await?)
+    }
+
+    pub(super) async fn has_layers(&self, image: &ImageBlobs) -> Result<bool, Error> {
+        for layer in &image.layers {
+            if self.api.content_info(&layer.digest).await?.is_none() {
+                return Ok(false);
+            }
         }
-        let defaults = config.defaults();
-        let layers = manifest.layers.into_iter();
-        let layers: Vec<(String, u64)> = layers.map(|layer| (layer.digest, layer.size)).collect();
-        let sizes = layers.iter().map(|(_, size)| *size);
+        Ok(true)
+    }
+
+    /// `None` when a part is missing, for example because the operator removed it with `ctr`.
+    pub(super) async fn complete(&self, stored: &StoredImage) -> Result<Option<LocalImage>, Error> {
+        let (name, target) = (&stored.name, records::target(stored));
+        let Some(selected) = self.select(name, target, &mut Search::any()).await? else {
+            return Ok(None);
+        };
+        let unusable = |error: serde_json::Error| unusable(name, &error);
+        let config = ImageConfig::parse(&selected.config).map_err(unusable)?;
+        let (defaults, blobs) = (config.defaults(), &selected.blobs);
+        let sizes = blobs.layers.iter().map(|layer| layer.size);
+        let layers = blobs.layers.iter();
         let image = Image {
-            reference: stored.name.clone(),
-            manifest_digest: registry_digest(stored, &target.digest).to_owned(),
-            config_digest: manifest.config.digest,
-            size_bytes: sizes.fold(manifest.config.size, u64::saturating_add),
+            reference: if is_dangling(name) { "" } else { name }.to_owned(),
+            manifest_digest: records::registry_digest(stored).to_owned(),
+            stored_digests: vec![target.to_owned(), blobs.manifest.digest.clone()],
+            config_digest: blobs.config.digest.clone(),
+            parent: label(stored, PARENT_LABEL).to_owned(),
+            pullable: is_pulled(stored),
+            tagged_at: records::tagged_at(stored),
+            pushed: label(stored, ORIGIN_LABEL) == PUSHED,
+            size_bytes: sizes.fold(blobs.config.size, u64::saturating_add),
             labels: defaults.labels.clone(),
             exposed_ports: defaults.exposed_ports.clone(),
-            layers,
-            document,
+            layers: layers.map(|it| (it.digest.clone(), it.size)).collect(),
+            document: serde_json::from_slice(&selected.config).map_err(unusable)?,
         };
         Ok(Some(LocalImage {
             image,
             defaults,
-            top_snapshot,
-            last_used: last_used(stored),
+            top_snapshot: chain_ids(config.diff_ids()).pop().unwrap_or_default(),
+            selected,
+            stored: stored.clone(),
         }))
-    }
-
-    /// All complete images, sorted by name.
-    pub(crate) async fn local_images(&self) -> Result<Vec<LocalImage>, Error> {
-        let mut images = Vec::new();
-        for stored in self.stored_images(Vec::new()).await? {
-            images.extend(if_readable(self.complete(&stored).await)?);
-        }
-        images.sort_by(|a, b| a.image.reference.cmp(&b.image.reference));
-        Ok(images)
-    }
-
-    pub(crate) async fn save_image(&self, image: StoredImage) -> Result<(), Error> {
-        let create = CreateImageRequest {
-            image: Some(image.clone()),
-            ..CreateImageRequest::default()
-        };
-        let created = self.api.images().create(self.api.request(create)).await;
-        match created {
-            Ok(_) => Ok(()),
-            Err(status) if status.code() == Code::AlreadyExists => self.update_image(image).await,
-            Err(status) => Err(self.api.failed("create image")(status)),
-        }
-    }
-
-    /// Succeeds as well if there is no such image.
-    async fn update_image(&self, image: StoredImage) -> Result<(), Error> {
-        let update = UpdateImageRequest {
-            image: Some(image),
-            ..UpdateImageRequest::default()
-        };
-        unless_missing(self.api.images().update(self.api.request(update)).await)
-            .map_err(self.api.failed("update image"))?;
-        Ok(())
-    }
-
-    pub(crate) async fn remove_image(&self, image: &str) -> Result<(), Error> {
-        if self
-            .delete_image(&store_name(&ImageReference::parse(image)?))
-            .await?
-        {
-            return Ok(());
-        }
-        Err(Error::NoSuchImage {
-            image: image.to_owned(),
-            failure: None,
-        })
-    }
-
-    /// Removes the name. containerd's garbage collection removes the content, unless something else
-    /// uses it. Returns false if there was no such image.
-    pub(crate) async fn delete_image(&self, name: &str) -> Result<bool, Error> {
-        let request = DeleteImageRequest {
-            name: name.to_owned(),
-            sync: true,
-            ..DeleteImageRequest::default()
-        };
-        let deleted = unless_missing(self.api.images().delete(self.api.request(request)).await)
-            .map_err(self.api.failed("delete image"))?;
-        Ok(deleted.is_some())
     }
 }

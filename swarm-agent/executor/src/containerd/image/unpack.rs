@@ -7,28 +7,44 @@ use containerd_client::services::v1::ApplyRequest;
 use containerd_client::services::v1::snapshots::{
     CommitSnapshotRequest, PrepareSnapshotRequest, RemoveSnapshotRequest, StatSnapshotRequest,
 };
-use containerd_client::types::{self, Mount};
+use containerd_client::types::Mount;
 use tonic::Code;
 
+use super::content::{Blob, descriptor};
+use super::lease::Lease;
+use super::store::{LocalImage, Selected, unusable};
 use crate::containerd::client::unless_missing;
 use crate::containerd::{Engine, joined};
-use crate::registry::Descriptor;
+use crate::image::chain_ids;
 use crate::sys::blocking::sync_tree;
-use crate::{Error, ImageReference, PullStep};
+use crate::{BlobInfo, Error};
 
 pub(crate) const EXTRACT_PREFIX: &str = "extract-";
 
 impl Engine {
-    pub(crate) async fn unpack(
+    /// Finds an image, and unpacks it if a builder or another snapshotter has left that undone.
+    pub(crate) async fn runnable_image(&self, reference: &str) -> Result<LocalImage, Error> {
+        let image = self.find_image(reference).await?;
+        if !image.top_snapshot.is_empty() && !self.has_snapshot(&image.top_snapshot).await? {
+            let lease = Lease::temporary(&self.api).await?;
+            self.unpack(&image.selected, lease.id(), &|_| {}).await?;
+        }
+        Ok(image)
+    }
+
+    /// Calls `unpacked` with the digest of each layer. The image's configuration keeps the result.
+    pub(super) async fn unpack(
         &self,
-        layers: &[Descriptor],
-        diff_ids: &[String],
-        chain: &[String],
+        image: &Selected,
         lease: &str,
-        image: &ImageReference,
+        unpacked: &(dyn Fn(&str) + Sync),
     ) -> Result<(), Error> {
+        let (id, layers) = (&image.blobs.config.digest, &image.blobs.layers);
+        let config = image.parse_config();
+        let config = config.map_err(|reason| unusable(id, &reason))?;
+        let chain = chain_ids(config.diff_ids());
         let mut parent = "";
-        for ((layer, diff_id), name) in layers.iter().zip(diff_ids).zip(chain) {
+        for ((layer, diff_id), name) in layers.iter().zip(config.diff_ids()).zip(&chain) {
             let _unpacking = self.images.lock(name).await;
             if self.has_snapshot(name).await? {
                 let kind = format!("snapshots/{}", self.config.snapshotter);
@@ -37,10 +53,13 @@ impl Engine {
                 self.unpack_layer(layer, diff_id, parent, name, lease)
                     .await?;
             }
-            self.report(image, &layer.digest, PullStep::Complete);
+            unpacked(&layer.digest);
             parent = name;
         }
-        Ok(())
+        let label = format!("containerd.io/gc.ref.snapshot.{}", self.config.snapshotter);
+        let labels = chain.last().map(|top| (label, top.clone()));
+        let config = Blob::new(id, image.blobs.config.size, labels.into_iter().collect());
+        self.api.add_labels(&config).await
     }
 
     pub(crate) async fn has_snapshot(&self, key: &str) -> Result<bool, Error> {
@@ -56,7 +75,7 @@ impl Engine {
 
     async fn unpack_layer(
         &self,
-        layer: &Descriptor,
+        layer: &BlobInfo,
         diff_id: &str,
         parent: &str,
         name: &str,
@@ -76,7 +95,7 @@ impl Engine {
 
     async fn apply(
         &self,
-        layer: &Descriptor,
+        layer: &BlobInfo,
         diff_id: &str,
         parent: &str,
         key: &str,
@@ -84,14 +103,8 @@ impl Engine {
     ) -> Result<(), Error> {
         let mounts = self.prepare(parent, key, lease).await?;
         let directory = writable_directory(&mounts);
-        let descriptor = types::Descriptor {
-            media_type: layer.media_type.clone(),
-            digest: layer.digest.clone(),
-            size: i64::try_from(layer.size).unwrap_or(i64::MAX),
-            ..types::Descriptor::default()
-        };
         let apply = ApplyRequest {
-            diff: Some(descriptor),
+            diff: Some(descriptor(layer)),
             mounts,
             sync_fs: true,
             ..ApplyRequest::default()

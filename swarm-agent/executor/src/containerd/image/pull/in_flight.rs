@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use futures::FutureExt;
 use futures::future::{BoxFuture, Shared, WeakShared};
 
-use super::Fallback;
+use super::Purpose;
 use crate::spec::PullRequest;
 use crate::{Error, PullFailure, PullOutcome};
 
@@ -17,7 +17,7 @@ const OUTAGE: Duration = Duration::from_mins(5);
 
 type Pull = BoxFuture<'static, Result<PullOutcome, Error>>;
 /// Requests differ by their credentials too: a registry may refuse one and accept another.
-type Key = (PullRequest, Fallback);
+type Key = (PullRequest, Purpose);
 
 #[derive(Debug, Default)]
 pub(crate) struct Pulls {

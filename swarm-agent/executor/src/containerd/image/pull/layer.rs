@@ -4,47 +4,61 @@
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use futures::{StreamExt, TryStreamExt};
+use futures::{StreamExt, TryFutureExt, TryStreamExt};
 
 use super::download::Download;
-use crate::containerd::image::content::{Blob, WriteError};
-use crate::registry::{Descriptor, Fault, Retry, Session};
-use crate::{PullFailure, PullStep};
+use super::source::Source;
+use crate::containerd::image::content::{Blob, UNCOMPRESSED_LABEL, WriteError};
+use crate::registry::{Fault, Retry, Session};
+use crate::{BlobInfo, BlobStream, PullFailure, PullStep};
 
 /// Bytes of a layer between two reports.
 const REPORT_BYTES: u64 = 1 << 20;
 
 impl Download<'_> {
-    pub(super) async fn layer(&self, layer: &Descriptor, diff_id: &str) -> Result<(), PullFailure> {
+    pub(super) async fn layer(&self, layer: &BlobInfo, diff_id: &str) -> Result<(), PullFailure> {
         // Images share layers: two pulls of different images must not fetch the same one.
         let _writing = self.engine.images.lock(&layer.digest).await;
-        let report = |step| self.engine.report(self.image, &layer.digest, step);
+        let report = |step| self.report(&layer.digest, step);
         if self.api().has_content(&layer.digest, self.lease).await? {
             report(PullStep::Present);
             return Ok(());
         }
-        let labels = HashMap::from([("containerd.io/uncompressed".to_owned(), diff_id.to_owned())]);
+        let labels = HashMap::from([(UNCOMPRESSED_LABEL.to_owned(), diff_id.to_owned())]);
         let blob = Blob::new(&layer.digest, layer.size, labels);
         let furthest = AtomicU64::new(0);
-        let attempt = |session| self.attempt(session, layer, &blob, &furthest);
-        self.repository.download(attempt).await?;
+        let (blob, furthest) = (&blob, &furthest);
+        match self.source {
+            Source::Registry { repository, .. } => {
+                let attempt = |session| {
+                    let open = move |offset| Session::blob(session, layer, offset);
+                    self.attempt(open, layer, blob, furthest)
+                };
+                repository.download(attempt).await?;
+            }
+            Source::Other(source) => {
+                let open = |offset| source.blob(&layer.digest, offset).err_into();
+                let attempt = self.attempt(open, layer, blob, furthest);
+                attempt.await.map_err(|fault| fault.failure)?;
+            }
+        }
         report(PullStep::Downloaded);
         Ok(())
     }
 
     /// `furthest` is the most that any attempt had of the layer. Only getting beyond it is
     /// progress, or a layer that arrives damaged each time would be downloaded for ever.
-    async fn attempt(
+    async fn attempt<F: Future<Output = Result<BlobStream, Fault>>>(
         &self,
-        session: &Session,
-        layer: &Descriptor,
+        open: impl FnOnce(u64) -> F,
+        layer: &BlobInfo,
         blob: &Blob,
         furthest: &AtomicU64,
     ) -> Result<(), Fault> {
         let offset = self.api().written(blob).await.map_err(PullFailure::from)?;
         let before = furthest.fetch_max(offset, Ordering::Relaxed).max(offset);
         let (mut done_bytes, total_bytes) = (offset, layer.size);
-        let body = session.blob(layer, offset).await?.inspect_ok(|chunk| {
+        let body = open(offset).await?.inspect_ok(|chunk| {
             let reports = done_bytes / REPORT_BYTES;
             done_bytes += chunk.len() as u64;
             furthest.fetch_max(done_bytes, Ordering::Relaxed);
@@ -53,7 +67,7 @@ impl Download<'_> {
                     done_bytes,
                     total_bytes,
                 };
-                self.engine.report(self.image, &layer.digest, step);
+                self.report(&layer.digest, step);
             }
         });
         let api = self.api();
@@ -65,11 +79,8 @@ impl Download<'_> {
         Err(self.fault(layer, error, offset > 0, has_progressed))
     }
 
-    fn fault(&self, layer: &Descriptor, error: WriteError, resumed: bool, progress: bool) -> Fault {
-        let about = |problem: &str| PullFailure::Registry {
-            registry: self.image.domain().to_owned(),
-            reason: format!("layer {} {problem}", layer.digest),
-        };
+    fn fault(&self, layer: &BlobInfo, error: WriteError, resumed: bool, progress: bool) -> Fault {
+        let about = |problem: &str| self.source.bad_layer(&layer.digest, problem);
         let (failure, retry) = match error {
             WriteError::Source(failure @ PullFailure::Unavailable { .. }) if progress => {
                 (failure, Retry::Resume)

@@ -7,7 +7,7 @@
 mod download;
 mod in_flight;
 mod layer;
-mod lease;
+mod source;
 
 use std::sync::Arc;
 
@@ -16,50 +16,119 @@ use tokio::time::timeout;
 
 use self::download::Download;
 pub(crate) use self::in_flight::Pulls;
-use self::lease::Lease;
-use super::store::store_name;
+use self::source::Source;
+use super::lease::Lease;
+use super::records::{
+    INDEX_LABEL, ORIGIN_LABEL, PLATFORM_LABEL, PULLED, label, new_record, store_name,
+};
+use super::store::if_readable;
 use crate::containerd::Engine;
-use crate::registry::{Manifest, Repository, version};
+use crate::image::lookup::whole_id;
+use crate::registry::{Manifest, Repository, Search, version};
 use crate::spec::PullRequest;
-use crate::{Error, Image, ImageReference, PullFailure, PullOutcome, PullProgress, PullStep};
+use crate::{
+    BlobSource, Error, Image, ImageReference, PullFailure, PullOutcome, PullProgress, PullStep,
+};
 
-/// What a pull does if the registry cannot provide the image.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Fallback {
-    LocalImage,
-    Fail,
+/// Who wants an image.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Purpose {
+    /// It starts from the node's copy if the registry cannot provide the image.
+    Task,
+    /// `platform` is empty for this machine's.
+    User { platform: String },
+}
+
+impl Purpose {
+    fn platform(&self) -> &str {
+        match self {
+            Self::Task => "",
+            Self::User { platform } => platform,
+        }
+    }
 }
 
 impl Engine {
     pub(crate) async fn pull(
         self: &Arc<Self>,
         request: &PullRequest,
-        fallback: Fallback,
+        purpose: Purpose,
     ) -> Result<PullOutcome, Error> {
+        if purpose == Purpose::Task && whole_id(&request.image).is_some() {
+            let local = self.find_image(&request.image).await?;
+            return Ok(PullOutcome::Present(local.image));
+        }
+        let key = (request.clone(), purpose.clone());
         let start = || {
             let (engine, request) = (Arc::clone(self), request.clone());
-            async move { engine.pull_alone(&request, fallback).await }.boxed()
+            async move { engine.pull_alone(&request, &purpose).await }.boxed()
         };
-        self.pulls.join((request.clone(), fallback), start).await
+        self.pulls.join(key, start).await
+    }
+
+    pub(crate) async fn pull_from(
+        &self,
+        reference: &str,
+        manifest_digest: &str,
+        source: &dyn BlobSource,
+    ) -> Result<Image, Error> {
+        let id = whole_id(reference);
+        let name = id.is_none().then(|| ImageReference::parse(reference));
+        let name = name.transpose()?;
+        let image = name
+            .as_ref()
+            .map_or_else(|| reference.to_owned(), ToString::to_string);
+        let lease = Lease::begin(&self.api, &image).await?;
+        let download = Download {
+            engine: self,
+            source: Source::Other(source),
+            image: &image,
+            lease: lease.id(),
+        };
+        let pull = async {
+            let top = download.manifest(manifest_digest).await?;
+            let selected = download.select(top, Search::of("")).await?;
+            let found = selected.blobs.config.digest.clone();
+            if let Some(expected) = id.filter(|id| *id != found) {
+                let what = "image configuration";
+                return Err(PullFailure::DigestMismatch {
+                    what,
+                    expected,
+                    found,
+                });
+            }
+            let record = new_record(name.as_ref(), &selected.blobs.manifest);
+            download.finish(&selected, record).await
+        };
+        let pulled = pull.await;
+        lease.end(is_resumable(&pulled)).await;
+        pulled.map_err(|failure| Error::NoSuchImage {
+            image: reference.to_owned(),
+            failure: Some(failure),
+        })
     }
 
     async fn pull_alone(
         self: &Arc<Self>,
         request: &PullRequest,
-        fallback: Fallback,
+        purpose: &Purpose,
     ) -> Result<PullOutcome, Error> {
         let reference = ImageReference::parse(&request.image)?;
-        let copy = match self.use_local_image(&reference).await? {
+        let (platform, is_task) = (purpose.platform(), *purpose == Purpose::Task);
+        let copy = match self.use_local_image(&reference, platform).await? {
             Some(image) if reference.digest().is_some() => return Ok(PullOutcome::Present(image)),
-            copy => copy.filter(|_| fallback == Fallback::LocalImage),
+            copy => copy.filter(|_| is_task),
         };
-        let failure = match self.fetch(request, &reference, copy.is_some()).await {
+        let failure = match self
+            .fetch(request, &reference, platform, copy.is_some())
+            .await
+        {
             Ok(image) => return Ok(PullOutcome::Pulled(image)),
             Err(failure) => failure,
         };
         // It may have been removed meanwhile.
-        match self.use_local_image(&reference).await? {
-            Some(image) if fallback == Fallback::LocalImage => {
+        match self.use_local_image(&reference, platform).await? {
+            Some(image) if is_task => {
                 tracing::warn!(image = %request.image, %failure, "pull failed, keeping the local image");
                 Ok(PullOutcome::Kept { image, failure })
             }
@@ -72,19 +141,51 @@ impl Engine {
 
     /// The image if it is here. It then counts as used now, so that it stays until its container is
     /// made. One that cannot be read is replaced by the pull.
-    async fn use_local_image(&self, reference: &ImageReference) -> Result<Option<Image>, Error> {
-        let _not_removed = self.images.lock(&store_name(reference)).await;
-        let local = super::store::if_readable(self.local_image(reference).await)?;
-        if local.is_some() {
+    async fn use_local_image(
+        &self,
+        reference: &ImageReference,
+        platform: &str,
+    ) -> Result<Option<Image>, Error> {
+        let name = store_name(reference);
+        let _not_removed = self.images.lock(&name).await;
+        let named = if_readable(self.named_image(&name).await)?;
+        if let Some(local) = named.filter(|it| label(&it.stored, PLATFORM_LABEL) == platform) {
             self.touch_image(reference).await?;
+            return Ok(Some(local.image));
         }
-        Ok(local.map(|local| local.image))
+        let Some(digest) = reference.digest() else {
+            return Ok(None);
+        };
+        let Some(local) = self.with_digest(reference, digest, platform).await? else {
+            return Ok(None);
+        };
+        self.name_image(local.stored).await?;
+        Ok(Some(local.image))
+    }
+
+    /// Gives the name `image` to the local image with the digest that its registry has reported.
+    async fn confirm(
+        &self,
+        image: &ImageReference,
+        digest: &str,
+        platform: &str,
+    ) -> Result<Option<Image>, Error> {
+        let name = store_name(image);
+        let _not_removed = self.images.lock(&name).await;
+        let Some(local) = self.with_digest(image, digest, platform).await? else {
+            return Ok(None);
+        };
+        let mut record = local.stored;
+        record.labels.insert(ORIGIN_LABEL.into(), PULLED.into());
+        self.name_image(record).await?;
+        Ok(self.named_image(&name).await?.map(|local| local.image))
     }
 
     async fn fetch(
         self: &Arc<Self>,
         request: &PullRequest,
         image: &ImageReference,
+        platform: &str,
         has_copy: bool,
     ) -> Result<Image, PullFailure> {
         let repository = Repository::new(&self.config.registries, image, request.auth.as_ref())?;
@@ -95,9 +196,8 @@ impl Engine {
         };
         let mut stored = None;
         if let Some(digest) = &digest {
-            let _not_removed = self.images.lock(&store_name(image)).await;
-            if let Some(local) = self.name_by_digest(image, digest).await? {
-                return Ok(local.image);
+            if let Some(local) = self.confirm(image, digest, platform).await? {
+                return Ok(local);
             }
             stored = self.api.read_content(digest).await?;
         }
@@ -105,17 +205,40 @@ impl Engine {
             Some(bytes) => Manifest::parse(bytes)?,
             None => repository.manifest(version(image)).await?,
         };
+        self.download(&repository, image, top, platform).await
+    }
+
+    /// `top` is the manifest or index that the image's reference means.
+    async fn download(
+        &self,
+        repository: &Repository,
+        image: &ImageReference,
+        top: Manifest,
+        platform: &str,
+    ) -> Result<Image, PullFailure> {
         let lease = Lease::begin(&self.api, &store_name(image)).await?;
+        let name = image.domain();
         let download = Download {
             engine: self,
-            repository: &repository,
-            image,
+            source: Source::Registry { repository, name },
+            image: &image.to_string(),
             lease: lease.id(),
         };
-        let pulled = download.run(top).await;
-        // A full disk is not helped by layers that wait for the next pull.
-        let keep = !matches!(pulled, Ok(_) | Err(PullFailure::Store(_)));
-        lease.end(keep).await;
+        let pull = async {
+            let digest = top.digest.clone();
+            let selected = download.select(top, Search::of(platform)).await?;
+            let mut record = new_record(Some(image), &selected.blobs.manifest);
+            record.labels.insert(ORIGIN_LABEL.into(), PULLED.into());
+            if digest != selected.blobs.manifest.digest {
+                record.labels.insert(INDEX_LABEL.into(), digest);
+            }
+            if !platform.is_empty() {
+                record.labels.insert(PLATFORM_LABEL.into(), platform.into());
+            }
+            download.finish(&selected, record).await
+        };
+        let pulled = pull.await;
+        lease.end(is_resumable(&pulled)).await;
         pulled
     }
 
@@ -155,12 +278,17 @@ impl Engine {
         }
     }
 
-    pub(crate) fn report(&self, image: &ImageReference, layer: &str, step: PullStep) {
+    fn report(&self, image: &str, layer: &str, step: PullStep) {
         // There may be no listener.
         drop(self.pulling.send(PullProgress {
-            image: image.to_string(),
+            image: image.to_owned(),
             layer: layer.to_owned(),
             step,
         }));
     }
+}
+
+/// A full disk is not helped by layers that wait for the next pull.
+fn is_resumable(pulled: &Result<Image, PullFailure>) -> bool {
+    !matches!(pulled, Ok(_) | Err(PullFailure::Store(_)))
 }

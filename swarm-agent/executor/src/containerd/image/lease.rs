@@ -1,4 +1,4 @@
-//! Leases keep what a pull has stored from containerd's garbage collection until the image has a
+//! Leases keep what a pull, a load or a commit has stored from containerd's garbage collection until the image has a
 //! name (containerd, "Garbage Collection").
 //!
 //! The lease of a running pull does not expire, however long the pull takes. If the pull fails, is
@@ -18,54 +18,70 @@ use crate::containerd::image::unpack::EXTRACT_PREFIX;
 use crate::image::sha256_digest;
 use crate::{Error, sys::time};
 
-/// Marks the lease of a running pull.
+/// Marks the leases of this agent.
 const PULL_LABEL: &str = "swarm.pull";
 /// On such a lease: the identifier of the lease that takes over if the pull does not finish.
 const SUCCESSOR_LABEL: &str = "swarm.heir";
 /// How long the layers of an unfinished pull wait for the next one.
 const UNFINISHED_LIFETIME: Duration = Duration::from_hours(6);
 
-/// The lease of a running pull.
+/// A lease that ends when it is dropped.
 #[derive(Debug)]
-pub(super) struct Lease {
+pub(crate) struct Lease {
     api: Api,
     id: String,
-    /// `None` once the lease has ended.
+    /// Only that of a pull has one.
     successor: Option<String>,
+    has_ended: bool,
 }
 
 impl Lease {
+    /// The lease of a pull.
     pub(super) async fn begin(api: &Api, image: &str) -> Result<Self, Error> {
         let successor = sha256_digest(image.as_bytes()).replace("sha256:", "unfinished-");
-        let lease = Self {
-            api: api.clone(),
-            id: format!("swarm-{}", crate::sys::random::random_hex()?),
-            successor: Some(successor.clone()),
-        };
-        let labels = [(PULL_LABEL, "true"), (SUCCESSOR_LABEL, &successor)];
-        api.create_lease(&lease.id, &labels).await?;
+        let lease = Self::create(api, Some(successor.clone())).await?;
         api.move_lease(&successor, &lease.id).await?;
         Ok(lease)
     }
 
-    pub(super) fn id(&self) -> &str {
+    /// A lease of which nothing stays.
+    pub(crate) async fn temporary(api: &Api) -> Result<Self, Error> {
+        Self::create(api, None).await
+    }
+
+    async fn create(api: &Api, successor: Option<String>) -> Result<Self, Error> {
+        let lease = Self {
+            api: api.clone(),
+            id: format!("swarm-{}", crate::sys::random::random_hex()?),
+            successor,
+            has_ended: false,
+        };
+        let successor = lease.successor.as_deref().map(|id| (SUCCESSOR_LABEL, id));
+        let labels: Vec<_> = successor
+            .into_iter()
+            .chain([(PULL_LABEL, "true")])
+            .collect();
+        api.create_lease(&lease.id, &labels).await?;
+        Ok(lease)
+    }
+
+    pub(crate) fn id(&self) -> &str {
         &self.id
     }
 
-    /// With `keep`, what the pull has stored stays for the next one.
-    pub(super) async fn end(mut self, keep: bool) {
+    /// With `keep`, what a pull has stored stays for the next one.
+    pub(crate) async fn end(mut self, keep: bool) {
         let successor = self.successor.clone().filter(|_| keep);
         release(self.api.clone(), self.id.clone(), successor).await;
-        self.successor = None;
+        self.has_ended = true;
     }
 }
 
 impl Drop for Lease {
     fn drop(&mut self) {
-        if let (Some(successor), Ok(runtime)) =
-            (self.successor.take(), tokio::runtime::Handle::try_current())
-        {
-            runtime.spawn(release(self.api.clone(), self.id.clone(), Some(successor)));
+        if let (false, Ok(runtime)) = (self.has_ended, tokio::runtime::Handle::try_current()) {
+            let successor = self.successor.take();
+            runtime.spawn(release(self.api.clone(), self.id.clone(), successor));
         }
     }
 }
@@ -77,7 +93,7 @@ async fn release(api: Api, lease: String, successor: Option<String>) {
 }
 
 impl Api {
-    /// Ends the leases of an earlier agent's pulls.
+    /// Ends the leases of an earlier agent.
     pub(crate) async fn clean_up_leases(&self) -> Result<(), Error> {
         let filters = vec![format!("labels.\"{PULL_LABEL}\"==true")];
         let request = self.request(ListRequest { filters });
