@@ -8,6 +8,8 @@
     reason = "a test fails by panicking and keeps its scenario in one function"
 )]
 
+#[path = "contract/standalone.rs"]
+mod standalone;
 mod support;
 
 use std::{collections::BTreeMap, time::Duration};
@@ -86,6 +88,7 @@ async fn suite(executor: &dyn Executor, registry: &str) {
     commands(executor, &images).await;
     refusals(executor, &images).await;
     volumes(executor, &images).await;
+    standalone::suite(executor, &images).await;
     assert_eq!(executor.list().await.unwrap(), []);
 }
 

@@ -12,13 +12,18 @@ use tokio::sync::mpsc;
 use super::support::{World, id, read, shell, wait_for_line, within};
 use super::{volume, with};
 
-/// What an archive has: for each name its content, or where the link leads.
-async fn archive_of(
+pub(super) async fn archive_of(
     executor: &dyn Executor,
     id: &ContainerId,
     path: &str,
 ) -> io::Result<BTreeMap<String, String>> {
-    let mut chunks = executor.files(id).await.unwrap().read(path, "it");
+    entries(executor.files(id).await.unwrap().read(path, "it")).await
+}
+
+/// What an archive has: for each name its content, or where the link leads.
+pub(super) async fn entries(
+    mut chunks: mpsc::Receiver<io::Result<Bytes>>,
+) -> io::Result<BTreeMap<String, String>> {
     let mut bytes = Vec::new();
     while let Some(chunk) = within(chunks.recv()).await {
         bytes.extend_from_slice(&chunk?);
@@ -38,7 +43,7 @@ async fn archive_of(
     Ok(found)
 }
 
-fn archive(entries: &[(&str, &str)]) -> Bytes {
+pub(super) fn archive(entries: &[(&str, &str)]) -> Bytes {
     let mut builder = tar::Builder::new(Vec::new());
     for (name, content) in entries {
         let mut header = tar::Header::new_gnu();
@@ -58,7 +63,7 @@ fn archive(entries: &[(&str, &str)]) -> Bytes {
     builder.into_inner().unwrap().into()
 }
 
-async fn unpack(
+pub(super) async fn unpack(
     executor: &dyn Executor,
     id: &ContainerId,
     directory: &str,

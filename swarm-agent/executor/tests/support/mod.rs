@@ -11,7 +11,8 @@ use std::process::{Child, Command, Stdio};
 use std::sync::mpsc;
 use std::time::Duration;
 
-use futures::StreamExt;
+use bytes::Bytes;
+use futures::{StreamExt, stream::BoxStream};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use oci_client::client::{ClientConfig, ClientProtocol, Config, ImageLayer};
@@ -22,7 +23,7 @@ use swarm_agent_executor::{
     ContainerId, ContainerSetup, ContainerdConfig, ContainerdExecutor, Executor, LogQuery,
     LogSource, PullRequest,
 };
-use swarm_core::model::ContainerSpec;
+use swarm_core::{model::ContainerSpec, standalone::runtime::RuntimeOptions};
 
 pub(crate) const DEADLINE: Duration = Duration::from_secs(30);
 
@@ -408,6 +409,23 @@ pub(crate) fn setup_of(image: &str) -> ContainerSetup {
         },
         ..ContainerSetup::default()
     }
+}
+
+/// The same as a standalone container.
+pub(crate) fn standalone(setup: &ContainerSetup) -> ContainerSetup {
+    ContainerSetup {
+        standalone: Some(RuntimeOptions::default()),
+        ..setup.clone()
+    }
+}
+
+/// All that a client gets of stdout and of stderr.
+pub(crate) async fn received(mut output: BoxStream<'static, (LogSource, Bytes)>) -> [Vec<u8>; 2] {
+    let mut streams = [Vec::new(), Vec::new()];
+    while let Some((source, bytes)) = within(output.next()).await {
+        streams[usize::from(source == LogSource::Stderr)].extend(bytes);
+    }
+    streams
 }
 
 pub(crate) fn shell(script: &str) -> Vec<String> {
