@@ -9,11 +9,10 @@ const NETWORKS: &str = "a task has the networks of its service: see --network-ad
 const IMAGES: &str =
     "images are only pulled here: build them with another engine, and push them to a registry";
 
-const OUTPUT: &str = "nothing can be attached to the processes of tasks: see \"docker logs --follow\" for their output, and \"docker exec\" for commands beside them";
 const SEARCH: &str = "registries are not searched here: name the image with its registry";
 
 /// Beginning and end of each path, and what is said about it.
-const ROUTES: [(&str, &str, &str); 18] = [
+const ROUTES: [(&str, &str, &str); 17] = [
     ("/containers/create", "", SINGLE),
     ("/containers/", "/start", TASKS),
     ("/containers/", "/restart", TASKS),
@@ -21,7 +20,6 @@ const ROUTES: [(&str, &str, &str); 18] = [
     ("/containers/", "/unpause", TASKS),
     ("/containers/", "/rename", TASKS),
     ("/containers/", "/update", TASKS),
-    ("/containers/", "/attach", OUTPUT),
     ("/images/search", "", SEARCH),
     ("/networks/", "/connect", NETWORKS),
     ("/networks/", "/disconnect", NETWORKS),
@@ -59,7 +57,6 @@ mod tests {
             ("/containers/web.1.x/restart", 501, "--force"),
             ("/networks/front/connect", 501, "--network-add"),
             ("/images/quay.io/a/b/push", 501, "another engine"),
-            ("/containers/web.1.x/attach", 501, "docker logs"),
             ("/images/search", 501, "name the image"),
             ("/nowhere", 404, "page not found"),
         ] {

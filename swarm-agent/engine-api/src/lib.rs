@@ -29,8 +29,8 @@ mod state;
 
 pub use control_plane::{ControlPlane, LogSelector, LogStream, TaskScope, TokenRotation};
 pub use host::{
-    Containers, ExecSession, FileStream, Host, HostError, HostInit, HostJoin, HostRestore, Images,
-    Networks, PullEvent, Swarm, System, Volumes,
+    AttachSession, Containers, ExecSession, FileStream, Host, HostError, HostInit, HostJoin,
+    HostRestore, Images, Networks, PullEvent, Swarm, System, Volumes,
 };
 pub use metrics::serve_metrics;
 pub use server::{ServeError, bind, serve};

@@ -6,11 +6,7 @@ use serde::{Deserialize, Serialize};
 use swarm_core::time::Timestamp;
 use swarm_derive::docker;
 
-use crate::{
-    HttpError,
-    container::{Container, ContainerMount},
-    json::rfc3339,
-};
+use crate::{HttpError, container::Container, json::rfc3339};
 
 /// The header that contains a [`PathStat`].
 pub const STAT_HEADER: &str = "x-docker-container-path-stat";
@@ -109,48 +105,18 @@ pub fn no_such_path(path: &str, container: &Container) -> HttpError {
     HttpError::new(404, text)
 }
 
-/// Checks that the files at a path can be read. Volumes leave a container when it ends, and the
-/// directories below them appear.
-pub fn check_readable(container: &Container, path: &str) -> Result<(), HttpError> {
-    let path = ["/", path.trim_start_matches('/')].concat();
-    let has = |mount: &&ContainerMount| {
-        let rest = path.strip_prefix(mount.destination.trim_end_matches('/'));
-        rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
-    };
-    let Some(mount) = container.mounts.iter().find(has) else {
-        return Ok(());
-    };
-    if container.is_running() {
-        return Ok(());
-    }
-    let source = match mount.source.as_str() {
-        "" => String::from("which ended with it"),
-        source => format!("which is at {source} on this node"),
-    };
-    let text = format!(
-        "container {} does not run, and {path} belongs to its {} {}, {source}",
-        container.name, mount.kind, mount.destination
-    );
-    Err(HttpError::new(409, text))
-}
-
-/// Checks that files can be written. A container of a task is started once, so no process would
-/// read them later.
-pub fn check_writable(container: &Container) -> Result<(), HttpError> {
-    if container.is_running() {
-        return Ok(());
-    }
-    let text = format!(
-        "container {} does not run: files can only be copied out of it",
-        container.name
-    );
-    Err(HttpError::new(409, text))
+/// The parameters of a copy into a container.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct CopyOptions {
+    /// `copyUIDGID`: the files get the container's user.
+    pub copy_uid_gid: bool,
+    /// `noOverwriteDirNonDir`: a directory and a file must not replace each other.
+    pub no_overwrite_dir_non_dir: bool,
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::container::ContainerState;
 
     #[test]
     fn files_are_described_as_gos_clients_expect() {
@@ -176,33 +142,5 @@ mod tests {
         let text =
             r#"{"name":"x","size":0,"mode":384,"mtime":"0001-01-01T00:00:00Z","linkTarget":""}"#;
         assert_eq!(String::from_utf8(header).unwrap(), text);
-    }
-
-    #[test]
-    fn an_ended_container_has_its_own_files_but_not_those_of_its_volumes() {
-        let mut container = Container {
-            name: String::from("db.1.x"),
-            ..Container::default()
-        };
-        container.mounts = vec![ContainerMount {
-            kind: String::from("volume"),
-            source: String::from("/srv/data"),
-            destination: String::from("/data"),
-            ..ContainerMount::default()
-        }];
-        assert_eq!(check_readable(&container, "/database"), Ok(()));
-        let refusal = check_readable(&container, "data/file").unwrap_err();
-        let text = "container db.1.x does not run, and /data/file belongs to its volume /data, which is at /srv/data on this node";
-        assert_eq!(
-            (refusal.status(), refusal.to_string().as_str()),
-            (409, text)
-        );
-        assert!(check_writable(&container).is_err());
-        container.state = ContainerState::Running {
-            pid: 1,
-            started_at: Timestamp(1),
-        };
-        assert_eq!(check_readable(&container, "/data/file"), Ok(()));
-        assert_eq!(check_writable(&container), Ok(()));
     }
 }

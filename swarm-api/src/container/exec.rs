@@ -3,6 +3,9 @@
 use serde_json::{Value, json};
 use swarm_derive::docker;
 
+use super::detach::DetachKeys;
+use crate::HttpError;
+
 /// Request to prepare a command.
 #[docker]
 pub struct ExecCreate {
@@ -10,8 +13,7 @@ pub struct ExecCreate {
     pub container: String,
     /// User: `name` or `uid`, with an optional group.
     pub user: String,
-    /// Whether to run the command with every right.
-    #[unsupported]
+    /// Whether to run the command with all capabilities.
     pub privileged: bool,
     /// Whether the command gets a terminal.
     pub tty: bool,
@@ -25,7 +27,7 @@ pub struct ExecCreate {
     pub attach_stdout: bool,
     /// Whether the client will leave at once. Only the request to start the command decides that.
     pub detach: bool,
-    /// Keys with which the user leaves the command. The client itself watches them.
+    /// Keys with which the user leaves the command's terminal; empty for `ctrl-p,ctrl-q`.
     pub detach_keys: String,
     /// Variables in addition to those of the container.
     pub env: Vec<String>,
@@ -33,6 +35,15 @@ pub struct ExecCreate {
     pub working_dir: String,
     /// The executable and its arguments.
     pub cmd: Vec<String>,
+}
+
+impl ExecCreate {
+    /// Parses the keys.
+    pub fn keys(&self) -> Result<DetachKeys, HttpError> {
+        let keys = &self.detach_keys;
+        let invalid = |_| HttpError::invalid(format!("Invalid escape keys ({keys}) provided"));
+        DetachKeys::parse(keys).map_err(invalid)
+    }
 }
 
 /// The response to the request.
@@ -84,7 +95,7 @@ pub fn inspect(id: &str, container: &str, request: &ExecCreate, state: ExecState
             "tty": request.tty,
             "entrypoint": program,
             "arguments": arguments,
-            "privileged": false,
+            "privileged": request.privileged,
             "user": request.user,
         },
         "OpenStdin": request.attach_stdin,

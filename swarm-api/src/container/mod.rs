@@ -2,6 +2,7 @@
 //! The modules have the spec, the JSON views, and the types of create, exec, archive and stats.
 
 pub mod archive;
+pub mod attach;
 pub mod create;
 pub mod detach;
 pub mod exec;

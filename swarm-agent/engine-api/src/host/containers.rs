@@ -6,7 +6,8 @@ use futures::{future::BoxFuture, stream::BoxStream};
 use swarm_api::{
     container::{
         Container,
-        archive::{PathChange, PathStat},
+        archive::{CopyOptions, PathChange, PathStat},
+        attach::AttachOptions,
         exec::ExecCreate,
         stats::{ResourceUsage, Top},
     },
@@ -40,6 +41,18 @@ impl std::fmt::Debug for ExecSession {
     }
 }
 
+/// A client's connection to the process of a container.
+#[derive(derive_more::Debug)]
+pub struct AttachSession {
+    /// What the process writes. The stream ends with the container's run.
+    #[debug(skip)]
+    pub output: BoxStream<'static, (LogSource, Bytes)>,
+    /// Its stdin, if that is open and the client sends input.
+    pub input: Option<mpsc::Sender<Bytes>>,
+    /// Whether dropping `input` closes stdin (`StdinOnce`, without a terminal).
+    pub closes_stdin: bool,
+}
+
 /// What the routes need of this node's containers.
 #[async_trait]
 pub trait Containers: Send + Sync + 'static {
@@ -70,6 +83,12 @@ pub trait Containers: Send + Sync + 'static {
     /// Runs a command in a running container.
     async fn exec(&self, id: &str, request: ExecCreate) -> Result<ExecSession, HostError>;
 
+    /// Connects to a container's current run, or to its next one if it does not run.
+    async fn attach(&self, id: &str, options: &AttachOptions) -> Result<AttachSession, HostError>;
+
+    /// Sets height and width of a running container's terminal.
+    async fn resize(&self, id: &str, size: [u16; 2]) -> Result<(), HostError>;
+
     /// Returns the metadata of a path in a container.
     async fn path_stat(&self, container: &Container, path: &str) -> Result<PathStat, HostError>;
 
@@ -80,12 +99,16 @@ pub trait Containers: Send + Sync + 'static {
         path: &str,
     ) -> Result<(PathStat, FileStream), HostError>;
 
-    /// Unpacks a tar archive into a directory of a running container.
+    /// Streams a container's root file system, without its volumes, as a tar archive.
+    async fn export(&self, container: &Container) -> Result<FileStream, HostError>;
+
+    /// Unpacks a tar archive into a directory of a container.
     async fn write_archive(
         &self,
         container: &Container,
         directory: &str,
         archive: mpsc::Receiver<Bytes>,
+        options: CopyOptions,
     ) -> Result<(), HostError>;
 
     /// What a container has changed in the files of its image.

@@ -10,7 +10,7 @@ mod system;
 mod volumes;
 
 use axum::body::Bytes;
-pub use containers::{Containers, ExecSession};
+pub use containers::{AttachSession, Containers, ExecSession};
 pub use error::HostError;
 use futures::stream::BoxStream;
 pub use images::{Images, PullEvent};

@@ -1,10 +1,10 @@
 //! Turns errors of handlers into responses.
 
 use axum::{
-    http::StatusCode,
+    http::{StatusCode, header},
     response::{IntoResponse, Response},
 };
-use swarm_api::{HttpError, error::ErrorResponse};
+use swarm_api::{HttpError, error::ErrorResponse, logs};
 
 use crate::http::request::json_body;
 
@@ -15,6 +15,19 @@ pub(crate) struct ApiError(HttpError);
 impl<E: Into<HttpError>> From<E> for ApiError {
     fn from(error: E) -> Self {
         Self(error.into())
+    }
+}
+
+impl ApiError {
+    /// The response of a route that would have hijacked the connection. Clients print its body.
+    pub(crate) fn into_plain_text(self) -> Response {
+        let status =
+            StatusCode::from_u16(self.0.status()).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
+        let headers = [
+            (header::CONTENT_TYPE, logs::RAW),
+            (header::CONNECTION, "close"),
+        ];
+        (status, headers, format!("{}\r\n", self.0)).into_response()
     }
 }
 

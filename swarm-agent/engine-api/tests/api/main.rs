@@ -6,6 +6,7 @@
     reason = "tests: a failure is a report, a scenario stays in one function"
 )]
 
+mod attach;
 mod cluster;
 mod docker;
 mod files;

@@ -10,7 +10,7 @@ use swarm_api::{
     HttpError,
     container::{
         Container,
-        archive::{self, PathChange, PathStat},
+        archive::{self, CopyOptions, PathChange, PathStat},
     },
 };
 use swarm_core::time::Timestamp;
@@ -66,16 +66,27 @@ pub(super) async fn read(
     Ok((stat, archive.boxed()))
 }
 
+pub(super) async fn export(
+    executor: &dyn Executor,
+    container: &Container,
+) -> Result<FileStream, HostError> {
+    let files = open(executor, container).await?;
+    Ok(ReceiverStream::new(files.export()).boxed())
+}
+
 pub(super) async fn write(
     executor: &dyn Executor,
     container: &Container,
     directory: &str,
     archive: mpsc::Receiver<Bytes>,
+    options: CopyOptions,
 ) -> Result<(), HostError> {
+    let options = UnpackOptions {
+        as_container_user: options.copy_uid_gid,
+        keep_directories: options.no_overwrite_dir_non_dir,
+    };
     let files = open(executor, container).await?;
-    let written = files
-        .write(directory, archive, UnpackOptions::default())
-        .await;
+    let written = files.write(directory, archive, options).await;
     written.map_err(|error| failure(&error, container, directory))
 }
 
@@ -108,6 +119,7 @@ fn failure(error: &io::Error, container: &Container, path: &str) -> HostError {
         io::ErrorKind::NotADirectory => {
             HttpError::invalid("extraction point is not a directory").into()
         }
+        io::ErrorKind::InvalidInput => HttpError::invalid(error.to_string()).into(),
         io::ErrorKind::ReadOnlyFilesystem => {
             HttpError::new(403, "container rootfs is marked read-only").into()
         }

@@ -1,6 +1,7 @@
 //! [`Containers`]: passes the API's requests on to the executor.
 
 mod archive;
+mod attach;
 mod convert;
 mod events;
 mod exec;
@@ -12,14 +13,15 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use futures::{StreamExt, stream::BoxStream};
 use swarm_agent_engine_api::{
-    Containers, ExecSession, FileStream, HostError, LogStream, Volumes as _,
+    AttachSession, Containers, ExecSession, FileStream, HostError, LogStream, Volumes as _,
 };
 use swarm_agent_executor::{self as executor, ContainerId, SIGKILL, parse_signal};
 use swarm_api::{
     HttpError,
     container::{
         Container,
-        archive::{PathChange, PathStat},
+        archive::{CopyOptions, PathChange, PathStat},
+        attach::AttachOptions,
         exec::ExecCreate,
         stats::{ResourceUsage, Top},
     },
@@ -167,6 +169,15 @@ impl Containers for LocalHost {
         exec::run(self.executor(), &container_id(id)?, request).await
     }
 
+    async fn attach(&self, id: &str, options: &AttachOptions) -> Result<AttachSession, HostError> {
+        attach::attach(self.executor(), &container_id(id)?, options).await
+    }
+
+    async fn resize(&self, id: &str, size: [u16; 2]) -> Result<(), HostError> {
+        let resized = self.executor().resize(&container_id(id)?, size).await;
+        resized.map_err(container_error)
+    }
+
     async fn path_stat(&self, container: &Container, path: &str) -> Result<PathStat, HostError> {
         archive::stat(self.executor(), container, path).await
     }
@@ -179,13 +190,18 @@ impl Containers for LocalHost {
         archive::read(self.executor(), container, path).await
     }
 
+    async fn export(&self, container: &Container) -> Result<FileStream, HostError> {
+        archive::export(self.executor(), container).await
+    }
+
     async fn write_archive(
         &self,
         container: &Container,
         directory: &str,
         archive: mpsc::Receiver<Bytes>,
+        options: CopyOptions,
     ) -> Result<(), HostError> {
-        archive::write(self.executor(), container, directory, archive).await
+        archive::write(self.executor(), container, directory, archive, options).await
     }
 
     async fn changes(&self, container: &Container) -> Result<Vec<PathChange>, HostError> {

@@ -9,7 +9,7 @@ use axum::{
     response::IntoResponse as _,
 };
 use futures::StreamExt as _;
-use swarm_api::{HttpError, container::archive};
+use swarm_api::{HttpError, container::archive, logs::flag};
 use tokio::sync::mpsc;
 
 use crate::{
@@ -34,7 +34,6 @@ pub(crate) async fn stat(
     query: Query,
 ) -> HandlerResult {
     let (container, path) = (find(&*container_host, &id).await?, path(&query)?);
-    archive::check_readable(&container, path)?;
     let stat = container_host.path_stat(&container, path).await?;
     Ok([(archive::STAT_HEADER, stat.header())].into_response())
 }
@@ -46,7 +45,6 @@ pub(crate) async fn read(
     query: Query,
 ) -> HandlerResult {
     let (container, path) = (find(&*container_host, &id).await?, path(&query)?);
-    archive::check_readable(&container, path)?;
     let (stat, files) = container_host.read_archive(&container, path).await?;
     let headers = [
         (
@@ -64,7 +62,7 @@ pub(crate) async fn export(
     Path(id): Path<String>,
 ) -> HandlerResult {
     let container = find(&*container_host, &id).await?;
-    let (_, files) = container_host.read_archive(&container, "/").await?;
+    let files = container_host.export(&container).await?;
     let headers = [(header::CONTENT_TYPE, "application/octet-stream")];
     Ok((headers, Body::from_stream(files)).into_response())
 }
@@ -86,7 +84,10 @@ pub(crate) async fn write(
     request: Request,
 ) -> HandlerResult {
     let (container, path) = (find(&*container_host, &id).await?, path(&query)?);
-    archive::check_writable(&container)?;
+    let options = archive::CopyOptions {
+        copy_uid_gid: flag(&query, "copyUIDGID"),
+        no_overwrite_dir_non_dir: flag(&query, "noOverwriteDirNonDir"),
+    };
     let (sender, receiver) = mpsc::channel::<Bytes>(CHUNKS);
     let mut chunks = request.into_body().into_data_stream();
     let sending = async {
@@ -98,7 +99,7 @@ pub(crate) async fn write(
         drop(sender);
     };
     let (written, ()) = tokio::join!(
-        container_host.write_archive(&container, path, receiver),
+        container_host.write_archive(&container, path, receiver, options),
         sending
     );
     written?;

@@ -1,7 +1,7 @@
 //! `/containers/{id}/exec` and `/exec`: a client creates an exec instance, starts it, and hijacks
 //! the connection for the process's stdin and output.
 
-use std::{convert::Infallible, sync::Arc};
+use std::convert::Infallible;
 
 use axum::{
     body::{Body, Bytes},
@@ -9,30 +9,33 @@ use axum::{
     http::{StatusCode, header},
     response::IntoResponse as _,
 };
-use futures::{FutureExt as _, StreamExt as _, future::BoxFuture, stream};
-use hyper::upgrade::{OnUpgrade, Upgraded};
-use hyper_util::rt::TokioIo;
+use futures::{
+    FutureExt as _, Stream, StreamExt as _,
+    future::{BoxFuture, pending, ready},
+    stream::{self, BoxStream},
+};
+use hyper::upgrade::OnUpgrade;
 use swarm_api::{
     HttpError,
-    container::exec::{self, ExecCreate, ExecCreated, ExecStart, ExecState},
+    container::{
+        attach::{check_ready, terminal_size},
+        exec::{self, ExecCreate, ExecCreated, ExecStart, ExecState},
+    },
     json,
-    logs::{self, LogSource},
+    logs::LogSource,
     system::events::Event,
 };
-use tokio::{
-    io::{AsyncReadExt as _, AsyncWriteExt as _, ReadHalf},
-    sync::mpsc,
-};
+use tokio::sync::mpsc;
 
 use crate::{
     Api, ExecSession, HostError,
-    http::request::{HandlerResult, Query, created, empty, json_request, now, ok, random_hex},
+    http::{
+        hijack::{self, Input, InputEnd},
+        request::{HandlerResult, Query, created, empty, json_request, now, ok, random_hex},
+    },
     routes::containers::find,
     state::exec_store::ExecInstance,
 };
-
-/// Largest chunk of input that is forwarded at once.
-const INPUT_BYTES: usize = 32 * 1024;
 
 pub(crate) async fn create(
     State(api): State<Api>,
@@ -42,6 +45,8 @@ pub(crate) async fn create(
     let (_, body) = json_request(request).await?;
     let request: ExecCreate = json::parse(&body)?;
     let container = find(&*api.containers, &id).await?;
+    check_ready(&container, &id, "exec")?;
+    request.keys()?;
     if !container.is_running() {
         return Err(HttpError::new(409, format!("container {id} is not running")).into());
     }
@@ -75,12 +80,7 @@ pub(crate) async fn resize(
     Path(id): Path<String>,
     query: Query,
 ) -> HandlerResult {
-    let size = |name: &'static str| {
-        let text = query.get(name).map_or("", String::as_str);
-        text.parse::<u16>()
-            .map_err(|_| HttpError::invalid_value(name, text))
-    };
-    let size = [size("h")?, size("w")?];
+    let size = terminal_size(&query)?;
     let terminal = api.execs.with(&id, |command| command.resize.clone())?;
     if let Some(terminal) = terminal {
         // The command may end right now.
@@ -94,8 +94,7 @@ pub(crate) async fn start(
     Path(id): Path<String>,
     mut request: Request,
 ) -> HandlerResult {
-    let upgrade = request.extensions_mut().remove::<OnUpgrade>();
-    let upgrade = upgrade.filter(|_| request.headers().contains_key(header::UPGRADE));
+    let upgrade = hijack::requested(&mut request);
     let (_, body) = json_request(request).await?;
     let request: ExecStart = json::parse(&body)?;
     let needs_input = api
@@ -117,33 +116,27 @@ pub(crate) async fn start(
     let mut command =
         command.ok_or_else(|| HttpError::new(409, format!("exec command {id} has already run")))?;
     command.request.console_size = request.console_size.or(command.request.console_size);
-    let run = Run { api, command };
+    let raw = request.tty;
+    let run = Run { api, command, raw };
     if request.detach {
         let session = run.begin().await?;
         tokio::spawn(async move { run.end(session.exit).await });
         return empty(StatusCode::OK);
     }
-    let content_type = if run.command.request.tty {
-        logs::RAW
-    } else {
-        logs::MULTIPLEXED
-    };
     let Some(upgrade) = upgrade else {
-        return Ok(([(header::CONTENT_TYPE, content_type)], run.body().await?).into_response());
+        let headers = [(header::CONTENT_TYPE, hijack::content_type(raw))];
+        return Ok((headers, run.body().await?).into_response());
     };
     tokio::spawn(run.hijacked(upgrade));
-    let headers = [
-        (header::CONTENT_TYPE, content_type),
-        (header::CONNECTION, "Upgrade"),
-        (header::UPGRADE, "tcp"),
-    ];
-    Ok((StatusCode::SWITCHING_PROTOCOLS, headers).into_response())
+    Ok(hijack::switch(raw))
 }
 
 /// A command that is being started.
 struct Run {
     api: Api,
     command: ExecInstance,
+    /// Whether the client expects output without frames, whether or not there is a terminal.
+    raw: bool,
 }
 
 impl Run {
@@ -162,10 +155,6 @@ impl Run {
             Ok(session) => {
                 let state = ExecState::Running(session.pid);
                 self.api.execs.set_state(id, state, session.resize.clone());
-                if let (Some(size), Some(terminal)) = (request.console_size, &session.resize) {
-                    // The command may have ended already.
-                    terminal.send(size).await.unwrap_or_default();
-                }
             }
             Err(error) => {
                 // 126 is Docker's code for a command that cannot be started.
@@ -195,88 +184,82 @@ impl Run {
             .publish(event.with("exitCode", code.unwrap_or(-1).to_string()));
     }
 
-    /// The form in which the client expects output. Empty for a stream that it did not ask for.
-    fn encode(&self, source: LogSource, bytes: &[u8]) -> Vec<u8> {
+    /// The streams that the client has asked for, in the form that it expects.
+    fn encode(
+        &self,
+        output: BoxStream<'static, (LogSource, Bytes)>,
+    ) -> impl Stream<Item = Bytes> + use<> {
         let request = &self.command.request;
-        let wanted = match source {
-            LogSource::Stdout => request.attach_stdout,
-            LogSource::Stderr => request.attach_stderr,
-        };
-        match (wanted, request.tty) {
-            (false, _) => Vec::new(),
-            (true, true) => bytes.to_vec(),
-            (true, false) => logs::frame(source, bytes),
-        }
+        let (stdout, stderr, raw) = (request.attach_stdout, request.attach_stderr, self.raw);
+        output.filter_map(move |(source, bytes)| {
+            let wanted = match source {
+                LogSource::Stdout => stdout,
+                LogSource::Stderr => stderr,
+            };
+            ready(wanted.then(|| hijack::encode(raw, source, bytes)))
+        })
     }
 
     /// Starts the command and sends its output as the body of the response.
     async fn body(self) -> Result<Body, HostError> {
         let ExecSession { output, exit, .. } = self.begin().await?;
-        let run = Arc::new(self);
-        let printer = Arc::clone(&run);
-        let printed =
-            output.map(move |(source, bytes)| Bytes::from(printer.encode(source, &bytes)));
-        let end = stream::once(async move {
-            run.end(exit).await;
-            Bytes::new()
-        });
+        let printed = self.encode(output);
+        // Also records the end if the client leaves.
+        let ended = tokio::spawn(async move { self.end(exit).await });
+        let end = stream::once(ended.map(|_| Bytes::new()));
         Ok(Body::from_stream(
             printed.chain(end).map(Ok::<_, Infallible>),
         ))
     }
 
-    /// Starts the command on a hijacked connection.
+    /// Starts the command on a hijacked connection. Without its client the command goes on.
     async fn hijacked(self, upgrade: OnUpgrade) {
-        let connection = match upgrade.await {
-            Ok(connection) => TokioIo::new(connection),
+        let (mut input, mut connection) = match hijack::accept(upgrade).await {
+            Ok(accepted) => accepted,
             Err(error) => {
                 tracing::debug!(%error, "cannot upgrade the connection; the exec process is not started");
-                return self.end(std::future::ready(None).boxed()).await;
+                return self.record_exit(None);
             }
         };
-        let (reader, mut writer) = tokio::io::split(connection);
         let session = match self.begin().await {
             Ok(session) => session,
             Err(error) => {
-                let text = self.encode(LogSource::Stdout, format!("{error}\r\n").as_bytes());
-                // The client may have left.
-                drop(writer.write_all(&text).await);
-                drop(writer.shutdown().await);
-                return;
+                let text = (LogSource::Stdout, Bytes::from(format!("{error}\r\n")));
+                connection
+                    .send(self.encode(stream::iter([text]).boxed()))
+                    .await;
+                return connection.close(input).await;
             }
         };
-        let feeding = session.input.map(|input| tokio::spawn(feed(reader, input)));
-        let mut output = session.output;
-        while let Some((source, bytes)) = output.next().await {
-            // Without its client the command goes on.
-            if writer
-                .write_all(&self.encode(source, &bytes))
-                .await
-                .is_err()
-            {
-                break;
-            }
-        }
-        drop(output);
-        // Clients ask for the exit code as soon as the connection ends.
-        self.end(session.exit).await;
-        drop(writer.shutdown().await);
-        if let Some(feeding) = feeding {
-            feeding.abort();
+        let kept_open = tokio::select! {
+            stdin = self.feed_until_detached(&mut input, session.input) => Some(stdin),
+            () = connection.send(self.encode(session.output)) => None,
+        };
+        if kept_open.is_some() {
+            let event = self.command.event("exec_detach".to_owned());
+            self.api.events.publish(event);
+            tokio::join!(connection.close(input), self.end(session.exit));
+        } else {
+            // Clients ask for the exit code as soon as the connection ends.
+            self.end(session.exit).await;
+            connection.close(input).await;
         }
     }
-}
 
-/// Passes the client's input on until the client closes its side.
-async fn feed(mut reader: ReadHalf<TokioIo<Upgraded>>, input: mpsc::Sender<Bytes>) {
-    let mut buffer = vec![0; INPUT_BYTES];
-    while let Ok(count @ 1..) = reader.read(&mut buffer).await {
-        if input
-            .send(Bytes::copy_from_slice(&buffer[..count]))
-            .await
-            .is_err()
+    /// Returns the command's stdin, which stays open, if the client detaches. The end of the
+    /// client's input closes it.
+    async fn feed_until_detached(
+        &self,
+        input: &mut Input,
+        stdin: Option<mpsc::Sender<Bytes>>,
+    ) -> mpsc::Sender<Bytes> {
+        let request = &self.command.request;
+        let keys = request.keys().ok().filter(|_| request.tty);
+        if let Some(stdin) = stdin
+            && hijack::feed(input, &stdin, keys).await == InputEnd::Detached
         {
-            break;
+            return stdin;
         }
+        pending().await
     }
 }

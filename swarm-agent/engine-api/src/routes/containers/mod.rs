@@ -1,6 +1,7 @@
 //! `/containers`: the containers of this node. All of them belong to tasks.
 
 mod archive;
+mod attach;
 mod exec;
 mod stats;
 
@@ -49,6 +50,9 @@ pub(super) fn routes() -> Router<Api> {
             "/containers/{id}/archive",
             get(archive::read).head(archive::stat).put(archive::write),
         )
+        .route("/containers/{id}/attach", post(attach::attach))
+        .route("/containers/{id}/attach/ws", get(attach::websocket))
+        .route("/containers/{id}/resize", post(attach::resize))
         .route("/containers/{id}/export", get(archive::export))
         .route("/containers/{id}/changes", get(archive::changes))
         .route("/containers/{id}/exec", post(exec::create))

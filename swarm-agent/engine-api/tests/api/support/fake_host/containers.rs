@@ -6,11 +6,14 @@ use futures::{
     FutureExt as _, StreamExt as _,
     stream::{self, BoxStream},
 };
-use swarm_agent_engine_api::{Containers, ExecSession, FileStream, HostError, LogStream};
+use swarm_agent_engine_api::{
+    AttachSession, Containers, ExecSession, FileStream, HostError, LogStream,
+};
 use swarm_api::{
     container::{
         Container,
-        archive::{self, PathChange, PathStat},
+        archive::{self, CopyOptions, PathChange, PathStat},
+        attach::AttachOptions,
         exec::ExecCreate,
         stats::{ResourceUsage, Top},
     },
@@ -118,6 +121,24 @@ impl Containers for FakeHost {
         })
     }
 
+    /// Containers greet on both streams, then print their input.
+    async fn attach(&self, _id: &str, options: &AttachOptions) -> Result<AttachSession> {
+        let (sender, receiver) = mpsc::channel::<Bytes>(8);
+        let greeting = [(LogSource::Stdout, "out"), (LogSource::Stderr, "err")];
+        let greeting = stream::iter(greeting.map(|(source, text)| (source, Bytes::from(text))));
+        let echo = ReceiverStream::new(receiver).map(|bytes| (LogSource::Stdout, bytes));
+        Ok(AttachSession {
+            output: greeting.chain(echo).boxed(),
+            input: options.stdin.then_some(sender),
+            closes_stdin: true,
+        })
+    }
+
+    async fn resize(&self, id: &str, size: [u16; 2]) -> Result<()> {
+        self.record(format!("resize {} {size:?}", &id[..12]));
+        Ok(())
+    }
+
     /// Every container has one file.
     async fn path_stat(&self, container: &Container, path: &str) -> Result<PathStat> {
         match path {
@@ -149,11 +170,16 @@ impl Containers for FakeHost {
         Ok((stat, content.boxed()))
     }
 
+    async fn export(&self, container: &Container) -> Result<FileStream> {
+        Ok(self.read_archive(container, "/").await?.1)
+    }
+
     async fn write_archive(
         &self,
         _container: &Container,
         directory: &str,
         mut archive: mpsc::Receiver<Bytes>,
+        _options: CopyOptions,
     ) -> Result<()> {
         let mut received = 0;
         while let Some(chunk) = archive.recv().await {
