@@ -87,6 +87,9 @@ pub enum Error {
     UnknownCapability { name: String },
     #[error("decoding seccomp profile failed: {reason}")]
     Seccomp { reason: String },
+    /// A setting of a standalone container that this host cannot provide.
+    #[error("{reason}")]
+    InvalidSetting { reason: String },
     #[error("invalid ulimit type: {name}")]
     UnknownUlimit { name: String },
     #[error("Invalid signal: {name}")]
@@ -139,6 +142,10 @@ impl Error {
         } else {
             None
         }
+    }
+
+    pub(crate) fn invalid_setting(reason: String) -> Self {
+        Self::InvalidSetting { reason }
     }
 
     /// For `map_err` on file operations.

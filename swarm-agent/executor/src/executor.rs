@@ -10,6 +10,7 @@ use bytes::Bytes;
 use futures::stream::BoxStream;
 use serde::{Deserialize, Serialize};
 use swarm_core::model::{ContainerSpec, LogDriver, ResourceRequirements};
+use swarm_core::standalone::runtime::RuntimeOptions;
 use swarm_core::worker::{Health, HealthPlan, HealthStatus};
 use tokio::sync::{mpsc, oneshot, watch};
 
@@ -40,7 +41,7 @@ pub trait Executor: ImageStore + fmt::Debug {
     async fn runtime(&self) -> Result<Runtime, Error>;
 
     /// Makes a container of a local image, without starting it. Registry credentials in the
-    /// specification are not kept.
+    /// specification are not kept. The anonymous volumes of a standalone container get names.
     async fn create(&self, id: &ContainerId, setup: &ContainerSetup) -> Result<(), Error>;
     /// Starts a container and returns the identifier of its process on the host. After
     /// [`Error::Start`] the container is still there and has ended with the error's exit code, as
@@ -64,7 +65,16 @@ pub trait Executor: ImageStore + fmt::Debug {
     async fn attach(&self, id: &ContainerId, spec: AttachSpec) -> Result<Attachment, Error>;
     /// Sets height and width of a running container's terminal.
     async fn resize(&self, id: &ContainerId, size: [u16; 2]) -> Result<(), Error>;
-    /// Settings that a started container runs without, as texts for the user.
+    /// Changes the limits of a standalone container, at once if it runs. Of `options` it takes
+    /// `limits` and `link_env`.
+    async fn update(
+        &self,
+        id: &ContainerId,
+        resources: &ResourceRequirements,
+        options: &RuntimeOptions,
+    ) -> Result<(), Error>;
+    /// Settings that a container runs without, as texts for the user: those of its latest creation,
+    /// update or start.
     fn warnings(&self, _id: &ContainerId) -> Vec<String> {
         Vec::new()
     }

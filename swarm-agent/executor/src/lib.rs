@@ -14,7 +14,7 @@
 //! | `executor`, `image_store` | the traits |
 //! | `oci`, `registry` | the runtime spec; the registry client |
 //! | `archive`, `logs`, `volumes` | `docker cp`; log drivers; the `local` driver |
-//! | `host`, `image`, `tls` | kernel features; image configs; certificates |
+//! | `host`, `image`, `tls` | kernel features, devices; image configs; certificates |
 //! | `sys` | files, locks, time and random names |
 //! | `error`, `signal`, `spec` | what callers pass in and get back |
 

@@ -6,7 +6,7 @@
 //!
 //! The same tmpfs has the bind mounts of volume subpaths. The runtime resolves the path of what it
 //! mounts, and other containers that have the volume could replace a component by a symlink to the
-//! host's files.
+//! host's files. A shareable `/dev/shm` is mounted there, too.
 
 use std::fs::{self, File, OpenOptions, Permissions};
 use std::io::{self, Write};
@@ -86,6 +86,32 @@ impl SecretsTmpfs {
             )?)
         });
         held.map_err(Error::file("mount a volume's subpath on", place))
+    }
+
+    /// The `/dev/shm` of a container that others can share.
+    pub(crate) fn shm(&self, id: &ContainerId) -> PathBuf {
+        self.directory(id).join("shm")
+    }
+
+    /// Mounts that directory, unless an interrupted start has done so.
+    pub(crate) fn mount_shm(&self, id: &ContainerId, size_bytes: u64) -> Result<(), Error> {
+        let place = self.shm(id);
+        if is_mount_point(&place).unwrap_or(false) {
+            return Ok(());
+        }
+        self.ensure(id)?;
+        let flags = MsFlags::MS_NOSUID | MsFlags::MS_NODEV | MsFlags::MS_NOEXEC;
+        let options = format!("mode=1777,size={size_bytes}");
+        let mounted = fs::create_dir_all(&place).and_then(|()| {
+            Ok(mount(
+                Some("shm"),
+                &place,
+                Some("tmpfs"),
+                flags,
+                Some(options.as_str()),
+            )?)
+        });
+        mounted.map_err(Error::file("mount a tmpfs on", &place))
     }
 
     /// Writes the files of a new container.

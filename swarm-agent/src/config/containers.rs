@@ -1,6 +1,6 @@
 //! The options that say how containers are made, and the executor that follows from them.
 
-use std::time::Duration;
+use std::{path::PathBuf, time::Duration};
 
 use anyhow::anyhow;
 use clap::{Args, ValueEnum, builder::NonEmptyStringValueParser};
@@ -55,6 +55,17 @@ pub(crate) struct ContainerOptions {
         hide_possible_values = true
     )]
     apparmor: AppArmor,
+    /// Directory with CDI specifications, for `docker run --device VENDOR/CLASS=NAME` and `--gpus`
+    /// (repeatable, or separated by commas; a later one takes precedence)
+    #[arg(
+        long = "cdi-spec-dir",
+        global = true,
+        env = "SWARM_CDI_SPEC_DIRS",
+        value_delimiter = ',',
+        default_value = "/etc/cdi,/var/run/cdi",
+        value_name = "DIR"
+    )]
+    pub(crate) cdi_spec_dirs: Vec<PathBuf>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -78,6 +89,7 @@ fn executor_config(options: &Options) -> ContainerdConfig {
         runtime: containers.default_runtime.clone(),
         default_ulimits: containers.default_ulimits.clone(),
         apparmor: containers.apparmor == AppArmor::Auto,
+        cdi_spec_dirs: containers.cdi_spec_dirs.clone(),
         registries: options.registries(),
         init_binary: options.init_path.clone(),
         log: LogRotation {

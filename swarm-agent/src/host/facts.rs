@@ -54,6 +54,12 @@ impl HostFacts {
             state_dir,
             storage_driver: options.containers.snapshotter.clone(),
             default_runtime: options.containers.default_runtime.clone(),
+            cdi_spec_dirs: options
+                .containers
+                .cdi_spec_dirs
+                .iter()
+                .map(|path| path.display().to_string())
+                .collect(),
             containerd_address: options.containerd.display().to_string(),
             containerd_namespace: options.containerd_namespace.clone(),
             cgroup_version: cgroup_version(),

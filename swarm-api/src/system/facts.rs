@@ -57,6 +57,8 @@ pub struct HostFacts {
     pub labels: Labels,
     /// The OCI runtime of new containers. Empty stands for runc.
     pub default_runtime: String,
+    /// Where CDI specifications are read from.
+    pub cdi_spec_dirs: Vec<String>,
     /// Whether new containers get an AppArmor profile.
     pub apparmor: bool,
     /// Whether new containers get a cgroup namespace.

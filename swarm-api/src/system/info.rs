@@ -258,6 +258,7 @@ impl Info {
             server_version: facts.agent_version.clone(),
             runtimes: BTreeMap::from([(runtime.to_owned(), json!({"path": runtime}))]),
             default_runtime: runtime.to_owned(),
+            cdi_spec_dirs: facts.cdi_spec_dirs.clone(),
             swarm,
             live_restore_enabled: true,
             init_binary: facts.init_binary.clone(),

@@ -10,6 +10,8 @@ use swarm_agent_executor::{
     Exit, Image, ImageBlobs, ImageStore, LogQuery, LogStream, PullOutcome, PullProgress,
     PullRequest, Runtime, Volume,
 };
+use swarm_core::model::ResourceRequirements;
+use swarm_core::standalone::runtime::RuntimeOptions;
 use swarm_core::worker::Health;
 use tokio::sync::watch;
 
@@ -158,6 +160,15 @@ impl Executor for FailingExecutor {
     /// Is known without containerd.
     fn health(&self, id: &ContainerId) -> Option<watch::Receiver<Health>> {
         self.behind.as_ref()?.health(id)
+    }
+
+    async fn update(
+        &self,
+        id: &ContainerId,
+        resources: &ResourceRequirements,
+        options: &RuntimeOptions,
+    ) -> Result<(), Error> {
+        self.reach().await?.update(id, resources, options).await
     }
 
     async fn wait(&self, id: &ContainerId) -> Result<Exit, Error> {

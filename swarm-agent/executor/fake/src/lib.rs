@@ -12,6 +12,8 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use futures::StreamExt;
 use futures::stream;
+use swarm_core::model::ResourceRequirements;
+use swarm_core::standalone::runtime::RuntimeOptions;
 use swarm_core::worker::{Health, HealthPlan, HealthStatus};
 use tokio::sync::{broadcast, oneshot, watch};
 use tokio_stream::wrappers::{BroadcastStream, WatchStream};
@@ -271,6 +273,16 @@ impl Executor for FakeExecutor {
         let state = self.state();
         let health = state.containers.get(id)?.health.as_ref()?;
         Some(health.subscribe())
+    }
+
+    async fn update(
+        &self,
+        id: &ContainerId,
+        resources: &ResourceRequirements,
+        _options: &RuntimeOptions,
+    ) -> Result<(), Error> {
+        resources.clone_into(&mut self.state().running(id)?.container.resources);
+        Ok(())
     }
 
     async fn wait(&self, id: &ContainerId) -> Result<Exit, Error> {

@@ -26,7 +26,8 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use futures::StreamExt;
-use swarm_core::model::Ulimit;
+use swarm_core::model::{ResourceRequirements, Ulimit};
+use swarm_core::standalone::runtime::RuntimeOptions;
 use swarm_core::worker::Health;
 use tokio::sync::{broadcast, watch};
 use tokio::task::JoinHandle;
@@ -77,6 +78,8 @@ pub struct ContainerdConfig {
     pub apparmor: bool,
     /// Below this cgroup every container gets its own.
     pub cgroup_parent: String,
+    /// Where CDI specifications are. A later directory takes precedence.
+    pub cdi_spec_dirs: Vec<PathBuf>,
     pub registries: Registries,
     /// Binary that is started as `<binary> log-shim <file>` beside each container; must call
     /// [`crate::log_shim_main`].
@@ -108,6 +111,7 @@ impl ContainerdConfig {
             runtime: runtime::RUNC.to_owned(),
             default_ulimits: Vec::new(),
             apparmor: true,
+            cdi_spec_dirs: Vec::new(),
             registries: Registries::default(),
             log_shim: std::env::current_exe().unwrap_or_default(),
             init_binary: None,
@@ -244,6 +248,15 @@ impl Executor for ContainerdExecutor {
         self.engine.resize_terminal(id, "", size).await
     }
 
+    async fn update(
+        &self,
+        id: &ContainerId,
+        resources: &ResourceRequirements,
+        options: &RuntimeOptions,
+    ) -> Result<(), Error> {
+        self.engine.update(id, resources, options).await
+    }
+
     fn warnings(&self, id: &ContainerId) -> Vec<String> {
         let text = std::fs::read_to_string(self.engine.directories.directory(id).warnings());
         text.unwrap_or_default()
@@ -346,7 +359,7 @@ impl Engine {
         let own_init = || init::path(&config.state_dir);
         Ok(Self {
             api,
-            host: HostFeatures::read(Path::new("/")),
+            host: runtime::host_features(&config).await,
             apparmor: AppArmor::new(Path::new("/"), config.apparmor),
             default_ulimits: runtime::default_ulimits(&config).await,
             directories: ContainerDirs::open(&config.state_dir)?,

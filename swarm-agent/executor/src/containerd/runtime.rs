@@ -14,10 +14,12 @@ use tokio::net::UnixStream;
 use super::client::Api;
 use super::{ContainerdConfig, Engine};
 use crate::executor::Runtime;
+use crate::host::HostFeatures;
 use crate::sys::blocking::blocking;
 use crate::{Error, host};
 
 pub(crate) const RUNC: &str = "runc";
+const SHIM_PREFIX: &str = "io.containerd.";
 const RUNC_SHIM: &str = "io.containerd.runc.v2";
 
 /// The one field that is used of containerd's `api/types/runc/options/oci.proto`.
@@ -27,9 +29,15 @@ struct RuncOptions {
     binary_name: String,
 }
 
+/// Whether a container may choose this runtime. A path would let it name any binary of the host.
+pub(super) fn is_selectable(runtime: &str, config: &ContainerdConfig) -> bool {
+    let is_shim = runtime.starts_with(SHIM_PREFIX) && !runtime.contains('/');
+    is_shim || runtime == RUNC || runtime == config.runtime
+}
+
 /// A shim such as `io.containerd.kata.v2`, or a binary with runc's command line for runc's shim.
 pub(super) fn stored_runtime(runtime: &str) -> StoredRuntime {
-    let is_shim = runtime.starts_with("io.containerd.");
+    let is_shim = runtime.starts_with(SHIM_PREFIX);
     let options = RuncOptions {
         binary_name: runtime.to_owned(),
     };
@@ -54,9 +62,24 @@ pub(super) async fn default_ulimits(config: &ContainerdConfig) -> Vec<Ulimit> {
 }
 
 async fn open_files(socket: &Path) -> Option<i64> {
+    host::open_files(&process_file(socket, "limits").await?)
+}
+
+/// What the kernel offers, and what containerd can pass on of it.
+pub(super) async fn host_features(config: &ContainerdConfig) -> HostFeatures {
+    let status = process_file(&config.socket, "status").await;
+    let missing = status.and_then(|status| host::missing_capabilities(&status));
+    HostFeatures {
+        missing_capabilities: missing.unwrap_or(0),
+        ..HostFeatures::read(Path::new("/"))
+    }
+}
+
+/// A file in containerd's `/proc/PID`.
+async fn process_file(socket: &Path, name: &str) -> Option<String> {
     let connection = UnixStream::connect(socket).await.ok()?;
     let pid = connection.peer_cred().ok()?.pid()?;
-    host::open_files(&fs::read_to_string(format!("/proc/{pid}/limits")).ok()?)
+    fs::read_to_string(format!("/proc/{pid}/{name}")).ok()
 }
 
 impl Api {

@@ -2,6 +2,9 @@
 //! these facts, so that it can be tested for hosts other than the one that runs the tests.
 
 pub(crate) mod apparmor;
+pub(crate) mod cdi;
+pub(crate) mod cgroups;
+pub(crate) mod devices;
 pub(crate) mod mount_table;
 
 use std::collections::BTreeSet;
@@ -58,6 +61,8 @@ pub(crate) struct HostFeatures {
     pub(crate) kernel: String,
     /// The thermal counters of the CPUs, which are a side channel (GHSA-6fw5-f8r9-fgfm).
     pub(crate) thermal_paths: Vec<String>,
+    /// The capabilities that containerd cannot give, as a mask of their numbers.
+    pub(crate) missing_capabilities: u64,
 }
 
 impl HostFeatures {
@@ -80,6 +85,7 @@ impl HostFeatures {
             },
             kernel: kernel.unwrap_or_default().trim().to_owned(),
             thermal_paths: counters.collect(),
+            missing_capabilities: 0,
         }
     }
 
@@ -150,6 +156,14 @@ pub(crate) fn open_files(limits: &str) -> Option<i64> {
     let line = lines.find_map(|line| line.strip_prefix("Max open files"))?;
     let hard: i64 = line.split_whitespace().nth(1)?.parse().ok()?;
     Some(hard.min(OPEN_FILES))
+}
+
+/// What the bounding set lacks in containerd's `/proc/PID/status`.
+pub(crate) fn missing_capabilities(status: &str) -> Option<u64> {
+    let mask = status
+        .lines()
+        .find_map(|line| line.strip_prefix("CapBnd:"))?;
+    Some(!u64::from_str_radix(mask.trim(), 16).ok()?)
 }
 
 #[cfg(test)]

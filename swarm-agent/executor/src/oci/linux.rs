@@ -103,7 +103,7 @@ fn namespaces(setup: &ContainerSetup, host: &HostFeatures) -> Value {
 }
 
 /// Zero is no limit everywhere.
-fn resources(wanted: &ResourceRequirements, host: &HostFeatures) -> Value {
+pub(super) fn resources(wanted: &ResourceRequirements, host: &HostFeatures) -> Value {
     let mut value = Map::new();
     value.insert("devices".to_owned(), devices());
     let nano_cpus = wanted.limits.nano_cpus;

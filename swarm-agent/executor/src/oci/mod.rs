@@ -9,16 +9,20 @@
 //! | the process: arguments, user, rights, limits, `oom_score_adj` | `process::process` |
 //! | namespaces, cgroup, devices, kernel parameters | `linux::linux` |
 //! | files and directories | `mounts::all` |
+//! | what only a standalone container has | `standalone::apply` |
+//! | its devices, and the namespaces of other containers | `host_edits::HostEdits::apply`, at each start |
 
 #[cfg(test)]
 #[cfg(target_arch = "x86_64")]
 mod dockerd_tests;
+pub(crate) mod host_edits;
 pub(crate) mod init;
 pub(crate) mod linux;
 pub(crate) mod mounts;
 pub(crate) mod process;
 pub(crate) mod seccomp;
 mod seccomp_profile;
+pub(crate) mod standalone;
 pub(crate) mod user;
 
 use std::path::PathBuf;
@@ -45,7 +49,7 @@ pub(crate) struct Prepared {
     pub(crate) cgroups_path: String,
     pub(crate) host: HostFeatures,
     /// Empty: the runtime sets none.
-    pub(crate) apparmor_profile: &'static str,
+    pub(crate) apparmor_profile: String,
     /// The node's ulimits. Of two with one name, the later one counts.
     pub(crate) default_ulimits: Vec<Ulimit>,
     /// The binary that runs as process 1 of containers with `--init`.
@@ -78,15 +82,42 @@ pub(crate) fn build(
             &["bind", "ro"],
         ));
     }
-    let capabilities = process::capabilities(&spec.capability_add, &spec.capability_drop)?;
-    Ok(json!({
+    let host = &prepared.host;
+    let mut capabilities =
+        process::capabilities(&spec.capability_add, &spec.capability_drop, host)?;
+    if setup.standalone.as_ref().is_some_and(|it| it.privileged) {
+        capabilities = process::all_capabilities(host);
+    }
+    let mut document = json!({
         "ociVersion": "1.0.2",
         "process": process::process(id, spec, image, prepared, &args, &capabilities)?,
         "root": { "path": "rootfs", "readonly": spec.read_only },
         "hostname": hostname(id, spec),
         "mounts": mounts,
         "linux": linux::linux(setup, prepared, &capabilities)?,
-    }))
+    });
+    if let Some(options) = &setup.standalone {
+        standalone::apply(&mut document, setup, options, host);
+    }
+    Ok(document)
+}
+
+/// Changes the list at `place`, which is made if it is missing.
+fn edit_list(place: &mut Value, edit: impl FnOnce(&mut Vec<Value>)) {
+    let mut items = match place.take() {
+        Value::Array(items) => items,
+        Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_) | Value::Object(_) => {
+            Vec::new()
+        }
+    };
+    edit(&mut items);
+    *place = Value::Array(items);
+}
+
+fn remove_member(object: &mut Value, name: &str) {
+    if let Some(members) = object.as_object_mut() {
+        members.remove(name);
+    }
 }
 
 #[cfg(test)]
@@ -109,7 +140,7 @@ pub(crate) mod tests {
             resolv_conf_file: "/state/resolv.conf".into(),
             cgroups_path: "/swarm/c1".into(),
             host: HostFeatures::default(),
-            apparmor_profile: "",
+            apparmor_profile: String::new(),
             default_ulimits: vec![],
             init_binary: "/state/swarm-init".into(),
         }
@@ -128,7 +159,7 @@ pub(crate) mod tests {
 
     /// Reading the document with the published types and writing it back must lose nothing: a
     /// misspelt key would vanish.
-    fn assert_only_known_keys(document: &Value) {
+    pub(super) fn assert_only_known_keys(document: &Value) {
         let typed: Spec = serde_json::from_value(document.clone()).unwrap();
         let again = serde_json::to_value(&typed).unwrap();
         assert_no_loss(document, &again, "");
@@ -203,7 +234,7 @@ pub(crate) mod tests {
         let mut modern = prepared();
         modern.host.cgroup_v2 = true;
         modern.host.thermal_paths = vec![thermal.to_owned()];
-        modern.apparmor_profile = "swarm-default";
+        modern.apparmor_profile = "swarm-default".into();
         let mut expected = document(prepared()).unwrap();
         assert_eq!(expected["process"].get("apparmorProfile"), None);
         expected["process"]["apparmorProfile"] = json!("swarm-default");

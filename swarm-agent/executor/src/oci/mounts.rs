@@ -169,6 +169,14 @@ pub(crate) fn of_user(mount: &Mount, source: &Path) -> OciMount {
     oci
 }
 
+/// One `--tmpfs`. Of two options that contradict each other, the runtime takes the later one.
+pub(crate) fn tmpfs(target: &str, options: &[String]) -> OciMount {
+    let defaults = &["noexec", "nosuid", "nodev"];
+    let mut mount = fixed(&(target, "tmpfs", "tmpfs", defaults));
+    mount.options.extend_from_slice(options);
+    mount
+}
+
 fn propagation(bind: &BindMount) -> &str {
     match bind.propagation.as_str() {
         "" => DEFAULT_PROPAGATION,

@@ -8,6 +8,7 @@ use swarm_core::model::{ContainerSpec, ULIMITS, Ulimit};
 
 use super::Prepared;
 use crate::Error;
+use crate::host::HostFeatures;
 use crate::image::ImageDefaults;
 use crate::oci::user::ResolvedUser;
 use crate::spec::ContainerId;
@@ -32,35 +33,49 @@ const DEFAULT_CAPABILITIES: [&str; 14] = [
     "CAP_AUDIT_WRITE",
 ];
 
-/// All others the kernel knows (capabilities(7), Linux 6.x).
-const OTHER_CAPABILITIES: [&str; 27] = [
-    "CAP_AUDIT_CONTROL",
-    "CAP_AUDIT_READ",
-    "CAP_BLOCK_SUSPEND",
-    "CAP_BPF",
-    "CAP_CHECKPOINT_RESTORE",
+/// All that the kernel knows, in the order of their numbers (`linux/capability.h`, Linux 6.x).
+const ALL_CAPABILITIES: [&str; 41] = [
+    "CAP_CHOWN",
+    "CAP_DAC_OVERRIDE",
     "CAP_DAC_READ_SEARCH",
+    "CAP_FOWNER",
+    "CAP_FSETID",
+    "CAP_KILL",
+    "CAP_SETGID",
+    "CAP_SETUID",
+    "CAP_SETPCAP",
+    "CAP_LINUX_IMMUTABLE",
+    "CAP_NET_BIND_SERVICE",
+    "CAP_NET_BROADCAST",
+    "CAP_NET_ADMIN",
+    "CAP_NET_RAW",
     "CAP_IPC_LOCK",
     "CAP_IPC_OWNER",
-    "CAP_LEASE",
-    "CAP_LINUX_IMMUTABLE",
-    "CAP_MAC_ADMIN",
-    "CAP_MAC_OVERRIDE",
-    "CAP_NET_ADMIN",
-    "CAP_NET_BROADCAST",
-    "CAP_PERFMON",
-    "CAP_SYSLOG",
+    "CAP_SYS_MODULE",
+    "CAP_SYS_RAWIO",
+    "CAP_SYS_CHROOT",
+    "CAP_SYS_PTRACE",
+    "CAP_SYS_PACCT",
     "CAP_SYS_ADMIN",
     "CAP_SYS_BOOT",
-    "CAP_SYS_MODULE",
     "CAP_SYS_NICE",
-    "CAP_SYS_PACCT",
-    "CAP_SYS_PTRACE",
-    "CAP_SYS_RAWIO",
     "CAP_SYS_RESOURCE",
     "CAP_SYS_TIME",
     "CAP_SYS_TTY_CONFIG",
+    "CAP_MKNOD",
+    "CAP_LEASE",
+    "CAP_AUDIT_WRITE",
+    "CAP_AUDIT_CONTROL",
+    "CAP_SETFCAP",
+    "CAP_MAC_OVERRIDE",
+    "CAP_MAC_ADMIN",
+    "CAP_SYSLOG",
     "CAP_WAKE_ALARM",
+    "CAP_BLOCK_SUSPEND",
+    "CAP_AUDIT_READ",
+    "CAP_PERFMON",
+    "CAP_BPF",
+    "CAP_CHECKPOINT_RESTORE",
 ];
 
 /// ENTRYPOINT and CMD with the user's overrides: a user's entrypoint drops the image's CMD, an
@@ -115,14 +130,19 @@ pub(crate) fn merge_environment(env: &mut Vec<String>, changes: &[String]) {
     }
 }
 
+/// Every capability that a container can have on this host.
+pub(crate) fn all_capabilities(host: &HostFeatures) -> Vec<&'static str> {
+    let numbered = ALL_CAPABILITIES.into_iter().enumerate();
+    let present = numbered.filter(|(number, _)| host.missing_capabilities & (1 << number) == 0);
+    present.map(|(_, name)| name).collect()
+}
+
 /// Docker's set plus `add` minus `drop`; `ALL` works in both, `CAP_` may be left out.
-pub(crate) fn capabilities(add: &[String], drop: &[String]) -> Result<Vec<&'static str>, Error> {
-    let all = || {
-        DEFAULT_CAPABILITIES
-            .iter()
-            .chain(&OTHER_CAPABILITIES)
-            .copied()
-    };
+pub(crate) fn capabilities(
+    add: &[String],
+    drop: &[String],
+    host: &HostFeatures,
+) -> Result<Vec<&'static str>, Error> {
     let known = |name: &String| {
         let upper = name.to_ascii_uppercase();
         let full = if upper.starts_with("CAP_") {
@@ -130,7 +150,8 @@ pub(crate) fn capabilities(add: &[String], drop: &[String]) -> Result<Vec<&'stat
         } else {
             format!("CAP_{upper}")
         };
-        all()
+        ALL_CAPABILITIES
+            .into_iter()
             .find(|capability| *capability == full)
             .ok_or_else(|| Error::UnknownCapability { name: name.clone() })
     };
@@ -139,7 +160,7 @@ pub(crate) fn capabilities(add: &[String], drop: &[String]) -> Result<Vec<&'stat
     let added = add.into_iter().map(known).collect::<Result<Vec<_>, _>>()?;
     let dropped = drop.into_iter().map(known).collect::<Result<Vec<_>, _>>()?;
     let mut result: Vec<&'static str> = if add_all {
-        all().collect()
+        all_capabilities(host)
     } else if drop_all {
         Vec::new()
     } else {
@@ -294,10 +315,12 @@ mod tests {
             ("ALL", "", 41),
             ("ALL", "SYS_ADMIN", 40),
         ] {
-            let found = capabilities(&words(add), &words(drop)).unwrap();
+            let found = capabilities(&words(add), &words(drop), &HostFeatures::default()).unwrap();
             assert_eq!(found.len(), expected, "{add} / {drop}: {found:?}");
         }
-        let error = capabilities(&words("NOPE"), &[]).unwrap_err().to_string();
+        let error = capabilities(&words("NOPE"), &[], &HostFeatures::default())
+            .unwrap_err()
+            .to_string();
         assert_eq!(
             error,
             "invalid CapAdd or CapDrop: unknown capability: \"NOPE\""

@@ -53,8 +53,9 @@ pub(super) fn options(
     };
     read_namespaces(host, &mut options)?;
     read_devices(host, &mut options)?;
+    let has_name = !request.hostname.is_empty() || !request.domainname.is_empty();
     require(
-        !options.host_uts || request.hostname.is_empty(),
+        !options.host_uts || !has_name,
         || "conflicting options: hostname and the UTS mode",
     )?;
     Ok(options)

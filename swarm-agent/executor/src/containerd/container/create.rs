@@ -17,7 +17,7 @@ use tonic::Code;
 
 use super::record::{Record, visible_labels};
 use super::rootfs::{Mounted, Root};
-use crate::container_dir::ContainerDir;
+use crate::container_dir::{ContainerDir, write_file};
 use crate::containerd::image::content::KEEPS_CONTENT;
 use crate::containerd::image::store::LocalImage;
 use crate::containerd::runtime::stored_runtime;
@@ -25,7 +25,7 @@ use crate::containerd::{Engine, joined};
 use crate::executor::{EffectiveConfig, Event, Isolation};
 use crate::host::{HostFeatures, mount_table};
 use crate::logs::forward::check_logger;
-use crate::oci::mounts::{normalise, of_user, validate};
+use crate::oci::mounts::{normalise, of_user, tmpfs, validate};
 use crate::oci::{self, Prepared};
 use crate::secrets_tmpfs::SecretsTmpfs;
 use crate::spec::{ContainerId, ContainerSetup, stop_signal};
@@ -38,9 +38,10 @@ impl Engine {
     pub(crate) async fn create(
         &self,
         id: &ContainerId,
-        setup: ContainerSetup,
+        mut setup: ContainerSetup,
     ) -> Result<(), Error> {
-        let image = self.runnable_image(&setup.spec.image).await?;
+        let mut image = self.runnable_image(&setup.spec.image).await?;
+        let completed = self.complete_setup(&mut setup, &mut image.defaults)?;
         let _creating = self.containers.lock(id.as_str()).await;
         let mounted = self.mounted_volumes(&setup.spec)?;
         let _mounting = self.lock_volumes(&mounted).await;
@@ -54,7 +55,7 @@ impl Engine {
                 return Err(error);
             }
         };
-        let creation = self.creation(id, setup, image, directory);
+        let creation = self.creation(id, setup, image, directory, completed.warnings);
         let prepared = joined(tokio::task::spawn_blocking(move || {
             creation.prepare(&rootfs)
         }));
@@ -65,6 +66,7 @@ impl Engine {
         if made.is_err() {
             self.remove_files(id, &self.config.snapshotter).await?;
             self.unmount_unused(&mounted).await;
+            self.remove_new_volumes(&completed.volumes);
         } else {
             self.publish(Event::Created { id: id.clone() });
         }
@@ -77,21 +79,40 @@ impl Engine {
         setup: ContainerSetup,
         image: LocalImage,
         directory: ContainerDir,
+        warnings: Vec<String>,
     ) -> Creation {
-        let privileges = &setup.spec.privileges;
+        let options = setup.standalone.clone().unwrap_or_default();
+        let is_unconfined = setup.spec.privileges.apparmor_disabled || options.privileged;
+        let or = |own: String, default: &str| {
+            if own.is_empty() {
+                default.to_owned()
+            } else {
+                own
+            }
+        };
         Creation {
             id: id.clone(),
-            apparmor_profile: self.apparmor.profile(privileges.apparmor_disabled),
+            isolation: Isolation {
+                runtime: or(options.runtime, &self.config.runtime),
+                apparmor_profile: or(
+                    options.apparmor_profile,
+                    self.apparmor.profile(is_unconfined),
+                ),
+                cgroup_namespace: options.cgroup_namespace.unwrap_or(self.host.cgroup_v2),
+            },
+            warnings,
             setup,
             image,
             directory,
             volumes: self.volumes.clone(),
             events: self.events.clone(),
             secrets: self.secrets.clone(),
-            cgroups_path: self.cgroups_path(id),
+            cgroups_path: match options.cgroup_parent.as_str() {
+                "" => self.cgroups_path(id),
+                parent => normalise(&format!("{parent}/{id}")),
+            },
             init_binary: self.init_binary.clone(),
             host: self.host.clone(),
-            runtime: self.config.runtime.clone(),
             default_ulimits: self.default_ulimits.clone(),
         }
     }
@@ -176,7 +197,7 @@ impl Engine {
             id: id.to_string(),
             labels: visible_labels(&record.setup.spec.labels),
             image: record.setup.spec.image.clone(),
-            runtime: Some(stored_runtime(&self.config.runtime)),
+            runtime: Some(stored_runtime(&record.isolation.runtime)),
             spec: Some(Any {
                 type_url: SPEC_TYPE.to_owned(),
                 value: document.to_string().into_bytes(),
@@ -216,8 +237,9 @@ struct Creation {
     cgroups_path: String,
     init_binary: PathBuf,
     host: HostFeatures,
-    runtime: String,
-    apparmor_profile: &'static str,
+    isolation: Isolation,
+    /// Settings that this host cannot provide.
+    warnings: Vec<String>,
     default_ulimits: Vec<Ulimit>,
 }
 
@@ -237,6 +259,12 @@ impl Creation {
         let health = HealthPlan::of(own, of_image, &defaults.shell);
         let effective = EffectiveConfig::new(spec, defaults);
         check_logger(self.setup.log_driver.as_ref())?;
+        if !self.warnings.is_empty() {
+            write_file(
+                &self.directory.warnings(),
+                self.warnings.join("\n").as_bytes(),
+            )?;
+        }
         self.make_mounts(&root, &mounts)?;
         // A user who may list containers must not find credentials and secrets.
         self.setup.spec.registry_auth.clear();
@@ -251,11 +279,7 @@ impl Creation {
             cgroups_path: self.cgroups_path,
             health,
             effective,
-            isolation: Isolation {
-                runtime: self.runtime,
-                apparmor_profile: self.apparmor_profile.to_owned(),
-                cgroup_namespace: self.host.cgroup_v2,
-            },
+            isolation: self.isolation,
         };
         Ok((document, record))
     }
@@ -273,15 +297,17 @@ impl Creation {
             None => of_user(mount, data),
         });
         let files = self.secrets.mounts(&self.id, &self.setup.files);
+        let memory = self.setup.standalone.iter().flat_map(|it| &it.tmpfs);
+        let memory = memory.map(|(target, options)| tmpfs(target, options));
         Ok(Prepared {
             user: user::resolve(&root.accounts()?, user_name, &spec.groups)?,
-            mounts: users.chain(files).collect(),
+            mounts: users.chain(files).chain(memory).collect(),
             hostname_file: self.directory.hostname(),
             hosts_file: self.directory.hosts(),
             resolv_conf_file: self.directory.resolv_conf(),
             cgroups_path: self.cgroups_path.clone(),
             host: self.host.clone(),
-            apparmor_profile: self.apparmor_profile,
+            apparmor_profile: self.isolation.apparmor_profile.clone(),
             default_ulimits: self.default_ulimits.clone(),
             init_binary: self.init_binary.clone(),
         })
@@ -318,7 +344,8 @@ impl Creation {
             .map(|path| normalise(path))
         {
             let taken = |mount: &Mount| normalise(&mount.target) == target;
-            if !mounts.iter().any(taken) {
+            // The setup of a standalone container has been completed with them.
+            if self.setup.standalone.is_none() && !mounts.iter().any(taken) {
                 mounts.push(Mount {
                     target,
                     ..Mount::default()

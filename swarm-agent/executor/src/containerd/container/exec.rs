@@ -24,7 +24,7 @@ use crate::containerd::Engine;
 use crate::containerd::client::unless_missing;
 use crate::executor::{ExecOutput, ExecStream};
 use crate::logs::LogSource;
-use crate::oci::process::{capabilities, merge_environment, user_value};
+use crate::oci::process::{all_capabilities, merge_environment, user_value};
 use crate::spec::{ContainerId, ExecSpec};
 use crate::{Error, oci::user};
 
@@ -238,7 +238,7 @@ impl Engine {
         process["consoleSize"] =
             json!(size.map(|[height, width]| json!({ "height": height, "width": width })));
         if spec.privileged {
-            let all = capabilities(&["ALL".to_owned()], &[])?;
+            let all = all_capabilities(&self.host);
             process["capabilities"] =
                 json!({ "bounding": all, "permitted": all, "effective": all });
             process["apparmorProfile"] = Value::Null;

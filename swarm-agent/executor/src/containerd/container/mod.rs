@@ -5,6 +5,7 @@
 //! | `create`, `rootfs`, `snapshot_mount` | from a spec to a container |
 //! | `prepare_start`, `start`, `lifecycle`, `pause` | start; wait, kill, stop, delete; pause |
 //! | `stdio`, `attach` | stdin, output and terminal of the container's process |
+//! | `standalone` | the settings that only standalone containers have |
 //! | `record`, `list` | what is stored about a container, and its state |
 //! | `exec`, `health` | exec processes and health checks |
 //! | `storage`, `files`, `diff` | volume mounts and disk usage; `docker cp`; `docker diff` |
@@ -22,6 +23,7 @@ pub(crate) mod prepare_start;
 pub(crate) mod record;
 pub(crate) mod rootfs;
 pub(crate) mod snapshot_mount;
+mod standalone;
 pub(crate) mod start;
 pub(crate) mod stdio;
 pub(crate) mod storage;

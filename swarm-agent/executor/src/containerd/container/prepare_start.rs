@@ -45,6 +45,9 @@ impl Engine {
             tracing::warn!(container = %setup.name, "{warning}");
         }
         write_file(&directory.warnings(), warnings.join("\n").as_bytes())?;
+        if let Some(options) = &setup.standalone {
+            self.apply_host_edits(id, options).await?;
+        }
         self.ensure_profile(&record.isolation.apparmor_profile)?;
         let config = log_config(id, record, directory, self.config.log)?;
         self.open_stdio(id, &setup.spec, config).await

@@ -178,7 +178,10 @@ fn upgrade_mount(kind: &Value) -> Value {
 
 /// The OCI runtime specification in containerd's object.
 pub(crate) fn runtime_spec(stored: &Stored) -> Result<Value, Error> {
-    let bytes = stored.spec.as_ref().map_or(&[][..], |any| &any.value);
+    parse_spec(stored.spec.as_ref().map_or(&[], |any| &any.value))
+}
+
+pub(crate) fn parse_spec(bytes: &[u8]) -> Result<Value, Error> {
     serde_json::from_slice(bytes).map_err(|error| Error::BadResponse {
         call: "get container",
         reason: format!("runtime specification: {error}"),

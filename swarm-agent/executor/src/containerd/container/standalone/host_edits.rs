@@ -1,0 +1,127 @@
+//! Looks up what may have changed since a standalone container was created or last started, and
+//! puts it into the runtime specification: devices, and the namespaces of other containers.
+
+use std::path::PathBuf;
+
+use containerd_client::types::v1::Status as TaskStatus;
+use serde_json::Value;
+use swarm_core::standalone::runtime::{Namespace, RuntimeOptions, Shm};
+
+use super::BASE_SPEC;
+use crate::Error;
+use crate::containerd::Engine;
+use crate::containerd::container::record::parse_spec;
+use crate::host::cdi;
+use crate::host::devices::{self, DeviceNode};
+use crate::oci::host_edits::HostEdits;
+use crate::oci::standalone::shm_bytes;
+use crate::spec::ContainerId;
+use crate::sys::blocking::blocking;
+
+const HOST_SHM: &str = "/dev/shm";
+
+impl Engine {
+    /// The caller holds the container's lock.
+    pub(crate) async fn apply_host_edits(
+        &self,
+        id: &ContainerId,
+        options: &RuntimeOptions,
+    ) -> Result<(), Error> {
+        let mut stored = self.stored(id).await?;
+        let mut spec = stored.spec.take().unwrap_or_default();
+        let base = stored.extensions.entry(BASE_SPEC.to_owned());
+        let mut document = parse_spec(&base.or_insert_with(|| spec.clone()).value)?;
+        let mut edits = blocking(|| self.find_devices(options, &document))?;
+        self.find_namespaces(id, options, &mut edits).await?;
+        edits.link_env.clone_from(&options.link_env);
+        edits.apply(&mut document);
+        let edited = document.to_string().into_bytes();
+        // Most containers have no edits, and containerd syncs each update to disk.
+        if edited == spec.value {
+            return Ok(());
+        }
+        spec.value = edited;
+        stored.spec = Some(spec);
+        self.replace_spec(stored).await
+    }
+
+    fn find_devices(&self, options: &RuntimeOptions, document: &Value) -> Result<HostEdits, Error> {
+        let mut edits = HostEdits {
+            cdi: cdi::edits(&self.config.cdi_spec_dirs, &options.cdi_devices)?,
+            ..HostEdits::default()
+        };
+        // A privileged container has one rule that allows everything.
+        let rule = |access: &str| if options.privileged { "" } else { access }.to_owned();
+        let mut nodes = Vec::new();
+        if options.privileged {
+            nodes.extend(devices::all().into_iter().map(|node| (node, String::new())));
+        }
+        for device in &options.devices {
+            let found = devices::of_user(device)?.into_iter();
+            nodes.extend(found.map(|node| (node, rule(&device.access))));
+        }
+        let number = |name: &str| document["process"]["user"][name].as_u64()?.try_into().ok();
+        let owner = (number("uid").unwrap_or(0), number("gid").unwrap_or(0));
+        for node in edits.cdi.iter().flat_map(|edits| &edits.device_nodes) {
+            nodes.push((node.resolve(owner)?, rule(node.access())));
+        }
+        edits.devices = nodes;
+        for limit in &options.limits.io_devices {
+            let device = DeviceNode::find(&limit.path, &limit.path);
+            let device = device.map_err(Error::file("limit the block I/O of", &limit.path))?;
+            edits.io_limits.push((limit.clone(), device));
+        }
+        Ok(edits)
+    }
+
+    async fn find_namespaces(
+        &self,
+        id: &ContainerId,
+        options: &RuntimeOptions,
+        edits: &mut HostEdits,
+    ) -> Result<(), Error> {
+        for (kind, namespace) in [("pid", &options.pid), ("ipc", &options.ipc)] {
+            if let Namespace::Container(other) = namespace {
+                edits
+                    .namespaces
+                    .push((kind, self.running_pid(other, kind).await?));
+            }
+        }
+        edits.shm = match &options.ipc {
+            Namespace::Host => Some(HOST_SHM.into()),
+            Namespace::Container(other) => Some(self.shared_shm(other).await?),
+            Namespace::Private if options.shm == Shm::Shareable => {
+                self.secrets.mount_shm(id, shm_bytes(options))?;
+                Some(self.secrets.shm(id))
+            }
+            Namespace::Private => None,
+        };
+        Ok(())
+    }
+
+    /// The first process of the container whose namespace of this kind is to be joined.
+    async fn running_pid(&self, other: &str, kind: &str) -> Result<u32, Error> {
+        let task = self.task(&ContainerId::new(other)?).await?;
+        let task =
+            task.filter(|it| matches!(it.status(), TaskStatus::Running | TaskStatus::Paused));
+        task.map(|task| task.pid).ok_or_else(|| {
+            let kind = kind.to_uppercase();
+            Error::invalid_setting(format!(
+                "failed to join {kind} namespace: container {other} is not running"
+            ))
+        })
+    }
+
+    /// Where the `/dev/shm` of a running container is on the host.
+    async fn shared_shm(&self, other: &str) -> Result<PathBuf, Error> {
+        let id = ContainerId::new(other)?;
+        let options = self.record(&id).await?.setup.standalone.unwrap_or_default();
+        match (options.ipc, options.shm) {
+            (Namespace::Host, _) => Ok(HOST_SHM.into()),
+            (Namespace::Private, Shm::Shareable) => Ok(self.secrets.shm(&id)),
+            _ => Err(Error::invalid_setting(format!(
+                "failed to join IPC namespace: container {other}: non-shareable IPC (hint: use IpcMode:shareable for the donor container)"
+            ))),
+        }
+    }
+}

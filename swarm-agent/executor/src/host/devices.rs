@@ -1,0 +1,93 @@
+//! Finds the device nodes of the host that a standalone container gets.
+
+use std::fs::{self, Metadata};
+use std::io;
+use std::os::unix::fs::{FileTypeExt as _, MetadataExt as _};
+use std::path::Path;
+
+use serde::Serialize;
+use swarm_core::standalone::runtime::Device;
+
+use crate::Error;
+
+/// What the runtime makes itself below `/dev`, or mounts there.
+const NOT_PASSED_ON: [&str; 6] = ["console", "ptmx", "pts", "shm", "mqueue", "fd"];
+
+/// An entry of `linux.devices` in the runtime specification.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct DeviceNode {
+    /// In the container.
+    pub(crate) path: String,
+    #[serde(rename = "type")]
+    pub(crate) kind: char,
+    pub(crate) major: u64,
+    pub(crate) minor: u64,
+    pub(crate) file_mode: u32,
+    pub(crate) uid: u32,
+    pub(crate) gid: u32,
+}
+
+impl DeviceNode {
+    /// The device at `source`, which may be a symlink, under the name `target`.
+    pub(crate) fn find(source: &str, target: &str) -> io::Result<Self> {
+        let node = Self::of(&fs::metadata(source)?, target);
+        node.ok_or_else(|| io::Error::other("not a device node"))
+    }
+
+    fn of(metadata: &Metadata, target: &str) -> Option<Self> {
+        let kind = metadata.file_type();
+        (kind.is_char_device() || kind.is_block_device()).then(|| Self {
+            path: target.to_owned(),
+            kind: if kind.is_char_device() { 'c' } else { 'b' },
+            major: nix::sys::stat::major(metadata.rdev()),
+            minor: nix::sys::stat::minor(metadata.rdev()),
+            file_mode: metadata.mode() & 0o7777,
+            uid: metadata.uid(),
+            gid: metadata.gid(),
+        })
+    }
+}
+
+/// The nodes of one `--device`.
+pub(crate) fn of_user(device: &Device) -> Result<Vec<DeviceNode>, Error> {
+    let Device { source, target, .. } = device;
+    let mut nodes = Vec::new();
+    collect(Path::new(source), target, &[], &mut nodes);
+    if nodes.is_empty() {
+        // Docker's client derives its exit code from Go's text, which is in lower case.
+        let node = DeviceNode::find(source, target).map_err(|error| {
+            Error::invalid_setting(format!(
+                "error gathering device information while adding custom device {source:?}: {}",
+                error.to_string().to_lowercase()
+            ))
+        })?;
+        nodes.push(node);
+    }
+    Ok(nodes)
+}
+
+/// Every device of the host, for `--privileged`.
+pub(crate) fn all() -> Vec<DeviceNode> {
+    let mut nodes = Vec::new();
+    collect(Path::new("/dev"), "/dev", &NOT_PASSED_ON, &mut nodes);
+    nodes
+}
+
+/// Adds the devices below a directory, without following symlinks. One that vanishes meanwhile is
+/// left out.
+fn collect(directory: &Path, target: &str, skipped: &[&str], nodes: &mut Vec<DeviceNode>) {
+    for entry in fs::read_dir(directory).into_iter().flatten().flatten() {
+        let (Ok(name), Ok(metadata)) = (entry.file_name().into_string(), entry.metadata()) else {
+            continue;
+        };
+        if skipped.contains(&name.as_str()) {
+            continue;
+        }
+        let target = format!("{target}/{name}");
+        if metadata.is_dir() {
+            collect(&entry.path(), &target, &[], nodes);
+        }
+        nodes.extend(DeviceNode::of(&metadata, &target));
+    }
+}
