@@ -6,6 +6,7 @@
 //! |---|---|
 //! | `cli` | the subcommands |
 //! | `engine`, `api_socket` | the Engine API and the admin socket |
+//! | `standalone` | standalone containers and their networks |
 //! | `cluster` | what runs only in a swarm |
 //! | `worker`, `inspect` | the node's tasks; reports from the pinned maps |
 //! | `network` | the container network, in a swarm and outside one |
@@ -23,6 +24,7 @@ mod inspect;
 mod logging;
 mod network;
 mod serve;
+mod standalone;
 mod state;
 #[cfg(test)]
 mod testing;

@@ -20,8 +20,10 @@ use crate::{
     api_socket::Claim,
     cluster::{context::Parts, membership::Member, node_key::NodeKey},
     config::{Options, containers::connect_containerd},
+    engine::LocalHost,
     host::facts::HostFacts,
     network::{Network, dns_standby::Standby},
+    standalone::networks::Networks,
     state::{StateDir, make_dir},
 };
 
@@ -66,7 +68,11 @@ pub(crate) async fn serve(options: Options) -> anyhow::Result<Ended> {
     };
     let moved = parts.moved.clone();
     let maintenance = parts.options.run_dir.join(crate::engine::admin::SOCKET);
+    let networks = Networks::open(&parts.options, &parts.facts, Arc::clone(&parts.network))?;
+    networks.restore(Vec::new()).await;
     let member = Member::resume(parts).await;
+    networks.resume(Arc::clone(&member)).await;
+    let host = LocalHost::new(Arc::clone(&member), Arc::new(networks));
     let maintenance = crate::engine::admin::bind(&maintenance)?;
     info!(socket = %socket.display(), "serving the Engine API");
     let shutdown = CancellationToken::new();
@@ -76,8 +82,8 @@ pub(crate) async fn serve(options: Options) -> anyhow::Result<Ended> {
         warn!(%error, "cannot notify systemd that the agent is ready");
     }
     tokio::select! {
-        ended = crate::engine::serve(Arc::clone(&member), listener, shutdown.clone()) => ended?,
-        ended = crate::engine::serve_metrics(Arc::clone(&member), metrics) => ended?,
+        ended = crate::engine::serve(host.clone(), listener, shutdown.clone()) => ended?,
+        ended = crate::engine::serve_metrics(host, metrics) => ended?,
         ended = crate::engine::admin::serve(member, maintenance) => ended?,
         () = return_memory() => {}
         () = moved.cancelled() => return Ok(Ended::AddressChanged),

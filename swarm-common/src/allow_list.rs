@@ -39,6 +39,9 @@ pub struct AllowedValue {
 
 /// The list of the subnets to which tasks of this node are attached.
 pub const TASK_SUBNETS: u32 = 0;
+/// The list of the subnets that the host routes through `swlocal0`. Masqueraded packets must not
+/// follow those routes.
+pub const ROUTED_SUBNETS: u32 = u32::MAX;
 /// Bits of a whole client: four bytes of list number, sixteen of address.
 pub const CLIENT_BITS: u32 = 160;
 /// Bits of an IPv4 address, which are the last ones.

@@ -24,6 +24,13 @@ pub const FIRST_UNPRIVILEGED_PORT: u16 = 1_024;
 /// also the gateway of the node-local network.
 pub const HOST_GATEWAY: [u8; 4] = [172, 17, 0, 1];
 
+/// The link-local address to which host processes send what is for the published ports of
+/// standalone containers. Unlike the gateway of the ingress network, it is the same in every swarm
+/// and outside one. No host gives itself an address of 169.254.255.0/24 (RFC 3927 section 2.1).
+pub const PORTS_GATEWAY: [u8; 4] = [169, 254, 255, 5];
+/// The host's address beside [`PORTS_GATEWAY`], on `swlocal0`.
+pub const PORTS_CLIENT: [u8; 4] = [169, 254, 255, 6];
+
 /// [`Config::route_flags`] of kernels from 6.7 on: `BPF_FIB_LOOKUP_SKIP_NEIGH | BPF_FIB_LOOKUP_SRC`
 /// (linux/bpf.h). The routing table then names the source address too; before, the programs take
 /// the one of the interface (`nics`).

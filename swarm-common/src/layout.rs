@@ -75,7 +75,8 @@ layout! { LAYOUT:
     MaglevTable { backends: [u32; MAGLEV_SIZE] = 0 } = 4084;
     PublishedKey { port_be: u16 = 0, proto: u8 = 2, pad: u8 = 3 } = 4;
     PublishedValue {
-        service: u32 = 0, target_port_be: u16 = 4, pad: u16 = 6, backend_count: u32 = 8, flags: u32 = 12,
+        service: u32 = 0, target_port_be: u16 = 4, alias_port_be: u16 = 6, backend_count: u32 = 8,
+        flags: u32 = 12,
         allow_list: u32 = 16,
     } = 20;
     QuotaKey { kind: u32 = 0, vni: u32 = 4, addr: Addr = 8 } = 24;

@@ -1,13 +1,15 @@
-//! The veth pair `swhost0`-`swhost1` inside the host's own namespace.
+//! The veth pairs inside the host's own namespace. The data path receives the host's packets on the
+//! end whose name ends in 1.
 //!
-//! `swhost0` has the node's address on the ingress network, so that the host itself is a member of
-//! that network. The data path receives its packets on `swhost1`.
+//! - `swhost0` has the node's address on the ingress network, so that the host itself is a member
+//!   of that network.
+//! - `swlocal0` has the gateway addresses of the local networks, while there are standalone
+//!   containers. It stays as it is when the host joins or leaves a swarm.
 
 use std::net::{IpAddr, Ipv4Addr, UdpSocket};
 
 use crate::error::NetError;
 use crate::netlink::Netlink;
-use crate::netlink::addr::InterfaceAddress;
 use crate::netlink::link::{Link, Mac, VethPair};
 use crate::sysctl;
 
@@ -15,6 +17,22 @@ use crate::sysctl;
 pub const HOST_NAME: &str = "swhost0";
 /// The end that the data path is attached to.
 pub const DATAPATH_NAME: &str = "swhost1";
+/// The end with the gateway addresses.
+pub const GATEWAY_NAME: &str = "swlocal0";
+/// Its other end.
+pub const GATEWAY_DATAPATH_NAME: &str = "swlocal1";
+/// The most that a veth takes. Each local network may have an MTU of its own.
+const GATEWAY_MTU: u32 = 65_535;
+
+/// Either pair as it should be.
+#[derive(Debug, Clone, Copy)]
+struct Pair<'a> {
+    host: &'static str,
+    datapath: &'static str,
+    mtu: u32,
+    /// With their prefix lengths. The MAC address follows from the first.
+    addresses: &'a [(Ipv4Addr, u8)],
+}
 
 /// The requested properties of the pair.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -36,35 +54,8 @@ pub struct HostPairIndexes {
 
 /// Creates or changes the pair so that it matches `wanted`. Another address is removed.
 pub async fn ensure(netlink: &Netlink, wanted: HostPair) -> Result<HostPairIndexes, NetError> {
-    let mac = Mac::of(wanted.address);
-    let pair = VethPair {
-        host_name: DATAPATH_NAME,
-        peer_name: HOST_NAME,
-        peer_mac: mac,
-        mtu: wanted.mtu,
-        peer_namespace: None,
-    };
-    let mut ends = netlink.ensure_veth(pair, netlink).await?;
-    if ends.host.is_port || ends.peer.is_port {
-        remove(netlink).await?;
-        ends = netlink.ensure_veth(pair, netlink).await?;
-    }
-    write_sysctls().await?;
-    netlink.configure_link(&ends.host, wanted.mtu, None).await?;
-    netlink
-        .configure_link(&ends.peer, wanted.mtu, Some(mac))
-        .await?;
-
-    let address = InterfaceAddress {
-        ifindex: ends.peer.index,
-        address: IpAddr::V4(wanted.address),
-        prefix_len: wanted.prefix_len,
-    };
-    netlink.ensure_only_address(address).await?;
-    Ok(HostPairIndexes {
-        host: ends.peer.index,
-        datapath: ends.host.index,
-    })
+    let addresses = [(wanted.address, wanted.prefix_len)];
+    Pair::ingress(&addresses, wanted.mtu).ensure(netlink).await
 }
 
 /// Whether the pair is still as [`ensure`] has left it. Unlike that function, this one causes no
@@ -74,18 +65,97 @@ pub async fn is_intact(
     wanted: HostPair,
     indexes: HostPairIndexes,
 ) -> Result<bool, NetError> {
-    let is_usable = |link: &Link| {
-        let has_address = link.name != HOST_NAME || link.mac == Some(Mac::of(wanted.address));
-        link.up && !link.is_port && link.mtu == wanted.mtu && has_address
-    };
-    for (name, index) in [(HOST_NAME, indexes.host), (DATAPATH_NAME, indexes.datapath)] {
-        let link = netlink.link_by_name(name).await?;
-        if !link.is_some_and(|link| link.index == index && is_usable(&link)) {
-            return Ok(false);
+    let addresses = [(wanted.address, wanted.prefix_len)];
+    let pair = Pair::ingress(&addresses, wanted.mtu);
+    pair.is_intact(netlink, indexes).await
+}
+
+/// As [`ensure`], for `swlocal0` with these addresses and prefix lengths. The kernel adds a route
+/// to each subnet.
+pub async fn ensure_gateway(
+    netlink: &Netlink,
+    addresses: &[(Ipv4Addr, u8)],
+) -> Result<HostPairIndexes, NetError> {
+    Pair::gateway(addresses).ensure(netlink).await
+}
+
+/// As [`is_intact`], for `swlocal0`.
+pub async fn is_gateway_intact(
+    netlink: &Netlink,
+    addresses: &[(Ipv4Addr, u8)],
+    indexes: HostPairIndexes,
+) -> Result<bool, NetError> {
+    Pair::gateway(addresses).is_intact(netlink, indexes).await
+}
+
+impl<'a> Pair<'a> {
+    fn ingress(addresses: &'a [(Ipv4Addr, u8)], mtu: u32) -> Self {
+        Self {
+            host: HOST_NAME,
+            datapath: DATAPATH_NAME,
+            mtu,
+            addresses,
         }
     }
-    let mut addresses = netlink.addresses().await?.into_iter();
-    Ok(addresses.any(|found| found.ifindex == indexes.host && found.address == wanted.address))
+
+    fn gateway(addresses: &'a [(Ipv4Addr, u8)]) -> Self {
+        Self {
+            host: GATEWAY_NAME,
+            datapath: GATEWAY_DATAPATH_NAME,
+            mtu: GATEWAY_MTU,
+            addresses,
+        }
+    }
+
+    fn mac(self) -> Mac {
+        let first = self.addresses.first();
+        Mac::of(first.map_or(Ipv4Addr::UNSPECIFIED, |(address, _)| *address))
+    }
+
+    async fn ensure(self, netlink: &Netlink) -> Result<HostPairIndexes, NetError> {
+        let pair = VethPair {
+            host_name: self.datapath,
+            peer_name: self.host,
+            peer_mac: self.mac(),
+            mtu: self.mtu,
+            peer_namespace: None,
+        };
+        let mut ends = netlink.ensure_veth(pair, netlink).await?;
+        if ends.host.is_port || ends.peer.is_port {
+            netlink.delete_link(self.datapath).await?;
+            ends = netlink.ensure_veth(pair, netlink).await?;
+        }
+        write_sysctls(self.host, self.datapath).await?;
+        netlink.configure_link(&ends.host, self.mtu, None).await?;
+        let (host, mac) = (ends.peer.index, Some(self.mac()));
+        netlink.configure_link(&ends.peer, self.mtu, mac).await?;
+        netlink.ensure_only_addresses(host, self.addresses).await?;
+        Ok(HostPairIndexes {
+            host,
+            datapath: ends.host.index,
+        })
+    }
+
+    async fn is_intact(
+        self,
+        netlink: &Netlink,
+        indexes: HostPairIndexes,
+    ) -> Result<bool, NetError> {
+        let is_usable = |link: &Link| {
+            let has_address = link.name != self.host || link.mac == Some(self.mac());
+            link.up && !link.is_port && link.mtu == self.mtu && has_address
+        };
+        for (name, index) in [(self.host, indexes.host), (self.datapath, indexes.datapath)] {
+            let link = netlink.link_by_name(name).await?;
+            if !link.is_some_and(|link| link.index == index && is_usable(&link)) {
+                return Ok(false);
+            }
+        }
+        let present = netlink.addresses().await?;
+        let on_link = present.iter().filter(|found| found.ifindex == indexes.host);
+        let mut wanted = self.addresses.iter();
+        Ok(wanted.all(|(address, _)| on_link.clone().any(|found| found.address == *address)))
+    }
 }
 
 /// Adds the routes through the pair that are missing.
@@ -129,25 +199,22 @@ pub async fn remove(netlink: &Netlink) -> Result<(), NetError> {
     netlink.delete_link(DATAPATH_NAME).await
 }
 
-async fn write_sysctls() -> Result<(), NetError> {
+async fn write_sysctls(name: &'static str, datapath: &'static str) -> Result<(), NetError> {
     let host = crate::netns::Netns::current()?;
-    host.run_in_async(|| {
-        sysctl::disable_ipv6(HOST_NAME)?;
-        sysctl::disable_ipv6(DATAPATH_NAME)?;
+    host.run_in_async(move || {
+        sysctl::disable_ipv6(name)?;
+        sysctl::disable_ipv6(datapath)?;
         sysctl::write_all(&[
-            (
-                format!("net.ipv4.conf.{HOST_NAME}.rp_filter"),
-                "0".to_owned(),
-            ),
+            (format!("net.ipv4.conf.{name}.rp_filter"), "0".to_owned()),
             // A process may connect to a published port from 127.0.0.1.
             (
-                format!("net.ipv4.conf.{HOST_NAME}.route_localnet"),
+                format!("net.ipv4.conf.{name}.route_localnet"),
                 "1".to_owned(),
             ),
             // ARP requests on the data path's end are answered by the eBPF program. The host's
             // network stack must not answer them.
             (
-                format!("net.ipv4.conf.{DATAPATH_NAME}.arp_ignore"),
+                format!("net.ipv4.conf.{datapath}.arp_ignore"),
                 "8".to_owned(),
             ),
         ])

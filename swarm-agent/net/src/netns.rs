@@ -46,11 +46,12 @@ impl NetnsDir {
 
     /// Opens the namespace `name`, creating it if it does not exist.
     ///
-    /// A reboot leaves the file without a mounted namespace. Such a file is used again.
+    /// A reboot leaves the file without a mounted namespace. Such a file is replaced.
     pub fn ensure(&self, name: &str) -> Result<Netns, NetError> {
         if let Some(existing) = self.find(name)? {
             return Ok(existing);
         }
+        self.delete(name)?;
         let path = self.path_of(name);
         File::create(&path).map_err(|source| file_error("create", &path, source))?;
         let target = path.clone();
@@ -67,6 +68,18 @@ impl NetnsDir {
         if self.find(name)?.is_none() {
             File::create(&path).map_err(|source| file_error("create", &path, source))?;
             mount_current_namespace(&path)?;
+        }
+        Ok(path)
+    }
+
+    /// Makes the path of `name` a symbolic link to a namespace elsewhere. That does not count as a
+    /// namespace of this directory.
+    pub fn link(&self, name: &str, target: &Path) -> Result<PathBuf, NetError> {
+        let path = self.path_of(name);
+        if !path.is_symlink() {
+            self.delete(name)?;
+            std::os::unix::fs::symlink(target, &path)
+                .map_err(|source| file_error("create", &path, source))?;
         }
         Ok(path)
     }
@@ -293,9 +306,12 @@ where
 }
 
 fn is_namespace(path: &Path) -> Result<bool, NetError> {
-    statfs(path)
-        .map(|stat| stat.filesystem_type() == NSFS_MAGIC)
-        .map_err(|errno| file_error("inspect", path, errno.into()))
+    match statfs(path) {
+        Ok(stat) => Ok(stat.filesystem_type() == NSFS_MAGIC && !path.is_symlink()),
+        // Its container was disconnected meanwhile.
+        Err(nix::Error::ENOENT) => Ok(false),
+        Err(errno) => Err(file_error("inspect", path, errno.into())),
+    }
 }
 
 fn check_name(name: &str) -> Result<(), NetError> {

@@ -13,7 +13,6 @@ use tokio::sync::RwLock;
 use crate::error::NetError;
 use crate::host_pair;
 use crate::netlink::Netlink;
-use crate::netlink::addr::InterfaceAddress;
 use crate::netlink::link::{Link, Mac, VethEnds, VethPair};
 use crate::netns::{Netns, NetnsDir};
 use crate::{sysctl, vxlan};
@@ -35,6 +34,8 @@ pub struct Attachment {
     pub ifname: String,
     pub address: Ipv4Addr,
     pub prefix_len: u8,
+    /// Further addresses, in 169.254.0.0/16.
+    pub link_local: Vec<Ipv4Addr>,
     pub mac: Mac,
     pub mtu: u32,
     /// Gateway of the default route. At most one attachment should have one.
@@ -127,7 +128,7 @@ impl Sandboxes {
 
     /// The path of the host's own namespace for a task that uses it.
     pub fn share_host(&self, name: &str) -> Result<PathBuf, NetError> {
-        self.shared.share_current(name)
+        self.directory.link(name, &self.shared.share_current(name)?)
     }
 
     /// Opens the namespace of a task, if it exists.
@@ -145,17 +146,39 @@ impl Sandboxes {
     /// Creates or changes the namespace so that it matches `wanted`. Parts that already match are
     /// not changed.
     pub async fn apply(&self, wanted: &TaskSandbox) -> Result<AppliedSandbox, NetError> {
+        self.update(None, wanted).await
+    }
+
+    /// As [`Self::apply`], but what `wanted` has in common with the `former` request is left alone,
+    /// even if the container has changed it.
+    pub async fn update(
+        &self,
+        former: Option<&TaskSandbox>,
+        wanted: &TaskSandbox,
+    ) -> Result<AppliedSandbox, NetError> {
         let namespace = self.directory.ensure(&wanted.name)?;
-        sysctl::write_in(&namespace, sysctl::task_defaults()).await?;
         let task = Netlink::open_in(&namespace).await?;
-        task.set_up("lo").await?;
+        if former.is_none() {
+            sysctl::write_in(&namespace, sysctl::task_defaults()).await?;
+            task.set_up("lo").await?;
+        }
         self.remove_other_interfaces(wanted, &task).await?;
         let mut interfaces = Vec::with_capacity(wanted.attachments.len());
         for attachment in &wanted.attachments {
-            interfaces.push(self.attach(wanted, attachment, &namespace, &task).await?);
+            let kept = match former {
+                Some(former) => self.keep(former, attachment, &namespace, &task).await?,
+                None => None,
+            };
+            interfaces.push(match kept {
+                Some(kept) => kept,
+                None => self.attach(wanted, attachment, &namespace, &task).await?,
+            });
         }
-        let own: Vec<_> = wanted.sysctls.clone().into_iter().collect();
-        sysctl::write_in(&namespace, own).await?;
+        let mut own = wanted.sysctls.clone();
+        own.retain(|key, value| former.is_none_or(|it| it.sysctls.get(key) != Some(value)));
+        if !own.is_empty() {
+            sysctl::write_in(&namespace, own.into_iter().collect()).await?;
+        }
         Ok(AppliedSandbox {
             cookie: namespace
                 .run_in_async(crate::netns::current_cookie)
@@ -168,7 +191,6 @@ impl Sandboxes {
     /// Removes the namespace and its interfaces. Does nothing if it does not exist. The host's
     /// namespace stays.
     pub async fn remove(&self, name: &str) -> Result<(), NetError> {
-        self.shared.delete(name)?;
         if let Some(namespace) = self.directory.find(name)? {
             // The interfaces are removed explicitly, because a remaining process would keep the
             // namespace and its interfaces.
@@ -177,7 +199,14 @@ impl Sandboxes {
                 task.delete_link_index(link.index).await?;
             }
         }
-        self.directory.delete(name)
+        self.release(name)
+    }
+
+    /// Removes the namespace without waiting for its interfaces. The kernel removes those in the
+    /// background, once no process or socket uses the namespace any more.
+    pub fn release(&self, name: &str) -> Result<(), NetError> {
+        self.directory.delete(name)?;
+        self.shared.delete(name)
     }
 
     /// The present state of the namespace. `None` if it does not exist.
@@ -230,11 +259,7 @@ impl Sandboxes {
             task.set_gso_max_size(&ends.peer, bytes).await?;
         }
         set_address(task, &ends.peer, attachment).await?;
-        if let Some(gateway) = attachment.default_gateway {
-            task.ensure_default_route(gateway, ends.peer.index).await?;
-        }
-        let filter = sysctl::rp_filter(&attachment.ifname, attachment.default_gateway.is_some());
-        sysctl::write_in(namespace, vec![filter]).await?;
+        set_route(task, namespace, ends.peer.index, attachment).await?;
         Ok(AppliedInterface {
             ifname: attachment.ifname.clone(),
             task_ifindex: ends.peer.index,
@@ -243,14 +268,50 @@ impl Sandboxes {
         })
     }
 
+    /// Finds an interface that exists as `former`, and moves the default route if that has changed.
+    /// `None` if it has to be made.
+    async fn keep(
+        &self,
+        former: &TaskSandbox,
+        attachment: &Attachment,
+        namespace: &Netns,
+        task: &Netlink,
+    ) -> Result<Option<AppliedInterface>, NetError> {
+        let is_same = |it: &&Attachment| {
+            (&it.ifname, it.address, it.mac)
+                == (&attachment.ifname, attachment.address, attachment.mac)
+        };
+        let Some(before) = former.attachments.iter().find(is_same) else {
+            return Ok(None);
+        };
+        let host_ifname = host_ifname(&former.name, &attachment.ifname);
+        let host = self.host.link_by_name(&host_ifname).await?;
+        let Some((host_ifindex, task_ifindex)) =
+            host.and_then(|it| Some((it.index, it.peer_index?)))
+        else {
+            return Ok(None);
+        };
+        if before.default_gateway != attachment.default_gateway {
+            set_route(task, namespace, task_ifindex, attachment).await?;
+        }
+        Ok(Some(AppliedInterface {
+            ifname: attachment.ifname.clone(),
+            task_ifindex,
+            host_ifname,
+            host_ifindex,
+        }))
+    }
+
     async fn remove_other_interfaces(
         &self,
         wanted: &TaskSandbox,
         task: &Netlink,
     ) -> Result<(), NetError> {
+        // By the name of the host's end, because a container may have made veths of its own.
         for link in task.links().await?.iter().filter(|link| link.is_veth) {
             if !wanted.attachments.iter().any(|a| a.ifname == link.name) {
-                task.delete_link_index(link.index).await?;
+                let host_end = host_ifname(&wanted.name, &link.name);
+                self.host.delete_link(&host_end).await?;
             }
         }
         Ok(())
@@ -274,16 +335,34 @@ pub fn is_overlay_interface(ifname: &str) -> bool {
         let digits = ifname.strip_prefix("sw").filter(|rest| rest.len() == 11);
         digits.is_some_and(|rest| rest.bytes().all(|byte| byte.is_ascii_hexdigit()))
     };
-    [host_pair::HOST_NAME, host_pair::DATAPATH_NAME, vxlan::NAME].contains(&ifname) || is_tasks()
+    let own = [
+        host_pair::HOST_NAME,
+        host_pair::DATAPATH_NAME,
+        host_pair::GATEWAY_NAME,
+        host_pair::GATEWAY_DATAPATH_NAME,
+        vxlan::NAME,
+    ];
+    own.contains(&ifname) || is_tasks()
 }
 
 async fn set_address(task: &Netlink, link: &Link, attachment: &Attachment) -> Result<(), NetError> {
-    let wanted = InterfaceAddress {
-        ifindex: link.index,
-        address: IpAddr::V4(attachment.address),
-        prefix_len: attachment.prefix_len,
-    };
-    task.ensure_only_address(wanted).await
+    const LINK_LOCAL_PREFIX_LEN: u8 = 16;
+    let mut wanted = vec![(attachment.address, attachment.prefix_len)];
+    wanted.extend((attachment.link_local.iter()).map(|own| (*own, LINK_LOCAL_PREFIX_LEN)));
+    task.ensure_only_addresses(link.index, &wanted).await
+}
+
+async fn set_route(
+    task: &Netlink,
+    namespace: &Netns,
+    ifindex: u32,
+    attachment: &Attachment,
+) -> Result<(), NetError> {
+    if let Some(gateway) = attachment.default_gateway {
+        task.ensure_default_route(gateway, ifindex).await?;
+    }
+    let filter = sysctl::rp_filter(&attachment.ifname, attachment.default_gateway.is_some());
+    sysctl::write_in(namespace, vec![filter]).await
 }
 
 async fn disable_ipv6(ends: &VethEnds, namespace: &Netns) -> Result<(), NetError> {

@@ -23,6 +23,7 @@ fn attachment(ifname: &str, address: [u8; 4], gateway: Option<[u8; 4]>) -> Attac
         ifname: ifname.to_owned(),
         address,
         prefix_len: 24,
+        link_local: Vec::new(),
         mac: Mac::of(address),
         mtu: 1450,
         default_gateway: gateway.map(Ipv4Addr::from),

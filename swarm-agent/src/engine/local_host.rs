@@ -8,17 +8,18 @@ use swarm_core::{
     model::{Network, Task},
 };
 
-use crate::cluster::membership::Member;
+use crate::{cluster::membership::Member, standalone::networks::Networks};
 
 /// This host.
 #[derive(Clone)]
 pub(crate) struct LocalHost {
     pub(super) member: Arc<Member>,
+    pub(super) networks: Arc<Networks>,
 }
 
 impl LocalHost {
-    pub(crate) fn new(member: Arc<Member>) -> Self {
-        Self { member }
+    pub(crate) fn new(member: Arc<Member>, networks: Arc<Networks>) -> Self {
+        Self { member, networks }
     }
 
     pub(super) fn executor(&self) -> &dyn executor::Executor {

@@ -22,31 +22,29 @@ use swarm_agent_engine_api::{Api, ServeError};
 use tokio::net::{TcpListener, UnixListener};
 use tokio_util::sync::CancellationToken;
 
-use crate::cluster::membership::Member;
-
 /// Serves the Engine API until `shutdown`.
 pub(crate) async fn serve(
-    member: Arc<Member>,
+    host: LocalHost,
     listener: UnixListener,
     shutdown: CancellationToken,
 ) -> Result<(), ServeError> {
-    swarm_agent_engine_api::serve(listener, api(member), shutdown).await
+    swarm_agent_engine_api::serve(listener, api(host), shutdown).await
 }
 
 /// Serves metrics, if there is an address for them.
 pub(crate) async fn serve_metrics(
-    member: Arc<Member>,
+    host: LocalHost,
     listener: Option<TcpListener>,
 ) -> io::Result<()> {
     match listener {
-        Some(listener) => swarm_agent_engine_api::serve_metrics(listener, api(member)).await,
+        Some(listener) => swarm_agent_engine_api::serve_metrics(listener, api(host)).await,
         None => pending().await,
     }
 }
 
-fn api(member: Arc<Member>) -> Api {
+fn api(host: LocalHost) -> Api {
     Api::new(
-        Arc::new(Cluster::new(Arc::clone(&member))),
-        Arc::new(LocalHost::new(member)),
+        Arc::new(Cluster::new(Arc::clone(&host.member))),
+        Arc::new(host),
     )
 }

@@ -1,17 +1,20 @@
-//! [`Networks`]: the networks `bridge`, `host` and `none`, and a container's address on `bridge`.
+//! [`Networks`]: the local networks, and a task's address on `bridge`. A change is finished even if
+//! its client goes away.
 
-use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use async_trait::async_trait;
 use swarm_agent_engine_api::{HostError, Networks};
 use swarm_agent_net::Mac;
-use swarm_api::{
-    container::{Container, ContainerNetwork, ContainerState},
-    network::local::LocalNetwork,
+use swarm_api::container::{Container, ContainerNetwork, ContainerState};
+use swarm_core::{
+    allocator::local_networks::NetworkRecord,
+    datapath::Owner,
+    model::{Network, NetworkSpec},
 };
-use swarm_core::{datapath::Owner, model::Network};
 
 use super::LocalHost;
+use crate::cluster::membership::failed;
 
 #[async_trait]
 impl Networks for LocalHost {
@@ -20,22 +23,20 @@ impl Networks for LocalHost {
         Ok(networks.into_values().collect())
     }
 
-    async fn local_networks(&self) -> Result<Vec<LocalNetwork>, HostError> {
-        let facts = &self.member.parts().facts;
-        let bridge = self.member.parts().network.addresses().network();
-        let network = |name: &str, driver: &str, subnet| LocalNetwork {
-            id: facts.network_id(name),
-            name: name.to_owned(),
-            driver: driver.to_owned(),
-            subnet,
-            created_at: facts.started_at,
-            options: BTreeMap::new(),
-        };
-        Ok(vec![
-            network("bridge", "bridge", Some((bridge.subnet, bridge.gateway))),
-            network("host", "host", None),
-            network("none", "null", None),
-        ])
+    async fn local_networks(&self) -> Result<Vec<NetworkRecord>, HostError> {
+        Ok(self.networks.list())
+    }
+
+    async fn create_network(&self, spec: NetworkSpec) -> Result<String, HostError> {
+        let networks = Arc::clone(&self.networks);
+        let created = tokio::spawn(async move { networks.create(spec).await }).await;
+        created.map_err(|error| failed("creating the network", &error))?
+    }
+
+    async fn remove_network(&self, id: &str) -> Result<(), HostError> {
+        let (networks, id) = (Arc::clone(&self.networks), id.to_owned());
+        let removed = tokio::spawn(async move { networks.remove(&id).await }).await;
+        removed.map_err(|error| failed("removing the network", &error))?
     }
 }
 

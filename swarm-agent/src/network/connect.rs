@@ -1,17 +1,37 @@
 //! Connects a container to the network and disconnects it: its namespace, its veths, their entries
 //! in the maps, and its resolver. Both can be repeated, also by the next agent.
 
-use std::{path::PathBuf, sync::Arc};
+use std::{
+    path::PathBuf,
+    sync::{Arc, atomic::Ordering},
+    time::Duration,
+};
 
 use swarm_agent_net::{
     AppliedSandbox, Attachment, Mac, NetError, TaskSandbox,
     dns::{Resolver, Servers, SharedNames},
     netns::Netns,
 };
-use swarm_core::datapath::{EndpointSpec, InterfaceSpec, LocalInterface, NetworkMode, Owner};
-use tracing::warn;
+use swarm_core::datapath::{
+    EndpointSpec, InterfaceSpec, LocalInterface, NetworkMode, Owner, container_mtu,
+};
+use tracing::{debug, warn};
 
 use super::{Network, NetworkError, lock};
+
+/// How long the kernel has to remove the veths of a released namespace by itself.
+const RELEASE_DELAY: Duration = Duration::from_millis(500);
+/// The MTU of Ethernet, for want of a known underlay.
+const USUAL_MTU: u32 = 1500;
+
+/// What the network knows of a connected container.
+#[derive(Debug, Default)]
+pub(super) struct Connection {
+    resolver: Option<(Resolver, Servers)>,
+    /// For a standalone container: its namespace as it was last requested, and the indexes of its
+    /// veths on the host. `None` while it is being made.
+    applied: Option<(TaskSandbox, Vec<u32>)>,
+}
 
 /// What a container needs of the network.
 #[derive(Debug)]
@@ -32,14 +52,41 @@ pub(crate) struct Dns {
 
 impl Network {
     /// Connects a container, and returns the path of its network namespace. After a failure or a
-    /// cancellation, [`Self::disconnect`] removes what was made.
+    /// cancellation, [`Self::disconnect`] removes what was made. A standalone container that is
+    /// connected already gets only the differences.
     pub(crate) async fn connect(&self, endpoint: Endpoint) -> Result<PathBuf, NetworkError> {
-        let Endpoint { spec, dns } = endpoint;
-        let mtu = self.register(&spec.owner).await?;
+        let owner = &endpoint.spec.owner;
+        let wanted = sandbox(&endpoint.spec, self.register(owner).await?);
+        let former = (lock(&self.endpoints).get(owner)).and_then(|known| known.applied.clone());
+        let former = former.map(|(sandbox, _)| sandbox);
+        self.attach(endpoint, former.as_ref(), wanted).await
+    }
+
+    /// Takes over a running standalone container without changing its namespace or loading the
+    /// programs.
+    pub(crate) async fn adopt(&self, endpoint: Endpoint) -> Result<(), NetworkError> {
+        let present = sandbox(&endpoint.spec, container_mtu(USUAL_MTU));
+        (lock(&self.endpoints).entry(endpoint.spec.owner.clone())).or_default();
+        let adopted = self.attach(endpoint, Some(&present), present.clone());
+        adopted.await.map(drop)
+    }
+
+    async fn attach(
+        &self,
+        Endpoint { spec, dns }: Endpoint,
+        former: Option<&TaskSandbox>,
+        wanted: TaskSandbox,
+    ) -> Result<PathBuf, NetworkError> {
         if spec.mode == NetworkMode::Host {
             return Ok(self.sandboxes()?.share_host(spec.owner.name())?);
         }
-        let applied = self.sandboxes()?.apply(&sandbox(&spec, mtu)).await?;
+        let applied = self.sandboxes()?.update(former, &wanted).await?;
+        if let Owner::Container(_) = spec.owner
+            && let Some(known) = lock(&self.endpoints).get_mut(&spec.owner)
+        {
+            let veths = applied.interfaces.iter().map(|veth| veth.host_ifindex);
+            known.applied = Some((wanted, veths.collect()));
+        }
         let interfaces = local_interfaces(&spec, &applied);
         self.plane.attach(spec.owner.clone(), interfaces).await?;
         if let Some(dns) = dns {
@@ -51,17 +98,38 @@ impl Network {
     /// Disconnects a container and releases its node-local address. Succeeds if it is not
     /// connected.
     pub(crate) async fn disconnect(&self, owner: &Owner) -> Result<(), NetworkError> {
-        let resolver = lock(&self.endpoints).remove(owner).flatten();
-        if let Some(resolver) = resolver {
+        let known = lock(&self.endpoints).remove(owner).unwrap_or_default();
+        if let Some((resolver, _)) = known.resolver {
             resolver.stop().await;
             self.standby.forget(owner.name());
         }
         let detached = self.plane.detach(owner.clone()).await;
         self.addresses().release(owner);
-        detached?;
-        self.sandboxes()?.remove(owner.name()).await?;
+        if let Some((_, veths)) = known.applied {
+            self.sandboxes()?.release(owner.name())?;
+            self.remove_later(veths);
+        } else {
+            self.sandboxes()?.remove(owner.name()).await?;
+        }
         self.release_unused().await;
-        Ok(())
+        Ok(detached?)
+    }
+
+    /// Removing a veth waits for several RCU grace periods, so no caller does. One is left only if
+    /// a closing socket or another container still uses its namespace.
+    fn remove_later(&self, veths: Vec<u32>) {
+        let (netlink, plane) = (self.netlink.clone(), self.plane.clone());
+        tokio::spawn(async move {
+            tokio::time::sleep(RELEASE_DELAY).await;
+            for ifindex in veths {
+                if let Err(error) = netlink.delete_link_index(ifindex).await {
+                    warn!(%error, "cannot remove the veth of a container that has ended");
+                }
+            }
+            if let Err(error) = plane.sweep().await {
+                debug!(%error, "cannot remove the links of removed veths");
+            }
+        });
     }
 
     /// The network namespace of a container, if it has one of its own.
@@ -97,7 +165,7 @@ impl Network {
         self.addresses().retain(|owner| !matches(owner));
         let mut endpoints = lock(&self.endpoints);
         let forgotten = endpoints.extract_if(.., |owner, _| matches(owner));
-        let owners: Vec<Owner> = forgotten.map(|(owner, _resolver)| owner).collect();
+        let owners: Vec<Owner> = forgotten.map(|(owner, _connection)| owner).collect();
         for owner in &owners {
             self.standby.forget(owner.name());
         }
@@ -105,21 +173,29 @@ impl Network {
     }
 
     /// Counts the owner as connected, loads what the first container needs, and returns its MTU.
-    async fn register(&self, owner: &Owner) -> Result<u32, NetworkError> {
+    pub(crate) async fn register(&self, owner: &Owner) -> Result<u32, NetworkError> {
         let mut slot = self.loaded.lock().await;
+        let is_standalone = matches!(owner, Owner::Container(_));
+        if is_standalone && self.has_unknown_tasks.load(Ordering::Relaxed) {
+            return Err(NetworkError::UnknownTasks);
+        }
         lock(&self.endpoints).entry(owner.clone()).or_default();
         let loaded = match &mut *slot {
             Some(loaded) => loaded,
             None => self.load_standalone(&mut slot).await?,
         };
+        if is_standalone {
+            self.serve_standalone(loaded).await?;
+        }
         self.update_host_endpoint(loaded).await;
         Ok(loaded.mtu)
     }
 
-    /// Removes what only the last container needed.
+    /// Removes what only the last task needed. What standalone containers need stays, because
+    /// loading the programs takes longer than running a container.
     async fn release_unused(&self) {
         let mut slot = self.loaded.lock().await;
-        let is_unused = lock(&self.endpoints).is_empty();
+        let is_unused = lock(&self.endpoints).is_empty() && !self.gateway.is_present();
         match slot.as_mut().filter(|_| is_unused) {
             None => {}
             Some(loaded) if loaded.is_in_swarm => self.update_host_endpoint(loaded).await,
@@ -133,19 +209,21 @@ impl Network {
 
     async fn start_resolver(&self, spec: &EndpointSpec, dns: Dns) -> Result<(), NetError> {
         let owner = &spec.owner;
-        let is_running = matches!(lock(&self.endpoints).get(owner), Some(Some(_)));
-        let (false, Some(namespace)) = (is_running, self.namespace(owner)?) else {
-            return Ok(());
-        };
         // A container without egress does not get the host's servers: a query can carry anything.
         let servers = match Servers::of_task(&dns.nameservers) {
             Some(own) => own,
             None if spec.has_egress() => Servers::OfHost(self.options.resolv_conf.clone()),
             None => Servers::OfTask(Vec::new()),
         };
+        let is_same =
+            |known: &Connection| known.resolver.as_ref().is_some_and(|it| it.1 == servers);
+        let is_running = lock(&self.endpoints).get(owner).is_some_and(is_same);
+        let (false, Some(namespace)) = (is_running, self.namespace(owner)?) else {
+            return Ok(());
+        };
         let resolver = Resolver::start(namespace, dns.names.clone(), servers.clone()).await?;
         if let Some(entry) = lock(&self.endpoints).get_mut(owner) {
-            *entry = Some(resolver);
+            entry.resolver = Some((resolver, servers.clone()));
             self.standby.serve(owner.name(), dns.names, servers);
         }
         Ok(())
@@ -157,7 +235,10 @@ fn sandbox(spec: &EndpointSpec, mtu: u32) -> TaskSandbox {
         ifname: interface.name.clone(),
         address: interface.address,
         prefix_len: interface.subnet.prefix_len,
-        mac: Mac::of(interface.address),
+        link_local: (interface.standalone.iter())
+            .flat_map(|own| own.link_local.iter().copied())
+            .collect(),
+        mac: Mac(interface.mac()),
         mtu: interface.mtu(mtu),
         default_gateway: interface.default_gateway(),
     };
@@ -180,6 +261,7 @@ fn local_interfaces(spec: &EndpointSpec, applied: &AppliedSandbox) -> Vec<LocalI
             gateway: interface.gateway?,
             ifindex: veth.host_ifindex,
             netns: applied.cookie,
+            standalone: interface.standalone.clone(),
         })
     });
     known.collect()

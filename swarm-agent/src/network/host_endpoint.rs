@@ -60,7 +60,7 @@ impl Network {
         let Some(assignments) = &loaded.assignments else {
             return;
         };
-        let has_containers = !lock(&self.endpoints).is_empty();
+        let has_containers = !lock(&self.endpoints).is_empty() || self.gateway.is_present();
         let wanted = host_interface(assignments, has_containers).map(|interface| Spec {
             interface,
             mtu: loaded.mtu,

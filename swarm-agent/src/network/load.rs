@@ -40,9 +40,19 @@ impl Network {
     ) -> Result<&'a mut Loaded, NetworkError> {
         let underlay = interfaces::default_underlay(&self.netlink).await?;
         let loaded = self.load(slot, &underlay, None).await?;
-        self.plane.assign(Arc::default()).await?;
-        loaded.assignments = Some(Arc::default());
+        self.plan_without_assignments(loaded).await?;
         Ok(loaded)
+    }
+
+    /// The host's endpoint comes first, so that the first plan keeps what an earlier agent made.
+    pub(super) async fn plan_without_assignments(
+        &self,
+        loaded: &mut Loaded,
+    ) -> Result<(), NetworkError> {
+        loaded.assignments = Some(Arc::default());
+        self.update_host_endpoint(loaded).await;
+        let planned = self.plane.assign(Arc::default()).await;
+        Ok(planned.inspect_err(|_| loaded.assignments = None)?)
     }
 
     /// Loads the programs, in place of those that the host has. `node` is the host in its swarm.
@@ -134,6 +144,7 @@ impl Network {
                 endpoint.stop().await;
             }
         }
+        let gateway = self.gateway.remove().await.err();
         if let Err(error) = self.plane.unload().await {
             warn!(%error, "cannot unload the data path; removing its pins");
         }
@@ -141,7 +152,7 @@ impl Network {
         if let Err(error) = DataPath::remove(&self.options.bpffs) {
             problems.push(format!("data path: {error}"));
         }
-        if let Err(error) = host_pair::remove(&self.netlink).await {
+        if let Some(error) = host_pair::remove(&self.netlink).await.err().or(gateway) {
             problems.push(format!("the host's veth pair: {error}"));
         }
         problems.extend(self.remove_tunnels().await);

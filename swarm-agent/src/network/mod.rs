@@ -3,21 +3,26 @@
 //!
 //! ```text
 //!   connect, disconnect   one container, a task's or any other               connect
+//!   adopt, resume         standalone containers of an earlier agent          standalone
 //!   join, assign, leave   the overlay state of a swarm, beside the above     overlay
 //! ```
 //!
-//! The programs are loaded while a container or a swarm needs them, so an idle host has nothing on
-//! its NICs. The node's address and the VXLAN port are constants of the programs: joining and
-//! leaving replace the programs in place, and keep maps, conntrack entries and namespaces.
+//! The programs are loaded for a swarm or for the first standalone container, so a host without
+//! either has nothing on its NICs. They stay for the next container. The node's address and the
+//! VXLAN port are constants of the programs: joining and leaving replace the programs in place, and
+//! keep maps, conntrack entries and namespaces.
 
 mod big_tcp;
 mod connect;
 pub(crate) mod datapath;
 pub(crate) mod dns_standby;
+mod gateway;
 mod host_endpoint;
 mod load;
+pub(crate) mod names;
 mod nics;
 mod overlay;
+mod standalone;
 #[cfg(test)]
 mod tests;
 mod vxlan_device;
@@ -26,20 +31,23 @@ use std::{
     collections::BTreeMap,
     io,
     net::Ipv4Addr,
-    sync::{Mutex, MutexGuard, OnceLock, PoisonError},
+    sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, atomic::AtomicBool},
 };
 
-use swarm_agent_net::{NetError, Netlink, Sandboxes, dns::Resolver};
+use swarm_agent_net::{NetError, Netlink, Sandboxes};
 use swarm_core::{
     allocator::{LocalAllocator, LocalNetwork},
     datapath::Owner,
+    dispatch::Assignments,
 };
 use tokio::sync::watch;
 
 pub(crate) use self::connect::{Dns, Endpoint};
 use self::{
+    connect::Connection,
     datapath::{DataPlane, DataPlaneError},
     dns_standby::Standby,
+    gateway::Gateway,
     load::Loaded,
 };
 use crate::config::Options;
@@ -53,6 +61,11 @@ pub(crate) enum NetworkError {
     /// Programs and maps.
     #[error(transparent)]
     DataPath(#[from] DataPlaneError),
+    /// A plan without them would cut them off.
+    #[error(
+        "tasks are running, but this node has not started or has lost its assignments, so the network cannot be changed; see the error in `docker info`, or leave the swarm"
+    )]
+    UnknownTasks,
 }
 
 /// The container network of this host.
@@ -66,17 +79,26 @@ pub(crate) struct Network {
     sandboxes: OnceLock<Sandboxes>,
     /// The connected containers with their resolvers. Entries are added only while `loaded` is
     /// locked, so that the programs are not unloaded under a new one.
-    endpoints: Mutex<BTreeMap<Owner, Option<Resolver>>>,
+    endpoints: Mutex<BTreeMap<Owner, Connection>>,
     addresses: Mutex<LocalAllocator<Owner>>,
     loaded: tokio::sync::Mutex<Option<Loaded>>,
     host_address: watch::Sender<Option<Ipv4Addr>>,
+    gateway: Gateway,
+    /// Those of the last plan; empty outside a swarm.
+    assignments: watch::Sender<Arc<Assignments>>,
+    /// Whether an earlier agent has connected tasks of which this one has no plan.
+    has_unknown_tasks: AtomicBool,
 }
 
 impl Network {
     /// A network without containers or overlay. It changes nothing on the host.
     pub(crate) fn new(options: &Options, netlink: Netlink, standby: Standby) -> io::Result<Self> {
+        let plane = DataPlane::start(options.datapath_verify_period())?;
         Ok(Self {
-            plane: DataPlane::start(options.datapath_verify_period())?,
+            gateway: Gateway::new(netlink.clone(), plane.clone()),
+            assignments: watch::Sender::default(),
+            has_unknown_tasks: AtomicBool::default(),
+            plane,
             options: options.clone(),
             netlink,
             standby,
@@ -108,6 +130,11 @@ impl Network {
         self.host_address.subscribe()
     }
 
+    /// The node's assignments, as the maps have them. They are empty outside a swarm.
+    pub(crate) fn assignments(&self) -> watch::Receiver<Arc<Assignments>> {
+        self.assignments.subscribe()
+    }
+
     fn sandboxes(&self) -> Result<&Sandboxes, NetError> {
         if let Some(sandboxes) = self.sandboxes.get() {
             return Ok(sandboxes);
@@ -117,6 +144,6 @@ impl Network {
     }
 }
 
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

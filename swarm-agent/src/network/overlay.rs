@@ -1,7 +1,7 @@
 //! The state that a swarm adds to the host's network: the VXLAN device, the peers, and the maps
 //! that follow from the node's assignments.
 
-use std::sync::Arc;
+use std::sync::{Arc, atomic::Ordering};
 
 use swarm_agent_net::netlink::addr::Underlay;
 use swarm_core::{datapath::Owner, dispatch::Assignments};
@@ -27,21 +27,27 @@ impl Network {
         let joined = slot.as_mut().filter(|loaded| loaded.is_in_swarm);
         let loaded = joined.ok_or(DataPlaneError::Down)?;
         loaded.assignments = Some(Arc::clone(&assignments));
+        self.has_unknown_tasks.store(false, Ordering::Relaxed);
         self.update_host_endpoint(loaded).await;
         drop(slot); // containers that connect meanwhile share the plan
-        self.plane.assign(assignments).await
+        let planned = self.plane.assign(Arc::clone(&assignments)).await;
+        self.assignments.send_replace(assignments);
+        planned
     }
 
     /// Removes the overlay state and the tasks' endpoints, also those of an earlier agent. Other
     /// containers stay connected. Can be repeated, and returns what could not be removed.
     pub(crate) async fn leave(&self) -> Vec<String> {
         let mut slot = self.loaded.lock().await;
+        self.has_unknown_tasks.store(false, Ordering::Relaxed);
+        self.assignments.send_replace(Arc::default());
         let tasks = self.forget_endpoints(|owner| matches!(owner, Owner::Task(_)));
         if lock(&self.endpoints).is_empty() {
             return self.unload(&mut slot).await;
         }
         let mut problems = Vec::from_iter(self.remove_tunnels().await);
-        if slot.as_ref().is_some_and(|loaded| loaded.is_in_swarm)
+        // Without programs of this agent, those of a node that could not start are still there.
+        if slot.as_ref().is_none_or(|loaded| loaded.is_in_swarm)
             && let Err(error) = self.remove_overlay(&mut slot, tasks).await
         {
             problems.push(format!("data path: {error}"));
@@ -59,9 +65,9 @@ impl Network {
             self.plane.detach(task).await?;
         }
         // Before the programs are replaced, so that the overlay's conntrack entries are swept.
-        self.plane.assign(Arc::default()).await?;
-        let loaded = self.load_standalone(slot).await?;
-        self.update_host_endpoint(loaded).await;
-        Ok(())
+        if slot.is_some() {
+            self.plane.assign(Arc::default()).await?;
+        }
+        self.load_standalone(slot).await.map(drop)
     }
 }

@@ -188,7 +188,10 @@ async fn containers_keep_their_connections_while_the_host_joins_and_leaves_a_swa
     for owner in &owners {
         network.disconnect(owner).await.unwrap();
     }
-    assert_eq!(our_interfaces(&network).await, [""; 0]);
+    assert!(our_interfaces(&network).await.contains(&"swlocal0".into()));
+    assert_eq!(network.leave().await, [""; 0]);
+    let is_clean = async { while !our_interfaces(&network).await.is_empty() {} };
+    tokio::time::timeout(TIMEOUT, is_clean).await.unwrap();
     let pins = fs::read_dir(&options.bpffs).unwrap().flatten();
     assert_eq!(pins.filter(|pin| pin.path().is_dir()).count(), 0);
     for mounted in [&options.bpffs, router.path()] {

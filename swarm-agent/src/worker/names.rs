@@ -1,86 +1,34 @@
-//! Everything that a task resolves names with: its hostname, `/etc/hosts`, `/etc/resolv.conf`, and
-//! the table of its resolver.
+//! The name files of a task, and the table of its resolver.
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
-    fs,
+    collections::BTreeMap,
     net::{IpAddr, Ipv4Addr},
-    path::Path,
 };
 
 use swarm_agent_executor::ContainerId;
-use swarm_agent_net::dns::{
-    NameTable, NetworkNames, Servers,
-    etc_files::{self, ResolvConf},
-};
+use swarm_agent_net::dns::{NameTable, Servers};
 use swarm_core::{
-    allocator::LocalNetwork,
     datapath,
     dispatch::Assignments,
     id::NetworkId,
-    model::{HOST_GATEWAY, Network, Task},
+    model::{Network, Task},
     worker::{has_resolver, uses_host_network},
 };
 
-/// What the host's own processes go by.
-#[derive(Clone, Debug, Default)]
-pub(super) struct HostNames {
-    pub(super) hostname: String,
-    /// Text of `/etc/hosts`.
-    pub(super) hosts: String,
-    pub(super) resolv_conf: ResolvConf,
-}
+use crate::network::names::{HostNames, NameFiles, Placement, name_table};
 
-/// The text of a container's three files.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct NameFiles {
-    pub(crate) hostname: String,
-    pub(crate) hosts: String,
-    pub(crate) resolv_conf: String,
-}
-
-impl HostNames {
-    /// A file that is not there is empty for the host as well.
-    pub(super) fn read(hostname: &str, resolv_conf: &Path) -> Self {
-        Self {
-            hostname: hostname.to_owned(),
-            hosts: fs::read_to_string("/etc/hosts").unwrap_or_default(),
-            resolv_conf: ResolvConf::read(resolv_conf),
-        }
-    }
-
-    /// The files of a task whose hostname leads to the addresses `own`.
-    pub(super) fn files(self, task: &Task, id: &ContainerId, own: &[IpAddr]) -> NameFiles {
-        let spec = &task.spec.container;
-        let on_host = uses_host_network(task);
-        let hostname = match spec.hostname.as_str() {
-            "" if on_host => self.hostname,
-            "" => id.short().to_owned(),
-            given => given.to_owned(),
-        };
-        let hosts = if on_host {
-            // The first line with a name wins.
-            etc_files::host_lines(&extra_hosts(&spec.hosts, Ipv4Addr::LOCALHOST)) + &self.hosts
-        } else {
-            let gateway = LocalNetwork::DEFAULT.gateway;
-            etc_files::hosts(&hostname, own, &extra_hosts(&spec.hosts, gateway))
-        };
-        let dns = &spec.dns;
-        let mut resolv_conf =
-            self.resolv_conf
-                .overridden(&dns.nameservers, &dns.search, &dns.options);
-        // Without a network the swarm has no names for the task, so it can ask its own servers.
-        let asks_itself =
-            task.attachments.is_empty() && Servers::of_task(&dns.nameservers).is_some();
-        if has_resolver(task) && !asks_itself {
-            resolv_conf = resolv_conf.through_resolver();
-        }
-        NameFiles {
-            hostname,
-            hosts,
-            resolv_conf: resolv_conf.to_string(),
-        }
-    }
+/// The files of a task whose hostname leads to the addresses `own`.
+pub(super) fn files(host: HostNames, task: &Task, id: &ContainerId, own: &[IpAddr]) -> NameFiles {
+    let spec = &task.spec.container;
+    // Without a network the swarm has no names for the task, so it can ask its own servers.
+    let asks_itself =
+        task.attachments.is_empty() && Servers::of_task(&spec.dns.nameservers).is_some();
+    let placement = Placement {
+        on_host: uses_host_network(task),
+        own,
+        uses_resolver: has_resolver(task) && !asks_itself,
+    };
+    host.files(spec, id, placement)
 }
 
 /// The addresses of a task's hostname. Peers cannot reach the one on the ingress network, so it
@@ -98,46 +46,14 @@ pub(super) fn own_addresses(
     chosen.map(IpAddr::V4).collect()
 }
 
-/// The `--host` entries, `address name...`, as pairs. Managers of 0.2.0 accepted any text.
-fn extra_hosts(entries: &[String], host: Ipv4Addr) -> Vec<(IpAddr, String)> {
-    let pair = |entry: &String| {
-        let (address, names) = entry.trim().split_once(char::is_whitespace)?;
-        let address = match address {
-            HOST_GATEWAY => host.into(),
-            other => other.parse().ok()?,
-        };
-        Some((address, names.to_owned()))
-    };
-    entries.iter().filter_map(pair).collect()
-}
-
 /// The names that a task resolves.
 pub(super) fn table(assignments: &Assignments, task: &Task, has_health_check: bool) -> NameTable {
-    let names = datapath::names(assignments, task, has_health_check);
-    let networks = names.networks.into_iter().map(|view| NetworkNames {
-        network: view.network,
-        names: records(view.names),
-        reverse: view
-            .reverse
-            .into_iter()
-            .map(|(address, name)| (address.into(), name))
-            .collect(),
-    });
-    NameTable {
-        preferred: records(names.preferred),
-        networks: networks.collect(),
-    }
-}
-
-fn records(records: BTreeMap<String, BTreeSet<Ipv4Addr>>) -> BTreeMap<String, Vec<IpAddr>> {
-    let widened = |addresses: BTreeSet<Ipv4Addr>| addresses.into_iter().map(IpAddr::V4).collect();
-    let all = records.into_iter();
-    all.map(|(name, addresses)| (name, widened(addresses)))
-        .collect()
+    name_table(datapath::names(assignments, task, has_health_check))
 }
 
 #[cfg(test)]
 mod tests {
+    use swarm_agent_net::dns::etc_files::ResolvConf;
     use swarm_core::model::{Attachment, NodeNetwork};
 
     use super::*;
@@ -148,7 +64,7 @@ mod tests {
             hosts: "127.0.0.1 localhost\n".to_owned(),
             resolv_conf: ResolvConf::parse("nameserver 192.0.2.1\nsearch example.org\n"),
         };
-        host.files(task, &ContainerId::new("c1").unwrap(), &[])
+        super::files(host, task, &ContainerId::new("c1").unwrap(), &[])
     }
 
     fn with_hosts() -> Task {

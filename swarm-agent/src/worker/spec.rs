@@ -11,7 +11,8 @@ use swarm_core::{
     worker::uses_host_network,
 };
 
-use super::{names::NameFiles, registry_auth::credentials};
+use super::registry_auth::credentials;
+use crate::network::names::NameFiles;
 
 /// Container label that names the task; the agent finds its containers by it after a restart.
 pub(crate) use swarm_api::container::TASK_ID_LABEL as TASK_LABEL;

@@ -1,36 +1,12 @@
 //! The networks `bridge`, `host` and `none` of the nodes. They have other identifiers for services
 //! than for their node.
 
-use core::net::Ipv4Addr;
-use std::collections::BTreeMap;
-
-use swarm_core::{
-    id::ID_LEN,
-    model::{NodeNetwork, Subnet},
-    time::Timestamp,
-};
+use swarm_core::{id::ID_LEN, model::NodeNetwork, time::Timestamp};
 
 use crate::{
     json::{enum_names::EnumName as _, rfc3339},
     network::NetworkResource,
 };
-
-/// A network that exists only on this node.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct LocalNetwork {
-    /// Identifier: 64 hexadecimal digits.
-    pub id: String,
-    /// `bridge`, `host` or `none`.
-    pub name: String,
-    /// `bridge`, `host` or `null`.
-    pub driver: String,
-    /// Subnet and gateway, if the network has them.
-    pub subnet: Option<(Subnet, Ipv4Addr)>,
-    /// When the agent created it.
-    pub created_at: Timestamp,
-    /// Driver options.
-    pub options: BTreeMap<String, String>,
-}
 
 /// The label by which Docker marks these networks.
 const PREDEFINED_LABEL: &str = "com.docker.swarm.predefined";

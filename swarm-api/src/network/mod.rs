@@ -5,6 +5,7 @@ use core::net::{Ipv4Addr, Ipv6Addr};
 use std::collections::{BTreeMap, BTreeSet};
 
 use swarm_core::{
+    allocator::local_networks::{BRIDGE_DRIVER, NetworkRecord},
     id::NodeId,
     model::{self, Labels, Subnet},
     network_options,
@@ -19,7 +20,6 @@ use crate::{
         convert::{self, to_json},
         rfc3339,
     },
-    network::local::LocalNetwork,
 };
 
 /// The option in which Docker shows an overlay network's VNI.
@@ -31,9 +31,9 @@ pub struct NetworkCreate {
     /// Name.
     #[core(annotations.name)]
     pub name: String,
-    /// Driver. If it is missing, Docker uses `bridge`; here it is `overlay`, the only one.
+    /// Driver: `overlay` or `bridge`, which is the default.
     pub driver: String,
-    /// `swarm` or missing.
+    /// `swarm`, `local`, or missing for that of the driver.
     #[core(none)]
     pub scope: String,
     /// Requested subnets.
@@ -111,27 +111,50 @@ impl NetworkCreate {
         check_driver(&request.driver)?;
         let mut options = request.options.keys();
         let known = [network_options::MTU, network_options::ENCRYPTED];
-        if let Some(option) = options.find(|option| !known.contains(&option.as_str())) {
+        if !request.is_local()
+            && let Some(option) = options.find(|option| !known.contains(&option.as_str()))
+        {
             return Err(HttpError::unsupported(format!("Options.{option}")));
         }
         if request.name.trim().is_empty() {
             return Err(HttpError::invalid("invalid name: name is empty"));
         }
-        if request.scope == "local" {
-            let text = "cannot downgrade network scope for overlay networks";
-            return Err(HttpError::new(403, text));
-        }
+        request.check_scope()?;
         Ok(request)
+    }
+
+    /// Whether the network is one of this node alone.
+    pub fn is_local(&self) -> bool {
+        matches!(self.driver.as_str(), "" | BRIDGE_DRIVER)
+    }
+
+    fn check_scope(&self) -> Result<(), HttpError> {
+        let (status, text) = match (self.is_local(), self.scope.as_str()) {
+            (false, "local") => (403, "cannot downgrade network scope for overlay networks"),
+            (true, "swarm" | "global") => (
+                501,
+                "Scope \"swarm\" is not supported with the driver bridge: use the driver overlay",
+            ),
+            (true, _) if self.ingress => (403, "Ingress network can only be global scope network"),
+            (_, _) => return Ok(()),
+        };
+        Err(HttpError::new(status, text))
     }
 
     /// Converts the request to a core specification.
     pub fn into_core(mut self) -> Result<model::NetworkSpec, HttpError> {
         let wanted = self.ipam.config.take().unwrap_or_default().into_iter();
+        // Compose sends an empty entry for an `ipam` section without a subnet.
+        let wanted = wanted.filter(|pool| *pool != IpamConfig::default());
         let ipam = wanted
             .map(IpamConfig::into_core)
             .collect::<Result<_, _>>()?;
         Ok(model::NetworkSpec {
-            driver: String::from("overlay"),
+            driver: String::from(if self.is_local() {
+                BRIDGE_DRIVER
+            } else {
+                "overlay"
+            }),
             ipam,
             ..convert::new(self)?
         })
@@ -140,13 +163,15 @@ impl NetworkCreate {
 
 /// Docker takes every other name for that of a plugin.
 fn check_driver(driver: &str) -> Result<(), HttpError> {
-    const OF_DOCKER: [&str; 6] = ["bridge", "host", "ipvlan", "macvlan", "none", "null"];
+    const OF_DOCKER: [&str; 3] = ["ipvlan", "macvlan", "none"];
     match driver {
-        "" | "overlay" => Ok(()),
+        "" | BRIDGE_DRIVER | "overlay" => Ok(()),
+        "host" | "null" => {
+            let text = format!("only one instance of \"{driver}\" network is allowed");
+            Err(HttpError::new(403, text))
+        }
         known if OF_DOCKER.contains(&known) => {
-            let text = format!(
-                "Driver \"{known}\" is not supported: the networks of a swarm have the driver overlay"
-            );
+            let text = format!("Driver \"{known}\" is not supported: there are bridge and overlay");
             Err(HttpError::new(501, text))
         }
         plugin => {
@@ -189,6 +214,18 @@ pub(crate) fn config(subnet: Subnet, gateway: Option<Ipv4Addr>) -> IpamConfig {
             .map(|gateway| gateway.to_string())
             .unwrap_or_default(),
         ..IpamConfig::default()
+    }
+}
+
+/// Makes the entry of a network's subnet, with what the user has asked for.
+fn pool(allocation: model::NetworkAllocation, spec: &model::NetworkSpec) -> IpamConfig {
+    let reserved = spec.ipam.iter().take(1).flat_map(|wanted| &wanted.reserved);
+    IpamConfig {
+        ip_range: spec.range().map(|it| it.to_string()).unwrap_or_default(),
+        auxiliary_addresses: reserved
+            .map(|(name, address)| (name.clone(), address.to_string()))
+            .collect(),
+        ..config(allocation.subnet, Some(allocation.gateway))
     }
 }
 
@@ -235,7 +272,7 @@ fn exact_subnet(text: &str) -> Result<Subnet, HttpError> {
 /// such network.
 const PREDEFINED: &[&str] = &["bridge", "host", "none", "default"];
 
-/// Fails if a network of the cluster cannot have this name.
+/// Fails if a new network cannot have this name.
 pub fn check_name(name: &str) -> Result<(), HttpError> {
     if PREDEFINED.contains(&name) {
         let text = format!("operation is not permitted on predefined {name} network");
@@ -397,18 +434,7 @@ impl NetworkResource {
         if let Some(allocation) = network.allocation {
             options.insert(VNI_OPTION.to_owned(), allocation.vni.to_string());
             shown.driver.clone_from(&network.spec.driver);
-            let mut pool = config(allocation.subnet, Some(allocation.gateway));
-            if let Some(wanted) = network.spec.ipam.first() {
-                pool.ip_range = wanted
-                    .range
-                    .map(|range| range.to_string())
-                    .unwrap_or_default();
-                let reserved = wanted.reserved.iter();
-                pool.auxiliary_addresses = reserved
-                    .map(|(name, address)| (name.clone(), address.to_string()))
-                    .collect();
-            }
-            shown.ipam.config = Some(vec![pool]);
+            shown.ipam.config = Some(vec![pool(allocation, &network.spec)]);
         }
         shown.ipam.driver = String::from("default");
         shown.options = Some(options).filter(|options| !options.is_empty());
@@ -418,24 +444,25 @@ impl NetworkResource {
     }
 
     /// Makes the entry of a network of this node.
-    pub fn from_local(network: &LocalNetwork, containers: &[Container]) -> Self {
+    pub fn from_local(network: &NetworkRecord, containers: &[Container]) -> Self {
+        let spec = &network.spec;
         Self {
-            name: network.name.clone(),
+            name: network.name().to_owned(),
             id: network.id.clone(),
             created: rfc3339(network.created_at),
             scope: String::from("local"),
-            driver: network.driver.clone(),
+            driver: spec.driver.clone(),
             enable_ipv4: true,
             ipam: Ipam {
                 driver: String::from("default"),
                 options: None,
-                config: network
-                    .subnet
-                    .map(|(subnet, gateway)| vec![config(subnet, Some(gateway))]),
+                config: network.allocation.map(|found| vec![pool(found, spec)]),
             },
+            internal: spec.internal,
+            attachable: spec.attachable,
             containers: Some(attached(&network.id, containers)),
-            options: Some(network.options.clone()),
-            labels: Some(Labels::new()),
+            options: Some(spec.options.clone()),
+            labels: Some(spec.annotations.labels.clone()),
             ..Self::default()
         }
     }

@@ -102,7 +102,7 @@ fn other_drivers_are_refused_as_unsupported_or_as_missing_plugins() {
         (
             "macvlan",
             501,
-            "Driver \"macvlan\" is not supported: the networks of a swarm have the driver overlay",
+            "Driver \"macvlan\" is not supported: there are bridge and overlay",
         ),
         ("weave", 404, "plugin \"weave\" not found"),
     ] {

@@ -16,6 +16,8 @@ pub const BACKENDS: usize = 65_536;
 pub const MAGLEV: usize = 16_384;
 /// Entries of `published`: every port of TCP and of UDP.
 pub const PUBLISHED: usize = 2 * 65_536;
+/// Entries of `address_ports`: two for each port.
+pub const ADDRESS_PORTS: usize = 65_536;
 /// Entries of `sites`.
 pub const BACKEND_NODES: usize = ENDPOINTS;
 /// Entries of `allowed`: one for each subnet of each distinct allow-list. A trie takes no memory

@@ -48,6 +48,10 @@ pub const ENDPOINT_DRAINING: u32 = 8;
 /// nothing else.
 pub const INTERNAL: u32 = 2;
 
+/// [`InterfaceValue::flags`]: packets between the host and this interface are not translated. The
+/// host has the network's gateway address, and a route to its subnet.
+pub const HOST_ROUTED: u32 = 16;
+
 /// `interfaces` key: the host side of a veth; 0 for the node's own, whose index the programs do not
 /// know.
 #[repr(C)]
@@ -63,7 +67,7 @@ pub struct InterfaceKey {
 pub struct InterfaceValue {
     /// The network it is attached to.
     pub vni: u32,
-    /// [`ENDPOINT_HOST`], [`INTERNAL`].
+    /// [`ENDPOINT_HOST`], [`INTERNAL`], [`HOST_ROUTED`].
     pub flags: u32,
     /// The address of the attachment.
     pub addr: Addr,

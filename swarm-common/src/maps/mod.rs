@@ -25,12 +25,13 @@ pub use conntrack::{
 };
 pub use counters::{Counter, DropCount, Event, LruCounters, ServiceStats, ServiceStatsKey};
 pub use endpoints::{
-    ENDPOINT_DRAINING, ENDPOINT_HOST, ENDPOINT_RESTRICTED, EndpointKey, EndpointValue, INTERNAL,
-    InterfaceKey, InterfaceValue, SourceKey, SourceValue,
+    ENDPOINT_DRAINING, ENDPOINT_HOST, ENDPOINT_RESTRICTED, EndpointKey, EndpointValue, HOST_ROUTED,
+    INTERNAL, InterfaceKey, InterfaceValue, SourceKey, SourceValue,
 };
 pub use services::{
     BackendKey, BackendNodeKey, BackendNodeValue, BackendValue, CLIENT_AFFINITY, DSR, HOST_MODE,
-    MAGLEV_SIZE, MaglevKey, MaglevTable, PublishedKey, PublishedValue, ServiceKey, ServiceValue,
+    MAGLEV_SIZE, MaglevKey, MaglevTable, PublishedKey, PublishedValue, STANDALONE, ServiceKey,
+    ServiceValue,
 };
 pub use socket_lb::{SocketLbKey, SocketLbState, SocketLbValue};
 pub use trace::{FRAME_BYTES, Frame, Step, Traced};
@@ -39,8 +40,8 @@ pub use underlay::{
     PeerKey, PeerValue,
 };
 pub use vni::{
-    ENCRYPTED, INGRESS_FORWARD_VNI, INGRESS_RETURN_VNI, INGRESS_VNI, LAST_VNI, LOCAL_VNI,
-    MASQUERADE_VNI, is_encrypted, is_outside,
+    ENCRYPTED, GATEWAY_VNI, INGRESS_FORWARD_VNI, INGRESS_RETURN_VNI, INGRESS_VNI, LAST_VNI,
+    LOCAL_VNI, MASQUERADE_VNI, is_encrypted, is_outside,
 };
 
 /// `meta` value, entry 0.

@@ -16,6 +16,8 @@ pub const BACKENDS: &str = "backends";
 pub const MAGLEV: &str = "maglev";
 /// `Hash<PublishedKey, PublishedValue>`: published ports of the cluster. Agent.
 pub const PUBLISHED: &str = "published";
+/// `Hash<ServiceKey, PublishedValue>`: ports that are published at a single address. Agent.
+pub const ADDRESS_PORTS: &str = "address_ports";
 /// `Hash<BackendNodeKey, BackendNodeValue>`: the other nodes with tasks of each published service.
 /// Agent.
 pub const BACKEND_NODES: &str = "sites";
@@ -94,7 +96,7 @@ pub const FLOWS: [&str; 6] = [
 ];
 
 /// Every map, in the order above: what the loader pins.
-pub const ALL: [&str; 35] = [
+pub const ALL: [&str; 36] = [
     ENDPOINTS,
     INTERFACES,
     SOURCES,
@@ -103,6 +105,7 @@ pub const ALL: [&str; 35] = [
     BACKENDS,
     MAGLEV,
     PUBLISHED,
+    ADDRESS_PORTS,
     BACKEND_NODES,
     ALLOWED,
     PEERS,

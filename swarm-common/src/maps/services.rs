@@ -5,7 +5,8 @@ use crate::addr::Addr;
 /// Slots of a Maglev table (prime).
 pub const MAGLEV_SIZE: usize = 1021;
 
-/// `services` key: a VIP. `port_be` and `proto` are 0 (any) today.
+/// `services` key: a VIP. `port_be` and `proto` are 0 (any) today. Also the `address_ports` key: a
+/// port at one address of the node, with `vni` 0.
 #[repr(C)]
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
 pub struct ServiceKey {
@@ -98,15 +99,17 @@ pub struct PublishedKey {
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
 pub struct PublishedValue {
     /// Key of `maglev`; its backends are endpoints on the ingress network. For `mode=host` there is
-    /// one: a task of this node, by an address on any network.
+    /// one: a task of this node, by an address on any network. 0 if the port is published only at
+    /// the addresses that `address_ports` has.
     pub service: u32,
     /// Port the task listens on, network byte order.
     pub target_port_be: u16,
-    /// Zero.
-    pub pad: u16,
+    /// With [`STANDALONE`]: the port of [`crate::config::PORTS_GATEWAY`] that stands for this one,
+    /// network byte order.
+    pub alias_port_be: u16,
     /// Backends that take new flows; 0 refuses them.
     pub backend_count: u32,
-    /// [`CLIENT_AFFINITY`], [`HOST_MODE`], [`DSR`].
+    /// [`CLIENT_AFFINITY`], [`HOST_MODE`], [`DSR`], [`STANDALONE`].
     pub flags: u32,
     /// Number of the list in `allowed` whose sources reach the port; 0: every source does.
     pub allow_list: u32,
@@ -118,6 +121,9 @@ pub const HOST_MODE: u32 = 4;
 /// client itself, with the address of the ingress node. That node requests it with each packet
 /// ([`crate::mac::DSR`]).
 pub const DSR: u32 = 8;
+/// [`PublishedValue::flags`]: the port leads to a standalone container. That sees its network's
+/// gateway in place of a client on this node.
+pub const STANDALONE: u32 = 16;
 
 /// `sites` key: a position in the list of the other nodes on which a published service has tasks.
 #[repr(C)]

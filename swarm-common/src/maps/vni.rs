@@ -4,6 +4,9 @@
 pub const INGRESS_VNI: u32 = 4096;
 /// VNI of the node-local network of tasks without any network (172.17.0.0/16).
 pub const LOCAL_VNI: u32 = 0;
+/// The network in which the host meets the standalone containers of all its local networks, through
+/// `swlocal0`. The numbers between it and [`LOCAL_VNI`] are those of user-defined local networks.
+pub const GATEWAY_VNI: u32 = INGRESS_VNI - 1;
 /// Reserved VNI: an unchanged packet for a published port, on its way to the backend node.
 pub const INGRESS_FORWARD_VNI: u32 = 0x00ff_fffe;
 /// Reserved VNI: a translated reply on its way back to the ingress node.

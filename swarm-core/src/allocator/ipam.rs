@@ -50,7 +50,7 @@ fn free_subnet(cluster: &Cluster, taken: &[Subnet]) -> Option<Subnet> {
         .find_map(|pool| first_free(*pool, cluster.subnet_size, taken))
 }
 
-fn first_free(pool: Subnet, size: u8, taken: &[Subnet]) -> Option<Subnet> {
+pub(super) fn first_free(pool: Subnet, size: u8, taken: &[Subnet]) -> Option<Subnet> {
     let step = 1u32.checked_shl(u32::from(32u8.checked_sub(size)?))?;
     let mut address = u32::from(pool.address);
     loop {

@@ -5,8 +5,10 @@
 
 mod container;
 mod endpoint;
+pub mod host_ports;
 mod ipam;
 mod local;
+pub mod local_networks;
 mod ports;
 mod task;
 mod vni;

@@ -32,6 +32,8 @@ pub(super) enum Balanced<'a> {
     Service(&'a ServiceId, &'a NetworkId),
     /// The host-mode ports of a task of this node.
     Task(&'a TaskId),
+    /// The published ports of a standalone container, by its identifier.
+    Container(&'a str),
 }
 
 impl Balanced<'_> {
@@ -41,6 +43,7 @@ impl Balanced<'_> {
                 hash_bytes(&[service.as_str().as_bytes(), network.as_str().as_bytes()])
             }
             Self::Task(task) => hash_bytes(&[task.as_str().as_bytes()]),
+            Self::Container(id) => hash_bytes(&[id.as_bytes()]),
         }
     }
 }
@@ -127,6 +130,14 @@ fn groups<'a>(view: &View<'a>) -> BTreeMap<Balanced<'a>, Backends> {
             groups.insert(Balanced::Task(id), Backends::from([(backend, 1)]));
         }
     }
+    for interface in &view.facts.interfaces {
+        if (interface.standalone.as_ref()).is_some_and(|settings| !settings.ports.is_empty())
+            && let Some(vni) = view.vni_of(interface)
+        {
+            let backends = Backends::from([((vni, interface.address), 1)]);
+            groups.insert(Balanced::Container(interface.owner.name()), backends);
+        }
+    }
     groups
 }
 
@@ -157,11 +168,12 @@ fn on_network(view: &View<'_>, service: &ServiceInfo, network: &NetworkId) -> Ba
 fn host_backend(view: &View<'_>, task: &TaskId) -> Option<Backend> {
     let of = |interface: &&LocalInterface| match &interface.owner {
         Owner::Task(owner) => owner == task,
-        Owner::Container(_) | Owner::Host => false,
+        Owner::Container(_) | Owner::Host | Owner::Gateway => false,
     };
     let backend = |interface: &LocalInterface| {
-        let network = interface.network.as_ref();
-        let vni = view.vni(network).filter(|_| !view.is_internal(network))?;
+        let vni = view
+            .vni_of(interface)
+            .filter(|_| !view.is_internal(interface))?;
         Some((vni, interface.address))
     };
     let interfaces = view.facts.interfaces.iter().filter(of);

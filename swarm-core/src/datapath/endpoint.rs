@@ -4,17 +4,23 @@
 use alloc::{collections::BTreeMap, format, string::String, vec::Vec};
 use core::net::Ipv4Addr;
 
-use swarm_common::hdr::{ENCAP_LEN, WIREGUARD_LEN};
+use swarm_common::{
+    hdr::{ENCAP_LEN, WIREGUARD_LEN},
+    mac,
+};
 
 use super::plan::{LocalInterface, Owner};
 use crate::{
     dispatch::{self, Assignment, AssignmentKey, Assignments},
     id::NetworkId,
     model::Subnet,
+    standalone::networking::BoundPort,
 };
 
 /// A container's MTU as Docker has it: 1500 on the underlay less 50 of VXLAN (RFC 7348 section 5).
 const MAX_MTU: u32 = 1450;
+const VXLAN_OVERHEAD: u32 = 50;
+const _: () = assert!(VXLAN_OVERHEAD as usize == ENCAP_LEN);
 
 /// The host's interface while there is no ingress network. No host gives itself one of these
 /// link-local addresses (RFC 3927 section 2.1).
@@ -29,6 +35,7 @@ const LINK_LOCAL: LocalInterface = LocalInterface {
     gateway: Ipv4Addr::new(169, 254, 255, 1),
     ifindex: 0,
     netns: 0,
+    standalone: None,
 };
 
 /// The network of one container.
@@ -58,7 +65,7 @@ pub enum NetworkMode {
 pub struct InterfaceSpec {
     /// Its name inside the container.
     pub name: String,
-    /// The overlay network; `None` for the node-local network.
+    /// The overlay network; `None` for a local network.
     pub network: Option<NetworkId>,
     /// Its address.
     pub address: Ipv4Addr,
@@ -72,6 +79,25 @@ pub struct InterfaceSpec {
     pub is_encrypted: bool,
     /// The MTU that the network's options ask for.
     pub max_mtu: Option<u32>,
+    /// `None` for a task.
+    pub standalone: Option<StandaloneSettings>,
+}
+
+/// What only the interface of a standalone container has.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct StandaloneSettings {
+    /// The number of its network, if that is a local one.
+    pub vni: u32,
+    /// Whether its network has no route to the outside.
+    pub is_internal: bool,
+    /// Whether the other containers of its network may send it only replies.
+    pub is_isolated: bool,
+    /// `None` for the MAC address that follows from its IP address.
+    pub mac: Option<[u8; 6]>,
+    /// Its further addresses, in 169.254.0.0/16.
+    pub link_local: Vec<Ipv4Addr>,
+    /// The ports of the host that lead to it.
+    pub ports: Vec<BoundPort>,
 }
 
 impl EndpointSpec {
@@ -94,6 +120,7 @@ impl InterfaceSpec {
             has_default_route: true,
             is_encrypted: false,
             max_mtu: None,
+            standalone: None,
         }
     }
 
@@ -107,8 +134,17 @@ impl InterfaceSpec {
         self.gateway.filter(|_| self.has_default_route)
     }
 
+    /// Its MAC address.
+    pub fn mac(&self) -> [u8; 6] {
+        let chosen = self.standalone.as_ref().and_then(|settings| settings.mac);
+        chosen.unwrap_or_else(|| mac::of(self.address.octets()))
+    }
+
     /// Its MTU on a host whose containers have `mtu`, see [`container_mtu`].
     pub fn mtu(&self, mtu: u32) -> u32 {
+        if self.network.is_none() && self.standalone.is_some() {
+            return self.max_mtu.unwrap_or(mtu + VXLAN_OVERHEAD); // nothing is encapsulated
+        }
         let fits = mtu.saturating_sub(if self.is_encrypted { WIREGUARD_LEN } else { 0 });
         self.max_mtu.map_or(fits, |max| max.min(fits))
     }
@@ -117,9 +153,7 @@ impl InterfaceSpec {
 /// The MTU of containers on this underlay: what fits when encapsulated. Never more than Docker's,
 /// because the path between two hosts with jumbo frames need not carry them.
 pub fn container_mtu(underlay_mtu: u32) -> u32 {
-    const OVERHEAD: u32 = 50;
-    const _: () = assert!(OVERHEAD as usize == ENCAP_LEN);
-    MAX_MTU.min(underlay_mtu.saturating_sub(OVERHEAD))
+    MAX_MTU.min(underlay_mtu.saturating_sub(VXLAN_OVERHEAD))
 }
 
 /// The interface that the host needs, without its index. Without an ingress network it needs one

@@ -11,9 +11,12 @@ mod numbers;
 mod plan;
 mod published;
 mod socket_lb;
+pub mod standalone;
 
 pub use diff::{MapDelta, diff};
-pub use endpoint::{EndpointSpec, InterfaceSpec, NetworkMode, container_mtu, host_interface};
+pub use endpoint::{
+    EndpointSpec, InterfaceSpec, NetworkMode, StandaloneSettings, container_mtu, host_interface,
+};
 pub use maglev::maglev;
 pub use maintenance::{MaintenanceJob, MaintenanceSchedule};
 pub use names::{NetworkNames, TaskNames, names, standalone_names};

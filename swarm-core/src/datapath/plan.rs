@@ -25,7 +25,9 @@ use swarm_common::{
     },
 };
 
-use super::{balancing::balancing, socket_lb::socket_lb_entries};
+use super::{
+    balancing::balancing, endpoint::StandaloneSettings, socket_lb::socket_lb_entries, standalone,
+};
 use crate::{
     dispatch::{Assignment, AssignmentKey, Assignments, EndpointInfo, Peer, ServiceInfo},
     feature_level,
@@ -53,6 +55,8 @@ pub struct DesiredMaps {
     pub maglev: BTreeMap<u32, Vec<u32>>,
     /// `published`
     pub published: BTreeMap<PublishedKey, PublishedValue>,
+    /// `address_ports`
+    pub address_ports: BTreeMap<ServiceKey, PublishedValue>,
     /// `sites`
     pub sites: BTreeMap<BackendNodeKey, BackendNodeValue>,
     /// `allowed`
@@ -122,7 +126,7 @@ pub struct Nic {
 pub struct LocalInterface {
     /// Its owner.
     pub owner: Owner,
-    /// The overlay network; `None` for the node-local network.
+    /// The overlay network; `None` for a local network.
     pub network: Option<NetworkId>,
     /// Its address.
     pub address: Ipv4Addr,
@@ -134,6 +138,8 @@ pub struct LocalInterface {
     pub ifindex: u32,
     /// Cookie of the network namespace of a task; 0 for the host.
     pub netns: u64,
+    /// `Some` for a standalone container.
+    pub standalone: Option<StandaloneSettings>,
 }
 
 /// The owner of a veth.
@@ -145,6 +151,9 @@ pub enum Owner {
     Container(String),
     /// The node itself, for its address on the ingress network.
     Host,
+    /// The node itself, as the gateway of its local networks. Its veth is listed once for each of
+    /// its addresses.
+    Gateway,
 }
 
 impl Owner {
@@ -153,7 +162,7 @@ impl Owner {
         match self {
             Self::Task(id) => id.as_str(),
             Self::Container(id) => id,
-            Self::Host => "host",
+            Self::Host | Self::Gateway => "host",
         }
     }
 }
@@ -163,6 +172,7 @@ pub fn plan(assignments: &Assignments, facts: &LocalFacts) -> DesiredMaps {
     let view = View::new(assignments, facts);
     let mut maps = DesiredMaps::default();
     local_endpoints(&view, &mut maps);
+    standalone::plan_interfaces(&view, &mut maps);
     remote_endpoints(&view, &mut maps);
     balancing(&view, &mut maps);
     socket_lb_entries(&view, &mut maps);
@@ -272,33 +282,51 @@ impl<'a> View<'a> {
         network.map_or(Some(LOCAL_VNI), |network| self.vnis.get(network).copied())
     }
 
-    /// Whether nothing but the network's own endpoints can be reached from it.
-    pub(super) fn is_internal(&self, network: Option<&NetworkId>) -> bool {
-        network.is_some_and(|network| self.internal.contains(network))
+    /// The number of an interface's network.
+    pub(super) fn vni_of(&self, interface: &LocalInterface) -> Option<u32> {
+        match (&interface.network, &interface.standalone) {
+            (None, Some(settings)) => Some(settings.vni),
+            (network, _) => self.vni(network.as_ref()),
+        }
+    }
+
+    /// Whether nothing but its network's own endpoints can be reached through an interface.
+    pub(super) fn is_internal(&self, interface: &LocalInterface) -> bool {
+        match (&interface.network, &interface.standalone) {
+            (Some(network), _) => self.internal.contains(network),
+            (None, settings) => settings.as_ref().is_some_and(|own| own.is_internal),
+        }
     }
 }
 
 fn local_endpoints(view: &View<'_>, maps: &mut DesiredMaps) {
-    for interface in &view.facts.interfaces {
+    let interfaces = view.facts.interfaces.iter();
+    for interface in interfaces.filter(|interface| interface.owner != Owner::Gateway) {
         // The programs find the host under the number of the ingress network, also in a swarm that
         // has none.
         let of_host = (interface.owner == Owner::Host).then_some(INGRESS_VNI);
-        let Some(vni) = of_host.or_else(|| view.vni(interface.network.as_ref())) else {
+        let Some(vni) = of_host.or_else(|| view.vni_of(interface)) else {
             continue; // the last task on this network is being removed, and its assignment has gone already
         };
-        let is_internal = view.is_internal(interface.network.as_ref());
+        let is_internal = view.is_internal(interface);
         local_endpoint(interface, vni, is_internal, maps);
         sources(view, interface, maps);
     }
 }
 
-fn local_endpoint(interface: &LocalInterface, vni: u32, is_internal: bool, maps: &mut DesiredMaps) {
+pub(super) fn local_endpoint(
+    interface: &LocalInterface,
+    vni: u32,
+    is_internal: bool,
+    maps: &mut DesiredMaps,
+) {
     let flags = match interface.owner {
-        Owner::Host => ENDPOINT_HOST,
+        Owner::Host | Owner::Gateway => ENDPOINT_HOST,
         Owner::Task(_) | Owner::Container(_) => 0,
     };
     let addr = Addr::from(interface.address);
-    let mac = mac::of(interface.address.octets());
+    let chosen = interface.standalone.as_ref().and_then(|own| own.mac);
+    let mac = chosen.unwrap_or_else(|| mac::of(interface.address.octets()));
     let ifindex = interface.ifindex;
     maps.endpoints.insert(
         EndpointKey { vni, addr },
@@ -322,7 +350,7 @@ fn local_endpoint(interface: &LocalInterface, vni: u32, is_internal: bool, maps:
     maps.interfaces.insert(InterfaceKey { ifindex }, value);
     if interface.owner == Owner::Host {
         maps.interfaces.insert(InterfaceKey { ifindex: 0 }, value);
-    } else {
+    } else if interface.owner != Owner::Gateway {
         let subnet = &interface.subnet;
         let key = AllowedKey::of_tasks(subnet.address.octets(), subnet.prefix_len);
         maps.allowed.insert(key, AllowedValue::default());
@@ -338,7 +366,7 @@ fn sources(view: &View<'_>, interface: &LocalInterface, maps: &mut DesiredMaps) 
         .iter()
         .filter(|other| other.owner == interface.owner && other.ifindex != ifindex);
     for sibling in siblings {
-        if let Some(vni) = view.vni(sibling.network.as_ref()) {
+        if let Some(vni) = view.vni_of(sibling) {
             let addr = Addr::from(sibling.address);
             maps.sources
                 .insert(SourceKey { ifindex, addr }, SourceValue { vni });

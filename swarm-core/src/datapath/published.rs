@@ -21,6 +21,7 @@ use super::{
     balancing::{Balanced, Tables, by_client},
     numbers::{hash_bytes, numbers},
     plan::{DesiredMaps, Owner, View},
+    standalone,
 };
 use crate::{
     dispatch::ServiceInfo,
@@ -52,6 +53,8 @@ pub(super) fn published(view: &View<'_>, tables: &Tables<'_>, maps: &mut Desired
     for task in view.tasks.values() {
         planner.host_ports(task);
     }
+    let allow_list = planner.list(None);
+    standalone::plan_ports(view, tables, allow_list, planner.maps);
     planner.allow_lists();
     mark_interfaces(view, tables, maps);
 }
@@ -161,7 +164,9 @@ impl Planner<'_, '_> {
         // are closed to all sources.
         let common = self.list(rules.map_or(Some(&[]), Rules::common_sources));
         let mut is_restricted = false;
-        for (key, port) in ports.filter_map(|port| Some((key(port)?, port))) {
+        for (key, port) in
+            ports.filter_map(|port| Some((key(port.protocol, port.published_port)?, port)))
+        {
             let own = rules.and_then(|rules| rules.own_sources(port));
             let value = PublishedValue {
                 target_port_be: port.target_port.to_be(),
@@ -197,7 +202,8 @@ impl Planner<'_, '_> {
             .filter_map(|(list, provisional)| Some((*provisional, (*numbered.get(list)?, list))))
             .collect();
         let mut used = BTreeMap::new();
-        for port in self.maps.published.values_mut() {
+        let at_addresses = self.maps.address_ports.values_mut();
+        for port in self.maps.published.values_mut().chain(at_addresses) {
             if let Some((number, list)) = lists.get(&port.allow_list) {
                 port.allow_list = *number;
                 used.insert(*number, *list);
@@ -290,14 +296,14 @@ fn restrict(vni: u32, address: Ipv4Addr, maps: &mut DesiredMaps) {
 }
 
 /// `None` for protocols whose ports the data path cannot publish.
-fn key(port: &PortConfig) -> Option<PublishedKey> {
-    let proto = match port.protocol {
+pub(super) fn key(protocol: Protocol, port: u16) -> Option<PublishedKey> {
+    let proto = match protocol {
         Protocol::Tcp => swarm_common::hdr::ipproto::TCP,
         Protocol::Udp => swarm_common::hdr::ipproto::UDP,
         Protocol::Sctp => return None,
     };
     Some(PublishedKey {
-        port_be: port.published_port.to_be(),
+        port_be: port.to_be(),
         proto,
         pad: 0,
     })

@@ -90,6 +90,7 @@ fn overlay_interfaces(task: &Task, networks: &BTreeMap<NetworkId, Network>) -> V
             has_default_route: egress == Some(index),
             is_encrypted: allocation.is_some_and(|allocation| is_encrypted(allocation.vni)),
             max_mtu: network(attached).and_then(|found| network_options::mtu(&found.spec.options)),
+            standalone: None,
         }
     };
     task.attachments.iter().enumerate().map(interface).collect()

@@ -1,6 +1,7 @@
 //! Sends a packet on, once its destination is known.
 //!
 //! - `deliver`: to an endpoint of this node, or to the outside;
+//! - `host_route`: between the host and a standalone container, untranslated;
 //! - `encap`: in VXLAN to another node;
 //! - `path_mtu`, `fragment`: packets that do not fit;
 //! - `endpoint_cache`, `xdp_cache`: the caches of the tc and the XDP fast path.
@@ -9,6 +10,7 @@ pub mod deliver;
 pub mod encap;
 pub mod endpoint_cache;
 pub mod fragment;
+pub mod host_route;
 pub mod path_mtu;
 #[cfg(target_arch = "bpf")]
 pub mod xdp_cache;

@@ -80,6 +80,10 @@ pub trait Family {
     const LOCALHOST: Addr;
     /// The address at which every task reaches its own host.
     const HOST_GATEWAY: Addr;
+    /// The address at which host processes reach the published ports of standalone containers.
+    const PORTS_GATEWAY: Addr;
+    /// The host's own address beside that.
+    const PORTS_CLIENT: Addr;
     /// The name server in every task's `/etc/resolv.conf`.
     const RESOLVER: Addr;
 

@@ -3,11 +3,11 @@
 use swarm_common::Addr;
 use swarm_common::allow_list::TASK_SUBNETS;
 use swarm_common::maps::{
-    ENDPOINT_HOST, EndpointKey, EndpointValue, INGRESS_VNI, InterfaceKey, InterfaceValue,
-    LocalAddressKey,
+    ENDPOINT_HOST, EndpointKey, EndpointValue, GATEWAY_VNI, INGRESS_VNI, InterfaceKey,
+    InterfaceValue, LocalAddressKey,
 };
 
-use super::{LOCAL_ADDRESSES, lookup};
+use super::{ENDPOINTS, INTERFACES, LOCAL_ADDRESSES, lookup};
 use crate::ip::{Family, Ip, RawAddr};
 
 /// The node's own attachment to the ingress network, if it has one yet.
@@ -74,12 +74,34 @@ pub fn host_endpoint() -> Option<EndpointValue> {
 /// its processes.
 #[inline(always)]
 pub fn host_endpoint_for(to: &EndpointKey) -> Option<EndpointValue> {
-    let is_own = is_host_address(to.addr);
-    if to.vni == INGRESS_VNI && is_own {
-        host_endpoint()
-    } else {
-        None
+    if !is_host_address(to.addr) {
+        return None;
     }
+    match to.vni {
+        INGRESS_VNI => host_endpoint(),
+        GATEWAY_VNI => gateway_endpoint(),
+        _ => None,
+    }
+}
+
+/// The node as the gateway of its local networks.
+#[inline(always)]
+pub fn gateway_endpoint() -> Option<EndpointValue> {
+    let (vni, addr) = (GATEWAY_VNI, Ip::PORTS_CLIENT);
+    lookup::endpoint(&EndpointKey { vni, addr })
+}
+
+/// The gateway of an endpoint of this node; 0 if there is no such endpoint. Not inlined: the
+/// callers' stacks have no room for the keys.
+#[inline(never)]
+pub fn gateway_of(vni: u32, addr_be: RawAddr) -> RawAddr {
+    let addr = Ip::widen(addr_be);
+    let endpoint = ENDPOINTS.get_ptr(&EndpointKey { vni, addr });
+    // SAFETY: plain data. An element that is given to another key meanwhile costs one connection.
+    let ifindex = endpoint.map(|endpoint| unsafe { (*endpoint).ifindex });
+    let interface = ifindex.and_then(|ifindex| INTERFACES.get_ptr(&InterfaceKey { ifindex }));
+    // SAFETY: as above.
+    interface.map_or(0, |interface| Ip::narrow(unsafe { (*interface).gateway }))
 }
 
 /// Whether a host process can have this address outside the overlay.

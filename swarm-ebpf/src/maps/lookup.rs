@@ -25,8 +25,8 @@ use swarm_common::maps::{
 };
 
 use super::{
-    ALLOWED, BACKEND_NODES, BACKENDS, ENDPOINTS, HOST_FLOWS, INTERFACES, LOCAL_ADDRESSES, MAGLEV,
-    NICS, PEERS, PUBLISHED, SERVICES, SOURCES, VIP_CLIENTS,
+    ADDRESS_PORTS, ALLOWED, BACKEND_NODES, BACKENDS, ENDPOINTS, HOST_FLOWS, INTERFACES,
+    LOCAL_ADDRESSES, MAGLEV, NICS, PEERS, PUBLISHED, SERVICES, SOURCES, VIP_CLIENTS,
 };
 use crate::ip::{Family, Ip, RawAddr};
 
@@ -200,7 +200,41 @@ pub fn published_port(proto: u8, port_be: u16) -> Option<PublishedValue> {
     })
 }
 
-/// Whether a port is published. Not inlined: the callers' stacks have no room for the key.
+/// What a port leads to at one of the node's addresses.
+#[inline(always)]
+pub fn published_at(addr: Addr, proto: u8, port_be: u16) -> Option<PublishedValue> {
+    let find = || {
+        let entry = find_published(Ip::narrow(addr), proto, port_be);
+        (!entry.is_null()).then_some(entry)
+    };
+    // SAFETY: as in `getter`.
+    let (_, port) = read(find, |entry| unsafe { *entry })?;
+    (port.service != 0).then_some(port)
+}
+
+/// Null if there is no entry. Not inlined: the callers' stacks have no room for the keys.
+#[inline(never)]
+fn find_published(addr_be: RawAddr, proto: u8, port_be: u16) -> *const PublishedValue {
+    let at_address = ServiceKey {
+        vni: 0,
+        addr: Ip::widen(addr_be),
+        port_be,
+        proto,
+        pad: 0,
+    };
+    let at_all = PublishedKey {
+        port_be,
+        proto,
+        pad: 0,
+    };
+    let entry = ADDRESS_PORTS.get_ptr(&at_address);
+    entry
+        .or_else(|| PUBLISHED.get_ptr(&at_all))
+        .unwrap_or(ptr::null())
+}
+
+/// Whether a port is published, at any address. Not inlined: the callers' stacks have no room for
+/// the key.
 #[inline(never)]
 pub fn is_published(proto: u8, port_be: u16) -> bool {
     published_port(proto, port_be).is_some()

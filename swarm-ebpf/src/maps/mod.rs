@@ -4,15 +4,15 @@ mod addresses;
 mod lookup;
 
 pub(crate) use self::addresses::{
-    client_seen_by, host_endpoint, host_endpoint_for, host_interface, is_host_address,
-    is_local_address, is_node, is_on_ingress_network, is_own_node,
+    client_seen_by, gateway_endpoint, gateway_of, host_endpoint, host_endpoint_for, host_interface,
+    is_host_address, is_local_address, is_node, is_on_ingress_network, is_own_node,
 };
 #[cfg(target_arch = "bpf")]
 pub(crate) use self::lookup::socket_lb;
 pub(crate) use self::lookup::{
     backend, backend_node, endpoint, host_flow, insert_lru, interface, is_on_list, is_peer,
     is_published, is_vip_client, is_wireguard, local_address, maglev, nic, note_vip_client, peer,
-    published_port, read, service, source,
+    published_at, published_port, read, service, source,
 };
 
 use aya_ebpf::bindings::BPF_F_NO_PREALLOC;
@@ -63,6 +63,10 @@ pub static MAGLEV: HashMap<MaglevKey, MaglevTable, { capacity::MAGLEV }, SPARSE>
 
 #[btf_map(name = "published")]
 pub static PUBLISHED: HashMap<PublishedKey, PublishedValue, { capacity::PUBLISHED }, SPARSE> =
+    HashMap::new();
+
+#[btf_map(name = "address_ports")]
+pub static ADDRESS_PORTS: HashMap<ServiceKey, PublishedValue, { capacity::ADDRESS_PORTS }, SPARSE> =
     HashMap::new();
 
 #[btf_map(name = "sites")]

@@ -11,7 +11,9 @@
 //! [`Ip::HOST_GATEWAY`] counts as an address of the node, whether or not an interface has it.
 //!
 //! A process of the node connects to the gateway of the ingress network for it
-//! (`socket_lb::published_ports`), from any address, and reaches every port.
+//! (`socket_lb::published_ports`), from any address, and reaches every port. For the ports of
+//! standalone containers it connects to [`Ip::PORTS_GATEWAY`]. These see their own gateway as the
+//! client, so nothing in their flows changes when the node joins or leaves a swarm.
 //!
 //! The sender's address is masqueraded as for the outside (see `masquerade`), and replies are
 //! translated back by the same flow.
@@ -21,7 +23,9 @@ use core::hint::black_box;
 use swarm_common::Addr;
 use swarm_common::flow::{FiveTuple, FlowEntry};
 use swarm_common::hdr::ipproto;
-use swarm_common::maps::{EndpointKey, EndpointValue, FlowValue, INGRESS_VNI};
+use swarm_common::maps::{
+    EndpointKey, EndpointValue, FlowValue, GATEWAY_VNI, INGRESS_VNI, STANDALONE,
+};
 use swarm_common::verdict::{DropReason, Verdict};
 
 use crate::conntrack::{self, Scratch};
@@ -83,7 +87,7 @@ extern "C" fn prepare_host_access(skb: *mut __sk_buff) -> u32 {
     value.acked = 0;
     value.mac = TO_ITSELF;
     value.pad = 0;
-    let is_process = key.dst == own.gateway;
+    let is_process = key.dst == own.gateway || key.vni == GATEWAY_VNI;
     if key.dst == Ip::HOST_GATEWAY && !keeps_host_gateway(packet, scratch) {
         scratch.this.value.dst = config::node_addr();
     }
@@ -95,7 +99,7 @@ extern "C" fn prepare_host_access(skb: *mut __sk_buff) -> u32 {
 #[inline(always)]
 fn select_backend(packet: Packet, scratch: &mut Scratch, client: Addr, is_process: bool) -> u32 {
     let FlowEntry { key, value } = &mut scratch.this;
-    if maps::published_port(key.proto, key.dport_be).is_none() {
+    if maps::published_at(key.dst, key.proto, key.dport_be).is_none() {
         return is_process.into();
     }
     scratch.sock_tuple = Ip::sock_tuple(key.src, value.dst, key.sport_be, key.dport_be);
@@ -103,7 +107,7 @@ fn select_backend(packet: Packet, scratch: &mut Scratch, client: Addr, is_proces
         return 0;
     }
     // A second time, because keeping it would take more stack than there is.
-    let Some(published) = maps::published_port(key.proto, key.dport_be) else {
+    let Some(published) = maps::published_at(key.dst, key.proto, key.dport_be) else {
         return 0;
     };
     // As other nodes see this client, so that it keeps its backend whichever node it connects to.
@@ -117,6 +121,9 @@ fn select_backend(packet: Packet, scratch: &mut Scratch, client: Addr, is_proces
     value.dst = backend.addr;
     value.dport_be = published.target_port_be;
     value.mac = Ip::mac(backend.addr);
+    if published.flags & STANDALONE != 0 {
+        value.src = Ip::widen(maps::gateway_of(value.vni, Ip::narrow(value.dst)));
+    }
     0
 }
 
@@ -129,6 +136,7 @@ pub fn is_outdated(packet: Packet, scratch: &mut Scratch, opens: bool) -> bool {
     let FlowEntry { key, value } = &scratch.this;
     if value.mac != TO_ITSELF {
         let has_moved = opens
+            && key.vni != GATEWAY_VNI
             && !maps::is_own_node(key.dst)
             && !maps::is_on_ingress_network(Ip::narrow(key.dst));
         let (vni, addr) = (value.vni, value.dst);
@@ -171,7 +179,7 @@ extern "C" fn admit(length: u32, is_new: u32) -> u32 {
     if value.mac == TO_ITSELF {
         return 1;
     }
-    let Some(port) = maps::published_port(key.proto, key.dport_be) else {
+    let Some(port) = maps::published_at(key.dst, key.proto, key.dport_be) else {
         return 1;
     };
     let is_allowed = policy::is_allowed_from_own_node(&port, key.dst);

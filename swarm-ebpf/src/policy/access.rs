@@ -1,5 +1,6 @@
 //! Who may reach a network, a restricted port, or the node itself.
 
+use swarm_common::allow_list::ROUTED_SUBNETS;
 use swarm_common::hdr::{ENCAP_LEN, ipproto};
 use swarm_common::maps::{
     ENDPOINT_RESTRICTED, EndpointValue, INTERNAL, InterfaceValue, PublishedValue,
@@ -29,11 +30,12 @@ pub fn check_leaving_network(interface: &InterfaceValue) -> Result<(), DropReaso
     Ok(())
 }
 
-/// A task does not reach the ingress network by masquerading. The node has a route there and would
-/// be taken for the sender, although the task is not on that network.
+/// A task reaches neither the ingress network nor another local network by masquerading. The node
+/// has a route there and would be taken for the sender, although the task is not on that network.
 #[inline(always)]
 pub fn check_masquerade_destination(dst: Addr) -> Result<(), DropReason> {
-    if maps::is_on_ingress_network(Ip::narrow(dst)) {
+    let dst_be = Ip::narrow(dst);
+    if maps::is_on_ingress_network(dst_be) || maps::is_on_list(ROUTED_SUBNETS, dst_be) {
         return Err(DropReason::NoRoute);
     }
     Ok(())

@@ -10,6 +10,7 @@
 //!   task of its own, and the node's own connections continue to published ports;
 //! - to a VIP: a backend is selected, and the flow is tracked and translated;
 //! - to an endpoint: delivered here or encapsulated to its node; a reply is translated back first;
+//! - between the host and a standalone container: delivered as it is (`host_route`);
 //! - nothing else leaves an internal network;
 //! - anything else: a published port's reply goes back to its client, the rest is masqueraded, to
 //!   the node's own addresses and 172.17.0.1 too.
@@ -19,12 +20,12 @@ use aya_ebpf::programs::TcContext;
 use swarm_common::endpoint_cache::Stamp;
 use swarm_common::hdr::{EthHdr, eth, icmp};
 use swarm_common::maps::{
-    ENDPOINT_HOST, EndpointKey, EndpointValue, InterfaceKey, InterfaceValue, ServiceKey,
-    is_encrypted,
+    ENDPOINT_HOST, EndpointKey, EndpointValue, HOST_ROUTED, InterfaceKey, InterfaceValue,
+    ServiceKey, is_encrypted,
 };
 use swarm_common::verdict::{DropReason, Program, Verdict};
 
-use crate::forward::{encap, endpoint_cache, path_mtu};
+use crate::forward::{encap, endpoint_cache, host_route, path_mtu};
 use crate::ip::{Family, Ip};
 use crate::nat::{masquerade, mesh, related_dispatch, vip};
 use crate::observe::{counters, trace};
@@ -69,6 +70,9 @@ fn handle(packet: Packet) -> Result<Verdict, DropReason> {
     }
     let interface = interface(ifindex)?;
     let parsed = parsed.keep()?;
+    if host_route::to_container(packet, interface) {
+        return Ok(Verdict::DeliverLocal);
+    }
     let source_vni = policy::check_task_source(parsed, ifindex, interface)?;
     policy::check_unicast(parsed)?;
     if policy::is_forwarded_by_host(packet, interface) {
@@ -123,9 +127,12 @@ fn route(
     } else if is_inside {
         return Err(DropReason::NoEndpoint);
     }
-    policy::check_leaving_network(interface)?;
+    if let Err(reason) = policy::check_leaving_network(interface) {
+        let is_delivered = is_to_gateway && host_route::to_host(packet, parsed, interface);
+        return is_delivered.then_some(Verdict::DeliverLocal).ok_or(reason);
+    }
     if parsed.is_related() {
-        return related_dispatch::from_task(packet, parsed, source_vni);
+        return related(packet, parsed, interface, source_vni);
     }
     if !(is_own && is_to_gateway) {
         if let Some(outcome) = masquerade::reply(packet, parsed, source_vni) {
@@ -134,11 +141,33 @@ fn route(
         if let Some(outcome) = mesh::from_task(packet, parsed, source_vni) {
             return outcome;
         }
-        if is_own || (is_to_gateway && addr != Ip::HOST_GATEWAY) {
+        if host_route::to_host(packet, parsed, interface) {
+            return Ok(Verdict::DeliverLocal);
+        }
+        let is_gateway_the_node = addr == Ip::HOST_GATEWAY || interface.flags & HOST_ROUTED != 0;
+        if is_own || (is_to_gateway && !is_gateway_the_node) {
             return Err(DropReason::NoEndpoint);
         }
     }
     masquerade::outgoing(packet, parsed, source_vni, is_own)
+}
+
+/// An ICMP error or a later fragment follows its flow. Packets to the host may have none.
+#[inline(always)]
+fn related(
+    packet: Packet,
+    parsed: &mut Parsed,
+    interface: &InterfaceValue,
+    source_vni: u32,
+) -> Result<Verdict, DropReason> {
+    match related_dispatch::from_task(packet, parsed, source_vni) {
+        Err(DropReason::NoFlow | DropReason::Fragment)
+            if host_route::to_host(packet, parsed, interface) =>
+        {
+            Ok(Verdict::DeliverLocal)
+        }
+        outcome => outcome,
+    }
 }
 
 /// To a task of the same network, here or on another node.

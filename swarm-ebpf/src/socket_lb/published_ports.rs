@@ -7,12 +7,15 @@
 //! A TCP connection goes to the backend itself, if the backend can reply: it is on the ingress
 //! network, and the process has not chosen its own address. All others go to the gateway of that
 //! network, where `host_access` translates each packet. So a datagram socket that is connected gets
-//! another backend when its own is gone.
+//! another backend when its own is gone. The ports of standalone containers have a gateway of
+//! their own.
 
 use swarm_common::Addr;
 use swarm_common::flow::FiveTuple;
 use swarm_common::hdr::ipproto;
-use swarm_common::maps::{CLIENT_AFFINITY, FlowKey, HostFlowKey, HostFlowValue, INGRESS_VNI};
+use swarm_common::maps::{
+    CLIENT_AFFINITY, FlowKey, HostFlowKey, HostFlowValue, INGRESS_VNI, STANDALONE,
+};
 use swarm_common::verdict::{DropReason, Program, Verdict};
 
 use crate::ip::{Family, Ip};
@@ -60,7 +63,7 @@ fn rewrite(sock: SockAddr) -> bool {
     if !(Ip::has(addr) && Ip::is_loopback(addr) || maps::is_local_address(addr)) {
         return false;
     }
-    let Some(published) = maps::published_port(proto, port_be) else {
+    let Some(published) = maps::published_at(addr, proto, port_be) else {
         return false;
     };
     let mut tuple = Ip::sock_tuple(addr, addr, 0, port_be);
@@ -91,6 +94,8 @@ fn rewrite(sock: SockAddr) -> bool {
     let (to, to_port_be) = if is_direct {
         service_stats::connected(published.service, Ip::narrow(backend.addr));
         (backend.addr, published.target_port_be)
+    } else if published.flags & STANDALONE != 0 {
+        (Ip::PORTS_GATEWAY, published.alias_port_be)
     } else if let Some(own) = maps::host_interface() {
         (own.gateway, port_be)
     } else {

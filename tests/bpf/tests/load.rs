@@ -38,6 +38,7 @@ fn every_program_loads_and_every_map_has_its_sizes() {
         (names::BACKENDS, sizes::<BackendKey, BackendValue>()),
         (names::MAGLEV, sizes::<MaglevKey, MaglevTable>()),
         (names::PUBLISHED, sizes::<PublishedKey, PublishedValue>()),
+        (names::ADDRESS_PORTS, sizes::<ServiceKey, PublishedValue>()),
         (
             names::BACKEND_NODES,
             sizes::<BackendNodeKey, BackendNodeValue>(),

@@ -225,7 +225,7 @@ pub fn publish(maps: &mut impl Maps, service: u32, backends: &[u32]) -> Result<(
         let value = PublishedValue {
             service,
             target_port_be: TARGET.to_be(),
-            pad: 0,
+            alias_port_be: 0,
             backend_count: u32::try_from(backends.len())?,
             ..PublishedValue::default()
         };

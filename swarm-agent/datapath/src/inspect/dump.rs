@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use swarm_common::allow_list::TASK_SUBNETS;
+use swarm_common::allow_list::{ROUTED_SUBNETS, TASK_SUBNETS};
 use swarm_common::maps::{ENDPOINT_HOST, NIC_UNTRUSTED, PublishedKey, PublishedValue};
 use swarm_core::datapath::DesiredMaps;
 
@@ -16,6 +16,8 @@ impl fmt::Display for Dump<'_> {
         self.interfaces(f)?;
         self.services(f)?;
         self.published(f)?;
+        self.address_ports(f)?;
+        self.allowed(f)?;
         self.nodes(f)
     }
 }
@@ -114,6 +116,23 @@ impl Dump<'_> {
                 list => writeln!(f, " allow-list {list}")?,
             }
         }
+        Ok(())
+    }
+
+    fn address_ports(self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        writeln!(f, "address ports ({})", self.0.address_ports.len())?;
+        for (key, value) in &self.0.address_ports {
+            let (addr, protocol, service) = (key.addr, protocol(key.proto), value.service);
+            let [port, target] = [key.port_be, value.target_port_be].map(u16::from_be);
+            writeln!(
+                f,
+                "  {addr}:{port}/{protocol} port {target} of service {service}"
+            )?;
+        }
+        Ok(())
+    }
+
+    fn allowed(self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(f, "allowed ({})", self.0.allowed.len())?;
         for key in self.0.allowed.keys() {
             let (list, addr, bits) = (key.client.list, key.client.addr, key.ipv4_prefix_len());
@@ -122,6 +141,8 @@ impl Dump<'_> {
                     f,
                     "  clients in {addr}/{bits}, a network of tasks here, are seen as its gateway"
                 )?;
+            } else if list == ROUTED_SUBNETS {
+                writeln!(f, "  {addr}/{bits} is routed by the host, for itself only")?;
             } else {
                 writeln!(f, "  {list:>10} {addr}/{bits}")?;
             }

@@ -88,6 +88,8 @@ plain_tables! {
     Backends: backends = BACKENDS, BackendKey => BackendValue;
     /// Published ports.
     Published: published = PUBLISHED, PublishedKey => PublishedValue;
+    /// Ports that are published at a single address.
+    AddressPorts: address_ports = ADDRESS_PORTS, ServiceKey => PublishedValue;
     /// The other backend nodes of each published service.
     BackendNodes: sites = BACKEND_NODES, BackendNodeKey => BackendNodeValue;
     /// The allow-lists of published ports.
@@ -161,6 +163,7 @@ pub(crate) trait ForEachTable {
         self.visit::<SocketLb>()?;
         self.visit::<BackendNodes>()?;
         self.visit::<Allowed>()?;
+        self.visit::<AddressPorts>()?;
         self.visit::<Published>()?;
         self.visit::<LocalAddresses>()
     }
@@ -169,6 +172,7 @@ pub(crate) trait ForEachTable {
     fn referring_first(&mut self) -> Result<(), Self::Error> {
         self.visit::<LocalAddresses>()?;
         self.visit::<Published>()?;
+        self.visit::<AddressPorts>()?;
         self.visit::<Allowed>()?;
         self.visit::<BackendNodes>()?;
         self.visit::<SocketLb>()?;
@@ -214,6 +218,6 @@ mod tests {
         removals.referring_first().unwrap();
         removals.0.reverse();
         assert_eq!(additions.0, removals.0);
-        assert_eq!(additions.0.len(), 13);
+        assert_eq!(additions.0.len(), 14);
     }
 }

@@ -140,7 +140,8 @@ impl Reconciler {
         let addresses = maps.endpoints.keys().map(|key| key.addr.to_be32());
         let addresses: BTreeSet<u32> = addresses.chain([0]).collect();
         let services = maps.services.values().map(|value| value.service);
-        let ports = maps.published.values().map(|value| value.service);
+        let ports = maps.published.values().chain(maps.address_ports.values());
+        let ports = ports.map(|value| value.service);
         let services: BTreeSet<u32> = services.chain(ports).collect();
         for key in store.counters()?.services.into_keys() {
             if !services.contains(&key.service) || !addresses.contains(&key.backend_be) {

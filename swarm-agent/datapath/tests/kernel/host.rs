@@ -113,6 +113,7 @@ impl Host {
                 ifname: "eth0".to_owned(),
                 address,
                 prefix_len: 24,
+                link_local: Vec::new(),
                 mac: Mac::of(address),
                 mtu: 1450,
                 default_gateway: Some(Ipv4Addr::new(10, 0, 1, 1)),

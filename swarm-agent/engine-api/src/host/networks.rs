@@ -1,8 +1,10 @@
 //! This node's networks.
 
 use async_trait::async_trait;
-use swarm_api::network::local::LocalNetwork;
-use swarm_core::model::Network;
+use swarm_core::{
+    allocator::local_networks::NetworkRecord,
+    model::{Network, NetworkSpec},
+};
 
 use super::HostError;
 
@@ -14,5 +16,11 @@ pub trait Networks: Send + Sync + 'static {
     async fn assigned_networks(&self) -> Result<Vec<Network>, HostError>;
 
     /// Networks of this node alone.
-    async fn local_networks(&self) -> Result<Vec<LocalNetwork>, HostError>;
+    async fn local_networks(&self) -> Result<Vec<NetworkRecord>, HostError>;
+
+    /// Creates a network of this node alone, and returns its identifier.
+    async fn create_network(&self, spec: NetworkSpec) -> Result<String, HostError>;
+
+    /// Removes such a network by its identifier, unless a running container is connected to it.
+    async fn remove_network(&self, id: &str) -> Result<(), HostError>;
 }

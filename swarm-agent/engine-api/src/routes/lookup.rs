@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 
 use swarm_api::{
     HttpError,
-    network::local::LocalNetwork,
     swarm::service_spec::{ResolvedNetworks, ServiceSpec},
 };
 use swarm_core::{
+    allocator::local_networks::NetworkRecord,
     control::Code,
     id::NetworkId,
     model::{Network, Node},
@@ -73,12 +73,12 @@ pub(crate) async fn service_networks(
 
 /// The node-local network of that identifier, name, or identifier prefix.
 pub(crate) fn find_local<'a>(
-    networks: &'a [LocalNetwork],
+    networks: &'a [NetworkRecord],
     reference: &str,
-) -> Result<&'a LocalNetwork, HttpError> {
+) -> Result<&'a NetworkRecord, HttpError> {
     let exact = networks
         .iter()
-        .find(|network| network.id == reference || network.name == reference);
+        .find(|network| network.id == reference || network.name() == reference);
     if let Some(network) = exact {
         return Ok(network);
     }

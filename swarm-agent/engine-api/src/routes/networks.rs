@@ -12,10 +12,11 @@ use swarm_api::{
     filters,
     logs::flag,
     network::{self, NetworkCreate, NetworkCreated, NetworkResource, local},
-    system::disk_usage::NetworksPruned,
+    system::{disk_usage::NetworksPruned, events::Event},
     version::{ApiVersion, V1_52},
 };
 use swarm_core::{
+    allocator::local_networks::{BRIDGE_DRIVER, NetworkRecord},
     control::{Code, find_network_among},
     model::Network,
 };
@@ -109,11 +110,24 @@ async fn list(State(api): State<Api>, query: Query) -> HandlerResult {
     ok(&listed)
 }
 
-/// Removes the cluster's networks that no service uses. The networks of the node itself always
-/// stay.
+/// Removes this node's networks without a running container, and the cluster's that no service
+/// uses.
 async fn prune(State(api): State<Api>, query: Query) -> HandlerResult {
     let filters = parse_filters(&query, filters::PRUNE)?;
     let mut pruned = NetworksPruned::default();
+    for network in api.networks.local_networks().await? {
+        let labels = &network.spec.annotations.labels;
+        if filters::prunable(&filters, labels, network.created_at, now())?
+            && remove_local(&api, &network).await.is_ok()
+        {
+            let removed = pruned.networks_deleted.get_or_insert_default();
+            removed.push(network.name().to_owned());
+        }
+    }
+    api.events.publish(Event {
+        attributes: [("reclaimed".to_owned(), "0".to_owned())].into(),
+        ..Event::of_host("network", "prune", "", now())
+    });
     if preconditions::check_manager(&api.swarm.membership().await).is_err() {
         return ok(&pruned);
     }
@@ -156,7 +170,8 @@ async fn inspect(
     let scope = query.get("scope").map_or("", String::as_str);
     let verbose = flag(&query, "verbose");
     let containers = api.containers.containers().await?;
-    if scope != "local" {
+    let local = api.networks.local_networks().await?;
+    if scope != "local" && !(scope.is_empty() && is_users_own(&local, &id)) {
         match preconditions::check_manager(&api.swarm.membership().await) {
             Ok(()) => match api.control.network(&id).await {
                 Ok(network) => {
@@ -172,9 +187,8 @@ async fn inspect(
             }
         }
     }
-    let local = api.networks.local_networks().await?;
     let found = match scope {
-        "swarm" => Err(HttpError::no_such_network(&id)),
+        "swarm" | "global" => Err(HttpError::no_such_network(&id)),
         _ => find_local(&local, &id),
     };
     match (found, local::find(&id)) {
@@ -214,11 +228,14 @@ async fn inspect_swarm(
 async fn create(State(api): State<Api>, request: Request) -> HandlerResult {
     let (_, body) = json_request(request).await?;
     let request = NetworkCreate::from_json(&body)?;
+    if request.is_local() {
+        return create_local(&api, request).await;
+    }
     preconditions::check_manager(&api.swarm.membership().await).map_err(refuse_creation)?;
     let name = request.name.clone();
-    let taken = || HttpError::new(409, format!("network with name {name} already exists"));
+    let taken = || name_taken(&name);
     let local = api.networks.local_networks().await?;
-    if local.iter().any(|network| network.name == request.name) {
+    if local.iter().any(|network| network.name() == request.name) {
         return Err(taken().into());
     }
     network::check_name(&request.name)?;
@@ -235,6 +252,51 @@ async fn create(State(api): State<Api>, request: Request) -> HandlerResult {
     })
 }
 
+async fn create_local(api: &Api, request: NetworkCreate) -> HandlerResult {
+    let name = request.name.clone();
+    network::check_name(&name)?;
+    let spec = request.into_core()?;
+    // A swarm without a quorum does not keep this node from having networks.
+    let of_swarm = swarm_networks(api).await.unwrap_or_default();
+    if of_swarm.iter().any(|it| it.spec.annotations.name == name) {
+        return Err(name_taken(&name).into());
+    }
+    let id = api.networks.create_network(spec).await?;
+    publish(api, "create", &id, &name, BRIDGE_DRIVER);
+    created(&NetworkCreated {
+        id,
+        warning: String::new(),
+    })
+}
+
+fn name_taken(name: &str) -> HttpError {
+    HttpError::new(409, format!("network with name {name} already exists"))
+}
+
+/// Whether a user-defined network of this node has exactly this name or identifier. The managers
+/// are then not asked, because they may be unreachable.
+fn is_users_own(local: &[NetworkRecord], reference: &str) -> bool {
+    let mut own = local.iter().filter(|network| !network.is_predefined());
+    own.any(|network| network.id == reference || network.name() == reference)
+}
+
+async fn remove_local(api: &Api, network: &NetworkRecord) -> Result<(), ApiError> {
+    let name = network.name();
+    if network.is_predefined() {
+        let text = format!("{name} is a pre-defined network and cannot be removed");
+        return Err(HttpError::new(403, text).into());
+    }
+    api.networks.remove_network(&network.id).await?;
+    publish(api, "destroy", &network.id, name, &network.spec.driver);
+    Ok(())
+}
+
+fn publish(api: &Api, action: &str, id: &str, name: &str, driver: &str) {
+    let event = Event::of_host("network", action, id, now());
+    api.events
+        .publish(event.with("name", name).with("type", driver));
+}
+
 /// For networks Docker uses other status codes than for the rest, because its network library
 /// handles them.
 fn refuse_creation(refusal: NotManager) -> HttpError {
@@ -249,7 +311,9 @@ fn refuse_creation(refusal: NotManager) -> HttpError {
 }
 
 async fn remove(State(api): State<Api>, Path(id): Path<String>) -> HandlerResult {
+    let local = api.networks.local_networks().await?;
     match preconditions::check_manager(&api.swarm.membership().await) {
+        _ if is_users_own(&local, &id) => {}
         Ok(()) => match api.control.network(&id).await {
             Ok(network) => {
                 api.control.remove_network(&network.id).await?;
@@ -263,9 +327,6 @@ async fn remove(State(api): State<Api>, Path(id): Path<String>) -> HandlerResult
         }
         Err(_) => {}
     }
-    let local = api.networks.local_networks().await?;
-    let network = find_local(&local, &id)?;
-    let name = &network.name;
-    let text = format!("{name} is a pre-defined network and cannot be removed");
-    Err(HttpError::new(403, text).into())
+    remove_local(&api, find_local(&local, &id)?).await?;
+    empty(StatusCode::NO_CONTENT)
 }

@@ -1,6 +1,6 @@
 //! Addresses of a namespace, and the interface that has a given address (the underlay).
 
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv4Addr};
 
 use netlink_packet_route::address::{AddressAttribute, AddressMessage};
 
@@ -69,17 +69,30 @@ impl Netlink {
         }
     }
 
-    /// Makes `wanted` the only IPv4 address of its interface.
+    /// Makes `wanted`, each with its prefix length, the only IPv4 addresses of an interface.
     ///
     /// The other addresses are removed first: with the default `promote_secondaries = 0` the kernel
     /// removes a second address of the same subnet together with the first one.
-    pub async fn ensure_only_address(&self, wanted: InterfaceAddress) -> Result<(), NetError> {
+    pub async fn ensure_only_addresses(
+        &self,
+        ifindex: u32,
+        wanted: &[(Ipv4Addr, u8)],
+    ) -> Result<(), NetError> {
+        let on_link = |&(address, prefix_len): &(Ipv4Addr, u8)| InterfaceAddress {
+            ifindex,
+            address: address.into(),
+            prefix_len,
+        };
+        let wanted: Vec<InterfaceAddress> = wanted.iter().map(on_link).collect();
         for other in self.addresses().await? {
-            if other.ifindex == wanted.ifindex && other.address.is_ipv4() && other != wanted {
+            if other.ifindex == ifindex && other.address.is_ipv4() && !wanted.contains(&other) {
                 self.remove_address(other).await?;
             }
         }
-        self.ensure_address(wanted).await
+        for address in wanted {
+            self.ensure_address(address).await?;
+        }
+        Ok(())
     }
 
     /// Removes an address from an interface. Does nothing if the interface does not have it.

@@ -65,11 +65,29 @@ impl Netlink {
         }
     }
 
-    /// The IPv4 default route with the smallest metric.
-    pub async fn default_route(&self) -> Result<Option<DefaultRoute>, NetError> {
+    async fn routes(&self) -> Result<Vec<RouteMessage>, NetError> {
         let everything = RouteMessageBuilder::<Ipv4Addr>::new().build();
         let routes = self.list(|handle| handle.route().get(everything).execute());
-        let routes = routes.await.map_err(failed("list", "routes"))?;
+        routes.await.map_err(failed("list", "routes"))
+    }
+
+    /// The destinations of the IPv4 routes in all tables, each with its prefix length. Default
+    /// routes have none.
+    pub async fn destinations(&self) -> Result<Vec<(Ipv4Addr, u8)>, NetError> {
+        let mut found = Vec::new();
+        for route in self.routes().await? {
+            for attribute in &route.attributes {
+                if let RouteAttribute::Destination(RouteAddress::Inet(address)) = attribute {
+                    found.push((*address, route.header.destination_prefix_length));
+                }
+            }
+        }
+        Ok(found)
+    }
+
+    /// The IPv4 default route with the smallest metric.
+    pub async fn default_route(&self) -> Result<Option<DefaultRoute>, NetError> {
+        let routes = self.routes().await?;
         Ok(routes
             .iter()
             .filter_map(DefaultRoute::read)

@@ -53,6 +53,8 @@ enum Change {
     Secure(BTreeMap<NodeId, u32>),
     /// Programs that can log their reasons.
     Log,
+    /// Interfaces have been removed since they were detached.
+    Sweep,
 }
 
 #[derive(Debug)]
@@ -134,7 +136,8 @@ impl DataPlane {
         self.change(Change::Block(ifindex)).await
     }
 
-    /// Attaches an owner's interfaces to the data path, in place of those that it had.
+    /// Attaches an owner's interfaces to the data path, in place of those that it had. Before the
+    /// programs are loaded, they are kept for the first plan.
     pub(crate) async fn attach(
         &self,
         owner: Owner,
@@ -143,7 +146,13 @@ impl DataPlane {
         self.change(Change::Attach(owner, interfaces)).await
     }
 
-    /// Detaches an owner's interfaces from the data path.
+    /// Removes the programs' links to interfaces that no longer exist.
+    pub(crate) async fn sweep(&self) -> Result<(), DataPlaneError> {
+        self.change(Change::Sweep).await
+    }
+
+    /// Detaches an owner's interfaces from the data path. Those of a standalone container keep the
+    /// program, which drops all that they send: taking it off waits for an RCU grace period.
     pub(crate) async fn detach(&self, owner: Owner) -> Result<(), DataPlaneError> {
         self.change(Change::Detach(owner)).await
     }

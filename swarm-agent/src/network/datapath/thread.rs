@@ -2,7 +2,7 @@
 //! removed), makes one plan for all of them, writes it to the maps, and replies to every caller.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     sync::{
         Arc,
         mpsc::{Receiver, RecvTimeoutError},
@@ -24,16 +24,27 @@ use super::{Change, DataPlaneError, Outputs, Reply, Request, respond};
 
 /// Serves requests until all handles are dropped. This loop has those without loaded programs.
 pub(super) fn run(inbox: &Receiver<Request>, outputs: &Outputs, verify_period: Duration) {
+    let mut known: BTreeMap<Owner, Vec<LocalInterface>> = BTreeMap::new();
     for request in inbox {
         match request {
             Request::Load(settings, reply) => match Plane::open(*settings, outputs) {
-                Ok(plane) => {
+                Ok(mut plane) => {
+                    plane.adopt(std::mem::take(&mut known));
                     respond(reply, Ok(()));
                     plane.run(inbox, verify_period);
                 }
                 Err(error) => respond(reply, Err(kernel(&error))),
             },
-            Request::Unload(reply) | Request::Change(Change::Detach(_), reply) => {
+            Request::Change(Change::Attach(owner, interfaces), reply) => {
+                known.insert(owner, interfaces);
+                respond(reply, Ok(()));
+            }
+            Request::Change(Change::Detach(owner), reply) => {
+                known.remove(&owner);
+                respond(reply, Ok(()));
+            }
+            Request::Unload(reply) => {
+                known.clear();
                 respond(reply, Ok(()));
             }
             Request::Change(_, reply) => respond(reply, Err(DataPlaneError::Down)),
@@ -71,6 +82,15 @@ impl Plane {
             crowded: Vec::new(),
             outputs: outputs.clone(),
         })
+    }
+
+    /// Takes the interfaces of containers that an earlier agent has connected.
+    fn adopt(&mut self, known: BTreeMap<Owner, Vec<LocalInterface>>) {
+        for (owner, interfaces) in known {
+            if let Err(error) = self.attach(owner, interfaces) {
+                warn!(%error, "cannot attach the program to a running container; it has no network");
+            }
+        }
     }
 
     /// Replaces the programs as a restarted agent does, because their configuration is read-only.
@@ -160,6 +180,7 @@ impl Plane {
                 });
                 self.assignments = Some(assignments);
             }
+            Change::Sweep => drop(self.datapath.sweep()?),
             Change::Log => self.datapath.enable_log()?,
             Change::Secure(devices) => self.facts.secure = devices,
             Change::Network(network) => {
@@ -236,20 +257,33 @@ impl Plane {
         owner: Owner,
         interfaces: Vec<LocalInterface>,
     ) -> Result<(), DataPathError> {
-        for interface in &interfaces {
-            self.datapath.attach_task_interface(interface.ifindex)?;
+        let present = indexes(&interfaces);
+        for ifindex in &present {
+            self.datapath.attach_task_interface(*ifindex)?;
         }
-        self.interfaces.insert(owner, interfaces);
+        let former = self.interfaces.insert(owner, interfaces);
+        self.detach_programs(&(&indexes(&former.unwrap_or_default()) - &present));
         Ok(())
     }
 
     fn detach(&mut self, owner: &Owner) {
-        for interface in self.interfaces.remove(owner).unwrap_or_default() {
-            if let Err(error) = self.datapath.detach_task_interface(interface.ifindex) {
-                warn!(ifindex = interface.ifindex, %error, "cannot detach the program from a removed interface");
+        let former = self.interfaces.remove(owner).unwrap_or_default();
+        if !matches!(owner, Owner::Container(_)) {
+            self.detach_programs(&indexes(&former));
+        }
+    }
+
+    fn detach_programs(&mut self, indexes: &BTreeSet<u32>) {
+        for &ifindex in indexes {
+            if let Err(error) = self.datapath.detach_task_interface(ifindex) {
+                warn!(ifindex, %error, "cannot detach the program from a removed interface");
             }
         }
     }
+}
+
+fn indexes(interfaces: &[LocalInterface]) -> BTreeSet<u32> {
+    interfaces.iter().map(|it| it.ifindex).collect()
 }
 
 /// Writes to the log which entries were not as planned, the first few by name. Full maps have a

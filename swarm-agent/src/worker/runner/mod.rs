@@ -26,12 +26,11 @@ use tracing::{debug, warn};
 pub(super) use self::lifecycle::has_ended;
 use self::lifecycle::{PREPARE_TIMEOUT, RETRY};
 use super::{
-    Report, WorkerContext,
-    names::{self, HostNames},
+    Report, WorkerContext, names,
     spec::{container_spec, pull_request},
 };
 use crate::{
-    network::{Dns, Endpoint, NetworkError, datapath::DataPlaneError},
+    network::{Dns, Endpoint, NetworkError, datapath::DataPlaneError, names::HostNames},
     state::LocalTask,
 };
 
@@ -44,6 +43,8 @@ pub(super) enum StepError {
     Network(NetError),
     #[error("cannot program the data path: {0}")]
     DataPath(DataPlaneError),
+    #[error(transparent)]
+    Refused(NetworkError),
 }
 
 impl From<NetworkError> for StepError {
@@ -51,6 +52,7 @@ impl From<NetworkError> for StepError {
         match error {
             NetworkError::Net(error) => Self::Network(error),
             NetworkError::DataPath(error) => Self::DataPath(error),
+            refusal @ NetworkError::UnknownTasks => Self::Refused(refusal),
         }
     }
 }
@@ -199,7 +201,8 @@ impl Runner {
         let id = self.container_id()?;
         let own = names::own_addresses(&self.task, &self.networks, self.local.local_address);
         let host = HostNames::read(&self.host.description.hostname, &self.host.resolv_conf);
-        let mut setup = container_spec(&self.task, netns, host.files(&self.task, &id, &own));
+        let name_files = names::files(host, &self.task, &id, &own);
+        let mut setup = container_spec(&self.task, netns, name_files);
         setup.files.clone_from(&self.files);
         match self.host.executor.create(&id, &setup).await {
             // An earlier agent made it and was killed before it could report that.

@@ -174,6 +174,7 @@ fn facts() -> LocalFacts {
         gateway: Ipv4Addr::new(10, 0, third, 1),
         ifindex,
         netns: 0,
+        standalone: None,
     };
     LocalFacts {
         node: id('a'),

@@ -41,6 +41,8 @@ impl Family for V4 {
     const UNSPECIFIED: u32 = 0;
     const LOCALHOST: Addr = Addr::v4([127, 0, 0, 1]);
     const HOST_GATEWAY: Addr = Addr::v4(swarm_common::config::HOST_GATEWAY);
+    const PORTS_GATEWAY: Addr = Addr::v4(swarm_common::config::PORTS_GATEWAY);
+    const PORTS_CLIENT: Addr = Addr::v4(swarm_common::config::PORTS_CLIENT);
     const RESOLVER: Addr = Addr::v4(swarm_common::resolver::ADDRESS);
 
     #[inline(always)]

@@ -86,7 +86,8 @@ fn to_address(packet: Packet, parsed: &mut Parsed) -> Result<Verdict, DropReason
     } else if !is_for_new_address(packet, parsed) {
         return Ok(Verdict::Pass);
     }
-    let outcome = match maps::published_port(parsed.tuple.proto, parsed.tuple.dport_be) {
+    let tuple = &parsed.tuple;
+    let outcome = match maps::published_at(tuple.dst, tuple.proto, tuple.dport_be) {
         Some(published) => mesh::from_client(packet, parsed, &published),
         None => Ok(Verdict::Pass),
     };
@@ -112,10 +113,12 @@ fn is_of_vlan(packet: Packet) -> Result<bool, DropReason> {
 }
 
 /// Whether a packet is for a published port at an address that the node has got so lately that the
-/// agent's table does not have it. The node's stack would refuse it.
+/// agent's table does not have it. The node's stack would refuse it. The loopback addresses are the
+/// node's, too, but only for its own processes.
 #[inline(always)]
 fn is_for_new_address(packet: Packet, parsed: &Parsed) -> bool {
     maps::is_published(parsed.tuple.proto, parsed.tuple.dport_be)
+        && !Ip::is_loopback(parsed.tuple.dst)
         && packet.is_for_host()
         && route::is_own(packet, parsed.tuple.dst)
 }

@@ -115,6 +115,10 @@ impl DryRun {
 
     pub(super) fn network(&self, request: &NetworkCreate) -> Result<Transaction, String> {
         network::check_name(&request.name).map_err(refused)?;
+        if request.is_local() {
+            let text = "Driver \"bridge\" is not supported: the networks of a stack have the driver overlay";
+            return Err(refused(HttpError::new(501, text)));
+        }
         let spec = NetworkCreate::from_json(&body(request)?).and_then(NetworkCreate::into_core);
         let spec = spec.map_err(refused)?;
         if self.store.network_by_name(&request.name).is_some() {

@@ -1,12 +1,10 @@
 //! A fake of [`Networks`].
 
-use std::collections::BTreeMap;
-
 use async_trait::async_trait;
 use swarm_agent_engine_api::Networks;
-use swarm_api::network::local::LocalNetwork;
 use swarm_core::{
-    model::{Network, Subnet},
+    allocator::local_networks::NetworkRecord,
+    model::{Network, NetworkSpec},
     time::Timestamp,
 };
 
@@ -18,28 +16,23 @@ impl Networks for FakeHost {
         Ok(self.0.lock().networks.values().cloned().collect())
     }
 
-    async fn local_networks(&self) -> Result<Vec<LocalNetwork>> {
-        let network = |id: &str, name: &str, driver: &str, subnet| LocalNetwork {
-            id: id.repeat(32),
-            name: name.to_owned(),
-            driver: driver.to_owned(),
-            subnet,
-            created_at: Timestamp(1_795_359_157_000_000_000),
-            options: BTreeMap::new(),
+    async fn local_networks(&self) -> Result<Vec<NetworkRecord>> {
+        let id = |name: &str| match name {
+            "bridge" => "b9".repeat(32),
+            "host" => "c8".repeat(32),
+            _ => "b0".repeat(32),
         };
-        let subnet = Subnet {
-            address: [172, 17, 0, 0].into(),
-            prefix_len: 16,
-        };
-        Ok(vec![
-            network(
-                "b9",
-                "bridge",
-                "bridge",
-                Some((subnet, [172, 17, 0, 1].into())),
-            ),
-            network("c8", "host", "host", None),
-            network("b0", "none", "null", None),
-        ])
+        Ok(NetworkRecord::predefined(id, Timestamp(1_795_359_157_000_000_000)).into())
+    }
+
+    async fn create_network(&self, spec: NetworkSpec) -> Result<String> {
+        let name = spec.annotations.name;
+        self.record(format!("create {} network {name}", spec.driver));
+        Ok("d7".repeat(32))
+    }
+
+    async fn remove_network(&self, id: &str) -> Result<()> {
+        self.record(format!("remove network {id}"));
+        Ok(())
     }
 }

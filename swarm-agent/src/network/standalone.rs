@@ -1,0 +1,91 @@
+//! What standalone containers need of the host's network beside `connect`: the host as the gateway
+//! of their networks, and a start of the agent that drops none of them from the maps.
+//!
+//! ```text
+//!   adopt, for each running container ─► the node starts, if there is one ─► resume
+//! ```
+
+use std::sync::{Arc, atomic::Ordering};
+
+use swarm_agent_net::NetError;
+use swarm_core::{
+    allocator::{LocalNetwork, local_networks::HostSubnets},
+    dispatch::Assignment,
+    id::TaskId,
+};
+use tracing::{error, warn};
+
+use super::{Network, NetworkError, gateway, load::Loaded, lock};
+
+impl Network {
+    /// Makes the host the gateway of these networks, from the first standalone container on.
+    pub(crate) async fn set_local_networks(&self, networks: Vec<LocalNetwork>) {
+        self.gateway.set_networks(networks).await;
+    }
+
+    /// The subnets that a new local network should avoid.
+    pub(crate) async fn host_subnets(&self) -> Result<HostSubnets, NetError> {
+        let mut attached = gateway::foreign_subnets(&self.netlink).await?;
+        let assignments = Arc::clone(&self.assignments.borrow());
+        for item in assignments.values() {
+            if let Assignment::Network(network) = item {
+                attached.extend(network.allocation.map(|found| found.subnet));
+            }
+        }
+        // A VPN replaces the default route by its two halves.
+        let routes = self.netlink.destinations().await?.into_iter();
+        let routes = routes.filter(|(_, prefix_len)| *prefix_len > 1);
+        let routed = routes.map(|(address, prefix_len)| gateway::subnet(address, prefix_len));
+        Ok(HostSubnets {
+            attached,
+            routed: routed.collect(),
+        })
+    }
+
+    /// Takes over the gateway that an earlier agent has left, before the first plan.
+    pub(crate) async fn adopt_gateway(&self) -> Result<(), NetworkError> {
+        if !lock(&self.endpoints).is_empty() || self.gateway.exists().await? {
+            self.gateway.ensure().await?;
+        }
+        Ok(())
+    }
+
+    /// Completes the start of the agent. `is_member`: the host is in a swarm. If its node could not
+    /// start, the programs of the earlier agent go on with their maps.
+    pub(crate) async fn resume(&self, is_member: bool) {
+        let is_task = |name: &str| is_member && name.parse::<TaskId>().is_ok();
+        let mut slot = self.loaded.lock().await;
+        if is_member && slot.as_ref().is_none_or(|it| it.assignments.is_none()) {
+            let names = self.sandboxes().and_then(swarm_agent_net::Sandboxes::list);
+            let has_tasks = names.is_ok_and(|names| names.iter().any(|name| is_task(name)));
+            self.has_unknown_tasks.store(has_tasks, Ordering::Relaxed);
+        }
+        if !self.gateway.is_present() {
+            return;
+        }
+        let mut problems = self.remove_unused_namespaces(is_task).await;
+        if !is_member {
+            if lock(&self.endpoints).is_empty() {
+                problems.extend(self.unload(&mut slot).await);
+            } else if let Err(error) = self.load_standalone(&mut slot).await {
+                error!(%error, "cannot load the data path; running containers keep that of the last agent");
+            }
+            self.standby.dismiss_earlier().await;
+        }
+        for problem in problems {
+            warn!(
+                problem,
+                "cannot remove the network of a container that has ended"
+            );
+        }
+    }
+
+    /// Makes sure that the maps follow the next container, also on a node without assignments.
+    pub(super) async fn serve_standalone(&self, loaded: &mut Loaded) -> Result<(), NetworkError> {
+        self.gateway.ensure().await?;
+        if loaded.assignments.is_none() {
+            self.plan_without_assignments(loaded).await?;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,3 @@
+//! Standalone containers: those of `docker run`, which belong to no task.
+
+pub(crate) mod networks;

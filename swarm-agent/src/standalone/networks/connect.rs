@@ -1,0 +1,288 @@
+//! Connects a container, changes its networks while it runs, and disconnects it. Calls for one
+//! container come one after the other and are not cancelled. Those for different ones overlap.
+
+use std::{collections::BTreeSet, net::Ipv4Addr, sync::Arc};
+
+use swarm_agent_engine_api::HostError;
+use swarm_agent_executor::ContainerId;
+use swarm_api::HttpError;
+use swarm_core::{
+    allocator::local_networks::{self, BRIDGE_DRIVER, HOST_DRIVER, NetworkRecord},
+    datapath::{
+        Owner,
+        standalone::{self, Lease},
+    },
+    standalone::networking::{BoundPort, Connected, ConnectedEndpoint, EndpointConfig},
+};
+use tracing::{error, warn};
+
+use super::{Attached, Client, Connection, Networks, State, ports::Port, refused};
+use crate::{
+    cluster::membership::failed,
+    network::{Dns, Endpoint, NetworkError},
+};
+
+fn owner(id: &ContainerId) -> Owner {
+    Owner::Container(id.to_string())
+}
+
+fn not_connected(error: &NetworkError) -> HostError {
+    failed("failed to set up container networking", error)
+}
+
+/// Whether one of the leases is on a predefined network.
+pub(super) fn is_on(leases: &[Lease], name: &str) -> bool {
+    leases.iter().any(|lease| lease.network_name == name)
+}
+
+impl Networks {
+    /// Makes the container's network what `client` says. The addresses and ports that it has stay.
+    /// After a failure it has what it had before.
+    pub(crate) async fn connect(&self, client: &Client) -> Result<Attached, HostError> {
+        self.check(&client.networking)?;
+        let former = self.state().containers.get(&client.id).cloned();
+        let changed = self.change(client, former.as_ref()).await;
+        match (&changed, former) {
+            (Ok(_), _) => self.settle(&client.id),
+            (Err(_), Some(former)) => self.roll_back(former).await,
+            (Err(_), None) => {
+                if let Err(error) = self.disconnect(&client.id).await {
+                    warn!(container = %client.id, %error, "cannot undo a failed connect");
+                }
+            }
+        }
+        changed
+    }
+
+    /// Releases all that a container has. Succeeds if it is not connected.
+    pub(crate) async fn disconnect(&self, id: &ContainerId) -> Result<(), HostError> {
+        let disconnected = self.network.disconnect(&owner(id)).await;
+        let mut state = self.state();
+        if let Some(gone) = state.containers.remove(id) {
+            self.refresh_names(&state, &[gone.leases, gone.former].concat());
+        }
+        disconnected.map_err(|error| failed("disconnecting the container", &error))
+    }
+
+    /// Takes over the containers that an earlier agent has connected, before the first plan.
+    pub(crate) async fn restore(&self, running: Vec<(Client, Connected)>) {
+        self.update_gateways().await;
+        let endpoints = self.remember(running);
+        for endpoint in endpoints {
+            let container = endpoint.spec.owner.name().to_owned();
+            if let Err(error) = self.network.adopt(endpoint).await {
+                error!(container, %error, "cannot take over the network of a running container");
+            }
+        }
+        if let Err(error) = self.network.adopt_gateway().await {
+            error!(%error, "cannot set up the gateway of the local networks");
+        }
+    }
+
+    fn remember(&self, running: Vec<(Client, Connected)>) -> Vec<Endpoint> {
+        let mut state = self.state();
+        let (mut endpoints, mut all) = (Vec::new(), Vec::new());
+        for (client, connected) in running {
+            let lease = |endpoint| self.restore_lease(&state, &client, endpoint);
+            let mut connection = Connection {
+                leases: connected.endpoints.iter().filter_map(lease).collect(),
+                former: Vec::new(),
+                ports: connected.ports.into_iter().map(Port::restore).collect(),
+                names: Arc::default(),
+                client,
+            };
+            endpoints.push(self.endpoint(&mut connection));
+            all.extend(connection.leases.iter().cloned());
+            (state.containers).insert(connection.client.id.clone(), connection);
+        }
+        self.refresh_names(&state, &all);
+        endpoints
+    }
+
+    /// `None` if the network is gone.
+    fn restore_lease(
+        &self,
+        state: &State,
+        client: &Client,
+        endpoint: &ConnectedEndpoint,
+    ) -> Option<Lease> {
+        let find = |reference| local_networks::find(&state.records, reference);
+        // The identifier of a predefined network changes with the machine's.
+        let record = find(&endpoint.network_id).or_else(|| find(&endpoint.network_name))?;
+        let mut configs = client.networking.endpoints.iter();
+        let config =
+            configs.find(|it| local_networks::find(&state.records, &it.network) == Some(record));
+        let config = config.cloned().unwrap_or_default();
+        let present = endpoint.interface.as_ref();
+        let mut lease = Lease::local(record, &config, present.map(|it| it.address));
+        if let (Some(interface), Some(present)) = (&mut lease.interface, present) {
+            interface.name.clone_from(&present.name);
+            if record.is_predefined() {
+                (self.network.addresses()).restore(owner(&client.id), present.address);
+            }
+        }
+        Some(lease)
+    }
+
+    async fn change(
+        &self,
+        client: &Client,
+        former: Option<&Connection>,
+    ) -> Result<Attached, HostError> {
+        // First, because a port may be published at a gateway's address.
+        let registered = self.network.register(&owner(&client.id)).await;
+        registered.map_err(|error| not_connected(&error))?;
+        let (endpoint, attached) = self.reserve(client, former)?;
+        let connected = self.network.connect(endpoint).await;
+        connected.map_err(|error| not_connected(&error))?;
+        Ok(attached)
+    }
+
+    /// Gives the container its addresses, ports and names.
+    fn reserve(
+        &self,
+        client: &Client,
+        former: Option<&Connection>,
+    ) -> Result<(Endpoint, Attached), HostError> {
+        let mut state = self.state();
+        let before = former.map(|it| it.leases.clone()).unwrap_or_default();
+        let configs = client.networking.endpoints.iter();
+        let leases = configs.map(|config| self.lease(&state, client, config, &before));
+        let leases = leases.collect::<Result<Vec<Lease>, _>>()?;
+        if former.is_some() && is_on(&before, HOST_DRIVER) != is_on(&leases, HOST_DRIVER) {
+            let text =
+                "a running container cannot be connected to or disconnected from the host network";
+            return Err(HttpError::new(403, text).into());
+        }
+        let ports = match former.filter(|it| !it.ports.is_empty()) {
+            _ if !standalone::has_egress(&leases) => Vec::new(),
+            Some(former) => former.ports.clone(),
+            None => self.allocate_ports(&mut state, client, &leases)?,
+        };
+        let mut connection = Connection {
+            client: client.clone(),
+            leases,
+            former: before,
+            ports,
+            names: former.map(|it| Arc::clone(&it.names)).unwrap_or_default(),
+        };
+        let endpoint = self.endpoint(&mut connection);
+        check_distinct(client, &connection.leases)?;
+        let (hosts, resolv_conf) = self.name_files(&state, &connection, former.is_none())?;
+        let attached = Attached {
+            connected: standalone::connected(&connection.leases, &bound(&connection.ports)),
+            hosts,
+            resolv_conf,
+        };
+        self.put(&mut state, connection);
+        Ok((endpoint, attached))
+    }
+
+    /// The container's lease on one network: that from `before`, or a new one.
+    fn lease(
+        &self,
+        state: &State,
+        client: &Client,
+        config: &EndpointConfig,
+        before: &[Lease],
+    ) -> Result<Lease, HostError> {
+        let Some(record) = local_networks::find(&state.records, &config.network) else {
+            return Err(HttpError::no_such_network(&config.network).into());
+        };
+        let is_kept = |lease: &&Lease| {
+            lease.network_id == record.id && lease.config.address == config.address
+        };
+        if let Some(kept) = before.iter().find(is_kept) {
+            return Ok(Lease {
+                config: config.clone(),
+                ..kept.clone()
+            });
+        }
+        let address = match record.allocation {
+            Some(_) => Some(self.address(state, client, record, config.address)?),
+            None => None,
+        };
+        Ok(Lease::local(record, config, address))
+    }
+
+    fn address(
+        &self,
+        state: &State,
+        client: &Client,
+        record: &NetworkRecord,
+        wanted: Option<Ipv4Addr>,
+    ) -> Result<Ipv4Addr, HostError> {
+        if record.is_predefined() {
+            // Tasks are on this network, too.
+            let leased = self.network.addresses().allocate(owner(&client.id));
+            return leased.map_err(|error| failed("allocating an address", &error));
+        }
+        let leases = (state.containers.values()).flat_map(|other| other.leases_on(&record.id));
+        let taken: BTreeSet<Ipv4Addr> = leases.filter_map(Lease::address).collect();
+        record.lease(wanted, &taken).map_err(refused)
+    }
+
+    /// Completes the container's interfaces, and returns what `network` needs.
+    fn endpoint(&self, connection: &mut Connection) -> Endpoint {
+        let Connection { client, leases, .. } = connection;
+        let (id, sysctls) = (client.id.as_str(), &client.spec.sysctls);
+        let spec = standalone::arrange(id, leases, &bound(&connection.ports), sysctls);
+        let dns = self.uses_resolver(connection).then(|| Dns {
+            names: Arc::clone(&connection.names),
+            nameservers: connection.client.spec.dns.nameservers.clone(),
+        });
+        Endpoint { spec, dns }
+    }
+
+    /// Records a connection in place of the container's earlier one.
+    fn put(&self, state: &mut State, connection: Connection) {
+        let (id, mut changed) = (connection.client.id.clone(), connection.leases.clone());
+        if let Some(earlier) = state.containers.insert(id.clone(), connection) {
+            changed.extend(earlier.leases);
+            self.refresh_names_of(state, &state.containers[&id]);
+        }
+        self.refresh_names(state, &changed);
+    }
+
+    /// Ends a change: the addresses that the container has given up are free.
+    fn settle(&self, id: &ContainerId) {
+        if let Some(connection) = self.state().containers.get_mut(id) {
+            connection.former.clear();
+            if !is_on(&connection.leases, BRIDGE_DRIVER) {
+                self.network.addresses().release(&owner(id));
+            }
+        }
+    }
+
+    async fn roll_back(&self, mut former: Connection) {
+        let (id, endpoint) = (former.client.id.clone(), self.endpoint(&mut former));
+        if let Err(error) = self.network.connect(endpoint).await {
+            warn!(container = %id, %error, "cannot undo a failed change of a container's networks");
+        }
+        self.put(&mut self.state(), former);
+        self.settle(&id);
+    }
+}
+
+fn bound(ports: &[Port]) -> Vec<BoundPort> {
+    ports.iter().map(|port| port.bound).collect()
+}
+
+/// Refuses a network that is named twice, and two interfaces with one name.
+fn check_distinct(client: &Client, leases: &[Lease]) -> Result<(), HttpError> {
+    let (mut networks, mut interfaces) = (BTreeSet::new(), BTreeSet::new());
+    for lease in leases {
+        if !networks.insert(&lease.network_id) {
+            let (name, network) = (&client.name, &lease.network_name);
+            let text = format!("endpoint with name {name} already exists in network {network}");
+            return Err(HttpError::new(403, text));
+        }
+        if let Some(interface) = &lease.interface
+            && !interfaces.insert(&interface.name)
+        {
+            let text = format!("the container has an interface {} already", interface.name);
+            return Err(HttpError::invalid(text));
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,138 @@
+//! The names that a container resolves. As in Docker, the default network has none: a container
+//! that is only there queries the host's servers itself, and finds its links in `/etc/hosts`.
+
+use std::net::{IpAddr, Ipv4Addr};
+
+use swarm_agent_net::dns::etc_files::ResolvConf;
+use swarm_api::HttpError;
+use swarm_core::{
+    allocator::local_networks::{BRIDGE_DRIVER, HOST_DRIVER},
+    datapath::{
+        NetworkNames, TaskNames,
+        standalone::{Lease, Named, local_names},
+    },
+    standalone::networking::Link,
+};
+
+use super::{Connection, Networks, State, connect::is_on};
+use crate::network::names::{HostNames, Placement, name_table};
+
+/// Whether containers find each other by name on the network of this lease.
+fn has_names(lease: &Lease) -> bool {
+    lease.interface.is_some() && lease.network_name != BRIDGE_DRIVER
+}
+
+/// The host's name servers that a container can query: it has neither IPv6 nor the host's loopback.
+fn reachable_servers(host: &ResolvConf) -> Vec<String> {
+    let is_reachable = |text: &&String| text.parse().is_ok_and(|ip: Ipv4Addr| !ip.is_loopback());
+    host.nameservers
+        .iter()
+        .filter(is_reachable)
+        .cloned()
+        .collect()
+}
+
+impl Networks {
+    /// Whether the container queries 127.0.0.11: for names, or because only the host reaches the
+    /// host's servers.
+    pub(super) fn uses_resolver(&self, connection: &Connection) -> bool {
+        let Connection { client, leases, .. } = connection;
+        leases.iter().any(has_names)
+            || (is_on(leases, BRIDGE_DRIVER)
+                && client.spec.dns.nameservers.is_empty()
+                && reachable_servers(&ResolvConf::read(&self.options.resolv_conf)).is_empty())
+    }
+
+    /// The text of `/etc/hosts` and `/etc/resolv.conf`. At a start its links must lead somewhere.
+    pub(super) fn name_files(
+        &self,
+        state: &State,
+        connection: &Connection,
+        is_start: bool,
+    ) -> Result<(String, String), HttpError> {
+        let Connection { client, leases, .. } = connection;
+        let mut host = HostNames::read(&self.hostname, &self.options.resolv_conf);
+        let (mut spec, on_host) = (client.spec.clone(), is_on(leases, HOST_DRIVER));
+        if !on_host {
+            host.resolv_conf.nameservers = reachable_servers(&host.resolv_conf);
+        }
+        if !client.domain_name.is_empty() {
+            spec.hostname = format!("{}.{}", hostname(connection), client.domain_name);
+        }
+        let on_default = leases.iter().filter(|it| it.network_name == BRIDGE_DRIVER);
+        for link in on_default.flat_map(|lease| &lease.config.links) {
+            match host_entry(state, link) {
+                Some(entry) => spec.hosts.push(entry),
+                None if is_start => {
+                    return Err(HttpError::invalid(format!(
+                        "Cannot link to a non running container: /{} AS /{}/{}; it must run on the default network",
+                        link.container, client.name, link.alias
+                    )));
+                }
+                None => {}
+            }
+        }
+        let own: Vec<IpAddr> = (leases.iter().filter_map(Lease::address).map(IpAddr::V4)).collect();
+        let placement = Placement {
+            on_host,
+            own: &own,
+            uses_resolver: self.uses_resolver(connection),
+        };
+        let files = host.files(&spec, &client.id, placement);
+        Ok((files.hosts, files.resolv_conf))
+    }
+
+    /// Gives new tables to the containers on the networks of the `changed` leases.
+    pub(super) fn refresh_names(&self, state: &State, changed: &[Lease]) {
+        let is_changed = |lease: &Lease| {
+            has_names(lease) && changed.iter().any(|it| it.network_id == lease.network_id)
+        };
+        for connection in state.containers.values() {
+            if connection.leases.iter().any(is_changed) {
+                self.refresh_names_of(state, connection);
+            }
+        }
+    }
+
+    /// Gives one container a new table.
+    pub(super) fn refresh_names_of(&self, state: &State, connection: &Connection) {
+        let leases = connection.leases.iter().filter(|lease| has_names(lease));
+        connection.names.replace(name_table(TaskNames {
+            networks: leases.map(|lease| names_on(state, lease)).collect(),
+            ..TaskNames::default()
+        }));
+        self.network.standby().note_changes();
+    }
+}
+
+/// The names that the holder of a lease resolves on its network.
+fn names_on(state: &State, own: &Lease) -> NetworkNames {
+    let members = state.containers.values().filter_map(|other| {
+        let mut leases = other.leases.iter();
+        Some(Named {
+            name: &other.client.name,
+            short_id: other.client.id.short(),
+            hostname: &other.client.spec.hostname,
+            lease: leases.find(|lease| lease.network_id == own.network_id)?,
+        })
+    });
+    local_names(own, members)
+}
+
+fn hostname(Connection { client, .. }: &Connection) -> &str {
+    match client.spec.hostname.as_str() {
+        "" => client.id.short(),
+        given => given,
+    }
+}
+
+/// The line of `/etc/hosts` for a link on the default network.
+fn host_entry(state: &State, link: &Link) -> Option<String> {
+    let reference = link.container.trim_start_matches('/');
+    let all = || state.containers.values();
+    let target = (all().find(|it| it.client.name == reference))
+        .or_else(|| all().find(|it| it.client.id.as_str().starts_with(reference)))?;
+    let lease = (target.leases.iter()).find(|it| it.network_name == BRIDGE_DRIVER)?;
+    let (address, alias, name) = (lease.address()?, &link.alias, &target.client.name);
+    Some(format!("{address} {alias} {} {name}", hostname(target)))
+}

@@ -1,0 +1,141 @@
+//! The user-defined local networks: one file for each in `<state-dir>/networks/`.
+
+use std::{
+    fs, io,
+    path::{Path, PathBuf},
+};
+
+use anyhow::Context as _;
+use swarm_agent_engine_api::HostError;
+use swarm_api::HttpError;
+use swarm_core::{
+    allocator::local_networks::{self, NetworkRecord},
+    model::NetworkSpec,
+};
+use swarm_disk::Survives;
+
+use super::{Networks, refused};
+use crate::{cluster::membership::failed, config::Options};
+
+fn directory(options: &Options) -> PathBuf {
+    options.state_dir.join("networks")
+}
+
+/// The stored networks, the oldest first.
+pub(super) fn read(options: &Options) -> anyhow::Result<Vec<NetworkRecord>> {
+    let directory = directory(options);
+    let context = |path: &Path| format!("cannot read {}", path.display());
+    let entries = match fs::read_dir(&directory) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
+        listed => listed.with_context(|| context(&directory))?,
+    };
+    let mut records: Vec<NetworkRecord> = Vec::new();
+    for entry in entries {
+        let file = entry.with_context(|| context(&directory))?.path();
+        if file.extension().is_none_or(|ending| ending != "json") {
+            continue;
+        }
+        let text = fs::read(&file).with_context(|| context(&file))?;
+        match serde_json::from_slice(&text) {
+            Ok(record) => records.push(record),
+            Err(error) => swarm_disk::set_aside(&file, &error, "create the network again"),
+        }
+    }
+    records.sort_by_key(|record| record.created_at);
+    Ok(records)
+}
+
+fn write(directory: &Path, record: &NetworkRecord) -> io::Result<()> {
+    fs::create_dir_all(directory)?;
+    swarm_disk::sync_parent(directory)?;
+    let (file, text) = (file(directory, record), serde_json::to_vec(record)?);
+    swarm_disk::replace(&file, &text, 0o600, Survives::PowerCut)
+}
+
+fn delete(directory: &Path, record: &NetworkRecord) -> io::Result<()> {
+    let file = file(directory, record);
+    swarm_disk::remove(&file)?;
+    swarm_disk::sync_parent(&file)
+}
+
+fn file(directory: &Path, record: &NetworkRecord) -> PathBuf {
+    directory.join(format!("{}.json", record.id))
+}
+
+impl Networks {
+    /// All local networks, the predefined ones first.
+    pub(crate) fn list(&self) -> Vec<NetworkRecord> {
+        self.state().records.clone()
+    }
+
+    /// Creates a local network, and returns its identifier. Must not be cancelled.
+    pub(crate) async fn create(&self, spec: NetworkSpec) -> Result<String, HostError> {
+        const WHAT: &str = "creating the network";
+        let _alone = self.changing.lock().await;
+        let host = self.network.host_subnets().await;
+        let host = host.map_err(|error| failed(WHAT, &error))?;
+        let allocation = local_networks::allocate(&spec, &self.list(), &host).map_err(refused)?;
+        let mut id = [0; 32];
+        getrandom::fill(&mut id)
+            .map_err(|error| failed(WHAT, &io::Error::other(error.to_string())))?;
+        let record = NetworkRecord {
+            id: hex::encode(id),
+            created_at: swarm_proto::now(),
+            spec,
+            allocation: Some(allocation),
+        };
+        let written = self.on_disk(write, &record).await;
+        written.map_err(|error| failed(WHAT, &error))?;
+        self.state().records.push(record);
+        self.update_gateways().await;
+        Ok(hex::encode(id))
+    }
+
+    /// Removes a user-defined network without running containers. Must not be cancelled.
+    pub(crate) async fn remove(&self, id: &str) -> Result<(), HostError> {
+        let _alone = self.changing.lock().await;
+        let record = self.take_unused(id)?;
+        if let Err(error) = self.on_disk(delete, &record).await {
+            self.state().records.push(record);
+            return Err(failed("removing the network", &error));
+        }
+        self.update_gateways().await;
+        Ok(())
+    }
+
+    /// Takes a network out of the list, so that no container joins it any more.
+    fn take_unused(&self, id: &str) -> Result<NetworkRecord, HttpError> {
+        let mut state = self.state();
+        let position = state.records.iter().position(|record| record.id == id);
+        let position = position.ok_or_else(|| HttpError::no_such_network(id))?;
+        let active: Vec<String> = (state.containers.values())
+            .filter(|container| container.leases_on(id).next().is_some())
+            .map(|it| format!("name:{:?} id:{:?}", it.client.name, it.client.id.short()))
+            .collect();
+        if active.is_empty() {
+            return Ok(state.records.remove(position));
+        }
+        let (name, active) = (state.records[position].name(), active.join(", "));
+        let text =
+            format!("error while removing network: network {name} has active endpoints ({active})");
+        Err(HttpError::new(403, text))
+    }
+
+    async fn on_disk(
+        &self,
+        change: fn(&Path, &NetworkRecord) -> io::Result<()>,
+        record: &NetworkRecord,
+    ) -> io::Result<()> {
+        let (directory, record) = (directory(&self.options), record.clone());
+        tokio::task::spawn_blocking(move || change(&directory, &record)).await?
+    }
+
+    pub(super) async fn update_gateways(&self) {
+        let bridges = self
+            .list()
+            .iter()
+            .filter_map(NetworkRecord::bridge)
+            .collect();
+        self.network.set_local_networks(bridges).await;
+    }
+}

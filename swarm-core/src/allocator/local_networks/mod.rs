@@ -1,0 +1,315 @@
+//! The networks of one node: `bridge`, `host`, `none`, and those that a user has created there.
+//! The agent stores them and allocates their subnets and addresses by itself.
+
+mod options;
+#[cfg(test)]
+mod tests;
+
+use alloc::{borrow::ToOwned as _, collections::BTreeSet, format, string::String, vec::Vec};
+use core::net::Ipv4Addr;
+
+use serde::{Deserialize, Serialize};
+use swarm_common::maps::{GATEWAY_VNI, LOCAL_VNI};
+
+pub use self::options::IFACE_PREFIX;
+use super::{LocalNetwork, ipam::first_free};
+use crate::{
+    model::{IpamConfig, NetworkAllocation, NetworkSpec, Subnet},
+    network_options,
+    standalone::networking::EndpointConfig,
+    time::Timestamp,
+};
+
+/// The driver of networks with a subnet, and the name of the default one.
+pub const BRIDGE_DRIVER: &str = "bridge";
+/// The driver and the name of the host's own network.
+pub const HOST_DRIVER: &str = "host";
+/// The driver of the network `none`.
+pub const NULL_DRIVER: &str = "null";
+
+/// Docker's default address pools, each with the prefix length of its networks.
+const POOLS: [(Subnet, u8); 2] = [
+    (subnet([172, 16, 0, 0], 12), 16),
+    (subnet([192, 168, 0, 0], 16), 20),
+];
+/// The part of the first pool that Docker leaves out.
+const BEFORE_POOLS: Subnet = subnet([172, 16, 0, 0], 16);
+/// Addresses of IPv4 link-local autoconfiguration (RFC 3927).
+const LINK_LOCAL: Subnet = subnet([169, 254, 0, 0], 16);
+/// What no network may contain: "this network", loopback, the host's own link-local addresses,
+/// multicast and the reserved range (RFC 6890).
+const UNUSABLE: [Subnet; 4] = [
+    subnet([0, 0, 0, 0], 8),
+    subnet([127, 0, 0, 0], 8),
+    subnet([169, 254, 255, 0], 24),
+    subnet([224, 0, 0, 0], 3),
+];
+
+const fn subnet(address: [u8; 4], prefix_len: u8) -> Subnet {
+    Subnet {
+        address: Ipv4Addr::from_octets(address),
+        prefix_len,
+    }
+}
+
+/// Why a request about a local network is refused. The texts are Docker's where it has one.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Refusal {
+    /// The request is wrong in itself.
+    #[error("{0}")]
+    Invalid(String),
+    /// It asks for what another network or container has.
+    #[error("{0}")]
+    Forbidden(String),
+    /// Another network has the name.
+    #[error("network with name {0} already exists")]
+    NameTaken(String),
+}
+
+/// A network of one node.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct NetworkRecord {
+    /// Identifier: 64 hexadecimal digits.
+    pub id: String,
+    /// When it was created.
+    pub created_at: Timestamp,
+    /// The user's specification.
+    pub spec: NetworkSpec,
+    /// Its number in the data path, its subnet and its gateway. `None` for `host` and `none`.
+    pub allocation: Option<NetworkAllocation>,
+}
+
+impl NetworkRecord {
+    /// `bridge`, `host` and `none`. `id` gives the identifier for a name.
+    pub fn predefined(id: impl Fn(&str) -> String, created_at: Timestamp) -> [Self; 3] {
+        let record = |name: &str, driver: &str, allocation| {
+            let mut spec = NetworkSpec::default();
+            name.clone_into(&mut spec.annotations.name);
+            driver.clone_into(&mut spec.driver);
+            Self {
+                id: id(name),
+                created_at,
+                spec,
+                allocation,
+            }
+        };
+        let bridge = NetworkAllocation {
+            vni: LOCAL_VNI,
+            subnet: LocalNetwork::DEFAULT.subnet,
+            gateway: LocalNetwork::DEFAULT.gateway,
+            next_host: 0,
+        };
+        [
+            record(BRIDGE_DRIVER, BRIDGE_DRIVER, Some(bridge)),
+            record(HOST_DRIVER, HOST_DRIVER, None),
+            record("none", NULL_DRIVER, None),
+        ]
+    }
+
+    /// Its name.
+    pub fn name(&self) -> &str {
+        &self.spec.annotations.name
+    }
+
+    /// Whether it is `bridge`, `host` or `none`.
+    pub fn is_predefined(&self) -> bool {
+        [BRIDGE_DRIVER, HOST_DRIVER, "none"].contains(&self.name())
+    }
+
+    /// Its subnet and gateway, if the host is that gateway.
+    pub fn bridge(&self) -> Option<LocalNetwork> {
+        let NetworkAllocation {
+            subnet, gateway, ..
+        } = self.allocation?;
+        (self.spec.driver == BRIDGE_DRIVER).then_some(LocalNetwork { subnet, gateway })
+    }
+
+    /// Refuses what a container cannot have on this network. `is_alone`: it is its only one.
+    pub fn check(&self, config: &EndpointConfig, is_alone: bool) -> Result<(), Refusal> {
+        let invalid = |reason: &str| {
+            let name = self.name();
+            Err(Refusal::Invalid(format!(
+                "invalid config for network {name}: invalid endpoint settings:\n{reason}"
+            )))
+        };
+        if self.is_predefined() && !config.aliases.is_empty() {
+            return invalid("network-scoped aliases are only supported for user-defined networks");
+        }
+        if self.is_predefined() && config.address.is_some() {
+            return invalid("user specified IP address is supported on user defined networks only");
+        }
+        let Some(NetworkAllocation { subnet, .. }) = self.allocation else {
+            return self.check_without_interface(config, is_alone);
+        };
+        let (first, last) = subnet.hosts_in(None);
+        let usable = subnet.host(first)..=subnet.host(last);
+        if let Some(address) = config.address.filter(|address| !usable.contains(address)) {
+            return invalid(&format!(
+                "no configured subnet or ip-range contain the IP address {address}"
+            ));
+        }
+        if let Some(address) = config
+            .link_local
+            .iter()
+            .find(|it| !LINK_LOCAL.contains(**it))
+        {
+            return invalid(&format!("invalid link-local IP address: {address}"));
+        }
+        // The lowest bit of the first byte marks a group address (IEEE 802).
+        if (config.mac).is_some_and(|mac| mac[0] & 1 != 0 || mac == [0; 6]) {
+            return invalid("invalid MAC address: a unicast address is expected");
+        }
+        network_options::check_interface(&config.driver_options).or_else(|text| invalid(&text))
+    }
+
+    fn check_without_interface(
+        &self,
+        config: &EndpointConfig,
+        is_alone: bool,
+    ) -> Result<(), Refusal> {
+        let name = self.name();
+        let text = if is_alone && config.mac.is_some() {
+            format!("conflicting options: mac-address and the network mode {name}")
+        } else if is_alone && !config.links.is_empty() {
+            format!("conflicting options: links and the network mode {name}")
+        } else if is_alone {
+            return Ok(());
+        } else if name == HOST_DRIVER {
+            "container sharing network namespace with another container or host cannot be connected to any other network".to_owned()
+        } else {
+            "container cannot be connected to multiple networks with one of the networks in private (none) mode".to_owned()
+        };
+        Err(Refusal::Invalid(text))
+    }
+
+    /// The address that a container has asked for, or else the lowest free one of the range.
+    pub fn lease(
+        &self,
+        wanted: Option<Ipv4Addr>,
+        taken: &BTreeSet<Ipv4Addr>,
+    ) -> Result<Ipv4Addr, Refusal> {
+        let NetworkAllocation {
+            subnet, gateway, ..
+        } = self.allocation.unwrap_or_default();
+        let reserved = self
+            .spec
+            .ipam
+            .iter()
+            .flat_map(|pool| pool.reserved.values());
+        let is_free = |address: &Ipv4Addr| {
+            *address != gateway
+                && !taken.contains(address)
+                && !reserved.clone().any(|other| other == address)
+        };
+        if let Some(wanted) = wanted {
+            let in_use = || Refusal::Forbidden("Address already in use".to_owned());
+            return Some(wanted).filter(is_free).ok_or_else(in_use);
+        }
+        let (first, last) = subnet.hosts_in(self.spec.range());
+        let mut addresses = (first..=last).map(|host| subnet.host(host));
+        addresses.find(is_free).ok_or_else(|| {
+            let (name, id) = (self.name(), &self.id);
+            Refusal::Forbidden(format!(
+                "no available IPv4 addresses on this network's address pools: {name} ({id})"
+            ))
+        })
+    }
+}
+
+/// The network with this identifier, this name, or an identifier that only it begins with.
+pub fn find<'a>(networks: &'a [NetworkRecord], reference: &str) -> Option<&'a NetworkRecord> {
+    let all = || networks.iter();
+    let mut begin = all().filter(|it| !reference.is_empty() && it.id.starts_with(reference));
+    (all().find(|it| it.id == reference))
+        .or_else(|| all().find(|it| it.name() == reference))
+        .or_else(|| begin.next().filter(|_| begin.next().is_none()))
+}
+
+/// The subnets that the host uses already.
+#[derive(Clone, Debug, Default)]
+pub struct HostSubnets {
+    /// Those of its interfaces, and of the overlay networks that it knows.
+    pub attached: Vec<Subnet>,
+    /// Those that it reaches through a router. A VPN may claim all private addresses, so these are
+    /// avoided only while there are others.
+    pub routed: Vec<Subnet>,
+}
+
+/// Checks the specification of a new network beside the `existing` ones, and chooses what it
+/// leaves open.
+pub fn allocate(
+    spec: &NetworkSpec,
+    existing: &[NetworkRecord],
+    host: &HostSubnets,
+) -> Result<NetworkAllocation, Refusal> {
+    let name = &spec.annotations.name;
+    if existing.iter().any(|other| other.name() == name) {
+        return Err(Refusal::NameTaken(name.clone()));
+    }
+    options::check(&spec.options).map_err(Refusal::Invalid)?;
+    let others: Vec<NetworkAllocation> = existing.iter().filter_map(|it| it.allocation).collect();
+    let taken: Vec<Subnet> = others.iter().map(|other| other.subnet).collect();
+    let (subnet, gateway) = match spec.ipam.as_slice() {
+        [] => (free_subnet(&taken, host)?, None),
+        [wanted] => (check_pool(wanted, &taken)?, wanted.gateway),
+        _ => {
+            let text = "bridge driver doesn't support multiple subnets";
+            return Err(Refusal::Forbidden(text.to_owned()));
+        }
+    };
+    let vni = (LOCAL_VNI + 1..GATEWAY_VNI).find(|vni| others.iter().all(|it| it.vni != *vni));
+    let too_many =
+        || Refusal::Forbidden(format!("this node has {} networks already", others.len()));
+    let reserved = spec.ipam.iter().flat_map(|pool| pool.reserved.values());
+    let (first, last) = subnet.hosts_in(spec.range());
+    let mut hosts = (first..=last).map(|host| subnet.host(host));
+    let gateway = gateway.or_else(|| hosts.find(|host| !reserved.clone().any(|it| it == host)));
+    let no_gateway = || Refusal::Invalid(format!("subnet {subnet} has no address for a gateway"));
+    Ok(NetworkAllocation {
+        vni: vni.ok_or_else(too_many)?,
+        subnet,
+        gateway: gateway.ok_or_else(no_gateway)?,
+        next_host: 0,
+    })
+}
+
+fn free_subnet(taken: &[Subnet], host: &HostSubnets) -> Result<Subnet, Refusal> {
+    let beside = |routed: &[Subnet]| {
+        let taken = [taken, &host.attached, routed, &[BEFORE_POOLS]].concat();
+        (POOLS.iter()).find_map(|(pool, size)| first_free(*pool, *size, &taken))
+    };
+    let exhausted = "all predefined address pools have been fully subnetted";
+    let found = beside(&host.routed).or_else(|| beside(&[]));
+    found.ok_or_else(|| Refusal::Invalid(exhausted.to_owned()))
+}
+
+fn check_pool(wanted: &IpamConfig, taken: &[Subnet]) -> Result<Subnet, Refusal> {
+    let invalid = |text: String| Err(Refusal::Invalid(format!("invalid network config:\n{text}")));
+    let subnet = wanted.subnet;
+    if let Some(special) = UNUSABLE.iter().find(|special| special.overlaps(subnet)) {
+        return invalid(format!("invalid subnet {subnet}: {special} is reserved"));
+    }
+    let is_inside = |part: &Subnet| part.prefix_len >= subnet.prefix_len && subnet.overlaps(*part);
+    if let Some(range) = wanted.range.filter(|range| !is_inside(range)) {
+        return invalid(format!(
+            "invalid ip-range {range}: parent subnet {subnet} doesn't contain ip-range"
+        ));
+    }
+    if let Some((name, address)) = wanted.reserved.iter().find(|it| !subnet.contains(*it.1)) {
+        return invalid(format!(
+            "invalid auxiliary address {name}: parent subnet {subnet} doesn't contain {address}"
+        ));
+    }
+    let edges = [subnet.host(0), subnet.host(subnet.last_host())];
+    if let Some(gateway) = wanted.gateway.filter(|gateway| edges.contains(gateway)) {
+        return invalid(format!(
+            "invalid gateway {gateway}: no host of {subnet} can have it"
+        ));
+    }
+    if taken.iter().any(|other| other.overlaps(subnet)) {
+        let text = "invalid pool request: Pool overlaps with other one on this address space";
+        return Err(Refusal::Forbidden(text.to_owned()));
+    }
+    Ok(subnet)
+}

@@ -1,0 +1,84 @@
+//! The options of Docker's bridge driver.
+
+use alloc::{collections::BTreeMap, format, string::String};
+use core::net::Ipv4Addr;
+
+use super::NetworkRecord;
+use crate::network_options::MTU;
+
+/// Whether the containers of the network reach each other.
+const ICC: &str = "com.docker.network.bridge.enable_icc";
+/// The address at which ports are published unless they name one.
+const HOST_BINDING: &str = "com.docker.network.bridge.host_binding_ipv4";
+/// The beginning of the interfaces' names in containers.
+pub const IFACE_PREFIX: &str = "com.docker.network.container_iface_prefix";
+/// Options of which only Docker's default is supported.
+const FIXED: [(&str, &str); 7] = [
+    ("com.docker.network.bridge.default_bridge", "false"),
+    ("com.docker.network.bridge.enable_ip_masquerade", "true"),
+    ("com.docker.network.bridge.gateway_mode_ipv4", "nat"),
+    ("com.docker.network.bridge.gateway_mode_ipv6", "nat"),
+    ("com.docker.network.bridge.inhibit_ipv4", "false"),
+    ("com.docker.network.enable_ipv4", "true"),
+    ("com.docker.network.enable_ipv6", "false"),
+];
+/// Leaves room for three digits in the 15 bytes of an interface's name.
+const MAX_PREFIX: usize = 12;
+
+impl NetworkRecord {
+    /// Whether its containers do not reach each other.
+    pub fn is_isolated(&self) -> bool {
+        (self.spec.options.get(ICC)).is_some_and(|value| boolean(value) == Some(false))
+    }
+
+    /// The address at which ports are published unless they name one.
+    pub fn host_binding(&self) -> Option<Ipv4Addr> {
+        self.spec.options.get(HOST_BINDING)?.parse().ok()
+    }
+}
+
+/// Go's spellings of a truth value.
+fn boolean(text: &str) -> Option<bool> {
+    match text {
+        "1" | "t" | "T" | "true" | "True" | "TRUE" => Some(true),
+        "0" | "f" | "F" | "false" | "False" | "FALSE" => Some(false),
+        _ => None,
+    }
+}
+
+/// Refuses options that have an effect in Docker and would have none here. Docker ignores names
+/// that are not its own, so those are notes of the user.
+pub(super) fn check(options: &BTreeMap<String, String>) -> Result<(), String> {
+    for (name, value) in options {
+        let is_valid = match name.as_str() {
+            // The limits of IPv4 (RFC 791).
+            MTU => value.parse::<u16>().is_ok_and(|mtu| mtu >= 68),
+            ICC => boolean(value).is_some(),
+            HOST_BINDING => value.parse::<Ipv4Addr>().is_ok(),
+            IFACE_PREFIX => {
+                let is_letter = |byte: u8| byte.is_ascii_alphanumeric() || b"_-".contains(&byte);
+                (1..=MAX_PREFIX).contains(&value.len()) && value.bytes().all(is_letter)
+            }
+            name if name.starts_with("com.docker.network.") && !is_default(name, value) => {
+                return Err(format!(
+                    "network option {name}={value} is not supported: there is no Linux bridge, and outbound traffic is always masqueraded IPv4"
+                ));
+            }
+            _ => true,
+        };
+        if !is_valid {
+            return Err(format!(
+                "invalid value {value:?} of the network option {name}"
+            ));
+        }
+    }
+    Ok(())
+}
+
+fn is_default(name: &str, value: &str) -> bool {
+    let is_same =
+        |default| value == default || boolean(value).is_some_and(|it| Some(it) == boolean(default));
+    FIXED
+        .iter()
+        .any(|(known, default)| *known == name && is_same(*default))
+}

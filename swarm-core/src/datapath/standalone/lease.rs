@@ -1,0 +1,164 @@
+//! A standalone container's places on its networks, and the interfaces that follow from them.
+
+use alloc::{
+    borrow::ToOwned as _,
+    collections::{BTreeMap, BTreeSet},
+    format,
+    string::String,
+    vec::Vec,
+};
+use core::{cmp::Reverse, net::Ipv4Addr};
+
+use crate::{
+    allocator::local_networks::{self, HOST_DRIVER, NetworkRecord},
+    datapath::{EndpointSpec, InterfaceSpec, NetworkMode, Owner, StandaloneSettings},
+    network_options,
+    standalone::networking::{
+        BoundPort, Connected, ConnectedEndpoint, ConnectedInterface, EndpointConfig,
+    },
+};
+
+/// A running container's place on one network.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Lease {
+    /// The network's identifier.
+    pub network_id: String,
+    /// The network's name.
+    pub network_name: String,
+    /// What the container has asked for.
+    pub config: EndpointConfig,
+    /// `None` on `host` and `none`. [`arrange`] gives it its name, if that is empty, and what the
+    /// container has asked for.
+    pub interface: Option<InterfaceSpec>,
+    /// The beginning of that name; `eth` if it is `None`.
+    pub name_prefix: Option<String>,
+}
+
+impl Lease {
+    /// The lease of an address on a local network. `host` and `none` have no addresses.
+    pub fn local(
+        network: &NetworkRecord,
+        config: &EndpointConfig,
+        address: Option<Ipv4Addr>,
+    ) -> Self {
+        let options = &network.spec.options;
+        let interface = (network.allocation.zip(address)).map(|(found, address)| InterfaceSpec {
+            name: String::new(),
+            max_mtu: network_options::mtu(options),
+            standalone: Some(StandaloneSettings {
+                vni: found.vni,
+                is_internal: network.spec.internal,
+                is_isolated: network.is_isolated(),
+                ..StandaloneSettings::default()
+            }),
+            ..InterfaceSpec::local(address, found.subnet, found.gateway)
+        });
+        Self {
+            network_id: network.id.clone(),
+            network_name: network.name().to_owned(),
+            config: config.clone(),
+            interface,
+            name_prefix: options.get(local_networks::IFACE_PREFIX).cloned(),
+        }
+    }
+
+    /// The container's address on the network.
+    pub fn address(&self) -> Option<Ipv4Addr> {
+        Some(self.interface.as_ref()?.address)
+    }
+
+    /// The gateway, unless the network is internal.
+    fn egress_gateway(&self) -> Option<Ipv4Addr> {
+        let interface = self.interface.as_ref()?;
+        let is_internal = (interface.standalone.as_ref()).is_some_and(|own| own.is_internal);
+        interface.gateway.filter(|_| !is_internal)
+    }
+}
+
+/// Whether a container with these leases has a default route. Only then do ports lead to it.
+pub fn has_egress(leases: &[Lease]) -> bool {
+    leases.iter().any(|lease| lease.egress_gateway().is_some())
+}
+
+/// Completes the interfaces of the container `id`, and returns its network. The default route and
+/// the ports go to the network with the highest gateway priority. Among equals it is the first, so
+/// connecting another network moves neither.
+pub fn arrange(
+    id: &str,
+    leases: &mut [Lease],
+    ports: &[BoundPort],
+    sysctls: &BTreeMap<String, String>,
+) -> EndpointSpec {
+    name_interfaces(leases);
+    let egress = (leases.iter().enumerate())
+        .filter(|(_, lease)| lease.egress_gateway().is_some())
+        .min_by_key(|(_, lease)| Reverse(lease.config.gateway_priority))
+        .map(|(index, _)| index);
+    let mut spec = EndpointSpec {
+        owner: Owner::Container(id.to_owned()),
+        mode: NetworkMode::Private,
+        interfaces: Vec::new(),
+        sysctls: sysctls.clone(),
+    };
+    spec.sysctls.retain(|name, _| name.starts_with("net."));
+    for (index, lease) in leases.iter_mut().enumerate() {
+        if lease.network_name == HOST_DRIVER {
+            spec.mode = NetworkMode::Host;
+        }
+        let Some(interface) = &mut lease.interface else {
+            continue;
+        };
+        interface.has_default_route = egress == Some(index);
+        let settings = interface.standalone.get_or_insert_default();
+        settings.mac = lease.config.mac;
+        settings.link_local.clone_from(&lease.config.link_local);
+        settings.ports = if egress == Some(index) {
+            ports.to_vec()
+        } else {
+            Vec::new()
+        };
+        let options = &lease.config.driver_options;
+        (spec.sysctls).extend(network_options::sysctls(options, &interface.name));
+        spec.interfaces.push(interface.clone());
+    }
+    spec
+}
+
+/// Gives each new interface the name that its options ask for, or else the first free one.
+fn name_interfaces(leases: &mut [Lease]) {
+    let name_of = |lease: &Lease| {
+        let present = Some(lease.interface.as_ref()?.name.as_str()).filter(|it| !it.is_empty());
+        let name = present.or_else(|| network_options::ifname(&lease.config.driver_options));
+        name.map(str::to_owned)
+    };
+    let mut taken: BTreeSet<String> = leases.iter().filter_map(name_of).collect();
+    for lease in leases {
+        let name = name_of(lease);
+        let prefix = lease.name_prefix.as_deref().unwrap_or("eth");
+        if let Some(interface) = &mut lease.interface {
+            let mut numbered = (0..=taken.len()).map(|number| format!("{prefix}{number}"));
+            let name = name.or_else(|| numbered.find(|name| !taken.contains(name)));
+            interface.name = name.unwrap_or_default();
+            taken.insert(interface.name.clone());
+        }
+    }
+}
+
+/// What a container with these leases and ports has got.
+pub fn connected(leases: &[Lease], ports: &[BoundPort]) -> Connected {
+    let endpoint = |lease: &Lease| ConnectedEndpoint {
+        network_id: lease.network_id.clone(),
+        network_name: lease.network_name.clone(),
+        interface: (lease.interface.as_ref()).map(|interface| ConnectedInterface {
+            name: interface.name.clone(),
+            address: interface.address,
+            prefix_len: interface.subnet.prefix_len,
+            gateway: lease.egress_gateway(),
+            mac: interface.mac(),
+        }),
+    };
+    Connected {
+        endpoints: leases.iter().map(endpoint).collect(),
+        ports: ports.to_vec(),
+    }
+}

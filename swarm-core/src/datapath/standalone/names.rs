@@ -1,0 +1,48 @@
+//! The names of standalone containers on a user-defined local network.
+
+use alloc::{format, string::String};
+
+use super::Lease;
+use crate::datapath::NetworkNames;
+
+/// A container on a network.
+#[derive(Clone, Copy, Debug)]
+pub struct Named<'a> {
+    /// Its name.
+    pub name: &'a str,
+    /// Its short identifier.
+    pub short_id: &'a str,
+    /// Its host name; empty if that is the short identifier.
+    pub hostname: &'a str,
+    /// Its place on the network.
+    pub lease: &'a Lease,
+}
+
+/// The names that a container with the lease `own` resolves on that network. `members` are all
+/// containers there. A link is a private name for another name, which may come and go.
+pub fn local_names<'a>(own: &Lease, members: impl Iterator<Item = Named<'a>>) -> NetworkNames {
+    let mut found = NetworkNames {
+        network: own.network_name.clone(),
+        ..NetworkNames::default()
+    };
+    for member in members {
+        let Some(address) = member.lease.address() else {
+            continue;
+        };
+        let aliases = member.lease.config.aliases.iter().map(String::as_str);
+        let names = [member.name, member.short_id, member.hostname].into_iter();
+        for name in names.chain(aliases).filter(|name| !name.is_empty()) {
+            let addresses = found.names.entry(name.to_ascii_lowercase()).or_default();
+            addresses.insert(address);
+        }
+        let qualified = format!("{}.{}", member.name, own.network_name);
+        found.reverse.insert(address, qualified);
+    }
+    for link in &own.config.links {
+        let target = link.container.trim_start_matches('/').to_ascii_lowercase();
+        if let Some(addresses) = found.names.get(&target).cloned() {
+            (found.names).insert(link.alias.to_ascii_lowercase(), addresses);
+        }
+    }
+    found
+}
