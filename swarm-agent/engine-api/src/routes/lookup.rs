@@ -58,7 +58,7 @@ pub(crate) async fn service_networks(
                         403,
                         format!(
                             "The network {} cannot be used with services. Only networks scoped to the swarm can be used, such as those created with the overlay driver.",
-                            network.name
+                            network.name()
                         ),
                     ),
                     Err(_) => HttpError::from(error),

@@ -52,6 +52,7 @@ impl DryRun {
         for network in existing.iter().filter(|it| it.scope == "swarm") {
             let request = NetworkCreate {
                 name: network.name.clone(),
+                driver: String::from("overlay"),
                 ingress: network.ingress,
                 ipam: Ipam {
                     config: network.ipam.config.clone(),
@@ -117,7 +118,7 @@ impl DryRun {
         network::check_name(&request.name).map_err(refused)?;
         if request.is_local() {
             let text = "Driver \"bridge\" is not supported: the networks of a stack have the driver overlay";
-            return Err(refused(HttpError::new(501, text)));
+            return Err(refused(text));
         }
         let spec = NetworkCreate::from_json(&body(request)?).and_then(NetworkCreate::into_core);
         let spec = spec.map_err(refused)?;
