@@ -13,7 +13,7 @@ Requires: (runc or containerd.io)
 Requires: ca-certificates
 Requires(post): systemd, coreutils, grep
 Requires(preun): systemd, coreutils
-Recommends: /usr/bin/ps
+Recommends: /usr/bin/ps, /usr/bin/xz, /usr/bin/zstd
 
 %description
 swarm-agent runs a host's tasks through containerd and serves the Docker

@@ -6,13 +6,10 @@ use crate::HttpError;
 const SINGLE: &str = "single containers are not supported: create a service, for example with \"docker service create\"";
 const TASKS: &str = "the containers here belong to tasks, and only their service changes them: see \"docker service update\", which also restarts them with --force";
 const NETWORKS: &str = "a task has the networks of its service: see --network-add and --network-rm of \"docker service update\"";
-const IMAGES: &str =
-    "images are only pulled here: build them with another engine, and push them to a registry";
-
-const SEARCH: &str = "registries are not searched here: name the image with its registry";
+const IMAGES: &str = "images are not built here: build them with another engine, and load them";
 
 /// Beginning and end of each path, and what is said about it.
-const ROUTES: [(&str, &str, &str); 17] = [
+const ROUTES: [(&str, &str, &str); 10] = [
     ("/containers/create", "", SINGLE),
     ("/containers/", "/start", TASKS),
     ("/containers/", "/restart", TASKS),
@@ -20,16 +17,9 @@ const ROUTES: [(&str, &str, &str); 17] = [
     ("/containers/", "/unpause", TASKS),
     ("/containers/", "/rename", TASKS),
     ("/containers/", "/update", TASKS),
-    ("/images/search", "", SEARCH),
     ("/networks/", "/connect", NETWORKS),
     ("/networks/", "/disconnect", NETWORKS),
     ("/build", "", IMAGES),
-    ("/commit", "", IMAGES),
-    ("/images/load", "", IMAGES),
-    ("/images/get", "", IMAGES),
-    ("/images/", "/get", IMAGES),
-    ("/images/", "/tag", IMAGES),
-    ("/images/", "/push", IMAGES),
 ];
 
 /// The response to a request for a path that does not exist here.
@@ -56,8 +46,6 @@ mod tests {
             ("/containers/create", 501, "docker service create"),
             ("/containers/web.1.x/restart", 501, "--force"),
             ("/networks/front/connect", 501, "--network-add"),
-            ("/images/quay.io/a/b/push", 501, "another engine"),
-            ("/images/search", 501, "name the image"),
             ("/nowhere", 404, "page not found"),
         ] {
             let error_for = error_for(path);

@@ -30,7 +30,7 @@ mod state;
 pub use control_plane::{ControlPlane, LogSelector, LogStream, TaskScope, TokenRotation};
 pub use host::{
     AttachSession, Containers, ExecSession, FileStream, Host, HostError, HostInit, HostJoin,
-    HostRestore, Images, Networks, PullEvent, Swarm, System, Volumes,
+    HostRestore, Images, ImportSource, Networks, PullEvent, PushEvent, Swarm, System, Volumes,
 };
 pub use metrics::serve_metrics;
 pub use server::{ServeError, bind, serve};

@@ -75,6 +75,9 @@ pub enum Error {
     /// An archive, a name or a platform from which no image can be made.
     #[error("{0}")]
     InvalidImage(String),
+    /// Of a request that is no pull.
+    #[error(transparent)]
+    Registry(PullFailure),
     #[error("no command specified")]
     NoCommand,
     #[error("{0}")]

@@ -1,11 +1,13 @@
 //! The node's images, as tasks, containers and other nodes need them.
 
+use std::sync::Arc;
+
 use async_trait::async_trait;
 use bytes::Bytes;
 use futures::stream::BoxStream;
 
 use crate::spec::PullRequest;
-use crate::{Error, Image, ImageBlobs, PullFailure, PullOutcome, PullProgress};
+use crate::{Error, Image, ImageBlobs, ImageOperations, PullFailure, PullOutcome, PullProgress};
 
 /// The bytes of a blob, in chunks of at most 1 MiB.
 pub type BlobStream = BoxStream<'static, Result<Bytes, PullFailure>>;
@@ -62,4 +64,9 @@ pub trait ImageStore: Send + Sync {
     /// Removes a name, or with a whole image ID what keeps the image untagged. The image goes with
     /// the last of them.
     async fn remove_image(&self, image: &str) -> Result<(), Error>;
+
+    /// `None` for a store whose images have no content.
+    fn operations(&self) -> Option<Arc<dyn ImageOperations>> {
+        None
+    }
 }

@@ -11,11 +11,11 @@
 //! |---|---|
 //! | `containerd` | the implementation |
 //! | `container_dir`, `secrets_tmpfs` | a container's files on the host |
-//! | `executor`, `image_store` | the traits |
+//! | `executor`, `image_store`, `image_operations` | the traits |
 //! | `oci`, `registry` | the runtime spec; the registry client |
 //! | `archive`, `logs`, `volumes` | `docker cp`; log drivers; the `local` driver |
-//! | `host`, `image`, `tls` | kernel features, devices; image configs; certificates |
-//! | `sys` | files, locks, time and random names |
+//! | `host`, `image`, `tls` | kernel features, devices; image configs and archives; certificates |
+//! | `sys` | files, decompression, locks, time and random names |
 //! | `error`, `signal`, `spec` | what callers pass in and get back |
 
 mod archive;
@@ -25,6 +25,7 @@ mod error;
 mod executor;
 mod host;
 mod image;
+mod image_operations;
 mod image_store;
 pub mod logs;
 mod oci;
@@ -44,15 +45,17 @@ pub use executor::{
     ExecOutput, ExecStream, Executor, Exit, Isolation, Runtime, Status,
 };
 pub use host::Limit;
+pub use image::compose::NewImage;
 pub use image::retention::ImageRetention;
 pub use image::{BlobInfo, Image, ImageBlobs, PullOutcome, PullProgress, PullStep};
+pub use image_operations::{ByteStream, ImageOperations, PushStep};
 pub use image_store::{BlobSource, BlobStream, ImageStore};
 pub use logs::shim::{LOG_SHIM_COMMAND, log_shim_main};
 pub use logs::{LogLine, LogQuery, LogSource, LogStream};
 pub use oci::linux::{MASKED_PATHS, READONLY_PATHS};
 pub use registry::{
     InsecureRegistry, InvalidRegistry, Mirror, Proxies, Registries, RegistryTimeouts,
-    ResolvedImage, log_in, resolve_image,
+    ResolvedImage, download, list_tags, log_in, resolve_image, search,
 };
 pub use signal::{SIGKILL, SIGTERM, parse_signal};
 pub use spec::{

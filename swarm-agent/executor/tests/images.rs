@@ -7,12 +7,18 @@
     reason = "a test fails by panicking and keeps its scenario in one function"
 )]
 
+#[path = "images/archives.rs"]
+mod archives;
 #[path = "images/credentials.rs"]
 mod credentials;
 #[path = "images/faults.rs"]
 mod faults;
 #[path = "images/front.rs"]
 mod front;
+#[path = "images/names.rs"]
+mod names;
+#[path = "images/push.rs"]
+mod push;
 #[path = "images/servers.rs"]
 mod servers;
 #[path = "images/shapes.rs"]
@@ -29,9 +35,9 @@ use futures::future::join_all;
 use serde_json::{Value, json};
 use support::{World, id, run_script, setup_of, within};
 use swarm_agent_executor::{
-    ContainerdConfig, ContainerdExecutor, Error, Executor, Image, ImageRetention, ImageStore,
-    PullFailure, PullOutcome, PullRequest, PullStep, Registries, RegistryCredentials, log_in,
-    resolve_image,
+    ContainerdConfig, ContainerdExecutor, Error, Executor, Image, ImageReference, ImageRetention,
+    ImageStore, PullFailure, PullOutcome, PullRequest, PullStep, Registries, RegistryCredentials,
+    log_in, resolve_image,
 };
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
 
@@ -91,6 +97,16 @@ fn ctr(world: &World, line: &str) -> String {
     let output = ctr.args(line.split(' ')).output().unwrap();
     assert!(output.status.success(), "{line}: {output:?}");
     String::from_utf8(output.stdout).unwrap()
+}
+
+fn name(text: &str) -> ImageReference {
+    ImageReference::parse(text).unwrap()
+}
+
+/// The names of all images; empty for an untagged one.
+async fn names(executor: &dyn Executor) -> Vec<String> {
+    let images = executor.images().await.unwrap().into_iter();
+    images.map(|image| image.reference).collect()
 }
 
 fn request(image: String) -> PullRequest {

@@ -3,26 +3,32 @@
 use swarm_core::{model::Labels, time::Timestamp};
 
 use super::Filters;
-use crate::{HttpError, image::Image, json::parse_timestamp, volume::NodeVolume};
+use crate::{
+    HttpError,
+    image::{Image, repository},
+    json::parse_timestamp,
+    volume::NodeVolume,
+};
 
 /// Filters of `/images/json`.
 pub const IMAGES: &[&str] = &["before", "dangling", "label", "reference", "since", "until"];
 
-/// Whether an image matches. `before` and `since` name other images and are compared by the caller.
-pub fn image(filters: &Filters, image: &Image) -> bool {
-    let referred = |pattern: &str| {
-        let bare = |name: &String| {
-            let tag = name.rfind(':').filter(|at| !name[*at..].contains('/'));
-            name[..tag.unwrap_or(name.len())].to_owned()
-        };
-        let mut tags = image.tags.iter();
-        tags.any(|tag| matches_glob(pattern, tag) || matches_glob(pattern, &bare(tag)))
-    };
-    filters.labels("label", &image.labels)
-        && filters.any("reference", referred)
-        && filters.any("dangling", |value| {
-            matches!(value, "true" | "1") == image.tags.is_empty()
-        })
+/// The image if it matches, with only those of its names that match. `before` and `since` name
+/// other images and are compared by the caller, as is `until`.
+pub fn image(filters: &Filters, image: &Image) -> Option<Image> {
+    let mut shown = image.clone();
+    for names in [&mut shown.tags, &mut shown.digests] {
+        names.retain(|name| {
+            let fits = |it: &str| matches_glob(it, name) || matches_glob(it, repository(name));
+            filters.any("reference", fits)
+        });
+    }
+    let is_named = !shown.tags.is_empty() || !shown.digests.is_empty();
+    let is_dangling = |value: &str| matches!(value, "true" | "1") == image.tags.is_empty();
+    let fits = filters.labels("label", &image.labels)
+        && filters.any("reference", |_| is_named)
+        && filters.any("dangling", is_dangling);
+    fits.then_some(shown)
 }
 
 /// Whether the text matches a pattern in which `*` stands for any characters but a slash.
@@ -101,7 +107,11 @@ mod tests {
             (r#"{"dangling":["false"]}"#, true),
             (r#"{"label":["a"]}"#, false),
         ] {
-            assert_eq!(image(&filters(text, IMAGES), &subject), expected, "{text}");
+            assert_eq!(
+                image(&filters(text, IMAGES), &subject).is_some(),
+                expected,
+                "{text}"
+            );
         }
     }
 

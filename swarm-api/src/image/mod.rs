@@ -1,8 +1,12 @@
-//! Images: a registry's description of an image, and the images on the node. The modules have the
-//! progress messages of a pull, and logins.
+//! Images: a registry's description of an image, and the images on the node. The modules have
+//! progress messages, logins, removals, and the requests that make images.
 
 pub mod login;
 pub mod pull;
+mod removal;
+pub mod request;
+pub mod settings;
+mod words;
 
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -13,6 +17,7 @@ use swarm_core::{
 };
 use swarm_derive::docker;
 
+pub use self::removal::{ImageDeleted, ImagesPruned, Removal, is_prunable};
 use crate::{
     HttpError,
     container::Container,
@@ -95,6 +100,12 @@ pub struct Image {
     pub tags: Vec<String>,
     /// `name@digest` references.
     pub digests: Vec<String>,
+    /// Digests of its indexes and manifests.
+    pub manifests: Vec<String>,
+    /// For a committed image, the identifier of its container's image.
+    pub parent: String,
+    /// When it last got a name other than by a pull.
+    pub tagged_at: Timestamp,
     /// When it was built.
     pub created_at: Timestamp,
     /// Size on disk in bytes.
@@ -113,6 +124,13 @@ impl Image {
         self.layers.iter().any(|(own, _)| own == digest)
     }
 
+    /// Whether it is for `OS/ARCHITECTURE[/VARIANT]`. Every image is for an empty platform.
+    pub fn is_for(&self, platform: &str) -> bool {
+        let own = ["os", "architecture", "variant"].map(|key| self.configuration[key].as_str());
+        let mut parts = platform.split('/').zip(own);
+        parts.all(|(wanted, own)| wanted.is_empty() || own.is_none_or(|own| own == wanted))
+    }
+
     /// Whether a container was made of it.
     fn is_used_by(&self, container: &Container) -> bool {
         container.image_id == self.id
@@ -127,7 +145,12 @@ pub fn merge(entries: impl IntoIterator<Item = Image>) -> Vec<Image> {
             images.push(entry);
             continue;
         };
+        known.tagged_at = known.tagged_at.max(entry.tagged_at);
+        if known.parent.is_empty() {
+            known.parent = entry.parent;
+        }
         for (names, more) in [
+            (&mut known.manifests, entry.manifests),
             (&mut known.tags, entry.tags),
             (&mut known.digests, entry.digests),
         ] {
@@ -137,6 +160,13 @@ pub fn merge(entries: impl IntoIterator<Item = Image>) -> Vec<Image> {
         }
     }
     images
+}
+
+/// A name without its tag or digest.
+pub fn repository(name: &str) -> &str {
+    let name = name.split('@').next().unwrap_or(name);
+    let tagged = name.rsplit_once(':').filter(|(_, tag)| !tag.contains('/'));
+    tagged.map_or(name, |(repository, _)| repository)
 }
 
 /// The name of an image as its entry has it: `name:tag` or `name@digest`. `None` if the text is no
@@ -149,14 +179,17 @@ fn entry_name(reference: &str) -> Option<String> {
     })
 }
 
-/// Finds an image by one of its names, its identifier, or a prefix that only one identifier has.
+/// Finds an image by one of its names, the digest of a manifest, its identifier, or a prefix that
+/// only one identifier has.
 pub fn find<'a>(images: &'a [Image], reference: &str) -> Result<&'a Image, HttpError> {
     let name = entry_name(reference);
     let named = images.iter().find(|image| {
         let mut names = image.tags.iter().chain(&image.digests);
         names.any(|known| Some(known) == name.as_ref())
     });
-    if let Some(image) = named {
+    let digest = reference.rsplit('@').next().unwrap_or(reference);
+    let has_manifest = |image: &&Image| image.manifests.iter().any(|own| own == digest);
+    if let Some(image) = named.or_else(|| images.iter().find(has_manifest)) {
         return Ok(image);
     }
     let prefix = reference.strip_prefix("sha256:").unwrap_or(reference);
@@ -171,147 +204,51 @@ pub fn find<'a>(images: &'a [Image], reference: &str) -> Result<&'a Image, HttpE
     Err(HttpError::new(404, format!("No such image: {name}")))
 }
 
-/// What the removal of an image removes.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Removal {
-    /// Names of the image.
-    pub names: Vec<String>,
-    /// The image itself, if no name is left.
-    pub id: Option<String>,
-}
-
-impl Removal {
-    /// Decides what `image rm REFERENCE` removes, with Docker's rules: a name is removed alone
-    /// while the image has another one, and an image that containers use stays.
-    pub fn new(
-        image: &Image,
-        reference: &str,
-        containers: &[Container],
-        force: bool,
-    ) -> Result<Self, HttpError> {
-        let name = entry_name(reference).filter(|name| image.tags.contains(name));
-        if let Some(name) = name.clone()
-            && image.tags.len() > 1
-        {
-            return Ok(Self {
-                names: vec![name],
-                id: None,
-            });
-        }
-        let short = |id: &str| {
-            let digits = id.strip_prefix("sha256:").unwrap_or(id);
-            digits.chars().take(12).collect::<String>()
-        };
-        let what = match &name {
-            Some(name) => format!("remove repository reference \"{name}\""),
-            None => format!("delete {}", short(&image.id)),
-        };
-        let conflict = |how: &str, why: &str| {
-            let text = format!("conflict: unable to {what} ({how}) - {why}");
-            HttpError::new(409, text)
-        };
-        if name.is_none() && image.tags.len() > 1 && !force {
-            let why = "image is referenced in multiple repositories";
-            return Err(conflict("must be forced", why));
-        }
-        let mut users = containers.iter().filter(|user| image.is_used_by(user));
-        // A container that runs needs its image. A stopped one only needs it to be started again,
-        // which never happens here.
-        if let Some(user) = users.clone().find(|user| user.is_running()) {
-            let why = format!(
-                "image is being used by running container {}",
-                short(&user.id)
-            );
-            return Err(conflict("cannot be forced", &why));
-        }
-        if let Some(user) = users.next().filter(|_| !force) {
-            let (user, image) = (short(&user.id), short(&image.id));
-            return Err(if name.is_some() {
-                let why = format!("container {user} is using its referenced image {image}");
-                conflict("must force", &why)
-            } else {
-                let why = format!("image is being used by stopped container {user}");
-                conflict("must be forced", &why)
-            });
-        }
-        Ok(Self {
-            names: image.tags.iter().chain(&image.digests).cloned().collect(),
-            id: Some(image.id.clone()),
-        })
-    }
-
-    /// The response of the API.
-    pub fn report(&self) -> Vec<ImageDeleted> {
-        let names = self.names.iter().map(|name| ImageDeleted {
-            untagged: name.clone(),
-            deleted: String::new(),
-        });
-        let image = self.id.iter().map(|id| ImageDeleted {
-            untagged: String::new(),
-            deleted: id.clone(),
-        });
-        names.chain(image).collect()
-    }
-}
-
-/// A name or an image that was removed. Only one field is set.
-#[docker(omitempty)]
-pub struct ImageDeleted {
-    /// The name.
-    pub untagged: String,
-    /// Identifier of the image.
-    pub deleted: String,
-}
-
-/// The response to `/images/prune`.
-#[docker]
-pub struct ImagesPruned {
-    /// What was removed. `null` for nothing.
-    pub images_deleted: Option<Vec<ImageDeleted>>,
-    /// Bytes that the layers of the removed images occupied.
-    pub space_reclaimed: u64,
-}
-
-/// Whether `image prune` removes an image: no container uses it, and unless `all` is set, it has no
-/// tag.
-pub fn is_prunable(image: &Image, containers: &[Container], all: bool) -> bool {
-    (all || image.tags.is_empty()) && !containers.iter().any(|user| image.is_used_by(user))
-}
-
 /// Makes the response to `/images/{name}/json`. The settings in the image's own file have Docker's
 /// names already.
 pub fn inspect(image: &Image) -> Value {
     let own = |name: &str| image.configuration.get(name).cloned().unwrap_or_default();
     let text = |name: &str| json!(own(name).as_str().unwrap_or_default());
-    json!({
+    let last_step = own("history")
+        .as_array()
+        .and_then(|steps| steps.last().cloned());
+    let comment = image
+        .configuration
+        .get("comment")
+        .or_else(|| last_step.as_ref()?.get("comment"));
+    let mut details = json!({
         "Id": image.id,
         "RepoTags": image.tags,
         "RepoDigests": image.digests,
-        "Parent": "",
-        "Comment": "",
+        "Parent": image.parent,
+        "Comment": comment.and_then(Value::as_str).unwrap_or_default(),
         "Created": rfc3339(image.created_at),
-        "DockerVersion": "",
+        "DockerVersion": text("docker_version"),
         "Author": text("author"),
         "Architecture": text("architecture"),
         "Os": text("os"),
         "Size": image.size,
         "GraphDriver": {"Name": "overlayfs", "Data": null},
         "RootFS": {"Type": "layers", "Layers": own("rootfs").get("diff_ids").cloned().unwrap_or_default()},
-        "Metadata": {"LastTagTime": crate::json::ZERO_TIME},
-        "Config": own("config"),
-    })
+        "Metadata": {"LastTagTime": rfc3339(image.tagged_at)},
+        "Config": own("config").as_object().cloned().unwrap_or_default(),
+    });
+    if own("variant").is_string() {
+        details["Variant"] = own("variant");
+    }
+    details
 }
 
 /// A step in which an image was built: an entry of `/images/{name}/history`.
 #[docker]
 pub struct HistoryStep {
-    /// Identifier of the image for the last step. The others have none.
+    /// Identifier of the image that the step has made, if this node has it.
     pub id: String,
     /// Time of the step in seconds since the epoch.
     pub created: i64,
     /// The command.
     pub created_by: String,
-    /// Names of the image, for the last step.
+    /// Names of that image.
     pub tags: Option<Vec<String>>,
     /// Bytes of the step's layer. 0 if it changed no files.
     pub size: u64,
@@ -320,7 +257,7 @@ pub struct HistoryStep {
 }
 
 /// How an image was built, with the last step first.
-pub fn history(image: &Image) -> Vec<HistoryStep> {
+pub fn history(image: &Image, all: &[Image]) -> Vec<HistoryStep> {
     let mut sizes = image.layers.iter().map(|(_, size)| *size);
     let steps = image.configuration.get("history").and_then(Value::as_array);
     let step = |step: &Value| {
@@ -339,11 +276,15 @@ pub fn history(image: &Image) -> Vec<HistoryStep> {
         }
     };
     let mut steps: Vec<HistoryStep> = steps.into_iter().flatten().map(step).collect();
-    if let Some(last) = steps.last_mut() {
-        last.id.clone_from(&image.id);
-        last.tags = Some(image.tags.clone());
-    }
     steps.reverse();
+    let parent = |child: &&Image| all.iter().find(|other| other.id == child.parent);
+    for (step, made) in steps
+        .iter_mut()
+        .zip(std::iter::successors(Some(image), parent))
+    {
+        step.id.clone_from(&made.id);
+        step.tags = Some(made.tags.clone());
+    }
     steps
 }
 
@@ -352,7 +293,7 @@ pub fn history(image: &Image) -> Vec<HistoryStep> {
 pub struct ImageSummary {
     /// Identifier.
     pub id: String,
-    /// Always empty, because layers are not images here.
+    /// For a committed image, the identifier of its container's image.
     pub parent_id: String,
     /// `name:tag` references.
     pub repo_tags: Vec<String>,
@@ -375,7 +316,7 @@ impl ImageSummary {
     pub fn from_image(image: &Image) -> Self {
         Self {
             id: image.id.clone(),
-            parent_id: String::new(),
+            parent_id: image.parent.clone(),
             repo_tags: image.tags.clone(),
             repo_digests: image.digests.clone(),
             created: unix_seconds(image.created_at),
@@ -386,8 +327,7 @@ impl ImageSummary {
         }
     }
 
-    /// Makes the entry of an image for `system df`, with the figures that need all images and
-    /// containers.
+    /// Makes the entry of an image with the figures that need all images and containers.
     pub fn with_sizes(image: &Image, all: &[Image], containers: &[Container]) -> Self {
         let elsewhere = |digest: &str| {
             all.iter()
@@ -414,7 +354,7 @@ mod tests {
 
     const ID: &str = "sha256:2414600c5d61aa";
 
-    fn image(tags: &[&str]) -> Image {
+    pub(super) fn image(tags: &[&str]) -> Image {
         Image {
             id: ID.to_owned(),
             tags: tags.iter().map(ToString::to_string).collect(),
@@ -422,7 +362,7 @@ mod tests {
         }
     }
 
-    fn user(state: ContainerState) -> Container {
+    pub(super) fn user(state: ContainerState) -> Container {
         Container {
             id: "abcdef0123456789".to_owned(),
             image_id: ID.to_owned(),
@@ -460,60 +400,6 @@ mod tests {
     }
 
     #[test]
-    fn an_image_is_removed_with_its_last_name_unless_it_is_in_use() {
-        let running = ContainerState::Running {
-            pid: 1,
-            started_at: Timestamp(1),
-        };
-        let remove = |image: &Image, reference: &str, users: &[Container], force| {
-            let removal = Removal::new(image, reference, users, force);
-            removal
-                .map(|removal| (removal.names, removal.id.is_some()))
-                .map_err(|refusal| refusal.to_string())
-        };
-        let one = image(&["web:1"]);
-        let two = image(&["web:1", "web:2"]);
-        let stopped = [user(ContainerState::Created)];
-        let running = [user(running)];
-        let both = vec!["web:1".to_owned(), "web:2".to_owned()];
-        assert_eq!(
-            remove(&two, "web:1", &running, false),
-            Ok((vec!["web:1".to_owned()], false))
-        );
-        assert_eq!(
-            remove(&one, "web:1", &[], false),
-            Ok((vec!["web:1".to_owned()], true))
-        );
-        assert_eq!(
-            remove(&one, "web:1", &stopped, true),
-            Ok((vec!["web:1".to_owned()], true))
-        );
-        assert_eq!(remove(&two, "2414600c5d61", &[], true), Ok((both, true)));
-        for (image, reference, users, text) in [
-            (
-                &one,
-                "web:1",
-                &stopped[..],
-                "conflict: unable to remove repository reference \"web:1\" (must force) - container abcdef012345 is using its referenced image 2414600c5d61",
-            ),
-            (
-                &one,
-                "web:1",
-                &running[..],
-                "conflict: unable to remove repository reference \"web:1\" (cannot be forced) - image is being used by running container abcdef012345",
-            ),
-            (
-                &two,
-                "2414600c5d61",
-                &[][..],
-                "conflict: unable to delete 2414600c5d61 (must be forced) - image is referenced in multiple repositories",
-            ),
-        ] {
-            assert_eq!(remove(image, reference, users, false).unwrap_err(), text);
-        }
-    }
-
-    #[test]
     fn the_history_has_the_size_of_every_step_that_changed_files() {
         let mut built = image(&["web:1"]);
         built.layers = vec![("a".to_owned(), 5), ("b".to_owned(), 7)];
@@ -522,7 +408,7 @@ mod tests {
             {"created_by": "ENV A=b", "empty_layer": true},
             {"created_by": "COPY . /srv", "comment": "buildkit"},
         ]});
-        let steps = history(&built).into_iter();
+        let steps = history(&built, &[]).into_iter();
         let steps: Vec<_> = steps.map(|it| (it.created_by, it.size, it.id)).collect();
         let missing = || "<missing>".to_owned();
         let expected = [

@@ -1,7 +1,10 @@
-//! The messages that the engine sends while it pulls an image.
+//! The messages that the engine sends while it pulls, pushes, loads or imports an image.
 
+use serde_json::{Value, json};
 use swarm_core::image_reference::ImageReference;
 use swarm_derive::docker;
+
+use super::Image;
 
 /// What happens to a layer of an image that is being pulled.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -21,7 +24,27 @@ pub enum LayerStep {
     Complete,
 }
 
-/// A message of the response to `/images/create`.
+/// What happens to a layer of an image that is being pushed.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum PushStep {
+    /// It is next.
+    Preparing,
+    /// A part is sent.
+    Pushing {
+        /// Bytes that are sent.
+        current: u64,
+        /// Size of the layer in bytes.
+        total: u64,
+    },
+    /// The registry has accepted it.
+    Pushed,
+    /// The repository has it already.
+    Present,
+    /// The registry has taken it from this other repository.
+    Mounted(String),
+}
+
+/// A message of the responses to `/images/create`, `/images/load` and `/images/{name}/push`.
 #[docker(omitempty)]
 pub struct PullMessage {
     /// What happens.
@@ -33,6 +56,12 @@ pub struct PullMessage {
     /// Tag of the image, or short digest of a layer.
     #[serde(rename = "id")]
     pub id: String,
+    /// A line of text.
+    #[serde(rename = "stream")]
+    pub stream: String,
+    /// The result of a push, for programs.
+    #[serde(rename = "aux")]
+    pub aux: Option<Value>,
     /// Why the pull failed.
     #[serde(rename = "errorDetail")]
     pub error_detail: Option<PullError>,
@@ -62,7 +91,8 @@ pub struct PullError {
 }
 
 impl PullMessage {
-    fn of(status: impl Into<String>) -> Self {
+    /// A message with nothing but a status.
+    pub fn of(status: impl Into<String>) -> Self {
         Self {
             status: status.into(),
             ..Self::default()
@@ -80,7 +110,6 @@ impl PullMessage {
 
     /// The message about a layer.
     pub fn layer(digest: &str, step: LayerStep) -> Self {
-        let digits = digest.strip_prefix("sha256:").unwrap_or(digest);
         let (status, progress) = match step {
             LayerStep::Present => ("Already exists", Progress::default()),
             LayerStep::Downloading { current, total } => {
@@ -89,6 +118,11 @@ impl PullMessage {
             LayerStep::Downloaded => ("Download complete", Progress::default()),
             LayerStep::Complete => ("Pull complete", Progress::default()),
         };
+        Self::of_layer(digest, status, progress)
+    }
+
+    fn of_layer(digest: &str, status: &str, progress: Progress) -> Self {
+        let digits = digest.strip_prefix("sha256:").unwrap_or(digest);
         Self {
             progress_detail: Some(progress),
             id: digits.chars().take(12).collect(),
@@ -109,6 +143,52 @@ impl PullMessage {
         ]
     }
 
+    /// The first message of a push.
+    pub fn push_begin(image: &ImageReference) -> Self {
+        let (domain, path) = (image.domain(), image.path());
+        Self::of(format!("The push refers to repository [{domain}/{path}]"))
+    }
+
+    /// The message about a layer that is pushed.
+    pub fn push_layer(digest: &str, step: &PushStep) -> Self {
+        let plain = |status: &str| Self::of_layer(digest, status, Progress::default());
+        match step {
+            PushStep::Preparing => plain("Preparing"),
+            &PushStep::Pushing { current, total } => {
+                Self::of_layer(digest, "Pushing", Progress { current, total })
+            }
+            PushStep::Pushed => plain("Pushed"),
+            PushStep::Present => plain("Layer already exists"),
+            PushStep::Mounted(repository) => plain(&format!("Mounted from {repository}")),
+        }
+    }
+
+    /// The last two messages of the push of `name:tag`. `size` is that of the manifest.
+    pub fn push_end(name: &str, digest: &str, size: u64) -> [Self; 2] {
+        let tag = name.rsplit(':').next().unwrap_or_default();
+        let result = Self {
+            progress_detail: Some(Progress::default()),
+            aux: Some(json!({"Tag": tag, "Digest": digest, "Size": size})),
+            ..Self::default()
+        };
+        [
+            Self::of(format!("{tag}: digest: {digest} size: {size}")),
+            result,
+        ]
+    }
+
+    /// The message about an image that was loaded under one name, or none.
+    pub fn loaded(image: &Image) -> Self {
+        let stream = match image.tags.first() {
+            Some(tag) => format!("Loaded image: {tag}\n"),
+            None => format!("Loaded image ID: {}\n", image.id),
+        };
+        Self {
+            stream,
+            ..Self::default()
+        }
+    }
+
     /// The message about a failure after the first message was sent.
     pub fn failure(message: String) -> Self {
         Self {
@@ -123,8 +203,6 @@ impl PullMessage {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
-
     use super::*;
 
     #[test]

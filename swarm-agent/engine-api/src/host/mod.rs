@@ -13,7 +13,7 @@ use axum::body::Bytes;
 pub use containers::{AttachSession, Containers, ExecSession};
 pub use error::HostError;
 use futures::stream::BoxStream;
-pub use images::{Images, PullEvent};
+pub use images::{Images, ImportSource, PullEvent, PushEvent};
 pub use networks::Networks;
 pub use swarm::{HostInit, HostJoin, HostRestore, Swarm};
 pub use system::System;

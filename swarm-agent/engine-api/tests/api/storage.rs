@@ -51,6 +51,47 @@ async fn the_client_pulls_shows_and_removes_images() {
 }
 
 #[tokio::test]
+async fn the_client_tags_pushes_imports_and_searches_images() {
+    let engine = Engine::start(World::fresh()).await;
+    engine.prints("tag 2414 quay.io/a/b").await;
+    assert_eq!(
+        engine.prints("push --all-tags busybox").await,
+        "The push refers to repository [docker.io/library/busybox]\naa: Mounted from a/b\n\
+         latest: digest: sha256:cd size: 7\n"
+    );
+    engine.prints("pull --all-tags alpine").await;
+    let import = "import --change=CMD\tsh --change=USER\tme https://a.example/b.tar";
+    assert_eq!(engine.prints(import).await, "sha256:ef\n");
+    let found = engine.prints("search --filter stars=1 --format {{.Name}} r:1/web");
+    assert_eq!(found.await, "web\n");
+    for (line, text) in [
+        (
+            "push busybox:2",
+            "An image does not exist locally with the tag: busybox",
+        ),
+        ("tag nosuch a", "No such image: nosuch:latest"),
+        (
+            "import --change=RUN\tx https://a.example/b.tar",
+            "RUN is not a valid change command",
+        ),
+        ("commit nosuch", "No such container: nosuch"),
+    ] {
+        let refused = engine.refuses(line).await;
+        assert!(refused.contains(text), "{line}: {refused}");
+    }
+    assert_eq!(
+        engine.world.lock().asked,
+        [
+            "tag 2414 quay.io/a/b:latest",
+            "push busybox:latest",
+            "pull docker.io/library/alpine:1",
+            "pull docker.io/library/alpine:2",
+            r#"import Url("https://a.example/b.tar") {"User":"me","Cmd":["/bin/sh","-c","sh"]}"#,
+        ]
+    );
+}
+
+#[tokio::test]
 async fn the_client_manages_volumes_and_sees_what_they_use() {
     let engine = Engine::start(World::fresh()).await;
     let nfs = "volume create --opt type=nfs --opt o=addr=10.0.0.9,rw --opt device=:/data --label a=b shared";

@@ -6,6 +6,7 @@
 //! | module | subject |
 //! |---|---|
 //! | `events`, `cleanup` | exit events and resync; leftovers of an earlier agent |
+//! | `operations` | what users do with images |
 //! | `container` | create, start, stop, delete, exec, health checks |
 //! | `image`, `runtime` | pull, store, garbage collection; the OCI runtime and snapshotter |
 //! | `client`, `cgroup`, `shims` | the connection; processes that containerd has lost |
@@ -16,6 +17,7 @@ mod client;
 pub(crate) mod container;
 mod events;
 pub(crate) mod image;
+mod operations;
 mod runtime;
 mod shims;
 
@@ -172,6 +174,7 @@ impl ContainerdExecutor {
         engine.repair().await?;
         engine.clean_up().await?;
         engine.mark_earlier_pulls().await?;
+        engine.clean_up_commits().await?;
         engine.resync().await?;
         Engine::monitor_running(&engine).await?;
         let watchers = [

@@ -1,6 +1,8 @@
 //! What this crate reads from an image: its configuration file, as far as a container needs it, and
 //! the identifiers of unpacked layers. Pure.
 
+pub(crate) mod archive;
+pub(crate) mod compose;
 pub(crate) mod lookup;
 pub(crate) mod retention;
 

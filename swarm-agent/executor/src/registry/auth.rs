@@ -60,7 +60,7 @@ impl Challenge {
 /// Authorizes the requests of one user to one registry.
 #[derive(derive_more::Debug)]
 pub(super) struct Authorizer {
-    /// `None` for a login, which asks for access to nothing.
+    /// Separated by spaces. `None` for a login, which asks for access to nothing.
     scope: Option<String>,
     #[debug(skip)]
     state: Mutex<State>,
@@ -89,6 +89,16 @@ impl Authorizer {
                 challenge: None,
                 token: None,
             }),
+        }
+    }
+
+    /// The same user, who asks for other rights.
+    pub(super) fn with_scope(&self, scope: String) -> Self {
+        let mut state = self.state().clone();
+        state.token = None;
+        Self {
+            scope: Some(scope),
+            state: Mutex::new(state),
         }
     }
 
@@ -139,7 +149,10 @@ impl Authorizer {
         if let Err(fault) = &token
             && let PullFailure::Unauthorized { registry } = &fault.failure
             && user.is_some()
-            && self.scope.is_some()
+            && self
+                .scope
+                .as_ref()
+                .is_some_and(|scope| !scope.contains(",push"))
         {
             // A public image can be pulled with credentials that have expired.
             tracing::warn!(%registry, "credentials were refused; pulling anonymously");
@@ -189,8 +202,8 @@ impl Authorizer {
         if let Some(own) = &self.scope {
             // A mirror may know the repository by another name.
             let demanded = server.scopes.split_whitespace();
-            scopes.push(own.as_str());
-            scopes.extend(demanded.filter(|scope| scope != own));
+            scopes.extend(own.split(' '));
+            scopes.extend(demanded.filter(|scope| !own.split(' ').any(|it| it == *scope)));
         }
         let service = server.service.iter().map(|name| ("service", name.as_str()));
         let mut url = server.realm.clone();

@@ -6,14 +6,13 @@ use std::collections::BTreeMap;
 use serde::Deserialize;
 
 use super::platform::Platform;
+use crate::image::compose::{OCI_INDEX, OCI_MANIFEST};
 use crate::image::sha256_digest;
 use crate::{BlobInfo, ImageReference, PullFailure};
 
 /// Manifests and configurations have some kilobytes. containerd refuses longer manifests too.
 pub(crate) const MAX_BYTES: usize = 4 << 20;
 
-const OCI_MANIFEST: &str = "application/vnd.oci.image.manifest.v1+json";
-const OCI_INDEX: &str = "application/vnd.oci.image.index.v1+json";
 const DOCKER_INDEX: &str = "application/vnd.docker.distribution.manifest.list.v2+json";
 pub(super) const MEDIA_TYPES: [&str; 4] = [
     OCI_MANIFEST,
@@ -137,7 +136,7 @@ pub(crate) fn version(image: &ImageReference) -> &str {
 }
 
 /// `ALGORITHM:HEX`. Digests become parts of URLs and of containerd's filters.
-pub(super) fn is_digest(text: &str) -> bool {
+pub(crate) fn is_digest(text: &str) -> bool {
     let is_word = |part: &str| !part.is_empty() && part.bytes().all(|b| b.is_ascii_alphanumeric());
     let parts = text.split_once(':').filter(|_| text.len() < 200);
     parts.is_some_and(|(algorithm, hex)| is_word(algorithm) && is_word(hex))

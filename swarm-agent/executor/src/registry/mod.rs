@@ -1,5 +1,4 @@
-//! The client of registries (OCI distribution specification, "Pull"). It knows nothing of
-//! containerd.
+//! The client of registries (OCI distribution specification). It knows nothing of containerd.
 //!
 //! | file | what |
 //! |---|---|
@@ -8,13 +7,16 @@
 //! | `session`, `auth` | one server: its scheme, its tokens, its manifests and blobs |
 //! | `repository`, `retry` | mirrors, then the registry; repetition after transient failures |
 //! | `manifest`, `platform` | the documents, and this machine's entry of an index |
-//! | `resolve`, `login` | the Engine API's queries that store nothing |
+//! | `push` | uploads |
+//! | `resolve`, `login`, `query` | the Engine API's queries that store nothing |
 
 mod auth;
 mod login;
 mod manifest;
 mod platform;
 mod proxy;
+mod push;
+mod query;
 mod repository;
 mod resolve;
 mod retry;
@@ -25,10 +27,12 @@ mod transport;
 
 pub use self::login::log_in;
 pub(crate) use self::manifest::{
-    Content, Descriptor, ImageManifest, MAX_BYTES, Manifest, is_index, verify, version,
+    Content, Descriptor, ImageManifest, MAX_BYTES, Manifest, is_digest, is_index, verify, version,
 };
-pub(crate) use self::platform::{Search, foreign_platform};
+pub(crate) use self::platform::{Platform, Search, foreign_platform};
 pub use self::proxy::Proxies;
+pub(crate) use self::push::Uploaded;
+pub use self::query::{download, list_tags, search};
 pub(crate) use self::repository::Repository;
 pub use self::resolve::{ResolvedImage, resolve_image};
 pub(crate) use self::retry::{Fault, Retry};

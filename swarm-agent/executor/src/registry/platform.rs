@@ -1,6 +1,6 @@
 //! Finds a platform's image in an index, which may contain further indexes.
 
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 
 use super::manifest::Descriptor;
 use crate::{Error, PullFailure};
@@ -18,7 +18,7 @@ const ARCHITECTURES: &str =
     "386 aarch64 amd64 arm arm64 i386 loong64 mips64le ppc64le riscv64 s390x wasm x86-64 x86_64";
 
 /// In an index, and at the top of an image's configuration.
-#[derive(Clone, Debug, Default, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct Platform {
     pub(super) os: String,

@@ -13,7 +13,7 @@ use crate::spec::RegistryCredentials;
 use crate::{ImageReference, PullFailure};
 
 /// Attempts for a manifest, with 15 s of pauses.
-const ATTEMPTS: u32 = 5;
+pub(super) const ATTEMPTS: u32 = 5;
 /// Attempts in a row that bring no byte of a layer, with 47 s of pauses: a registry may restart.
 const DOWNLOAD_ATTEMPTS: u32 = 7;
 
@@ -22,6 +22,7 @@ pub(crate) struct Repository {
     settings: Registries,
     /// `None` for a login.
     path: Option<String>,
+    is_push: bool,
     credentials: Option<RegistryCredentials>,
     servers: Vec<(Endpoint, OnceCell<Session>)>,
     /// The server of the last success. Those before it have failed and are not waited for again.
@@ -41,6 +42,20 @@ impl Repository {
         })
     }
 
+    /// On the registry itself, with the right to write.
+    pub(crate) fn to_push(
+        settings: &Registries,
+        image: &ImageReference,
+        credentials: Option<&RegistryCredentials>,
+    ) -> Result<Self, PullFailure> {
+        let registry = Endpoint::registry(image.domain())?;
+        Ok(Self {
+            path: Some(image.path().to_owned()),
+            is_push: true,
+            ..Self::on(settings, vec![registry], credentials)
+        })
+    }
+
     /// The servers without a repository.
     pub(super) fn on(
         settings: &Registries,
@@ -51,6 +66,7 @@ impl Repository {
         Self {
             settings: settings.clone(),
             path: None,
+            is_push: false,
             credentials: credentials.cloned(),
             servers: servers.map(|server| (server, OnceCell::new())).collect(),
             current: AtomicUsize::new(0),
@@ -85,7 +101,7 @@ impl Repository {
         self.retry(DOWNLOAD_ATTEMPTS, attempt).await
     }
 
-    async fn retry<'a, T, F: Future<Output = Result<T, Fault>>>(
+    pub(super) async fn retry<'a, T, F: Future<Output = Result<T, Fault>>>(
         &'a self,
         attempts: u32,
         attempt: impl Fn(&'a Session) -> F,
@@ -147,7 +163,7 @@ impl Repository {
     async fn session(&self, index: usize) -> Result<&Session, Fault> {
         let (endpoint, session) = &self.servers[index];
         let (path, user) = (self.path.as_deref(), self.credentials.as_ref());
-        let open = || Session::open(&self.settings, endpoint, path, user);
+        let open = || Session::open(&self.settings, endpoint, path, user, self.is_push);
         session.get_or_try_init(open).await
     }
 }

@@ -22,11 +22,11 @@ const MAX_CHALLENGES: usize = 3;
 
 #[derive(Debug)]
 pub(crate) struct Session {
-    transport: Transport,
-    authorizer: Authorizer,
+    pub(super) transport: Transport,
+    pub(super) authorizer: Authorizer,
     /// The root of the API, with the scheme that has worked.
-    api: Url,
-    repository: String,
+    pub(super) api: Url,
+    pub(super) repository: String,
 }
 
 impl Session {
@@ -36,6 +36,7 @@ impl Session {
         endpoint: &Endpoint,
         repository: Option<&str>,
         credentials: Option<&RegistryCredentials>,
+        is_push: bool,
     ) -> Result<Self, Fault> {
         let is_insecure = settings.is_insecure(endpoint).await;
         let transport = Transport::new(settings, endpoint, is_insecure)?;
@@ -46,7 +47,10 @@ impl Session {
         };
         // The user's credentials are for the registry itself.
         let credentials = credentials.filter(|_| !endpoint.is_mirror).cloned();
-        let authorizer = Authorizer::new(credentials, repository);
+        let mut authorizer = Authorizer::new(credentials, repository);
+        if let Some(path) = repository.filter(|_| is_push) {
+            authorizer = authorizer.with_scope(format!("repository:{path}:pull,push"));
+        }
         if is_transient(response.status()) {
             transport.success(response).await?;
         } else if is_challenge(&api, &response) {
@@ -157,8 +161,7 @@ impl Session {
         }
     }
 
-    /// Sends a request below the API's root, and again after a challenge.
-    async fn request(
+    pub(super) async fn request(
         &self,
         method: Method,
         path: &str,
@@ -171,9 +174,19 @@ impl Session {
                 None => request,
             }
         };
+        self.request_as(&self.authorizer, path, &build).await
+    }
+
+    /// Sends a request below the API's root, and again after a challenge.
+    pub(super) async fn request_as(
+        &self,
+        user: &Authorizer,
+        path: &str,
+        build: &(dyn Fn(&str) -> RequestBuilder + Sync),
+    ) -> Result<Response, Fault> {
         for _ in 0..MAX_CHALLENGES {
             let request = build(&format!("{}{path}", self.api));
-            let response = self.send(&self.authorizer, request).await?;
+            let response = self.send(user, request).await?;
             if response.status() != StatusCode::UNAUTHORIZED {
                 return Ok(response);
             }
@@ -183,10 +196,7 @@ impl Session {
                 anonymous.challenged(Challenge::of(response.headers()));
                 return self.send(&anonymous, build(response.url().as_str())).await;
             }
-            if !self
-                .authorizer
-                .challenged(Challenge::of(response.headers()))
-            {
+            if !user.challenged(Challenge::of(response.headers())) {
                 break;
             }
         }

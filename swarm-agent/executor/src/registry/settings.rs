@@ -13,7 +13,7 @@ use super::proxy::Proxies;
 use crate::PullFailure;
 
 /// The registry of images without a domain in their name. Only this one has mirrors, as in Docker.
-const DOCKER_HUB: &str = "docker.io";
+pub(super) const DOCKER_HUB: &str = "docker.io";
 const DOCKER_HUB_SERVER: &str = "registry-1.docker.io";
 
 /// Settings of registries.

@@ -13,7 +13,8 @@ use reqwest::header::{AUTHORIZATION, HeaderName, LOCATION, RETRY_AFTER};
 use reqwest::{Client, Proxy, Request, Response, StatusCode, Url, redirect};
 use rustls::CertificateError;
 use serde_json::Value;
-use tokio::time::timeout;
+use tokio::sync::watch;
+use tokio::time::{sleep, timeout};
 
 use super::manifest::MAX_BYTES;
 use super::proxy::Proxies;
@@ -118,6 +119,44 @@ impl Transport {
             Ok(response) => response.map_err(|error| self.broken(&error)),
             Err(_) => Err(self.unavailable(&format!("no response within {limit:?}"))),
         }
+    }
+
+    /// Sends a request with a body of any length, for as long as the server reads. Follows no
+    /// redirect, because the body can be read only once.
+    pub(super) async fn upload(
+        &self,
+        request: reqwest::RequestBuilder,
+        body: Body,
+    ) -> Result<Response, PullFailure> {
+        let (moved, mut progress) = watch::channel(());
+        let body = body.inspect(move |_| moved.send_replace(()));
+        let request = request.body(reqwest::Body::wrap_stream(body)).build();
+        let request = request.map_err(|error| self.broken(&error))?;
+        let proxy = self.proxies.for_url(request.url());
+        proxy.map_err(|reason| self.failed(&reason))?;
+        let stalled = async {
+            while let Ok(changed) = timeout(2 * self.stall, progress.changed()).await {
+                if changed.is_err() {
+                    // All is sent. The registry verifies the blob, and may copy it.
+                    sleep(10 * self.stall).await;
+                    break;
+                }
+            }
+        };
+        tokio::select! {
+            response = self.client.execute(request) => response.map_err(|error| self.broken(&error)),
+            () = stalled => Err(self.unavailable("an upload has stalled")),
+        }
+    }
+
+    /// Like [`Transport::success`], where 403 and 404 do not mean that an image is missing.
+    pub(super) async fn accepted(&self, response: Response) -> Result<Response, Fault> {
+        let status = response.status();
+        if !matches!(status.as_u16(), 403 | 404) {
+            return self.success(response).await;
+        }
+        let body = self.read("error", response).await.unwrap_or_default();
+        Err(self.failed(&explanation(status, &body)).into())
     }
 
     /// The body as it arrives. A connection that stalls is an error.

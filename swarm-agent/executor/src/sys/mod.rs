@@ -1,8 +1,9 @@
-//! Helpers without knowledge of containers: directory trees, blocking calls, locks, the clock and
-//! random names.
+//! Helpers without knowledge of containers: directory trees, blocking calls, decompression, locks,
+//! the clock and random names.
 
 pub(crate) mod blocking;
 pub(crate) mod damaged_file;
+pub(crate) mod decompress;
 pub(crate) mod dir_tree;
 pub(crate) mod keyed_lock;
 pub(crate) mod random;

@@ -8,13 +8,16 @@ use super::*;
 const PASSWORD: &str = "Basic dXNlcjpzZWNyZXQ=";
 const GRANT: &str = "grant_type=refresh_token&refresh_token=se%2Bcret&service=guard&";
 
-fn password(password: &str) -> RegistryCredentials {
+pub(super) fn password(password: &str) -> RegistryCredentials {
     RegistryCredentials::of_user("user".into(), password.into())
 }
 
 /// Demands tokens, and grants them for the password or the identity token `se+cret`. A token has
 /// expired once it was used, but `lasting` never does.
-fn demand_tokens(front: &Front, mut granted: impl FnMut(&Request) -> Action + Send + 'static) {
+pub(super) fn demand_tokens(
+    front: &Front,
+    mut granted: impl FnMut(&Request) -> Action + Send + 'static,
+) {
     let mut valid = BTreeSet::new();
     let mut numbers = 0..;
     front.script(move |request| {
@@ -35,7 +38,7 @@ fn demand_tokens(front: &Front, mut granted: impl FnMut(&Request) -> Action + Se
     });
 }
 
-fn demand_password(front: &Front) {
+pub(super) fn demand_password(front: &Front) {
     front.script(|request| match request.header("authorization") {
         Some(PASSWORD) => Action::Pass,
         _ => status_with(401, "WWW-Authenticate: Basic realm=\"guard\""),

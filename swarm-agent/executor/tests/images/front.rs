@@ -14,6 +14,7 @@ pub(crate) struct Request {
     pub(crate) line: String,
     headers: Vec<String>,
     pub(crate) body: String,
+    bytes: Vec<u8>,
     /// The front's own `HOST:PORT`.
     pub(crate) front: String,
 }
@@ -175,11 +176,13 @@ impl Front {
             line: lines.next().unwrap().replace(" HTTP/1.1", ""),
             headers: lines.collect(),
             body: String::new(),
+            bytes: Vec::new(),
             front: self.address.clone(),
         };
         let length = request.header("content-length").unwrap_or("0");
         let mut body = client.take(length.parse().unwrap());
-        body.read_to_string(&mut request.body).await?;
+        body.read_to_end(&mut request.bytes).await?;
+        request.body = String::from_utf8_lossy(&request.bytes).into_owned();
         Ok(request)
     }
 
@@ -207,6 +210,7 @@ impl Front {
         let mut registry = TcpStream::connect(&self.registry).await?;
         let head = format!("{method} {path} HTTP/1.0\r\n{headers}\r\n\r\n");
         registry.write_all(head.as_bytes()).await?;
+        registry.write_all(&request.bytes).await?;
         let mut response = Vec::new();
         registry.read_to_end(&mut response).await?;
         let head = response.windows(4).position(|four| four == b"\r\n\r\n");

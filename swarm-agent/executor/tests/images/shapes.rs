@@ -27,13 +27,17 @@ async fn put(world: &World, tag: &str, document: &Value) -> Value {
     descriptor(kind, &text)
 }
 
-async fn put_index(world: &World, tag: &str, entries: &[Value]) -> Value {
+pub(super) async fn put_index(world: &World, tag: &str, entries: &[Value]) -> Value {
     let index = json!({"schemaVersion": 2, "mediaType": INDEX, "manifests": entries});
     put(world, tag, &index).await
 }
 
 /// Pushes `app:server` again, after a change to its manifest and its configuration.
-async fn put_image(world: &World, tag: &str, change: impl FnOnce(&mut Value, &mut Value)) -> Value {
+pub(super) async fn put_image(
+    world: &World,
+    tag: &str,
+    change: impl FnOnce(&mut Value, &mut Value),
+) -> Value {
     let mut manifest = get(world, "app/manifests/server").await;
     let digest = manifest["config"]["digest"].as_str().unwrap();
     let mut config = get(world, &format!("app/blobs/{digest}")).await;
@@ -51,7 +55,7 @@ async fn put_image(world: &World, tag: &str, change: impl FnOnce(&mut Value, &mu
     put(world, tag, &manifest).await
 }
 
-fn on(entry: &Value, architecture: &str, variant: &str) -> Value {
+pub(super) fn on(entry: &Value, architecture: &str, variant: &str) -> Value {
     let mut entry = entry.clone();
     entry["platform"] = json!({"os": "linux", "architecture": architecture, "variant": variant});
     entry

@@ -18,7 +18,7 @@ use tonic::Code;
 use super::record::{Record, visible_labels};
 use super::rootfs::{Mounted, Root};
 use crate::container_dir::{ContainerDir, write_file};
-use crate::containerd::image::content::KEEPS_CONTENT;
+use crate::containerd::image::content::KEEPS_IMAGE;
 use crate::containerd::image::store::LocalImage;
 use crate::containerd::runtime::stored_runtime;
 use crate::containerd::{Engine, joined};
@@ -166,7 +166,7 @@ impl Engine {
                 ),
                 // A commit needs the image's blobs, also after the image was removed.
                 (
-                    format!("{KEEPS_CONTENT}.image"),
+                    KEEPS_IMAGE.to_owned(),
                     image.selected.blobs.manifest.digest.clone(),
                 ),
             ]

@@ -8,9 +8,11 @@
 //! | `standalone` | the settings that only standalone containers have |
 //! | `record`, `list` | what is stored about a container, and its state |
 //! | `exec`, `health` | exec processes and health checks |
-//! | `storage`, `files`, `diff` | volume mounts and disk usage; `docker cp`; `docker diff` |
+//! | `storage`, `files` | volume mounts and disk usage; `docker cp` |
+//! | `diff`, `commit` | `docker diff`; `docker commit` |
 
 pub(crate) mod attach;
+mod commit;
 pub(crate) mod create;
 pub(crate) mod diff;
 pub(crate) mod exec;

@@ -26,7 +26,9 @@ use crate::{BlobInfo, BlobStream, Error, PullFailure};
 /// On a layer: its diff ID.
 pub(crate) const UNCOMPRESSED_LABEL: &str = "containerd.io/uncompressed";
 /// containerd's garbage collector keeps the blob that a label with this prefix names.
-pub(crate) const KEEPS_CONTENT: &str = "containerd.io/gc.ref.content";
+const KEEPS_CONTENT: &str = "containerd.io/gc.ref.content";
+/// On a container's snapshot: the manifest of its image.
+pub(crate) const KEEPS_IMAGE: &str = "containerd.io/gc.ref.content.image";
 
 pub(super) fn descriptor(blob: &BlobInfo) -> types::Descriptor {
     types::Descriptor {
@@ -275,7 +277,7 @@ impl Api {
         Err(WriteError::Store(self.failed("write content")(status)))
     }
 
-    async fn send(
+    pub(super) async fn send(
         &self,
         requests: mpsc::Receiver<WriteContentRequest>,
         lease: &str,

@@ -75,6 +75,11 @@ impl Lease {
         release(self.api.clone(), self.id.clone(), successor).await;
         self.has_ended = true;
     }
+
+    /// Returns when containerd has removed what nothing else keeps.
+    pub(super) async fn discard(mut self) {
+        self.has_ended = self.api.delete_lease(&self.id, true).await.is_ok();
+    }
 }
 
 impl Drop for Lease {
@@ -108,7 +113,7 @@ impl Api {
 
     async fn end_lease(&self, id: &str, successor: Option<&str>) -> Result<(), Error> {
         let Some(successor) = successor else {
-            return self.delete_lease(id).await;
+            return self.delete_lease(id, false).await;
         };
         let expires = time::rfc3339(time::now() + UNFINISHED_LIFETIME);
         let labels = [("containerd.io/gc.expire", expires.as_str())];
@@ -146,13 +151,13 @@ impl Api {
                 self.keep(to, &resource.id, &resource.r#type).await?;
             }
         }
-        self.delete_lease(from).await
+        self.delete_lease(from, false).await
     }
 
-    async fn delete_lease(&self, id: &str) -> Result<(), Error> {
+    async fn delete_lease(&self, id: &str, sync: bool) -> Result<(), Error> {
         let request = self.request(DeleteRequest {
             id: id.to_owned(),
-            sync: false,
+            sync,
         });
         let deleted = unless_missing(self.leases().delete(request).await);
         deleted.map(drop).map_err(self.failed("delete lease"))

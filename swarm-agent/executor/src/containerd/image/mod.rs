@@ -2,6 +2,7 @@
 //!
 //! | file | what |
 //! |---|---|
+//! | `transfer` | save, load, import and push |
 //! | `pull`, `gc` | from a registry or another node; removal when the disk fills |
 //! | `names`, `store`, `records` | names that come and go; finding an image; containerd's records |
 //! | `unpack`, `content`, `lease` | snapshots; blobs; what keeps both until an image has a name |
@@ -13,7 +14,10 @@ mod names;
 pub(crate) mod pull;
 pub(crate) mod records;
 pub(crate) mod store;
+mod transfer;
 pub(crate) mod unpack;
+
+use std::sync::Arc;
 
 use async_trait::async_trait;
 use futures::StreamExt;
@@ -24,8 +28,8 @@ use self::pull::Purpose;
 use super::ContainerdExecutor;
 use crate::registry::{Search, foreign_platform};
 use crate::{
-    BlobSource, BlobStream, Error, Image, ImageBlobs, ImageStore, PullOutcome, PullProgress,
-    PullRequest,
+    BlobSource, BlobStream, Error, Image, ImageBlobs, ImageOperations, ImageStore, PullOutcome,
+    PullProgress, PullRequest,
 };
 
 #[async_trait]
@@ -83,5 +87,9 @@ impl ImageStore for ContainerdExecutor {
 
     async fn remove_image(&self, image: &str) -> Result<(), Error> {
         self.engine.remove_image(image).await
+    }
+
+    fn operations(&self) -> Option<Arc<dyn ImageOperations>> {
+        Some(Arc::new(Arc::clone(&self.engine)))
     }
 }

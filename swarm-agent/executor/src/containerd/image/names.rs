@@ -3,16 +3,41 @@
 
 use containerd_client::services::v1::Image as StoredImage;
 
+use super::lease::Lease;
 use super::records::{
-    INDEX_LABEL, ORIGIN_LABEL, PLATFORM_LABEL, PUSHED, dangling_name, is_dangling, is_pulled,
-    label, registry_digest, store_name, target,
+    INDEX_LABEL, ORIGIN_LABEL, PARENT_LABEL, PLATFORM_LABEL, PUSHED, dangling_name, is_dangling,
+    is_pulled, label, registry_digest, store_name, target,
 };
 use super::store::{LocalImage, if_readable, missing};
 use crate::containerd::Engine;
 use crate::image::lookup::whole_id;
-use crate::{Error, ImageReference};
+use crate::{Error, Image, ImageReference};
 
 impl Engine {
+    pub(crate) async fn tag(&self, reference: &str, name: &ImageReference) -> Result<Image, Error> {
+        let mut record = self.find_image(reference).await?.stored;
+        let lease = Lease::temporary(&self.api).await?;
+        // The image may be removed meanwhile.
+        if !self.api.has_content(target(&record), lease.id()).await? {
+            return Err(missing(reference));
+        }
+        record.name = store_name(name);
+        let kept = [PARENT_LABEL, PLATFORM_LABEL];
+        record.labels.retain(|key, _| kept.contains(&key.as_str()));
+        let image = self.name_and_find(record).await;
+        lease.end(false).await;
+        image
+    }
+
+    /// Saves the record of an image that is complete.
+    pub(super) async fn name_and_find(&self, record: StoredImage) -> Result<Image, Error> {
+        let name = record.name.clone();
+        let _naming = self.images.lock(&name).await;
+        self.name_image(record).await?;
+        let local = self.named_image(&name).await?;
+        Ok(local.ok_or_else(|| missing(&name))?.image)
+    }
+
     /// Points a name to an image. The caller holds the lock of the name.
     pub(super) async fn name_image(&self, mut new: StoredImage) -> Result<(), Error> {
         match self.stored_image(&new.name).await? {

@@ -26,7 +26,7 @@ pub(super) const PUSHED: &str = "pushed";
 /// The platform that the image was pulled for, unless it is this machine's.
 pub(super) const PLATFORM_LABEL: &str = "swarm.platform";
 /// The ID of the image whose container was committed.
-pub(crate) const PARENT_LABEL: &str = "swarm.parent";
+pub(super) const PARENT_LABEL: &str = "swarm.parent";
 /// On the namespace: its pulled images have [`ORIGIN_LABEL`].
 const HAS_ORIGINS_LABEL: &str = "swarm.image-origins";
 
@@ -50,7 +50,7 @@ pub(super) fn is_dangling(name: &str) -> bool {
 }
 
 /// A record without labels. Without a name the image is untagged.
-pub(crate) fn new_record(name: Option<&ImageReference>, target: &BlobInfo) -> StoredImage {
+pub(super) fn new_record(name: Option<&ImageReference>, target: &BlobInfo) -> StoredImage {
     StoredImage {
         name: name.map_or_else(|| dangling_name(&target.digest), store_name),
         target: Some(descriptor(target)),

@@ -113,7 +113,10 @@ impl Engine {
         let applied = applied.map_err(self.api.failed("unpack layer"))?;
         let applied = applied.into_inner().applied.unwrap_or_default();
         if applied.digest == diff_id {
-            return sync_layer(directory).await;
+            // containerd records a layer as complete while its files are only in the page cache,
+            // and after a power cut they are empty for good. Early releases of 1.6 and 1.7 ignore
+            // `sync_fs`.
+            return sync_directory(directory).await;
         }
         let (layer, found) = (&layer.digest, applied.digest);
         Err(Error::BadResponse {
@@ -181,9 +184,7 @@ fn writable_directory(mounts: &[Mount]) -> Option<PathBuf> {
         .filter(|path| path.is_absolute() && path.is_dir())
 }
 
-/// containerd records a layer as complete while its files are only in the page cache, and after a
-/// power cut they are empty for good. Early releases of 1.6 and 1.7 ignore `sync_fs`.
-async fn sync_layer(directory: Option<PathBuf>) -> Result<(), Error> {
+pub(super) async fn sync_directory(directory: Option<PathBuf>) -> Result<(), Error> {
     let Some(directory) = directory else {
         return Ok(());
     };

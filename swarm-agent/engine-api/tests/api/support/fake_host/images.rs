@@ -5,16 +5,18 @@ use futures::{
     StreamExt as _,
     stream::{self, BoxStream},
 };
-use serde_json::json;
-use swarm_agent_engine_api::{HostError, Images, PullEvent};
+use serde_json::{Value, json};
+use swarm_agent_engine_api::{FileStream, HostError, Images, ImportSource, PullEvent, PushEvent};
 use swarm_api::{
     HttpError,
-    image::{Image, ImageDigest, login::Login, pull::LayerStep},
+    image::{
+        Image, ImageDigest,
+        login::Login,
+        pull::{LayerStep, PushStep},
+        request::{NewImage, Search},
+    },
 };
-use swarm_core::{
-    model::{Labels, Platform},
-    time::Timestamp,
-};
+use swarm_core::{image_reference::ImageReference, model::Platform};
 
 use super::{FakeHost, Result};
 
@@ -24,16 +26,14 @@ impl Images for FakeHost {
         Ok(vec![Image {
             id: "sha256:2414600c5d61".to_owned(),
             tags: vec!["busybox:latest".to_owned()],
-            digests: Vec::new(),
-            created_at: Timestamp(0),
             size: 1_000_000,
-            labels: Labels::new(),
             layers: vec![("sha256:aa".to_owned(), 1_000_000)],
             configuration: json!({"os": "linux", "config": {"Cmd": ["sh"]}}),
+            ..Image::default()
         }])
     }
 
-    fn pull_image(&self, reference: &str, _auth: &str) -> BoxStream<'static, PullEvent> {
+    fn pull_image(&self, reference: &str, _auth: &str, _: &str) -> BoxStream<'static, PullEvent> {
         self.record(format!("pull {reference}"));
         if reference.contains("nosuch") {
             let error = HttpError::new(404, format!("No such image: {reference}"));
@@ -45,6 +45,49 @@ impl Images for FakeHost {
             is_new: true,
         };
         stream::iter([layer(LayerStep::Complete), done]).boxed()
+    }
+
+    fn push_image(&self, name: &str, _: &str, _: &str) -> BoxStream<'static, PushEvent> {
+        self.record(format!("push {name}"));
+        let layer = PushEvent::Layer("sha256:aa".to_owned(), PushStep::Mounted("a/b".to_owned()));
+        let (digest, size) = ("sha256:cd".to_owned(), 7);
+        stream::iter([layer, PushEvent::Done { digest, size }]).boxed()
+    }
+
+    async fn tag_image(&self, reference: &str, name: &ImageReference) -> Result<()> {
+        self.record(format!("tag {reference} {name}"));
+        Ok(())
+    }
+
+    async fn keep_image(&self, id: &str) -> Result<()> {
+        self.record(format!("keep image {id}"));
+        Ok(())
+    }
+
+    async fn save_images(&self, references: &[String], _: &str) -> Result<FileStream> {
+        Ok(stream::iter([Ok(references.join(" ").into())]).boxed())
+    }
+
+    async fn load_images(&self, _: FileStream, _: &str) -> Result<Vec<Image>> {
+        Err(HttpError::invalid("invalid archive").into())
+    }
+
+    async fn import_image(&self, source: ImportSource, new: &NewImage, _: &str) -> Result<String> {
+        self.record(format!("import {source:?} {}", json!(new.settings)));
+        Ok("sha256:ef".to_owned())
+    }
+
+    async fn commit(&self, container: &str, _: &NewImage, pause: bool) -> Result<String> {
+        self.record(format!("commit {container} pause={pause}"));
+        Ok("sha256:ef".to_owned())
+    }
+
+    async fn remote_tags(&self, _: &str, _: &str) -> Result<Vec<String>> {
+        Ok(vec!["1".to_owned(), "2".to_owned()])
+    }
+
+    async fn search(&self, search: &Search, _: &str) -> Result<Value> {
+        Ok(json!([{"name": search.term, "star_count": 3}, {"name": "other"}]))
     }
 
     async fn remove_image(&self, name: &str) -> Result<()> {

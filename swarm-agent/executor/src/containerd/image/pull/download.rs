@@ -102,11 +102,6 @@ impl Download<'_> {
             .await?;
         let unpacked = |layer: &str| self.report(layer, PullStep::Complete);
         self.engine.unpack(image, self.lease, &unpacked).await?;
-        let name = record.name.clone();
-        let _not_removed = self.engine.images.lock(&name).await;
-        self.engine.name_image(record).await?;
-        let local = self.engine.named_image(&name).await?;
-        let incomplete = || PullFailure::Store("the image is incomplete after its pull".to_owned());
-        Ok(local.ok_or_else(incomplete)?.image)
+        Ok(self.engine.name_and_find(record).await?)
     }
 }

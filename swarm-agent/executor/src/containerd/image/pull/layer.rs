@@ -4,7 +4,7 @@
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use futures::{StreamExt, TryFutureExt, TryStreamExt};
+use futures::{StreamExt, TryFutureExt};
 
 use super::download::Download;
 use super::source::Source;
@@ -58,9 +58,14 @@ impl Download<'_> {
         let offset = self.api().written(blob).await.map_err(PullFailure::from)?;
         let before = furthest.fetch_max(offset, Ordering::Relaxed).max(offset);
         let (mut done_bytes, total_bytes) = (offset, layer.size);
-        let body = open(offset).await?.inspect_ok(|chunk| {
-            let reports = done_bytes / REPORT_BYTES;
+        let body = open(offset).await?.map(|chunk| {
+            let (chunk, reports) = (chunk?, done_bytes / REPORT_BYTES);
             done_bytes += chunk.len() as u64;
+            if done_bytes > total_bytes {
+                return Err(self
+                    .source
+                    .bad_layer(&layer.digest, "exceeds its stated size"));
+            }
             furthest.fetch_max(done_bytes, Ordering::Relaxed);
             if done_bytes / REPORT_BYTES > reports {
                 let step = PullStep::Downloading {
@@ -69,6 +74,7 @@ impl Download<'_> {
                 };
                 self.report(&layer.digest, step);
             }
+            Ok(chunk)
         });
         let api = self.api();
         let written = api.write_content(blob, self.lease, offset, body.boxed());

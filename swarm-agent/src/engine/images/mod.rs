@@ -1,23 +1,30 @@
 //! [`Images`]: the executor's images as the Engine API shows them, pulls, and requests to
 //! registries.
 
-use std::{pin::pin, sync::Arc};
+mod operations;
+
+use std::{io, pin::pin, sync::Arc};
 
 use async_trait::async_trait;
 use futures::{
-    FutureExt as _, StreamExt as _,
+    FutureExt as _, StreamExt as _, TryStreamExt as _,
     future::{Either, select},
-    stream::BoxStream,
+    stream::{self, BoxStream},
 };
 use serde_json::Value;
-use swarm_agent_engine_api::{HostError, Images, PullEvent};
+use swarm_agent_engine_api::{FileStream, HostError, Images, ImportSource, PullEvent, PushEvent};
 use swarm_agent_executor::{
-    self as executor, Executor, ImageReference, PullFailure, PullProgress, PullRequest, PullStep,
-    RegistryCredentials, resolve_image,
+    self as executor, ContainerId, Executor, ImageOperations, ImageReference, PullFailure,
+    PullProgress, PullRequest, PullStep, RegistryCredentials, resolve_image,
 };
 use swarm_api::{
     HttpError,
-    image::{self, Image, ImageDigest, login::Login, pull::LayerStep},
+    image::{
+        self, Image, ImageDigest,
+        login::Login,
+        pull::LayerStep,
+        request::{NewImage, Search},
+    },
     json::parse_rfc3339,
 };
 use swarm_core::{
@@ -27,11 +34,26 @@ use swarm_core::{
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 
+use self::operations::{new_image, refusal};
 use super::LocalHost;
 use crate::{cluster::membership::failed, worker::registry_auth::credentials};
 
-/// Messages about a pull that a slow client may be behind. Further ones wait.
+/// Messages about a pull or a push that a slow client may be behind. Further ones wait.
 const BACKLOG: usize = 64;
+
+impl LocalHost {
+    fn operations(&self) -> Result<Arc<dyn ImageOperations>, HostError> {
+        let unsupported = || HttpError::unsupported("changing the images of this executor").into();
+        self.executor().operations().ok_or_else(unsupported)
+    }
+}
+
+fn request(reference: &str, auth: &str) -> PullRequest {
+    PullRequest {
+        image: reference.to_owned(),
+        auth: credentials(auth),
+    }
+}
 
 #[async_trait]
 impl Images for LocalHost {
@@ -41,12 +63,101 @@ impl Images for LocalHost {
         Ok(image::merge(found.into_iter().map(image)))
     }
 
-    fn pull_image(&self, reference: &str, auth: &str) -> BoxStream<'static, PullEvent> {
-        let request = PullRequest {
-            image: reference.to_owned(),
-            auth: credentials(auth),
+    fn pull_image(
+        &self,
+        reference: &str,
+        auth: &str,
+        platform: &str,
+    ) -> BoxStream<'static, PullEvent> {
+        let executor = Arc::clone(&self.member.parts().executor);
+        pull(executor, request(reference, auth), platform.to_owned())
+    }
+
+    fn push_image(&self, name: &str, auth: &str, platform: &str) -> BoxStream<'static, PushEvent> {
+        match self.operations() {
+            Ok(store) => operations::push(store, request(name, auth), platform.to_owned()),
+            Err(error) => stream::iter([PushEvent::Failed(error)]).boxed(),
+        }
+    }
+
+    async fn tag_image(&self, reference: &str, name: &ImageReference) -> Result<(), HostError> {
+        let tagged = self.operations()?.tag(reference, name).await;
+        tagged.map(drop).map_err(|error| refusal(&error))
+    }
+
+    async fn keep_image(&self, id: &str) -> Result<(), HostError> {
+        let kept = self.executor().keep_image(id).await;
+        kept.map_err(|error| refusal(&error))
+    }
+
+    async fn save_images(
+        &self,
+        references: &[String],
+        platform: &str,
+    ) -> Result<FileStream, HostError> {
+        let archive = self.operations()?.save(references, platform).await;
+        archive.map_err(|error| refusal(&error))
+    }
+
+    async fn load_images(
+        &self,
+        archive: FileStream,
+        platform: &str,
+    ) -> Result<Vec<Image>, HostError> {
+        let loaded = self.operations()?.load(archive, platform).await;
+        let loaded = loaded.map_err(|error| refusal(&error))?;
+        Ok(loaded.into_iter().map(image).collect())
+    }
+
+    async fn import_image(
+        &self,
+        source: ImportSource,
+        new: &NewImage,
+        platform: &str,
+    ) -> Result<String, HostError> {
+        let new = new_image(new)?;
+        let files = match source {
+            ImportSource::Upload(files) => files,
+            ImportSource::Url(url) => {
+                let registries = self.member.parts().options.registries();
+                let body = executor::download(&url, &registries).await;
+                let body = body.map_err(|error| failed("downloading the archive", &error))?;
+                body.map_err(io::Error::other).boxed()
+            }
         };
-        pull(Arc::clone(&self.member.parts().executor), request)
+        let imported = self.operations()?.import(files, &new, platform).await;
+        Ok(imported.map_err(|error| refusal(&error))?.config_digest)
+    }
+
+    async fn commit(
+        &self,
+        container: &str,
+        new: &NewImage,
+        pause: bool,
+    ) -> Result<String, HostError> {
+        let id = ContainerId::new(container).map_err(|error| refusal(&error))?;
+        let committed = self
+            .operations()?
+            .commit(&id, &new_image(new)?, pause)
+            .await;
+        Ok(committed.map_err(|error| refusal(&error))?.config_digest)
+    }
+
+    async fn remote_tags(&self, repository: &str, auth: &str) -> Result<Vec<String>, HostError> {
+        let registries = self.member.parts().options.registries();
+        let tags = executor::list_tags(&request(repository, auth), &registries).await;
+        tags.map_err(|error| registry_error(repository, &error))
+    }
+
+    async fn search(&self, search: &Search, auth: &str) -> Result<Value, HostError> {
+        let Search {
+            registry,
+            term,
+            limit,
+        } = search;
+        let (user, registries) = (credentials(auth), self.member.parts().options.registries());
+        let found = executor::search(registry, term, *limit, user.as_ref(), &registries).await;
+        found.map_err(|failure| failed("searching the registry", &failure))
     }
 
     async fn remove_image(&self, name: &str) -> Result<(), HostError> {
@@ -57,10 +168,7 @@ impl Images for LocalHost {
     }
 
     async fn image_digest(&self, reference: &str, auth: &str) -> Result<ImageDigest, HostError> {
-        let request = PullRequest {
-            image: reference.to_owned(),
-            auth: credentials(auth),
-        };
+        let request = request(reference, auth);
         let registries = self.member.parts().options.registries();
         let found = resolve_image(&request, &registries)
             .await
@@ -96,18 +204,27 @@ impl Images for LocalHost {
 }
 
 /// Pulls an image until the stream is dropped.
-fn pull(executor: Arc<dyn Executor>, request: PullRequest) -> BoxStream<'static, PullEvent> {
+fn pull(
+    executor: Arc<dyn Executor>,
+    request: PullRequest,
+    platform: String,
+) -> BoxStream<'static, PullEvent> {
     let (sender, receiver) = mpsc::channel(BACKLOG);
     tokio::spawn(async move {
         let gone = sender.clone();
-        let pulling = pin!(report(executor.as_ref(), &request, &sender));
+        let pulling = pin!(report(executor.as_ref(), &request, &platform, &sender));
         // A client that leaves ends its pull.
         select(pulling, pin!(gone.closed())).await;
     });
     ReceiverStream::new(receiver).boxed()
 }
 
-async fn report(executor: &dyn Executor, request: &PullRequest, client: &mpsc::Sender<PullEvent>) {
+async fn report(
+    executor: &dyn Executor,
+    request: &PullRequest,
+    platform: &str,
+    client: &mpsc::Sender<PullEvent>,
+) {
     let name = ImageReference::parse(&request.image).map_or_else(
         |_| request.image.clone(), // the pull itself refuses it
         |reference| reference.to_string(),
@@ -116,7 +233,7 @@ async fn report(executor: &dyn Executor, request: &PullRequest, client: &mpsc::S
     let mut steps = executor
         .pulling()
         .filter(|step| std::future::ready(step.image == name));
-    let mut pulling = executor.pull_or_fail(request, "");
+    let mut pulling = executor.pull_or_fail(request, platform);
     let outcome = loop {
         match select(pulling, steps.next()).await {
             Either::Left((outcome, _)) => break outcome,
@@ -147,9 +264,7 @@ async fn send(client: &mpsc::Sender<PullEvent>, event: PullEvent) {
 
 /// Digest of the image that the node has under a name.
 async fn local_digest(executor: &dyn Executor, name: &str) -> Option<String> {
-    let images = executor.images().await.ok()?.into_iter();
-    let mut named = images.filter(|image| image.reference == name);
-    named.next().map(|image| image.manifest_digest)
+    Some(executor.find_image(name).await.ok()?.manifest_digest)
 }
 
 fn layer(progress: PullProgress) -> PullEvent {
@@ -184,6 +299,9 @@ fn registry_error(reference: &str, error: &executor::Error) -> HostError {
     if matches!(error, executor::Error::InvalidReference { .. }) {
         return HttpError::invalid(format!("invalid reference format: {reference}")).into();
     }
+    if matches!(error, executor::Error::InvalidImage(_)) {
+        return refusal(error);
+    }
     failed("querying the registry", error)
 }
 
@@ -199,6 +317,9 @@ fn image(found: executor::Image) -> Image {
             .map(|name| format!("{}@{}", name.familiar_name(), found.manifest_digest))
             .collect(),
         id: found.config_digest,
+        manifests: found.stored_digests,
+        parent: found.parent,
+        tagged_at: found.tagged_at,
         created_at: built_at(&found.document),
         size: found.size_bytes,
         labels: Labels::from_iter(found.labels),

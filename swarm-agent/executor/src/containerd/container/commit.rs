@@ -1,0 +1,174 @@
+//! `docker commit`: containerd compares a container's files with those of its image, and the
+//! difference becomes a layer.
+
+use std::fs;
+use std::path::PathBuf;
+
+use containerd_client::services::v1::DiffRequest;
+use containerd_client::services::v1::snapshots::{Info, StatSnapshotRequest, ViewSnapshotRequest};
+use containerd_client::types::Mount;
+
+use crate::containerd::image::content::{KEEPS_IMAGE, UNCOMPRESSED_LABEL};
+use crate::containerd::image::lease::Lease;
+use crate::containerd::image::store::Selected;
+use crate::containerd::{Engine, tolerate};
+use crate::image::compose::OCI_LAYER;
+use crate::registry::Search;
+use crate::spec::ContainerId;
+use crate::{BlobInfo, Error, Image, NewImage};
+
+impl Engine {
+    pub(crate) async fn commit_container(
+        &self,
+        id: &ContainerId,
+        new: &NewImage,
+        pause: bool,
+    ) -> Result<Image, Error> {
+        let snapshotter = self.stored(id).await?.snapshotter;
+        let snapshot = self.snapshot_info(&snapshotter, id).await?;
+        let base = self.base_image(id, &snapshot).await?;
+        let lease = Lease::temporary(&self.api).await?;
+        let keep = self
+            .api
+            .keep(lease.id(), &base.blobs.manifest.digest, "content");
+        keep.await?;
+        let diff = self.diff(id, snapshotter, snapshot.parent, lease.id());
+        let layer = if pause {
+            self.while_paused(id, diff).await?
+        } else {
+            diff.await?
+        };
+        let info = self.api.content_info(&layer.digest).await?;
+        let diff_id = info.and_then(|mut info| info.labels.remove(UNCOMPRESSED_LABEL));
+        let diff_id = diff_id.ok_or_else(|| Error::BadResponse {
+            call: "diff",
+            reason: "the layer has no diff ID".to_owned(),
+        })?;
+        let image = self.add_layer(base, layer, &diff_id, new, lease.id()).await;
+        lease.end(false).await;
+        image
+    }
+
+    async fn snapshot_info(&self, snapshotter: &str, id: &ContainerId) -> Result<Info, Error> {
+        let request = self.api.request(StatSnapshotRequest {
+            snapshotter: snapshotter.to_owned(),
+            key: id.to_string(),
+        });
+        let stat = self.api.snapshots().stat(request).await;
+        let stat = stat.map_err(self.api.failed("snapshot stat"))?;
+        Ok(stat.into_inner().info.unwrap_or_default())
+    }
+
+    /// The snapshots of releases before 0.3.0 do not keep their image.
+    async fn base_image(&self, id: &ContainerId, snapshot: &Info) -> Result<Selected, Error> {
+        if let Some(kept) = snapshot.labels.get(KEEPS_IMAGE)
+            && let Some(base) = self.select(kept, kept, &mut Search::any()).await?
+        {
+            return Ok(base);
+        }
+        let image_id = self.record(id).await?.image_id;
+        Ok(self.find_image(&image_id).await?.selected)
+    }
+
+    async fn diff(
+        &self,
+        id: &ContainerId,
+        snapshotter: String,
+        parent: String,
+        lease: &str,
+    ) -> Result<BlobInfo, Error> {
+        let view = ViewSnapshotRequest {
+            snapshotter,
+            key: format!("view-{lease}"),
+            parent,
+            ..ViewSnapshotRequest::default()
+        };
+        let view = self
+            .api
+            .snapshots()
+            .view(self.api.leased(view, lease))
+            .await;
+        let view = view.map_err(self.api.failed("view snapshot"))?;
+        let own = self.snapshot_mounts(id).await?;
+        let diff = DiffRequest {
+            left: view.into_inner().mounts,
+            right: own.into_iter().map(read_only).collect(),
+            media_type: format!("{OCI_LAYER}+gzip"),
+            r#ref: lease.to_owned(),
+            ..DiffRequest::default()
+        };
+        let diff = self.api.diff().diff(self.api.leased(diff, lease)).await;
+        let diff = diff.map_err(self.api.failed("diff"))?;
+        let layer = diff.into_inner().diff.unwrap_or_default();
+        Ok(BlobInfo {
+            media_type: layer.media_type,
+            digest: layer.digest,
+            size: u64::try_from(layer.size).unwrap_or_default(),
+        })
+    }
+
+    /// Has a file for each container that a commit has paused.
+    fn commits_dir(&self) -> PathBuf {
+        self.config.run_dir.join("commits")
+    }
+
+    /// A container that does not run, or that its user has paused, stays as it is.
+    async fn while_paused<T>(
+        &self,
+        id: &ContainerId,
+        work: impl Future<Output = Result<T, Error>>,
+    ) -> Result<T, Error> {
+        let _alone = self.images.lock(&format!("commit-{id}")).await;
+        if self.inspect(id).await?.paused {
+            return work.await;
+        }
+        let marker = self.commits_dir().join(id.as_str());
+        let marked = fs::create_dir_all(self.commits_dir()).and_then(|()| fs::write(&marker, ""));
+        marked.map_err(Error::file("create", &marker))?;
+        let result = match self.pause(id).await {
+            Ok(()) | Err(Error::NotRunning { .. } | Error::AlreadyPaused { .. }) => work.await,
+            Err(error) => Err(error),
+        };
+        self.end_pause(id).await.and(result)
+    }
+
+    async fn end_pause(&self, id: &ContainerId) -> Result<(), Error> {
+        match self.resume(id).await {
+            Ok(())
+            | Err(
+                Error::NotPaused { .. } | Error::NotRunning { .. } | Error::NoSuchContainer { .. },
+            ) => {}
+            Err(error) => return Err(error),
+        }
+        let marker = self.commits_dir().join(id.as_str());
+        fs::remove_file(&marker).map_err(Error::file("remove", marker))
+    }
+
+    /// Resumes the containers that an earlier agent was committing when it ended.
+    pub(crate) async fn clean_up_commits(&self) -> Result<(), Error> {
+        let markers = fs::read_dir(self.commits_dir()).into_iter().flatten();
+        for marker in markers.flatten() {
+            if let Ok(id) = ContainerId::new(marker.file_name().to_string_lossy()) {
+                tolerate("resume a container", self.end_pause(&id).await)?;
+            }
+        }
+        Ok(())
+    }
+}
+
+/// The upper directory becomes the highest of the lower ones. A second writable mount would empty
+/// the work directory of the container's own.
+fn read_only(mut mount: Mount) -> Mount {
+    let mut options = mount.options.iter();
+    let upper = options.find_map(|it| Some(it.strip_prefix("upperdir=")?.to_owned()));
+    let is_for_writing =
+        |it: &str| matches!(it.split('=').next(), Some("upperdir" | "workdir" | "rw"));
+    mount.options.retain(|option| !is_for_writing(option));
+    for option in &mut mount.options {
+        if let (Some(upper), Some(lower)) = (&upper, option.strip_prefix("lowerdir=")) {
+            *option = format!("lowerdir={upper}:{lower}");
+        }
+    }
+    mount.options.push("ro".to_owned());
+    mount
+}

@@ -1,0 +1,9 @@
+//! Images that enter and leave the store other than by a pull. Layers are streamed, never held in
+//! memory, and nothing but containerd's content store holds an archive's files.
+
+mod ingest;
+mod load;
+mod new_image;
+mod push;
+mod save;
+mod tree;

@@ -1,0 +1,52 @@
+//! [`ImageOperations`] over containerd.
+
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use tokio::sync::mpsc;
+
+use super::{Engine, joined};
+use crate::{
+    BlobInfo, ByteStream, ContainerId, Error, Image, ImageOperations, ImageReference, NewImage,
+    PullRequest, PushStep,
+};
+
+#[async_trait]
+impl ImageOperations for Arc<Engine> {
+    async fn tag(&self, reference: &str, name: &ImageReference) -> Result<Image, Error> {
+        Engine::tag(self, reference, name).await
+    }
+
+    async fn push(
+        &self,
+        request: &PullRequest,
+        platform: &str,
+        progress: &mpsc::Sender<(String, PushStep)>,
+    ) -> Result<BlobInfo, Error> {
+        Engine::push(self, request, platform, progress).await
+    }
+
+    async fn save(&self, references: &[String], platform: &str) -> Result<ByteStream, Error> {
+        Engine::save(self, references, platform).await
+    }
+
+    async fn load(&self, archive: ByteStream, platform: &str) -> Result<Vec<Image>, Error> {
+        Engine::load(self, archive, platform).await
+    }
+
+    async fn import(
+        &self,
+        files: ByteStream,
+        new: &NewImage,
+        platform: &str,
+    ) -> Result<Image, Error> {
+        Engine::import(self, files, new, platform).await
+    }
+
+    /// Runs to its end even if the caller stops waiting, so that the container is resumed.
+    async fn commit(&self, id: &ContainerId, new: &NewImage, pause: bool) -> Result<Image, Error> {
+        let (engine, id, new) = (Self::clone(self), id.clone(), new.clone());
+        let commit = async move { engine.commit_container(&id, &new, pause).await };
+        joined(tokio::spawn(commit)).await
+    }
+}
