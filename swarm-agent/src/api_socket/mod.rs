@@ -4,6 +4,7 @@
 //! bound to an old inode. So some process must hold the listening socket between two agents:
 //! systemd if it has passed one (`swarm-agent.socket`), and otherwise the [`keeper`].
 
+mod docker_link;
 mod keeper;
 
 use std::{
@@ -85,6 +86,13 @@ impl Claim {
         };
         chown(&path, None, self.group)
             .with_context(|| format!("cannot set the group of {}", path.display()))?;
+        if let Some(link) = options
+            .docker_socket
+            .as_ref()
+            .filter(|link| !link.is_empty())
+        {
+            docker_link::provide(link.as_ref(), &path);
+        }
         listener.set_nonblocking(true)?;
         Ok(tokio::net::UnixListener::from_std(listener)?)
     }

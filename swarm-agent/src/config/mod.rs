@@ -123,6 +123,10 @@ pub(crate) struct Options {
     /// [default: swarm, if it exists]
     #[arg(long, global = true, env = "SWARM_API_GROUP", value_name = "GROUP")]
     pub(crate) api_group: Option<String>,
+    /// Also link this path, usually /var/run/docker.sock, to the API socket, unless it exists;
+    /// empty for none
+    #[arg(long, global = true, env = "SWARM_DOCKER_SOCKET", value_name = "PATH")]
+    pub(crate) docker_socket: Option<String>,
     /// Registry, or subnet of registries, that may have an unverified certificate or no TLS
     /// (repeatable, or separated by commas)
     #[arg(
