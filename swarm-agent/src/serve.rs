@@ -1,6 +1,6 @@
 //! Runs the agent: checks that it can work on this host, continues the node of an earlier agent,
-//! and serves the Engine API until SIGTERM or SIGINT. Tasks, packets and the manager go on without
-//! the agent.
+//! and serves the Engine API until SIGTERM or SIGINT. Containers, packets and the manager go on
+//! without the agent.
 
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
@@ -18,12 +18,11 @@ use tracing::{info, warn};
 
 use crate::{
     api_socket::Claim,
-    cluster::{context::Parts, membership::Member, node_key::NodeKey},
+    cluster::{context::Parts, node_key::NodeKey},
     config::{Options, containers::connect_containerd},
     engine::LocalHost,
     host::facts::HostFacts,
     network::{Network, dns_standby::Standby},
-    standalone::networks::Networks,
     state::{StateDir, make_dir},
 };
 
@@ -68,11 +67,7 @@ pub(crate) async fn serve(options: Options) -> anyhow::Result<Ended> {
     };
     let moved = parts.moved.clone();
     let maintenance = parts.options.run_dir.join(crate::engine::admin::SOCKET);
-    let networks = Networks::open(&parts.options, &parts.facts, Arc::clone(&parts.network))?;
-    networks.restore(Vec::new()).await;
-    let member = Member::resume(parts).await;
-    networks.resume(Arc::clone(&member)).await;
-    let host = LocalHost::new(Arc::clone(&member), Arc::new(networks));
+    let host = LocalHost::resume(parts).await?;
     let maintenance = crate::engine::admin::bind(&maintenance)?;
     info!(socket = %socket.display(), "serving the Engine API");
     let shutdown = CancellationToken::new();
@@ -83,8 +78,8 @@ pub(crate) async fn serve(options: Options) -> anyhow::Result<Ended> {
     }
     tokio::select! {
         ended = crate::engine::serve(host.clone(), listener, shutdown.clone()) => ended?,
-        ended = crate::engine::serve_metrics(host, metrics) => ended?,
-        ended = crate::engine::admin::serve(member, maintenance) => ended?,
+        ended = crate::engine::serve_metrics(host.clone(), metrics) => ended?,
+        ended = crate::engine::admin::serve(host, maintenance) => ended?,
         () = return_memory() => {}
         () = moved.cancelled() => return Ok(Ended::AddressChanged),
         _ = terminate.recv() => info!("SIGTERM: exiting; tasks and the manager keep running"),

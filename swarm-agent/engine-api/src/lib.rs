@@ -2,9 +2,9 @@
 //! other client.
 //!
 //! Handlers decode and encode with `swarm-api`, and call [`ControlPlane`] (the cluster, through a
-//! manager) or the traits of this node: [`Swarm`], [`Containers`], [`Images`], [`Volumes`],
-//! [`Networks`], [`System`]. Decisions are pure functions in `swarm-api` or in [`preconditions`].
-//! Nothing here knows containerd, gRPC or Raft.
+//! manager) or the traits of this node: [`Swarm`], [`Containers`], [`Lifecycle`], [`Images`],
+//! [`Volumes`], [`Networks`], [`System`]. Decisions are pure functions in `swarm-api` or in
+//! [`preconditions`]. Nothing here knows containerd, gRPC or Raft.
 //!
 //! A module imports only from the rows below its own.
 //!
@@ -30,7 +30,8 @@ mod state;
 pub use control_plane::{ControlPlane, LogSelector, LogStream, TaskScope, TokenRotation};
 pub use host::{
     AttachSession, Containers, ExecSession, FileStream, Host, HostError, HostInit, HostJoin,
-    HostRestore, Images, ImportSource, Networks, PullEvent, PushEvent, Swarm, System, Volumes,
+    HostRestore, Images, ImportSource, Lifecycle, Networks, PullEvent, PushEvent, RemoveOptions,
+    StopOptions, Swarm, System, Volumes, WaitCondition,
 };
 pub use metrics::serve_metrics;
 pub use server::{ServeError, bind, serve};

@@ -8,18 +8,36 @@ use swarm_core::{
     model::{Network, Task},
 };
 
-use crate::{cluster::membership::Member, standalone::networks::Networks};
+use crate::{
+    cluster::{context::Parts, membership::Member},
+    standalone::{containers::Containers, networks::Networks},
+};
 
 /// This host.
 #[derive(Clone)]
 pub(crate) struct LocalHost {
-    pub(super) member: Arc<Member>,
+    pub(crate) member: Arc<Member>,
+    pub(super) containers: Arc<Containers>,
     pub(super) networks: Arc<Networks>,
 }
 
 impl LocalHost {
-    pub(crate) fn new(member: Arc<Member>, networks: Arc<Networks>) -> Self {
-        Self { member, networks }
+    /// Continues with the node and the standalone containers of an earlier agent. The containers
+    /// that run are known before the node plans the data path, or the plan would cut them off.
+    pub(crate) async fn resume(parts: Parts) -> anyhow::Result<Self> {
+        let (options, executor) = (&parts.options, Arc::clone(&parts.executor));
+        let networks = Networks::open(options, &parts.facts, Arc::clone(&parts.network))?;
+        let networks = Arc::new(networks);
+        let containers = Containers::open(options, executor, Arc::clone(&networks)).await?;
+        let containers = Arc::new(containers);
+        let member = Member::resume(parts).await;
+        networks.resume(Arc::clone(&member)).await;
+        containers.resume().await;
+        Ok(Self {
+            member,
+            containers,
+            networks,
+        })
     }
 
     pub(super) fn executor(&self) -> &dyn executor::Executor {

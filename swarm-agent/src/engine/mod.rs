@@ -1,12 +1,14 @@
 //! The agent's side of the Engine API. `cluster` implements `ControlPlane` through this host's
-//! manager. `swarm`, `containers`, `images`, `volumes`, `networks` and `system` each implement the
-//! trait of that name for [`LocalHost`]. `admin` serves root's commands on a socket of its own.
+//! manager. `swarm`, `containers`, `lifecycle`, `images`, `volumes`, `networks` and `system` each
+//! implement the trait of that name for [`LocalHost`]. `admin` serves root's commands on a socket
+//! of its own.
 
 pub(crate) mod admin;
 mod containers;
 mod control_plane;
 mod images;
 mod legacy_reports;
+mod lifecycle;
 mod local_host;
 mod metrics;
 mod networks;

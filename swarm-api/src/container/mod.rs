@@ -219,6 +219,24 @@ pub struct ContainerMount {
 pub struct WaitResponse {
     /// Exit code of the container.
     pub status_code: i64,
+    /// Why the exit code is unknown, or the container was not removed.
+    #[omitempty]
+    pub error: Option<WaitError>,
+}
+
+/// The error in a [`WaitResponse`], whose status has been sent by then.
+#[docker]
+pub struct WaitError {
+    /// Its text.
+    pub message: String,
+}
+
+impl WaitResponse {
+    /// The response with an exit code, and perhaps an error.
+    pub fn new(status_code: i64, error: Option<String>) -> Self {
+        let error = error.map(|message| WaitError { message });
+        Self { status_code, error }
+    }
 }
 
 impl Container {
@@ -235,7 +253,7 @@ impl Container {
     }
 
     /// Whether Docker counts it as running, which includes the wait for a restart.
-    pub(crate) fn is_active(&self) -> bool {
+    pub fn is_active(&self) -> bool {
         self.is_running() || self.phase() == Phase::Restarting
     }
 

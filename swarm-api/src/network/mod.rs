@@ -571,6 +571,7 @@ fn attached(network: &str, containers: &[Container]) -> BTreeMap<String, Network
 
 mod status;
 
+pub mod connect;
 pub mod local;
 #[cfg(test)]
 mod tests;

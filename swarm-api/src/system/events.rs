@@ -120,19 +120,13 @@ impl Event {
         }
     }
 
-    /// What happens to a container's volumes and networks when it starts, or when it ends. A
-    /// network is given by its identifier and its name.
-    pub fn of_attachments(
-        container: &Container,
-        networks: &[(String, String)],
-        starts: bool,
-        at: Timestamp,
-    ) -> Vec<Self> {
+    /// What happens to a container's volumes when it starts, or when it ends.
+    pub fn of_mounts(container: &Container, starts: bool, at: Timestamp) -> Vec<Self> {
         let volumes = container
             .mounts
             .iter()
             .filter(|mount| !mount.name.is_empty());
-        let volumes = volumes.map(|mount| {
+        let events = volumes.map(|mount| {
             if !starts {
                 return Self::of_volume("unmount", &mount.name, at);
             }
@@ -141,20 +135,22 @@ impl Event {
                 .with("propagation", &mount.propagation)
                 .with("read/write", mount.rw.to_string())
         });
-        let networks = networks.iter().map(|(id, name)| {
-            let driver = match name.as_str() {
-                "bridge" | "host" => name,
-                "none" => "null",
-                _ => "overlay",
-            };
-            let action = if starts { "connect" } else { "disconnect" };
-            Self::of_host("network", action, id, at)
-                .with("name", name)
-                .with("type", driver)
-        });
-        let all = volumes.chain(networks);
-        all.map(|event| event.with("container", &container.id))
-            .collect()
+        let events = events.map(|event| event.with("container", &container.id));
+        events.collect()
+    }
+
+    /// A container is connected to a network, or disconnected.
+    pub fn of_endpoint(
+        container: &Container,
+        [id, name, driver]: [&str; 3],
+        connects: bool,
+        at: Timestamp,
+    ) -> Self {
+        let action = if connects { "connect" } else { "disconnect" };
+        Self::of_host("network", action, id, at)
+            .with("name", name)
+            .with("type", driver)
+            .with("container", &container.id)
     }
 
     /// An event of an image, volume or network of this node, which is identified by its name.

@@ -59,20 +59,11 @@ pub trait Containers: Send + Sync + 'static {
     /// All containers of this node, stopped ones too, newest first.
     async fn containers(&self) -> Result<Vec<Container>, HostError>;
 
+    /// The container with this identifier or name, or the only one whose identifier begins so.
+    async fn container(&self, reference: &str) -> Result<Container, HostError>;
+
     /// A container's own log. Streams, moments and the last lines are chosen by the implementation.
     async fn container_logs(&self, id: &str, query: LogQuery) -> Result<LogStream, HostError>;
-
-    /// Asks a container to stop and kills it after `seconds`; `None` takes its own grace period.
-    async fn stop_container(&self, id: &str, seconds: Option<u64>) -> Result<(), HostError>;
-
-    /// Sends a signal (name or number; empty is SIGKILL) to a container's first process.
-    async fn kill_container(&self, id: &str, signal: &str) -> Result<(), HostError>;
-
-    /// Waits for the end of a container, and returns its exit code.
-    async fn wait_container(&self, id: &str) -> Result<i64, HostError>;
-
-    /// Removes a container; one that runs only with `force`.
-    async fn remove_container(&self, id: &str, force: bool) -> Result<(), HostError>;
 
     /// Reads a container's resource usage. One that does not run uses nothing.
     async fn container_stats(&self, id: &str) -> Result<ResourceUsage, HostError>;

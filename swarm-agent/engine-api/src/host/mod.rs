@@ -4,6 +4,7 @@
 mod containers;
 mod error;
 mod images;
+mod lifecycle;
 mod networks;
 mod swarm;
 mod system;
@@ -14,6 +15,7 @@ pub use containers::{AttachSession, Containers, ExecSession};
 pub use error::HostError;
 use futures::stream::BoxStream;
 pub use images::{Images, ImportSource, PullEvent, PushEvent};
+pub use lifecycle::{Lifecycle, RemoveOptions, StopOptions, WaitCondition};
 pub use networks::Networks;
 pub use swarm::{HostInit, HostJoin, HostRestore, Swarm};
 pub use system::System;
@@ -23,6 +25,6 @@ pub use volumes::Volumes;
 pub type FileStream = BoxStream<'static, std::io::Result<Bytes>>;
 
 /// A type that implements every subject. Only [`crate::Api::new`] needs all of them.
-pub trait Host: Swarm + Containers + Images + Volumes + Networks + System {}
+pub trait Host: Swarm + Containers + Lifecycle + Images + Volumes + Networks + System {}
 
-impl<T: Swarm + Containers + Images + Volumes + Networks + System> Host for T {}
+impl<T: Swarm + Containers + Lifecycle + Images + Volumes + Networks + System> Host for T {}

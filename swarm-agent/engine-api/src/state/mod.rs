@@ -8,7 +8,7 @@ use std::sync::Arc;
 use axum::extract::FromRef;
 
 use self::{event_bus::EventBus, exec_store::ExecStore};
-use crate::{Containers, ControlPlane, Host, Images, Networks, Swarm, System, Volumes};
+use crate::{Containers, ControlPlane, Host, Images, Lifecycle, Networks, Swarm, System, Volumes};
 
 /// The state of the router. A handler extracts the parts that it uses, for example
 /// `State<Arc<dyn Images>>`, or all of it if it spans the cluster and this node.
@@ -17,6 +17,7 @@ pub struct Api {
     pub(crate) control: Arc<dyn ControlPlane>,
     pub(crate) swarm: Arc<dyn Swarm>,
     pub(crate) containers: Arc<dyn Containers>,
+    pub(crate) lifecycle: Arc<dyn Lifecycle>,
     pub(crate) images: Arc<dyn Images>,
     pub(crate) volumes: Arc<dyn Volumes>,
     pub(crate) networks: Arc<dyn Networks>,
@@ -32,6 +33,7 @@ impl Api {
             control,
             swarm: host.clone(),
             containers: host.clone(),
+            lifecycle: host.clone(),
             images: host.clone(),
             volumes: host.clone(),
             networks: host.clone(),

@@ -26,20 +26,23 @@ const COMMIT_TIMEOUT: Duration = Duration::from_secs(3);
 const POLL: Duration = Duration::from_millis(20);
 
 impl Member {
-    /// Stops tasks, data path and manager in order. A step that fails does not prevent the others.
-    pub(crate) async fn shut_down(&self) -> Result<(), HostError> {
+    /// Stops tasks, `standalone` containers, data path and manager in order: the tasks may need a
+    /// standalone database until they have drained. A step that fails does not prevent the others.
+    pub(crate) async fn shut_down(
+        &self,
+        standalone: impl Future<Output = Vec<String>>,
+    ) -> Result<(), HostError> {
         self.shutting_down.cancel();
         let mut phase = self.phase.lock().await;
-        if matches!(*phase, Phase::Inactive | Phase::Pending(_)) {
-            return Ok(());
-        }
-        info!("shutting down: stopping the tasks and the manager");
+        info!("shutting down: stopping the containers and the manager");
         let stopped = Phase::Error {
             text: String::from("this node was shut down; restart swarm-agent to start it again"),
             expired: false,
         };
         let mut manager = None;
-        if let Phase::Active(node) = std::mem::replace(&mut *phase, stopped) {
+        if !matches!(*phase, Phase::Inactive | Phase::Pending(_))
+            && let Phase::Active(node) = std::mem::replace(&mut *phase, stopped)
+        {
             let (id, had_session) = (node.state.node_id.clone(), node.sessions.borrow().open);
             manager = node.shut_down().await;
             if manager.is_some() && had_session {
@@ -48,6 +51,7 @@ impl Member {
         }
         // Those that no runner has: the node could not start, or has lost its assignments.
         let mut problems = worker::stop_containers(self.parts().executor.as_ref()).await;
+        problems.extend(standalone.await);
         problems.extend(self.parts().network.shut_down().await);
         match manager {
             Some(manager) => manager.stop().await,

@@ -243,11 +243,8 @@ async fn a_leave_is_finished_when_its_client_goes_away() {
     let dir = tempfile::tempdir().unwrap();
     let parts = expired(dir.path());
     let state = parts.state.clone();
-    let network = Arc::clone(&parts.network);
-    let networks =
-        crate::standalone::networks::Networks::open(&parts.options, &parts.facts, network);
-    let member = Member::resume(parts).await;
-    let host = crate::engine::LocalHost::new(Arc::clone(&member), Arc::new(networks.unwrap()));
+    let host = crate::engine::LocalHost::resume(parts).await.unwrap();
+    let member = Arc::clone(&host.member);
     let mut leaving = Box::pin(swarm_agent_engine_api::Swarm::leave(&host));
     let begun = futures::poll!(&mut leaving);
     assert!(begun.is_pending(), "{begun:?}");

@@ -14,20 +14,27 @@ use swarm_api::{
 };
 use swarm_core::{time::Timestamp, worker::HealthStatus};
 use swarm_proto::now;
+use tokio::sync::broadcast::{Receiver, error::RecvError};
 
-use crate::engine::LocalHost;
+use super::standalone;
+use crate::{engine::LocalHost, standalone::containers::Notice};
 
 /// What happens to the containers from now on.
 pub(super) fn events(host: LocalHost) -> BoxStream<'static, Event> {
+    let (source, notices) = (host.executor().events(), host.containers.notices());
     let begin = async move {
-        let source = host.executor().events();
-        let present = host.executor().list().await.unwrap_or_default();
+        let mut present = host.executor().list().await.unwrap_or_default();
+        present.retain(|found| !host.containers.is_standalone(&found.id));
         let ids: Vec<_> = present.iter().map(|found| found.id.clone()).collect();
         let known = ids.into_iter().zip(host.describe(present)).collect();
-        let watcher = Watcher { host, known };
-        stream::unfold((source, watcher), |(mut source, mut watcher)| async move {
-            let events = watcher.translate(source.next().await?).await;
-            Some((stream::iter(events.unwrap_or_default()), (source, watcher)))
+        let watcher = Watcher {
+            host,
+            source,
+            notices,
+            known,
+        };
+        stream::unfold(watcher, |mut watcher| async move {
+            Some((stream::iter(watcher.next().await?), watcher))
         })
     };
     begin.flatten_stream().flatten().boxed()
@@ -35,15 +42,40 @@ pub(super) fn events(host: LocalHost) -> BoxStream<'static, Event> {
 
 struct Watcher {
     host: LocalHost,
-    /// Containers as they were first seen, because they may be gone when an event is handled.
+    source: executor::EventStream,
+    notices: Receiver<Notice>,
+    /// Containers of tasks as they were first seen, because they may be gone when an event is
+    /// handled.
     known: BTreeMap<ContainerId, Container>,
 }
 
 impl Watcher {
+    /// The executor's events come first: a `kill` precedes the exit that it causes.
+    async fn next(&mut self) -> Option<Vec<Event>> {
+        tokio::select! {
+            biased;
+            event = self.source.next() => Some(self.translate(event?).await.unwrap_or_default()),
+            notice = self.notices.recv() => match notice {
+                Ok(notice) => Some(standalone::events(&self.host, &notice)),
+                Err(RecvError::Lagged(_)) => Some(Vec::new()),
+                Err(RecvError::Closed) => None,
+            },
+        }
+    }
+
     async fn translate(&mut self, event: executor::Event) -> Option<Vec<Event>> {
         use executor::Event as Of;
         let at = now();
         Some(match event {
+            // For a standalone container these come as notices, when its network has followed.
+            Of::Created { id }
+            | Of::Started { id, .. }
+            | Of::Exited { id, .. }
+            | Of::Stopped { id }
+                if self.host.containers.is_standalone(&id) =>
+            {
+                return None;
+            }
             Of::Created { id } => vec![self.plain(&id, "create").await?],
             Of::Started { id, pid } => {
                 self.container(&id).await?.state = ContainerState::Running {
@@ -107,6 +139,10 @@ impl Watcher {
     }
 
     async fn plain(&mut self, id: &ContainerId, action: &str) -> Option<Event> {
+        if let Some(entry) = self.host.containers.get(id) {
+            let container = standalone::container(entry.made.clone(), &entry);
+            return Some(Event::of_container(&container, action, None, now()));
+        }
         Some(Event::of_container(
             self.container(id).await?,
             action,
@@ -119,12 +155,17 @@ impl Watcher {
         let container = self.known.get(id)?;
         let networks = container.networks.iter();
         let mut networks: Vec<_> = networks
-            .map(|it| (it.network_id.clone(), it.network.clone()))
+            .map(|it| (it.network_id.clone(), it.network.as_str()))
             .collect();
         if networks.is_empty() {
             let name = container.node_network.api_name();
-            networks.push((self.host.network_id(name), name.to_owned()));
+            networks.push((self.host.network_id(name), name));
         }
-        Some(Event::of_attachments(container, &networks, starts, at))
+        let mut events = Event::of_mounts(container, starts, at);
+        events.extend(networks.into_iter().map(|(id, name)| {
+            let driver = self.host.networks.driver(&id);
+            Event::of_endpoint(container, [&id, name, &driver], starts, at)
+        }));
+        Some(events)
     }
 }

@@ -5,9 +5,8 @@ mod attach;
 mod convert;
 mod events;
 mod exec;
+mod standalone;
 mod stats;
-
-use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -15,7 +14,7 @@ use futures::{StreamExt, stream::BoxStream};
 use swarm_agent_engine_api::{
     AttachSession, Containers, ExecSession, FileStream, HostError, LogStream, Volumes as _,
 };
-use swarm_agent_executor::{self as executor, ContainerId, SIGKILL, parse_signal};
+use swarm_agent_executor::{self as executor, ContainerId};
 use swarm_api::{
     HttpError,
     container::{
@@ -23,6 +22,7 @@ use swarm_api::{
         archive::{CopyOptions, PathChange, PathStat},
         attach::AttachOptions,
         exec::ExecCreate,
+        find,
         stats::{ResourceUsage, Top},
     },
     logs::{LogLine, LogQuery},
@@ -34,7 +34,7 @@ use tokio::sync::mpsc;
 
 use self::convert::container;
 use super::LocalHost;
-use crate::cluster::membership::failed;
+use crate::{cluster::membership::failed, standalone::containers::error::container_error};
 
 impl LocalHost {
     /// PID of a container's init process, if it runs.
@@ -48,10 +48,13 @@ impl LocalHost {
         }
     }
 
-    /// Containers with what their tasks say about them.
+    /// Containers with what their tasks or their definitions say about them.
     fn describe(&self, all: Vec<executor::Container>) -> Vec<Container> {
         let (tasks, networks) = self.assigned();
         let describe = |found: executor::Container| {
+            if let Some(entry) = self.containers.get(&found.id) {
+                return standalone::container(found, &entry);
+            }
             let label = found.spec.labels.get(swarm_api::container::TASK_ID_LABEL);
             let task = label.and_then(|id| tasks.get(id));
             let owner = label.and_then(|id| id.parse().ok()).map(Owner::Task);
@@ -85,15 +88,26 @@ impl LocalHost {
 #[async_trait]
 impl Containers for LocalHost {
     async fn containers(&self) -> Result<Vec<Container>, HostError> {
-        let found = self
+        let mut found = self
             .executor()
             .list()
             .await
             .map_err(|error| failed("listing containers", &error))?;
+        found.retain(|container| !self.containers.is_being_created(&container.id));
         let mut all = self.describe(found);
         all.sort_by_key(|container| std::cmp::Reverse(container.created_at));
         self.find_volumes(&mut all).await?;
         Ok(all)
+    }
+
+    async fn container(&self, reference: &str) -> Result<Container, HostError> {
+        let Some(entry) = self.containers.find(reference) else {
+            return Ok(find(&self.containers().await?, reference)?.clone());
+        };
+        let found = self.executor().inspect(entry.id()).await;
+        let mut shown = standalone::container(found.map_err(container_error)?, &entry);
+        self.find_volumes(std::slice::from_mut(&mut shown)).await?;
+        Ok(shown)
     }
 
     async fn container_logs(&self, id: &str, query: LogQuery) -> Result<LogStream, HostError> {
@@ -112,38 +126,6 @@ impl Containers for LocalHost {
                 Err(error) => Err(ControlError::new(Code::Unknown, error.to_string())),
             })
             .boxed())
-    }
-
-    async fn stop_container(&self, id: &str, seconds: Option<u64>) -> Result<(), HostError> {
-        let id = container_id(id)?;
-        let grace = seconds.map(Duration::from_secs);
-        match self.executor().stop(&id, grace).await {
-            Ok(_) | Err(executor::Error::NotRunning { .. }) => Ok(()),
-            Err(error) => Err(container_error(error)),
-        }
-    }
-
-    async fn kill_container(&self, id: &str, signal: &str) -> Result<(), HostError> {
-        let id = container_id(id)?;
-        let signal = if signal.is_empty() {
-            Ok(SIGKILL)
-        } else {
-            parse_signal(signal)
-        };
-        let signal = signal.map_err(container_error)?;
-        let killed = self.executor().kill(&id, signal).await;
-        killed.map_err(container_error)
-    }
-
-    async fn wait_container(&self, id: &str) -> Result<i64, HostError> {
-        let ended = self.executor().wait(&container_id(id)?).await;
-        ended.map(|exit| exit.code.into()).map_err(container_error)
-    }
-
-    async fn remove_container(&self, id: &str, force: bool) -> Result<(), HostError> {
-        let id = container_id(id)?;
-        let deleted = self.executor().delete(&id, force).await;
-        deleted.map_err(container_error)
     }
 
     async fn container_stats(&self, id: &str) -> Result<ResourceUsage, HostError> {
@@ -213,18 +195,6 @@ impl Containers for LocalHost {
     }
 }
 
-fn container_id(id: &str) -> Result<ContainerId, HostError> {
+pub(super) fn container_id(id: &str) -> Result<ContainerId, HostError> {
     ContainerId::new(id).map_err(|_| HttpError::new(404, format!("No such container: {id}")).into())
-}
-
-/// The executor's texts are Docker's.
-#[expect(clippy::needless_pass_by_value, reason = "for map_err")]
-fn container_error(error: executor::Error) -> HostError {
-    if matches!(error, executor::Error::NoSuchContainer { .. }) {
-        HttpError::new(404, error.to_string()).into()
-    } else if matches!(error, executor::Error::StillRunning { .. }) {
-        HttpError::new(409, error.to_string()).into()
-    } else {
-        HttpError::new(500, error.to_string()).into()
-    }
 }

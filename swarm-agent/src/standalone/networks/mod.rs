@@ -165,6 +165,13 @@ impl Networks {
         Some((found.id.to_string(), found.spec.annotations.name.clone()))
     }
 
+    /// The driver of the network with this identifier.
+    pub(crate) fn driver(&self, id: &str) -> String {
+        let state = self.state();
+        let local = state.records.iter().find(|record| record.id == id);
+        local.map_or_else(|| String::from("overlay"), |it| it.spec.driver.clone())
+    }
+
     fn state(&self) -> MutexGuard<'_, State> {
         lock(&self.state)
     }

@@ -39,6 +39,10 @@ impl Containers for FakeHost {
         Ok(state.containers())
     }
 
+    async fn container(&self, reference: &str) -> Result<Container> {
+        Ok(swarm_api::container::find(&self.containers().await?, reference)?.clone())
+    }
+
     async fn container_logs(&self, id: &str, query: LogQuery) -> Result<LogStream> {
         self.record(format!("logs of {} follow={}", &id[..12], query.follow));
         let own = |line: &LogLine| LogLine {
@@ -52,30 +56,6 @@ impl Containers for FakeHost {
             .map(own)
             .collect();
         Ok(stream::iter(lines).map(Ok).boxed())
-    }
-
-    async fn stop_container(&self, id: &str, seconds: Option<u64>) -> Result<()> {
-        self.record(format!("stop {} {seconds:?}", &id[..12]));
-        Ok(())
-    }
-
-    async fn kill_container(&self, id: &str, signal: &str) -> Result<()> {
-        self.record(format!("kill {} {signal}", &id[..12]));
-        Ok(())
-    }
-
-    async fn wait_container(&self, _id: &str) -> Result<i64> {
-        Ok(3)
-    }
-
-    async fn remove_container(&self, id: &str, force: bool) -> Result<()> {
-        assert!(force, "all containers run");
-        let is_it = |status: &swarm_core::model::ContainerStatus| status.container_id == id;
-        self.0
-            .lock()
-            .tasks
-            .retain(|_, task| !task.status.container.as_ref().is_some_and(is_it));
-        Ok(())
     }
 
     /// Containers use a quarter of their memory, and one more second of CPU time with every sample.

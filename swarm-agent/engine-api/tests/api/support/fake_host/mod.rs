@@ -2,6 +2,7 @@
 
 mod containers;
 mod images;
+mod lifecycle;
 mod networks;
 mod swarm;
 mod system;

@@ -1,0 +1,98 @@
+//! Connects a container to its networks for a run, and keeps what it has got.
+
+use std::{fs, sync::Arc};
+
+use swarm_agent_engine_api::HostError;
+use swarm_agent_executor::{ContainerId, Status};
+use swarm_core::standalone::networking::Connected;
+use tracing::warn;
+
+use super::{
+    Change, Containers, Entry,
+    error::{conflict, container_error},
+    start::Failure,
+    store::Record,
+};
+use crate::{cluster::membership::failed, standalone::networks::Client};
+
+impl Containers {
+    /// Gives a container the name files of the one whose network namespace it shares.
+    pub(super) async fn join_network_of(
+        &self,
+        id: &ContainerId,
+        other: &str,
+    ) -> Result<(), Failure> {
+        let other = self.referenced(other).await?;
+        if !matches!(other.status, Status::Running { .. }) {
+            let text = format!(
+                "cannot join network namespace of a non running container: container {} is not running",
+                other.id
+            );
+            return Err(Failure::from(conflict(text)).waiting());
+        }
+        let [_, hosts, resolv_conf] = &other.name_files;
+        let read = |path| fs::read_to_string(path).map_err(|error| failed("reading names", &error));
+        let (hosts, resolv_conf) = (read(hosts)?, read(resolv_conf)?);
+        Ok(self
+            .executor
+            .set_name_files(id, &hosts, &resolv_conf)
+            .await?)
+    }
+
+    /// Makes the container's network what `record` says, and reports the differences.
+    pub(super) async fn connect(
+        &self,
+        entry: &Arc<Entry>,
+        record: &Record,
+    ) -> Result<(), HostError> {
+        let attached = self.networks.connect(&client(entry, record)).await?;
+        self.set_connected(entry, Some(attached.connected))
+            .map_err(|error| failed("saving the container's addresses", &error))?;
+        let (hosts, resolv_conf) = (&attached.hosts, &attached.resolv_conf);
+        let written = self.executor.set_name_files(entry.id(), hosts, resolv_conf);
+        written.await.map_err(container_error)
+    }
+
+    pub(super) async fn disconnect(&self, entry: &Arc<Entry>) {
+        if let Err(error) = self.networks.disconnect(entry.id()).await {
+            warn!(container = %entry.id(), %error, "cannot disconnect a container");
+        }
+        if let Err(error) = self.set_connected(entry, None) {
+            warn!(container = %entry.id(), %error, "cannot forget a container's addresses");
+        }
+    }
+
+    pub(super) fn set_connected(
+        &self,
+        entry: &Arc<Entry>,
+        connected: Option<Connected>,
+    ) -> std::io::Result<()> {
+        let saved = match &connected {
+            Some(connected) => self.store.save_connected(entry.id(), connected),
+            None => self.store.remove_connected(entry.id()),
+        };
+        let new = connected.clone().unwrap_or_default().endpoints;
+        let old = entry.change(|state| std::mem::replace(&mut state.connected, connected));
+        let old = old.unwrap_or_default().endpoints;
+        for endpoint in old.iter().filter(|endpoint| !new.contains(endpoint)) {
+            self.notify(entry, Change::Disconnected(endpoint.clone()));
+        }
+        for endpoint in new.iter().filter(|endpoint| !old.contains(endpoint)) {
+            self.notify(entry, Change::Connected(endpoint.clone()));
+        }
+        saved
+    }
+}
+
+/// The container as the networks need it.
+pub(super) fn client(entry: &Entry, record: &Record) -> Client {
+    let mut spec = entry.made.spec.clone();
+    spec.sysctls.extend(entry.made.netns_sysctls.clone());
+    Client {
+        id: entry.id().clone(),
+        name: record.name.clone(),
+        spec,
+        domain_name: record.domain_name.clone(),
+        networking: record.networking.clone(),
+    }
+}
