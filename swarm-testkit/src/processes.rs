@@ -72,22 +72,13 @@ pub fn cpu_time(pid: i32) -> anyhow::Result<Duration> {
     ))
 }
 
-/// Memory in RAM of one binary, in KiB: what each of its processes has for itself, and once the
-/// code that they share.
-pub fn binary_kib(pids: &[i32]) -> anyhow::Result<u64> {
-    let (mut own, mut code) = (0, 0);
-    for pid in pids {
-        let text = fs::read_to_string(format!("/proc/{pid}/smaps_rollup"))?;
-        let value = |name: &str| -> anyhow::Result<u64> {
-            let row = text.lines().find_map(|line| line.strip_prefix(name));
-            let number = row.and_then(|row| row.trim().strip_suffix(" kB"));
-            Ok(number.with_context(|| format!("no {name}"))?.parse()?)
-        };
-        let anonymous = value("Anonymous:")?;
-        own += anonymous;
-        code = code.max(value("Rss:")?.saturating_sub(anonymous));
-    }
-    Ok(own + code)
+/// The proportional set size of a process in KiB: a shared page counts in equal parts for all who
+/// map it.
+pub fn pss_kib(pid: i32) -> anyhow::Result<u64> {
+    let text = fs::read_to_string(format!("/proc/{pid}/smaps_rollup"))?;
+    let row = text.lines().find_map(|line| line.strip_prefix("Pss:"));
+    let number = row.and_then(|row| row.trim().strip_suffix(" kB"));
+    Ok(number.context("no Pss")?.parse()?)
 }
 
 /// The processes of a binary that have an argument naming something below a directory.

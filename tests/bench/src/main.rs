@@ -82,7 +82,7 @@ enum Name {
     Failover,
     /// Committed writes beside a bare loop of syncs
     Raft,
-    /// Services of one node beside dockerd's
+    /// Services and containers of one node beside dockerd's
     Control,
     /// Requests while a service is updated, scaled and drained
     NoLoss,

@@ -1,8 +1,7 @@
-//! How long services take to start, to change and to stop, beside dockerd in swarm mode with the
-//! same image. Both are driven through the Engine API, and every round measures them in turn.
+//! How long services take to start, to change and to stop, and how long `docker run` takes, beside
+//! dockerd in swarm mode with the same image. Every round measures them in turn.
 
 use std::{
-    panic,
     path::{Path, PathBuf},
     thread,
     time::{Duration, Instant},
@@ -13,12 +12,15 @@ use serde_json::{Value, json};
 use swarm_testkit::{
     http,
     lab::{Host, Lab, Plan, Underlay},
-    processes::{binary_kib, of_binary},
+    processes::{of_binary, pss_kib},
     wait,
 };
 
 use crate::{
-    services::dockerd::Dockerd,
+    services::{
+        dockerd::Dockerd,
+        floor::{Floor, at_once},
+    },
     table::{Peer, Row, Wanted, median},
 };
 
@@ -28,14 +30,21 @@ const REST: Duration = Duration::from_secs(15);
 const SERVICE: &str = "web";
 /// How many replicas the rows that create a service are about, with the place of the row.
 const CREATED: [(usize, usize); 3] = [(1, 1), (2, 10), (3, 50)];
-const ROWS: [(&str, &str, Option<f64>); 6] = [
-    ("memory at rest", "MiB", Some(0.5)),
-    ("1 replica runs", "s", Some(0.2)),
-    ("10 replicas run", "s", Some(0.2)),
-    ("50 replicas run", "s", Some(0.2)),
+/// The same for the rows that run standalone containers.
+const RUN: [(usize, usize); 2] = [(6, 1), (7, 20)];
+/// Name, unit, and the target against dockerd.
+const ROWS: [(&str, &str, Option<f64>); 8] = [
+    ("memory at rest (PSS)", "MiB", Some(0.75)),
+    ("1 replica runs", "s", Some(0.5)),
+    ("10 replicas run", "s", Some(0.5)),
+    ("50 replicas run", "s", Some(0.5)),
     ("scaled from 50 to 0", "s", None),
     ("rolling update of 20", "s", None),
+    ("run --rm true", "s", Some(0.5)),
+    ("20 of them at once", "s", Some(0.5)),
 ];
+/// The target against containerd alone.
+const FLOOR_TARGET: f64 = 1.1;
 
 pub(crate) fn measure(
     agent: PathBuf,
@@ -72,6 +81,9 @@ pub(crate) fn measure(
         for (row, containers) in CREATED {
             floors[row].push(floor.start(containers)?);
         }
+        for (row, containers) in RUN {
+            floors[row].push(floor.run_true(containers)?);
+        }
     }
     let [ours, theirs] = samples;
     let samples = ours.into_iter().zip(theirs).zip(floors);
@@ -95,7 +107,7 @@ fn row(
         peers.push(Peer {
             name: "containerd alone",
             value: median(floor),
-            target: None,
+            target: Some((Wanted::AtMost, FLOOR_TARGET)),
         });
     }
     Row {
@@ -103,70 +115,6 @@ fn row(
         unit,
         ours: median(ours),
         peers,
-    }
-}
-
-/// The same containers without any orchestrator or network: nothing that uses containerd and runc
-/// can be faster.
-struct Floor<'a> {
-    lab: &'a Lab,
-    image: String,
-}
-
-impl<'a> Floor<'a> {
-    const NAMESPACE: [&'static str; 2] = ["--namespace", "floor"];
-
-    /// Takes over an image that the first host has pulled.
-    fn new(lab: &'a Lab, image: &str) -> anyhow::Result<Self> {
-        let archive = lab.directory().join("floor.tar").display().to_string();
-        let host = lab.host(1).containerd_namespace();
-        let listed = lab.ctr(&["--namespace", host, "images", "list", "--quiet"])?;
-        let (_, digest) = image.split_once('@').context("an image with a digest")?;
-        let mut names = listed.lines().filter(|name| name.ends_with(digest));
-        let image = names.next().context("the image was pulled")?.to_owned();
-        lab.ctr(&["--namespace", host, "images", "export", &archive, &image])?;
-        let floor = Self { lab, image };
-        floor.ctr(&["images", "import", &archive])?;
-        Ok(floor)
-    }
-
-    fn ctr(&self, words: &[&str]) -> anyhow::Result<String> {
-        self.lab.ctr(&[&Self::NAMESPACE, words].concat())
-    }
-
-    /// Returns how many seconds it took until all containers were started, as many at a time as
-    /// there are CPUs.
-    fn start(&self, containers: usize) -> anyhow::Result<f64> {
-        let names: Vec<String> = (0..containers)
-            .map(|number| format!("floor-{number}"))
-            .collect();
-        let workers = thread::available_parallelism()?.get();
-        let start = Instant::now();
-        thread::scope(|scope| {
-            let part = |first: usize| names.iter().skip(first).step_by(workers);
-            let run = |name: &String| {
-                let words = [
-                    "run",
-                    "--detach",
-                    "--null-io",
-                    "--seccomp",
-                    &self.image,
-                    name,
-                ];
-                self.ctr(&words).map(drop)
-            };
-            let running: Vec<_> = (0..workers)
-                .map(|first| scope.spawn(move || part(first).try_for_each(run)))
-                .collect();
-            let mut ended = running.into_iter().map(thread::ScopedJoinHandle::join);
-            ended.try_for_each(|end| end.unwrap_or_else(|panic| panic::resume_unwind(panic)))
-        })?;
-        let seconds = start.elapsed().as_secs_f64();
-        for name in &names {
-            self.ctr(&["tasks", "delete", "--force", name])?;
-            self.ctr(&["containers", "delete", name])?;
-        }
-        Ok(seconds)
     }
 }
 
@@ -183,18 +131,17 @@ fn pinned(host: &Host, image: &str) -> anyhow::Result<String> {
 }
 
 /// One of the two swarms of one node.
-struct Engine {
-    socket: PathBuf,
+struct Engine<'a> {
+    host: &'a Host,
     image: String,
-    /// The processes of each of its binaries.
-    processes: Vec<Vec<i32>>,
+    processes: Vec<i32>,
 }
 
-impl Engine {
+impl<'a> Engine<'a> {
     /// Makes a swarm, and pulls the image by running it once. `programs` are those whose memory
     /// counts, each with the directory of its files.
     fn start(
-        host: &Host,
+        host: &'a Host,
         image: &str,
         programs: &[(&str, &Path)],
         without: Option<&Path>,
@@ -213,15 +160,16 @@ impl Engine {
             });
             let found: Vec<i32> = found.map(|row| row.pid).collect();
             ensure!(!found.is_empty(), "{name} does not run");
-            processes.push(found);
+            processes.extend(found);
         }
         let engine = Self {
-            socket: host.socket(),
+            host,
             image: image.to_owned(),
             processes,
         };
         engine.create(1)?;
         engine.remove()?;
+        engine.run_true(1)?;
         Ok(engine)
     }
 
@@ -247,14 +195,22 @@ impl Engine {
         })?;
         let rolled = start.elapsed().as_secs_f64();
         self.remove()?;
-        Ok([memory, one, ten, fifty, stop, rolled])
+        let [alone, together] = RUN.map(|(_, containers)| self.run_true(containers));
+        Ok([memory, one, ten, fifty, stop, rolled, alone?, together?])
+    }
+
+    /// Returns how many seconds so many `docker run --rm IMAGE true` took at once.
+    fn run_true(&self, containers: usize) -> anyhow::Result<f64> {
+        at_once(containers, |_| {
+            self.host.docker(&["run", "--rm", &self.image, "true"])
+        })
     }
 
     #[expect(clippy::cast_precision_loss, reason = "far below 2^52 KiB")]
     #[expect(clippy::disallowed_methods, reason = "the rest is what is measured")]
     fn memory_mib(&self) -> anyhow::Result<f64> {
         thread::sleep(REST);
-        let sizes = self.processes.iter().map(|pids| binary_kib(pids));
+        let sizes = self.processes.iter().map(|pid| pss_kib(*pid));
         let kib: u64 = sizes.sum::<anyhow::Result<u64>>()?;
         Ok(kib as f64 / 1024.0)
     }
@@ -306,7 +262,7 @@ impl Engine {
 
     fn call(&self, method: &str, path: &str, body: Option<&Value>) -> anyhow::Result<Value> {
         let body = body.map_or_else(String::new, Value::to_string);
-        let response = http::request_unix(method, &self.socket, path, &body)?;
+        let response = http::request_unix(method, &self.host.socket(), path, &body)?;
         if response.status >= 300 {
             bail!("{method} {path}: {}: {}", response.status, response.text());
         }

@@ -2,4 +2,5 @@
 
 pub(crate) mod convergence;
 pub(crate) mod dockerd;
+mod floor;
 pub(crate) mod no_loss;
