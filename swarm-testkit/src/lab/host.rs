@@ -239,8 +239,11 @@ impl Host {
     pub(super) fn power_off(&self) -> anyhow::Result<()> {
         teardown::stop(&self.shared.slot, &self.directory)?;
         fs::remove_dir_all(self.directory.join("run"))?;
+        let links = self.exec("ip", &["-oneline", "link"])?;
         for interface in ["swhost0", "swtunnel"] {
-            self.exec("ip", &["link", "delete", interface])?;
+            if links.contains(&format!(": {interface}")) {
+                self.exec("ip", &["link", "delete", interface])?;
+            }
         }
         let runc = Path::new("/run/containerd/runc").join(&self.containerd_namespace);
         if runc.exists() {

@@ -15,6 +15,7 @@ mod network;
 mod observability;
 mod service;
 mod stacks;
+mod standalone;
 
 use swarm_testkit::lab::Host;
 

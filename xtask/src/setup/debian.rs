@@ -36,6 +36,7 @@ const PACKAGES: &[(&str, &str, &str)] = &[
     ("zstd", "zstd", "compressed image archives in tests"),
     ("bzip2", "bzip2", "compressed image archives in tests"),
     ("xz-utils", "xz", "compressed image archives in tests"),
+    ("python3-pip", "pip3", "Testcontainers, which a test runs"),
     ("iproute2", "ip", "the underlay of demo and tests"),
     ("ethtool", "ethtool", "offload settings of the underlay"),
     ("nftables", "nft", "a peer in benchmarks"),

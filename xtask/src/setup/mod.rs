@@ -4,6 +4,7 @@
 mod bpf_linker;
 mod bpftool;
 pub(crate) mod debian;
+mod python;
 mod rust_src;
 pub(crate) mod third_party;
 
@@ -27,7 +28,8 @@ pub(crate) fn run() -> anyhow::Result<()> {
         let others = system_packages()
             .and_then(|()| rust_src::ensure())
             .and_then(|()| bpftool::ensure())
-            .and_then(|()| third_party::ensure());
+            .and_then(|()| third_party::ensure())
+            .and_then(|()| python::ensure());
         let libraries = libraries.map_or(Ok(()), process::joined);
         others.and_then(|()| process::joined(linker)).and(libraries)
     })

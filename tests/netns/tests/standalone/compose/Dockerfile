@@ -1,0 +1,3 @@
+FROM drupal
+RUN echo "built" >/www/release
+EXPOSE 80

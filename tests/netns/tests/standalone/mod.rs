@@ -1,0 +1,4 @@
+//! Standalone containers, and what else a host does beside the swarm.
+
+mod applications;
+mod lifecycle;
