@@ -20,6 +20,8 @@ mod host;
 mod limits;
 #[path = "containers/process.rs"]
 mod process;
+#[path = "containers/settings.rs"]
+mod settings;
 #[path = "containers/streams.rs"]
 mod streams;
 mod support;

@@ -2,6 +2,7 @@
 
 use core::ops::RangeInclusive;
 
+use serde_json::Value;
 use swarm_core::{model::Protocol, standalone::parse_port, time::Timestamp};
 
 use super::{Filters, matches_pattern};
@@ -11,6 +12,7 @@ use crate::{
         self, Container, ContainerState,
         view::{exposed_ports, published_ports},
     },
+    image::{self, Image},
 };
 
 /// Filters of `/containers/json`.
@@ -63,6 +65,20 @@ impl ContainerFilters {
         })
     }
 
+    /// Whether [`Self::resolve_images`] has anything to resolve.
+    pub fn needs_images(&self) -> bool {
+        self.filters.values("ancestor").is_some()
+    }
+
+    /// Resolves the references of the filter `ancestor` to the images and their descendants.
+    pub fn resolve_images(&mut self, images: &[Image]) {
+        let references = self.filters.values("ancestor").into_iter().flatten();
+        for ancestor in references.filter_map(|it| image::find(images, it).ok()) {
+            let found = images.iter().filter(|it| descends_from(it, ancestor));
+            self.images.extend(found.map(|it| it.id.clone()));
+        }
+    }
+
     /// Whether a container matches. With `all`, containers that do not run are included.
     pub fn matches(&self, container: &Container, all: bool) -> bool {
         let filters = &self.filters;
@@ -70,15 +86,24 @@ impl ContainerFilters {
         (all || about_state.contains(&true) || container.is_active())
             && self.before.is_none_or(|at| container.created_at < at)
             && self.since.is_none_or(|at| container.created_at > at)
-            && filters.any("ancestor", |value| {
-                container.image == value
-                    || container.image_id == value
-                    || self.images.contains(&container.image_id)
-            })
+            && (!self.needs_images() || self.images.contains(&container.image_id))
             && has_identity(filters, container)
             && has_state(filters, container)
             && has_resources(filters, container)
     }
+}
+
+/// An image continues the layers and the history of the one that it was built or committed from.
+fn descends_from(image: &Image, ancestor: &Image) -> bool {
+    let continues = |pointer| {
+        let [own, earlier] = [image, ancestor].map(|it| {
+            let list = it.configuration.pointer(pointer).and_then(Value::as_array);
+            list.map_or(&[][..], Vec::as_slice)
+        });
+        own.starts_with(earlier)
+    };
+    image.id == ancestor.id
+        || (!ancestor.layers.is_empty() && continues("/rootfs/diff_ids") && continues("/history"))
 }
 
 fn has_identity(filters: &Filters, container: &Container) -> bool {
@@ -152,4 +177,97 @@ fn port_range(text: &str) -> Option<(RangeInclusive<u16>, Protocol)> {
 
 fn is_in_range(range: &str, (port, protocol): (u16, Protocol)) -> bool {
     port_range(range).is_some_and(|(ports, of)| of == protocol && ports.contains(&port))
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+    use swarm_core::standalone::networking::{BoundPort, Connected, EndpointConfig};
+
+    use super::*;
+    use crate::container::{Phase, Standalone};
+
+    fn filters(kind: &str, value: &str) -> Result<ContainerFilters, HttpError> {
+        let text = json!({ kind: [value] }).to_string();
+        ContainerFilters::new(Filters::parse(Some(&text), CONTAINERS)?, &[])
+    }
+
+    #[test]
+    fn standalone_containers_match_by_name_state_network_and_port() {
+        let mut standalone = Standalone {
+            phase: Phase::Paused,
+            connected: Some(Connected {
+                endpoints: Vec::new(),
+                ports: vec![BoundPort {
+                    target: 80,
+                    protocol: Protocol::Tcp,
+                    host_address: None,
+                    host_port: 8080,
+                }],
+            }),
+            ..Standalone::default()
+        };
+        standalone.networking.endpoints.push(EndpointConfig {
+            network: "front".to_owned(),
+            ..EndpointConfig::default()
+        });
+        let container = Container {
+            name: "web-12".to_owned(),
+            state: ContainerState::Running {
+                pid: 1,
+                started_at: Timestamp(1),
+            },
+            exposed_ports: vec!["53/udp".to_owned()],
+            standalone: Some(Box::new(standalone)),
+            ..Container::default()
+        };
+        for (kind, matching, other) in [
+            ("name", r"^/(db|web)-\d+$", "web-(1"),
+            ("status", "paused", "running"),
+            ("is-task", "false", "true"),
+            ("isolation", "default", "hyperv"),
+            ("network", "front", "back"),
+            ("expose", "50-60/udp", "53"),
+            ("expose", "80", "8080"),
+            ("publish", "8000-8080/tcp", "80"),
+        ] {
+            let found =
+                [matching, other].map(|it| filters(kind, it).unwrap().matches(&container, false));
+            assert_eq!(found, [true, false], "{kind}");
+        }
+        for wrong in ["x", "90-80", "80/x", "1.2.3.4:80"] {
+            assert_eq!(
+                filters("publish", wrong).unwrap_err().status(),
+                400,
+                "{wrong}"
+            );
+        }
+    }
+
+    #[test]
+    fn the_ancestor_of_a_container_is_its_image_or_one_below_that() {
+        let image = |id: &str, layers: &[&str], history: &[&str]| Image {
+            id: format!("sha256:{id}"),
+            tags: vec![format!("image-{id}:latest")],
+            layers: layers.iter().map(|it| ((*it).to_owned(), 1)).collect(),
+            configuration: json!({"rootfs": {"diff_ids": layers}, "history": history}),
+            ..Image::default()
+        };
+        let images = [
+            image("aa", &["a"], &["add"]),
+            image("bb", &["a"], &["add", "env"]),
+            image("cc", &["a", "c"], &["add", "env", "run"]),
+            image("dd", &["d"], &["add"]),
+        ];
+        let container = Container {
+            image_id: "sha256:bb".to_owned(),
+            ..Container::default()
+        };
+        let found = ["image-aa", "bb", "image-cc", "image-dd", "nosuch"].map(|reference| {
+            let mut filters = filters("ancestor", reference).unwrap();
+            filters.resolve_images(&images);
+            filters.matches(&container, true)
+        });
+        assert_eq!(found, [true, true, false, false, false]);
+    }
 }

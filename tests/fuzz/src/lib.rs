@@ -11,11 +11,14 @@ use hickory_proto::op::Message;
 use swarm_agent_net::dns::{
     self, Decision, NameTable, NetworkNames, Transport, etc_files::ResolvConf,
 };
-use swarm_api::{filters::Filters, swarm::service_spec::ServiceSpec};
+use swarm_api::{
+    container::create::ContainerCreate, filters::Filters, swarm::service_spec::ServiceSpec,
+};
 use swarm_core::{constraint::Constraint, image_reference::ImageReference, model, spec_templates};
 
-/// The body of `POST /services/create`, and the small languages of other requests. A specification
-/// that was accepted is accepted again as `inspect` shows it, because updates send it back.
+/// The bodies that create a service or a container, and the small languages of other requests. A
+/// specification that was accepted is accepted again as `inspect` shows it, because updates send it
+/// back.
 pub fn api_request(input: &[u8]) {
     let read = |spec: ServiceSpec| {
         let id = |target: &str| Some((target.to_owned(), target.parse().ok()?));
@@ -26,11 +29,28 @@ pub fn api_request(input: &[u8]) {
         let again = read(ServiceSpec::from_core(&spec, false));
         assert!(again.is_ok(), "{again:?}");
     }
+    container_request(input);
     let text = String::from_utf8_lossy(input);
     drop(Filters::parse(Some(&text), &["name", "label"]));
     drop(text.parse::<Constraint>());
     drop(text.parse::<swarm_core::ca::JoinToken>());
     let _moment = swarm_api::json::parse_timestamp(&text);
+}
+
+/// The body of `POST /containers/create`. The agent stores it, and must read the same from that.
+fn container_request(input: &[u8]) {
+    let Ok(mut request) = swarm_api::json::parse::<ContainerCreate>(input) else {
+        return;
+    };
+    let stored = serde_json::to_vec(&request).unwrap_or_default();
+    assert_eq!(
+        serde_json::from_slice(&stored).ok().as_ref(),
+        Some(&request)
+    );
+    let update = request.host_config.clone();
+    if request.definition().is_ok() && request.update(&update).is_ok() {
+        assert!(request.definition().is_ok());
+    }
 }
 
 /// A task's DNS message, and the host's resolv.conf. A reply fits a datagram and belongs to the

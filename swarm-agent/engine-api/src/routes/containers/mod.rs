@@ -74,7 +74,10 @@ async fn list(
     // With a limit Docker lists the newest containers in any state.
     let all = flag(&query, "all") || limit.is_some();
     let containers = container_host.containers().await?;
-    let filters = ContainerFilters::new(filters, &containers)?;
+    let mut filters = ContainerFilters::new(filters, &containers)?;
+    if filters.needs_images() {
+        filters.resolve_images(&image_host.images().await?);
+    }
     let now = now();
     let wanted = containers
         .iter()
