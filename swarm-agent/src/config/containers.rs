@@ -144,13 +144,14 @@ mod tests {
     #[test]
     fn the_options_of_containers_reach_the_executor() {
         let given = "--snapshotter native --default-runtime crun --apparmor disabled \
-                     --default-ulimit nofile=64:128,core=-1";
+                     --default-ulimit nofile=64:128,core=-1 --cdi-spec-dir /a,/b";
         let config = executor_config(&options(given).unwrap());
         let limits = config.default_ulimits.iter();
         let limits: Vec<_> = limits.map(|l| (l.name.as_str(), l.soft, l.hard)).collect();
         assert_eq!(limits, [("nofile", 64, 128), ("core", -1, -1)]);
         assert_eq!((&*config.snapshotter, &*config.runtime), ("native", "crun"));
         assert!(!config.apparmor);
+        assert_eq!(config.cdi_spec_dirs, ["/a", "/b"].map(PathBuf::from));
         assert!(executor_config(&options("").unwrap()).apparmor);
         for wrong in ["files=1", "nofile=2:1", "nofile"] {
             let refused = options(&format!("--default-ulimit {wrong}")).unwrap_err();

@@ -1,15 +1,14 @@
 //! Filters of containers.
 
-use core::ops::RangeInclusive;
-
 use serde_json::Value;
-use swarm_core::{model::Protocol, standalone::parse_port, time::Timestamp};
+use swarm_core::{model::Protocol, time::Timestamp};
 
 use super::{Filters, matches_pattern};
 use crate::{
     HttpError,
     container::{
         self, Container, ContainerState,
+        create::port_range,
         view::{exposed_ports, published_ports},
     },
     image::{self, Image},
@@ -163,16 +162,6 @@ fn is_on_network(container: &Container, reference: &str) -> bool {
         .any(|it| is_meant(&it.network, &it.network_id))
         || connected.any(|it| is_meant(&it.network_name, &it.network_id))
         || wanted.any(|it| it.network == reference)
-}
-
-/// Reads `80`, `80/udp` or `8000-8080/tcp`.
-fn port_range(text: &str) -> Option<(RangeInclusive<u16>, Protocol)> {
-    let (first, rest) = text
-        .split_once('-')
-        .map_or((None, text), |(first, rest)| (Some(first), rest));
-    let (last, protocol) = parse_port(rest)?;
-    let first = first.map_or(Some(last), |first| first.parse().ok())?;
-    (first <= last).then_some((first..=last, protocol))
 }
 
 fn is_in_range(range: &str, (port, protocol): (u16, Protocol)) -> bool {

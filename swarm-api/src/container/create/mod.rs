@@ -30,6 +30,7 @@ use swarm_core::{
 };
 use swarm_derive::docker;
 
+pub(crate) use self::network::port_range;
 pub use self::{
     host_config::{
         DeviceMapping, DeviceRequest, HostConfig, LogConfig, PortBinding, RestartPolicy,

@@ -1,7 +1,10 @@
 //! The networks, links and ports of a request. What depends on the networks of the node is checked
 //! there.
 
-use core::net::{IpAddr, Ipv4Addr};
+use core::{
+    net::{IpAddr, Ipv4Addr},
+    ops::RangeInclusive,
+};
 use std::collections::BTreeMap;
 
 use swarm_core::{
@@ -16,6 +19,9 @@ use swarm_derive::docker;
 
 use super::{ContainerCreate, HostConfig, PortBinding, require};
 use crate::HttpError;
+
+/// Every port of TCP and UDP.
+const MAX_EXPOSED_PORTS: usize = 2 * 65_535;
 
 /// The settings of a new container for each network.
 #[docker(omitempty)]
@@ -141,8 +147,7 @@ pub(super) fn read(
     warnings: &mut Vec<String>,
 ) -> Result<(), HttpError> {
     let host = &request.host_config;
-    let exposed = request.exposed_ports.keys().map(|text| port(text));
-    definition.exposed_ports = exposed.collect::<Result<_, _>>()?;
+    definition.exposed_ports = request.exposed()?;
     let ports = port_bindings(host)?;
     if let Some(container) = host.network_mode.strip_prefix("container:") {
         require(
@@ -244,7 +249,7 @@ fn endpoints(request: &ContainerCreate) -> Result<Vec<EndpointConfig>, HttpError
         }
         let mac = &request.mac_address;
         require(
-            mac.is_empty() || *mac == first.mac_address,
+            mac.is_empty() || mac.eq_ignore_ascii_case(&first.mac_address),
             || "the container-wide MAC address must match the endpoint-specific MAC address for the main network, or be left empty",
         )?;
         for link in &host.links {
@@ -261,15 +266,36 @@ fn invalid_port(text: &str) -> HttpError {
     HttpError::invalid(format!("invalid port specification: {text:?}"))
 }
 
-fn port(text: &str) -> Result<(u16, Protocol), HttpError> {
-    parse_port(text).ok_or_else(|| invalid_port(text))
+/// Reads `80`, `80/udp` or `8000-8080/tcp`.
+pub(crate) fn port_range(text: &str) -> Option<(RangeInclusive<u16>, Protocol)> {
+    let (first, rest) = text
+        .split_once('-')
+        .map_or((None, text), |(first, rest)| (Some(first), rest));
+    let (last, protocol) = parse_port(rest)?;
+    let first = first.map_or(Some(last), |first| first.parse().ok())?;
+    (first <= last).then_some((first..=last, protocol))
+}
+
+impl ContainerCreate {
+    /// The ports of `ExposedPorts`. Compose sends a range as one member.
+    pub(in crate::container) fn exposed(&self) -> Result<Vec<(u16, Protocol)>, HttpError> {
+        let mut ports = Vec::new();
+        for text in self.exposed_ports.keys() {
+            let (range, protocol) = port_range(text).ok_or_else(|| invalid_port(text))?;
+            ports.extend(range.map(|port| (port, protocol)));
+            require(ports.len() <= MAX_EXPOSED_PORTS, || {
+                format!("ExposedPorts has more than {MAX_EXPOSED_PORTS} ports")
+            })?;
+        }
+        Ok(ports)
+    }
 }
 
 fn port_bindings(host: &HostConfig) -> Result<Vec<networking::PortBinding>, HttpError> {
     let mut ports = Vec::new();
     let any = [PortBinding::default()];
     for (key, bindings) in &host.port_bindings {
-        let (target, protocol) = port(key)?;
+        let (target, protocol) = parse_port(key).ok_or_else(|| invalid_port(key))?;
         if protocol == Protocol::Sctp {
             let text = format!(
                 "HostConfig.PortBindings {key:?} is not supported: ports are published with TCP and UDP"

@@ -170,7 +170,7 @@ fn the_primary_network_comes_first_and_has_the_links_and_the_mac_address() {
 #[test]
 fn ports_have_addresses_and_ranges_and_publish_all_adds_the_exposed_ones() {
     let mut definition = read(json!({
-        "ExposedPorts": {"80/tcp": {}, "90": {}},
+        "ExposedPorts": {"80/tcp": {}, "89-90": {}},
         "HostConfig": {"PublishAllPorts": true, "PortBindings": {
             "53/udp": [{"HostIp": "127.0.0.1", "HostPort": "5300-5309"}],
             "80/tcp": [{"HostIp": "0.0.0.0", "HostPort": "8080"}, {"HostPort": ""}],
@@ -192,6 +192,7 @@ fn ports_have_addresses_and_ranges_and_publish_all_adds_the_exposed_ones() {
         ),
         port(80, Protocol::Tcp, None, Some((8080, 8080))),
         port(80, Protocol::Tcp, None, None),
+        port(89, Protocol::Tcp, None, None),
         port(90, Protocol::Tcp, None, None),
         port(91, Protocol::Udp, None, None),
     ];

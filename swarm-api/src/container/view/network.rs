@@ -194,14 +194,12 @@ pub(crate) fn published_ports(container: &Container) -> Vec<BoundPort> {
 /// The ports that the container or its image exposes, and the published ones.
 pub(crate) fn exposed_ports(container: &Container) -> BTreeSet<(u16, Protocol)> {
     let requests = container.standalone.iter().map(|it| &it.request);
-    let own = requests.flat_map(|request| request.exposed_ports.keys());
-    let texts = own.chain(&container.exposed_ports);
+    let own = requests.flat_map(|request| request.exposed().unwrap_or_default());
+    let of_image = container.exposed_ports.iter();
+    let of_image = of_image.filter_map(|text| parse_port(text));
     let published = published_ports(container).into_iter();
     let published = published.map(|port| (port.target, port.protocol));
-    texts
-        .filter_map(|text| parse_port(text))
-        .chain(published)
-        .collect()
+    own.chain(of_image).chain(published).collect()
 }
 
 /// The exposed ports that a running standalone container has not published.
