@@ -114,7 +114,9 @@ fn advice(reason: DropReason) -> &'static str {
         R::Unasked => {
             "A task tried to connect to a process of the node through the ingress network. It has to use an address of the node."
         }
-        R::NoRoute => "The node has no route to this address: check `ip route get ADDRESS`.",
+        R::NoRoute => {
+            "The node has no route to this address: check `ip route get ADDRESS`. Or it is on a network that the sender is not connected to."
+        }
         R::NotAllowed => {
             "The published port or the node has an allow list, and this client is not on it: see docs/networking.md. Or a machine behind this host has sent into the ingress network: it has to use a published port."
         }

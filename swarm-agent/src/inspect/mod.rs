@@ -1,7 +1,9 @@
 //! Collects the typed reports of this node's data path, for `swarm-agent datapath` and for calls
 //! of managers. `flows`, `traffic` and `drops` read the pinned maps, and need no running agent.
-//! `names` has the services and tasks behind the maps' numbers and addresses.
+//! `names` has the services and tasks behind the maps' numbers and addresses, and `containers`
+//! the standalone containers.
 
+pub(crate) mod containers;
 mod drops;
 mod flows;
 pub(crate) mod names;
@@ -16,7 +18,8 @@ pub(crate) use self::{flows::protocol, verify::verify};
 use crate::{config::Options, state::StateDir};
 
 /// The hint for an error when the pinned maps cannot be opened.
-pub(crate) const NO_MAPS: &str = "is this host a member of a swarm?";
+pub(crate) const NO_MAPS: &str =
+    "is this host a member of a swarm, or has it a standalone container?";
 
 /// The pinned maps of this host, and names for what is in them.
 pub(crate) struct Inspector {
@@ -29,7 +32,10 @@ impl Inspector {
         let observer = DataPath::attach_existing(&options.bpffs).context(NO_MAPS)?;
         // Without names, the reports still have addresses.
         let assigned = StateDir::at(&options.state_dir).assignments();
-        let names = Names::of(&assigned.ok().flatten().unwrap_or_default());
+        let mut names = Names::of(&assigned.ok().flatten().unwrap_or_default());
+        for container in containers::read(options) {
+            names.add_container(container);
+        }
         Ok(Self { observer, names })
     }
 }

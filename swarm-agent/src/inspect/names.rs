@@ -16,6 +16,8 @@ use swarm_core::{
     model::Subnet,
 };
 
+use super::containers::ContainerName;
+
 /// A service on one of its networks.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct ServiceOn {
@@ -85,6 +87,10 @@ impl Names {
             self.tasks
                 .insert((*vni, endpoint.address.into()), name.to_owned());
         }
+    }
+
+    pub(super) fn add_container(&mut self, ContainerName { vni, address, name }: ContainerName) {
+        self.tasks.insert((vni, address.into()), name);
     }
 
     /// The subnet of the network with this name.

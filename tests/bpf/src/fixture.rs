@@ -184,9 +184,13 @@ impl Fixture {
 
     /// Records in the maps that a local task is attached to a subnet.
     pub fn has_tasks_in(&mut self, first: [u8; 4], prefix_len: u8) -> Result<()> {
+        self.add_to_list(AllowedKey::of_tasks(first, prefix_len))
+    }
+
+    /// Adds a subnet to a list of the map `allowed`.
+    pub fn add_to_list(&mut self, subnet: AllowedKey) -> Result<()> {
         let map = self.ebpf.map_mut(names::ALLOWED).context("no allowed")?;
         let mut allowed: LpmTrie<_, AllowedClient, AllowedValue> = LpmTrie::try_from(map)?;
-        let subnet = AllowedKey::of_tasks(first, prefix_len);
         let entry = Key::new(subnet.prefix_len, subnet.client);
         Ok(allowed.insert(&entry, AllowedValue::default(), 0)?)
     }

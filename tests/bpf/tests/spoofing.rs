@@ -8,9 +8,12 @@
 use std::net::UdpSocket;
 
 use swarm_common::Addr;
+use swarm_common::allow_list::{AllowedKey, ROUTED_SUBNETS};
+use swarm_common::config::PORTS_CLIENT;
 use swarm_common::maps::{
-    ENDPOINT_RESTRICTED, EndpointValue, FlowKey, HOST_MODE, INGRESS_VNI, INTERNAL, NIC_UNTRUSTED,
-    NicKey, NicValue, PublishedKey, PublishedValue, names,
+    ENDPOINT_HOST, ENDPOINT_RESTRICTED, EndpointValue, FlowKey, GATEWAY_VNI, HOST_MODE,
+    HOST_ROUTED, INGRESS_VNI, INTERNAL, NIC_UNTRUSTED, NicKey, NicValue, PublishedKey,
+    PublishedValue, ServiceKey, names,
 };
 use swarm_common::verdict::{DropReason, Program, Verdict};
 use swarm_testkit::connection::{DEADLINE, at};
@@ -444,4 +447,81 @@ fn other_tasks_do_not_get_past_the_list_of_a_ports_clients() {
         outcome.verdicts,
         [(Program::UnderlayIngress, Verdict::DeliverLocal)]
     );
+}
+
+#[test]
+fn only_the_host_itself_follows_its_routes_to_local_networks() {
+    const OWN: [u8; 4] = [172, 18, 0, 2];
+    const OTHER: [u8; 4] = [172, 19, 0, 2];
+    let mut bench = Bench::new(Program::TaskIngress);
+    for (addr, ifindex, flags) in [(PORTS_CLIENT, 50, ENDPOINT_HOST), (OTHER, 51, 0)] {
+        let attachment = world::Attachment {
+            vni: GATEWAY_VNI,
+            addr,
+            ifindex,
+            flags,
+        };
+        world::add_local(&mut bench.fixture, attachment).unwrap();
+    }
+    let routed = AllowedKey::subnet(ROUTED_SUBNETS, [172, 19, 0, 0], 16);
+    bench.fixture.add_to_list(routed).unwrap();
+    let udp = |from, to, port| ip(from, to, Body::Udp(4000, port)).sent();
+
+    bench.send_as_one_with(1, OWN, HOST_ROUTED);
+    let outcome = bench.run(&udp(OWN, NODE_A, PORT));
+    assert_eq!(
+        outcome.verdicts,
+        [(Program::TaskIngress, Verdict::DeliverLocal)]
+    );
+    bench.drops("VXLAN", &udp(OWN, NODE_A, 4789), DropReason::DataPathPort);
+    bench.drops(
+        "spoofed",
+        &udp(OTHER, NODE_A, PORT),
+        DropReason::SourceSpoofed,
+    );
+    bench.drops(
+        "another network",
+        &udp(OWN, OTHER, PORT),
+        DropReason::NoRoute,
+    );
+
+    bench.send_as_one_with(GATEWAY_VNI, PORTS_CLIENT, ENDPOINT_HOST);
+    let own = udp(NODE_A, OTHER, PORT);
+    bench.sends("the host", &own, Verdict::DeliverLocal, &own);
+    bench.drops(
+        "forwarded",
+        &udp(CLIENT, OTHER, PORT),
+        DropReason::SourceSpoofed,
+    );
+}
+
+#[test]
+fn a_neighbour_does_not_reach_a_port_that_is_published_on_loopback() {
+    const LOOPBACK: [u8; 4] = [127, 0, 0, 1];
+    let mut bench = Bench::new(Program::UnderlayIngress);
+    let (port_be, proto) = (PORT.to_be(), 6);
+    let key = PublishedKey {
+        port_be,
+        proto,
+        pad: 0,
+    };
+    let elsewhere = PublishedValue::default();
+    bench.fixture.put(names::PUBLISHED, key, elsewhere).unwrap();
+    let key = ServiceKey {
+        addr: Addr::v4(LOOPBACK),
+        port_be,
+        proto,
+        ..ServiceKey::default()
+    };
+    let value = PublishedValue {
+        service: 9,
+        target_port_be: TARGET.to_be(),
+        backend_count: 1,
+        ..PublishedValue::default()
+    };
+    bench.fixture.put(names::ADDRESS_PORTS, key, value).unwrap();
+    for to in [LOOPBACK, NODE_A] {
+        let packet = ip(CLIENT, to, Body::Tcp(4000, PORT, SYN)).bytes();
+        bench.passes("from outside", &ethernet([0; 6], [2; 6], 0x0800, &packet));
+    }
 }

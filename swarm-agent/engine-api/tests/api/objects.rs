@@ -286,6 +286,28 @@ async fn a_second_ingress_network_is_refused_because_there_is_one() {
 }
 
 #[tokio::test]
+async fn a_network_without_a_driver_is_a_local_bridge_on_every_node() {
+    let ok = (201, json!("d7".repeat(32)));
+    for world in [World::fresh(), World::worker(), World::manager()] {
+        let engine = Engine::start(world).await;
+        let created = engine.post("/networks/create", json!({"Name": "n"})).await;
+        assert_eq!((created.status, created.json()["Id"].clone()), ok);
+    }
+    let engine = Engine::start(World::manager()).await;
+    for (request, status) in [
+        (json!({"Name": "ingress"}), 409),
+        (json!({"Name": "default"}), 403),
+        (json!({"Name": "n", "Driver": "host"}), 403),
+        (json!({"Name": "n", "Ingress": true}), 403),
+        (json!({"Name": "n", "Scope": "swarm"}), 501),
+        (json!({"Name": "n", "EnableIPv6": true}), 501),
+    ] {
+        let response = engine.post("/networks/create", request.clone()).await;
+        assert_eq!(response.status, status, "{request}");
+    }
+}
+
+#[tokio::test]
 async fn networks() {
     let engine = Engine::start(World::manager()).await;
     let request = json!({"Name": "app", "Driver": "overlay", "IPAM": {"Driver": "default", "Options": {}, "Config": []}, "Options": {}, "Labels": {"a": "b"}});

@@ -13,9 +13,13 @@ use swarm_core::{
     },
     standalone::networking::Link,
 };
+use tracing::debug;
 
 use super::{Connection, Networks, State, connect::is_on};
-use crate::network::names::{HostNames, Placement, name_table};
+use crate::{
+    inspect::containers::{self, ContainerName},
+    network::names::{HostNames, Placement, name_table},
+};
 
 /// Whether containers find each other by name on the network of this lease.
 fn has_names(lease: &Lease) -> bool {
@@ -92,6 +96,9 @@ impl Networks {
                 self.refresh_names_of(state, connection);
             }
         }
+        if let Err(error) = containers::save(&self.options, &reported_names(state)) {
+            debug!(%error, "cannot save the containers' names; reports show only their addresses");
+        }
     }
 
     /// Gives one container a new table.
@@ -103,6 +110,22 @@ impl Networks {
         }));
         self.network.standby().note_changes();
     }
+}
+
+/// The containers on local networks, for `flows`, `drops` and `trace`.
+fn reported_names(state: &State) -> Vec<ContainerName> {
+    let mut names = Vec::new();
+    for Connection { client, leases, .. } in state.containers.values() {
+        let interfaces = leases.iter().filter_map(|lease| lease.interface.as_ref());
+        for interface in interfaces.filter(|interface| interface.network.is_none()) {
+            names.extend(interface.standalone.as_ref().map(|settings| ContainerName {
+                vni: settings.vni,
+                address: interface.address,
+                name: client.name.clone(),
+            }));
+        }
+    }
+    names
 }
 
 /// The names that the holder of a lease resolves on its network.

@@ -2,3 +2,4 @@
 
 mod applications;
 mod lifecycle;
+mod networks;
