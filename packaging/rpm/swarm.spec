@@ -14,6 +14,7 @@ Requires: ca-certificates
 Requires(post): systemd, coreutils, grep
 Requires(preun): systemd, coreutils
 Recommends: /usr/bin/ps, /usr/bin/xz, /usr/bin/zstd
+Suggests: git-core
 
 %description
 swarm-agent runs a host's tasks through containerd and serves the Docker

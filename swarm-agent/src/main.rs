@@ -52,6 +52,9 @@ fn main() -> ExitCode {
     if let Some(code) = swarm_agent_executor::log_shim_main() {
         return code;
     }
+    if let Some(code) = swarm_agent_build::cni_plugin_main() {
+        return code;
+    }
     let cli = Cli::parse();
     logging::start(&cli.options.log);
     match run(cli) {

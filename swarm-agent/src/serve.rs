@@ -76,9 +76,10 @@ pub(crate) async fn serve(options: Options) -> anyhow::Result<Ended> {
     if let Err(error) = sd_notify::notify(&[NotifyState::Ready]) {
         warn!(%error, "cannot notify systemd that the agent is ready");
     }
+    let api = crate::engine::api(host.clone());
     tokio::select! {
-        ended = crate::engine::serve(host.clone(), listener, shutdown.clone()) => ended?,
-        ended = crate::engine::serve_metrics(host.clone(), metrics) => ended?,
+        ended = crate::engine::serve(api.clone(), listener, shutdown.clone()) => ended?,
+        ended = crate::engine::serve_metrics(api, metrics) => ended?,
         ended = crate::engine::admin::serve(host, maintenance) => ended?,
         () = return_memory() => {}
         () = moved.cancelled() => return Ok(Ended::AddressChanged),

@@ -16,14 +16,16 @@
 //! | module | subject |
 //! |---|---|
 //! | [`system`] | `/info`, `/version`, `/system/df`, events, metrics |
+//! | [`build`] | builds and their cache |
 //! | [`filters`], [`swarm`] | the `filters` parameter; the cluster and its objects |
 //! | [`image`], [`network`], [`volume`] | the objects that containers use |
 //! | [`container`] | a container, its spec, and its sub-resources |
-//! | [`logs`], [`traffic`], [`unsupported_routes`] | log streams, traffic reports, routes that we lack |
+//! | [`logs`], [`traffic`] | log streams, traffic reports |
 //! | [`json`] | Go's JSON, and the conversions of fields |
 //! | [`error`], [`version`] | errors and versions of the API |
 #![forbid(unsafe_code)]
 
+pub mod build;
 pub mod container;
 pub mod dockerignore;
 pub mod error;
@@ -35,7 +37,6 @@ pub mod network;
 pub mod swarm;
 pub mod system;
 pub mod traffic;
-pub mod unsupported_routes;
 pub mod version;
 pub mod volume;
 

@@ -24,7 +24,7 @@ use tower::Layer as _;
 use crate::{
     Api,
     http::{error::ApiError, request::discard_body},
-    routes::{self, events},
+    routes::{self, build, events},
 };
 
 /// Why the API cannot be served.
@@ -87,6 +87,7 @@ pub async fn serve(
     let forwarders = [
         tokio::spawn(events::forward_container_events(api.clone())),
         tokio::spawn(events::forward_cluster_events(api.clone())),
+        tokio::spawn(build::forward_events(api.clone())),
     ];
     let router = routes::router(api).layer(middleware::from_fn(common_headers));
     let router = middleware::map_request(negotiate).layer(router);

@@ -44,7 +44,7 @@ pub use executor::{
     Attachment, Change, ChangeKind, Container, DiskUsage, EffectiveConfig, Event, EventStream,
     ExecOutput, ExecStream, Executor, Exit, Isolation, Runtime, Status,
 };
-pub use host::Limit;
+pub use host::{Limit, apparmor::PROFILE as APPARMOR_PROFILE};
 pub use image::compose::NewImage;
 pub use image::retention::ImageRetention;
 pub use image::{BlobInfo, Image, ImageBlobs, PullOutcome, PullProgress, PullStep};

@@ -17,6 +17,9 @@ use tokio::sync::oneshot;
 
 use crate::error::NetError;
 
+/// The namespace of the calling thread, which can be another than that of its process.
+const CURRENT: &str = "/proc/thread-self/ns/net";
+
 /// The directory with the namespaces of a host, `<run-dir>/netns`.
 #[derive(Debug, Clone)]
 pub struct NetnsDir {
@@ -64,10 +67,15 @@ impl NetnsDir {
     /// Gives the namespace of the calling thread the name `name`, unless something has it. Returns
     /// its path.
     pub fn share_current(&self, name: &str) -> Result<PathBuf, NetError> {
+        self.share(name, Path::new(CURRENT))
+    }
+
+    /// The same for the namespace at `source`.
+    pub fn share(&self, name: &str, source: &Path) -> Result<PathBuf, NetError> {
         let path = self.path_of(name);
         if self.find(name)?.is_none() {
             File::create(&path).map_err(|source| file_error("create", &path, source))?;
-            mount_current_namespace(&path)?;
+            mount_namespace(source, &path)?;
         }
         Ok(path)
     }
@@ -141,7 +149,7 @@ impl NetnsDir {
 impl Netns {
     /// The namespace of the calling thread.
     pub fn current() -> Result<Self, NetError> {
-        Self::at(Path::new("/proc/thread-self/ns/net"), "current")
+        Self::at(Path::new(CURRENT), "current")
     }
 
     /// Opens a namespace by path, such as `/proc/<pid>/ns/net`.
@@ -256,12 +264,10 @@ fn mount_new_namespace(target: &Path) -> Result<(), NetError> {
         action: "create a network namespace",
         source: errno.into(),
     })?;
-    mount_current_namespace(target)
+    mount_namespace(Path::new(CURRENT), target)
 }
 
-fn mount_current_namespace(target: &Path) -> Result<(), NetError> {
-    // `thread-self` is used because threads can be in other namespaces than their process.
-    let source = Path::new("/proc/thread-self/ns/net");
+fn mount_namespace(source: &Path, target: &Path) -> Result<(), NetError> {
     mount(
         Some(source),
         target,

@@ -1,6 +1,7 @@
 //! The agent's options, as flags and environment variables. Every path and name can be set, because
 //! several agents may share a machine.
 
+pub(crate) mod build;
 pub(crate) mod containers;
 
 use std::{
@@ -181,6 +182,8 @@ pub(crate) struct Options {
     pub(crate) init_path: Option<PathBuf>,
     #[command(flatten)]
     pub(crate) containers: containers::ContainerOptions,
+    #[command(flatten)]
+    pub(crate) build: build::BuildOptions,
     /// What this host has for single tasks, such as GPU=uuid or SSD=2 (repeatable, or separated by
     /// commas)
     #[arg(

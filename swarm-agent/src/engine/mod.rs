@@ -4,6 +4,7 @@
 //! of its own.
 
 pub(crate) mod admin;
+mod builder;
 mod containers;
 mod control_plane;
 mod images;
@@ -26,27 +27,23 @@ use tokio_util::sync::CancellationToken;
 
 /// Serves the Engine API until `shutdown`.
 pub(crate) async fn serve(
-    host: LocalHost,
+    api: Api,
     listener: UnixListener,
     shutdown: CancellationToken,
 ) -> Result<(), ServeError> {
-    swarm_agent_engine_api::serve(listener, api(host), shutdown).await
+    swarm_agent_engine_api::serve(listener, api, shutdown).await
 }
 
 /// Serves metrics, if there is an address for them.
-pub(crate) async fn serve_metrics(
-    host: LocalHost,
-    listener: Option<TcpListener>,
-) -> io::Result<()> {
+pub(crate) async fn serve_metrics(api: Api, listener: Option<TcpListener>) -> io::Result<()> {
     match listener {
-        Some(listener) => swarm_agent_engine_api::serve_metrics(listener, api(host)).await,
+        Some(listener) => swarm_agent_engine_api::serve_metrics(listener, api).await,
         None => pending().await,
     }
 }
 
-fn api(host: LocalHost) -> Api {
-    Api::new(
-        Arc::new(Cluster::new(Arc::clone(&host.member))),
-        Arc::new(host),
-    )
+/// The state of the Engine API and of the metrics. An agent has one.
+pub(crate) fn api(host: LocalHost) -> Api {
+    let control = Arc::new(Cluster::new(Arc::clone(&host.member)));
+    Api::new(control, Arc::new(host.clone()), builder::new(host))
 }

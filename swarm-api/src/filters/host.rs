@@ -73,7 +73,7 @@ pub fn prunable(
 }
 
 /// A time, or a duration before now such as `24h`.
-fn time(text: &str, now: Timestamp) -> Result<Timestamp, HttpError> {
+pub(crate) fn time(text: &str, now: Timestamp) -> Result<Timestamp, HttpError> {
     let ago = || {
         let span: jiff::SignedDuration = text.parse().ok()?;
         let nanoseconds = u64::try_from(span.as_nanos()).ok()?;

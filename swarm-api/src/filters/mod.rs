@@ -16,6 +16,7 @@ mod host;
 mod swarm;
 
 pub use containers::{CONTAINERS, ContainerFilters};
+pub(crate) use host::time;
 pub use host::{IMAGES, PRUNE, VOLUMES, image, prunable, volume};
 pub use swarm::{FILES, NODES, SERVICES, TASKS, TaskFilters, file, node, service};
 
@@ -35,6 +36,20 @@ impl Filters {
     /// Parses the `filters` parameter: `{"k":{"v":true}}`, or the older form `{"k":["v"]}`. `known`
     /// contains the permitted filters.
     pub fn parse(text: Option<&str>, known: &[&str]) -> Result<Self, HttpError> {
+        let filters = Self::parse_unchecked(text, known)?;
+        for (kind, values) in &filters.0 {
+            // Only lists of networks have types that are checked. Nothing happens to a kind of
+            // object that does not exist.
+            let is_event_type = kind == "type" && known == EVENTS;
+            for value in values.iter().filter(|_| !is_event_type) {
+                check_value(kind, value)?;
+            }
+        }
+        Ok(filters)
+    }
+
+    /// The same for a caller that checks the values itself.
+    pub(crate) fn parse_unchecked(text: Option<&str>, known: &[&str]) -> Result<Self, HttpError> {
         let text = text.unwrap_or_default();
         if text.is_empty() {
             return Ok(Self::default());
@@ -50,12 +65,6 @@ impl Filters {
                 Values::Set(values) => values.into_keys().collect(),
                 Values::List(values) => values,
             };
-            // Only lists of networks have types that are checked. Nothing happens to a kind of
-            // object that does not exist.
-            let is_event_type = kind == "type" && known == EVENTS;
-            for value in values.iter().filter(|_| !is_event_type) {
-                check_value(&kind, value)?;
-            }
             filters.insert(kind, values);
         }
         Ok(Self(filters))

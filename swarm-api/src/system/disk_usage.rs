@@ -8,6 +8,7 @@ use swarm_derive::docker;
 
 use crate::{
     HttpError,
+    build::cache::CacheRecord,
     container::{Container, view::ContainerSummary},
     image::{Image, ImageSummary},
     version::{ApiVersion, V1_52},
@@ -34,8 +35,8 @@ pub struct DiskUsage {
     pub containers: Vec<ContainerSummary>,
     /// Volumes with their sizes and users.
     pub volumes: Vec<Volume>,
-    /// Always empty, because the agent builds no images.
-    pub build_cache: Vec<Value>,
+    /// The records of the build cache.
+    pub build_cache: Vec<CacheRecord>,
 }
 
 /// The response to `/containers/prune`.
@@ -52,15 +53,6 @@ pub struct ContainersPruned {
 pub struct NetworksPruned {
     /// Names of the removed networks. `null` for none.
     pub networks_deleted: Option<Vec<String>>,
-}
-
-/// The response to `/build/prune`.
-#[docker]
-pub struct BuildPruned {
-    /// Always `null`, because the agent builds no images.
-    pub caches_deleted: Option<Vec<String>>,
-    /// Always 0.
-    pub space_reclaimed: u64,
 }
 
 fn bytes(size: Option<&u64>) -> i64 {
@@ -98,7 +90,7 @@ impl ContainerSummary {
 }
 
 impl DiskUsage {
-    /// Makes the response.
+    /// Makes the response, without the build cache.
     pub fn new(
         images: &[Image],
         containers: &[Container],
@@ -149,6 +141,7 @@ impl DiskUsage {
             it.usage_data
                 .map_or((false, 0), |data| (data.ref_count > 0, data.size.max(0)))
         };
+        let cached = |it: &CacheRecord| (it.in_use, if it.shared { 0 } else { it.size });
         let mut images = sums(self.images.iter().map(image));
         images["TotalSize"] = json!(self.layers_size);
         let rows = [
@@ -169,7 +162,7 @@ impl DiskUsage {
                 "build-cache",
                 "BuildCache",
                 "BuildCacheUsage",
-                sums(std::iter::empty()),
+                sums(self.build_cache.iter().map(cached)),
             ),
         ];
         if let Some(kind) = kinds

@@ -140,6 +140,12 @@ impl Host {
         self.options.push(option.to_owned());
     }
 
+    /// Undoes [`Self::add_option`] for an option `--name`.
+    pub fn remove_option(&mut self, name: &str) {
+        let prefix = format!("{name}=");
+        self.options.retain(|option| !option.starts_with(&prefix));
+    }
+
     /// Starts the agent and waits until its API responds.
     pub fn spawn_agent(&mut self) -> anyhow::Result<()> {
         // A supervised process has blocked signals. The agent would pass them on to its manager,

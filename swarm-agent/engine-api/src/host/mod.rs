@@ -1,6 +1,7 @@
 //! This node as the routes see it: one trait for each subject. The agent implements them in
 //! `swarm-agent/src/engine`, in files of the same names.
 
+mod builder;
 mod containers;
 mod error;
 mod images;
@@ -11,6 +12,7 @@ mod system;
 mod volumes;
 
 use axum::body::Bytes;
+pub use builder::{Builder, BuiltImage};
 pub use containers::{AttachSession, Containers, ExecSession};
 pub use error::HostError;
 use futures::stream::BoxStream;

@@ -4,6 +4,7 @@
 //! this node, add a method to the subject's trait in `host/`, and implement it in the files of the
 //! same name in `swarm-agent/src/engine/` and `tests/api/support/fake_host/`.
 
+pub(crate) mod build;
 mod containers;
 pub(crate) mod events;
 mod images;
@@ -14,7 +15,7 @@ mod system;
 mod volumes;
 
 use axum::{Router, extract::Request};
-use swarm_api::unsupported_routes;
+use swarm_api::HttpError;
 
 use crate::{
     Api,
@@ -28,6 +29,7 @@ pub(crate) fn router(api: Api) -> Router {
         .merge(networks::routes())
         .merge(containers::routes())
         .merge(images::routes())
+        .merge(build::routes())
         .merge(volumes::routes())
         .fallback(page_not_found)
         .method_not_allowed_fallback(page_not_found)
@@ -35,7 +37,6 @@ pub(crate) fn router(api: Api) -> Router {
 }
 
 async fn page_not_found(request: Request) -> ApiError {
-    let refusal = unsupported_routes::error_for(request.uri().path());
     discard_body(request).await;
-    refusal.into()
+    HttpError::no_route().into()
 }

@@ -1,18 +1,18 @@
-//! `/_ping`, `/version`, `/info`, `/system/df`, and the stubs of `/plugins` and `/build/prune`.
+//! `/_ping`, `/version`, `/info`, `/system/df`, and the stub of `/plugins`.
 
 use axum::{
     Extension, Router,
     extract::State,
     http::{HeaderName, StatusCode, header},
     response::{IntoResponse, Response},
-    routing::{get, post},
+    routing::get,
 };
 use swarm_api::{
     HttpError,
     logs::flag,
     swarm::cluster::ClusterInfo,
     system::{
-        disk_usage::{BuildPruned, DiskUsage},
+        disk_usage::DiskUsage,
         facts::{self, ClusterFacts, Membership, SwarmInfo},
         info::{Info, VersionInfo},
     },
@@ -34,13 +34,13 @@ pub(super) fn routes() -> Router<Api> {
         .route("/info", get(info))
         .route("/events", get(events::events))
         .route("/system/df", get(disk_usage))
-        .route("/build/prune", post(build_prune))
         .route("/plugins", get(plugins))
 }
 
 /// The headers of a ping, in addition to those of every response.
-fn ping_headers(membership: &Membership) -> [(HeaderName, &'static str); 4] {
+fn ping_headers(membership: &Membership) -> [(HeaderName, &'static str); 5] {
     [
+        (HeaderName::from_static("builder-version"), "2"),
         (header::CONTENT_TYPE, "text/plain; charset=utf-8"),
         (header::CACHE_CONTROL, "no-cache, no-store, must-revalidate"),
         (header::PRAGMA, "no-cache"),
@@ -104,7 +104,7 @@ async fn cluster_facts(api: &Api) -> Result<ClusterFacts, ControlError> {
     })
 }
 
-/// What images, containers and volumes use of the disk.
+/// What images, containers, volumes and the build cache use of the disk.
 async fn disk_usage(
     State(api): State<Api>,
     Extension(version): Extension<ApiVersion>,
@@ -117,14 +117,17 @@ async fn disk_usage(
     let containers = api.containers.containers().await?;
     let volumes = api.volumes.volumes().await?;
     let sizes = api.system.disk_usage().await?;
-    let usage = DiskUsage::new(&images, &containers, &volumes, &sizes, now());
+    let mut usage = DiskUsage::new(&images, &containers, &volumes, &sizes, now());
+    let needs_cache = kinds.contains(&"build-cache");
+    if needs_cache || kinds.is_empty() {
+        match api.builder.cache().await {
+            Ok(records) => usage.build_cache = records,
+            Err(error) if needs_cache => return Err(error.into()),
+            // Dashboards ask for everything, also while the builder is down.
+            Err(error) => tracing::warn!(%error, "the disk usage lacks the build cache"),
+        }
+    }
     ok(&usage.reply(&kinds, version, flag(&query, "verbose"))?)
-}
-
-/// The agent builds no images, so there is never anything to remove. `docker system prune` fails
-/// without this route.
-async fn build_prune() -> HandlerResult {
-    ok(&BuildPruned::default())
 }
 
 /// There are no plugins.

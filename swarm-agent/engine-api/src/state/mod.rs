@@ -8,7 +8,9 @@ use std::sync::Arc;
 use axum::extract::FromRef;
 
 use self::{event_bus::EventBus, exec_store::ExecStore};
-use crate::{Containers, ControlPlane, Host, Images, Lifecycle, Networks, Swarm, System, Volumes};
+use crate::{
+    Builder, Containers, ControlPlane, Host, Images, Lifecycle, Networks, Swarm, System, Volumes,
+};
 
 /// The state of the router. A handler extracts the parts that it uses, for example
 /// `State<Arc<dyn Images>>`, or all of it if it spans the cluster and this node.
@@ -22,13 +24,18 @@ pub struct Api {
     pub(crate) volumes: Arc<dyn Volumes>,
     pub(crate) networks: Arc<dyn Networks>,
     pub(crate) system: Arc<dyn System>,
+    pub(crate) builder: Arc<dyn Builder>,
     pub(crate) events: EventBus,
     pub(crate) execs: ExecStore,
 }
 
 impl Api {
     /// An API without clients.
-    pub fn new(control: Arc<dyn ControlPlane>, host: Arc<dyn Host>) -> Self {
+    pub fn new(
+        control: Arc<dyn ControlPlane>,
+        host: Arc<dyn Host>,
+        builder: Arc<dyn Builder>,
+    ) -> Self {
         Self {
             control,
             swarm: host.clone(),
@@ -38,6 +45,7 @@ impl Api {
             volumes: host.clone(),
             networks: host.clone(),
             system: host,
+            builder,
             events: EventBus::default(),
             execs: ExecStore::default(),
         }
@@ -62,6 +70,7 @@ substates! {
     volumes: Arc<dyn Volumes>,
     networks: Arc<dyn Networks>,
     system: Arc<dyn System>,
+    builder: Arc<dyn Builder>,
     events: EventBus,
 }
 

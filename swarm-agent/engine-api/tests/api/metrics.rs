@@ -10,7 +10,9 @@ use tokio::{
     time::timeout,
 };
 
-use crate::support::{fake_control::FakeControl, fake_host::FakeHost, with_web};
+use crate::support::{
+    fake_builder::NoBuilder, fake_control::FakeControl, fake_host::FakeHost, with_web,
+};
 
 /// The first line of the response, and its content.
 async fn get(port: u16, path: &str) -> (String, String) {
@@ -30,6 +32,7 @@ async fn a_flood_of_scrapes_is_measured_once_and_what_fails_is_named() {
     let api = Api::new(
         Arc::new(FakeControl(Arc::clone(&world))),
         Arc::new(FakeHost(Arc::clone(&world))),
+        Arc::new(NoBuilder),
     );
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let port = listener.local_addr().unwrap().port();

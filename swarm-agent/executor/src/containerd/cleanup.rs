@@ -1,12 +1,13 @@
 //! Removes, at start, the leftovers of an earlier agent: snapshots, directories and tasks without a
-//! container, leases of interrupted pulls, FIFOs of exec processes. No other client uses our
-//! namespace.
+//! container, leases of interrupted pulls, FIFOs of exec processes. The only other client
+//! of our namespace is BuildKit, whose snapshots and leases are its cache.
 
 use std::collections::BTreeSet;
 
 use containerd_client::services::v1::snapshots::{Kind, ListSnapshotsRequest};
 
-use super::container::record::Record;
+use super::container::{create::GC_ROOT, record::Record};
+use super::image::unpack::EXTRACT_PREFIX;
 use super::{Engine, cgroup, shims, tolerate};
 use crate::Error;
 use crate::spec::ContainerId;
@@ -89,7 +90,9 @@ impl Engine {
         while let Some(message) = stream.message().await.map_err(failed())? {
             for info in message.info {
                 // Committed snapshots belong to images; containerd removes them itself.
-                if info.kind() != Kind::Committed && !used.contains(info.name.as_str()) {
+                let is_ours =
+                    info.labels.contains_key(GC_ROOT) || info.name.starts_with(EXTRACT_PREFIX);
+                if is_ours && info.kind() != Kind::Committed && !used.contains(info.name.as_str()) {
                     unused.push(info.name);
                 }
             }

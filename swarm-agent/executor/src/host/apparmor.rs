@@ -9,7 +9,7 @@ use std::sync::{Mutex, PoisonError};
 
 use crate::Error;
 
-pub(crate) const PROFILE: &str = "swarm-default";
+pub const PROFILE: &str = "swarm-default";
 const RULES: &str = include_str!("swarm-default.apparmor");
 
 const ENABLED: &str = "sys/module/apparmor/parameters/enabled";

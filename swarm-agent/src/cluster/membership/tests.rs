@@ -53,8 +53,9 @@ async fn get(socket: &Path, path: &str) -> String {
 #[tokio::test]
 async fn an_expired_certificate_is_known_after_a_restart() {
     let dir = tempfile::tempdir().unwrap();
-    let member = Member::resume(expired(dir.path())).await;
-    let seen = member.membership();
+    let host = crate::engine::LocalHost::resume(expired(dir.path())).await;
+    let host = host.unwrap();
+    let seen = swarm_agent_engine_api::Swarm::membership(&host).await;
     assert_eq!(seen.state, MembershipState::Error);
     assert!(seen.certificate_expired, "{}", seen.error);
     let socket = dir.path().join("swarm.sock");
@@ -63,7 +64,8 @@ async fn an_expired_certificate_is_known_after_a_restart() {
         CancellationToken::new(),
     );
     let until = stop.clone();
-    tokio::spawn(async move { crate::engine::serve(member, serving, until).await });
+    let api = crate::engine::api(host);
+    tokio::spawn(crate::engine::serve(api, serving, until));
     let response = get(&socket, "/nodes").await;
     assert!(response.starts_with("HTTP/1.1 503"), "{response}");
     let text = "Swarm certificates have expired. To replace them, leave the swarm and join again.";

@@ -1,10 +1,11 @@
 //! Connects a container, changes its networks while it runs, and disconnects it. Calls for one
 //! container come one after the other and are not cancelled. Those for different ones overlap.
 
-use std::{collections::BTreeSet, net::Ipv4Addr, sync::Arc};
+use std::{collections::BTreeSet, net::Ipv4Addr, path::Path, sync::Arc};
 
 use swarm_agent_engine_api::HostError;
 use swarm_agent_executor::ContainerId;
+use swarm_agent_net::netns::NetnsDir;
 use swarm_api::HttpError;
 use swarm_core::{
     allocator::local_networks::{self, BRIDGE_DRIVER, HOST_DRIVER, NetworkRecord},
@@ -52,6 +53,26 @@ impl Networks {
             }
         }
         changed
+    }
+
+    /// Connects a network namespace that another process has made, such as BuildKit for a step.
+    pub(crate) async fn connect_namespace(
+        &self,
+        client: &Client,
+        namespace: &Path,
+    ) -> Result<(), HostError> {
+        // First, because a namespace without a registered owner may be removed at any time.
+        let shared = async {
+            self.network.register(&owner(&client.id)).await?;
+            let directory = NetnsDir::open(self.options.namespaces_dir())?;
+            directory.share(client.id.as_str(), namespace)?;
+            Ok::<_, NetworkError>(())
+        };
+        if let Err(error) = shared.await {
+            self.disconnect(&client.id).await?;
+            return Err(not_connected(&error));
+        }
+        self.connect(client).await.map(drop)
     }
 
     /// Releases all that a container has. Succeeds if it is not connected.

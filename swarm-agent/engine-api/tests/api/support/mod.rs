@@ -2,6 +2,7 @@
 //! the host.
 
 pub(crate) mod client;
+pub(crate) mod fake_builder;
 pub(crate) mod fake_control;
 pub(crate) mod fake_host;
 pub(crate) mod world;
@@ -31,6 +32,7 @@ impl Engine {
         let api = Api::new(
             Arc::new(FakeControl(world.clone())),
             Arc::new(FakeHost(world.clone())),
+            Arc::new(fake_builder::NoBuilder),
         );
         let listener = bind(&socket).await.unwrap();
         let shutdown = CancellationToken::new();

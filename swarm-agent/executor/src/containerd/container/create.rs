@@ -34,6 +34,9 @@ use crate::{Error, oci::user, sys::time};
 
 const SPEC_TYPE: &str = "types.containerd.io/opencontainers/runtime-spec/1/Spec";
 
+/// The label that keeps a container's snapshot from containerd's garbage collection.
+pub(crate) const GC_ROOT: &str = "containerd.io/gc.root";
+
 impl Engine {
     pub(crate) async fn create(
         &self,
@@ -160,10 +163,7 @@ impl Engine {
             parent: image.top_snapshot.clone(),
             labels: [
                 // Nothing refers to it until the container object exists.
-                (
-                    "containerd.io/gc.root".to_owned(),
-                    time::rfc3339(time::now()),
-                ),
+                (GC_ROOT.to_owned(), time::rfc3339(time::now())),
                 // A commit needs the image's blobs, also after the image was removed.
                 (
                     KEEPS_IMAGE.to_owned(),
