@@ -26,6 +26,7 @@ fn specs() -> Vec<model::ServiceSpec> {
 
 fn make_sayable(spec: &mut model::ServiceSpec) {
     spec.task.container.registry_auth.clear();
+    spec.task.local_image = None;
     for config in spec.update.iter_mut().chain(&mut spec.rollback) {
         config.max_failure_ratio_ppm %= 1_000_001;
         if config.monitor_left_out {

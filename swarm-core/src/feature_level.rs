@@ -51,6 +51,9 @@ pub const SEARCHING: FeatureLevel = FeatureLevel(2);
 /// The first level whose agents serve [`crate::agent_call`].
 pub const AGENT_CALLS: FeatureLevel = FeatureLevel(3);
 
+/// The first level with [`crate::local_images`].
+pub const LOCAL_IMAGES: FeatureLevel = FeatureLevel(3);
+
 /// The first level with encrypted networks.
 pub const ENCRYPTION: FeatureLevel = FeatureLevel(2);
 
@@ -105,6 +108,10 @@ pub fn needed_for_network(spec: &NetworkSpec) -> FeatureLevel {
 /// that they do not know. That must neither start a task without its files nor give it more rights,
 /// more of the node's files or another network than its user wants.
 pub fn needed_on_node(task: &TaskSpec) -> FeatureLevel {
+    // An older agent would run whatever it has under the image's name.
+    if task.local_image.is_some() {
+        return LOCAL_IMAGES;
+    }
     let has_files = task.container.files().next().is_some();
     let is_limited = task.container.privileges != Privileges::default();
     let is_partial = |mount: &Mount| match &mount.kind {

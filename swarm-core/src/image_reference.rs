@@ -6,7 +6,7 @@ use alloc::{borrow::ToOwned, format, string::String};
 use core::{fmt, net::Ipv6Addr};
 
 /// Registry of references that name none.
-const DEFAULT_DOMAIN: &str = "docker.io";
+pub(crate) const DEFAULT_DOMAIN: &str = "docker.io";
 const DEFAULT_TAG: &str = "latest";
 const MAX_TAG_LEN: usize = 128;
 /// Longest registry and path together.
@@ -209,7 +209,7 @@ fn is_tag(text: &str) -> bool {
             .all(|byte| word(byte) || matches!(byte, b'.' | b'-'))
 }
 
-fn is_digest(text: &str) -> bool {
+pub(crate) fn is_digest(text: &str) -> bool {
     let is_hex = |byte: u8| matches!(byte, b'0'..=b'9' | b'a'..=b'f');
     text.strip_prefix("sha256:")
         .is_some_and(|hex| hex.len() == 64 && hex.bytes().all(is_hex))

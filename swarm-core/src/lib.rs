@@ -13,7 +13,7 @@
 //!
 //! | layer | modules |
 //! |---|---|
-//! | leader's loop, agent | `leader`, `worker`, `datapath`, `network_encryption`, `host_check` |
+//! | leader's loop, agent | `leader`, `worker`, `datapath`, `network_encryption`, `host_check`, `local_images` |
 //! | requests and sessions | `control`, `dispatch`, `agent_call` |
 //! | controllers | `orchestrator`, `scheduler`, `allocator`, `ca`, `log_compaction` |
 //! | rules of specs | `feature_level`, `constraint`, `labels`, `logs`, `spec_templates` |
@@ -43,6 +43,7 @@ pub mod image_reference;
 pub mod labels;
 pub mod leader;
 pub mod limits;
+pub mod local_images;
 pub mod log_compaction;
 pub mod logs;
 pub mod macvlan;

@@ -1,29 +1,39 @@
-//! Both ends of a call from a manager to a node's agent: [`AgentsClient::call`] for the caller,
-//! [`AgentsClient::listen`] and [`IncomingCall::serve`] for the agent.
+//! Both ends of a call from a manager to a node's agent: [`AgentsClient::call`] and
+//! [`AgentsClient::open`] for the caller, [`AgentsClient::listen`] and [`IncomingCall`] for the
+//! agent. A node also asks the leader here for the images of its tasks.
 
 use std::time::Duration;
 
-use futures::{StreamExt as _, stream};
-use swarm_core::{
-    agent_call::{AgentRequest, CallFailure, Reply, ReplyItem},
-    control::ControlError,
-    id::NodeId,
+use futures::{
+    StreamExt as _, TryStreamExt as _,
+    stream::{self, BoxStream},
 };
-use tokio::time::timeout;
+use swarm_core::{
+    agent_call::{AgentRequest, CallFailure, CallInput, ImageInfo, Reply, ReplyItem},
+    control::ControlError,
+    id::{NodeId, TaskId},
+};
+use tokio::{sync::mpsc, time::timeout};
+use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Status, Streaming, transport::Channel};
 
-use super::{CALL_TIMEOUT, within};
+use super::{CALL_TIMEOUT, read, within};
 use crate::{
     ConvertError, MAX_MESSAGE_BYTES, Wire as _,
     convert::{list, required},
     status,
-    wire::{self, reply_upload::Kind},
+    wire::{self, open_upload, reply_upload::Kind},
 };
 
 /// How long the leader waits for a whole reply. Reading full conntrack tables takes seconds.
 pub const AGENT_CALL_TIMEOUT: Duration = Duration::from_secs(30);
 /// Maximal number of items in one message.
 const ITEMS_PER_PART: usize = 512;
+/// Number of messages of a call that may wait in each direction.
+const QUEUE: usize = 2;
+
+/// The items of a reply as they arrive. One that is incomplete ends with a failure.
+pub type ReplyStream = BoxStream<'static, Result<ReplyItem, CallFailure>>;
 
 /// Client of `swarm.v1.Agents`.
 #[derive(Clone, Debug)]
@@ -47,10 +57,67 @@ impl AgentsClient {
             request: Some(request.to_wire()),
         };
         let mut rpc = self.inner.clone();
-        let reply = async { collect(rpc.call(request).await.map_err(failure)?.into_inner()).await };
+        let reply = async {
+            let parts = rpc.call(request).await.map_err(failure)?;
+            items(parts.into_inner()).try_collect().await
+        };
         // The leader's own timeout comes first, unless the leader is stuck.
         let reply = timeout(CALL_TIMEOUT + AGENT_CALL_TIMEOUT, reply).await;
         reply.unwrap_or(Err(CallFailure::Timeout))
+    }
+
+    /// Calls the agent of a node without a time limit. The call is cancelled when `input` ends.
+    /// Needs the rights of a manager, and a channel that serves nothing else.
+    pub async fn open(
+        mut self,
+        node: &NodeId,
+        request: &AgentRequest,
+        input: mpsc::Receiver<CallInput>,
+    ) -> Result<ReplyStream, CallFailure> {
+        let call = open_upload::Kind::Call(wire::CallRequest {
+            node: node.to_wire(),
+            request: Some(request.to_wire()),
+        });
+        let input = ReceiverStream::new(input).map(|it| open_upload::Kind::Input(it.to_wire()));
+        let upload = stream::iter([call]).chain(input);
+        let upload = upload.map(|kind| wire::OpenUpload { kind: Some(kind) });
+        let opened = timeout(CALL_TIMEOUT, self.inner.open(upload)).await;
+        let opened = opened.map_err(|_| CallFailure::Timeout)?;
+        Ok(items(opened.map_err(failure)?.into_inner()))
+    }
+
+    /// Another node that has the image of one of this node's tasks, and was not `tried`.
+    pub async fn find_image_source(
+        mut self,
+        task: &TaskId,
+        tried: &[NodeId],
+    ) -> Result<Option<ImageInfo>, ControlError> {
+        let request = wire::FindImageSourceRequest {
+            task: task.to_wire(),
+            tried: list(tried),
+        };
+        let search = self.inner.find_image_source(request);
+        let found = within(CALL_TIMEOUT + AGENT_CALL_TIMEOUT, search).await?;
+        found.source.map(read).transpose()
+    }
+
+    /// A blob of that image, from `offset` on. The leader lets it wait while other transfers run,
+    /// and ends it if it stalls. Needs a channel that serves nothing else.
+    pub async fn fetch_blob(
+        mut self,
+        task: &TaskId,
+        source: &NodeId,
+        digest: &str,
+        offset: u64,
+    ) -> Result<ReplyStream, CallFailure> {
+        let request = wire::FetchBlobRequest {
+            task: task.to_wire(),
+            source: source.to_wire(),
+            digest: digest.to_owned(),
+            offset,
+        };
+        let parts = self.inner.fetch_blob(request).await.map_err(failure)?;
+        Ok(items(parts.into_inner()))
     }
 
     /// Subscribes to the calls for the node whose certificate the channel has.
@@ -62,21 +129,29 @@ impl AgentsClient {
     }
 }
 
-async fn collect(mut parts: Streaming<wire::ReplyPart>) -> Reply {
+fn items(parts: Streaming<wire::ReplyPart>) -> ReplyStream {
+    let parts = stream::try_unfold(Some(parts), |parts| async {
+        let Some(mut parts) = parts else {
+            return Ok(None);
+        };
+        let Some(part) = parts.message().await.map_err(failure)? else {
+            return Err(CallFailure::Error("the manager ended the call".to_owned()));
+        };
+        let rest = (!part.last).then_some(parts);
+        Ok(Some((read_part(part)?, rest)))
+    });
+    let items = parts.map_ok(|items| stream::iter(items).map(Ok));
+    items.try_flatten().boxed()
+}
+
+fn read_part(part: wire::ReplyPart) -> Reply {
     let malformed = |error: ConvertError| CallFailure::Error(format!("invalid reply: {error}"));
-    let mut items = Vec::new();
-    while let Some(part) = parts.message().await.map_err(failure)? {
-        if let Some(failure) = part.failure {
-            return Err(CallFailure::from_wire(failure).unwrap_or_else(malformed));
-        }
-        for item in part.items.into_iter().filter(|item| item.kind.is_some()) {
-            items.push(ReplyItem::from_wire(item).map_err(malformed)?);
-        }
-        if part.last {
-            return Ok(items);
-        }
+    if let Some(failure) = part.failure {
+        return Err(CallFailure::from_wire(failure).unwrap_or_else(malformed));
     }
-    Err(CallFailure::Error("the manager ended the call".to_owned()))
+    let known = part.items.into_iter().filter(|item| item.kind.is_some());
+    let items = known.map(|item| ReplyItem::from_wire(item).map_err(malformed));
+    items.collect()
 }
 
 /// The failure for a status of the manager. One of release 0.2.0 does not have the service.
@@ -113,51 +188,77 @@ pub struct IncomingCall {
 }
 
 impl IncomingCall {
-    /// Accepts the call at once, and sends the reply of `handler`. The handler is dropped if the
-    /// call is cancelled or times out.
-    pub async fn serve<F: Future<Output = Reply>>(
+    /// Whether the reply needs a connection of its own, see [`AgentRequest::is_stream`].
+    pub fn is_stream(&self) -> bool {
+        let request = required::<AgentRequest>(self.message.request.clone(), "request");
+        request.is_ok_and(|request| request.is_stream())
+    }
+
+    /// The same call, to be replied to through another connection.
+    pub fn through(self, client: AgentsClient) -> Self {
+        Self { client, ..self }
+    }
+
+    /// Accepts the call at once, and runs `handler`, which sends the reply. The handler is dropped
+    /// if the call is cancelled or times out.
+    pub async fn serve<F: Future<Output = Result<(), CallFailure>>>(
         mut self,
-        handler: impl FnOnce(AgentRequest) -> F,
+        handler: impl FnOnce(AgentRequest, ReplySender, mpsc::Receiver<CallInput>) -> F,
     ) -> Result<(), ControlError> {
-        let (replied, reply) = futures::channel::oneshot::channel();
+        let (parts, queued) = mpsc::channel(QUEUE);
         let accept = stream::iter([Kind::Accept(self.message.id)]);
-        let parts = stream::once(reply).flat_map(|reply| {
-            let reply = reply.unwrap_or(Err(CallFailure::NotConnected));
-            stream::iter(split(reply).map(Kind::Part))
-        });
-        let upload = accept.chain(parts);
+        let upload = accept.chain(ReceiverStream::new(queued).map(Kind::Part));
         let upload = upload.map(|kind| wire::ReplyUpload { kind: Some(kind) });
+        let response = within(CALL_TIMEOUT, self.client.inner.reply(upload)).await?;
+        let (inputs, input) = mpsc::channel(QUEUE);
         let handle = async {
-            let reply = match required(self.message.request, "request") {
-                Ok(request) => handler(request).await,
+            let outcome = match required(self.message.request, "request") {
+                Ok(request) => handler(request, ReplySender(parts.clone()), input).await,
                 Err(_unknown) => Err(CallFailure::Unsupported),
             };
-            drop(replied.send(reply)); // fails only if the upload has ended
+            let end = wire::ReplyPart {
+                items: Vec::new(),
+                last: outcome.is_ok(),
+                failure: outcome.err().map(|failure| failure.to_wire()),
+            };
+            drop(parts.send(end).await); // fails only if the upload has ended
             std::future::pending().await
         };
         tokio::select! {
-            ended = within(CALL_TIMEOUT + AGENT_CALL_TIMEOUT, self.client.inner.reply(upload)) => {
-                ended.map(drop)
-            }
+            ended = pass_input(response, inputs) => ended.map_err(|it| status::from_status(&it)),
             never = handle => never,
         }
     }
 }
 
-/// The messages of a reply, converted as they are sent.
-fn split(reply: Reply) -> impl Iterator<Item = wire::ReplyPart> {
-    let end = wire::ReplyPart {
-        items: Vec::new(),
-        last: reply.is_ok(),
-        failure: reply.as_ref().err().map(CallFailure::to_wire),
-    };
-    let mut items = reply.unwrap_or_default().into_iter();
-    let parts = std::iter::from_fn(move || {
-        let chunk: Vec<_> = items.by_ref().take(ITEMS_PER_PART).collect();
-        (!chunk.is_empty()).then(|| wire::ReplyPart {
-            items: list(&chunk),
-            ..wire::ReplyPart::default()
-        })
-    });
-    parts.chain([end])
+/// Passes the caller's input to the handler, until the leader ends the call.
+async fn pass_input(
+    mut response: Streaming<wire::CallInput>,
+    handler: mpsc::Sender<CallInput>,
+) -> Result<(), Status> {
+    while let Some(message) = response.message().await? {
+        if let Ok(input) = CallInput::from_wire(message) {
+            drop(handler.send(input).await); // the handler may take no input
+        }
+    }
+    Ok(())
+}
+
+/// Sends the items of a reply.
+#[derive(Clone, Debug)]
+pub struct ReplySender(mpsc::Sender<wire::ReplyPart>);
+
+impl ReplySender {
+    /// Waits while the caller is behind. Fails if the call has ended.
+    pub async fn send(&self, items: &[ReplyItem]) -> Result<(), CallFailure> {
+        for chunk in items.chunks(ITEMS_PER_PART) {
+            let part = wire::ReplyPart {
+                items: list(chunk),
+                ..wire::ReplyPart::default()
+            };
+            let sent = self.0.send(part).await;
+            sent.map_err(|_| CallFailure::NotConnected)?;
+        }
+        Ok(())
+    }
 }

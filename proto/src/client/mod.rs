@@ -10,7 +10,9 @@ pub mod session;
 
 use std::time::Duration;
 
-pub use agents::{AGENT_CALL_TIMEOUT, AgentsClient, IncomingCall, IncomingCalls};
+pub use agents::{
+    AGENT_CALL_TIMEOUT, AgentsClient, IncomingCall, IncomingCalls, ReplySender, ReplyStream,
+};
 pub use ca::{CaClient, NodeCertificate};
 pub use control::{ClusterEvent, ControlClient, ServiceCounts};
 pub use local::{InitRequest, Initialized, LocalClient, ManagerState, Phase, RestoreRequest};

@@ -3,7 +3,7 @@ use std::fmt::Debug;
 use prost::Message;
 use serde::de::DeserializeOwned;
 use swarm_core::{
-    agent_call::{AgentRequest, CallFailure, ReplyItem},
+    agent_call::{AgentRequest, CallFailure, CallInput, ReplyItem},
     autolock::ManagerLock,
     dispatch::{Assignment, AssignmentKey, AttachRequest},
     id::NodeId,
@@ -56,6 +56,7 @@ fn every_value_is_received_as_it_was_sent() {
     survives::<LogBatch>();
     survives::<LogPublication>();
     survives::<AgentRequest>();
+    survives::<CallInput>();
     survives::<ReplyItem>();
     survives::<CallFailure>();
     survives::<InitRequest>();

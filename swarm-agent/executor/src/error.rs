@@ -198,6 +198,9 @@ pub enum PullFailure {
     Registry { registry: String, reason: String },
     #[error("{what} cannot be read: {reason}")]
     Malformed { what: &'static str, reason: String },
+    /// A [`crate::BlobSource`] has failed.
+    #[error("{0}")]
+    Source(String),
     #[error("{0}")]
     Store(String),
 }

@@ -16,7 +16,11 @@ pub(super) async fn request(logs: &LogsClient, node: &NodeId, request: &AgentReq
     match request {
         AgentRequest::Flows { .. } => selector.connections_of.push(node.clone()),
         AgentRequest::Traffic => selector.services_of.push(node.clone()),
-        AgentRequest::Drops | AgentRequest::Verify => return Err(CallFailure::Unsupported),
+        AgentRequest::Drops
+        | AgentRequest::Verify
+        | AgentRequest::Exec(_)
+        | AgentRequest::FindImage { .. }
+        | AgentRequest::ReadBlob { .. } => return Err(CallFailure::Unsupported),
     }
     let reply = timeout(AGENT_CALL_TIMEOUT, read(logs, &selector, request)).await;
     reply.unwrap_or(Err(CallFailure::Timeout))

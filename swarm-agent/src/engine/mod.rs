@@ -15,6 +15,7 @@ mod metrics;
 mod networks;
 mod swarm;
 mod system;
+mod task_exec;
 mod volumes;
 
 use std::{future::pending, io, sync::Arc};

@@ -5,21 +5,24 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use bytes::Bytes;
 use futures::StreamExt;
-use swarm_agent_engine_api::{FileStream, HostError, HostInit, HostJoin, HostRestore, Swarm};
+use swarm_agent_engine_api::{
+    ExecSession, FileStream, HostError, HostInit, HostJoin, HostRestore, Swarm,
+};
 use swarm_api::{
     HttpError,
+    container::exec::ExecCreate,
     swarm::address::InterfaceAddress,
     system::facts::{Membership, MembershipState},
 };
 use swarm_core::{
     autolock::{InvalidUnlockKey, NOT_LOCKED, SecretKey},
     control::Code,
-    id::NodeId,
+    id::{NodeId, TaskId},
 };
-use swarm_proto::client::Phase;
+use swarm_proto::client::{AgentsClient, Phase};
 use tokio::sync::mpsc;
 
-use super::LocalHost;
+use super::{LocalHost, task_exec};
 use crate::cluster::manager_process::failure;
 use crate::cluster::membership::failed;
 
@@ -116,6 +119,16 @@ impl Swarm for LocalHost {
     async fn leave(&self) -> Result<(), HostError> {
         let member = Arc::clone(&self.member);
         run_to_completion(async move { member.leave().await }).await
+    }
+
+    async fn exec_in_task(
+        &self,
+        node: &NodeId,
+        task: &TaskId,
+        request: ExecCreate,
+    ) -> Result<ExecSession, HostError> {
+        let agents = AgentsClient::new(self.member.parts().options.manager_channel());
+        task_exec::start(agents, node, task, request).await
     }
 }
 

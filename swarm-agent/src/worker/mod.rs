@@ -5,6 +5,7 @@
 
 mod admission;
 mod adoption;
+mod leader_link;
 mod names;
 mod notifications;
 mod persist;
@@ -19,6 +20,7 @@ mod tests;
 use std::{collections::BTreeMap, net::Ipv4Addr, path::PathBuf, sync::Arc, time::Duration};
 
 pub(crate) use adoption::restore_leases;
+pub(crate) use leader_link::LeaderLink;
 use persist::Persister;
 use shutdown::Shutdown;
 use swarm_agent_executor::{Container, Executor};
@@ -61,6 +63,8 @@ pub(crate) struct WorkerContext {
     pub(crate) executor: Arc<dyn Executor>,
     /// Connects them.
     pub(crate) network: Arc<Network>,
+    /// Brings images from other nodes.
+    pub(crate) leader: LeaderLink,
     /// The host's resolv.conf.
     pub(crate) resolv_conf: PathBuf,
 }

@@ -61,6 +61,7 @@ impl Bench {
             description: NodeDescription::default(),
             executor: Arc::new(self.containerd.clone()),
             network: Arc::new(Network::without_kernel(self.dir.path())),
+            leader: LeaderLink::default(),
             resolv_conf: self.dir.path().join("resolv.conf"),
         })
     }

@@ -27,6 +27,11 @@ impl DetachKeys {
         Ok(Self { sequence, held })
     }
 
+    /// The keys' bytes.
+    pub fn sequence(&self) -> &[u8] {
+        &self.sequence
+    }
+
     /// Returns the input to pass on, and whether the sequence is complete. Its beginning is held
     /// back until a later key decides.
     pub fn filter(&mut self, input: &[u8]) -> (Vec<u8>, bool) {

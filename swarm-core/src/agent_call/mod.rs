@@ -4,14 +4,18 @@
 //! A new kind of call is a variant of [`AgentRequest`], and of [`ReplyItem`] if it needs one. An
 //! agent that does not know a request replies [`CallFailure::Unsupported`].
 
+mod exec;
 mod reports;
 
 use alloc::{string::String, vec::Vec};
 
+pub use exec::{CallInput, ExecRequest, STDIN_CHUNK_BYTES, STDIN_WINDOW, exec_container};
 pub use reports::{
     Connection, ConnectionState, DropReport, MapDifference, ServiceTraffic, Verification,
 };
 use serde::{Deserialize, Serialize};
+
+use crate::model::LocalImage;
 
 /// What a manager requests of an agent.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -29,6 +33,26 @@ pub enum AgentRequest {
     Drops,
     /// Compare the eBPF maps with the plan and repair them: one [`ReplyItem::Verification`].
     Verify,
+    /// Run a command: [`ReplyItem::NotStarted`], or [`ReplyItem::Started`], its output and
+    /// [`ReplyItem::Exited`]. The only request with [`CallInput`].
+    Exec(ExecRequest),
+    /// One [`ReplyItem::Image`] if the node has all of an image. A digest goes before the name.
+    FindImage { reference: String },
+    /// The manifest, the configuration or a layer of an image, from `offset` on:
+    /// [`ReplyItem::Data`]. A blob that is no part of that image is refused.
+    ReadBlob {
+        reference: String,
+        digest: String,
+        offset: u64,
+    },
+}
+
+impl AgentRequest {
+    /// Whether the reply can be slower to read than to make, for any length of time. Such a call
+    /// needs connections of its own, because it uses up their HTTP/2 windows.
+    pub fn is_stream(&self) -> bool {
+        matches!(self, Self::Exec(_) | Self::ReadBlob { .. })
+    }
 }
 
 /// An element of a reply. A reply is a stream of them, so that no message grows with a table.
@@ -40,6 +64,31 @@ pub enum ReplyItem {
     Traffic(ServiceTraffic),
     Drops(DropReport),
     Verification(Verification),
+    /// The command runs, with this process identifier on its node.
+    Started(u32),
+    /// The command cannot be executed. `code` is Docker's exit code for the reason.
+    NotStarted {
+        code: u32,
+        reason: String,
+    },
+    Stdout(Vec<u8>),
+    Stderr(Vec<u8>),
+    /// One [`CallInput::Stdin`] has left the agent's queue.
+    StdinTaken,
+    /// The command's exit code.
+    Exited(u32),
+    Image(ImageInfo),
+    /// The next bytes of a blob.
+    Data(Vec<u8>),
+}
+
+/// An image that a node has.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ImageInfo {
+    /// The caller fills in the node and its role.
+    pub image: LocalImage,
+    /// Whether it has this name from a registry.
+    pub pulled: bool,
 }
 
 /// Why a call has no complete reply.

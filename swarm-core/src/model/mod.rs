@@ -3,6 +3,7 @@
 
 pub mod cluster;
 pub mod health;
+mod local_image;
 pub mod logs;
 mod mount;
 pub mod network;
@@ -20,6 +21,7 @@ use alloc::{collections::BTreeMap, string::String};
 
 pub use cluster::*;
 pub use health::*;
+pub use local_image::LocalImage;
 pub use logs::*;
 pub use mount::*;
 pub use network::*;

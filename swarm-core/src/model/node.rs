@@ -229,6 +229,28 @@ pub struct Platform {
     pub os: String,
 }
 
+impl Platform {
+    /// Whether what needs this platform runs on a node. An empty part fits every node.
+    pub fn runs_on(&self, node: &Node) -> bool {
+        let same =
+            |wanted: &str, found: &str| wanted.is_empty() || canonical(wanted) == canonical(found);
+        node.description.as_ref().is_some_and(|found| {
+            same(&self.os, &found.platform.os)
+                && same(&self.architecture, &found.platform.architecture)
+        })
+    }
+}
+
+/// One name for each CPU architecture: Docker's and the kernel's differ.
+fn canonical(name: &str) -> String {
+    let lower = name.to_ascii_lowercase();
+    match lower.as_str() {
+        "x86_64" => String::from("amd64"),
+        "aarch64" => String::from("arm64"),
+        _ => lower,
+    }
+}
+
 /// Which root the node trusts and who issued its certificate.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     Annotations, Attachment, Endpoint, FileKind, FileReference, GenericResource, Healthcheck,
-    Labels, LogDriver, Meta, Mount, Platform, PortConfig, Privileges, PublishMode,
+    Labels, LocalImage, LogDriver, Meta, Mount, Platform, PortConfig, Privileges, PublishMode,
     ResourceRequirements, Version,
 };
 use crate::{
@@ -285,6 +285,8 @@ pub struct TaskSpec {
     pub force_update: u64,
     /// Where the output of the tasks goes. `None` means the cluster's default.
     pub log_driver: Option<LogDriver>,
+    /// The image, if it comes from a node instead of a registry. The API does not show it.
+    pub local_image: Option<LocalImage>,
 }
 
 /// The networks that every node has by itself.

@@ -1,7 +1,7 @@
 //! Checks whether a node can take a task, in SwarmKit's order. The first failed check is the
 //! reason.
 
-use alloc::{string::String, vec::Vec};
+use alloc::vec::Vec;
 
 use super::{explain::Reason, placements::Usage};
 use crate::{
@@ -19,6 +19,7 @@ pub(super) struct Filters {
     reservations: Resources,
     generic: Vec<GenericResource>,
     platforms: Vec<Platform>,
+    image_platform: Option<Platform>,
     host_ports: Vec<PortConfig>,
     max_replicas: u64,
     level: FeatureLevel,
@@ -37,6 +38,7 @@ impl Filters {
             reservations: task.spec.resources.reservations,
             generic: task.spec.resources.generic_reservations.clone(),
             platforms: placement.platforms.clone(),
+            image_platform: task.spec.local_image.as_ref().map(|it| it.platform.clone()),
             host_ports: super::placements::host_ports(task).cloned().collect(),
             max_replicas: placement.max_replicas,
             level: feature_level::needed_on_node(&task.spec)
@@ -96,15 +98,9 @@ impl Filters {
     }
 
     fn runs_on(&self, node: &Node) -> bool {
-        let Some(platform) = node.description.as_ref().map(|found| &found.platform) else {
-            return self.platforms.is_empty();
-        };
-        let same =
-            |wanted: &str, found: &str| wanted.is_empty() || canonical(wanted) == canonical(found);
-        self.platforms.is_empty()
-            || self.platforms.iter().any(|wanted| {
-                same(&wanted.os, &platform.os) && same(&wanted.architecture, &platform.architecture)
-            })
+        let runs = |wanted: &Platform| wanted.runs_on(node);
+        (self.platforms.is_empty() || self.platforms.iter().any(runs))
+            && self.image_platform.as_ref().is_none_or(runs)
     }
 
     fn ports_free(&self, usage: &Usage) -> bool {
@@ -117,15 +113,5 @@ impl Filters {
 
     fn below_limit(&self, usage: &Usage) -> bool {
         self.max_replicas == 0 || usage.of_service(&self.service) < self.max_replicas
-    }
-}
-
-/// One name for each CPU architecture: Docker's and the kernel's differ.
-fn canonical(name: &str) -> String {
-    let lower = name.to_ascii_lowercase();
-    match lower.as_str() {
-        "x86_64" => String::from("amd64"),
-        "aarch64" => String::from("arm64"),
-        _ => lower,
     }
 }

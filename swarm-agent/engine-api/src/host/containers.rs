@@ -14,7 +14,7 @@ use swarm_api::{
     logs::{LogQuery, LogSource},
     system::events::Event,
 };
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, oneshot};
 
 use super::{FileStream, HostError};
 use crate::LogStream;
@@ -31,6 +31,9 @@ pub struct ExecSession {
     pub input: Option<mpsc::Sender<Bytes>>,
     /// Sets height and width of the command's terminal, if it has one.
     pub resize: Option<mpsc::Sender<[u16; 2]>>,
+    /// Of a command on another node, which gets SIGHUP when its output is dropped: send to this
+    /// first, and it runs on.
+    pub detach: Option<oneshot::Sender<()>>,
 }
 
 impl std::fmt::Debug for ExecSession {

@@ -22,6 +22,9 @@ pub enum HostError {
         /// Why it failed, with sources.
         reason: String,
     },
+    /// A registry does not reply at all.
+    #[error("querying the registry: {0}")]
+    RegistryUnreachable(String),
     /// A command could not be started in a container.
     #[error("{reason}")]
     CannotExecute {
@@ -42,7 +45,9 @@ impl From<HostError> for HttpError {
     fn from(error: HostError) -> Self {
         match error {
             HostError::AlreadyMember | HostError::NotMember => Self::new(503, error.to_string()),
-            HostError::Failed { .. } => Self::new(500, error.to_string()),
+            HostError::Failed { .. } | HostError::RegistryUnreachable(_) => {
+                Self::new(500, error.to_string())
+            }
             HostError::CannotExecute { .. } => Self::invalid(error.to_string()),
             HostError::Refused(refusal) => refusal,
             HostError::Cluster(error) => error.into(),

@@ -4,15 +4,17 @@ use core::net::{IpAddr, SocketAddr};
 
 use async_trait::async_trait;
 use axum::body::Bytes;
-use swarm_api::{swarm::address::InterfaceAddress, system::facts::Membership};
+use swarm_api::{
+    container::exec::ExecCreate, swarm::address::InterfaceAddress, system::facts::Membership,
+};
 use swarm_core::{
     autolock::SecretKey,
-    id::NodeId,
+    id::{NodeId, TaskId},
     model::{Availability, ClusterSpec, Subnet},
 };
 use tokio::sync::mpsc;
 
-use super::{FileStream, HostError};
+use super::{ExecSession, FileStream, HostError};
 
 /// A cluster to be made on this node.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -109,4 +111,12 @@ pub trait Swarm: Send + Sync + 'static {
     /// Leaves the cluster: stops and removes its containers, the manager and all state. The API has
     /// checked that a manager leaves only when forced.
     async fn leave(&self) -> Result<(), HostError>;
+
+    /// On a manager: runs a command in a task on any node.
+    async fn exec_in_task(
+        &self,
+        node: &NodeId,
+        task: &TaskId,
+        request: ExecCreate,
+    ) -> Result<ExecSession, HostError>;
 }

@@ -10,6 +10,7 @@ use swarm_api::{
     container::exec::{ExecCreate, ExecState},
     system::events::Event,
 };
+use swarm_core::id::{NodeId, TaskId};
 use tokio::sync::mpsc;
 
 use crate::http::request::now;
@@ -22,6 +23,8 @@ const CAPACITY: usize = 1024;
 pub(crate) struct ExecInstance {
     pub(crate) id: String,
     pub(crate) container: String,
+    /// The container's node and task, if the command goes through the leader.
+    pub(crate) task: Option<(NodeId, TaskId)>,
     /// What all events of this command have in common.
     pub(crate) event: Event,
     pub(crate) request: ExecCreate,

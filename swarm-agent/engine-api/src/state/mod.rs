@@ -2,12 +2,13 @@
 
 pub(crate) mod event_bus;
 pub(crate) mod exec_store;
+mod resolved_images;
 
 use std::sync::Arc;
 
 use axum::extract::FromRef;
 
-use self::{event_bus::EventBus, exec_store::ExecStore};
+use self::{event_bus::EventBus, exec_store::ExecStore, resolved_images::ResolvedImages};
 use crate::{
     Builder, Containers, ControlPlane, Host, Images, Lifecycle, Networks, Swarm, System, Volumes,
 };
@@ -27,6 +28,7 @@ pub struct Api {
     pub(crate) builder: Arc<dyn Builder>,
     pub(crate) events: EventBus,
     pub(crate) execs: ExecStore,
+    pub(crate) resolved_images: ResolvedImages,
 }
 
 impl Api {
@@ -48,6 +50,7 @@ impl Api {
             builder,
             events: EventBus::default(),
             execs: ExecStore::default(),
+            resolved_images: ResolvedImages::default(),
         }
     }
 }

@@ -31,7 +31,7 @@ use crate::{
     host::interfaces::{self, UnderlayError},
     network::{NetworkError, datapath::DataPlane},
     state::{KnownManager, NodeState, StateDir, StateError},
-    worker::{self, Worker, WorkerContext},
+    worker::{self, LeaderLink, Worker, WorkerContext},
 };
 
 /// How long tasks may take to end when the node leaves. Those that take longer are killed.
@@ -111,17 +111,19 @@ impl Node {
         let supervisor = supervise(parts, role, manager).await?;
         let underlay = interfaces::underlay(&parts.netlink, state.announced()).await?;
         parts.network.join(&state, &underlay).await?;
+        let leader = LeaderLink::default();
         let host = Arc::new(WorkerContext {
             description: parts.facts.description(NodeTls::default()),
             executor: Arc::clone(&parts.executor),
             network: Arc::clone(&parts.network),
+            leader: leader.clone(),
             resolv_conf: parts.options.resolv_conf.clone(),
         });
         let mut encryption = encryption(parts, &state, underlay.mtu);
         encryption.resume(&parts.state).await;
         let worker = Worker::start(parts.state.clone(), host).await;
         parts.network.standby().dismiss_earlier().await;
-        let mut node = Self::connect(parts, state, role, worker, roles, encryption);
+        let mut node = Self::connect(parts, state, role, (worker, leader), roles, encryption);
         node.watch_address(parts);
         node.manage(parts, supervisor);
         Ok(node)
@@ -132,7 +134,7 @@ impl Node {
         parts: &Parts,
         state: NodeState,
         role: Role,
-        worker: mpsc::UnboundedSender<worker::Command>,
+        (worker, leader): (mpsc::UnboundedSender<worker::Command>, LeaderLink),
         roles: mpsc::UnboundedSender<DesiredRole>,
         encryption: Encryption,
     ) -> Self {
@@ -152,7 +154,7 @@ impl Node {
             opened,
             facts: parts.facts.clone(),
             warnings: plane.warnings(),
-            calls: CallHandler::new(&parts.options, plane.clone()),
+            calls: CallHandler::new(parts, plane.clone(), leader),
             tunnel_keys,
             shutting_down: shutting_down.subscribe(),
             state: state.clone(),

@@ -37,6 +37,7 @@ pub(super) async fn run(
     let exit_code = stream.exit_code;
     Ok(ExecSession {
         pid: stream.pid,
+        detach: None,
         output: stream.output,
         exit: async move { exit_code.await.ok()?.ok().map(i64::from) }.boxed(),
         input: stream.stdin,

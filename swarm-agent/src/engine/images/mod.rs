@@ -295,6 +295,9 @@ fn registry_error(reference: &str, error: &executor::Error) -> HostError {
         if matches!(failure, PullFailure::Unauthorized { .. }) {
             return HttpError::new(401, failure.to_string()).into();
         }
+        if matches!(failure, PullFailure::Unreachable { .. }) {
+            return HostError::RegistryUnreachable(error.to_string());
+        }
     }
     if matches!(error, executor::Error::InvalidReference { .. }) {
         return HttpError::invalid(format!("invalid reference format: {reference}")).into();

@@ -2,13 +2,14 @@
 //! outcome, until the task is to be forgotten. Every step can be repeated, because an agent may be
 //! killed in the middle of any of them.
 
+mod image;
 mod lifecycle;
 mod readiness;
 mod stopping;
 
 use std::{collections::BTreeMap, path::PathBuf, sync::Arc};
 
-use swarm_agent_executor::{ContainerFile, ContainerId, Error as ExecutorError, PullOutcome};
+use swarm_agent_executor::{ContainerFile, ContainerId, Error as ExecutorError};
 use swarm_agent_net::{NetError, dns::SharedNames};
 use swarm_core::{
     datapath::Owner,
@@ -24,11 +25,11 @@ use tokio::{
 use tracing::{debug, warn};
 
 pub(super) use self::lifecycle::has_ended;
-use self::lifecycle::{PREPARE_TIMEOUT, RETRY};
-use super::{
-    Report, WorkerContext, names,
-    spec::{container_spec, pull_request},
+use self::{
+    image::TaskImage,
+    lifecycle::{PREPARE_TIMEOUT, RETRY},
 };
+use super::{Report, WorkerContext, names, spec::container_spec};
 use crate::{
     network::{Dns, Endpoint, NetworkError, datapath::DataPlaneError, names::HostNames},
     state::LocalTask,
@@ -39,6 +40,8 @@ use crate::{
 pub(super) enum StepError {
     #[error(transparent)]
     Container(#[from] ExecutorError),
+    #[error("No such image: {reference} ({reason})")]
+    LocalImage { reference: String, reason: String },
     #[error("cannot set up the task's network: {0}")]
     Network(NetError),
     #[error("cannot program the data path: {0}")]
@@ -191,18 +194,16 @@ impl Runner {
     }
 
     async fn try_to_prepare(&mut self) -> Result<(), StepError> {
-        let pulled = self.host.executor.pull(&pull_request(&self.task)).await?;
-        if let PullOutcome::Kept { failure, .. } = pulled {
-            self.pull_warning = Some(format!(
-                "pull failed, using the node's local image: {failure}"
-            ));
-        }
+        let (host, task) = (&*self.host, &self.task);
+        let image = TaskImage { host, task }.obtain().await?;
+        self.pull_warning = image.warning;
         let netns = self.connect().await?;
         let id = self.container_id()?;
         let own = names::own_addresses(&self.task, &self.networks, self.local.local_address);
         let host = HostNames::read(&self.host.description.hostname, &self.host.resolv_conf);
         let name_files = names::files(host, &self.task, &id, &own);
         let mut setup = container_spec(&self.task, netns, name_files);
+        setup.spec.image = image.reference;
         setup.files.clone_from(&self.files);
         match self.host.executor.create(&id, &setup).await {
             // An earlier agent made it and was killed before it could report that.

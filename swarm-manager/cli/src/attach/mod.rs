@@ -133,7 +133,9 @@ async fn copy_input(
         if server.write_all(&data).await.is_err() {
             break;
         }
-        if detached {
+        if let Some(keys) = keys.as_ref().filter(|_| detached) {
+            // The server watches for them too, and thus tells this from a client that has died.
+            drop(server.write_all(keys.sequence()).await);
             return Ok(End::Detached);
         }
     }

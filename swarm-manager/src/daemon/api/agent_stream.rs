@@ -3,6 +3,7 @@
 use swarm_core::{
     control::{Code, ControlError, Reason},
     id::NodeId,
+    store::Store,
 };
 use tokio::sync::mpsc;
 use tonic::Status;
@@ -21,7 +22,7 @@ pub(super) async fn until_closed<T>(
         () = stream.closed() => return,
         () = running.stop.cancelled() => return,
         () = deposed(running) => ControlError::new(Code::Unavailable, "this manager no longer leads"),
-        () = removed(running, node) => not_a_member(node),
+        () = until_store(running, |store| store.node(node).is_none()) => not_a_member(node),
     };
     if stream.try_send(Err(refuse(reason))).is_err() {
         tracing::debug!(%node, "cannot send the agent the reason why its stream ends");
@@ -36,10 +37,10 @@ pub(super) async fn deposed(running: &Running) {
     }
 }
 
-/// Resolves when the node is removed from the cluster, or when the store is closed.
-async fn removed(running: &Running, node: &NodeId) {
+/// Resolves when a condition holds, or when the store is closed.
+pub(super) async fn until_store(running: &Running, holds: impl Fn(&Store) -> bool) {
     let mut applied = running.raft.store().watch();
-    while running.raft.store().read().node(node).is_some() {
+    while !holds(&running.raft.store().read()) {
         if applied.changed().await.is_err() {
             return;
         }

@@ -60,6 +60,9 @@ fn an_older_worker_reports_flows_and_is_named_as_too_old_for_drops_and_verify() 
         );
         assert_eq!(output.status.success(), succeeds, "{output:?}");
     }
+    let exec = ["service", "exec", "--node", "host2", "web", "true"];
+    let refused = crate::refusal(swarm.manager(), &exec);
+    assert!(refused.contains("node host2 is too old"), "{refused}");
 }
 
 #[test]

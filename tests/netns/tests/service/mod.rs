@@ -1,6 +1,8 @@
-//! Services and their tasks: updates, jobs, stops, failures, secrets and node resources.
+//! Services and their tasks: updates, jobs, stops, failures, secrets, images, `exec` and resources.
 
+pub(crate) mod exec;
 pub(crate) mod graceful_stop;
+pub(crate) mod local_images;
 pub(crate) mod no_loss;
 pub(crate) mod node_resources;
 pub(crate) mod secrets;

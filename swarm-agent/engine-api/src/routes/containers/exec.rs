@@ -1,5 +1,6 @@
 //! `/containers/{id}/exec` and `/exec`: a client creates an exec instance, starts it, and hijacks
-//! the connection for the process's stdin and output.
+//! the connection for the process's stdin and output. `/tasks/{id}/exec`, which Docker does not
+//! have, creates one for a task on any node.
 
 use std::convert::Infallible;
 
@@ -25,7 +26,11 @@ use swarm_api::{
     logs::LogSource,
     system::events::Event,
 };
-use tokio::sync::mpsc;
+use swarm_core::{
+    agent_call::exec_container,
+    id::{NodeId, TaskId},
+};
+use tokio::sync::{mpsc, oneshot};
 
 use crate::{
     Api, ExecSession, HostError,
@@ -33,7 +38,7 @@ use crate::{
         hijack::{self, Input, InputEnd},
         request::{HandlerResult, Query, created, empty, json_request, now, ok, random_hex},
     },
-    routes::containers::find,
+    routes::{containers::find, lookup::manager},
     state::exec_store::ExecInstance,
 };
 
@@ -46,18 +51,47 @@ pub(crate) async fn create(
     let request: ExecCreate = json::parse(&body)?;
     let container = find(&*api.containers, &id).await?;
     check_ready(&container, &id, "exec")?;
-    request.keys()?;
     if !container.is_running() {
         return Err(HttpError::new(409, format!("container {id} is not running")).into());
     }
+    let event = Event::of_container(&container, "", None, now());
+    add(&api, event, None, request)
+}
+
+pub(crate) async fn create_in_task(
+    State(api): State<Api>,
+    Path(id): Path<String>,
+    request: Request,
+) -> HandlerResult {
+    let (_, body) = json_request(request).await?;
+    let request: ExecCreate = json::parse(&body)?;
+    manager(&api).await?;
+    let task = api.control.task(&id).await?;
+    let nodes = api.control.nodes().await?;
+    let node = nodes.iter().find(|node| node.id == task.node);
+    let container = exec_container(&task, node).map_err(|text| HttpError::new(409, text))?;
+    let event = Event::of_host("container", "", container, now());
+    let event = event.with("name", task.container_name());
+    add(&api, event, Some((task.node, task.id)), request)
+}
+
+/// Adds an exec instance for the container of `event`.
+fn add(
+    api: &Api,
+    event: Event,
+    task: Option<(NodeId, TaskId)>,
+    request: ExecCreate,
+) -> HandlerResult {
+    request.keys()?;
     if request.cmd.is_empty() {
         return Err(HttpError::invalid("No exec command specified").into());
     }
     let id = random_hex()?;
     let command = ExecInstance {
         id: id.clone(),
-        event: Event::of_container(&container, "", None, now()).with("execID", &id),
-        container: container.id,
+        container: event.id.clone(),
+        task,
+        event: event.with("execID", &id),
         request,
         state: ExecState::Created,
         resize: None,
@@ -120,6 +154,7 @@ pub(crate) async fn start(
     let run = Run { api, command, raw };
     if request.detach {
         let session = run.begin().await?;
+        detach(session.detach);
         tokio::spawn(async move { run.end(session.exit).await });
         return empty(StatusCode::OK);
     }
@@ -129,6 +164,12 @@ pub(crate) async fn start(
     };
     tokio::spawn(run.hijacked(upgrade));
     Ok(hijack::switch(raw))
+}
+
+fn detach(command: Option<oneshot::Sender<()>>) {
+    if let Some(command) = command {
+        command.send(()).unwrap_or_default(); // it may have ended
+    }
 }
 
 /// A command that is being started.
@@ -150,7 +191,11 @@ impl Run {
         self.api
             .events
             .publish(self.command.event_with_command_line("exec_start"));
-        let begun = self.api.containers.exec(container, request.clone()).await;
+        let (api, request) = (&self.api, request.clone());
+        let begun = match &self.command.task {
+            Some((node, task)) => api.swarm.exec_in_task(node, task, request).await,
+            None => api.containers.exec(container, request).await,
+        };
         match &begun {
             Ok(session) => {
                 let state = ExecState::Running(session.pid);
@@ -212,7 +257,7 @@ impl Run {
         ))
     }
 
-    /// Starts the command on a hijacked connection. Without its client the command goes on.
+    /// Starts the command on a hijacked connection. Without its client a local command goes on.
     async fn hijacked(self, upgrade: OnUpgrade) {
         let (mut input, mut connection) = match hijack::accept(upgrade).await {
             Ok(accepted) => accepted,
@@ -231,8 +276,9 @@ impl Run {
                 return connection.close(input).await;
             }
         };
+        let detached = self.feed_until_detached(&mut input, session.input);
         let kept_open = tokio::select! {
-            stdin = self.feed_until_detached(&mut input, session.input) => Some(stdin),
+            stdin = detached.inspect(|_| detach(session.detach)) => Some(stdin),
             () = connection.send(self.encode(session.output)) => None,
         };
         if kept_open.is_some() {

@@ -51,6 +51,7 @@ pub(super) fn routes() -> Router<Api> {
         .route("/containers/{id}/export", get(archive::export))
         .route("/containers/{id}/changes", get(archive::changes))
         .route("/containers/{id}/exec", post(exec::create))
+        .route("/tasks/{id}/exec", post(exec::create_in_task))
         .route("/exec/{id}/start", post(exec::start))
         .route("/exec/{id}/resize", post(exec::resize))
         .route("/exec/{id}/json", get(exec::inspect))

@@ -30,6 +30,7 @@ use crate::{
         error::ApiError,
         request::{HandlerResult, empty, json_request, now, ok, registry_auth},
     },
+    routes::swarm::local_images,
 };
 
 pub(super) fn routes() -> Router<Api> {
@@ -186,14 +187,12 @@ async fn create(State(api): State<Api>, parameters: Parameters, request: Request
 /// Clients ask for an image's digest before they create a service, and put it into the
 /// specification.
 async fn distribution(
-    State(image_host): State<Arc<dyn Images>>,
+    State(api): State<Api>,
     Path(rest): Path<String>,
     headers: HeaderMap,
 ) -> HandlerResult {
     let name = rest.strip_suffix("/json").ok_or_else(HttpError::no_route)?;
-    let image = image_host
-        .image_digest(name, &registry_auth(&headers))
-        .await?;
+    let image = local_images::digest(&api, name, &registry_auth(&headers)).await?;
     ok(&DistributionInspect::from_digest(&image))
 }
 

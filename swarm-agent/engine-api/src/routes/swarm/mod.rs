@@ -3,6 +3,7 @@
 
 mod backup;
 mod cluster;
+pub(super) mod local_images;
 mod node_reports;
 mod nodes;
 mod secrets_configs;

@@ -24,7 +24,10 @@ use crate::{
             registry_auth,
         },
     },
-    routes::lookup::{manager, service_networks},
+    routes::{
+        lookup::{manager, service_networks},
+        swarm::local_images,
+    },
 };
 
 pub(crate) async fn list(State(api): State<Api>, query: Query) -> HandlerResult {
@@ -78,6 +81,7 @@ async fn new_spec(api: &Api, request: Request) -> Result<model::ServiceSpec, Api
     let networks = service_networks(api, &spec).await?;
     let mut spec = spec.into_core(&networks)?;
     spec.task.container.registry_auth = registry_auth(&headers);
+    local_images::pin(api, &mut spec.task, None).await?;
     Ok(spec)
 }
 
@@ -142,6 +146,7 @@ pub(crate) async fn update(
         given if given.is_empty() => kept.task.container.registry_auth.clone(),
         given => given,
     };
+    local_images::pin(&api, &mut spec.task, Some(&current)).await?;
     let warnings = warnings(&api, &spec).await?;
     api.control
         .update_service(&current.id, version, spec, false)

@@ -482,6 +482,10 @@ impl ControlPlane for FakeControl {
                 vec![ReplyItem::Verification(Verification::default())],
                 CallFailure::Error("no assignments".to_owned()),
             ),
+            AgentRequest::FindImage { .. } => return Ok(Vec::new()),
+            AgentRequest::Exec(_) | AgentRequest::ReadBlob { .. } => {
+                return Err(CallFailure::Unsupported);
+            }
         };
         (node.as_str() == MANAGER).then_some(items).ok_or(failure)
     }

@@ -2,6 +2,7 @@
 
 mod create;
 mod edits;
+mod exec;
 mod health;
 mod inspect;
 mod logs;
@@ -35,6 +36,14 @@ pub(super) const COMMANDS: &[Command] = &[
         "[OPTIONS] IMAGE [COMMAND] [ARG...]",
         Arguments::AtLeast(1),
         (table::create_flags, handler!(create::run)),
+    )
+    .flags_first(),
+    leaf(
+        "exec",
+        "Execute a command in a running task on any node",
+        "[OPTIONS] SERVICE|TASK COMMAND [ARG...]",
+        Arguments::AtLeast(2),
+        (exec::flags, handler!(exec::run)),
     )
     .flags_first(),
     leaf(

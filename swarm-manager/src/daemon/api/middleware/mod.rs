@@ -217,7 +217,11 @@ impl MiddlewareLayer {
             }
             Leadership::Elsewhere(member) if caller.via.is_none() => {
                 caller.set_forwarded_headers(request.headers_mut(), &running.node_id());
-                let channel = self.channel_to(&running, &member)?;
+                let channel = if route.bulk {
+                    connect(&running, &member)?
+                } else {
+                    self.channel_to(&running, &member)?
+                };
                 Ok(Target::Leader(channel, member))
             }
             // A manager that does not know of the new leader yet forwarded the call to this one.
@@ -232,17 +236,22 @@ impl MiddlewareLayer {
         {
             return Ok(channel.clone());
         }
-        let unusable =
-            |reason: String| ControlError::new(Code::Unavailable, format!("the leader: {reason}"));
-        let node_id: NodeId = member
-            .node_id
-            .parse()
-            .map_err(|_| unusable("its node is not named".to_owned()))?;
-        let channel = tls::exact_node(member.addr.clone(), &node_id, &running.identity)
-            .map_err(|error| unusable(error.to_string()))?;
+        let channel = connect(running, member)?;
         *known = Some((member.clone(), channel.clone()));
         Ok(channel)
     }
+}
+
+/// A new channel to the leader.
+fn connect(running: &Running, leader: &Member) -> Result<Channel, ControlError> {
+    let unusable =
+        |reason: String| ControlError::new(Code::Unavailable, format!("the leader: {reason}"));
+    let node_id: NodeId = leader
+        .node_id
+        .parse()
+        .map_err(|_| unusable("its node is not named".to_owned()))?;
+    tls::exact_node(leader.addr.clone(), &node_id, &running.identity)
+        .map_err(|error| unusable(error.to_string()))
 }
 
 /// Waits until this leader has applied everything that earlier leaders committed. Before that, it

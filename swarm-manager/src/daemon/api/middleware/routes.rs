@@ -21,8 +21,11 @@ pub(super) struct Route {
     pub(super) method: Option<Method>,
     /// Whether the leader serves it.
     pub(super) leader: bool,
-    /// Whether the caller sends a stream of messages.
+    /// Whether the caller sends a stream of messages, or the response lasts as long as one.
     pub(super) streams: bool,
+    /// Whether a follower forwards it on a connection of its own. A reader that is slow uses up the
+    /// HTTP/2 window of its connection, and the shared one carries heartbeats.
+    pub(super) bulk: bool,
 }
 
 impl Route {
@@ -50,7 +53,7 @@ pub(super) fn route(path: &str) -> Option<Route> {
         // Every manager reports to its own host's agent what it has applied. It could not refuse a
         // manager that was removed meanwhile.
         ("Local", _) | ("Control", "Watch") => (None, false),
-        ("Control", _) | ("Agents", "Call") => (Some(Method::Control), true),
+        ("Control", _) | ("Agents", "Call" | "Open") => (Some(Method::Control), true),
         ("Dispatcher" | "Agents", _) => (Some(Method::DispatcherSession), true),
         ("Logs", "Subscribe") => (Some(Method::LogsSubscribe), true),
         ("Logs", _) => (Some(Method::LogsPublish), true),
@@ -61,10 +64,10 @@ pub(super) fn route(path: &str) -> Option<Route> {
         ("Raft", _) => (Some(Method::Raft), false),
         (_, _) => return None,
     };
+    let bulk = matches!((service, name), ("Agents", "Open" | "FetchBlob" | "Reply"));
     let streams = matches!(
         (service, name),
-        ("Agents", "Reply")
-            | ("Dispatcher", "Session")
+        ("Dispatcher", "Session")
             | ("Local", "Restore")
             | ("Logs", "Publish")
             | ("Raft", "AppendStream" | "InstallSnapshot")
@@ -72,14 +75,18 @@ pub(super) fn route(path: &str) -> Option<Route> {
     Some(Route {
         method,
         leader,
-        streams,
+        streams: streams || bulk,
+        bulk,
     })
 }
 
 /// Whether a call only reads.
 pub(super) fn is_read(path: &str) -> bool {
     let name = path.rsplit('/').next().unwrap_or_default();
-    name.starts_with("Get") || name.starts_with("List") || name == "Subscribe"
+    ["Get", "List", "Find"]
+        .iter()
+        .any(|verb| name.starts_with(verb))
+        || name == "Subscribe"
 }
 
 /// Refuses calls that the caller's role does not allow.
@@ -139,6 +146,8 @@ mod tests {
             ("/swarm.v1.Agents/Listen", false, true, true, true),
             ("/swarm.v1.Agents/Reply", false, true, true, true),
             ("/swarm.v1.Agents/Call", false, false, true, true),
+            ("/swarm.v1.Agents/Open", false, false, true, true),
+            ("/swarm.v1.Agents/FetchBlob", false, true, true, true),
             ("/swarm.v1.Control/GetCluster", false, false, true, true),
             ("/swarm.v1.Raft/AppendEntries", false, false, true, true),
             ("/swarm.v1.Raft/AppendStream", false, false, true, true),

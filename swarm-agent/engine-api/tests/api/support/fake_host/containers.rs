@@ -94,6 +94,7 @@ impl Containers for FakeHost {
         let echo = ReceiverStream::new(receiver).map(|bytes| (LogSource::Stderr, bytes));
         Ok(ExecSession {
             pid: 4712,
+            detach: None,
             output: printed.chain(echo).boxed(),
             exit: std::future::ready(Some(3)).boxed(),
             input,

@@ -3,13 +3,19 @@
 use async_trait::async_trait;
 use axum::body::Bytes;
 use futures::{StreamExt as _, stream};
-use swarm_agent_engine_api::{FileStream, HostError, HostInit, HostJoin, HostRestore, Swarm};
+use swarm_agent_engine_api::{
+    Containers as _, ExecSession, FileStream, HostError, HostInit, HostJoin, HostRestore, Swarm,
+};
 use swarm_api::{
     HttpError,
+    container::exec::ExecCreate,
     swarm::address::InterfaceAddress,
     system::facts::{Membership, MembershipState},
 };
-use swarm_core::{autolock::SecretKey, id::NodeId};
+use swarm_core::{
+    autolock::SecretKey,
+    id::{NodeId, TaskId},
+};
 use tokio::sync::mpsc;
 
 use super::{FakeHost, Result};
@@ -78,5 +84,14 @@ impl Swarm for FakeHost {
         self.record("leave".to_owned());
         self.0.lock().membership = Membership::default();
         Ok(())
+    }
+
+    async fn exec_in_task(
+        &self,
+        _node: &NodeId,
+        task: &TaskId,
+        request: ExecCreate,
+    ) -> Result<ExecSession> {
+        self.exec(task.as_str(), request).await
     }
 }

@@ -1,24 +1,32 @@
 //! Serves the calls of managers to this node's agent; see [`swarm_core::agent_call`].
 
+mod exec;
+mod images;
+
 use std::sync::Arc;
 
+use swarm_agent_executor::Executor;
 use swarm_core::{
-    agent_call::{AgentRequest, CallFailure, ReplyItem},
+    agent_call::{AgentRequest, CallFailure, CallInput, ReplyItem},
     control::ControlError,
 };
-use swarm_proto::{client::AgentsClient, tls::Identity};
+use swarm_proto::{
+    client::{AgentsClient, ReplySender},
+    tls::Identity,
+};
 use tokio::{
-    sync::{Semaphore, watch},
+    sync::{Semaphore, mpsc, watch},
     task::JoinSet,
 };
 use tracing::debug;
 
-use super::leader_stream;
+use super::{context::Parts, leader_stream};
 use crate::{
     config::Options,
     inspect::{self, Inspector},
     network::datapath::DataPlane,
-    state::KnownManager,
+    state::{KnownManager, StateDir},
+    worker::LeaderLink,
 };
 
 /// Number of reports that are read at the same time. Each may copy the conntrack tables.
@@ -31,14 +39,20 @@ const MAX_DIFFERENCES: usize = 100;
 pub(crate) struct CallHandler {
     options: Arc<Options>,
     plane: DataPlane,
+    executor: Arc<dyn Executor>,
+    state: StateDir,
+    leader: LeaderLink,
     reads: Arc<Semaphore>,
 }
 
 impl CallHandler {
-    pub(crate) fn new(options: &Options, plane: DataPlane) -> Self {
+    pub(crate) fn new(parts: &Parts, plane: DataPlane, leader: LeaderLink) -> Self {
         Self {
-            options: Arc::new(options.clone()),
+            options: Arc::new(parts.options.clone()),
             plane,
+            executor: Arc::clone(&parts.executor),
+            state: parts.state.clone(),
+            leader,
             reads: Arc::new(Semaphore::new(CONCURRENT_READS)),
         }
     }
@@ -49,6 +63,7 @@ impl CallHandler {
         identity: Arc<Identity>,
         managers: watch::Receiver<Vec<KnownManager>>,
     ) {
+        self.leader.open(Arc::clone(&identity), managers.clone());
         let listen = |channel| self.listen(AgentsClient::new(channel));
         leader_stream::keep_open("calls", &identity, managers, listen).await;
     }
@@ -56,12 +71,15 @@ impl CallHandler {
     async fn listen(&self, client: AgentsClient) -> Result<(), ControlError> {
         let mut calls = client.listen().await?;
         let mut running = JoinSet::new();
-        while let Some(call) = calls.next().await? {
+        while let Some(mut call) = calls.next().await? {
             while running.try_join_next().is_some() {}
+            if call.is_stream() {
+                call = call.through(self.leader.connect()?);
+            }
             let handler = self.clone();
-            let handle = |request| async move {
-                let reply = handler.handle(request).await;
-                reply.map_err(|error| CallFailure::Error(format!("{error:#}")))
+            let handle = |request, reply, input| async move {
+                let handled = handler.handle(request, reply, input).await;
+                handled.map_err(|error| CallFailure::Error(format!("{error:#}")))
             };
             running.spawn(async {
                 if let Err(error) = call.serve(handle).await {
@@ -72,16 +90,14 @@ impl CallHandler {
         Ok(())
     }
 
-    async fn handle(&self, request: AgentRequest) -> anyhow::Result<Vec<ReplyItem>> {
-        Ok(match request {
-            AgentRequest::Flows { service, limit } => {
-                let limit = usize::try_from(limit).unwrap_or(usize::MAX);
-                let flows = self.read(move |maps| Ok(maps.flows(service.as_deref(), limit)?));
-                let flows = flows.await?;
-                let omitted = (flows.omitted > 0).then_some(ReplyItem::Omitted(flows.omitted));
-                let rows = flows.rows.into_iter().map(ReplyItem::Connection);
-                rows.chain(omitted).collect()
-            }
+    async fn handle(
+        &self,
+        request: AgentRequest,
+        reply: ReplySender,
+        input: mpsc::Receiver<CallInput>,
+    ) -> anyhow::Result<()> {
+        let items: Vec<_> = match request {
+            AgentRequest::Flows { service, limit } => self.flows(service, limit).await?,
             AgentRequest::Traffic => {
                 let rows = self.read(|maps| Ok(maps.traffic()?)).await?;
                 rows.into_iter().map(ReplyItem::Traffic).collect()
@@ -95,7 +111,34 @@ impl CallHandler {
                 verification.differences.truncate(MAX_DIFFERENCES);
                 vec![ReplyItem::Verification(verification)]
             }
-        })
+            AgentRequest::Exec(request) => {
+                // A task of its own, which outlives a cancelled call to end the command.
+                let (executor, state) = (Arc::clone(&self.executor), self.state.clone());
+                return tokio::spawn(exec::run(executor, state, request, reply, input)).await?;
+            }
+            AgentRequest::FindImage { reference } => {
+                let found = images::find(&*self.executor, &reference).await?;
+                found.into_iter().map(ReplyItem::Image).collect()
+            }
+            AgentRequest::ReadBlob {
+                reference,
+                digest,
+                offset,
+            } => {
+                let executor = &*self.executor;
+                return images::send_blob(executor, &reference, &digest, offset, &reply).await;
+            }
+        };
+        Ok(reply.send(&items).await?)
+    }
+
+    async fn flows(&self, service: Option<String>, limit: u64) -> anyhow::Result<Vec<ReplyItem>> {
+        let limit = usize::try_from(limit).unwrap_or(usize::MAX);
+        let flows = self.read(move |maps| Ok(maps.flows(service.as_deref(), limit)?));
+        let flows = flows.await?;
+        let omitted = (flows.omitted > 0).then_some(ReplyItem::Omitted(flows.omitted));
+        let rows = flows.rows.into_iter().map(ReplyItem::Connection);
+        Ok(rows.chain(omitted).collect())
     }
 
     /// Reads the maps on a thread that may block. The thread holds the permit, because it cannot

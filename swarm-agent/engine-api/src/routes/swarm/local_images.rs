@@ -1,0 +1,153 @@
+//! Finds out whether the name of a service's image means one that only nodes have. It asks the
+//! nodes and the registry; [`swarm_core::local_images`] decides.
+
+use std::{pin::pin, time::Duration};
+
+use futures::{FutureExt as _, StreamExt as _, stream};
+use swarm_api::image::ImageDigest;
+use swarm_core::{
+    agent_call::{AgentRequest, CallFailure, ReplyItem},
+    control::ControlError,
+    id::NodeId,
+    image_reference::ImageReference,
+    local_images::{self, Lookup, RegistryReply, Replies},
+    model::{LocalImage, Service, TaskSpec},
+};
+use tokio::time::{sleep, timeout};
+
+use crate::{Api, HostError, routes::lookup};
+
+/// How long a registry is waited for if a manager has an image of its own under the name.
+const REGISTRY_TIMEOUT: Duration = Duration::from_secs(3);
+/// How long a node may take to look into its store.
+const NODE_TIMEOUT: Duration = Duration::from_secs(5);
+/// Agents take a second to reconnect after a change of the leader.
+const RECONNECT_PAUSE: Duration = Duration::from_millis(500);
+const RECONNECT_ATTEMPTS: u32 = 4;
+/// Number of nodes that are asked at the same time.
+const CONCURRENT_CALLS: usize = 128;
+
+/// The digest that a client is to pin a name to: the registry's, or else a node's.
+pub(crate) async fn digest(api: &Api, name: &str, auth: &str) -> Result<ImageDigest, HostError> {
+    let registry = api.images.image_digest(name, auth).shared();
+    let tag = ImageReference::parse(name).ok();
+    let Some(tag) = tag.filter(|tag| tag.digest().is_none()) else {
+        return registry.await;
+    };
+    let early = timeout(REGISTRY_TIMEOUT, registry.clone()).await.ok();
+    let mut local = None;
+    if !matches!(early, Some(Ok(_))) && lookup::manager(api).await.is_ok() {
+        // The registry's error says more than that of a swarm without a leader.
+        local = ask_nodes(api, &tag, true).await.unwrap_or_default();
+    }
+    if let Some(image) = &local {
+        let reply = registry_reply(registry.clone(), image, Duration::ZERO).await;
+        local = local.filter(|image| local_images::beats_registry(image, &tag, reply));
+    }
+    api.resolved_images.note(tag, local.clone());
+    let Some(image) = local else {
+        return registry.await;
+    };
+    Ok(ImageDigest {
+        media_type: image.media_type,
+        digest: image.digest,
+        size: image.size,
+        platforms: vec![image.platform],
+    })
+}
+
+/// Sets the local image of a new specification, or of the next one of `service`.
+pub(super) async fn pin(
+    api: &Api,
+    spec: &mut TaskSpec,
+    service: Option<&Service>,
+) -> Result<(), ControlError> {
+    match local_images::prepare(spec, service) {
+        Lookup::Nothing => {}
+        Lookup::Origin(reference) => spec.local_image = api.resolved_images.find(&reference),
+        Lookup::Name(name) => {
+            let found = ask_nodes(api, &name, spec.local_image.is_some()).await?;
+            // The usual case, in which the registry is left to the nodes.
+            let Some(image) = found.as_ref().or(spec.local_image.as_ref()) else {
+                return Ok(());
+            };
+            let (text, auth) = (name.to_string(), &spec.container.registry_auth);
+            let registry = api.images.image_digest(&text, auth);
+            let reply = registry_reply(registry, image, REGISTRY_TIMEOUT).await;
+            local_images::settle(spec, &name, found, reply);
+        }
+    }
+    Ok(())
+}
+
+/// A manager's image waits for the registry at most for `limit`. A worker's waits for its reply,
+/// because a slow registry must not hand its names to a worker.
+async fn registry_reply(
+    request: impl Future<Output = Result<ImageDigest, HostError>>,
+    rival: &LocalImage,
+    limit: Duration,
+) -> RegistryReply {
+    let limit = if rival.on_manager {
+        limit
+    } else {
+        Duration::MAX
+    };
+    match timeout(limit, request).await {
+        Ok(Ok(_)) => RegistryReply::Found,
+        Ok(Err(HostError::Refused(refusal))) if refusal.status() == 404 => RegistryReply::NotFound,
+        Ok(Err(HostError::Refused(refusal))) if refusal.status() == 401 => RegistryReply::Denied,
+        Ok(Err(HostError::RegistryUnreachable(_))) | Err(_) => RegistryReply::Unreachable,
+        Ok(Err(_)) => RegistryReply::Failed,
+    }
+}
+
+/// The image that the nodes have under a name. Nodes that are not connected get a moment to return,
+/// if there is a sign that the image is local.
+async fn ask_nodes(
+    api: &Api,
+    name: &ImageReference,
+    is_likely: bool,
+) -> Result<Option<LocalImage>, ControlError> {
+    let nodes = api.control.nodes().await?;
+    let mut replies = Replies::new();
+    let mut absent = ask(api, name, local_images::nodes_to_ask(&nodes), &mut replies).await;
+    let is_likely = is_likely || replies.values().flatten().any(|found| !found.pulled);
+    for _ in 0..RECONNECT_ATTEMPTS {
+        if absent.is_empty() || !is_likely {
+            break;
+        }
+        sleep(RECONNECT_PAUSE).await;
+        absent = ask(api, name, absent, &mut replies).await;
+    }
+    let mut pinned = Vec::new();
+    if is_likely && replies.len() < nodes.len() {
+        pinned = local_images::pinned_by(&api.control.services().await?, name);
+    }
+    Ok(local_images::choose(&nodes, &replies, &pinned))
+}
+
+/// Adds the replies of these nodes, and returns those that are not connected.
+async fn ask(
+    api: &Api,
+    name: &ImageReference,
+    nodes: Vec<NodeId>,
+    replies: &mut Replies,
+) -> Vec<NodeId> {
+    let reference = name.to_string();
+    let request = &AgentRequest::FindImage { reference };
+    let calls = stream::iter(nodes).map(|node| async move {
+        let reply = timeout(NODE_TIMEOUT, api.control.call_agent(&node, request)).await;
+        (node, reply.unwrap_or(Err(CallFailure::Timeout)))
+    });
+    let mut calls = pin!(calls.buffer_unordered(CONCURRENT_CALLS));
+    let mut absent = Vec::new();
+    while let Some((node, reply)) = calls.next().await {
+        match reply.map(|mut items| items.pop()) {
+            Ok(Some(ReplyItem::Image(found))) => drop(replies.insert(node, Some(found))),
+            Ok(_) => drop(replies.insert(node, None)),
+            Err(CallFailure::NotConnected) => absent.push(node),
+            Err(failure) => tracing::warn!(%node, %failure, "cannot ask a node for an image"),
+        }
+    }
+    absent
+}

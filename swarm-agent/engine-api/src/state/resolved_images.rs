@@ -1,0 +1,42 @@
+//! The local images that `/distribution` has lately given to clients. Their next request has only
+//! the digest, which does not show that no registry has it. If an entry is lost, the nodes try the
+//! registry before they ask each other.
+
+use std::{
+    collections::VecDeque,
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
+};
+
+use swarm_core::{image_reference::ImageReference, model::LocalImage};
+
+const CAPACITY: usize = 256;
+
+type Entries = VecDeque<(ImageReference, LocalImage)>;
+
+/// The images by their names, the latest first. Cheap to clone.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct ResolvedImages(Arc<Mutex<Entries>>);
+
+impl ResolvedImages {
+    fn lock(&self) -> MutexGuard<'_, Entries> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Notes what a name means now; `None` if it is no local image.
+    pub(crate) fn note(&self, name: ImageReference, image: Option<LocalImage>) {
+        let mut entries = self.lock();
+        entries.retain(|(other, _)| *other != name);
+        if let Some(image) = image {
+            entries.push_front((name, image));
+            entries.truncate(CAPACITY);
+        }
+    }
+
+    /// The image with the digest of this reference.
+    pub(crate) fn find(&self, reference: &ImageReference) -> Option<LocalImage> {
+        let entries = self.lock();
+        let mut images = entries.iter().map(|(_, image)| image);
+        let found = images.find(|image| reference.digest() == Some(image.digest.as_str()));
+        found.cloned()
+    }
+}

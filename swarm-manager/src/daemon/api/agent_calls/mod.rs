@@ -1,0 +1,187 @@
+//! The service for calls to agents. `relay` connects a caller with an agent, and `images` makes
+//! such calls for a node that needs the image of a task.
+
+mod images;
+mod relay;
+
+use std::sync::{Arc, atomic::AtomicUsize};
+
+use swarm_core::{
+    agent_call::CallFailure,
+    ca::check_node_role,
+    id::{NodeId, TaskId},
+    model::Role,
+};
+use swarm_proto::{
+    Wire as _,
+    client::AGENT_CALL_TIMEOUT,
+    wire::{self, agents_server::Agents, open_upload, reply_upload::Kind},
+};
+use tokio::{sync::mpsc, time::timeout};
+use tokio_stream::wrappers::ReceiverStream;
+use tonic::{Request, Response, Status, Streaming};
+
+pub(crate) use self::relay::Relay;
+use self::relay::{ACCEPT_TIMEOUT, Accepted, CALL_QUEUE, Outgoing, Parts, begin, copy, respond};
+use super::{
+    agent_stream::{until_closed, until_store},
+    caller, malformed, refuse,
+};
+use crate::daemon::{Manager, Running};
+
+/// Maximal size of the reply to a `Call`. The largest report has about a quarter of it.
+const MAX_REPLY_BYTES: usize = 128 * 1024 * 1024;
+/// Number of calls that may wait for a slow agent.
+const AGENT_QUEUE: usize = 64;
+
+/// The service for calls to agents.
+#[derive(Clone, Debug)]
+pub(crate) struct AgentsApi {
+    manager: Arc<Manager>,
+}
+
+impl AgentsApi {
+    pub(crate) fn new(manager: Arc<Manager>) -> Self {
+        Self { manager }
+    }
+}
+
+#[tonic::async_trait]
+impl Agents for AgentsApi {
+    type CallStream = Parts;
+    type OpenStream = Parts;
+    type FetchBlobStream = Parts;
+    type ListenStream = ReceiverStream<Result<wire::IncomingCall, Status>>;
+    type ReplyStream = ReceiverStream<Result<wire::CallInput, Status>>;
+
+    async fn call(&self, request: Request<wire::CallRequest>) -> Result<Response<Parts>, Status> {
+        let running = self.manager.running().map_err(refuse)?;
+        let wire::CallRequest { node, request } = request.into_inner();
+        let node = NodeId::from_wire(node).map_err(malformed)?;
+        let parts = respond(running, |running, caller| async move {
+            let mut accepted = begin(&running, &node, request).await?;
+            let bytes = AtomicUsize::new(0);
+            let copied = copy(&mut accepted.upload, &caller, MAX_REPLY_BYTES, &bytes);
+            let copied = timeout(AGENT_CALL_TIMEOUT, copied).await;
+            copied.unwrap_or(Err(CallFailure::Timeout))
+        });
+        Ok(Response::new(parts))
+    }
+
+    async fn open(
+        &self,
+        request: Request<Streaming<wire::OpenUpload>>,
+    ) -> Result<Response<Parts>, Status> {
+        let running = self.manager.running().map_err(refuse)?;
+        // The agent of this host has no certificate on its socket.
+        let manager = caller::node_of(&request).unwrap_or_else(|_| running.node_id());
+        let mut input = request.into_inner();
+        let first = first_message(&mut input).await?;
+        let Some(open_upload::Kind::Call(wire::CallRequest { node, request })) = first.kind else {
+            return Err(no_call());
+        };
+        let node = NodeId::from_wire(node).map_err(malformed)?;
+        let parts = respond(running, |running, caller| async move {
+            let mut accepted = begin(&running, &node, request).await?;
+            let bytes = AtomicUsize::new(0);
+            tokio::select! {
+                copied = copy(&mut accepted.upload, &caller, usize::MAX, &bytes) => copied,
+                () = pass_input(input, &accepted.input) => Ok(()),
+                failure = demoted(&running, &manager) => Err(failure),
+            }
+        });
+        Ok(Response::new(parts))
+    }
+
+    async fn find_image_source(
+        &self,
+        request: Request<wire::FindImageSourceRequest>,
+    ) -> Result<Response<wire::FindImageSourceReply>, Status> {
+        let running = self.manager.running().map_err(refuse)?;
+        let node = caller::node_of(&request)?;
+        let wire::FindImageSourceRequest { task, tried } = request.into_inner();
+        let task = TaskId::from_wire(task).map_err(malformed)?;
+        let tried: Result<Vec<_>, _> = tried.into_iter().map(NodeId::from_wire).collect();
+        let tried = tried.map_err(malformed)?;
+        let found = images::find_source(&running, &node, &task, &tried).await;
+        let source = found.map_err(refuse)?.map(|source| source.to_wire());
+        Ok(Response::new(wire::FindImageSourceReply { source }))
+    }
+
+    async fn fetch_blob(
+        &self,
+        request: Request<wire::FetchBlobRequest>,
+    ) -> Result<Response<Parts>, Status> {
+        let running = self.manager.running().map_err(refuse)?;
+        let node = caller::node_of(&request)?;
+        images::fetch_blob(running, node, request.into_inner()).map(Response::new)
+    }
+
+    async fn listen(
+        &self,
+        request: Request<wire::Empty>,
+    ) -> Result<Response<Self::ListenStream>, Status> {
+        let running = self.manager.running().map_err(refuse)?;
+        let node = caller::node_of(&request)?;
+        let (agent, calls) = mpsc::channel(AGENT_QUEUE);
+        running
+            .agents
+            .state()
+            .agents
+            .insert(node.clone(), agent.clone());
+        tokio::spawn(async move {
+            until_closed(&running, &node, &agent).await;
+            let agents = &mut running.agents.state().agents;
+            // The agent may have opened another stream meanwhile.
+            if agents.get(&node).is_some_and(|it| it.same_channel(&agent)) {
+                agents.remove(&node);
+            }
+        });
+        Ok(Response::new(ReceiverStream::new(calls)))
+    }
+
+    async fn reply(
+        &self,
+        request: Request<Streaming<wire::ReplyUpload>>,
+    ) -> Result<Response<Self::ReplyStream>, Status> {
+        let running = self.manager.running().map_err(refuse)?;
+        let node = caller::node_of(&request)?;
+        let mut upload = request.into_inner();
+        let Some(Kind::Accept(id)) = first_message(&mut upload).await?.kind else {
+            return Err(no_call());
+        };
+        let pending = running.agents.state().pending.remove(&(node, id));
+        let (input, inputs) = mpsc::channel(CALL_QUEUE);
+        if pending.is_none_or(|call| call.send(Accepted { upload, input }).is_err()) {
+            return Err(Status::not_found("this node has no such call"));
+        }
+        Ok(Response::new(ReceiverStream::new(inputs)))
+    }
+}
+
+fn no_call() -> Status {
+    Status::invalid_argument("the first message names no call")
+}
+
+async fn first_message<T>(upload: &mut Streaming<T>) -> Result<T, Status> {
+    let first = timeout(ACCEPT_TIMEOUT, upload.message()).await;
+    first.map_err(|_| no_call())??.ok_or_else(no_call)
+}
+
+/// Passes the caller's input to the agent, until the caller ends it.
+async fn pass_input(mut upload: Streaming<wire::OpenUpload>, agent: &Outgoing<wire::CallInput>) {
+    while let Ok(Some(message)) = upload.message().await {
+        if let Some(open_upload::Kind::Input(input)) = message.kind {
+            drop(agent.send(Ok(input)).await); // the reply shows that the agent has gone
+        }
+    }
+}
+
+/// Resolves when a caller loses the right to its call.
+async fn demoted(running: &Running, manager: &NodeId) -> CallFailure {
+    until_store(running, |store| {
+        check_node_role(store, manager, Role::Manager).is_err()
+    })
+    .await;
+    CallFailure::Error(format!("node {manager} is no longer a manager"))
+}
