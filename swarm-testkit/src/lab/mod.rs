@@ -14,6 +14,7 @@
 mod builder;
 mod claim;
 mod containerd;
+mod dockerd;
 mod faults;
 mod host;
 mod image;
@@ -30,6 +31,7 @@ use self::{claim::Claim, containerd::Containerd, image::Image, registry::Registr
 pub use self::{
     claim::{remove_stale, stop_kept},
     containerd::TaskProcess,
+    dockerd::Dockerd,
     host::Host,
     image::{Layer, Start, busybox, copy_with_libraries, write_script},
 };
@@ -190,13 +192,15 @@ impl Lab {
         layer: &Layer,
         start: &Start<'_>,
     ) -> anyhow::Result<()> {
-        let (name, tag) = name.split_once(':').unwrap_or((name, "latest"));
         let directory = if name.contains('/') { "" } else { "library/" };
-        self.registry.push(
-            &format!("{directory}{name}"),
-            tag,
-            &Image::new(layer, start),
-        )
+        self.push(&format!("{directory}{name}"), layer, start)
+    }
+
+    /// Makes an image `REPOSITORY[:TAG]` in the lab's registry.
+    pub fn push(&self, name: &str, layer: &Layer, start: &Start<'_>) -> anyhow::Result<()> {
+        let (repository, tag) = name.split_once(':').unwrap_or((name, "latest"));
+        self.registry
+            .push(repository, tag, &Image::new(layer, start))
     }
 
     /// `HOST:PORT` of the registry.

@@ -39,7 +39,7 @@ struct Options {
     /// The manager that belongs to it
     #[arg(long, requires = "baseline_agent")]
     baseline_manager: Option<PathBuf>,
-    /// The directory of dockerd's binaries (control, no-loss)
+    /// dockerd's binary (control, no-loss)
     #[arg(long)]
     dockerd: Option<PathBuf>,
     /// Another XDP program, pinned, that balances packets to 192.0.2.1:8080 (xdp)

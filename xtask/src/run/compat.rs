@@ -14,6 +14,9 @@ use crate::{
 
 #[derive(Debug, Args)]
 pub(crate) struct Options {
+    /// Test dockerd instead, to see which tests can pass on this machine
+    #[arg(long)]
+    dockerd: bool,
     /// The directory with the tests
     directory: PathBuf,
     /// The command that runs them there, with the host's socket in DOCKER_HOST
@@ -30,6 +33,10 @@ pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
     tests.current_dir(directory);
     tests.arg("--agent").arg(binaries.agent);
     tests.arg("--manager").arg(binaries.manager);
+    if options.dockerd {
+        let binary = setup::third_party::ensure_dockerd()?.with_file_name("dockerd-sid");
+        tests.arg("--dockerd").arg(binary);
+    }
     tests.arg("--compat").args(&options.command);
     Err(process::exec(&mut tests))
 }

@@ -98,10 +98,10 @@ fn ensure_from_sid() -> anyhow::Result<()> {
     Ok(fs::remove_dir_all(&directory)?)
 }
 
-/// The directory with `dockerd`, a peer in benchmarks.
+/// The binary of `dockerd`, a peer in benchmarks.
 pub(crate) fn ensure_dockerd() -> anyhow::Result<PathBuf> {
-    let kept = workspace::tools().join("bin");
-    if kept.join("dockerd").exists() {
+    let kept = workspace::tools().join("bin/dockerd");
+    if kept.exists() {
         return Ok(kept);
     }
     super::require_debian()?;

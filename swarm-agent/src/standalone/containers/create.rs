@@ -177,6 +177,9 @@ impl Containers {
         if let Some(other) = shared {
             (netns, host_network) = (other.netns, other.host_network);
             spec.hostname = other.spec.hostname;
+            if spec.hostname.is_empty() && !host_network {
+                other.id.short().clone_into(&mut spec.hostname);
+            }
         } else if !host_network {
             let is_of_netns = |name: &String, _: &mut String| name.starts_with("net.");
             netns_sysctls.extend(spec.sysctls.extract_if(.., is_of_netns));

@@ -1,29 +1,60 @@
 //! `cargo xtask compat`: one host that belongs to no swarm yet, and third-party tests of the Engine
-//! API beside it.
+//! API on it. They run in its network namespace, so they reach its ports and nothing outside.
 
 use std::{
     ffi::OsString,
-    path::PathBuf,
-    process::{Command, ExitCode},
+    fs,
+    net::TcpStream,
+    os::unix::fs::symlink,
+    path::{Path, PathBuf},
+    process::{Command, ExitCode, Stdio},
+    time::Duration,
 };
 
 use anyhow::Context as _;
-use swarm_testkit::lab::{self, Lab, Layer, Plan, Start, Underlay};
+use swarm_testkit::{
+    lab::{self, Dockerd, Lab, Layer, Plan, Start, Underlay},
+    netns, wait,
+};
 
-/// Names of images that such tests expect in Docker's registry. All of them are busybox here.
-const IMAGES: &[&str] = &[
-    "alpine",
-    "alpine:3.10",
-    "busybox",
-    "fussybeaver/uhttpd",
-    "hello-world:linux",
+/// The images that such tests expect, with their commands. All of them are busybox here.
+const IMAGES: &[(&str, &[&str])] = &[
+    ("alpine", &["/bin/sh"]),
+    ("alpine:3.10", &["/bin/sh"]),
+    ("busybox", &["sh"]),
+    ("fussybeaver/uhttpd", &["/usr/sbin/run_uhttpd", "-f"]),
+    ("hello-world", &["/hello"]),
+    ("hello-world:linux", &["/hello"]),
 ];
 
-/// Runs the command with `DOCKER_HOST` naming the host's socket. How the command ends is how this
-/// ends.
+/// Files of the real images that the tests use.
+const FILES: &[(&str, &str)] = &[
+    ("hello", "#!/bin/sh\nprintf '\\nHello from Docker!\\n'\n"),
+    (
+        "usr/sbin/run_uhttpd",
+        "#!/bin/sh\ntrap exit TERM\nhttpd \"$@\" &\nwait\n",
+    ),
+    ("etc/config/uhttpd", "config uhttpd main\n"),
+    ("www/index.html", "uhttpd\n"),
+    (
+        "etc/passwd",
+        "root:x:0:0:root:/root:/bin/sh\nnobody:x:65534:65534:nobody:/:/bin/false\npostgres:x:70:70::/:/bin/sh\n",
+    ),
+    (
+        "etc/group",
+        "root:x:0:root\nnobody:x:65534:\npostgres:x:70:\n",
+    ),
+];
+
+/// Where bollard's tests expect a registry.
+const LOCAL_REGISTRY: &str = "127.0.0.1:5000";
+
+/// Runs the command with `DOCKER_HOST` naming the host's socket, which the agent serves or else
+/// this binary of `dockerd`. How the command ends is how this ends.
 pub(crate) fn run(
     agent: PathBuf,
     manager: PathBuf,
+    dockerd: Option<&Path>,
     command: &[OsString],
 ) -> anyhow::Result<ExitCode> {
     let mut lab = Lab::start(&Plan {
@@ -33,10 +64,18 @@ pub(crate) fn run(
         manager,
     })?;
     push_images(&lab)?;
+    serve_registry_on_loopback(&lab)?;
+    let dockerd = dockerd.map(|binary| Dockerd::start(lab.host(1), binary, lab.registry()));
+    let dockerd = dockerd.transpose()?;
     let host = lab.host_mut(1);
-    host.spawn_agent()?;
+    if dockerd.is_none() {
+        host.start_builder()?;
+        host.spawn_agent()?;
+    }
     let (program, arguments) = command.split_first().context("no command to run")?;
-    let status = Command::new(program)
+    let status = host
+        .netns()
+        .command(program)
         .args(arguments)
         .env("DOCKER_HOST", format!("unix://{}", host.socket().display()))
         .status()
@@ -51,13 +90,41 @@ pub(crate) fn run(
 fn push_images(lab: &Lab) -> anyhow::Result<()> {
     let root = lab.directory().join("busybox");
     lab::busybox(&root)?;
-    let layer = Layer::of(&root)?;
-    let start = Start {
-        command: &["httpd", "-f"],
-        environment: &["PATH=/bin"],
-        user: "",
-    };
-    IMAGES
-        .iter()
-        .try_for_each(|name| lab.push_to_hub_mirror(name, &layer, &start))
+    let applets = netns::run(Command::new(root.join("bin/busybox")).arg("--list"))?;
+    let links = applets.lines().map(|applet| root.join("bin").join(applet));
+    for link in links.filter(|link| !link.exists()) {
+        symlink("busybox", link)?;
+    }
+    for (path, text) in FILES {
+        lab::write_script(&root, path, text)?;
+    }
+    for (name, command) in IMAGES {
+        // So that each name is another image.
+        fs::write(root.join("etc/image"), name)?;
+        let (layer, environment, user) = (Layer::of(&root)?, &["PATH=/usr/sbin:/bin"], "");
+        let start = Start {
+            command,
+            environment,
+            user,
+        };
+        lab.push_to_hub_mirror(name, &layer, &start)?;
+        lab.push(name, &layer, &start)?;
+    }
+    Ok(())
+}
+
+/// Starts a second server on the files of the lab's registry. It ends with the lab.
+fn serve_registry_on_loopback(lab: &Lab) -> anyhow::Result<()> {
+    let netns = lab.host(1).netns();
+    let mut registry = netns.command("docker-registry");
+    registry
+        .arg("serve")
+        .arg(lab.directory().join("registry/config.yml"))
+        .env("REGISTRY_HTTP_ADDR", LOCAL_REGISTRY)
+        .stdout(Stdio::null())
+        .stderr(Stdio::null())
+        .spawn()?;
+    wait::until("the registry", Duration::from_secs(30), || {
+        netns.run(|| Ok(TcpStream::connect(LOCAL_REGISTRY).map(drop)?))
+    })
 }

@@ -31,6 +31,9 @@ struct Options {
     /// Instead of the demonstration, run this command beside one fresh host
     #[arg(long, num_args = 1.., allow_hyphen_values = true, value_name = "COMMAND", conflicts_with_all = ["keep", "stop"])]
     compat: Vec<OsString>,
+    /// With --compat: the binary of dockerd, which takes the agent's place
+    #[arg(long)]
+    dockerd: Option<PathBuf>,
     /// Run the script in this process
     #[arg(long = "supervised", hide = true)]
     supervised: bool,
@@ -48,7 +51,7 @@ fn main() -> anyhow::Result<ExitCode> {
     let agent = options.agent.context("--agent is missing")?;
     let manager = options.manager.context("--manager is missing")?;
     if !options.compat.is_empty() {
-        return compat::run(agent, manager, &options.compat);
+        return compat::run(agent, manager, options.dockerd.as_deref(), &options.compat);
     }
     script::run(agent, manager, options.keep).map(|()| ExitCode::SUCCESS)
 }

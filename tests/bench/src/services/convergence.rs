@@ -11,16 +11,13 @@ use anyhow::{Context as _, bail, ensure};
 use serde_json::{Value, json};
 use swarm_testkit::{
     http,
-    lab::{Host, Lab, Plan, Underlay},
+    lab::{Dockerd, Host, Lab, Plan, Underlay},
     processes::{of_binary, pss_kib},
     wait,
 };
 
 use crate::{
-    services::{
-        dockerd::Dockerd,
-        floor::{Floor, at_once},
-    },
+    services::floor::{Floor, at_once},
     table::{Peer, Row, Wanted, median},
 };
 

@@ -1,6 +1,5 @@
 //! Benchmarks of services on whole hosts, beside dockerd: convergence times and lost requests.
 
 pub(crate) mod convergence;
-pub(crate) mod dockerd;
 mod floor;
 pub(crate) mod no_loss;

@@ -18,7 +18,7 @@ use nix::{
 };
 use serde_json::json;
 use swarm_testkit::{
-    lab::{Lab, Plan, Underlay},
+    lab::{Dockerd, Lab, Plan, Underlay},
     netns::Netns,
     wait,
 };
@@ -26,8 +26,6 @@ use swarm_tests_netns::{
     CONVERGE_TIMEOUT, PUBLISHED, Swarm, Task,
     load::{Connections, Load, SERVER, Tally, push_server},
 };
-
-use crate::services::dockerd::Dockerd;
 
 /// Clients and requests per second of each of the four kinds.
 const RATE: (u32, u32) = (16, 550);

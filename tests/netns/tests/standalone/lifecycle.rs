@@ -110,15 +110,17 @@ fn a_container_is_started_changed_and_removed_with_dockers_codes_and_events() {
     docker.ok("restart site");
     assert_eq!(docker.ok("exec site cat /tmp/file"), "kept");
     docker.ok("rm --force site");
-    let events = "events --since=1 --until=0s --filter=label=tier=front --format={{.Action}}";
-    let events = docker.ok(events);
-    let events: Vec<_> = events
-        .lines()
-        .filter(|it| !it.starts_with("exec"))
-        .collect();
     let expected =
         "create start pause unpause rename update kill stop die start restart kill die destroy";
-    assert_eq!(events.join(" "), expected);
+    let events = "events --since=1 --until=0s --filter=label=tier=front --format={{.Action}}";
+    // The client rounds `--until` down to a second.
+    wait::until("all events", CONVERGE_TIMEOUT, || {
+        let events = docker.ok(events);
+        let events = Vec::from_iter(events.lines().filter(|it| !it.starts_with("exec")));
+        ensure!(events.join(" ") == expected, "{events:?}");
+        Ok(())
+    })
+    .unwrap();
 }
 
 #[test]

@@ -11,27 +11,27 @@ use std::{
 };
 
 use anyhow::Context as _;
-use swarm_testkit::{lab::Host, wait};
 
-/// Arguments: the directory of dockerd's binaries, the directory for its files, its socket, the
-/// registry.
+use super::Host;
+use crate::wait;
+
+/// Arguments: dockerd's binary, the directory for its files, its socket, the registry.
 const SCRIPT: &str = r#"
 mount -t tmpfs run /run
-export PATH="$1:$PATH"
-exec "$1/dockerd" --data-root "$2/data" --exec-root "$2/exec" --pidfile "$2/pid" --userland-proxy=false --host "unix://$3" --insecure-registry "$4"
+exec "$1" --data-root "$2/data" --exec-root "$2/exec" --pidfile "$2/pid" --userland-proxy=false --host "unix://$3" --insecure-registry "$4" --registry-mirror "http://$4"
 "#;
 
 /// A running dockerd.
 #[derive(Debug)]
-pub(crate) struct Dockerd {
+pub struct Dockerd {
     process: Child,
     /// All of its files are below.
-    pub(crate) directory: PathBuf,
+    pub directory: PathBuf,
 }
 
 impl Dockerd {
     /// Starts it in the place of the host's agent, and waits until it responds.
-    pub(crate) fn start(host: &Host, programs: &Path, registry: &str) -> anyhow::Result<Self> {
+    pub fn start(host: &Host, binary: &Path, registry: &str) -> anyhow::Result<Self> {
         let directory = host.state_dir().join("docker");
         fs::create_dir_all(&directory)?;
         let log = directory.join("log");
@@ -49,7 +49,7 @@ impl Dockerd {
             .command("unshare")
             .args(namespaces)
             .args(["sh", "-ec", SCRIPT, "dockerd"])
-            .args([programs, &directory, &host.socket()])
+            .args([binary, &directory, &host.socket()])
             .arg(registry)
             .stdin(Stdio::null())
             .stdout(output.try_clone()?)
