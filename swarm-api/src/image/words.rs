@@ -2,6 +2,11 @@
 
 use std::{iter::Peekable, str::Chars};
 
+/// What the kernel allows for one variable. A word may grow beyond it by repeating others.
+const MAX_WORD_BYTES: usize = 128 << 10;
+/// Of defaults within defaults.
+const MAX_DEPTH: usize = 16;
+
 /// Splits a text at the blanks outside quotes. `env` has entries `NAME=value`.
 pub(super) fn split(text: &str, env: &[String]) -> Result<Vec<String>, String> {
     let (mut chars, mut words) = (text.chars().peekable(), Vec::new());
@@ -10,13 +15,13 @@ pub(super) fn split(text: &str, env: &[String]) -> Result<Vec<String>, String> {
         if chars.peek().is_none() {
             return Ok(words);
         }
-        words.push(until(&mut chars, env, char::is_whitespace)?);
+        words.push(until(&mut chars, env, char::is_whitespace, 0)?);
     }
 }
 
 /// The whole text as one word.
 pub(super) fn expand(text: &str, env: &[String]) -> Result<String, String> {
-    until(&mut text.chars().peekable(), env, |_| false)
+    until(&mut text.chars().peekable(), env, |_| false, 0)
 }
 
 /// Reads up to an unquoted character that `ends` the word.
@@ -24,6 +29,7 @@ fn until(
     chars: &mut Peekable<Chars<'_>>,
     env: &[String],
     ends: fn(char) -> bool,
+    depth: usize,
 ) -> Result<String, String> {
     let (mut word, mut quote) = (String::new(), None);
     while let Some(next) = chars.next_if(|next| quote.is_some() || !ends(*next)) {
@@ -38,8 +44,11 @@ fn until(
                         .unwrap_or('\\'),
                 );
             }
-            (None | Some('"'), '$') => word.push_str(&variable(chars, env)?),
+            (None | Some('"'), '$') => word.push_str(&variable(chars, env, depth)?),
             _ => word.push(next),
+        }
+        if word.len() > MAX_WORD_BYTES {
+            return Err(format!("a word is longer than {MAX_WORD_BYTES} bytes"));
         }
     }
     match quote {
@@ -52,7 +61,11 @@ fn until(
 
 /// The value of what follows a `$`: `NAME`, `{NAME}`, `{NAME:-default}` or `{NAME:+other}`, the
 /// last two also without the colon.
-fn variable(chars: &mut Peekable<Chars<'_>>, env: &[String]) -> Result<String, String> {
+fn variable(
+    chars: &mut Peekable<Chars<'_>>,
+    env: &[String],
+    depth: usize,
+) -> Result<String, String> {
     let is_braced = chars.next_if_eq(&'{').is_some();
     let letters = std::iter::from_fn(|| chars.next_if(|it| it.is_alphanumeric() || *it == '_'));
     let name: String = letters.collect();
@@ -66,10 +79,13 @@ fn variable(chars: &mut Peekable<Chars<'_>>, env: &[String]) -> Result<String, S
     if !is_braced || chars.next_if_eq(&'}').is_some() {
         return Ok(value.unwrap_or_default().to_owned());
     }
+    if depth == MAX_DEPTH {
+        return Err("variables are nested too deeply".to_owned());
+    }
     let has_colon = chars.next_if_eq(&':').is_some();
     let value = value.filter(|value| !has_colon || !value.is_empty());
     let modifier = chars.next();
-    let word = until(chars, env, |next| next == '}')?;
+    let word = until(chars, env, |next| next == '}', depth + 1)?;
     match (modifier, chars.next()) {
         (Some('-'), Some(_)) => Ok(value.map_or(word, str::to_owned)),
         (Some('+'), Some(_)) => Ok(value.map(|_| word).unwrap_or_default()),
@@ -95,6 +111,8 @@ mod tests {
             ("'open", None),
             ("${A", None),
             ("${A%x}", None),
+            (&"${A:-".repeat(100_000), None),
+            (&"$A".repeat(100_000), None),
         ] {
             let words = split(text, &env).map(|words| words.join("|"));
             assert_eq!(words.ok().as_deref(), expected, "{text}");

@@ -33,6 +33,9 @@ pub fn api_request(input: &[u8]) {
     let text = String::from_utf8_lossy(input);
     drop(Filters::parse(Some(&text), &["name", "label"]));
     drop(text.parse::<Constraint>());
+    drop(swarm_api::image::request::NewImage::imported(&[
+        text.to_string()
+    ]));
     drop(text.parse::<swarm_core::ca::JoinToken>());
     let _moment = swarm_api::json::parse_timestamp(&text);
 }

@@ -8,6 +8,7 @@ use swarm_api::{
     HttpError,
     image::{
         pull::PullMessage,
+        repository,
         request::{Search, all_tags},
     },
 };
@@ -124,7 +125,10 @@ fn reference(image: &str, tag: &str) -> Result<ImageReference, HttpError> {
     let text = match tag {
         "" => image.to_owned(),
         digest if digest.contains(':') => format!("{image}@{digest}"),
-        tag => format!("{}:{tag}", swarm_api::image::repository(image)),
+        tag => {
+            let pinned = image.find('@').map_or("", |at| &image[at..]);
+            format!("{}:{tag}{pinned}", repository(image))
+        }
     };
     let invalid = |_| HttpError::invalid(format!("invalid reference format: {text}"));
     ImageReference::as_written(&text).map_err(invalid)
