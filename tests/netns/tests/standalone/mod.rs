@@ -2,5 +2,6 @@
 
 mod applications;
 mod build;
+mod images;
 mod lifecycle;
 mod networks;
