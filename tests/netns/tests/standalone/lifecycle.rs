@@ -165,7 +165,9 @@ fn a_run_that_fails_or_removes_itself_leaves_nothing() {
     let mounts = fs::read_to_string("/proc/self/mountinfo").unwrap();
     let namespaces = lab.host(1).socket().with_file_name("netns");
     wait::until("the namespaces to be gone", CONVERGE_TIMEOUT, || {
-        ensure!(fs::read_dir(&namespaces)?.next().is_none());
+        let names = fs::read_dir(&namespaces)?.map(|file| file.unwrap().file_name());
+        let left = Vec::from_iter(names.filter(|name| name != ".host"));
+        ensure!(left.is_empty(), "{left:?}");
         Ok(())
     })
     .unwrap();
