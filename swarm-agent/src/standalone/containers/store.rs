@@ -141,3 +141,36 @@ impl Store {
 fn file(directory: &Path, id: &ContainerId) -> PathBuf {
     directory.join(format!("{id}.json"))
 }
+
+#[cfg(test)]
+mod tests {
+    use swarm_core::standalone::restart::RestartPolicy;
+
+    use super::*;
+
+    /// As 0.3.0 writes it. Every later release must read it.
+    const STORED: &str = r#"{"name":"db",
+        "request":{"Image":"postgres","HostConfig":{"RestartPolicy":{"Name":"on-failure"}}},
+        "networking":{"shared_with":null,
+            "endpoints":[{"network":"back","aliases":["sql"],"address":"172.18.0.9"}],
+            "ports":[{"target":5432,"protocol":"Tcp","host_address":"127.0.0.1","host_ports":[5432,5440]}]},
+        "supervision":{"policy":{"OnFailure":{"max_retries":3}},"auto_remove":false,"is_wanted":true,"restart_count":1},
+        "domain_name":"example.org","named_volumes":["data"]}"#;
+
+    #[tokio::test]
+    async fn a_stored_record_is_read_and_a_damaged_one_is_set_aside() {
+        let directory = tempfile::tempdir().unwrap();
+        let store = Store::new(&crate::testing::options(directory.path(), &[]));
+        let [id, damaged] = ["a1", "b2"].map(|id| ContainerId::new(id).unwrap());
+        let record: Record = serde_json::from_str(STORED).unwrap();
+        let policy = RestartPolicy::OnFailure { max_retries: 3 };
+        assert!(record.supervision.is_wanted && record.named_volumes.contains("data"));
+        assert_eq!(record.supervision.policy, policy);
+        assert_eq!(record.networking.endpoints[0].aliases, ["sql"]);
+        assert_eq!(record.networking.ports[0].host_ports, Some((5432, 5440)));
+        store.save(&id, &record).await.unwrap();
+        fs::write(file(&store.records, &damaged), &STORED[..50]).unwrap();
+        assert_eq!(store.records().unwrap(), [(id, record)].into());
+        assert!(store.records.join("b2.json.unreadable").exists());
+    }
+}

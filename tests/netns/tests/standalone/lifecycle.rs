@@ -10,7 +10,7 @@ use swarm_testkit::{
     netns::run,
     wait,
 };
-use swarm_tests_netns::CONVERGE_TIMEOUT;
+use swarm_tests_netns::{CONVERGE_TIMEOUT, Swarm};
 
 struct Client<'a> {
     host: &'a Host,
@@ -244,4 +244,29 @@ fn restart_policies_hold_across_exits_agents_shutdowns_and_power_cuts() {
     assert!(!lab.host(1).exec("ip", &["link"]).unwrap().contains(": sw"));
     lab.host_mut(1).end_agent().unwrap();
     after_boot(&mut lab);
+}
+
+#[test]
+fn the_container_of_a_task_is_changed_only_through_its_service() {
+    let swarm = Swarm::up(1).unwrap();
+    let task = swarm.create("web", 1, &[]).unwrap().remove(0).container;
+    let docker = Client::of(&swarm.lab);
+    for command in ["start", "restart", "pause", "update --memory=64m"] {
+        let (_, text) = docker.exit(&format!("{command} {task}"));
+        assert!(text.contains("docker service update"), "{command}: {text}");
+    }
+    docker.fails(
+        &format!("network connect bridge {task}"),
+        1,
+        "--network-add",
+    );
+    let beside = format!("run --rm --network=container:{task} IMAGE wget -qO- localhost");
+    assert!(docker.ok(&beside).contains("saw client"));
+
+    docker.ok("run -d --name=alone IMAGE");
+    docker.ok("swarm leave --force");
+    assert_eq!(
+        docker.ok("ps -a --format={{.Names}},{{.State}}"),
+        "alone,running"
+    );
 }
