@@ -18,6 +18,7 @@ use tokio::sync::{OwnedMutexGuard, mpsc, oneshot};
 
 use self::pack::{Mounts, pack};
 use self::unpack::unpack;
+use crate::sys::decompress::decompressed;
 
 /// Chunks of an archive that wait for a slow client, of [`CHUNK_BYTES`] at most.
 const CHUNKS: usize = 16;
@@ -57,7 +58,8 @@ impl ContainerFiles {
     pub async fn stat(&self, path: &str) -> io::Result<FileStat> {
         let path = absolute(path);
         let root = self.root.try_clone()?;
-        let stat = inside(root, move || {
+        let stat = in_thread(move || {
+            enter(&root)?;
             let metadata = fs::symlink_metadata(&path)?;
             let target = metadata.is_symlink().then(|| target(&path)).transpose()?;
             Ok(FileStat { metadata, target })
@@ -87,8 +89,9 @@ impl ContainerFiles {
         let (root, namespace) = (self.root, self.mount_namespace);
         tokio::spawn(async move {
             let chunks = Chunks(sender.clone());
-            let packed = inside(root, move || {
+            let packed = in_thread(move || {
                 let _mounted = namespace;
+                enter(&root)?;
                 let mut out = io::BufWriter::with_capacity(CHUNK_BYTES, chunks);
                 pack(&path, &name, mounts, &mut out)?;
                 out.flush()
@@ -111,11 +114,13 @@ impl ContainerFiles {
     ) -> io::Result<()> {
         let directory = absolute(directory);
         let owner = self.user.filter(|_| options.as_container_user);
-        let held = (self.mount_namespace, self.lock);
-        let written = inside(self.root, move || {
+        let (root, held) = (self.root, (self.mount_namespace, self.lock));
+        let written = in_thread(move || {
             let _held = held;
             let chunk = Bytes::new();
-            let archive = Received { archive, chunk };
+            // First, because it may start a binary of the host.
+            let archive = decompressed(Received { archive, chunk })?;
+            enter(&root)?;
             unpack(
                 archive,
                 &directory.canonicalize()?,
@@ -140,22 +145,24 @@ fn target(link: &Path) -> io::Result<PathBuf> {
     })
 }
 
-/// Does something in a thread that has `root` as its root directory. Only a thread of its own can:
-/// the others keep the host's.
-async fn inside<T: Send + 'static>(
-    root: File,
+/// Makes `root` the root directory of this thread, which must be one of [`in_thread`]. The others
+/// keep the host's.
+fn enter(root: &File) -> io::Result<()> {
+    unshare(CloneFlags::CLONE_FS)?;
+    fchdir(root)?;
+    Ok(chroot(".")?)
+}
+
+/// Does something in a thread that ends afterwards.
+async fn in_thread<T: Send + 'static>(
     work: impl FnOnce() -> io::Result<T> + Send + 'static,
 ) -> io::Result<T> {
     let (sender, receiver) = oneshot::channel();
     std::thread::Builder::new()
         .name("files".to_owned())
         .spawn(move || {
-            let entered = unshare(CloneFlags::CLONE_FS)
-                .and_then(|()| fchdir(&root))
-                .and_then(|()| chroot("."));
-            let done = entered.map_err(io::Error::from).and_then(|()| work());
             // The client may have left.
-            drop(sender.send(done));
+            drop(sender.send(work()));
         })?;
     let stopped = |_| io::Error::other("the thread has panicked");
     receiver.await.map_err(stopped)?

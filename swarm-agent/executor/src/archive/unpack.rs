@@ -5,20 +5,12 @@ use std::io::{self, Read};
 use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, lchown};
 use std::path::{Component, Path, PathBuf};
 
-use flate2::read::MultiGzDecoder;
 use nix::sys::stat::{Mode, SFlag, makedev, mknod};
 use tar::{Archive, Entry, Header};
 
-const GZIP_MAGIC: &[u8] = b"\x1f\x8b\x08";
-const OTHER_COMPRESSIONS: [(&str, &[u8]); 3] = [
-    ("bzip2", b"BZh"),
-    ("xz", b"\xfd7zXZ\0"),
-    ("zstd", b"\x28\xb5\x2f\xfd"),
-];
-
 /// `owner` replaces the user and the group of every entry.
 pub(super) fn unpack(
-    archive: impl Read + 'static,
+    archive: impl Read,
     directory: &Path,
     owner: Option<(u32, u32)>,
     keep_directories: bool,
@@ -26,7 +18,7 @@ pub(super) fn unpack(
     if !directory.is_dir() {
         return Err(io::ErrorKind::NotADirectory.into());
     }
-    let mut archive = Archive::new(decompressed(archive)?);
+    let mut archive = Archive::new(archive);
     archive.set_preserve_permissions(true);
     archive.set_preserve_ownerships(owner.is_none());
     archive.set_preserve_mtime(true);
@@ -40,23 +32,6 @@ pub(super) fn unpack(
         extract(&mut entry, directory, &path, owner)?;
     }
     Ok(())
-}
-
-fn decompressed(mut archive: impl Read + 'static) -> io::Result<Box<dyn Read>> {
-    let mut begin = Vec::new();
-    archive.by_ref().take(6).read_to_end(&mut begin)?;
-    let mut others = OTHER_COMPRESSIONS.iter();
-    if let Some((name, _)) = others.find(|(_, magic)| begin.starts_with(magic)) {
-        let text = format!("archives compressed with {name} are not supported: use gzip or none");
-        return Err(io::Error::new(io::ErrorKind::InvalidInput, text));
-    }
-    let is_gzip = begin.starts_with(GZIP_MAGIC);
-    let whole = io::Cursor::new(begin).chain(archive);
-    Ok(if is_gzip {
-        Box::new(MultiGzDecoder::new(whole))
-    } else {
-        Box::new(whole)
-    })
 }
 
 /// Where an entry goes. A slash at the start of its name is ignored.
@@ -138,7 +113,6 @@ fn special_kind(header: &Header) -> Option<SFlag> {
 
 #[cfg(test)]
 mod tests {
-    use std::io::Write as _;
     use std::os::unix::fs::FileTypeExt as _;
 
     use tar::EntryType;
@@ -207,13 +181,10 @@ mod tests {
     }
 
     #[test]
-    fn gzip_is_unpacked_and_bad_archives_are_refused() {
+    fn an_entry_outside_of_the_directory_and_a_file_as_the_directory_are_refused() {
         let temporary = tempfile::tempdir().unwrap();
         let directory = temporary.path();
-        let mut gzip = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::fast());
-        gzip.write_all(&archive(&[("f", EntryType::Regular)]))
-            .unwrap();
-        into(directory, gzip.finish().unwrap(), true).unwrap();
+        into(directory, archive(&[("f", EntryType::Regular)]), true).unwrap();
         assert_eq!(
             directory.join("f").metadata().unwrap().mode() & 0o777,
             0o750
@@ -221,10 +192,6 @@ mod tests {
         let kind = |directory: &Path, archive| into(directory, archive, true).unwrap_err().kind();
         let outside = archive(&[("../x", EntryType::Regular)]);
         assert_eq!(kind(directory, outside), io::ErrorKind::InvalidInput);
-        assert_eq!(
-            kind(directory, b"\xfd7zXZ\0".to_vec()),
-            io::ErrorKind::InvalidInput
-        );
         assert_eq!(
             kind(&directory.join("f"), archive(&[])),
             io::ErrorKind::NotADirectory

@@ -208,6 +208,12 @@ async fn files_are_copied_before_the_first_start_and_between_runs() {
     }
     assert_eq!(output(&executor, &id).await["stdout"], "11111\n22222\n");
     assert_eq!(read(host.join("f")), "2");
+    let mut gzip = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::fast());
+    std::io::Write::write_all(&mut gzip, &archive(&[("f", "compressed")])).unwrap();
+    unpack(&executor, &id, "/new/bound", gzip.finish().unwrap().into())
+        .await
+        .unwrap();
+    assert_eq!(read(host.join("f")), "compressed");
     let refused = unpack(&executor, &id, "/ro", archive(&[("f", "")])).await;
     assert_eq!(
         refused.unwrap_err().kind(),

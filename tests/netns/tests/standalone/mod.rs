@@ -5,3 +5,4 @@ mod build;
 mod images;
 mod lifecycle;
 mod networks;
+mod streams;

@@ -122,8 +122,8 @@ impl Engine {
     ) -> Result<Exit, Error> {
         let _recording = self.containers.lock(id.as_str()).await;
         let history = self.directories.directory(id).history();
-        // The report may be about an earlier run, so the task decides.
-        if history.earlier_runs > 0
+        // The report may be about an earlier run, or the task of a start that failed.
+        if (history.earlier_runs > 0 || Some(at) < history.started_at)
             && history.is_running()
             && let Some(task) = self.task(id).await?
         {
