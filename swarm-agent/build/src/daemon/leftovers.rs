@@ -60,7 +60,8 @@ fn entries(directory: &Path) -> Vec<PathBuf> {
 async fn kill_daemons(file: &Path) {
     let arguments = [b"\0--config\0", file.as_os_str().as_bytes(), b"\0"].concat();
     let is_ours = |process: &Path| {
-        fs::read(process.join("cmdline")).is_ok_and(|line| line.ends_with(&arguments))
+        let line = fs::read(process.join("cmdline")).unwrap_or_default();
+        line.windows(arguments.len()).any(|part| part == arguments)
     };
     for process in entries(Path::new("/proc")) {
         let pid = process.file_name().and_then(|it| it.to_str()?.parse().ok());

@@ -77,10 +77,11 @@ impl Daemon {
         // In a task of its own, so that a client that leaves does not interrupt a start.
         let connecting = tokio::spawn(async move {
             let mut process = daemon.process.lock().await;
-            if let Some(exit) = process.clone()
-                && let Ok(channel) = daemon.ready(exit).await
-            {
-                return Ok(channel);
+            if let Some(exit) = process.clone() {
+                let ready = daemon.ready(exit.clone()).await;
+                if ready.is_ok() || exit.borrow().is_none() {
+                    return ready.map_err(failed("cannot reach buildkitd"));
+                }
             }
             let exit = daemon.start().await?;
             *process = Some(exit.clone());
