@@ -141,7 +141,7 @@ impl BuildRequest {
     pub fn parse(pairs: &[(String, String)], registry_config: &str) -> Result<Self, HttpError> {
         let query = Parameters {
             pairs,
-            last: pairs.iter().cloned().collect(),
+            first: pairs.iter().rev().cloned().collect(),
         };
         query.refuse_unsupported()?;
         let arguments: BTreeMap<String, Option<String>> = query.json("buildargs")?;
@@ -150,7 +150,7 @@ impl BuildRequest {
         tags.dedup();
         Ok(Self {
             is_classic: query.is_classic()?,
-            quiet: flag(&query.last, "q"),
+            quiet: flag(&query.first, "q"),
             id: query.text("buildid").to_owned(),
             session: query.text("session").to_owned(),
             context: query.context()?,
@@ -164,9 +164,9 @@ impl BuildRequest {
             // An argument without a value keeps its default.
             arguments: arguments.filter_map(|it| Some((it.0, it.1?))).collect(),
             labels: query.json("labels")?,
-            no_cache: flag(&query.last, "nocache"),
+            no_cache: flag(&query.first, "nocache"),
             cache_from: query.json("cachefrom")?,
-            pull: flag(&query.last, "pull"),
+            pull: flag(&query.first, "pull"),
             network: query.network()?,
             extra_hosts: query.each("extrahosts", extra_host)?,
             shm_size: query.shm_size()?,
@@ -180,12 +180,13 @@ impl BuildRequest {
 
 struct Parameters<'a> {
     pairs: &'a [(String, String)],
-    last: BTreeMap<String, String>,
+    /// The first value of each name. docker-py sends a Dockerfile's text as a second `dockerfile`.
+    first: BTreeMap<String, String>,
 }
 
 impl Parameters<'_> {
     fn text(&self, name: &str) -> &str {
-        self.last.get(name).map_or("", String::as_str)
+        self.first.get(name).map_or("", String::as_str)
     }
 
     fn invalid(&self, name: &str) -> HttpError {
@@ -217,7 +218,7 @@ impl Parameters<'_> {
             let what = format!("{name} (a resource limit of a build)");
             return Err(HttpError::unsupported(what));
         }
-        if flag(&self.last, "squash") {
+        if flag(&self.first, "squash") {
             let text = "squash is not supported: use a multi-stage build";
             return Err(HttpError::invalid(text));
         }
@@ -398,13 +399,14 @@ mod tests {
 
     #[test]
     fn repeated_and_json_parameters_are_read() {
-        let query = r#"t=a&t=a:latest&t=r.test/b:2&buildargs={"x":"1","y":null}&extrahosts=h:::1&extrahosts=g:host-gateway&ulimits=[{"Name":"nofile","Soft":1,"Hard":2}]&remote=github.com/a/b#dev&outputs=[{"type":"tar","Attrs":null}]"#;
+        let query = r#"dockerfile=f&dockerfile=FROM a&t=a&t=a:latest&t=r.test/b:2&buildargs={"x":"1","y":null}&extrahosts=h:::1&extrahosts=g:host-gateway&ulimits=[{"Name":"nofile","Soft":1,"Hard":2}]&remote=github.com/a/b#dev&outputs=[{"type":"tar","Attrs":null}]"#;
         let request = parse(query, "").unwrap();
         let tags: Vec<_> = request.tags.iter().map(ToString::to_string).collect();
         assert_eq!(tags, ["docker.io/library/a:latest", "r.test/b:2"]);
         assert_eq!(request.arguments, [("x".into(), "1".into())].into());
         let hosts = [("h".to_owned(), "::1".parse().ok()), ("g".to_owned(), None)];
         assert_eq!(request.extra_hosts, hosts);
+        assert_eq!(request.dockerfile, "f");
         assert_eq!(request.ulimits, ["nofile=1:2"]);
         let url = "https://github.com/a/b.git#dev".to_owned();
         assert_eq!(request.context, ContextSource::Remote(url));

@@ -233,6 +233,13 @@ pub fn inspect(image: &Image) -> Value {
         "Metadata": {"LastTagTime": rfc3339(image.tagged_at)},
         "Config": own("config").as_object().cloned().unwrap_or_default(),
     });
+    // Docker writes these also when the image has not set them.
+    for name in ["Cmd", "Entrypoint", "Env", "Labels", "OnBuild", "Volumes"] {
+        details["Config"][name] = own("config")[name].clone();
+    }
+    for name in ["User", "WorkingDir"] {
+        details["Config"][name] = json!(own("config")[name].as_str().unwrap_or_default());
+    }
     if own("variant").is_string() {
         details["Variant"] = own("variant");
     }

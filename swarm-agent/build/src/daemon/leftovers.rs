@@ -42,7 +42,9 @@ pub(super) async fn remove(config: &DaemonConfig) {
     if let Err(error) = removed.unwrap_or_else(|elapsed| Err(elapsed.into())) {
         tracing::warn!(%error, "cannot remove the steps of an interrupted build");
     }
-    for directory in [config.temporary_dir(), config.root().join("net/cni")] {
+    let shared = format!("containerd-{}/cachemounts", config.snapshotter);
+    let own = ["net/cni", &shared].map(|name| config.root().join(name));
+    for directory in own.into_iter().chain([config.temporary_dir()]) {
         for path in entries(&directory) {
             // Nothing is removed recursively: below a mount are the files of a snapshot.
             while umount2(&path, MntFlags::MNT_DETACH | MntFlags::UMOUNT_NOFOLLOW).is_ok() {}

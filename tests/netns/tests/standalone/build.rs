@@ -5,6 +5,7 @@ use std::{
     fs,
     path::{Path, PathBuf},
     process::{Child, Command, Stdio},
+    time::UNIX_EPOCH,
 };
 
 use anyhow::Context as _;
@@ -119,9 +120,11 @@ fn docker_build_uses_local_images_and_secrets_and_a_service_runs_the_result() {
     output(docker(host, &format!("{build}new")));
     let untagged = output(docker(host, "images -q --no-trunc -f dangling=true"));
     assert_eq!(untagged, old);
-    let events = "events --since 1 --until 0s -f event=tag --format {{.Actor.Attributes.name}}";
+    let until = UNIX_EPOCH.elapsed().unwrap().as_secs() + 1;
+    let name = "{{.Actor.Attributes.name}}";
+    let events = format!("events --since 1 --until {until} -f event=tag --format {name}");
     let tags = "base:latest\napp:latest\napp:latest";
-    assert_eq!(output(docker(host, events)), tags);
+    assert_eq!(output(docker(host, &events)), tags);
 
     let create = "service create --quiet --no-resolve-image --name app app";
     output(docker(host, create));
@@ -300,6 +303,6 @@ fn a_step_is_connected_to_the_network_bridge(lab: &Lab) {
     let reached = step.run(|| swarm_testkit::http::get(registry, "/v2/"));
     reached.unwrap();
     plugin("DEL");
-    let links = run(step.command("ip").arg("link")).unwrap();
-    assert!(!links.contains("eth0"), "{links}");
+    let is_gone = || run(step.command("ip").args(["link", "show", "eth0"])).is_err();
+    wait::until_true("the step's interface to go", CONVERGE_TIMEOUT, is_gone).unwrap();
 }
