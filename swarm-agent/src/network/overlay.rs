@@ -39,7 +39,9 @@ impl Network {
     /// containers stay connected. Can be repeated, and returns what could not be removed.
     pub(crate) async fn leave(&self) -> Vec<String> {
         let mut slot = self.loaded.lock().await;
-        self.has_unknown_tasks.store(false, Ordering::Relaxed);
+        if self.has_unknown_tasks.swap(false, Ordering::Relaxed) {
+            self.standby.dismiss_earlier().await;
+        }
         self.assignments.send_replace(Arc::default());
         let tasks = self.forget_endpoints(|owner| matches!(owner, Owner::Task(_)));
         if lock(&self.endpoints).is_empty() {

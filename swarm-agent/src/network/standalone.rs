@@ -7,7 +7,7 @@
 
 use std::sync::{Arc, atomic::Ordering};
 
-use swarm_agent_net::NetError;
+use swarm_agent_net::{NetError, Sandboxes};
 use swarm_core::{
     allocator::{LocalNetwork, local_networks::HostSubnets},
     dispatch::Assignment,
@@ -56,7 +56,7 @@ impl Network {
         let is_task = |name: &str| is_member && name.parse::<TaskId>().is_ok();
         let mut slot = self.loaded.lock().await;
         if is_member && slot.as_ref().is_none_or(|it| it.assignments.is_none()) {
-            let names = self.sandboxes().and_then(swarm_agent_net::Sandboxes::list);
+            let names = self.sandboxes().and_then(Sandboxes::list);
             let has_tasks = names.is_ok_and(|names| names.iter().any(|name| is_task(name)));
             self.has_unknown_tasks.store(has_tasks, Ordering::Relaxed);
         }
@@ -70,6 +70,9 @@ impl Network {
             } else if let Err(error) = self.load_standalone(&mut slot).await {
                 error!(%error, "cannot load the data path; running containers keep that of the last agent");
             }
+        }
+        // It is the only resolver of tasks that this agent does not know.
+        if !self.has_unknown_tasks.load(Ordering::Relaxed) {
             self.standby.dismiss_earlier().await;
         }
         for problem in problems {

@@ -254,6 +254,10 @@ async fn create(State(api): State<Api>, request: Request) -> HandlerResult {
 
 async fn create_local(api: &Api, request: NetworkCreate) -> HandlerResult {
     let name = request.name.clone();
+    let local = api.networks.local_networks().await?;
+    if local.iter().any(|network| network.name() == name) {
+        return Err(name_taken(&name).into());
+    }
     network::check_name(&name)?;
     let spec = request.into_core()?;
     // A swarm without a quorum does not keep this node from having networks.
