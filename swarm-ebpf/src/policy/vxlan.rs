@@ -47,10 +47,11 @@ pub fn check_inner_source(vni: u32, src: Addr, node: Addr) -> Result<bool, DropR
     Ok(source.ok_or(DropReason::ForeignSource)?.flags & ENDPOINT_HOST != 0)
 }
 
-/// Whether this is the port on which nodes accept VXLAN.
+/// Whether this is the port on which nodes accept VXLAN. Outside a swarm that is 0, which is also
+/// the port of every later fragment.
 #[inline(always)]
 pub fn is_data_path_port(proto: u8, port_be: u16) -> bool {
-    proto == ipproto::UDP && port_be == config::data_path_port_be()
+    proto == ipproto::UDP && port_be != 0 && port_be == config::data_path_port_be()
 }
 
 /// Every packet that a task sends with this node's address as source passes this check. Another

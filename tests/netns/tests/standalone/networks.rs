@@ -169,6 +169,9 @@ fn containers_reach_their_own_networks_the_host_and_the_outside_and_nothing_else
     }
     let (_, client) = open(&web.netns, at(lab.client_ip(), PORT), &far);
     assert_eq!(client, lab.host(1).ip().to_string());
+    echo(&outside, PORT).unwrap();
+    let any = Ipv4Addr::UNSPECIFIED;
+    assert_echoes(&datagrams(&web.netns, any, at(lab.client_ip(), PORT)));
     open(&web.netns, at(HOST_GATEWAY, PORT), &on_host);
     run(db
         .netns
