@@ -8,6 +8,7 @@ use futures::StreamExt;
 use swarm_agent_engine_api::{
     ExecSession, FileStream, HostError, HostInit, HostJoin, HostRestore, Swarm,
 };
+use swarm_agent_net::sandbox::is_overlay_interface;
 use swarm_api::{
     HttpError,
     container::exec::ExecCreate,
@@ -70,7 +71,7 @@ impl Swarm for LocalHost {
                     address: address.address,
                 })
             })
-            .filter(|address| !address.interface.starts_with("swhost"))
+            .filter(|address| !is_overlay_interface(&address.interface))
             .collect())
     }
 

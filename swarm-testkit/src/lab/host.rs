@@ -246,7 +246,7 @@ impl Host {
         teardown::stop(&self.shared.slot, &self.directory)?;
         fs::remove_dir_all(self.directory.join("run"))?;
         let links = self.exec("ip", &["-oneline", "link"])?;
-        for interface in ["swhost0", "swtunnel"] {
+        for interface in ["swhost0", "swlocal0", "swtunnel"] {
             if links.contains(&format!(": {interface}")) {
                 self.exec("ip", &["link", "delete", interface])?;
             }

@@ -360,7 +360,7 @@ fn connections_survive_a_killed_agent_and_joining_and_leaving_a_swarm() {
     let mut swarm = Swarm { lab };
     restart(&mut swarm.lab, &client, &mut check);
 
-    docker(&swarm.lab, &format!("swarm init --advertise-addr {ip}"));
+    docker(&swarm.lab, "swarm init");
     let image = swarm.lab.web_image();
     docker(
         &swarm.lab,
