@@ -2,9 +2,10 @@
 
 use alloc::{collections::BTreeMap, format, string::String};
 
-use serde::{Deserialize, Serialize};
-
-use crate::network_options::{self, MAX_IFNAME, MTU};
+use crate::{
+    model::NetworkSpec,
+    network_options::{self, MAX_IFNAME, MTU},
+};
 
 /// Option: the host's interface that carries the network's frames.
 pub const PARENT: &str = "parent";
@@ -18,7 +19,7 @@ pub const OPTIONS_BESIDE_CONFIG: &str =
 pub const SUBNET_BESIDE_CONFIG: &str = "user specified configurations are not supported if the network depends on a configuration network";
 
 /// How the containers on one parent interface reach each other.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Mode {
     /// Directly.
     #[default]
@@ -69,6 +70,35 @@ impl Options {
             Some(_) | None => Ok(()),
         }
     }
+}
+
+/// The host's interface on which the containers of a macvlan network have theirs.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Parent {
+    /// Its name.
+    pub name: String,
+    /// Whether it is a dummy interface, because the network names none.
+    pub is_dummy: bool,
+    /// The mode of the containers' interfaces.
+    pub mode: Mode,
+}
+
+impl Parent {
+    /// The parent of the network `id`; `None` if that has another driver.
+    pub fn of(id: &str, spec: &NetworkSpec) -> Option<Self> {
+        let options = spec.is_macvlan().then(|| Options::parse(&spec.options))?;
+        let Options { parent, mode } = options.unwrap_or_default();
+        Some(Self {
+            is_dummy: parent.is_none(),
+            name: parent.unwrap_or_else(|| format!("dm-{id:.12}")),
+            mode,
+        })
+    }
+}
+
+/// Whether a network of any driver has no route to the outside.
+pub fn is_internal(spec: &NetworkSpec) -> bool {
+    spec.internal || (spec.is_macvlan() && spec.options.get(PARENT).is_none_or(String::is_empty))
 }
 
 /// The rules of the kernel's `dev_valid_name`.

@@ -29,6 +29,9 @@ pub enum NetError {
     /// The kernel accepted a request, but the object does not exist afterwards.
     #[error("{object} is missing right after it was created")]
     Vanished { object: String },
+    /// An interface that the user has named does not exist.
+    #[error("interface {name} does not exist")]
+    NoLink { name: String },
     /// The thread that entered a namespace panicked.
     #[error("the thread inside network namespace {name} panicked")]
     NamespaceThread { name: String },
@@ -54,6 +57,7 @@ impl NetError {
             Self::File { source, .. } | Self::System { source, .. } => source.raw_os_error(),
             Self::Netlink { .. }
             | Self::Vanished { .. }
+            | Self::NoLink { .. }
             | Self::NamespaceThread { .. }
             | Self::NamespaceName { .. }
             | Self::AddressNotLocal { .. }

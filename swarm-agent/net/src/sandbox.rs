@@ -1,4 +1,5 @@
-//! The network of a task: a namespace, one veth pair per attachment, addresses and routes.
+//! The network of a task: a namespace, one veth pair or macvlan interface per attachment, addresses
+//! and routes.
 //!
 //! The state is only in the kernel. A namespace is found by the task's name, and an interface on
 //! the host by a hash of that name. A restarted agent therefore continues with the existing ones.
@@ -14,6 +15,7 @@ use crate::error::NetError;
 use crate::host_pair;
 use crate::netlink::Netlink;
 use crate::netlink::link::{Link, Mac, VethEnds, VethPair};
+use crate::netlink::macvlan::{Macvlan, MacvlanLink};
 use crate::netns::{Netns, NetnsDir};
 use crate::{sysctl, vxlan};
 
@@ -40,6 +42,8 @@ pub struct Attachment {
     pub mtu: u32,
     /// Gateway of the default route. At most one attachment should have one.
     pub default_gateway: Option<Ipv4Addr>,
+    /// `None` for a veth.
+    pub macvlan: Option<Macvlan>,
 }
 
 /// The result of [`Sandboxes::apply`]. It is needed to program the data path and to start the
@@ -61,7 +65,7 @@ pub struct AppliedInterface {
     /// Index of the interface inside the task.
     pub task_ifindex: u32,
     /// Name and index of the other end in the host's namespace. The eBPF program for tasks is
-    /// attached to it.
+    /// attached to it. A macvlan interface has none: the name is empty and the index 0.
     pub host_ifname: String,
     pub host_ifindex: u32,
 }
@@ -174,6 +178,7 @@ impl Sandboxes {
                 None => self.attach(wanted, attachment, &namespace, &task).await?,
             });
         }
+        route_replies(&task, wanted, &interfaces).await?;
         let mut own = wanted.sysctls.clone();
         own.retain(|key, value| former.is_none_or(|it| it.sysctls.get(key) != Some(value)));
         if !own.is_empty() {
@@ -195,7 +200,8 @@ impl Sandboxes {
             // The interfaces are removed explicitly, because a remaining process would keep the
             // namespace and its interfaces.
             let task = Netlink::open_in(&namespace).await?;
-            for link in task.links().await?.iter().filter(|link| link.is_veth) {
+            let is_ours = |link: &&Link| link.is_veth || link.is_marked();
+            for link in task.links().await?.iter().filter(is_ours) {
                 task.delete_link_index(link.index).await?;
             }
         }
@@ -241,6 +247,18 @@ impl Sandboxes {
         task: &Netlink,
     ) -> Result<AppliedInterface, NetError> {
         let host_ifname = host_ifname(&sandbox.name, &attachment.ifname);
+        if let Some(macvlan) = &attachment.macvlan {
+            let wanted = MacvlanLink {
+                macvlan,
+                name: &attachment.ifname,
+                first_name: &host_ifname,
+                mac: attachment.mac,
+                max_mtu: attachment.mtu,
+                namespace,
+            };
+            let link = self.host.ensure_macvlan(wanted, task).await?;
+            return set_up_macvlan(task, namespace, &link, attachment).await;
+        }
         let pair = VethPair {
             host_name: &host_ifname,
             peer_name: &attachment.ifname,
@@ -284,22 +302,27 @@ impl Sandboxes {
         let Some(before) = former.attachments.iter().find(is_same) else {
             return Ok(None);
         };
-        let host_ifname = host_ifname(&former.name, &attachment.ifname);
-        let host = self.host.link_by_name(&host_ifname).await?;
-        let Some((host_ifindex, task_ifindex)) =
-            host.and_then(|it| Some((it.index, it.peer_index?)))
-        else {
-            return Ok(None);
+        let found = if attachment.macvlan.is_some() {
+            let link = task.link_by_name(&attachment.ifname).await?;
+            link.as_ref().map(AppliedInterface::macvlan)
+        } else {
+            let host_ifname = host_ifname(&former.name, &attachment.ifname);
+            let host = self.host.link_by_name(&host_ifname).await?;
+            host.and_then(|host| {
+                Some(AppliedInterface {
+                    ifname: attachment.ifname.clone(),
+                    task_ifindex: host.peer_index?,
+                    host_ifname,
+                    host_ifindex: host.index,
+                })
+            })
         };
-        if before.default_gateway != attachment.default_gateway {
-            set_route(task, namespace, task_ifindex, attachment).await?;
+        if let Some(found) = &found
+            && before.default_gateway != attachment.default_gateway
+        {
+            set_route(task, namespace, found.task_ifindex, attachment).await?;
         }
-        Ok(Some(AppliedInterface {
-            ifname: attachment.ifname.clone(),
-            task_ifindex,
-            host_ifname,
-            host_ifindex,
-        }))
+        Ok(found)
     }
 
     async fn remove_other_interfaces(
@@ -307,15 +330,64 @@ impl Sandboxes {
         wanted: &TaskSandbox,
         task: &Netlink,
     ) -> Result<(), NetError> {
-        // By the name of the host's end, because a container may have made veths of its own.
-        for link in task.links().await?.iter().filter(|link| link.is_veth) {
-            if !wanted.attachments.iter().any(|a| a.ifname == link.name) {
+        let is_wanted = |link: &Link| wanted.attachments.iter().any(|a| a.ifname == link.name);
+        for link in task.links().await?.iter().filter(|link| !is_wanted(link)) {
+            if link.is_marked() {
+                task.delete_link_index(link.index).await?;
+            } else if link.is_veth {
+                // By the name of the host's end: a container may have made veths of its own.
                 let host_end = host_ifname(&wanted.name, &link.name);
                 self.host.delete_link(&host_end).await?;
             }
         }
         Ok(())
     }
+}
+
+impl AppliedInterface {
+    fn macvlan(link: &Link) -> Self {
+        Self {
+            ifname: link.name.clone(),
+            task_ifindex: link.index,
+            host_ifname: String::new(),
+            host_ifindex: 0,
+        }
+    }
+}
+
+/// The interface comes up with a gratuitous ARP request, because its neighbours may know the
+/// address with another MAC address.
+async fn set_up_macvlan(
+    task: &Netlink,
+    namespace: &Netns,
+    link: &Link,
+    attachment: &Attachment,
+) -> Result<AppliedInterface, NetError> {
+    sysctl::write_in(namespace, vec![sysctl::arp_notify(&link.name)]).await?;
+    set_address(task, link, attachment).await?;
+    task.set_up(&link.name).await?;
+    set_route(task, namespace, link.index, attachment).await?;
+    Ok(AppliedInterface::macvlan(link))
+}
+
+/// Beside macvlan interfaces, the replies of published ports need routes of their own.
+async fn route_replies(
+    task: &Netlink,
+    wanted: &TaskSandbox,
+    applied: &[AppliedInterface],
+) -> Result<(), NetError> {
+    let mut veths = (wanted.attachments.iter().zip(applied)).filter(|it| it.0.macvlan.is_none());
+    let egress = veths.find_map(|(veth, applied)| {
+        Some((veth.address, (veth.default_gateway?, applied.task_ifindex)))
+    });
+    let Some((own, via)) = egress else {
+        return Ok(());
+    };
+    for macvlan in wanted.attachments.iter().filter(|it| it.macvlan.is_some()) {
+        let subnet = (macvlan.address, macvlan.prefix_len);
+        task.ensure_reply_route(subnet, own, via).await?;
+    }
+    Ok(())
 }
 
 /// Name of the interface on the host: `sw` and eleven hexadecimal digits of a hash of the task and

@@ -71,6 +71,12 @@ pub fn rp_filter(ifname: &str, has_default_route: bool) -> (String, String) {
     (key, value.to_owned())
 }
 
+/// Makes an interface announce its addresses when it comes up.
+pub fn arp_notify(ifname: &str) -> (String, String) {
+    let key = format!("net.ipv4.conf.{}.arp_notify", escape(ifname));
+    (key, "1".to_owned())
+}
+
 /// Turns IPv6 off on one interface, because the overlay networks carry only IPv4. This avoids
 /// router solicitations and neighbour probes. Does nothing if the kernel has no IPv6.
 pub fn disable_ipv6(ifname: &str) -> Result<(), NetError> {

@@ -25,6 +25,7 @@ fn attachment(ifname: &str, address: [u8; 4], gateway: Option<[u8; 4]>) -> Attac
         prefix_len: 24,
         link_local: Vec::new(),
         mac: Mac::of(address),
+        macvlan: None,
         mtu: 1450,
         default_gateway: gateway.map(Ipv4Addr::from),
     }

@@ -3,6 +3,7 @@
 
 pub(crate) mod address_change;
 pub(crate) mod agent_calls;
+pub(crate) mod attachments;
 pub(crate) mod certificates;
 pub(crate) mod cleanup;
 pub(crate) mod context;

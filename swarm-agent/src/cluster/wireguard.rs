@@ -87,6 +87,8 @@ pub(crate) struct Encryption {
     pub(crate) plane: DataPlane,
     /// Takes the public keys, which the managers distribute.
     pub(crate) public_keys: watch::Sender<Vec<TunnelKey>>,
+    /// Takes the peers whose tunnel has completed a handshake.
+    pub(crate) live_peers: watch::Sender<BTreeSet<NodeId>>,
     /// Changes when an operator wants new keys.
     pub(crate) renew: watch::Sender<()>,
     tunnels: BTreeMap<u64, Device>,
@@ -103,6 +105,7 @@ impl Encryption {
             netlink,
             plane,
             public_keys: watch::Sender::default(),
+            live_peers: watch::Sender::default(),
             renew: watch::Sender::default(),
             tunnels: BTreeMap::new(),
             ifindex_by_peer: BTreeMap::new(),
@@ -207,6 +210,8 @@ impl Encryption {
             self.plane.encrypt(ifindex_by_peer.clone()).await?;
             self.ifindex_by_peer = ifindex_by_peer;
         }
+        let live = situation.handshakes.iter().map(|(_, node)| node.clone());
+        self.live_peers.send_replace(live.collect());
         Ok(POLL_INTERVALS[usize::from(situation.is_settled())])
     }
 

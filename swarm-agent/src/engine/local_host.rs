@@ -4,6 +4,7 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use swarm_agent_executor as executor;
 use swarm_core::{
+    datapath::Owner,
     dispatch::Assignment,
     model::{Network, Task},
 };
@@ -57,7 +58,10 @@ impl LocalHost {
         let assigned = self.member.parts().state.assignments();
         for assignment in assigned.ok().flatten().unwrap_or_default().into_values() {
             match assignment {
-                Assignment::Task(task) => {
+                Assignment::Task(mut task) => {
+                    let (network, owner) =
+                        (&self.member.parts().network, Owner::Task(task.id.clone()));
+                    network.pools().complete(&owner, &mut task);
                     tasks.insert(task.id.to_string(), task);
                 }
                 Assignment::Network(network) => {

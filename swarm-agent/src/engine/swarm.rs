@@ -118,8 +118,13 @@ impl Swarm for LocalHost {
     }
 
     async fn leave(&self) -> Result<(), HostError> {
-        let member = Arc::clone(&self.member);
-        run_to_completion(async move { member.leave().await }).await
+        let host = self.clone();
+        run_to_completion(async move {
+            host.member.leave().await?;
+            host.containers.leave_swarm().await;
+            Ok(())
+        })
+        .await
     }
 
     async fn exec_in_task(

@@ -220,6 +220,7 @@ mod tests {
         Link {
             index,
             name: name.to_owned(),
+            alias: String::new(),
             mac: None,
             mtu: 1500,
             up: true,

@@ -17,7 +17,7 @@ use swarm_core::datapath::{
 };
 use tracing::{debug, warn};
 
-use super::{Network, NetworkError, lock};
+use super::{Network, NetworkError, lock, macvlan};
 
 /// How long the kernel has to remove the veths of a released namespace by itself.
 const RELEASE_DELAY: Duration = Duration::from_millis(500);
@@ -31,6 +31,8 @@ pub(super) struct Connection {
     /// For a standalone container: its namespace as it was last requested, and the indexes of its
     /// veths on the host. `None` while it is being made.
     applied: Option<(TaskSandbox, Vec<u32>)>,
+    /// The parents of its macvlan interfaces.
+    pub(super) parents: Vec<String>,
 }
 
 /// What a container needs of the network.
@@ -59,6 +61,10 @@ impl Network {
         let wanted = sandbox(&endpoint.spec, self.register(owner).await?);
         let former = (lock(&self.endpoints).get(owner)).and_then(|known| known.applied.clone());
         let former = former.map(|(sandbox, _)| sandbox);
+        let interfaces = endpoint.spec.interfaces.iter();
+        for parent in interfaces.filter_map(|it| it.macvlan.as_ref()) {
+            self.ensure_parent(parent).await?;
+        }
         self.attach(endpoint, former.as_ref(), wanted).await
     }
 
@@ -79,6 +85,10 @@ impl Network {
     ) -> Result<PathBuf, NetworkError> {
         if spec.mode == NetworkMode::Host {
             return Ok(self.sandboxes()?.share_host(spec.owner.name())?);
+        }
+        if let Some(known) = lock(&self.endpoints).get_mut(&spec.owner) {
+            let parents = spec.interfaces.iter().filter_map(|it| it.macvlan.as_ref());
+            known.parents = parents.map(|parent| parent.name.clone()).collect();
         }
         let applied = self.sandboxes()?.update(former, &wanted).await?;
         if let Owner::Container(_) = spec.owner
@@ -105,12 +115,16 @@ impl Network {
         }
         let detached = self.plane.detach(owner.clone()).await;
         self.addresses().release(owner);
-        if let Some((_, veths)) = known.applied {
-            self.sandboxes()?.release(owner.name())?;
-            self.remove_later(veths);
-        } else {
-            self.sandboxes()?.remove(owner.name()).await?;
-        }
+        // A macvlan interface has to go at once: the next one may have its MAC address.
+        let removed = match known.applied.filter(|_| known.parents.is_empty()) {
+            Some((_, veths)) => {
+                self.remove_later(veths);
+                self.sandboxes()?.release(owner.name())
+            }
+            None => self.sandboxes()?.remove(owner.name()).await,
+        };
+        self.pools().retain(|holder, _| holder != owner);
+        removed?;
         self.release_unused().await;
         Ok(detached?)
     }
@@ -163,6 +177,7 @@ impl Network {
     /// caller removes their interfaces.
     pub(super) fn forget_endpoints(&self, matches: impl Fn(&Owner) -> bool) -> Vec<Owner> {
         self.addresses().retain(|owner| !matches(owner));
+        self.pools().retain(|owner, _| !matches(owner));
         let mut endpoints = lock(&self.endpoints);
         let forgotten = endpoints.extract_if(.., |owner, _| matches(owner));
         let owners: Vec<Owner> = forgotten.map(|(owner, _connection)| owner).collect();
@@ -241,6 +256,7 @@ fn sandbox(spec: &EndpointSpec, mtu: u32) -> TaskSandbox {
         mac: Mac(interface.mac()),
         mtu: interface.mtu(mtu),
         default_gateway: interface.default_gateway(),
+        macvlan: interface.macvlan.as_ref().map(macvlan::of_sandbox),
     };
     TaskSandbox {
         name: spec.owner.name().to_owned(),
@@ -252,7 +268,8 @@ fn sandbox(spec: &EndpointSpec, mtu: u32) -> TaskSandbox {
 /// The interfaces as the plan of the data path needs them.
 fn local_interfaces(spec: &EndpointSpec, applied: &AppliedSandbox) -> Vec<LocalInterface> {
     let both = spec.interfaces.iter().zip(&applied.interfaces);
-    let known = both.filter_map(|(interface, veth)| {
+    let veths = both.filter(|(interface, _)| interface.macvlan.is_none());
+    let known = veths.filter_map(|(interface, veth)| {
         Some(LocalInterface {
             owner: spec.owner.clone(),
             network: interface.network.clone(),

@@ -19,6 +19,7 @@ pub(crate) mod dns_standby;
 mod gateway;
 mod host_endpoint;
 mod load;
+mod macvlan;
 pub(crate) mod names;
 mod nics;
 mod overlay;
@@ -36,7 +37,7 @@ use std::{
 
 use swarm_agent_net::{NetError, Netlink, Sandboxes};
 use swarm_core::{
-    allocator::{LocalAllocator, LocalNetwork},
+    allocator::{LocalAllocator, LocalNetwork, local_networks::ConfigPools},
     datapath::Owner,
     dispatch::Assignments,
 };
@@ -61,6 +62,9 @@ pub(crate) enum NetworkError {
     /// Programs and maps.
     #[error(transparent)]
     DataPath(#[from] DataPlaneError),
+    /// The parent interface of a macvlan network.
+    #[error("{0}")]
+    Parent(String),
     /// A plan without them would cut them off.
     #[error(
         "tasks are running, but this node has not started or has lost its assignments, so the network cannot be changed; see the error in `docker info`, or leave the swarm"
@@ -81,6 +85,7 @@ pub(crate) struct Network {
     /// locked, so that the programs are not unloaded under a new one.
     endpoints: Mutex<BTreeMap<Owner, Connection>>,
     addresses: Mutex<LocalAllocator<Owner>>,
+    pools: Mutex<ConfigPools<Owner>>,
     loaded: tokio::sync::Mutex<Option<Loaded>>,
     host_address: watch::Sender<Option<Ipv4Addr>>,
     gateway: Gateway,
@@ -105,6 +110,7 @@ impl Network {
             sandboxes: OnceLock::new(),
             endpoints: Mutex::default(),
             addresses: Mutex::new(LocalAllocator::new(LocalNetwork::DEFAULT)),
+            pools: Mutex::default(),
             loaded: tokio::sync::Mutex::default(),
             host_address: watch::Sender::default(),
         })
@@ -123,6 +129,11 @@ impl Network {
     /// The leases of the node-local network. [`Self::disconnect`] ends an owner's.
     pub(crate) fn addresses(&self) -> MutexGuard<'_, LocalAllocator<Owner>> {
         lock(&self.addresses)
+    }
+
+    /// The config-only networks and their leases. [`Self::disconnect`] ends an owner's.
+    pub(crate) fn pools(&self) -> MutexGuard<'_, ConfigPools<Owner>> {
+        lock(&self.pools)
     }
 
     /// The address of `swhost0`. It also counts as changed when the interface is recreated.

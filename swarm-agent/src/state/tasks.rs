@@ -5,6 +5,7 @@ use std::{collections::BTreeMap, net::Ipv4Addr};
 
 use serde::{Deserialize, Serialize};
 use swarm_core::{
+    allocator::local_networks::PoolLease,
     id::TaskId,
     model::{TaskState, TaskStatus},
 };
@@ -18,6 +19,9 @@ pub(crate) struct LocalTask {
     pub(crate) container_id: String,
     /// Its address on the node-local network, if it is on no overlay network.
     pub(crate) local_address: Option<Ipv4Addr>,
+    /// Its addresses on networks that each node configures.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) pool_leases: Vec<PoolLease>,
 }
 
 /// All tasks of this node.
@@ -34,6 +38,7 @@ impl LocalTask {
             status,
             container_id,
             local_address: None,
+            pool_leases: Vec::new(),
         }
     }
 

@@ -41,6 +41,8 @@ impl Worker {
                 return None;
             }
         };
+        let owner = Owner::Task(task.id.clone());
+        self.host.network.pools().complete(&owner, &mut task);
         let (desired_state, inbox) = watch::channel(task.desired_state);
         let table = names::table(&self.assignments, &task, local.has_health_check());
         let names = Arc::new(SharedNames::new(table));
@@ -53,7 +55,7 @@ impl Worker {
         );
         Some(Runner {
             may_run: self.unseen || local.status.state >= TaskState::Starting,
-            networks: self.networks(&task),
+            networks: self.configured_networks(&task),
             files,
             task,
             local,
@@ -65,8 +67,8 @@ impl Worker {
         })
     }
 
-    /// What this node knows of the task. A new one gets its container's identifier; one that is on
-    /// no overlay gets an address.
+    /// What this node knows of the task. A new one gets its container's identifier; it gets the
+    /// addresses that the managers do not allocate.
     fn admit(&mut self, task: &Task) -> Result<LocalTask, String> {
         let mut local = match self.local.get(&task.id) {
             Some(known) => known.clone(),
@@ -80,6 +82,11 @@ impl Worker {
                 .addresses()
                 .allocate(Owner::Task(task.id.clone()));
             local.local_address = Some(leased.map_err(|error| error.to_string())?);
+        }
+        if live {
+            let (owner, networks) = (Owner::Task(task.id.clone()), self.networks(task));
+            let leased = self.host.network.pools().allocate_task(&owner, networks);
+            local.pool_leases = leased.map_err(|refusal| refusal.to_string())?;
         }
         let known = self.local.insert(task.id.clone(), local.clone());
         if known.as_ref() != Some(&local) {
@@ -103,15 +110,23 @@ impl Worker {
         spec::complete(task, &self.host.description, &self.assignments)
     }
 
-    fn networks(&self, task: &Task) -> BTreeMap<NetworkId, Network> {
-        let of_task = task.attachments.iter().filter_map(|attachment| {
+    fn networks<'a>(&'a self, task: &'a Task) -> impl Iterator<Item = &'a Network> {
+        task.attachments.iter().filter_map(|attachment| {
             let key = AssignmentKey::Network(attachment.network.clone());
             match self.assignments.get(&key) {
-                Some(Assignment::Network(network)) => Some((network.id.clone(), network.clone())),
+                Some(Assignment::Network(network)) => Some(network),
                 Some(_) | None => None,
             }
-        });
-        of_task.collect()
+        })
+    }
+
+    /// The task's networks as they are on this node.
+    fn configured_networks(&self, task: &Task) -> BTreeMap<NetworkId, Network> {
+        let pools = self.host.network.pools();
+        let networks = self
+            .networks(task)
+            .filter_map(|it| pools.configured(it).ok());
+        networks.map(|it| (it.id.clone(), it)).collect()
     }
 }
 

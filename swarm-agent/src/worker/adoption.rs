@@ -95,6 +95,11 @@ pub(crate) fn restore_leases(tasks: &LocalTasks, network: &Network) {
     let mut addresses = network.addresses();
     for (id, task) in tasks {
         let owner = Owner::Task(id.clone());
+        if !task.status.state.is_terminal() {
+            for lease in &task.pool_leases {
+                network.pools().restore(&owner, lease.clone());
+            }
+        }
         match task.local_address {
             Some(address) if !task.status.state.is_terminal() => addresses.restore(owner, address),
             Some(_) | None => addresses.release(&owner),

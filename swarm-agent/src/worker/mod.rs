@@ -255,14 +255,15 @@ impl Worker {
         };
         let snapshot = deltas.iter().any(|delta| delta.snapshot);
         self.has_files |= snapshot;
-        let is_task = |item: &Assignment| matches!(item, Assignment::Task(_));
-        let tasks = deltas.iter().any(|delta| delta.upserts.iter().any(is_task));
+        let is_own = |it: &Assignment| matches!(it, Assignment::Task(_) | Assignment::Container(_));
+        let has_own = deltas.iter().any(|delta| delta.upserts.iter().any(is_own));
         for delta in deltas {
             dispatch::apply(&mut self.assignments, delta);
         }
         self.persister.assignments_changed();
-        if tasks {
-            // An agent that finds a container without knowing its task would end it.
+        if has_own {
+            // An agent that finds a container without knowing its task would end it, and without
+            // its network it would cut it off.
             self.persister
                 .save_all(&self.assignments, &self.local)
                 .await;
@@ -356,8 +357,12 @@ impl Worker {
                 false
             }
         };
-        for (task, backends) in self.socket_lb_backends.follow(&self.assignments) {
-            tokio::spawn(abort_connections_to(backends, task, Arc::clone(&self.host)));
+        for (owner, backends) in self.socket_lb_backends.follow(&self.assignments) {
+            tokio::spawn(abort_connections_to(
+                backends,
+                owner,
+                Arc::clone(&self.host),
+            ));
         }
         let tasks: Vec<Task> = dispatch::tasks(&self.assignments).cloned().collect();
         for task in tasks {
@@ -439,6 +444,7 @@ impl Worker {
         });
         let is_stale = |owner: &Owner| matches!(owner, Owner::Task(_)) && !known(owner.name());
         network.addresses().retain(|owner| !is_stale(owner));
+        network.pools().retain(|owner, _| !is_stale(owner));
         for problem in network.remove_unused_namespaces(known).await {
             warn!(problem, "cannot remove the namespace of a removed task");
         }
@@ -452,12 +458,12 @@ fn is_finished(task: &LocalTask) -> bool {
     task.status.state.is_terminal() || container.is_some_and(|container| container.unhealthy)
 }
 
-/// Resets a task's connections to lost backends, which socket-level load balancing has chosen.
-async fn abort_connections_to(backends: Vec<Ipv4Addr>, task: TaskId, host: Arc<WorkerContext>) {
-    if let Ok(Some(namespace)) = host.network.namespace(&Owner::Task(task.clone()))
+/// Resets a container's connections to lost backends that socket-level load balancing has chosen.
+async fn abort_connections_to(backends: Vec<Ipv4Addr>, owner: Owner, host: Arc<WorkerContext>) {
+    if let Ok(Some(namespace)) = host.network.namespace(&owner)
         && let Err(error) = abort_connections(&namespace, &backends).await
     {
-        warn!(%task, %error, "cannot reset the connections to a lost backend");
+        warn!(owner = owner.name(), %error, "cannot reset the connections to a lost backend");
     }
 }
 

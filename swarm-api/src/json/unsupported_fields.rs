@@ -49,7 +49,6 @@ const WINDOWS: &str = "it concerns Windows nodes alone, and the nodes of a swarm
 const PLUGINS: &str = "there are no plugins";
 const SELINUX: &str = "containers have no labels of SELinux";
 const IPV4: &str = "tasks have IPv4 addresses";
-const SINGLE_NODES: &str = "it is for networks of single nodes";
 
 /// Why a field, or all its values but one, cannot have an effect. The errors about other fields say
 /// "yet".
@@ -89,8 +88,6 @@ const REASONS: &[(&str, &str)] = &[
     ),
     ("NetworkCreate.EnableIPv6", IPV4),
     ("NetworkCreate.EnableIPv4", IPV4),
-    ("NetworkCreate.ConfigOnly", SINGLE_NODES),
-    ("NetworkCreate.ConfigFrom", SINGLE_NODES),
     (
         "Ipam.Driver",
         "the managers assign the addresses, and there are no plugins",
@@ -249,7 +246,6 @@ mod tests {
         for (request, name) in [
             (json!({"EnableIPv6": true}), "EnableIPv6"),
             (json!({"EnableIPv4": false}), "EnableIPv4=false"),
-            (json!({"ConfigOnly": true}), "ConfigOnly"),
             (
                 json!({"IPAM": {"Config": [{"New": "10.0.0.0/25"}]}}),
                 "IPAM.Config.New",

@@ -5,7 +5,7 @@ use core::net::{Ipv4Addr, Ipv6Addr};
 use std::collections::{BTreeMap, BTreeSet};
 
 use swarm_core::{
-    allocator::local_networks::{BRIDGE_DRIVER, NetworkRecord},
+    allocator::local_networks::NetworkRecord,
     id::NodeId,
     model::{self, Labels, Subnet},
     network_options,
@@ -52,10 +52,10 @@ pub struct NetworkCreate {
     /// Driver options, see [`swarm_core::network_options`].
     pub options: BTreeMap<String, String>,
     /// Whether this is only a configuration that other networks copy.
-    #[unsupported]
+    #[core(none)]
     pub config_only: bool,
     /// The network to copy the configuration from.
-    #[unsupported]
+    #[core(none)]
     pub config_from: Option<ConfigReference>,
     /// Whether to use IPv4. If it is missing, the engine decides.
     #[serde(rename = "EnableIPv4")]
@@ -108,10 +108,10 @@ impl NetworkCreate {
     /// Parses a request, and refuses settings that are not supported.
     pub fn from_json(body: &[u8]) -> Result<Self, HttpError> {
         let request: Self = json::parse(body)?;
-        check_driver(&request.driver)?;
+        driver::check_name(&request.driver)?;
         let mut options = request.options.keys();
         let known = [network_options::MTU, network_options::ENCRYPTED];
-        if !request.is_local()
+        if request.driver() == driver::OVERLAY
             && let Some(option) = options.find(|option| !known.contains(&option.as_str()))
         {
             return Err(HttpError::unsupported(format!("Options.{option}")));
@@ -119,26 +119,9 @@ impl NetworkCreate {
         if request.name.trim().is_empty() {
             return Err(HttpError::invalid("invalid name: name is empty"));
         }
+        request.check_config_only()?;
         request.check_scope()?;
         Ok(request)
-    }
-
-    /// Whether the network is one of this node alone.
-    pub fn is_local(&self) -> bool {
-        matches!(self.driver.as_str(), "" | BRIDGE_DRIVER)
-    }
-
-    fn check_scope(&self) -> Result<(), HttpError> {
-        let (status, text) = match (self.is_local(), self.scope.as_str()) {
-            (false, "local") => (403, "cannot downgrade network scope for overlay networks"),
-            (true, "swarm" | "global") => (
-                501,
-                "Scope \"swarm\" is not supported with the driver bridge: use the driver overlay",
-            ),
-            (true, _) if self.ingress => (403, "Ingress network can only be global scope network"),
-            (_, _) => return Ok(()),
-        };
-        Err(HttpError::new(status, text))
     }
 
     /// Converts the request to a core specification.
@@ -150,34 +133,11 @@ impl NetworkCreate {
             .map(IpamConfig::into_core)
             .collect::<Result<_, _>>()?;
         Ok(model::NetworkSpec {
-            driver: String::from(if self.is_local() {
-                BRIDGE_DRIVER
-            } else {
-                "overlay"
-            }),
+            driver: self.driver().to_owned(),
+            config_from: self.config_name().to_owned(),
             ipam,
             ..convert::new(self)?
         })
-    }
-}
-
-/// Docker takes every other name for that of a plugin.
-fn check_driver(driver: &str) -> Result<(), HttpError> {
-    const OF_DOCKER: [&str; 3] = ["ipvlan", "macvlan", "none"];
-    match driver {
-        "" | BRIDGE_DRIVER | "overlay" => Ok(()),
-        "host" | "null" => {
-            let text = format!("only one instance of \"{driver}\" network is allowed");
-            Err(HttpError::new(403, text))
-        }
-        known if OF_DOCKER.contains(&known) => {
-            let text = format!("Driver \"{known}\" is not supported: there are bridge and overlay");
-            Err(HttpError::new(501, text))
-        }
-        plugin => {
-            let text = format!("plugin \"{plugin}\" not found");
-            Err(HttpError::new(404, text))
-        }
     }
 }
 
@@ -329,10 +289,10 @@ pub struct NetworkResource {
     /// Whether this is the network of the routing mesh.
     #[core(spec.ingress)]
     pub ingress: bool,
-    /// Always empty, because networks that are only a configuration are not supported.
+    /// The config-only network that it takes its settings from.
     #[core(none)]
     pub config_from: ConfigReference,
-    /// Always false.
+    /// Whether it only has settings for other networks.
     #[core(none)]
     pub config_only: bool,
     /// This node's containers on the network, by identifier. `null` for a network of the swarm
@@ -363,7 +323,7 @@ pub struct NetworkResource {
 /// The network that a configuration is copied from.
 #[docker]
 pub struct ConfigReference {
-    /// Always empty.
+    /// Its name, or empty.
     pub network: String,
 }
 
@@ -431,11 +391,16 @@ impl NetworkResource {
         let mut shown: Self = to_json(network);
         let mut options = network.spec.options.clone();
         // Docker shows no driver until the network has been allocated.
-        if let Some(allocation) = network.allocation {
-            options.insert(VNI_OPTION.to_owned(), allocation.vni.to_string());
+        if network.allocation.is_some() || network.spec.is_configured_by_nodes() {
             shown.driver.clone_from(&network.spec.driver);
+        }
+        if let Some(allocation) = network.allocation {
+            if !network.spec.is_macvlan() {
+                options.insert(VNI_OPTION.to_owned(), allocation.vni.to_string());
+            }
             shown.ipam.config = Some(vec![pool(allocation, &network.spec)]);
         }
+        (shown.config_from.network).clone_from(&network.spec.config_from);
         shown.ipam.driver = String::from("default");
         shown.options = Some(options).filter(|options| !options.is_empty());
         let attached = attached(network.id.as_str(), containers);
@@ -460,6 +425,10 @@ impl NetworkResource {
             },
             internal: spec.internal,
             attachable: spec.attachable,
+            config_from: ConfigReference {
+                network: spec.config_from.clone(),
+            },
+            config_only: network.is_config_only(),
             containers: Some(attached(&network.id, containers)),
             options: Some(spec.options.clone()),
             labels: Some(spec.annotations.labels.clone()),
@@ -569,6 +538,7 @@ fn attached(network: &str, containers: &[Container]) -> BTreeMap<String, Network
         .collect()
 }
 
+mod driver;
 mod status;
 
 pub mod connect;

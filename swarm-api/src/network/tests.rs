@@ -97,12 +97,40 @@ fn the_docker_clients_request_is_converted_to_a_specification() {
 }
 
 #[test]
+fn the_scope_decides_where_a_macvlan_network_is_and_a_configuration_is_always_local() {
+    let parse = |fields: &str| {
+        let body = format!(r#"{{"Name":"n","Driver":"macvlan",{fields}}}"#);
+        let request = NetworkCreate::from_json(body.as_bytes()).map_err(|it| it.status())?;
+        let (is_local, spec) = (request.is_local(), request.into_core().unwrap());
+        Ok(format!("{is_local} {} {}", spec.driver, spec.config_from))
+    };
+    for (fields, expected) in [
+        (r#""Options":{"parent":"eth0"}"#, Ok("true macvlan ")),
+        (
+            r#""Scope":"swarm","ConfigFrom":{"Network":"c"}"#,
+            Ok("false macvlan c"),
+        ),
+        (
+            r#""ConfigOnly":true,"ConfigFrom":{"Network":""}"#,
+            Ok("true null "),
+        ),
+        (
+            r#""ConfigOnly":true,"ConfigFrom":{"Network":"c"}"#,
+            Err(403),
+        ),
+        (r#""ConfigOnly":true,"Scope":"swarm""#, Err(403)),
+    ] {
+        assert_eq!(parse(fields), expected.map(String::from), "{fields}");
+    }
+}
+
+#[test]
 fn other_drivers_are_refused_as_unsupported_or_as_missing_plugins() {
     for (driver, status, text) in [
         (
-            "macvlan",
+            "ipvlan",
             501,
-            "Driver \"macvlan\" is not supported: there are bridge and overlay",
+            "Driver \"ipvlan\" is not supported: there are bridge, macvlan and overlay",
         ),
         ("weave", 404, "plugin \"weave\" not found"),
     ] {

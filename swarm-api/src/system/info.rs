@@ -225,7 +225,7 @@ impl Info {
             driver: facts.storage_driver.clone(),
             plugins: Plugins {
                 volume: names(&["local"]),
-                network: names(&["overlay"]),
+                network: names(&["bridge", "host", "macvlan", "null", "overlay"]),
                 authorization: None,
                 log: Some(drivers().map(String::from).collect()),
             },

@@ -13,6 +13,7 @@ use super::plan::{LocalInterface, Owner};
 use crate::{
     dispatch::{self, Assignment, AssignmentKey, Assignments},
     id::NetworkId,
+    macvlan,
     model::Subnet,
     standalone::networking::BoundPort,
 };
@@ -65,7 +66,7 @@ pub enum NetworkMode {
 pub struct InterfaceSpec {
     /// Its name inside the container.
     pub name: String,
-    /// The overlay network; `None` for a local network.
+    /// The swarm's network; `None` for a local network.
     pub network: Option<NetworkId>,
     /// Its address.
     pub address: Ipv4Addr,
@@ -81,6 +82,8 @@ pub struct InterfaceSpec {
     pub max_mtu: Option<u32>,
     /// `None` for a task.
     pub standalone: Option<StandaloneSettings>,
+    /// `None` for a veth, whose packets pass the data path.
+    pub macvlan: Option<macvlan::Parent>,
 }
 
 /// What only the interface of a standalone container has.
@@ -121,6 +124,7 @@ impl InterfaceSpec {
             is_encrypted: false,
             max_mtu: None,
             standalone: None,
+            macvlan: None,
         }
     }
 
@@ -142,6 +146,9 @@ impl InterfaceSpec {
 
     /// Its MTU on a host whose containers have `mtu`, see [`container_mtu`].
     pub fn mtu(&self, mtu: u32) -> u32 {
+        if self.macvlan.is_some() {
+            return self.max_mtu.unwrap_or(u32::MAX); // the parent's is the limit
+        }
         if self.network.is_none() && self.standalone.is_some() {
             return self.max_mtu.unwrap_or(mtu + VXLAN_OVERHEAD); // nothing is encapsulated
         }

@@ -13,11 +13,12 @@ use swarm_common::{
     maps::{ServiceKey, SocketLbKey, SocketLbValue},
 };
 
-use super::plan::{DesiredMaps, View};
+use super::plan::{DesiredMaps, Owner, View};
 use crate::{
-    dispatch::{self, Assignment, AssignmentKey, Assignments, ServiceInfo},
-    id::{NetworkId, ServiceId, TaskId},
+    dispatch::{Assignment, AssignmentKey, Assignments, ServiceInfo},
+    id::{NetworkId, ServiceId},
     labels::traffic::Rules,
+    model::Attachment,
 };
 
 fn uses_socket_lb(service: &ServiceInfo) -> bool {
@@ -57,23 +58,34 @@ pub(super) fn socket_lb_entries(view: &View<'_>, maps: &mut DesiredMaps) {
     }
 }
 
+/// A task or standalone container of this node, with its networks.
+fn client(item: &Assignment) -> Option<(Owner, &[Attachment])> {
+    if let Assignment::Task(task) = item {
+        Some((Owner::Task(task.id.clone()), &task.attachments))
+    } else if let Assignment::Container(own) = item {
+        Some((Owner::Container(own.id.clone()), &own.attachments))
+    } else {
+        None
+    }
+}
+
 /// The backends to which sockets of this node's tasks may have been connected, also before their
 /// service lost its label.
 #[derive(Debug, Default)]
 pub struct SocketLbBackends(BTreeSet<(NetworkId, Ipv4Addr)>);
 
 impl SocketLbBackends {
-    /// Takes the next assignments. Returns for each task of this node the backends that it has lost
-    /// since the last ones.
-    pub fn follow(&mut self, assignments: &Assignments) -> BTreeMap<TaskId, Vec<Ipv4Addr>> {
+    /// Takes the next assignments. Returns for each container of this node the backends that it has
+    /// lost since the last ones.
+    pub fn follow(&mut self, assignments: &Assignments) -> BTreeMap<Owner, Vec<Ipv4Addr>> {
         let is_gone = |(network, address): &(NetworkId, Ipv4Addr)| {
             !assignments.contains_key(&AssignmentKey::Endpoint(network.clone(), *address))
         };
-        let mut lost: BTreeMap<TaskId, Vec<Ipv4Addr>> = BTreeMap::new();
+        let mut lost: BTreeMap<Owner, Vec<Ipv4Addr>> = BTreeMap::new();
         for (network, address) in self.0.extract_if(.., is_gone) {
-            for task in dispatch::tasks(assignments) {
-                if task.attachments.iter().any(|on| on.network == network) {
-                    lost.entry(task.id.clone()).or_default().push(address);
+            for (owner, attachments) in assignments.values().filter_map(client) {
+                if attachments.iter().any(|on| on.network == network) {
+                    lost.entry(owner).or_default().push(address);
                 }
             }
         }

@@ -49,6 +49,10 @@ pub(super) fn decide(
         Err(position) => (position, Vec::new()),
     };
     if !request.networks.is_empty() {
+        // A late request of a node that has left would block its networks until `node rm`.
+        if node.status.state == NodeState::Down {
+            return Err(ControlError::new(Code::Unavailable, "this node is down"));
+        }
         check(draft, request, size_of(&*containers))?;
         let wanted = find_networks(draft, request)?;
         let attached = AttachedContainer {

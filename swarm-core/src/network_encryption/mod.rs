@@ -15,13 +15,14 @@
 //! change begins when this one has ended.
 
 use alloc::{collections::BTreeMap, collections::BTreeSet, vec::Vec};
-use core::time::Duration;
+use core::{net::Ipv4Addr, time::Duration};
 
 use swarm_common::maps::is_encrypted;
 
 use crate::{
-    dispatch::{Assignment, Assignments, Peer},
+    dispatch::{Assignment, AssignmentKey, Assignments, Peer},
     id::NodeId,
+    model::Attachment,
 };
 
 /// How long the earlier interface stays at least, if others have one: packets may still be in
@@ -64,6 +65,27 @@ impl Needs {
         }
         needs
     }
+}
+
+/// The nodes with an endpoint on the encrypted networks among these attachments.
+pub fn peers_of(assignments: &Assignments, attachments: &[Attachment]) -> BTreeSet<NodeId> {
+    let mut peers = BTreeSet::new();
+    for Attachment { network, .. } in attachments {
+        let found = assignments.get(&AssignmentKey::Network(network.clone()));
+        let Some(Assignment::Network(found)) = found else {
+            continue;
+        };
+        if !found.allocation.is_some_and(|it| is_encrypted(it.vni)) {
+            continue;
+        }
+        let key = |address| AssignmentKey::Endpoint(network.clone(), address);
+        for (_, item) in assignments.range(key(Ipv4Addr::UNSPECIFIED)..=key(Ipv4Addr::BROADCAST)) {
+            if let Assignment::Endpoint(endpoint) = item {
+                peers.insert(endpoint.node.clone());
+            }
+        }
+    }
+    peers
 }
 
 /// What a node does next.

@@ -5,7 +5,7 @@ use core::net::{IpAddr, Ipv4Addr};
 
 use serde::{Deserialize, Serialize};
 
-use crate::model::Protocol;
+use crate::model::{Network, Protocol};
 
 /// The networks and ports that a container asks for.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -83,6 +83,8 @@ pub struct ConnectedEndpoint {
     pub network_id: String,
     /// The network's name.
     pub network_name: String,
+    /// The network, if it is the swarm's. The next agent needs no manager to take over with it.
+    pub swarm_network: Option<Network>,
     /// `None` on `host` and `none`.
     pub interface: Option<ConnectedInterface>,
 }

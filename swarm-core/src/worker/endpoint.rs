@@ -9,6 +9,7 @@ use crate::{
     allocator::LocalNetwork,
     datapath::{EndpointSpec, InterfaceSpec, NetworkMode, Owner},
     id::NetworkId,
+    macvlan,
     model::{Attachment, Network, NodeNetwork, Subnet, Task},
     network_options,
 };
@@ -69,8 +70,13 @@ fn options<'a>(task: &'a Task, network: &NetworkId) -> Option<&'a BTreeMap<Strin
 fn overlay_interfaces(task: &Task, networks: &BTreeMap<NetworkId, Network>) -> Vec<InterfaceSpec> {
     let network = |attached: &Attachment| networks.get(&attached.network);
     // An --internal network has no egress, so the default route takes the first one that has.
-    let egress = (task.attachments.iter())
-        .position(|attached| network(attached).is_some_and(|network| !network.spec.internal));
+    // Published ports need one in the data path.
+    let has_ports = task.host_ports().next().is_some();
+    let egress = (task.attachments.iter().enumerate())
+        .filter_map(|(index, attached)| Some((index, &network(attached)?.spec)))
+        .filter(|(_, spec)| !macvlan::is_internal(spec))
+        .min_by_key(|(_, spec)| has_ports && spec.is_macvlan())
+        .map(|(index, _)| index);
     let interface = |(index, attached): (usize, &Attachment)| {
         let allocation = network(attached).and_then(|network| network.allocation);
         let name = options(task, &attached.network).and_then(network_options::ifname);
@@ -91,6 +97,8 @@ fn overlay_interfaces(task: &Task, networks: &BTreeMap<NetworkId, Network>) -> V
             is_encrypted: allocation.is_some_and(|allocation| is_encrypted(allocation.vni)),
             max_mtu: network(attached).and_then(|found| network_options::mtu(&found.spec.options)),
             standalone: None,
+            macvlan: network(attached)
+                .and_then(|found| macvlan::Parent::of(found.id.as_str(), &found.spec)),
         }
     };
     task.attachments.iter().enumerate().map(interface).collect()

@@ -16,7 +16,7 @@ use swarm_api::{
     version::{ApiVersion, V1_52},
 };
 use swarm_core::{
-    allocator::local_networks::{BRIDGE_DRIVER, NetworkRecord},
+    allocator::local_networks::{NetworkRecord, find_config},
     control::{Code, find_network_among},
     model::Network,
 };
@@ -117,7 +117,9 @@ async fn prune(State(api): State<Api>, query: Query) -> HandlerResult {
     let mut pruned = NetworksPruned::default();
     for network in api.networks.local_networks().await? {
         let labels = &network.spec.annotations.labels;
+        // As in Docker: a service may need the configuration on this node later.
         if filters::prunable(&filters, labels, network.created_at, now())?
+            && !network.is_config_only()
             && remove_local(&api, &network).await.is_ok()
         {
             let removed = pruned.networks_deleted.get_or_insert_default();
@@ -151,14 +153,19 @@ async fn prune(State(api): State<Api>, query: Query) -> HandlerResult {
     ok(&pruned)
 }
 
-/// Identifiers of networks that services are attached to.
+/// Identifiers of networks that services or standalone containers are attached to.
 async fn used_networks(api: &Api) -> Result<Vec<String>, ApiError> {
     let services = api.control.services().await?;
     let networks = services
         .iter()
         .flat_map(|service| &service.spec.task.networks)
         .map(|attachment| attachment.network.to_string());
-    Ok(networks.collect())
+    let nodes = api.control.nodes().await?;
+    let containers = nodes.iter().flat_map(|node| &node.containers);
+    let attachments = containers.flat_map(|container| &container.attachments);
+    Ok(networks
+        .chain(attachments.map(|it| it.network.to_string()))
+        .collect())
 }
 
 async fn inspect(
@@ -239,6 +246,10 @@ async fn create(State(api): State<Api>, request: Request) -> HandlerResult {
         return Err(taken().into());
     }
     network::check_name(&request.name)?;
+    if !request.config_name().is_empty() {
+        let config = find_config(&local, request.config_name());
+        config.map_err(|missing| HttpError::new(404, missing.to_string()))?;
+    }
     let created_id = api.control.create_network(request.into_core()?).await;
     let id = created_id.map_err(|error| {
         match (error.code, error.reason) {
@@ -265,8 +276,9 @@ async fn create_local(api: &Api, request: NetworkCreate) -> HandlerResult {
     if of_swarm.iter().any(|it| it.spec.annotations.name == name) {
         return Err(name_taken(&name).into());
     }
+    let driver = spec.driver.clone();
     let id = api.networks.create_network(spec).await?;
-    publish(api, "create", &id, &name, BRIDGE_DRIVER);
+    publish(api, "create", &id, &name, &driver);
     created(&NetworkCreated {
         id,
         warning: String::new(),

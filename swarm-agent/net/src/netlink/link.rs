@@ -55,6 +55,8 @@ pub enum Framing {
 pub struct Link {
     pub index: u32,
     pub name: String,
+    /// The description that `ip link set alias` gives it.
+    pub alias: String,
     /// `None` for interfaces without a six-byte MAC address.
     pub mac: Option<Mac>,
     pub mtu: u32,
@@ -248,6 +250,7 @@ impl Link {
         let mut link = Self {
             index: message.header.index,
             name: String::new(),
+            alias: String::new(),
             mac: None,
             mtu: 0,
             up: message.header.flags.contains(LinkFlags::Up),
@@ -271,6 +274,7 @@ impl Link {
     fn read_attribute(&mut self, attribute: &LinkAttribute) {
         match attribute {
             LinkAttribute::IfName(name) => self.name.clone_from(name),
+            LinkAttribute::IfAlias(alias) => self.alias.clone_from(alias),
             LinkAttribute::Mtu(mtu) => self.mtu = *mtu,
             LinkAttribute::Link(index) => self.peer_index = Some(*index),
             LinkAttribute::Address(bytes) => {

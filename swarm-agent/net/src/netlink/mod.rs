@@ -7,6 +7,7 @@
 
 pub mod addr;
 pub mod link;
+pub mod macvlan;
 pub(crate) mod monitor;
 pub mod route;
 pub mod sock_diag;

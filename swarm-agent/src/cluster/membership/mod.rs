@@ -12,7 +12,7 @@ pub(crate) mod shutdown;
 #[cfg(test)]
 mod tests;
 
-use std::{sync::Arc, time::Duration};
+use std::{fmt, sync::Arc, time::Duration};
 
 use swarm_agent_engine_api::{HostError, HostInit};
 use swarm_agent_session::{DesiredRole, SessionStatus};
@@ -62,6 +62,12 @@ pub(crate) struct Member {
     /// Cancelled when the host goes down.
     pub(crate) shutting_down: CancellationToken,
     roles: mpsc::UnboundedSender<DesiredRole>,
+}
+
+impl fmt::Debug for Member {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Member").finish_non_exhaustive()
+    }
 }
 
 impl Member {

@@ -3,18 +3,20 @@
 //! waiting.
 
 use std::{
+    collections::BTreeSet,
     ops::{Deref, DerefMut},
     sync::{Arc, PoisonError},
 };
 
 use swarm_agent_session::SessionStatus;
 use swarm_api::system::facts::{Membership, MembershipState};
-use swarm_core::model::Role;
+use swarm_core::{id::NodeId, model::Role};
 use tokio::sync::{Mutex, MutexGuard, watch};
 use tracing::error;
 
 use crate::{
     cluster::{
+        attachments::{AttachError, Attacher},
         certificates::Certificates,
         membership::join::Attempt,
         node::{Node, NodeError},
@@ -50,6 +52,7 @@ impl Phase {
                 managers: node.managers.subscribe(),
                 certificates: node.certificates.clone(),
                 sessions: node.sessions.clone(),
+                live_peers: node.live_peers.clone(),
                 manager_error: node.manager_error(),
             })),
             Self::Error { text, expired } => View::Error {
@@ -74,6 +77,7 @@ struct ActiveView {
     managers: watch::Receiver<Vec<KnownManager>>,
     certificates: watch::Receiver<Option<Arc<Certificates>>>,
     sessions: watch::Receiver<SessionStatus>,
+    live_peers: watch::Receiver<BTreeSet<NodeId>>,
     manager_error: Option<watch::Receiver<String>>,
 }
 
@@ -140,6 +144,23 @@ impl SharedPhase {
     pub(crate) fn membership(&self) -> Membership {
         let view = self.view.lock().unwrap_or_else(PoisonError::into_inner);
         view.membership()
+    }
+
+    /// What attaches standalone containers to the swarm's networks.
+    pub(crate) fn attacher(&self) -> Result<Attacher, AttachError> {
+        let view = self.view.lock().unwrap_or_else(PoisonError::into_inner);
+        match &*view {
+            View::Active(node) => Ok(Attacher {
+                node: node.state.node_id.clone(),
+                managers: node.managers.clone(),
+                certificates: node.certificates.clone(),
+                sessions: node.sessions.clone(),
+                live_peers: node.live_peers.clone(),
+            }),
+            View::Inactive => Err(AttachError::NoSwarm),
+            View::Pending(attempt) => Err(AttachError::NoManager(attempt.last_error())),
+            View::Error { text, .. } => Err(AttachError::NoManager(text.clone())),
+        }
     }
 
     /// The sessions of this node with its managers; `None` unless the host is a node.

@@ -3,12 +3,15 @@
 
 mod connection;
 
-use std::{sync::Arc, time::Duration};
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use swarm_agent_net::NetError;
 use swarm_agent_session::{DesiredRole, SessionStatus, announce_start};
 use swarm_common::hdr::WIREGUARD_LEN;
-use swarm_core::model::{NodeTls, Role};
+use swarm_core::{
+    id::NodeId,
+    model::{NodeTls, Role},
+};
 use tokio::{
     sync::{mpsc, oneshot, watch},
     task::JoinHandle,
@@ -84,6 +87,8 @@ pub(crate) struct Node {
     pub(crate) managers: watch::Sender<Vec<KnownManager>>,
     /// How its sessions go.
     pub(crate) sessions: watch::Receiver<SessionStatus>,
+    /// The peers that it has a working WireGuard tunnel to.
+    pub(crate) live_peers: watch::Receiver<BTreeSet<NodeId>>,
     supervisor: Option<Supervisor>,
     /// On managers: seals the private key on disk with the key that the manager names.
     sealing: Option<AbortOnDropHandle<()>>,
@@ -145,7 +150,7 @@ impl Node {
         let (opened, certificates) = watch::channel(None);
         let (progress, sessions) = watch::channel(SessionStatus::default());
         let shutting_down = watch::Sender::new(false);
-        let plane = encryption.plane.clone();
+        let (plane, live_peers) = (encryption.plane.clone(), encryption.live_peers.subscribe());
         let (tunnel_keys, renew) = (encryption.public_keys.subscribe(), encryption.renew.clone());
         tokio::spawn(until(stop.subscribe(), encryption.run()));
         let connection = Connection {
@@ -170,6 +175,7 @@ impl Node {
             certificates,
             managers,
             sessions,
+            live_peers,
             supervisor: None,
             sealing: None,
             plane,
@@ -381,6 +387,7 @@ impl Node {
             certificates,
             managers,
             sessions,
+            live_peers: watch::Sender::default().subscribe(),
             supervisor: None,
             sealing: None,
             plane: DataPlane::scripted([]),

@@ -109,6 +109,36 @@ impl Containers {
         self.reconnect(entry, record).await
     }
 
+    /// Disconnects the running containers from the networks of a swarm that the node has left.
+    pub(crate) async fn leave_swarm(&self) {
+        for entry in self.all() {
+            self.disconnect_from_swarm(&entry).await;
+        }
+    }
+
+    /// The same for each container whose addresses the managers no longer hold. Never returns.
+    pub(super) async fn follow_swarm(self: Arc<Self>) {
+        loop {
+            let lost = self.networks.correct_until_lost().await;
+            if let Some(entry) = self.get(&lost) {
+                self.disconnect_from_swarm(&entry).await;
+            }
+        }
+    }
+
+    async fn disconnect_from_swarm(&self, entry: &Arc<Entry>) {
+        let _alone = entry.operation.lock().await;
+        let lost = self.networks.swarm_references(entry.id());
+        if lost.is_empty() {
+            return;
+        }
+        let mut record = entry.record();
+        (record.networking.endpoints).retain(|endpoint| !lost.contains(&endpoint.network));
+        if let Err(error) = self.reconnect(entry, record).await {
+            warn!(container = %entry.id(), %error, "cannot disconnect from the swarm's networks");
+        }
+    }
+
     /// Which of a container's endpoints is on the network that a user names.
     fn position(&self, state: &State, network: &str) -> Option<usize> {
         let id = |reference: &str| self.networks.resolve(reference).map(|(id, _)| id);

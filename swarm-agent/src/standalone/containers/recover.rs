@@ -87,6 +87,7 @@ impl Containers {
                 tokio::spawn(Arc::clone(self).supervise(entry));
             }
         }
+        tokio::spawn(Arc::clone(self).follow_swarm());
     }
 
     async fn recover(&self, entry: &Arc<Entry>, has_rebooted: bool) {

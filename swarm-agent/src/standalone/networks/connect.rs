@@ -8,7 +8,7 @@ use swarm_agent_executor::ContainerId;
 use swarm_agent_net::netns::NetnsDir;
 use swarm_api::HttpError;
 use swarm_core::{
-    allocator::local_networks::{self, BRIDGE_DRIVER, HOST_DRIVER, NetworkRecord},
+    allocator::local_networks::{self, BRIDGE_DRIVER, HOST_DRIVER, NetworkRecord, PoolLease},
     datapath::{
         Owner,
         standalone::{self, Lease},
@@ -21,9 +21,10 @@ use super::{Attached, Client, Connection, Networks, State, ports::Port, refused}
 use crate::{
     cluster::membership::failed,
     network::{Dns, Endpoint, NetworkError},
+    state::StateDir,
 };
 
-fn owner(id: &ContainerId) -> Owner {
+pub(super) fn owner(id: &ContainerId) -> Owner {
     Owner::Container(id.to_string())
 }
 
@@ -41,17 +42,19 @@ impl Networks {
     /// After a failure it has what it had before.
     pub(crate) async fn connect(&self, client: &Client) -> Result<Attached, HostError> {
         self.check(&client.networking)?;
+        let _claim = self.claim(client.id.as_str()).await;
         let former = self.state().containers.get(&client.id).cloned();
         let changed = self.change(client, former.as_ref()).await;
         match (&changed, former) {
             (Ok(_), _) => self.settle(&client.id),
             (Err(_), Some(former)) => self.roll_back(former).await,
             (Err(_), None) => {
-                if let Err(error) = self.disconnect(&client.id).await {
+                if let Err(error) = self.release(&client.id).await {
                     warn!(container = %client.id, %error, "cannot undo a failed connect");
                 }
             }
         }
+        self.try_report(&client.id).await;
         changed
     }
 
@@ -77,6 +80,13 @@ impl Networks {
 
     /// Releases all that a container has. Succeeds if it is not connected.
     pub(crate) async fn disconnect(&self, id: &ContainerId) -> Result<(), HostError> {
+        let _claim = self.claim(id.as_str()).await;
+        let released = self.release(id).await;
+        self.try_report(id).await;
+        released
+    }
+
+    async fn release(&self, id: &ContainerId) -> Result<(), HostError> {
         let disconnected = self.network.disconnect(&owner(id)).await;
         let mut state = self.state();
         if let Some(gone) = state.containers.remove(id) {
@@ -116,6 +126,11 @@ impl Networks {
             all.extend(connection.leases.iter().cloned());
             (state.containers).insert(connection.client.id.clone(), connection);
         }
+        if all.iter().any(|lease| lease.swarm_network.is_some()) {
+            // The resolvers reply from now on, and the node starts later.
+            let stored = StateDir::at(&self.options.state_dir).assignments();
+            state.assignments = Arc::new(stored.ok().flatten().unwrap_or_default());
+        }
         self.refresh_names(&state, &all);
         endpoints
     }
@@ -127,6 +142,9 @@ impl Networks {
         client: &Client,
         endpoint: &ConnectedEndpoint,
     ) -> Option<Lease> {
+        if let Some(network) = &endpoint.swarm_network {
+            return Some(self.restore_swarm_lease(client, network, endpoint.interface.as_ref()?));
+        }
         let find = |reference| local_networks::find(&state.records, reference);
         // The identifier of a predefined network changes with the machine's.
         let record = find(&endpoint.network_id).or_else(|| find(&endpoint.network_name))?;
@@ -140,6 +158,9 @@ impl Networks {
             interface.name.clone_from(&present.name);
             if record.is_predefined() {
                 (self.network.addresses()).restore(owner(&client.id), present.address);
+            } else if record.spec.is_configured_by_nodes() {
+                let lease = PoolLease::on(record, present.address);
+                self.network.pools().restore(&owner(&client.id), lease);
             }
         }
         Some(lease)
@@ -150,10 +171,12 @@ impl Networks {
         client: &Client,
         former: Option<&Connection>,
     ) -> Result<Attached, HostError> {
-        // First, because a port may be published at a gateway's address.
+        let before = former.map_or(&[][..], |it| &it.leases);
+        let of_swarm = self.swarm_leases(client, before).await?;
+        // Before `reserve`, because a port may be published at a gateway's address.
         let registered = self.network.register(&owner(&client.id)).await;
         registered.map_err(|error| not_connected(&error))?;
-        let (endpoint, attached) = self.reserve(client, former)?;
+        let (endpoint, attached) = self.reserve(client, former, &of_swarm)?;
         let connected = self.network.connect(endpoint).await;
         connected.map_err(|error| not_connected(&error))?;
         Ok(attached)
@@ -164,11 +187,17 @@ impl Networks {
         &self,
         client: &Client,
         former: Option<&Connection>,
+        of_swarm: &[Lease],
     ) -> Result<(Endpoint, Attached), HostError> {
         let mut state = self.state();
         let before = former.map(|it| it.leases.clone()).unwrap_or_default();
         let configs = client.networking.endpoints.iter();
-        let leases = configs.map(|config| self.lease(&state, client, config, &before));
+        let leases = configs.map(
+            |config| match of_swarm.iter().find(|it| it.config == *config) {
+                Some(lease) => Ok(lease.clone()),
+                None => self.lease(&state, client, config, &before),
+            },
+        );
         let leases = leases.collect::<Result<Vec<Lease>, _>>()?;
         if former.is_some() && is_on(&before, HOST_DRIVER) != is_on(&leases, HOST_DRIVER) {
             let text =
@@ -199,7 +228,7 @@ impl Networks {
         Ok((endpoint, attached))
     }
 
-    /// The container's lease on one network: that from `before`, or a new one.
+    /// The container's lease on a local network: that from `before`, or a new one.
     fn lease(
         &self,
         state: &State,
@@ -238,6 +267,13 @@ impl Networks {
             let leased = self.network.addresses().allocate(owner(&client.id));
             return leased.map_err(|error| failed("allocating an address", &error));
         }
+        if record.spec.is_configured_by_nodes() {
+            let leased = self
+                .network
+                .pools()
+                .allocate(&owner(&client.id), record, wanted);
+            return leased.map_err(refused);
+        }
         let leases = (state.containers.values()).flat_map(|other| other.leases_on(&record.id));
         let taken: BTreeSet<Ipv4Addr> = leases.filter_map(Lease::address).collect();
         record.lease(wanted, &taken).map_err(refused)
@@ -269,6 +305,10 @@ impl Networks {
     fn settle(&self, id: &ContainerId) {
         if let Some(connection) = self.state().containers.get_mut(id) {
             connection.former.clear();
+            let (own, leases) = (owner(id), &connection.leases);
+            self.network.pools().retain(|holder, held| {
+                *holder != own || leases.iter().any(|it| it.address() == Some(held.address))
+            });
             if !is_on(&connection.leases, BRIDGE_DRIVER) {
                 self.network.addresses().release(&owner(id));
             }
@@ -289,14 +329,26 @@ fn bound(ports: &[Port]) -> Vec<BoundPort> {
     ports.iter().map(|port| port.bound).collect()
 }
 
-/// Refuses a network that is named twice, and two interfaces with one name.
+/// Refuses a network that is named twice, overlapping subnets, and two interfaces with one name.
 fn check_distinct(client: &Client, leases: &[Lease]) -> Result<(), HttpError> {
     let (mut networks, mut interfaces) = (BTreeSet::new(), BTreeSet::new());
-    for lease in leases {
+    for (index, lease) in leases.iter().enumerate() {
         if !networks.insert(&lease.network_id) {
             let (name, network) = (&client.name, &lease.network_name);
             let text = format!("endpoint with name {name} already exists in network {network}");
             return Err(HttpError::new(403, text));
+        }
+        let subnet = |lease: &Lease| Some(lease.interface.as_ref()?.subnet);
+        let overlaps = |it: &&Lease| {
+            subnet(it)
+                .zip(subnet(lease))
+                .is_some_and(|(a, b)| a.overlaps(b))
+        };
+        if let Some(other) = leases[..index].iter().find(overlaps) {
+            return Err(HttpError::invalid(format!(
+                "networks {} and {} have overlapping subnets: a container cannot be attached to both",
+                other.network_name, lease.network_name
+            )));
         }
         if let Some(interface) = &lease.interface
             && !interfaces.insert(&interface.name)

@@ -5,6 +5,7 @@
 //! |---|---|
 //! | `records` | the local networks and their files |
 //! | `connect` | a container's leases, from its start to its exit |
+//! | `swarm` | its addresses on attachable networks, which the managers hold |
 //! | `ports` | its published ports |
 //! | `names` | its name files and the table of its resolver |
 
@@ -12,11 +13,12 @@ mod connect;
 mod names;
 mod ports;
 mod records;
+mod swarm;
 
 use std::{
     collections::BTreeMap,
     path::PathBuf,
-    sync::{Arc, Mutex, MutexGuard},
+    sync::{Arc, Mutex, MutexGuard, OnceLock},
 };
 
 use swarm_agent_engine_api::HostError;
@@ -30,7 +32,7 @@ use swarm_core::{
     },
     control::find_network_among,
     datapath::standalone::Lease,
-    dispatch::Assignment,
+    dispatch::{Assignment, Assignments},
     model::ContainerSpec,
     standalone::networking::{Connected, Networking},
 };
@@ -72,6 +74,9 @@ pub(crate) struct Networks {
     state: Mutex<State>,
     /// Held while a network is created or removed.
     changing: tokio::sync::Mutex<()>,
+    /// From [`Self::resume`] on.
+    member: OnceLock<Arc<Member>>,
+    claims: swarm::Claims,
 }
 
 #[derive(Debug, Default)]
@@ -81,6 +86,8 @@ struct State {
     containers: BTreeMap<ContainerId, Connection>,
     /// The ephemeral port that was chosen last.
     last_port: u16,
+    /// Those from which the names on the swarm's networks were last made.
+    assignments: Arc<Assignments>,
 }
 
 /// What a running container has.
@@ -121,12 +128,16 @@ impl Networks {
                 ..State::default()
             }),
             changing: tokio::sync::Mutex::default(),
+            member: OnceLock::new(),
+            claims: swarm::Claims::default(),
         })
     }
 
     /// Completes the start of the agent, after [`Self::restore`] and the start of the node.
-    pub(crate) async fn resume(&self, member: Arc<Member>) {
+    pub(crate) async fn resume(self: &Arc<Self>, member: Arc<Member>) {
         let is_member = !matches!(member.parts().state.node(), Ok(None));
+        self.member.get_or_init(|| member);
+        tokio::spawn(Arc::clone(self).follow_names());
         self.network.resume(is_member).await;
     }
 

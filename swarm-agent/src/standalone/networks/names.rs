@@ -9,7 +9,7 @@ use swarm_core::{
     allocator::local_networks::{BRIDGE_DRIVER, HOST_DRIVER},
     datapath::{
         NetworkNames, TaskNames,
-        standalone::{Lease, Named, local_names},
+        standalone::{Lease, Named, local_names, swarm_names},
     },
     standalone::networking::Link,
 };
@@ -139,7 +139,7 @@ fn names_on(state: &State, own: &Lease) -> NetworkNames {
             lease: leases.find(|lease| lease.network_id == own.network_id)?,
         })
     });
-    local_names(own, members)
+    swarm_names(own, &state.assignments).unwrap_or_else(|| local_names(own, members))
 }
 
 fn hostname(Connection { client, .. }: &Connection) -> &str {

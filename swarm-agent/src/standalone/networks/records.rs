@@ -10,9 +10,11 @@ use swarm_agent_engine_api::HostError;
 use swarm_api::HttpError;
 use swarm_core::{
     allocator::local_networks::{self, NetworkRecord},
+    macvlan::{self, Parent},
     model::NetworkSpec,
 };
 use swarm_disk::Survives;
+use tracing::warn;
 
 use super::{Networks, refused};
 use crate::{cluster::membership::failed, config::Options};
@@ -69,11 +71,12 @@ impl Networks {
     }
 
     /// Creates a local network, and returns its identifier. Must not be cancelled.
-    pub(crate) async fn create(&self, spec: NetworkSpec) -> Result<String, HostError> {
+    pub(crate) async fn create(&self, mut spec: NetworkSpec) -> Result<String, HostError> {
         const WHAT: &str = "creating the network";
         let _alone = self.changing.lock().await;
         let host = self.network.host_subnets().await;
         let host = host.map_err(|error| failed(WHAT, &error))?;
+        local_networks::inherit(&mut spec, &self.list()).map_err(refused)?;
         let allocation = local_networks::allocate(&spec, &self.list(), &host).map_err(refused)?;
         let mut id = [0; 32];
         getrandom::fill(&mut id)
@@ -84,8 +87,14 @@ impl Networks {
             spec,
             allocation: Some(allocation),
         };
-        let written = self.on_disk(write, &record).await;
-        written.map_err(|error| failed(WHAT, &error))?;
+        if let Some(parent) = Parent::of(&record.id, &record.spec) {
+            let ensured = self.network.ensure_parent(&parent).await;
+            ensured.map_err(|error| HttpError::invalid(error.to_string()))?;
+        }
+        if let Err(error) = self.on_disk(write, &record).await {
+            self.release_parent(&record).await;
+            return Err(failed(WHAT, &error));
+        }
         self.state().records.push(record);
         self.update_gateways().await;
         Ok(hex::encode(id))
@@ -95,12 +104,29 @@ impl Networks {
     pub(crate) async fn remove(&self, id: &str) -> Result<(), HostError> {
         let _alone = self.changing.lock().await;
         let record = self.take_unused(id)?;
-        if let Err(error) = self.on_disk(delete, &record).await {
-            self.state().records.push(record);
-            return Err(failed("removing the network", &error));
+        let deleted = self.on_disk(delete, &record).await;
+        match deleted {
+            Ok(()) => self.release_parent(&record).await,
+            Err(_) => self.state().records.push(record),
         }
         self.update_gateways().await;
-        Ok(())
+        deleted.map_err(|error| failed("removing the network", &error))
+    }
+
+    /// Removes the VLAN or dummy interface of a network that is gone, unless another one has it.
+    async fn release_parent(&self, gone: &NetworkRecord) {
+        let parent = |it: &NetworkRecord| {
+            let named = || it.spec.options.get(macvlan::PARENT).cloned();
+            Parent::of(&it.id, &it.spec)
+                .map(|it| it.name)
+                .or_else(named)
+        };
+        if let Some(name) = parent(gone)
+            && self.list().iter().filter_map(parent).all(|it| it != name)
+            && let Err(error) = self.network.release_parent(&name).await
+        {
+            warn!(name, %error, "cannot remove the parent interface of a macvlan network");
+        }
     }
 
     /// Takes a network out of the list, so that no container joins it any more.
@@ -112,13 +138,25 @@ impl Networks {
             .filter(|container| container.leases_on(id).next().is_some())
             .map(|it| format!("name:{:?} id:{:?}", it.client.name, it.client.id.short()))
             .collect();
-        if active.is_empty() {
-            return Ok(state.records.remove(position));
-        }
-        let (name, active) = (state.records[position].name(), active.join(", "));
-        let text =
-            format!("error while removing network: network {name} has active endpoints ({active})");
-        Err(HttpError::new(403, text))
+        let (name, mut pools) = (state.records[position].name(), self.network.pools());
+        let reason = if !active.is_empty() {
+            format!(
+                "network {name} has active endpoints ({})",
+                active.join(", ")
+            )
+        } else if pools.leased(name).next().is_some()
+            || state.records.iter().any(|it| it.spec.config_from == name)
+        {
+            format!("configuration network {name:?} is in use")
+        } else {
+            let record = state.records.remove(position);
+            pools.set_configs(&state.records);
+            return Ok(record);
+        };
+        Err(HttpError::new(
+            403,
+            format!("error while removing network: {reason}"),
+        ))
     }
 
     async fn on_disk(
@@ -130,12 +168,11 @@ impl Networks {
         tokio::task::spawn_blocking(move || change(&directory, &record)).await?
     }
 
+    /// Passes the bridge and config-only networks on to `network`.
     pub(super) async fn update_gateways(&self) {
-        let bridges = self
-            .list()
-            .iter()
-            .filter_map(NetworkRecord::bridge)
-            .collect();
+        let all = self.list();
+        self.network.pools().set_configs(&all);
+        let bridges = all.iter().filter_map(NetworkRecord::bridge).collect();
         self.network.set_local_networks(bridges).await;
     }
 }

@@ -55,7 +55,9 @@ impl From<NetworkError> for StepError {
         match error {
             NetworkError::Net(error) => Self::Network(error),
             NetworkError::DataPath(error) => Self::DataPath(error),
-            refusal @ NetworkError::UnknownTasks => Self::Refused(refusal),
+            refusal @ (NetworkError::UnknownTasks | NetworkError::Parent(_)) => {
+                Self::Refused(refusal)
+            }
         }
     }
 }

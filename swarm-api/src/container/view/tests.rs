@@ -121,6 +121,7 @@ fn a_running_standalone_container_shows_its_endpoints_and_ports() {
     }));
     container.standalone.as_mut().unwrap().connected = Some(Connected {
         endpoints: vec![ConnectedEndpoint {
+            swarm_network: None,
             network_id: "n1".to_owned(),
             network_name: "front".to_owned(),
             interface: None,

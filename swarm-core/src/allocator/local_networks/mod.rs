@@ -1,6 +1,7 @@
 //! The networks of one node: `bridge`, `host`, `none`, and those that a user has created there.
 //! The agent stores them and allocates their subnets and addresses by itself.
 
+mod config_only;
 mod options;
 #[cfg(test)]
 mod tests;
@@ -11,10 +12,14 @@ use core::net::Ipv4Addr;
 use serde::{Deserialize, Serialize};
 use swarm_common::maps::{GATEWAY_VNI, LOCAL_VNI};
 
-pub use self::options::IFACE_PREFIX;
+pub use self::{
+    config_only::{ConfigPools, PoolLease, find_config, inherit},
+    options::IFACE_PREFIX,
+};
 use super::{LocalNetwork, ipam::first_free};
 use crate::{
-    model::{IpamConfig, NetworkAllocation, NetworkSpec, Subnet},
+    macvlan,
+    model::{IpamConfig, MACVLAN, Network, NetworkAllocation, NetworkSpec, Subnet},
     network_options,
     standalone::networking::EndpointConfig,
     time::Timestamp,
@@ -24,7 +29,7 @@ use crate::{
 pub const BRIDGE_DRIVER: &str = "bridge";
 /// The driver and the name of the host's own network.
 pub const HOST_DRIVER: &str = "host";
-/// The driver of the network `none`.
+/// The driver of the network `none`, and of config-only networks.
 pub const NULL_DRIVER: &str = "null";
 
 /// Docker's default address pools, each with the prefix length of its networks.
@@ -107,6 +112,21 @@ impl NetworkRecord {
         ]
     }
 
+    /// A network of the swarm, for what it has in common with a local one.
+    pub fn of_swarm(network: &Network) -> Self {
+        Self {
+            id: network.id.as_str().to_owned(),
+            created_at: network.meta.created_at,
+            spec: network.spec.clone(),
+            allocation: network.allocation,
+        }
+    }
+
+    /// Whether it only has settings for other networks.
+    pub fn is_config_only(&self) -> bool {
+        self.spec.driver == NULL_DRIVER && !self.is_predefined()
+    }
+
     /// Its name.
     pub fn name(&self) -> &str {
         &self.spec.annotations.name
@@ -133,6 +153,9 @@ impl NetworkRecord {
                 "invalid config for network {name}: invalid endpoint settings:\n{reason}"
             )))
         };
+        if let Some(reason) = self.refusal_of_driver(config) {
+            return invalid(reason);
+        }
         if self.is_predefined() && !config.aliases.is_empty() {
             return invalid("network-scoped aliases are only supported for user-defined networks");
         }
@@ -161,6 +184,19 @@ impl NetworkRecord {
             return invalid("invalid MAC address: a unicast address is expected");
         }
         network_options::check_interface(&config.driver_options).or_else(|text| invalid(&text))
+    }
+
+    fn refusal_of_driver(&self, config: &EndpointConfig) -> Option<&'static str> {
+        let mode = macvlan::Parent::of(&self.id, &self.spec).map(|parent| parent.mode);
+        if self.is_config_only() {
+            Some("cannot create endpoint on configuration-only network")
+        } else if mode == Some(macvlan::Mode::Passthru) && config.mac.is_some() {
+            Some("a MAC address is not supported in the mode passthru: the parent's is used")
+        } else if self.spec.driver == "overlay" && !config.link_local.is_empty() {
+            Some("link-local addresses are not supported on overlay networks")
+        } else {
+            None
+        }
     }
 
     fn check_without_interface(
@@ -218,9 +254,12 @@ impl NetworkRecord {
 }
 
 /// The network with this identifier, this name, or an identifier that only it begins with.
+/// A short reference such as `db` is rather the name of a network of the swarm than such a prefix.
 pub fn find<'a>(networks: &'a [NetworkRecord], reference: &str) -> Option<&'a NetworkRecord> {
+    const MIN_PREFIX: usize = 4;
     let all = || networks.iter();
-    let mut begin = all().filter(|it| !reference.is_empty() && it.id.starts_with(reference));
+    let mut begin =
+        all().filter(|it| reference.len() >= MIN_PREFIX && it.id.starts_with(reference));
     (all().find(|it| it.id == reference))
         .or_else(|| all().find(|it| it.name() == reference))
         .or_else(|| begin.next().filter(|_| begin.next().is_none()))
@@ -247,15 +286,18 @@ pub fn allocate(
     if existing.iter().any(|other| other.name() == name) {
         return Err(Refusal::NameTaken(name.clone()));
     }
-    options::check(&spec.options).map_err(Refusal::Invalid)?;
+    check_options(spec, existing).map_err(Refusal::Invalid)?;
     let others: Vec<NetworkAllocation> = existing.iter().filter_map(|it| it.allocation).collect();
     let taken: Vec<Subnet> = others.iter().map(|other| other.subnet).collect();
     let (subnet, gateway) = match spec.ipam.as_slice() {
         [] => (free_subnet(&taken, host)?, None),
-        [wanted] => (check_pool(wanted, &taken)?, wanted.gateway),
+        [wanted] => (
+            check_pool(wanted, &in_the_way(spec, existing))?,
+            wanted.gateway,
+        ),
         _ => {
-            let text = "bridge driver doesn't support multiple subnets";
-            return Err(Refusal::Forbidden(text.to_owned()));
+            let text = format!("{} driver doesn't support multiple subnets", spec.driver);
+            return Err(Refusal::Forbidden(text));
         }
     };
     let vni = (LOCAL_VNI + 1..GATEWAY_VNI).find(|vni| others.iter().all(|it| it.vni != *vni));
@@ -272,6 +314,34 @@ pub fn allocate(
         gateway: gateway.ok_or_else(no_gateway)?,
         next_host: 0,
     })
+}
+
+/// The options of a config-only network are checked when a network with a driver takes them.
+fn check_options(spec: &NetworkSpec, existing: &[NetworkRecord]) -> Result<(), String> {
+    match spec.driver.as_str() {
+        NULL_DRIVER => Ok(()),
+        MACVLAN => {
+            let own = macvlan::Options::parse(&spec.options)?;
+            let mut others = existing.iter().filter(|other| other.spec.is_macvlan());
+            others.try_for_each(|other| {
+                own.check_beside(&macvlan::Options::parse(&other.spec.options)?, other.name())
+            })
+        }
+        _ => options::check(&spec.options),
+    }
+}
+
+/// The subnets that a new network may not overlap. Macvlan networks can divide one segment among
+/// them by their ranges, and a config-only network has no containers.
+fn in_the_way(spec: &NetworkSpec, existing: &[NetworkRecord]) -> Vec<Subnet> {
+    let is_apart = |other: &NetworkSpec| {
+        let ranges = spec.range().zip(other.range());
+        spec.is_macvlan() && other.is_macvlan() && ranges.is_some_and(|(a, b)| !a.overlaps(b))
+    };
+    (existing.iter())
+        .filter(|it| spec.driver != NULL_DRIVER && !it.is_config_only() && !is_apart(&it.spec))
+        .filter_map(|it| Some(it.allocation?.subnet))
+        .collect()
 }
 
 fn free_subnet(taken: &[Subnet], host: &HostSubnets) -> Result<Subnet, Refusal> {

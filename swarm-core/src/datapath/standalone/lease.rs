@@ -9,9 +9,13 @@ use alloc::{
 };
 use core::{cmp::Reverse, net::Ipv4Addr};
 
+use swarm_common::maps::is_encrypted;
+
 use crate::{
     allocator::local_networks::{self, HOST_DRIVER, NetworkRecord},
     datapath::{EndpointSpec, InterfaceSpec, NetworkMode, Owner, StandaloneSettings},
+    macvlan,
+    model::{Attachment, Network},
     network_options,
     standalone::networking::{
         BoundPort, Connected, ConnectedEndpoint, ConnectedInterface, EndpointConfig,
@@ -32,6 +36,8 @@ pub struct Lease {
     pub interface: Option<InterfaceSpec>,
     /// The beginning of that name; `eth` if it is `None`.
     pub name_prefix: Option<String>,
+    /// The network, if it is the swarm's, with this node's configuration.
+    pub swarm_network: Option<Network>,
 }
 
 impl Lease {
@@ -47,10 +53,11 @@ impl Lease {
             max_mtu: network_options::mtu(options),
             standalone: Some(StandaloneSettings {
                 vni: found.vni,
-                is_internal: network.spec.internal,
+                is_internal: macvlan::is_internal(&network.spec),
                 is_isolated: network.is_isolated(),
                 ..StandaloneSettings::default()
             }),
+            macvlan: macvlan::Parent::of(&network.id, &network.spec),
             ..InterfaceSpec::local(address, found.subnet, found.gateway)
         });
         Self {
@@ -59,7 +66,38 @@ impl Lease {
             config: config.clone(),
             interface,
             name_prefix: options.get(local_networks::IFACE_PREFIX).cloned(),
+            swarm_network: None,
         }
+    }
+
+    /// The lease of an address on an attachable network.
+    pub fn of_swarm(network: Network, config: &EndpointConfig, address: Ipv4Addr) -> Self {
+        let mut lease = Self::local(&NetworkRecord::of_swarm(&network), config, Some(address));
+        if let (Some(interface), Some(found)) = (&mut lease.interface, network.allocation) {
+            interface.network = Some(network.id.clone());
+            interface.is_encrypted = is_encrypted(found.vni);
+        }
+        lease.swarm_network = Some(network);
+        lease
+    }
+
+    /// What the managers hold for this lease; `None` on a local network.
+    pub fn attachment(&self) -> Option<Attachment> {
+        let (network, interface) = (self.swarm_network.as_ref()?, self.interface.as_ref()?);
+        let mut attachment = Attachment {
+            network: network.id.clone(),
+            aliases: self.config.aliases.clone(),
+            ..Attachment::default()
+        };
+        if !network.spec.is_configured_by_nodes() {
+            attachment.address = interface.address;
+            attachment.prefix_len = interface.subnet.prefix_len;
+        }
+        Some(attachment)
+    }
+
+    fn is_macvlan(&self) -> bool {
+        (self.interface.as_ref()).is_some_and(|interface| interface.macvlan.is_some())
     }
 
     /// The container's address on the network.
@@ -75,9 +113,24 @@ impl Lease {
     }
 }
 
-/// Whether a container with these leases has a default route. Only then do ports lead to it.
+/// Whether a container with these leases has a default route through the data path. Only then do
+/// ports lead to it.
 pub fn has_egress(leases: &[Lease]) -> bool {
-    leases.iter().any(|lease| lease.egress_gateway().is_some())
+    egress(leases, true).is_some_and(|index| !leases[index].is_macvlan())
+}
+
+/// Which lease has the default route. Published ports need it in the data path.
+fn egress(leases: &[Lease], has_ports: bool) -> Option<usize> {
+    let rank = |it: &Lease| {
+        (
+            Reverse(it.config.gateway_priority),
+            has_ports && it.is_macvlan(),
+        )
+    };
+    (leases.iter().enumerate())
+        .filter(|(_, lease)| lease.egress_gateway().is_some())
+        .min_by_key(|(_, lease)| rank(lease))
+        .map(|(index, _)| index)
 }
 
 /// Completes the interfaces of the container `id`, and returns its network. The default route and
@@ -90,10 +143,7 @@ pub fn arrange(
     sysctls: &BTreeMap<String, String>,
 ) -> EndpointSpec {
     name_interfaces(leases);
-    let egress = (leases.iter().enumerate())
-        .filter(|(_, lease)| lease.egress_gateway().is_some())
-        .min_by_key(|(_, lease)| Reverse(lease.config.gateway_priority))
-        .map(|(index, _)| index);
+    let egress = egress(leases, !ports.is_empty());
     let mut spec = EndpointSpec {
         owner: Owner::Container(id.to_owned()),
         mode: NetworkMode::Private,
@@ -149,6 +199,7 @@ pub fn connected(leases: &[Lease], ports: &[BoundPort]) -> Connected {
     let endpoint = |lease: &Lease| ConnectedEndpoint {
         network_id: lease.network_id.clone(),
         network_name: lease.network_name.clone(),
+        swarm_network: lease.swarm_network.clone(),
         interface: (lease.interface.as_ref()).map(|interface| ConnectedInterface {
             name: interface.name.clone(),
             address: interface.address,

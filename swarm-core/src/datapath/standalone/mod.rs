@@ -3,7 +3,7 @@
 //! | file | subject |
 //! |---|---|
 //! | `lease` | a container's interfaces, from its places on networks |
-//! | `names` | what it resolves on local networks |
+//! | `names` | what it resolves on its networks |
 //! | `maps` | the host's routes to containers and their published ports, in the plan |
 
 mod lease;
@@ -15,4 +15,4 @@ mod tests;
 pub use lease::{Lease, arrange, connected, has_egress};
 pub use maps::gateway_interfaces;
 pub(super) use maps::{plan_interfaces, plan_ports};
-pub use names::{Named, local_names};
+pub use names::{Named, local_names, swarm_names};

@@ -1,9 +1,12 @@
-//! The names of standalone containers on a user-defined local network.
+//! The names of standalone containers on a user-defined network.
 
 use alloc::{format, string::String};
 
 use super::Lease;
-use crate::datapath::NetworkNames;
+use crate::{
+    datapath::names::{NetworkNames, standalone_names},
+    dispatch::Assignments,
+};
 
 /// A container on a network.
 #[derive(Clone, Copy, Debug)]
@@ -38,6 +41,17 @@ pub fn local_names<'a>(own: &Lease, members: impl Iterator<Item = Named<'a>>) ->
         let qualified = format!("{}.{}", member.name, own.network_name);
         found.reverse.insert(address, qualified);
     }
+    with_links(own, found)
+}
+
+/// The same on an attachable network whose addresses the managers allocate.
+pub fn swarm_names(own: &Lease, assignments: &Assignments) -> Option<NetworkNames> {
+    let network = own.swarm_network.as_ref();
+    let network = network.filter(|it| !it.spec.is_configured_by_nodes())?;
+    Some(with_links(own, standalone_names(assignments, network)))
+}
+
+fn with_links(own: &Lease, mut found: NetworkNames) -> NetworkNames {
     for link in &own.config.links {
         let target = link.container.trim_start_matches('/').to_ascii_lowercase();
         if let Some(addresses) = found.names.get(&target).cloned() {

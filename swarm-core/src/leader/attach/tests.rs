@@ -165,6 +165,7 @@ fn a_network_can_be_removed_once_its_containers_have_gone_with_their_nodes() {
         "the agent may only be restarting"
     );
     cluster.send_report(&n3, &Report::Left(Left::ForGood));
+    assert!(send(&mut cluster, "n3", request("b", &[("app", Some(9))])).is_err());
     cluster.commit(control::remove_network(&cluster.store, &app, cluster.now).unwrap());
 }
 

@@ -138,6 +138,8 @@ impl Stack {
         Ok(NetworkCreate {
             name: self.name_of(key, &network.name, None),
             driver: driver.to_owned(),
+            // Without it, a macvlan network would be one of the manager's host alone.
+            scope: String::from(if driver == "macvlan" { "swarm" } else { "" }),
             ipam: Ipam {
                 driver: network.ipam.driver.clone(),
                 config: (!pools.is_empty()).then_some(pools),

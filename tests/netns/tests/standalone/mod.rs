@@ -4,5 +4,7 @@ mod applications;
 mod build;
 mod images;
 mod lifecycle;
+mod macvlan;
 mod networks;
+mod overlay;
 mod streams;

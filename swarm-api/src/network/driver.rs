@@ -1,0 +1,88 @@
+//! The driver and the scope that a new network gets.
+
+use swarm_core::{
+    allocator::local_networks::{BRIDGE_DRIVER, NULL_DRIVER},
+    model::MACVLAN,
+};
+
+use super::NetworkCreate;
+use crate::HttpError;
+
+pub(super) const OVERLAY: &str = "overlay";
+
+impl NetworkCreate {
+    /// Whether the network is one of this node alone.
+    pub fn is_local(&self) -> bool {
+        match self.driver() {
+            OVERLAY => false,
+            MACVLAN => !self.has_swarm_scope(),
+            _ => true,
+        }
+    }
+
+    /// The name of the config-only network that it takes its settings from, or empty.
+    pub fn config_name(&self) -> &str {
+        self.config_from.as_ref().map_or("", |it| &it.network)
+    }
+
+    /// The driver that the network gets.
+    pub(super) fn driver(&self) -> &str {
+        match self.driver.as_str() {
+            _ if self.config_only => NULL_DRIVER,
+            "" => BRIDGE_DRIVER,
+            given => given,
+        }
+    }
+
+    fn has_swarm_scope(&self) -> bool {
+        matches!(self.scope.as_str(), "swarm" | "global")
+    }
+
+    pub(super) fn check_config_only(&self) -> Result<(), HttpError> {
+        let text = if !self.config_only {
+            return Ok(());
+        } else if !self.config_name().is_empty() {
+            "a configuration network cannot depend on another configuration network"
+        } else if self.ingress || self.internal || self.attachable || self.has_swarm_scope() {
+            "configuration network can only contain network specific fields. Network operator fields like [ ingress | internal | attachable | scope ] are not supported."
+        } else {
+            return Ok(());
+        };
+        Err(HttpError::new(403, text))
+    }
+
+    pub(super) fn check_scope(&self) -> Result<(), HttpError> {
+        let (status, text) = match (self.is_local(), self.scope.as_str()) {
+            (false, "local") => (403, "cannot downgrade network scope for overlay networks"),
+            (true, "swarm" | "global") => (
+                501,
+                "Scope \"swarm\" is not supported with the driver bridge: use the driver overlay",
+            ),
+            (true, _) if self.ingress => (403, "Ingress network can only be global scope network"),
+            (_, _) => return Ok(()),
+        };
+        Err(HttpError::new(status, text))
+    }
+}
+
+/// Docker takes every other name for that of a plugin.
+pub(super) fn check_name(driver: &str) -> Result<(), HttpError> {
+    const OF_DOCKER: [&str; 2] = ["ipvlan", "none"];
+    match driver {
+        "" | BRIDGE_DRIVER | OVERLAY | MACVLAN => Ok(()),
+        "host" | "null" => {
+            let text = format!("only one instance of \"{driver}\" network is allowed");
+            Err(HttpError::new(403, text))
+        }
+        known if OF_DOCKER.contains(&known) => {
+            let text = format!(
+                "Driver \"{known}\" is not supported: there are bridge, macvlan and overlay"
+            );
+            Err(HttpError::new(501, text))
+        }
+        plugin => {
+            let text = format!("plugin \"{plugin}\" not found");
+            Err(HttpError::new(404, text))
+        }
+    }
+}
