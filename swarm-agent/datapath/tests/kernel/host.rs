@@ -114,6 +114,7 @@ impl Host {
                 address,
                 prefix_len: 24,
                 link_local: Vec::new(),
+                macvlan: None,
                 mac: Mac::of(address),
                 mtu: 1450,
                 default_gateway: Some(Ipv4Addr::new(10, 0, 1, 1)),
