@@ -284,10 +284,13 @@ impl Container {
         }
     }
 
-    /// Docker's name for the health. `none` if it is not checked.
+    /// Docker's name for the health. `none` if it is not checked. A standalone container that is
+    /// stopped or paused is unhealthy, whatever its last check has found.
     pub fn health_name(&self) -> &'static str {
+        let is_idle = self.standalone.is_some() && self.state_name() != "running";
         match self.health.as_ref().map(|health| health.status) {
             None => "none",
+            Some(_) if is_idle => "unhealthy",
             Some(HealthStatus::Starting) => "starting",
             Some(HealthStatus::Healthy) => "healthy",
             Some(HealthStatus::Unhealthy) => "unhealthy",

@@ -121,13 +121,12 @@ fn warnings(
 ) -> Vec<String> {
     let lacks = |limit: Limit| limit.is_set(wanted) && !host.has(limit);
     let quota = |it: &CgroupLimits| (it.cpu_period, it.cpu_quota);
+    let swappiness = wanted.memory_swappiness.is_some() && !host.has_swappiness();
+    let cpuset = asked.cpuset_cpus != kept.cpuset_cpus || asked.cpuset_mems != kept.cpuset_mems;
     let discarded = [
         (lacks(Limit::Memory), "memory limits"),
         (lacks(Limit::Swap), "swap limits"),
-        (
-            wanted.memory_swappiness.is_some() && !host.has_swappiness(),
-            "memory swappiness",
-        ),
+        (swappiness, "memory swappiness"),
         (
             asked.oom_kill_disable != kept.oom_kill_disable,
             "OomKillDisable",
@@ -138,10 +137,7 @@ fn warnings(
             "CPU CFS quotas",
         ),
         (asked.cpu_shares != kept.cpu_shares, "CPU shares"),
-        (
-            asked.cpuset_cpus != kept.cpuset_cpus || asked.cpuset_mems != kept.cpuset_mems,
-            "cpuset",
-        ),
+        (cpuset, "cpuset"),
         (asked.io_weight != kept.io_weight, "Block I/O weight"),
         (
             asked.io_devices != kept.io_devices,

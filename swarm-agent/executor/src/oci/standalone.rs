@@ -35,6 +35,14 @@ pub(super) fn apply(
     if !options.domain_name.is_empty() {
         linux["sysctl"]["kernel.domainname"] = json!(options.domain_name);
     }
+    edit_confinement(linux, setup, options);
+    edit_list(&mut linux["resources"]["devices"], |rules| {
+        edit_device_rules(rules, options);
+    });
+    set_limits(document, &limits(&setup.resources, &options.limits, host));
+}
+
+fn edit_confinement(linux: &mut Value, setup: &ContainerSetup, options: &RuntimeOptions) {
     for (name, paths) in [
         ("maskedPaths", &options.masked_paths),
         ("readonlyPaths", &options.read_only_paths),
@@ -46,10 +54,6 @@ pub(super) fn apply(
     if options.privileged && setup.spec.privileges.seccomp == SeccompMode::Default {
         remove_member(linux, "seccomp");
     }
-    edit_list(&mut linux["resources"]["devices"], |rules| {
-        edit_device_rules(rules, options);
-    });
-    set_limits(document, &limits(&setup.resources, &options.limits, host));
 }
 
 /// The size of a `/dev/shm` that is the container's own.

@@ -66,7 +66,7 @@ impl Containers {
     ) -> Result<Entry, HostError> {
         record.named_volumes = volume_names(&definition.spec.mounts);
         self.inherit_mounts(&mut definition, &mut record).await?;
-        let shared = self.resolve_shared(&mut definition).await?;
+        let shared = self.resolve_shared(&mut definition, &mut record).await?;
         if definition.publish_all {
             let image = self.executor.find_image(&definition.spec.image).await;
             definition.publish_exposed(&image.map_err(container_error)?.exposed_ports);
@@ -137,10 +137,16 @@ impl Containers {
     async fn resolve_shared(
         &self,
         definition: &mut Definition,
+        record: &mut Record,
     ) -> Result<Option<executor::Container>, HostError> {
-        for namespace in [&mut definition.runtime.pid, &mut definition.runtime.ipc] {
+        let host = &mut record.request.host_config;
+        for (namespace, mode) in [
+            (&mut definition.runtime.pid, &mut host.pid_mode),
+            (&mut definition.runtime.ipc, &mut host.ipc_mode),
+        ] {
             if let Namespace::Container(reference) = namespace {
                 *reference = self.dependency(reference).await?.id.to_string();
+                *mode = format!("container:{reference}");
             }
         }
         let Some(reference) = &mut definition.networking.shared_with else {

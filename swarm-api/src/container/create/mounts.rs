@@ -175,6 +175,16 @@ fn mount(mount: &Mount) -> Result<model::Mount, HttpError> {
         _ => Some("mount type unknown"),
     };
     fault.map_or(Ok(()), |reason| Err(invalid(reason)))?;
+    check_options(mount)?;
+    Ok(model::Mount {
+        target: target(&mount.target).map_err(|reason| invalid(&reason))?,
+        ..mount.clone().into_core()?
+    })
+}
+
+/// Refuses the options of another type.
+fn check_options(mount: &Mount) -> Result<(), HttpError> {
+    let kind = mount.kind.as_str();
     for (name, of_kind, is_set) in [
         ("BindOptions", "bind", mount.bind_options.is_some()),
         ("VolumeOptions", "volume", mount.volume_options.is_some()),
@@ -184,10 +194,7 @@ fn mount(mount: &Mount) -> Result<model::Mount, HttpError> {
             format!("{name} must not be specified on mount type \"{kind}\"")
         })?;
     }
-    Ok(model::Mount {
-        target: target(&mount.target).map_err(|reason| invalid(&reason))?,
-        ..mount.clone().into_core()?
-    })
+    Ok(())
 }
 
 /// The paths of `Config.Volumes`. Docker takes a relative one from the root.

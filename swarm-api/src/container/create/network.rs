@@ -178,14 +178,19 @@ pub(super) fn read(
     Ok(())
 }
 
+/// Whether `EndpointsConfig` has more than the empty entry that clients always send.
+fn names_networks(request: &ContainerCreate) -> bool {
+    let mut endpoints = request.networking_config.endpoints_config.iter();
+    endpoints.any(|(name, settings)| {
+        let is_own = name == "default" || *name == request.host_config.network_mode;
+        !is_own || settings.read("").ok() != Some(EndpointConfig::default())
+    })
+}
+
 /// Refuses what only the owner of a network namespace can set.
 fn check_shared(request: &ContainerCreate) -> Result<(), HttpError> {
     let host = &request.host_config;
-    let mut endpoints = request.networking_config.endpoints_config.iter();
-    let has_networks = endpoints.any(|(name, settings)| {
-        let is_own = name == "default" || *name == host.network_mode;
-        !is_own || settings.read("").ok() != Some(EndpointConfig::default())
-    });
+    let has_networks = names_networks(request);
     let publishes = !host.port_bindings.is_empty() || host.publish_all_ports;
     for (is_set, conflict) in [
         (

@@ -17,8 +17,7 @@ pub(super) fn read(
 ) -> Result<(ResourceRequirements, CgroupLimits), HttpError> {
     check_memory(host)?;
     check_cpu(host)?;
-    let oom_kill_disable = host.oom_kill_disable == Some(true);
-    if oom_kill_disable && host.memory == 0 {
+    if host.oom_kill_disable == Some(true) && host.memory == 0 {
         warnings.push("OOM killer is disabled for the container, but no memory limit is set, this can result in the system running out of resources.".to_owned());
     }
     let resources = ResourceRequirements {
@@ -39,7 +38,11 @@ pub(super) fn read(
         },
         generic_reservations: Vec::new(),
     };
-    let limits = CgroupLimits {
+    Ok((resources, limits(host)?))
+}
+
+fn limits(host: &HostConfig) -> Result<CgroupLimits, HttpError> {
+    Ok(CgroupLimits {
         cpu_shares: host.cpu_shares,
         cpu_period: host.cpu_period,
         cpu_quota: host.cpu_quota.max(-1),
@@ -47,11 +50,10 @@ pub(super) fn read(
         realtime_runtime: host.cpu_realtime_runtime,
         cpuset_cpus: host.cpuset_cpus.clone(),
         cpuset_mems: host.cpuset_mems.clone(),
-        oom_kill_disable,
+        oom_kill_disable: host.oom_kill_disable == Some(true),
         io_weight: host.blkio_weight,
         io_devices: io_devices(host)?,
-    };
-    Ok((resources, limits))
+    })
 }
 
 /// The limit for both together. By default a container has as much swap as memory.

@@ -51,17 +51,16 @@ pub(super) fn options(
         annotations: host.annotations.clone(),
         ..RuntimeOptions::default()
     };
-    read_namespaces(host, &mut options)?;
+    read_namespaces(request, &mut options)?;
     read_devices(host, &mut options)?;
-    let has_name = !request.hostname.is_empty() || !request.domainname.is_empty();
-    require(
-        !options.host_uts || !has_name,
-        || "conflicting options: hostname and the UTS mode",
-    )?;
     Ok(options)
 }
 
-fn read_namespaces(host: &HostConfig, options: &mut RuntimeOptions) -> Result<(), HttpError> {
+fn read_namespaces(
+    request: &ContainerCreate,
+    options: &mut RuntimeOptions,
+) -> Result<(), HttpError> {
+    let host = &request.host_config;
     let invalid =
         |kind: &str, mode: &str| HttpError::invalid(format!("invalid {kind} mode: {mode}"));
     let namespace = |kind, mode: &str| match (mode, mode.strip_prefix("container:")) {
@@ -88,7 +87,11 @@ fn read_namespaces(host: &HostConfig, options: &mut RuntimeOptions) -> Result<()
         "host" => Some(false),
         mode => return Err(invalid("cgroup namespace", mode)),
     };
-    Ok(())
+    let has_name = !request.hostname.is_empty() || !request.domainname.is_empty();
+    require(
+        !options.host_uts || !has_name,
+        || "conflicting options: hostname and the UTS mode",
+    )
 }
 
 fn read_devices(host: &HostConfig, options: &mut RuntimeOptions) -> Result<(), HttpError> {

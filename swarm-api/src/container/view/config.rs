@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 use swarm_core::worker::HealthPlan;
 
-use super::{exposed_ports, list};
+use super::{exposed_ports, list, mac_text};
 use crate::{
     container::{Container, create::ContainerCreate, spec::Healthcheck},
     json::{convert::to_json, enum_names::EnumName as _, is_empty},
@@ -15,10 +15,8 @@ pub(super) fn shown(container: &Container, version: ApiVersion) -> Value {
         .command
         .split_at(container.entrypoint_words.min(container.command.len()));
     let (spec, of_task) = (&container.spec, ContainerCreate::default());
-    let request = container
-        .standalone
-        .as_ref()
-        .map_or(&of_task, |it| &it.request);
+    let standalone = container.standalone.as_ref();
+    let request = standalone.map_or(&of_task, |it| &it.request);
     let mut config = json!({
         "Hostname": hostname(container),
         "Domainname": request.domainname,
@@ -44,15 +42,24 @@ pub(super) fn shown(container: &Container, version: ApiVersion) -> Value {
     }
     if version < V1_52 {
         config["OnBuild"] = list(&request.on_build);
+        if let Some(mac) = primary_mac(container) {
+            config["MacAddress"] = json!(mac_text(mac));
+        }
     }
     config
+}
+
+/// The MAC address that the user has chosen on the primary network.
+fn primary_mac(container: &Container) -> Option<[u8; 6]> {
+    let standalone = container.standalone.as_ref()?;
+    standalone.networking.endpoints.first()?.mac
 }
 
 /// The members that Docker omits if they are not set.
 fn optional(
     container: &Container,
     request: &ContainerCreate,
-) -> [(&'static str, Option<Value>); 9] {
+) -> [(&'static str, Option<Value>); 8] {
     let if_set = |value: Value| Some(value).filter(|value| !is_empty(value));
     let ports = exposed_ports(container).into_iter();
     let ports = ports.map(|(port, protocol)| format!("{port}/{}", protocol.api_name()));
@@ -63,7 +70,6 @@ fn optional(
         ("StopTimeout", request.stop_timeout.map(Value::from)),
         ("ArgsEscaped", if_set(json!(request.args_escaped))),
         ("NetworkDisabled", if_set(json!(request.network_disabled))),
-        ("MacAddress", if_set(json!(request.mac_address))),
         ("OnBuild", if_set(json!(request.on_build))),
         ("Shell", if_set(json!(request.shell))),
     ]

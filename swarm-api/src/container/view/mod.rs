@@ -156,6 +156,10 @@ fn merged(mut object: Value, more: Value) -> Value {
     object
 }
 
+fn mac_text(mac: [u8; 6]) -> String {
+    mac.map(|byte| format!("{byte:02x}")).join(":")
+}
+
 /// Empty lists are `null`.
 fn list(values: &[String]) -> Value {
     json!(Some(values).filter(|values| !values.is_empty()))

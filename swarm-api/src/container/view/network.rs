@@ -15,7 +15,7 @@ use swarm_core::{
 use super::{
     SummaryPort,
     config::{hostname, short_id},
-    list, merged,
+    list, mac_text, merged,
 };
 use crate::{
     container::{Container, ContainerNetwork, Standalone, create::EndpointIpam, endpoint_id},
@@ -43,7 +43,9 @@ pub(super) fn mode(container: &Container) -> String {
 }
 
 pub(super) fn settings(container: &Container, version: ApiVersion) -> Value {
-    let (id, key) = if container.is_running() {
+    let mut standalone = container.standalone.iter();
+    let is_shared = standalone.any(|it| it.networking.shared_with.is_some());
+    let (id, key) = if container.is_running() && !is_shared {
         (
             endpoint_id(&container.name, "sandbox"),
             container.paths.netns.as_str(),
@@ -142,13 +144,10 @@ fn wanted(config: &EndpointConfig) -> Value {
         ipv4_address: config.address.map(|it| it.to_string()).unwrap_or_default(),
         link_local_ips: config.link_local.iter().map(Ipv4Addr::to_string).collect(),
     };
-    let mac = config
-        .mac
-        .map(|mac| mac.map(|byte| format!("{byte:02x}")).join(":"));
     json!({
         "IPAMConfig": Some(ipam).filter(|ipam| !is_default(ipam)),
         "Aliases": list(&config.aliases),
-        "MacAddress": mac.unwrap_or_default(),
+        "MacAddress": config.mac.map(mac_text).unwrap_or_default(),
         "DriverOpts": Some(&config.driver_options).filter(|options| !options.is_empty()),
         "GwPriority": config.gateway_priority,
     })

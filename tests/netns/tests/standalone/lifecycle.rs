@@ -12,13 +12,13 @@ use swarm_testkit::{
 };
 use swarm_tests_netns::{CONVERGE_TIMEOUT, Swarm};
 
-struct Client<'a> {
+pub(super) struct Client<'a> {
     host: &'a Host,
     image: String,
 }
 
 impl<'a> Client<'a> {
-    fn of(lab: &'a Lab) -> Self {
+    pub(super) fn of(lab: &'a Lab) -> Self {
         let (host, image) = (lab.host(1), lab.web_image());
         Self { host, image }
     }
@@ -34,14 +34,14 @@ impl<'a> Client<'a> {
     }
 
     #[track_caller]
-    fn ok(&self, line: &str) -> String {
+    pub(super) fn ok(&self, line: &str) -> String {
         let (code, text) = self.exit(line);
         assert_eq!(code, 0, "{line}: {text}\n{}", self.host.log_tail());
         text
     }
 
     #[track_caller]
-    fn fails(&self, line: &str, code: i32, part: &str) {
+    pub(super) fn fails(&self, line: &str, code: i32, part: &str) {
         let found = self.exit(line);
         assert!(
             found.0 == code && found.1.contains(part),
@@ -50,7 +50,7 @@ impl<'a> Client<'a> {
     }
 
     #[track_caller]
-    fn until(&self, line: &str, expected: &str) {
+    pub(super) fn until(&self, line: &str, expected: &str) {
         let reached = wait::until(line, CONVERGE_TIMEOUT, || {
             let (_, text) = self.exit(line);
             ensure!(text == expected, "{text}\n{}", self.host.log_tail());

@@ -7,4 +7,5 @@ mod lifecycle;
 mod macvlan;
 mod networks;
 mod overlay;
+mod settings;
 mod streams;

@@ -11,6 +11,7 @@ use containerd_client::types;
 use prost_types::Any;
 use serde_json::Value;
 use swarm_core::model::{BindMount, Mount, MountKind, Ulimit};
+use swarm_core::standalone::runtime::RuntimeOptions;
 use swarm_core::worker::HealthPlan;
 use tokio::sync::broadcast;
 use tonic::Code;
@@ -85,24 +86,9 @@ impl Engine {
         warnings: Vec<String>,
     ) -> Creation {
         let options = setup.standalone.clone().unwrap_or_default();
-        let is_unconfined = setup.spec.privileges.apparmor_disabled || options.privileged;
-        let or = |own: String, default: &str| {
-            if own.is_empty() {
-                default.to_owned()
-            } else {
-                own
-            }
-        };
         Creation {
             id: id.clone(),
-            isolation: Isolation {
-                runtime: or(options.runtime, &self.config.runtime),
-                apparmor_profile: or(
-                    options.apparmor_profile,
-                    self.apparmor.profile(is_unconfined),
-                ),
-                cgroup_namespace: options.cgroup_namespace.unwrap_or(self.host.cgroup_v2),
-            },
+            isolation: self.isolation(&options, setup.spec.privileges.apparmor_disabled),
             warnings,
             setup,
             image,
@@ -117,6 +103,19 @@ impl Engine {
             init_binary: self.init_binary.clone(),
             host: self.host.clone(),
             default_ulimits: self.default_ulimits.clone(),
+        }
+    }
+
+    /// The container's own choices, and the node's where it has made none.
+    fn isolation(&self, options: &RuntimeOptions, apparmor_disabled: bool) -> Isolation {
+        let or = |own: &str, default: &str| if own.is_empty() { default } else { own }.to_owned();
+        let of_node = self
+            .apparmor
+            .profile(apparmor_disabled || options.privileged);
+        Isolation {
+            runtime: or(&options.runtime, &self.config.runtime),
+            apparmor_profile: or(&options.apparmor_profile, of_node),
+            cgroup_namespace: options.cgroup_namespace.unwrap_or(self.host.cgroup_v2),
         }
     }
 

@@ -11,7 +11,7 @@ use super::BASE_SPEC;
 use crate::Error;
 use crate::container_dir::write_file;
 use crate::containerd::Engine;
-use crate::containerd::container::record::parse_spec;
+use crate::containerd::container::record::{Record, parse_spec};
 use crate::oci::standalone::{limits, set_limits};
 use crate::spec::ContainerId;
 
@@ -45,21 +45,27 @@ impl Engine {
             return Err(error);
         }
         if record != old {
-            let mut stored = self.stored(id).await?;
-            for spec in stored
-                .spec
-                .iter_mut()
-                .chain(stored.extensions.get_mut(BASE_SPEC))
-            {
-                let mut document = parse_spec(&spec.value)?;
-                set_limits(&mut document, &after);
-                spec.value = document.to_string().into_bytes();
-            }
-            stored.extensions.extend(record.to_extensions()?);
-            self.replace_spec(stored).await?;
+            self.store_update(id, &record, &after).await?;
         }
         let directory = self.directories.directory(id);
         write_file(&directory.warnings(), warnings.join("\n").as_bytes())
+    }
+
+    async fn store_update(
+        &self,
+        id: &ContainerId,
+        record: &Record,
+        limits: &Value,
+    ) -> Result<(), Error> {
+        let mut stored = self.stored(id).await?;
+        let base = stored.extensions.get_mut(BASE_SPEC);
+        for spec in stored.spec.iter_mut().chain(base) {
+            let mut document = parse_spec(&spec.value)?;
+            set_limits(&mut document, limits);
+            spec.value = document.to_string().into_bytes();
+        }
+        stored.extensions.extend(record.to_extensions()?);
+        self.replace_spec(stored).await
     }
 
     /// Succeeds as well if the container does not run, or exits meanwhile.
