@@ -21,6 +21,7 @@
 //! | [`image`], [`network`], [`volume`] | the objects that containers use |
 //! | [`container`] | a container, its spec, and its sub-resources |
 //! | [`logs`], [`traffic`] | log streams, traffic reports |
+//! | [`dockerignore`] | the files that stay out of a build context |
 //! | [`json`] | Go's JSON, and the conversions of fields |
 //! | [`error`], [`version`] | errors and versions of the API |
 #![forbid(unsafe_code)]

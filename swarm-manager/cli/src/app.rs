@@ -59,6 +59,12 @@ impl Terminal {
         }
     }
 
+    /// Prints a line on standard output, with its control characters escaped.
+    pub(crate) fn say(&mut self, line: impl Display) -> Result<(), CliError> {
+        let text = escape::lines(&format!("{line}\n"));
+        Ok(self.write(LogSource::Stdout, text.as_bytes())?)
+    }
+
     /// Writes a container's output as it is.
     pub(crate) fn write(&mut self, stream: LogSource, bytes: &[u8]) -> std::io::Result<()> {
         let out = match stream {
@@ -126,7 +132,7 @@ impl App {
 
     /// Prints a line on standard output, with its control characters escaped.
     pub(crate) fn say(&mut self, line: impl Display) -> Result<(), CliError> {
-        self.put(&escape::lines(&format!("{line}\n")))
+        self.terminal.say(line)
     }
 
     /// Prints a line on standard error, with its control characters escaped.

@@ -60,8 +60,8 @@ pub(crate) struct Leaf {
     pub arguments: Arguments,
     /// Whether flags may follow arguments.
     pub interspersed: bool,
-    /// The names in the help text, with `{}` for the binary's name. When empty, the name and its
-    /// aliases.
+    /// The names in the help text, with `{}` for the binary's name and `{name}` for the command's.
+    /// When empty, the name and its aliases.
     pub also: &'static str,
     pub flags: fn() -> Vec<Flag>,
     pub run: Handler,
@@ -223,7 +223,9 @@ fn usage_line(path: &str, leaf: &Leaf) -> String {
 fn leaf_help(command: &Command, leaf: &Leaf, path: &str, width: usize) -> String {
     let mut text = format!("Usage:  {}\n\n{}\n", usage_line(path, leaf), command.about);
     let names = if !leaf.also.is_empty() {
-        leaf.also.replace("{}", BINARY)
+        leaf.also
+            .replace("{}", BINARY)
+            .replace("{name}", command.name)
     } else if command.aliases.is_empty() {
         String::new()
     } else {
@@ -249,7 +251,8 @@ fn leaf_help(command: &Command, leaf: &Leaf, path: &str, width: usize) -> String
 fn rows<'a>(commands: impl Iterator<Item = &'a Command>) -> String {
     let mut text = String::new();
     for command in commands {
-        let (summary, _) = (command.about.split_once(".\n")).unwrap_or((command.about, ""));
+        let summary = command.about.lines().next().unwrap_or_default();
+        let summary = summary.trim_end_matches('.');
         append(
             &mut text,
             format_args!(

@@ -11,8 +11,8 @@ use crate::{
     },
     format::template::{Mode, Template},
     values::{
-        attachment, check, cpus, csv, duration, env_file, file, go, image, input, mount, publish,
-        shell, since, ulimit,
+        attachment, check, container, cpus, csv, duration, env_file, file, go, image, input, mount,
+        publish, shell, since, ulimit,
     },
 };
 
@@ -59,6 +59,22 @@ pub fn flag_values(bytes: &[u8]) {
         shell::split(text),
         ulimit::parse(text),
     ));
+    drop((attachment::endpoint(text), publish::bindings(text)));
+    drop((
+        container::bind(text),
+        container::exposed(text),
+        container::restart_policy(text),
+    ));
+    drop((
+        container::device(text),
+        container::gpus(text),
+        container::device_weight(text),
+    ));
+    drop((
+        container::device_bytes(text),
+        container::device_operations(text),
+    ));
+    drop(swarm_api::dockerignore::Ignore::parse(text));
     drop(swarm_core::byte_size::parse(text));
     drop(since::parse(text, Timestamp::UNIX_EPOCH, &TimeZone::UTC));
     let row = serde_json::json!({"Name": "wé b", "Ports": [80, 443], "Labels": {"a": "b"}});

@@ -3,10 +3,11 @@
 //!
 //! The binary calls [`run`]. `command` finds the command and `flags` reads its flags. A function in
 //! `commands` then calls the server through `client`. `format` and `progress` decide
-//! what is shown, and `attach` connects the terminal to a process in a container. Only `commands`,
-//! `attach` and `client` have effects.
+//! what is shown, and `attach` connects the terminal to a process in a container. `archive` packs and
+//! unpacks local files. Only these two, `commands` and `client` have effects.
 
 mod app;
+mod archive;
 mod attach;
 mod client;
 mod command;

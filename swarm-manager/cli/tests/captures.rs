@@ -9,6 +9,8 @@
     reason = "a recording that does not read is a failed test"
 )]
 
+#[path = "captures/requests.rs"]
+mod requests;
 #[path = "captures/server.rs"]
 mod server;
 

@@ -67,7 +67,7 @@ fn words(line: &str) -> Vec<String> {
     words
 }
 
-/// Flags that the recorded client does not have: of later ones, and of our own.
+/// Flags that the recorded client does not have for the swarm: of later ones, and of our own.
 const OURS: &[&str] = &[
     "--dry-run",
     "--encrypted-networks",
@@ -76,14 +76,27 @@ const OURS: &[&str] = &[
 ];
 /// Flags that we refuse, so that our help texts leave them out.
 const REFUSED: &[&str] = &[
-    "--config-from",
-    "--config-only",
     "--credential-spec",
+    "--disable-content-trust",
     "--driver string            Secret driver",
     "--external-ca",
+    "--help",
+    "--ip6",
     "--ipam-opt",
     "--ipv6",
     "--isolation",
+    "--kernel-memory",
+    "--storage-opt",
+    "--use-api-socket",
+];
+/// The same for flags that only one command refuses.
+const REFUSED_BY: &[(&str, &str)] = &[
+    (
+        "build",
+        "--cpu-period --cpu-quota --cpu-shares --cpuset-cpus --cpuset-mems",
+    ),
+    ("build", "--memory --memory-swap --rm --security-opt"),
+    ("rmi", "--platform"),
 ];
 
 /// A help text without the explanations of some flags.
@@ -129,7 +142,11 @@ fn refusals_and_help_texts_are_the_stock_clients() {
         let ours = runtime.block_on(run_with(&words(&line), no_server.clone(), terminal));
         let printed = String::from_utf8(screen.0.borrow().clone()).unwrap();
         let printed = printed.replace("swarm-manager", "docker");
-        let (ours_alone, dockers_alone) = (without(&printed, OURS), without(&shown, REFUSED));
+        let own = REFUSED_BY.iter().filter(|(name, _)| line.starts_with(name));
+        let mut refused: Vec<&str> = own.flat_map(|(_, flags)| flags.split(' ')).collect();
+        refused.extend(REFUSED);
+        let added = if line.starts_with("run") { &[] } else { OURS };
+        let (ours_alone, dockers_alone) = (without(&printed, added), without(&shown, &refused));
         if ours_alone == printed && dockers_alone == shown {
             assert_eq!(printed, shown, "{line}");
         } else {

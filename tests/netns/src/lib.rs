@@ -3,6 +3,7 @@
 
 pub mod load;
 pub mod names;
+pub mod pty;
 
 use std::{
     io::Write as _,

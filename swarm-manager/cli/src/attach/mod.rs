@@ -2,6 +2,8 @@
 
 mod mode;
 mod signals;
+#[cfg(test)]
+mod tests;
 
 pub(crate) use mode::InputMode;
 pub(crate) use signals::{until_terminated, with_signal_proxy};

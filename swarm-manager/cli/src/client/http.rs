@@ -2,6 +2,8 @@
 
 use std::error::Error as _;
 use std::io;
+use std::pin::Pin;
+use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
 use futures_util::TryStreamExt as _;
@@ -13,7 +15,9 @@ use hyper::{Method, Request, Response};
 use hyper_util::rt::TokioIo;
 use serde::Serialize;
 use serde_json::Value;
+use tokio::io::AsyncWrite;
 use tokio::net::UnixStream;
+use tokio::net::unix::OwnedWriteHalf;
 
 use super::Query;
 use super::stream::Chunks;
@@ -45,7 +49,9 @@ pub(super) async fn exchange(
     headers: Query<'_>,
 ) -> Result<Response<Incoming>, CliError> {
     let route = format!("{method} {target}");
-    let handshake = hyper::client::conn::http1::handshake(TokioIo::new(socket));
+    let (reader, writer) = socket.into_split();
+    let socket = TokioIo::new(tokio::io::join(reader, Writer(writer)));
+    let handshake = hyper::client::conn::http1::handshake(socket);
     let (mut sender, connection) = handshake.await.map_err(broken(&route))?;
     // The connection ends with the request; its error, if any, reaches the request too.
     drop(tokio::spawn(connection.with_upgrades()));
@@ -54,6 +60,32 @@ pub(super) async fn exchange(
         source: error.into(),
     })?;
     sender.send_request(request).await.map_err(broken(&route))
+}
+
+/// A server may respond and close before it has read an upload. A write then waits instead of
+/// failing, so that the reading side ends the request: with the response, which has the reason.
+struct Writer(OwnedWriteHalf);
+
+impl AsyncWrite for Writer {
+    fn poll_write(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
+        use io::ErrorKind::{BrokenPipe, ConnectionReset};
+        match ready!(Pin::new(&mut self.0).poll_write(context, bytes)) {
+            Err(error) if matches!(error.kind(), BrokenPipe | ConnectionReset) => Poll::Pending,
+            written => Poll::Ready(written),
+        }
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.0).poll_flush(context)
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.0).poll_shutdown(context)
+    }
 }
 
 /// The error of a connection. If the request's own body has failed, it is the body's error.
@@ -127,6 +159,22 @@ mod tests {
     use hyper::StatusCode as S;
 
     use super::*;
+
+    #[tokio::test]
+    async fn a_refusal_arrives_although_the_upload_is_not_read() {
+        use std::io::{Read as _, Write as _};
+        let (ours, mut theirs) = std::os::unix::net::UnixStream::pair().unwrap();
+        std::thread::spawn(move || {
+            theirs.read_exact(&mut [0]).unwrap();
+            let response = b"HTTP/1.1 501 Not Implemented\r\ncontent-length: 3\r\n\r\nwhy";
+            theirs.write_all(response).unwrap();
+        });
+        ours.set_nonblocking(true).unwrap();
+        let ours = UnixStream::from_std(ours).unwrap();
+        let endless = Payload::Stream(Chunks::read(io::repeat(0)));
+        let response = exchange(ours, Method::POST, "/build", endless, &[]).await;
+        assert_eq!(collect(response.unwrap(), "").await.unwrap(), "why");
+    }
 
     #[test]
     fn errors_are_the_servers_message() {

@@ -72,6 +72,11 @@ impl Client {
         })
     }
 
+    /// The socket's address as it was given.
+    pub(crate) fn host(&self) -> &str {
+        &self.host
+    }
+
     /// The negotiated version: the lower of ours and the server's.
     pub(crate) async fn version(&self) -> Result<ApiVersion, CliError> {
         if let Some(version) = self.version.get() {

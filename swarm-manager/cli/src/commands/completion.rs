@@ -87,11 +87,14 @@ pub(crate) async fn print(app: &mut App, words: &[String]) -> Outcome {
     };
     let mut level = COMMANDS;
     let mut leaf = None;
-    for word in before {
+    let mut given: &[String] = &[];
+    for (at, word) in before.iter().enumerate() {
         let known = |command: &&Command| command.name == word || command.aliases.contains(&&**word);
         match level.iter().find(known).map(|command| &command.node) {
             Some(Node::Group(inner)) => level = inner,
-            Some(Node::Leaf(found)) if leaf.is_none() => leaf = Some(found),
+            Some(Node::Leaf(found)) if leaf.is_none() => {
+                (leaf, given) = (Some(found), &before[at + 1..]);
+            }
             Some(Node::Leaf(_)) | None => {}
         }
     }
@@ -101,7 +104,7 @@ pub(crate) async fn print(app: &mut App, words: &[String]) -> Outcome {
             .map(|command| command.name.to_owned())
             .collect(),
         Some(leaf) if last.starts_with('-') => flags(leaf),
-        Some(leaf) => names(app, leaf).await,
+        Some(leaf) => names(app, leaf, given).await,
     };
     // A line break would make two words of a name, and an escape sequence would reach the terminal.
     let typed = unquoted(last);
@@ -131,16 +134,20 @@ fn flags(leaf: &Leaf) -> Vec<String> {
     flags.map(|flag| format!("--{}", flag.name)).collect()
 }
 
-/// The names of the objects that the usage line mentions. None if the server does not respond.
-async fn names(app: &App, leaf: &Leaf) -> Vec<String> {
+/// The names of the objects that the usage line mentions for the argument after `given`. None if
+/// the server does not respond.
+async fn names(app: &App, leaf: &Leaf, given: &[String]) -> Vec<String> {
+    let given = crate::flags::parse(&(leaf.flags)(), given, leaf.interspersed);
+    let position = given.map_or(0, |given| given.args.len());
     let usage = leaf
         .usage
         .split(|letter: char| !letter.is_ascii_uppercase());
-    let mut wanted = usage.filter_map(|word| OBJECTS.iter().find(|(name, ..)| *name == word));
-    let Some((_, list, place)) = wanted.next() else {
+    let wanted = usage.filter_map(|word| OBJECTS.iter().find(|(name, ..)| *name == word));
+    let Some((kind, list, place)) = wanted.take(position + 1).last() else {
         return Vec::new();
     };
-    let found: Value = app.client.get(list, &[]).await.unwrap_or_default();
+    let query = [("all", if *kind == "CONTAINER" { "1" } else { "" })];
+    let found: Value = app.client.get(list, &query).await.unwrap_or_default();
     let objects = found.as_array().or_else(|| found["Volumes"].as_array());
     let name = |object: &Value| {
         let name = object.pointer(place)?.as_str()?;

@@ -1,9 +1,12 @@
 //! The commands: the tree of their names, and one file per command. A command reads its flags,
 //! calls the server, and prints the response.
 
+mod build;
 pub(crate) mod completion;
 mod container;
 mod exec;
+mod files;
+mod health;
 mod image;
 mod info;
 mod inspect;
@@ -127,28 +130,52 @@ const fn group(
     }
 }
 
+/// The commands of several lists, which have `N` in all.
+const fn joined<const N: usize>(lists: &[&[Command]]) -> [Command; N] {
+    let mut all = [lists[0][0]; N];
+    let mut rest = all.as_mut_slice();
+    let mut at = 0;
+    while at < lists.len() {
+        let (part, after) = rest.split_at_mut(lists[at].len());
+        part.copy_from_slice(lists[at]);
+        (rest, at) = (after, at + 1);
+    }
+    assert!(rest.is_empty());
+    all
+}
+
 /// Every command.
-pub(crate) const COMMANDS: &[Command] = &[
-    container::EXEC.section(Section::Common),
+pub(crate) const COMMANDS: &[Command] = &joined::<
+    { TOP_LEVEL.len() + container::SHORTCUTS.len() + image::SHORTCUTS.len() },
+>(&[TOP_LEVEL, container::SHORTCUTS, image::SHORTCUTS]);
+
+const IMAGE: &[Command] = &joined::<{ 1 + image::SHORTCUTS.len() + image::OTHERS.len() }>(&[
+    &[build::BUILD],
+    image::SHORTCUTS,
+    image::OTHERS,
+]);
+
+const TOP_LEVEL: &[Command] = &[
+    build::BUILD.section(Section::Common),
     container::PS.section(Section::Common),
-    image::PULL.section(Section::Common),
     image::IMAGES.section(Section::Common),
     login::LOGIN.section(Section::Common),
     login::LOGOUT.section(Section::Common),
     version::VERSION.section(Section::Common),
     info::INFO.section(Section::Common),
     group(
+        "builder",
+        "Manage builds",
+        Section::Management,
+        build::COMMANDS,
+    ),
+    group(
         "container",
         "Manage containers",
         Section::Management,
         container::COMMANDS,
     ),
-    group(
-        "image",
-        "Manage images",
-        Section::Management,
-        image::COMMANDS,
-    ),
+    group("image", "Manage images", Section::Management, IMAGE),
     group(
         "network",
         "Manage networks",
@@ -204,8 +231,7 @@ pub(crate) const COMMANDS: &[Command] = &[
             Box::pin(ready(completion::script(app, matches)))
         }),
     ),
-    container::LOGS,
-    container::RM,
+    inspect::INSPECT,
     image::RMI,
     system::EVENTS,
     traffic::FLOWS,

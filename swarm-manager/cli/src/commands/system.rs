@@ -4,21 +4,20 @@ use std::fmt::Display;
 
 use serde_json::Value;
 use swarm_api::container::view::ContainerSummary;
-use swarm_api::system::disk_usage::{ContainersPruned, DiskUsage, NetworksPruned};
+use swarm_api::system::disk_usage::{DiskUsage, NetworksPruned};
 
 use super::prune::{self, Prune};
 use super::{
-    Arguments, Command, container, filter_flag, filter_query, handler, image, info, inspect_format,
-    leaf, list_format, volume,
+    Arguments, Command, build, container, filter_flag, filter_query, handler, image, info,
+    inspect_format, leaf, list_format, volume,
 };
 use crate::app::App;
 use crate::client::each_line;
 use crate::error::{CliError, Outcome};
 use crate::flags::{Flag, Kind, Matches, flag};
-use crate::format::escape;
-use crate::format::human;
 use crate::format::table::{Columns, Row, render};
 use crate::format::template::{Mode, Template};
+use crate::format::{append, escape, human};
 use crate::values::since;
 
 pub(super) const EVENTS: Command = leaf(
@@ -87,9 +86,10 @@ async fn df(app: &mut App, matches: &Matches) -> Outcome {
     let images = image::with_sizes(&usage.images, app)?;
     let containers = container::with_sizes(&usage.containers, app)?;
     let volumes = volume::with_sizes(&usage.volumes)?;
+    let cache = human::decimal_bytes(build_cache(&usage).size);
     app.put(&format!(
         "Images space usage:\n\n{images}\nContainers space usage:\n\n{containers}\n\
-         Local Volumes space usage:\n\n{volumes}\nBuild cache usage: 0B\n\n"
+         Local Volumes space usage:\n\n{volumes}\nBuild cache usage: {cache}\n\n"
     ))
 }
 
@@ -140,7 +140,9 @@ fn summary(usage: &DiskUsage) -> Vec<Row> {
         size: layers,
         free: layers - used_bytes,
     };
-    let runs = |container: &&ContainerSummary| container.state == "running";
+    let runs = |container: &&ContainerSummary| {
+        matches!(&*container.state, "running" | "paused" | "restarting")
+    };
     let written = |container: &ContainerSummary| container.size_rw;
     let stopped = usage.containers.iter().filter(|found| !runs(found));
     let containers = Usage {
@@ -164,17 +166,22 @@ fn summary(usage: &DiskUsage) -> Vec<Row> {
         size: size(false),
         free: size(true),
     };
-    let cache = Usage {
-        kind: "Build Cache",
-        total: 0,
-        active: 0,
-        size: 0,
-        free: 0,
-    };
-    [images, containers, volumes, cache]
+    [images, containers, volumes, build_cache(usage)]
         .iter()
         .map(Usage::row)
         .collect()
+}
+
+/// A record that is shared with an image counts there.
+fn build_cache(usage: &DiskUsage) -> Usage {
+    let own = usage.build_cache.iter().filter(|it| !it.shared);
+    Usage {
+        kind: "Build Cache",
+        total: usage.build_cache.len(),
+        active: usage.build_cache.iter().filter(|it| it.in_use).count(),
+        size: own.clone().map(|it| it.size).sum(),
+        free: own.filter(|it| !it.in_use).map(|it| it.size).sum(),
+    }
 }
 
 fn events_flags() -> Vec<Flag> {
@@ -254,31 +261,37 @@ fn prune_flags() -> Vec<Flag> {
 
 async fn run_prune(app: &mut App, matches: &Matches) -> Outcome {
     let mut kinds: Vec<for<'a> fn(&'a App, &'a Matches) -> Prune<'a>> =
-        vec![remove_containers, remove_networks];
+        vec![container::remove_stopped, remove_networks];
     let mut warning = String::from(
         "This will remove:\n  - all stopped containers\n  - all networks not used by at least one container\n",
     );
     if matches.on("volumes") {
+        if matches
+            .list("filter")
+            .iter()
+            .any(|it| it.starts_with("until="))
+        {
+            let text = "ERROR: The \"until\" filter is not supported with \"--volumes\"";
+            return Err(CliError::refused(text));
+        }
         warning += "  - all anonymous volumes not used by at least one container\n";
         kinds.push(volume::remove_anonymous);
     }
     warning += if matches.on("all") {
-        "  - all images without at least one container associated to them\n"
+        "  - all images without at least one container associated to them\n  - all build cache\n"
     } else {
-        "  - all dangling images\n"
+        "  - all dangling images\n  - unused build cache\n"
     };
     kinds.push(image::remove_unused);
+    kinds.push(build::remove_cache);
+    if matches.changed("filter") {
+        let filters = matches.list("filter").join("\n  - ");
+        append(
+            &mut warning,
+            format_args!("\n  Items to be pruned will be filtered with:\n  - {filters}\n"),
+        );
+    }
     prune::run(app, matches, &warning, &kinds).await
-}
-
-fn remove_containers<'a>(app: &'a App, matches: &'a Matches) -> Prune<'a> {
-    Box::pin(async move {
-        let pruned: ContainersPruned =
-            prune::request(app, matches, "/containers/prune", None).await?;
-        let ids = pruned.containers_deleted.unwrap_or_default().into_iter();
-        let lines: String = ids.map(|id| id + "\n").collect();
-        Ok((prune::list("Containers", &lines), pruned.space_reclaimed))
-    })
 }
 
 /// Removes networks that no service uses.

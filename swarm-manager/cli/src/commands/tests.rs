@@ -96,7 +96,8 @@ fn the_page_has_every_flag_of_dockers_help_texts() {
             let names = text
                 .lines()
                 .filter_map(|line| line.get(6..)?.strip_prefix("--"));
-            for name in names.filter_map(|name| name.split_whitespace().next()) {
+            let names = names.filter_map(|name| name.split_whitespace().next());
+            for name in names.filter(|name| *name != "help") {
                 assert!(section.flags.contains_key(name), "{command} --{name}");
             }
         }

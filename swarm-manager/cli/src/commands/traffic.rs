@@ -10,7 +10,7 @@ use swarm_api::traffic::{
     self, Changes, Connection, DropReport, OfNode, Report, ServiceTraffic, Verification,
 };
 
-use super::{Arguments, Command, handler, leaf, list_format};
+use super::{Arguments, Command, container, handler, leaf, list_format};
 use crate::app::App;
 use crate::error::{CliError, Outcome};
 use crate::flags::{Flag, Kind, Matches, flag};
@@ -26,11 +26,12 @@ pub(super) const FLOWS: Command = leaf(
 
 pub(super) const TOP: Command = leaf(
     "top",
-    "Display each service's traffic per second, summed over the nodes",
-    "[OPTIONS]",
-    Arguments::None,
+    "Display each service's traffic per second, summed over the nodes, or a container's processes",
+    "[OPTIONS] | CONTAINER [ps OPTIONS]",
+    Arguments::AtLeast(0),
     (top_flags, handler!(top)),
-);
+)
+.flags_first();
 
 pub(super) const DROPS: Command = leaf(
     "drops",
@@ -211,6 +212,14 @@ fn warn(app: &mut App, warning: Option<String>) -> Outcome {
 }
 
 async fn top(app: &mut App, matches: &Matches) -> Outcome {
+    match (matches.args.is_empty(), matches.given().next()) {
+        (true, _) => {}
+        (false, None) => return container::top(app, matches).await,
+        (false, Some(flag)) => {
+            let text = format!("--{flag} is for the services' traffic, and takes no container");
+            return Err(CliError::refused(text));
+        }
+    }
     let readings = matches.uint("readings").unwrap_or(u64::MAX);
     let mut before: Report<ServiceTraffic> = fetch(app, matches, traffic::SERVICES, "").await?;
     for _ in 0..readings {

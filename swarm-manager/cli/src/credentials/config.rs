@@ -89,6 +89,12 @@ impl Config {
         field(object, name)?.as_str()
     }
 
+    /// The names in a section.
+    pub(super) fn names(&self, section: &str) -> impl Iterator<Item = &String> {
+        let section = field(&self.0, section).and_then(Value::as_object);
+        section.into_iter().flat_map(Object::keys)
+    }
+
     /// The name of the registry's credential helper, or else of the one for all registries.
     pub(super) fn helper(&self, key: &str) -> Option<&str> {
         let own = self.entries("credHelpers", key).next();

@@ -4,6 +4,7 @@
 mod config;
 mod helper;
 
+use std::collections::BTreeSet;
 use std::io::Write as _;
 use std::path::PathBuf;
 use std::process::Command;
@@ -122,6 +123,31 @@ impl Store {
         let config = self.read().unwrap_or_default();
         let keys = config.setting(&["detachKeys"]).unwrap_or_default();
         keys.to_owned()
+    }
+
+    /// The variables of the setting `proxies`, for containers of the engine at `host`.
+    pub(crate) fn proxies(&self, host: &str) -> Vec<String> {
+        let config = self.read().unwrap_or_default();
+        let has_own = config.names("proxies").any(|name| name == host);
+        let section = if has_own { host } else { "default" };
+        let mut variables = Vec::new();
+        for kind in ["all", "ftp", "http", "https", "no"] {
+            let value = config.setting(&["proxies", section, &format!("{kind}Proxy")]);
+            if let Some(value) = value.filter(|value| !value.is_empty()) {
+                variables.push(format!("{}_PROXY={value}", kind.to_uppercase()));
+                variables.push(format!("{kind}_proxy={value}"));
+            }
+        }
+        variables
+    }
+
+    /// The registries that may have credentials. A login through a helper leaves an entry in
+    /// `auths` too.
+    pub(crate) fn servers(&self) -> BTreeSet<String> {
+        let config = self.read().unwrap_or_default();
+        let names = config.names("auths").chain(config.names("credHelpers"));
+        let names = names.chain(self.variable.names("auths"));
+        names.map(|name| key(name).to_owned()).collect()
     }
 
     fn helper(&self, config: &Config, key: &str) -> Option<Helper> {

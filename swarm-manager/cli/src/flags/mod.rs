@@ -3,16 +3,20 @@
 //! that Docker has and that has no effect in this swarm is there with the reason; the parser
 //! refuses it with that reason, and help texts leave it out.
 
+mod field;
 mod parse;
 mod usage;
 
+pub(crate) use field::Field;
 pub(crate) use parse::{FlagError, Matches, parse};
 pub(crate) use usage::usage;
 
 use swarm_core::byte_size;
 use swarm_core::model::FileKind;
 
-use crate::values::{attachment, check, cpus, duration, file, go, mount, publish, shell, ulimit};
+use crate::values::{
+    attachment, check, container, cpus, duration, file, go, mount, publish, shell, ulimit,
+};
 
 /// The type of a flag's value. It decides the type name in the help text, and how the value is
 /// checked when the flag is parsed.
@@ -24,6 +28,8 @@ pub(crate) enum Kind {
     Lower,
     Int,
     Uint,
+    /// A number of 16 bits.
+    Uint16,
     /// A number of 32 bits.
     Uint32,
     Float,
@@ -65,7 +71,21 @@ pub(crate) enum Kind {
     /// A published port.
     Port,
     Mount,
+    /// A network of a service.
     Network,
+    /// A network of a standalone container.
+    Endpoint,
+    /// The name of a standard stream, repeatable.
+    Stream,
+    Gpus,
+    /// `path:weight`, repeatable.
+    DeviceWeight,
+    /// `path:size`, repeatable.
+    DeviceBytes,
+    /// `path:number`, repeatable.
+    DeviceOperations,
+    /// An image reference, repeatable.
+    Image,
     /// A secret or config that a container sees as a file, repeatable.
     File(FileKind),
     /// `host[:port]` of a listener.
@@ -84,6 +104,7 @@ impl Kind {
             Self::Text | Self::Lower => "string",
             Self::Int => "int",
             Self::Uint => "uint",
+            Self::Uint16 => "uint16",
             Self::Uint32 => "uint32",
             Self::Float => "float",
             Self::Duration | Self::PositiveDuration => "duration",
@@ -96,7 +117,13 @@ impl Kind {
             | Self::Ip
             | Self::Domain
             | Self::Host
-            | Self::Resource => "list",
+            | Self::Resource
+            | Self::Stream
+            | Self::DeviceWeight
+            | Self::DeviceBytes
+            | Self::DeviceOperations
+            | Self::Image => "list",
+            Self::Gpus => "gpu-request",
             Self::Map => "map",
             Self::Strings => "strings",
             Self::Filter => "filter",
@@ -104,7 +131,7 @@ impl Kind {
             Self::Ulimit => "ulimit",
             Self::Port => "port",
             Self::Mount => "mount",
-            Self::Network => "network",
+            Self::Network | Self::Endpoint => "network",
             Self::File(kind) => kind.name(),
             Self::NodeAddr => "node-addr",
             Self::Cidr => "ipNetSlice",
@@ -123,6 +150,7 @@ impl Kind {
                 self.number(value).map(|_| kept())
             }
             Self::Uint => go::parse_uint(value, 64).map(|_| kept()),
+            Self::Uint16 => go::parse_uint(value, 16).map(|_| kept()),
             Self::Uint32 => go::parse_uint(value, 32).map(|_| kept()),
             Self::Float => go::parse_float(value).map(|_| kept()),
             Self::PositiveDuration => check::positive_duration(value),
@@ -139,6 +167,13 @@ impl Kind {
             Self::Port => publish::ranges(value).map(|_| kept()),
             Self::Mount => mount::parse(value).map(|_| kept()),
             Self::Network => attachment::parse(value).map(|_| kept()),
+            Self::Endpoint => attachment::endpoint(value).map(|_| kept()),
+            Self::Stream => container::stream(value),
+            Self::Gpus => container::gpus(value).map(|_| kept()),
+            Self::DeviceWeight => container::device_weight(value).map(|_| kept()),
+            Self::DeviceBytes => container::device_bytes(value).map(|_| kept()),
+            Self::DeviceOperations => container::device_operations(value).map(|_| kept()),
+            Self::Image => check::image(value),
             Self::File(kind) => file::parse(kind, value).map(|_| kept()),
             Self::NodeAddr => check::node_addr(value),
             Self::Cidr => check::cidr(value),
@@ -165,6 +200,8 @@ impl Kind {
 pub(crate) struct Flag {
     pub name: &'static str,
     pub short: Option<char>,
+    /// A second long name, which help texts leave out.
+    pub alias: Option<&'static str>,
     pub kind: Kind,
     /// The value when the flag is not given; empty for none.
     pub default: &'static str,
@@ -178,6 +215,7 @@ pub(crate) const fn flag(name: &'static str, kind: Kind, help: &'static str) -> 
     Flag {
         name,
         short: None,
+        alias: None,
         kind,
         default: "",
         help,
@@ -194,13 +232,21 @@ impl Flag {
         }
     }
 
+    /// Adds a second long name.
+    pub(crate) const fn alias(self, alias: &'static str) -> Self {
+        Self {
+            alias: Some(alias),
+            ..self
+        }
+    }
+
     /// Adds a default value.
     pub(crate) const fn default(self, default: &'static str) -> Self {
         Self { default, ..self }
     }
 
     /// Marks a flag that Docker has and that is refused, because it can have no effect in this
-    /// swarm.
+    /// swarm. If it has a default, that value is accepted.
     pub(crate) const fn refused(self, reason: &'static str) -> Self {
         Self {
             refusal: Some(reason),

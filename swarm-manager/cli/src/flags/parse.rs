@@ -79,7 +79,8 @@ impl Matches {
         if name.is_empty() || name.starts_with('-') {
             return Err(FlagError::Syntax(format!("--{word}")));
         }
-        let Some(flag) = self.flags.iter().copied().find(|flag| flag.name == name) else {
+        let is_named = |flag: &Flag| flag.name == name || flag.alias == Some(name);
+        let Some(flag) = self.flags.iter().copied().find(is_named) else {
             let help = name == "help";
             return Err(if help {
                 FlagError::Help
@@ -151,7 +152,12 @@ impl Matches {
 
     /// The first given flag that is refused, with the reason.
     pub(crate) fn refused(&self) -> Option<(&'static str, &'static str)> {
-        let mut given = self.flags.iter().filter(|flag| self.changed(flag.name));
+        let is_default = |flag: &Flag, text| !flag.default.is_empty() && text == flag.default;
+        let differs = |flag: &&Flag| {
+            self.given_text(flag.name)
+                .is_some_and(|it| !is_default(flag, it))
+        };
+        let mut given = self.flags.iter().filter(differs);
         given.find_map(|flag| Some((flag.name, flag.refusal?)))
     }
 
@@ -196,6 +202,14 @@ impl Matches {
     /// Every value given.
     pub(crate) fn list(&self, name: &str) -> &[String] {
         self.values.get(name).map_or(&[], Vec::as_slice)
+    }
+
+    /// The comma separated values.
+    pub(crate) fn strings(&self, name: &str) -> Vec<&str> {
+        self.list(name)
+            .iter()
+            .flat_map(|list| list.split(','))
+            .collect()
     }
 
     /// A boolean flag.

@@ -1,15 +1,29 @@
 //! `--network NAME` and `--network name=N,alias=A,driver-opt=k=v`.
 
+use swarm_api::container::create::{EndpointIpam, EndpointSettings};
 use swarm_api::swarm::task_spec::NetworkAttachmentConfig;
 
 use super::{csv, publish};
 
-/// Reads one flag value. The target is the network's name or identifier as the user wrote it.
+/// A network of a service. The target is its name or identifier as the user wrote it.
 pub(crate) fn parse(text: &str) -> Result<NetworkAttachmentConfig, String> {
-    let mut network = NetworkAttachmentConfig::default();
+    let (target, settings) = read(text, true)?;
+    Ok(NetworkAttachmentConfig {
+        target,
+        aliases: settings.aliases,
+        driver_opts: settings.driver_opts,
+    })
+}
+
+/// A network of a standalone container, and the container's settings on it.
+pub(crate) fn endpoint(text: &str) -> Result<(String, EndpointSettings), String> {
+    read(text, false)
+}
+
+fn read(text: &str, of_service: bool) -> Result<(String, EndpointSettings), String> {
+    let (mut name, mut settings) = (String::new(), EndpointSettings::default());
     if !publish::has_field(text) {
-        text.clone_into(&mut network.target);
-        return Ok(network);
+        return Ok((text.to_owned(), settings));
     }
     for field in csv::split(text)? {
         let lower = field.to_lowercase();
@@ -17,25 +31,37 @@ pub(crate) fn parse(text: &str) -> Result<NetworkAttachmentConfig, String> {
             .split_once('=')
             .filter(|(key, _)| !key.is_empty())
             .ok_or_else(|| format!("invalid field {field}"))?;
-        let value = value.trim();
-        match key.trim() {
-            "name" => value.clone_into(&mut network.target),
-            "alias" => network.aliases.push(value.to_owned()),
-            "driver-opt" => network.driver_opts.extend([driver_option(value)?]),
-            // Docker's client accepts these keys, which are for containers, and drops them.
-            "ip" | "ip6" | "mac-address" | "link-local-ip" | "gw-priority" => {
-                return Err(format!("{} is not supported for services", key.trim()));
+        let (key, value) = (key.trim(), value.trim().to_owned());
+        match key {
+            "name" => name = value,
+            "alias" => settings.aliases.push(value),
+            "driver-opt" => settings.driver_opts.extend([driver_option(&value)?]),
+            // Docker's client accepts these keys for a service, and drops them.
+            "ip" | "ip6" | "mac-address" | "link-local-ip" | "gw-priority" if of_service => {
+                return Err(format!("{key} is not supported for services"));
+            }
+            "ip" => ipam(&mut settings).ipv4_address = value,
+            "ip6" => return Err("ip6 is not supported: containers have IPv4 addresses".to_owned()),
+            "link-local-ip" => ipam(&mut settings).link_local_ips.push(value),
+            "mac-address" => settings.mac_address = value,
+            "gw-priority" => {
+                let invalid = |_| format!("invalid gw-priority ({value}): invalid syntax");
+                settings.gw_priority = value.parse().map_err(invalid)?;
             }
             other => return Err(format!("invalid field key {other}")),
         }
     }
-    if network.target.is_empty() {
+    if name.is_empty() {
         return Err("network name/id is not specified".to_owned());
     }
-    Ok(network)
+    Ok((name, settings))
 }
 
-fn driver_option(text: &str) -> Result<(String, String), String> {
+fn ipam(settings: &mut EndpointSettings) -> &mut EndpointIpam {
+    settings.ipam_config.get_or_insert_default()
+}
+
+pub(crate) fn driver_option(text: &str) -> Result<(String, String), String> {
     let (name, option) = text
         .split_once('=')
         .filter(|(name, _)| !name.is_empty())

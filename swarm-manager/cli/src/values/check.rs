@@ -4,6 +4,7 @@
 use std::net::IpAddr;
 
 use ipnet::IpNet;
+use swarm_core::image_reference::ImageReference;
 
 use super::duration;
 
@@ -44,6 +45,12 @@ pub(crate) fn filter(value: &str) -> Result<String, String> {
         return Err("bad format of filter (expected name=value)".to_owned());
     };
     Ok(format!("{}={}", name.trim().to_lowercase(), wanted.trim()))
+}
+
+/// An image reference.
+pub(crate) fn image(value: &str) -> Result<String, String> {
+    let parsed = ImageReference::as_written(value).map_err(|error| error.to_string());
+    parsed.map(|_| value.to_owned())
 }
 
 /// An IP address, in its shortest form.

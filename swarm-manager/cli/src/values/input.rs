@@ -38,7 +38,7 @@ pub(crate) fn text(path: &str) -> Result<String, String> {
 }
 
 /// An error in Go's words: lower case, without its number.
-fn reason(error: &io::Error) -> String {
+pub(crate) fn reason(error: &io::Error) -> String {
     let text = error.to_string().to_lowercase();
     text.split(" (os error").next().unwrap_or(&text).to_owned()
 }

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 pub(crate) mod attachment;
 pub(crate) mod check;
+pub(crate) mod container;
 pub(crate) mod cpus;
 pub(crate) mod csv;
 pub(crate) mod duration;

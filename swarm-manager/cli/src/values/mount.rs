@@ -106,7 +106,7 @@ pub(crate) fn recursive(mount: &mut Mount, value: &str) -> Result<(), String> {
 }
 
 /// A source that starts with a dot is relative to the working directory.
-fn source(value: &str) -> String {
+pub(super) fn source(value: &str) -> String {
     if !value.starts_with('.') {
         return value.to_owned();
     }

@@ -2,6 +2,7 @@
 
 use std::net::IpAddr;
 
+use swarm_api::container::create::PortBinding;
 use swarm_api::swarm::endpoint::PortConfig;
 
 use super::{csv, go};
@@ -54,8 +55,34 @@ pub(crate) fn parse(text: &str) -> Result<Vec<PortConfig>, String> {
 
 /// Reads one flag value, and leaves a range as it is.
 pub(crate) fn ranges(text: &str) -> Result<Ranges, String> {
+    match with_address(text)? {
+        (ports, "") => Ok(ports),
+        _ => Err("hostip is not supported".to_owned()),
+    }
+}
+
+/// Reads one flag value of a standalone container: its ports, as `80/tcp`, and where they are
+/// published. A range for a single port lets the engine choose among its numbers.
+pub(crate) fn bindings(text: &str) -> Result<Vec<(String, PortBinding)>, String> {
+    let (ports, address) = with_address(text)?;
+    let binding = |target: u16| {
+        let host_port = match ports.published {
+            (0, 0) => String::new(),
+            (first, last) if matches!(ports.steps(), [0, steps] if steps > 0) => {
+                format!("{first}-{last}")
+            }
+            (first, _) => (first + (target - ports.targets.0)).to_string(),
+        };
+        let host_ip = address.to_owned();
+        let port = format!("{target}/{}", ports.protocol);
+        (port, PortBinding { host_ip, host_port })
+    };
+    Ok((ports.targets.0..=ports.targets.1).map(binding).collect())
+}
+
+fn with_address(text: &str) -> Result<(Ranges, &str), String> {
     if has_field(text) {
-        long(text)
+        long(text).map(|ports| (ports, ""))
     } else {
         short(text)
     }
@@ -123,7 +150,7 @@ pub(crate) fn range(text: &str) -> Option<(u16, u16)> {
     (first <= last).then_some((first, last))
 }
 
-fn short(text: &str) -> Result<Ranges, String> {
+fn short(text: &str) -> Result<(Ranges, &str), String> {
     let mut parts = text.rsplitn(3, ':');
     let target_part = parts.next().unwrap_or_default();
     let host_part = parts.next().unwrap_or_default();
@@ -133,7 +160,7 @@ fn short(text: &str) -> Result<Ranges, String> {
         Some((port, protocol)) => (port, protocol.to_lowercase()),
         None => (target_part, "tcp".to_owned()),
     };
-    check_address(address)?;
+    let address = bare_address(address)?;
     if target_text.is_empty() {
         return Err(format!("no port specified: {text}<empty>"));
     }
@@ -152,13 +179,11 @@ fn short(text: &str) -> Result<Ranges, String> {
     if !matches!(protocol.as_str(), "tcp" | "udp" | "sctp") {
         return Err(format!("invalid proto: {protocol}"));
     }
-    if !address.is_empty() {
-        return Err("hostip is not supported".to_owned());
-    }
-    Ok(ports)
+    Ok((ports, address))
 }
 
-fn check_address(address: &str) -> Result<(), String> {
+/// An IPv6 address stands in brackets.
+fn bare_address(address: &str) -> Result<&str, String> {
     let bare = address
         .strip_prefix('[')
         .and_then(|a| a.strip_suffix(']'))
@@ -166,7 +191,7 @@ fn check_address(address: &str) -> Result<(), String> {
     if !bare.is_empty() && bare.parse::<IpAddr>().is_err() {
         return Err(format!("invalid IP address: {bare}"));
     }
-    Ok(())
+    Ok(bare)
 }
 
 /// Ports that are published on every node.
@@ -245,7 +270,7 @@ mod tests {
     proptest::proptest! {
         #[test]
         fn no_text_panics(text in "[0-9a-z:/=,\\-\\[\\]\"]{0,20}") {
-            drop(parse(&text));
+            drop((parse(&text), bindings(&text)));
         }
     }
 }

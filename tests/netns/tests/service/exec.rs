@@ -2,19 +2,17 @@
 
 use std::{
     fs::File,
-    io::{BufRead as _, BufReader, Read as _, Write as _},
+    io::{BufRead as _, BufReader, Write as _},
     process::{Child, Command, Output, Stdio},
-    sync::mpsc,
     thread,
 };
 
 use nix::{
-    pty::openpty,
     sys::signal::{Signal, kill},
     unistd::Pid,
 };
 use swarm_testkit::{netns::run, wait};
-use swarm_tests_netns::{CONVERGE_TIMEOUT, Swarm, Task, run_with_stdin};
+use swarm_tests_netns::{CONVERGE_TIMEOUT, Swarm, Task, pty::Pty, run_with_stdin};
 
 use crate::refusal;
 
@@ -160,43 +158,18 @@ fn carries_streams_and_exit_codes(swarm: &Swarm) {
 }
 
 fn has_a_terminal(swarm: &Swarm, task: &Task) {
-    let pty = openpty(None, None).unwrap();
-    let slave = || pty.slave.try_clone().unwrap();
-    let stty = |words: &[&str]| {
-        let output = Command::new("stty").args(words).stdin(slave()).output();
-        String::from_utf8(output.unwrap().stdout).unwrap()
-    };
-    stty(&["rows", "30", "cols", "100"]);
-    let mode = stty(&["--save"]);
+    let mut pty = Pty::open().unwrap();
+    let mode = pty.stty(&["--save"]).unwrap();
     let script = "while read line; do busybox stty size; [ $line = go ] && sleep 1005; done";
     let mut client = exec(swarm, &["-it", "--detach-keys", "ctrl-x"], script);
-    let client = client.stdin(slave()).stdout(slave()).stderr(Stdio::piped());
-    let client = client.spawn().unwrap();
-    let mut keyboard = File::from(pty.master.try_clone().unwrap());
-    let (screen, shown) = mpsc::channel();
-    let output = BufReader::new(keyboard.try_clone().unwrap()).bytes();
-    thread::spawn(move || {
-        output
-            .map_while(Result::ok)
-            .try_for_each(|it| screen.send(it))
-    });
-    let mut text = String::new();
-    let mut until_size = |size: &str| {
-        wait::until_true(size, CONVERGE_TIMEOUT, || {
-            text.extend(shown.try_iter().map(char::from));
-            keyboard.write_all(b"size\r").unwrap();
-            text.contains(size)
-        })
-        .unwrap();
-    };
-    wait::until_true("raw mode", CONVERGE_TIMEOUT, || stty(&["--save"]) != mode).unwrap();
-    until_size("30 100\r\n");
-    stty(&["rows", "40", "cols", "120"]);
+    let client = pty.spawn(&mut client).unwrap();
+    pty.until_shown("size\r", "30 100\r\n").unwrap();
+    pty.stty(&["rows", "40", "cols", "120"]).unwrap();
     kill(Pid::from_raw(client.id().cast_signed()), Signal::SIGWINCH).unwrap();
-    until_size("40 120\r\n");
-    keyboard.write_all(b"go\r").unwrap();
+    pty.until_shown("size\r", "40 120\r\n").unwrap();
+    pty.press("go\r").unwrap();
     until_sleeps(task, 1005, true);
-    keyboard.write_all(b"\x18").unwrap();
+    pty.press("\x18").unwrap();
     assert!(ended(client).2.contains("read escape sequence"));
-    assert_eq!(stty(&["--save"]), mode);
+    assert_eq!(pty.stty(&["--save"]).unwrap(), mode);
 }

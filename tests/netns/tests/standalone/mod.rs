@@ -2,6 +2,7 @@
 
 mod applications;
 mod build;
+mod cli;
 mod images;
 mod lifecycle;
 mod macvlan;

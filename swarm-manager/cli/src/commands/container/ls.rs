@@ -280,7 +280,7 @@ fn group(key: &str, first: u16, last: u16) -> String {
     }
 }
 
-fn with_port(ip: &str, port: &str) -> String {
+pub(super) fn with_port(ip: &str, port: &str) -> String {
     if ip.contains(':') {
         format!("[{ip}]:{port}")
     } else {

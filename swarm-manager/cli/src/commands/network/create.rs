@@ -4,16 +4,12 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 
 use ipnet::IpNet;
-use swarm_api::network::{Ipam, IpamConfig, NetworkCreate, NetworkCreated};
+use swarm_api::network::{ConfigReference, Ipam, IpamConfig, NetworkCreate, NetworkCreated};
 
 use crate::app::App;
 use crate::error::{CliError, Outcome};
 use crate::flags::{Flag, Kind, Matches, flag};
 use crate::values::pairs;
-
-/// Why flags are refused.
-const CONFIG_ONLY: &str =
-    "it is for networks of single nodes, whose configuration differs from node to node";
 
 pub(super) fn flags() -> Vec<Flag> {
     vec![
@@ -40,7 +36,7 @@ pub(super) fn flags() -> Vec<Flag> {
             Kind::Bool,
             "Enable or disable IPv6 address assignment",
         )
-        .refused("tasks have IPv4 addresses"),
+        .refused("containers have IPv4 addresses"),
         flag(
             "attachable",
             Kind::Bool,
@@ -52,14 +48,12 @@ pub(super) fn flags() -> Vec<Flag> {
             "config-only",
             Kind::Bool,
             "Create a configuration only network",
-        )
-        .refused(CONFIG_ONLY),
+        ),
         flag(
             "config-from",
             Kind::Text,
             "The network from which to copy the configuration",
-        )
-        .refused(CONFIG_ONLY),
+        ),
         flag("ipam-driver", Kind::Text, "IP Address Management Driver").default("default"),
         flag(
             "subnet",
@@ -84,7 +78,7 @@ pub(super) fn flags() -> Vec<Flag> {
         .default("map[]"),
         flag("ipam-opt", Kind::Map, "Set IPAM driver specific options")
             .default("map[]")
-            .refused("the managers assign the addresses, and have no options for it"),
+            .refused("the only IPAM driver has no options"),
     ]
 }
 
@@ -108,6 +102,12 @@ fn request(matches: &Matches) -> Result<NetworkCreate, String> {
         internal: matches.on("internal"),
         attachable: matches.on("attachable"),
         ingress: matches.on("ingress"),
+        config_only: matches.on("config-only"),
+        config_from: matches
+            .given_text("config-from")
+            .map(|network| ConfigReference {
+                network: network.to_owned(),
+            }),
         options: pairs(matches.list("opt")),
         labels: pairs(matches.list("label")),
         enable_ipv4: matches.changed("ipv4").then(|| matches.on("ipv4")),
@@ -115,20 +115,11 @@ fn request(matches: &Matches) -> Result<NetworkCreate, String> {
     })
 }
 
-/// The comma separated values of a flag.
-fn strings<'a>(matches: &'a Matches, name: &str) -> Vec<&'a str> {
-    matches
-        .list(name)
-        .iter()
-        .flat_map(|list| list.split(','))
-        .collect()
-}
-
 /// The subnets, each with the range, gateway and taken addresses that lie in it.
 fn pools(matches: &Matches) -> Result<Vec<IpamConfig>, String> {
-    let subnets = strings(matches, "subnet");
-    let ranges = strings(matches, "ip-range");
-    let gateways = strings(matches, "gateway");
+    let subnets = matches.strings("subnet");
+    let ranges = matches.strings("ip-range");
+    let gateways = matches.strings("gateway");
     if subnets.len() < ranges.len() || subnets.len() < gateways.len() {
         return Err("every ip-range or gateway must have a corresponding subnet".to_owned());
     }
@@ -229,6 +220,20 @@ mod tests {
                 "Config": []}, "Internal": false, "Attachable": false, "Ingress": false,
                 "ConfigOnly": false, "ConfigFrom": null, "Options": {}, "Labels": {},
                 "Name": "mynet"})
+        );
+    }
+
+    #[test]
+    fn a_configuration_network_is_requested_as_by_docker() {
+        let only = ask(&["--config-only", "-o", "parent=eth0", "n"]).unwrap();
+        assert_eq!(
+            (&only["ConfigOnly"], &only["Driver"]),
+            (&json!(true), &json!("bridge"))
+        );
+        let from = ask(&["-d=macvlan", "--scope=swarm", "--config-from=n", "m"]).unwrap();
+        assert_eq!(
+            (&from["ConfigFrom"], &from["Scope"]),
+            (&json!({"Network": "n"}), &json!("swarm"))
         );
     }
 

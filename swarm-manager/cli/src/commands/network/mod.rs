@@ -1,5 +1,6 @@
-//! `network`: creating, listing, inspecting and removing networks.
+//! `network`: networks, and the containers on them.
 
+mod connect;
 mod create;
 mod ls;
 mod rm;
@@ -12,6 +13,20 @@ use crate::error::Outcome;
 use crate::flags::{Flag, Kind, Matches, flag};
 
 pub(super) const COMMANDS: &[Command] = &[
+    leaf(
+        "connect",
+        "Connect a container to a network",
+        "[OPTIONS] NETWORK CONTAINER",
+        Arguments::Exactly(2),
+        (connect::connect_flags, handler!(connect::connect)),
+    ),
+    leaf(
+        "disconnect",
+        "Disconnect a container from a network",
+        "[OPTIONS] NETWORK CONTAINER",
+        Arguments::Exactly(2),
+        (connect::disconnect_flags, handler!(connect::disconnect)),
+    ),
     leaf(
         "create",
         "Create a network",

@@ -9,8 +9,8 @@ use swarm_api::swarm::service_spec::ServiceSpec;
 use swarm_api::swarm::task_spec::{Preference, SpreadOver};
 
 use crate::error::{CliError, Outcome};
-use crate::flags::{Flag, Kind, Matches};
-use crate::values::{go, key, mount, pairs, publish, shell};
+use crate::flags::{Field, Flag, Matches};
+use crate::values::{key, mount, pairs, publish};
 
 /// What a row has to work with besides the specification.
 pub(super) struct Given<'a> {
@@ -146,55 +146,6 @@ pub(super) struct Edit<T> {
 pub(super) fn read_all<T: Item>(texts: &[String]) -> Result<Vec<T>, CliError> {
     let read: Result<Vec<Vec<T>>, String> = texts.iter().map(|text| T::read(text)).collect();
     Ok(read.map_err(CliError::refused)?.concat())
-}
-
-/// A value of the specification that one flag sets.
-pub(super) trait Field: Sized {
-    /// Reads the flag's value.
-    fn read(kind: Kind, text: &str) -> Result<Self, String>;
-}
-
-impl Field for String {
-    fn read(_: Kind, text: &str) -> Result<Self, String> {
-        Ok(text.to_owned())
-    }
-}
-
-impl Field for bool {
-    fn read(_: Kind, text: &str) -> Result<Self, String> {
-        go::parse_bool(text)
-    }
-}
-
-impl Field for i64 {
-    fn read(kind: Kind, text: &str) -> Result<Self, String> {
-        kind.number(text)
-    }
-}
-
-impl Field for u64 {
-    fn read(_: Kind, text: &str) -> Result<Self, String> {
-        go::parse_uint(text, 64)
-    }
-}
-
-impl Field for f64 {
-    fn read(_: Kind, text: &str) -> Result<Self, String> {
-        go::parse_float(text)
-    }
-}
-
-/// Shell words.
-impl Field for Vec<String> {
-    fn read(_: Kind, text: &str) -> Result<Self, String> {
-        shell::split(text)
-    }
-}
-
-impl<T: Field> Field for Option<T> {
-    fn read(kind: Kind, text: &str) -> Result<Self, String> {
-        T::read(kind, text).map(Some)
-    }
 }
 
 /// An item of a list of the specification.

@@ -1,11 +1,7 @@
 //! `backup` and `restore`. The manager seals and opens the backup; these commands only copy it.
 
 use std::fs::{self, File};
-use std::io::{self, Read, Write};
-use std::path::Path;
 
-use http_body_util::BodyExt as _;
-use hyper::body::Incoming;
 use swarm_api::swarm::backup as names;
 use swarm_api::swarm::cluster::Swarm;
 use swarm_api::swarm::node::Node;
@@ -15,13 +11,11 @@ use swarm_core::control::REJOIN_GRACE;
 use super::{address_flags, availability, init::with_hint};
 use crate::app::App;
 use crate::command::BINARY;
+use crate::commands::files::{self, STANDARD, of_file};
 use crate::commands::prompt::read_key;
 use crate::error::{CliError, Outcome};
 use crate::flags::{Flag, Kind, Matches, flag};
 use crate::values::input::{self, MAX_TEXT};
-
-/// The name of standard input or output.
-const STANDARD: &str = "-";
 
 pub(super) fn backup_flags() -> Vec<Flag> {
     vec![
@@ -59,10 +53,10 @@ pub(super) async fn backup(app: &mut App, matches: &Matches) -> Outcome {
          the backup cannot be restored."
     );
     if output == STANDARD {
-        copy(body, &mut app.terminal.out, CliError::Output).await?;
+        files::copy("backup", body, &mut app.terminal.out, CliError::Output).await?;
         return key_file.map_or_else(|| app.warn(key_message), |_| Ok(()));
     }
-    save(body, output).await?;
+    files::save("backup", body, output).await?;
     app.say(format_args!("Backup written to {output}."))?;
     key_file.map_or_else(|| app.say(key_message), |_| Ok(()))
 }
@@ -77,39 +71,12 @@ fn check_output(output: &str, key_file: Option<&str>, to_terminal: bool) -> Outc
         STANDARD if to_terminal => "refusing to write a backup to a terminal: use --output FILE",
         STANDARD => return Ok(()),
         _ if key_file.is_some_and(is_key_file) => "--output would replace the key file",
-        // The rename would replace a device or a link such as /dev/stdout.
-        _ if fs::symlink_metadata(output).is_ok_and(|found| !found.is_file()) => {
+        _ if !files::is_replaceable(output) => {
             "--output must be a regular file, or \"-\" for standard output"
         }
         _ => return Ok(()),
     };
     Err(CliError::refused(problem))
-}
-
-/// Writes the file with mode 0600. It gets its name only when it is complete and synced.
-async fn save(body: Incoming, output: &str) -> Outcome {
-    let path = Path::new(output);
-    let dir = path.parent().filter(|dir| !dir.as_os_str().is_empty());
-    let file = tempfile::NamedTempFile::new_in(dir.unwrap_or_else(|| Path::new(".")));
-    let mut file = file.map_err(of_file(output))?;
-    copy(body, &mut file, of_file(output)).await?;
-    let synced = file.as_file().sync_all();
-    let renamed = synced.and_then(|()| file.persist(path).map_err(|failed| failed.error));
-    let kept = renamed.and_then(|_file| swarm_disk::sync_parent(path));
-    kept.map_err(of_file(output))
-}
-
-async fn copy(
-    mut body: Incoming,
-    to: &mut impl Write,
-    unwritten: impl Fn(io::Error) -> CliError,
-) -> Outcome {
-    while let Some(frame) = body.frame().await {
-        let broken = |error| CliError::refused(format!("the backup is incomplete: {error}"));
-        let data = frame.map_err(broken)?.into_data().unwrap_or_default();
-        to.write_all(&data).map_err(&unwritten)?;
-    }
-    to.flush().map_err(unwritten)
 }
 
 pub(super) async fn restore(app: &mut App, matches: &Matches) -> Outcome {
@@ -118,7 +85,7 @@ pub(super) async fn restore(app: &mut App, matches: &Matches) -> Outcome {
         let text = "a backup on standard input needs --key-file";
         return Err(CliError::refused(text));
     }
-    let file = open(path).map_err(of_file(path))?;
+    let file = files::open(app, path)?;
     let key = match key_file {
         Some(key_file) => key_in(key_file)?,
         None => parse_key(&read_key(app, "Enter backup key: ")?, "the input")?,
@@ -161,17 +128,6 @@ async fn print_next_steps(app: &mut App, node: &str) -> Outcome {
     Ok(())
 }
 
-fn open(path: &str) -> io::Result<Box<dyn Read + Send>> {
-    if path == STANDARD {
-        return Ok(Box::new(io::stdin()));
-    }
-    let file = File::open(path)?;
-    if file.metadata()?.is_dir() {
-        return Err(io::ErrorKind::IsADirectory.into());
-    }
-    Ok(Box::new(file))
-}
-
 fn new_key() -> Result<SecretKey, CliError> {
     let mut bytes = [0; 32];
     let key = getrandom::fill(&mut bytes).ok();
@@ -191,13 +147,6 @@ fn parse_key(text: &str, source: &str) -> Result<SecretKey, CliError> {
             "{source} is not a key: expected one line, SWMKEY-1- and 43 more characters"
         ))
     })
-}
-
-fn of_file(path: &str) -> impl Fn(io::Error) -> CliError {
-    move |source| CliError::Input {
-        path: path.to_owned(),
-        source,
-    }
 }
 
 #[cfg(test)]

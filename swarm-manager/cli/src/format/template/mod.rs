@@ -30,6 +30,12 @@ impl Template {
         self.execute(&object, Mode::Rows)
     }
 
+    /// The same for a container or an image, of which `swarm-api` has no type.
+    pub(crate) fn execute_untyped(&self, mut object: Value) -> Result<String, TemplateError> {
+        zeros::complete_untyped(&mut object);
+        self.execute(&object, Mode::Rows)
+    }
+
     /// Runs the template over `data`.
     pub(crate) fn execute(&self, data: &Value, mode: Mode) -> Result<String, TemplateError> {
         self.0.execute(data, mode, &DockerFunctions)

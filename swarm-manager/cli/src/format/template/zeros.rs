@@ -18,6 +18,47 @@ pub(super) fn complete<'de, T: Deserialize<'de>>(object: &mut Value) {
     drop(T::deserialize(Completing(object)));
 }
 
+/// The structures of a container or an image, with the fields that are left out when they are empty.
+const OPTIONAL: [(&str, &[&str]); 4] = [
+    ("", &["SizeRootFs", "SizeRw"]),
+    (
+        "/Config",
+        &[
+            "ExposedPorts",
+            "Healthcheck",
+            "Shell",
+            "StopSignal",
+            "StopTimeout",
+        ],
+    ),
+    (
+        "/HostConfig",
+        &["Annotations", "Init", "Mounts", "Sysctls", "Tmpfs"],
+    ),
+    ("/State", &["Health"]),
+];
+/// Their maps.
+const MAPS: [&str; 3] = [
+    "/Config/Labels",
+    "/NetworkSettings/Networks",
+    "/NetworkSettings/Ports",
+];
+
+/// The same for a container or an image, so that `{{if .State.Health}}` is no mistake.
+pub(super) fn complete_untyped(object: &mut Value) {
+    let structures = OPTIONAL.into_iter().map(|(path, fields)| {
+        let fields = fields
+            .iter()
+            .map(|field| ((*field).to_owned(), Value::Null));
+        (path, Value::Object(fields.collect()))
+    });
+    for (path, absent) in structures.chain(MAPS.map(|path| (path, Value::Null))) {
+        if let Some(Value::Object(found)) = object.pointer_mut(path) {
+            found.insert(ABSENT.to_owned(), absent);
+        }
+    }
+}
+
 /// Reads one value, and replaces it by its type's zero value if it is `null`.
 struct Completing<'a>(&'a mut Value);
 

@@ -1,24 +1,28 @@
 //! `image`: the images of this host.
 
-use serde_json::Value;
-use swarm_api::image::pull::PullMessage;
+mod archives;
+mod history;
+pub(super) mod messages;
+mod registry;
+
+pub(super) use registry::{new_name, request_pull, with_tag};
+
+use serde_json::json;
 use swarm_api::image::{ImageDeleted, ImageSummary, ImagesPruned};
 use swarm_core::image_reference::ImageReference;
 
 use super::prune::{self, Prune};
-use super::service::registry::{credentials, headers};
 use super::{
-    Arguments, Command, filter_flag, filter_pairs, handler, inspect, inspect_format, leaf,
-    list_format,
+    Arguments, Command, Section, filter_flag, filter_pairs, handler, inspect, inspect_format, leaf,
+    list_format, no_flags,
 };
 use crate::app::App;
-use crate::client::{each_line, filters};
+use crate::client::filters;
 use crate::error::{CliError, Outcome, join};
 use crate::flags::{Flag, Kind, Matches, flag};
 use crate::format::table::{Columns, Row, render};
 use crate::format::text::short_id;
 use crate::format::{human, time};
-use crate::progress::{Line, Screen};
 
 pub(super) const IMAGES: Command = leaf(
     "images",
@@ -29,15 +33,6 @@ pub(super) const IMAGES: Command = leaf(
 )
 .also("{} image ls, {} image list, {} images");
 
-pub(super) const PULL: Command = leaf(
-    "pull",
-    "Download an image from a registry",
-    "[OPTIONS] NAME[:TAG|@DIGEST]",
-    Arguments::Exactly(1),
-    (pull_flags, handler!(pull)),
-)
-.also("{} image pull, {} pull");
-
 pub(super) const RMI: Command = leaf(
     "rmi",
     "Remove one or more images",
@@ -47,25 +42,61 @@ pub(super) const RMI: Command = leaf(
 )
 .also("{} image rm, {} image remove, {} rmi");
 
-pub(super) const COMMANDS: &[Command] = &[
-    leaf(
-        "inspect",
-        "Display detailed information on one or more images",
-        "[OPTIONS] IMAGE [IMAGE...]",
-        Arguments::AtLeast(1),
-        (|| vec![inspect_format()], handler!(run_inspect)),
-    ),
-    IMAGES.named("ls", &["list"]),
-    leaf(
-        "prune",
-        "Remove unused images",
-        "[OPTIONS]",
-        Arguments::None,
-        (prune_flags, handler!(run_prune)),
-    ),
-    PULL,
-    RMI.named("rm", &["remove"]),
+const BOTH: &str = "{} image {name}, {} {name}";
+
+/// The commands that have the same name under `image` and at the top level.
+#[rustfmt::skip] // one command per line
+pub(super) const SHORTCUTS: &[Command] = &[
+    leaf("history", "Show the history of an image", "[OPTIONS] IMAGE", Arguments::Exactly(1), (history::flags, handler!(history::run))).also(BOTH),
+    leaf("import", "Import the contents from a tarball to create a filesystem image", "[OPTIONS] file|URL|- [REPOSITORY[:TAG]]", Arguments::Between(1, 2), (archives::import_flags, handler!(archives::import))).also(BOTH),
+    leaf("load", "Load an image from a tar archive or STDIN", "[OPTIONS]", Arguments::None, (archives::load_flags, handler!(archives::load))).also(BOTH),
+    leaf("pull", "Download an image from a registry", "[OPTIONS] NAME[:TAG|@DIGEST]", Arguments::Exactly(1), (registry::pull_flags, handler!(registry::pull))).also(BOTH).section(Section::Common),
+    leaf("push", "Upload an image to a registry", "[OPTIONS] NAME[:TAG]", Arguments::Exactly(1), (registry::push_flags, handler!(registry::push))).also(BOTH).section(Section::Common),
+    leaf("save", "Save one or more images to a tar archive (streamed to STDOUT by default)", "[OPTIONS] IMAGE [IMAGE...]", Arguments::AtLeast(1), (archives::save_flags, handler!(archives::save))).also(BOTH),
+    leaf("tag", "Create a tag TARGET_IMAGE that refers to SOURCE_IMAGE", "SOURCE_IMAGE[:TAG] TARGET_IMAGE[:TAG]", Arguments::Exactly(2), (no_flags, handler!(registry::tag))).also(BOTH),
 ];
+
+/// The other commands of `image`, except for `build`.
+#[rustfmt::skip]
+pub(super) const OTHERS: &[Command] = &[
+    leaf("inspect", "Display detailed information on one or more images", "[OPTIONS] IMAGE [IMAGE...]", Arguments::AtLeast(1), (|| vec![inspect_format()], handler!(run_inspect))),
+    IMAGES.named("ls", &["list"]),
+    leaf("prune", "Remove unused images", "[OPTIONS]", Arguments::None, (prune_flags, handler!(run_prune))),
+    RMI.named("rm", &["rmi", "remove"]),
+];
+
+pub(super) const PLATFORM: Flag = flag(
+    "platform",
+    Kind::Text,
+    "Set platform if server is multi-platform capable",
+);
+pub(super) const CHANGE: Flag = flag(
+    "change",
+    Kind::List,
+    "Apply Dockerfile instruction to the created image",
+)
+.short('c');
+pub(super) const CONTENT_TRUST: Flag = flag("disable-content-trust", Kind::Bool, "")
+    .default("true")
+    .refused("there is no content trust: name the image by its digest");
+
+/// `--platform OS/ARCH[/VARIANT]` for the routes that take it as JSON.
+fn platform_json(matches: &Matches) -> Result<String, CliError> {
+    let text = matches.text("platform");
+    let platform = match text.split('/').collect::<Vec<_>>()[..] {
+        [""] => return Ok(String::new()),
+        [os, architecture] => json!({"architecture": architecture, "os": os}),
+        [os, architecture, variant] => {
+            json!({"architecture": architecture, "os": os, "variant": variant})
+        }
+        _ => {
+            return Err(CliError::refused(format!(
+                "invalid platform {text:?}: expected os/arch[/variant]"
+            )));
+        }
+    };
+    Ok(platform.to_string())
+}
 
 const COLUMNS: Columns = Columns {
     headers: &[
@@ -204,67 +235,19 @@ fn rows(image: &ImageSummary, full: bool, app: &App) -> Vec<Row> {
     names.into_iter().map(row).collect()
 }
 
-fn pull_flags() -> Vec<Flag> {
-    vec![flag("quiet", Kind::Bool, "Suppress verbose output").short('q')]
-}
-
-async fn pull(app: &mut App, matches: &Matches) -> Outcome {
-    let image = ImageReference::parse(&matches.args[0])
-        .map_err(|error| CliError::refused(error.to_string()))?;
-    if ImageReference::as_written(&matches.args[0])
-        .is_ok_and(|given| given.tag().is_none() && given.digest().is_none())
-    {
-        app.say("Using default tag: latest")?;
-    }
-    let auth = credentials(&matches.args[0]);
-    if let Err(error) = &auth {
-        // A public image needs none.
-        app.warn(error)?;
-    }
-    let name = image.clone().with_digest(None).familiar_name();
-    let version = image.digest().or_else(|| image.tag()).unwrap_or_default();
-    let query = [("fromImage", name.as_str()), ("tag", version)];
-    let response = app
-        .client
-        .post_stream("/images/create", &query, &headers(auth.as_deref().ok()))
-        .await?;
-    let mut screen = Screen::new(app.terminal.screen);
-    let quiet = matches.on("quiet");
-    each_line(response, |message: PullMessage| {
-        if !message.error.is_empty() {
-            return Err(CliError::refused(message.error));
-        }
-        if quiet {
-            return Ok(());
-        }
-        app.put(&screen.draw(&line(message)))
-    })
-    .await?;
-    app.say(image)
-}
-
-fn line(message: PullMessage) -> Line {
-    let progress = message
-        .progress_detail
-        .filter(|progress| progress.total > 0);
-    let percent = progress.map(|progress| {
-        let percent = progress.current * 100 / progress.total;
-        (u32::try_from(percent).unwrap_or(100), 100)
-    });
-    Line {
-        bar: percent,
-        lasting: message.progress_detail.is_none(),
-        ..Line::new(message.id, message.status)
-    }
-}
-
 fn rm_flags() -> Vec<Flag> {
-    vec![flag("force", Kind::Bool, "Force removal of the image").short('f')]
+    vec![
+        flag("force", Kind::Bool, "Force removal of the image").short('f'),
+        flag("no-prune", Kind::Bool, "Do not delete untagged parents"),
+        flag("platform", Kind::Text, "").refused("an image is removed with all its platforms"),
+    ]
 }
 
 async fn rm(app: &mut App, matches: &Matches) -> Outcome {
-    let force = [("force", "1")];
-    let query: &[(&str, &str)] = if matches.on("force") { &force } else { &[] };
+    let query = &[
+        ("force", matches.one("force")),
+        ("noprune", matches.one("no-prune")),
+    ];
     let mut errors = Vec::new();
     for image in &matches.args {
         let path = format!("/images/{image}");
@@ -299,7 +282,7 @@ async fn run_inspect(app: &mut App, matches: &Matches) -> Outcome {
         let path = format!("/images/{image}/json");
         found.push(app.client.get_text(&path, &[]).await);
     }
-    inspect::print::<Value>(app, matches.text("format"), found)
+    inspect::print_untyped(app, matches.text("format"), found)
 }
 
 fn prune_flags() -> Vec<Flag> {

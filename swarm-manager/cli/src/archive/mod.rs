@@ -1,0 +1,22 @@
+//! Tar archives of local files, for `cp` and for build contexts.
+
+mod pack;
+#[cfg(test)]
+mod tests;
+mod unpack;
+
+pub(crate) use pack::{Owners, Packer};
+pub(crate) use unpack::Unpacker;
+
+use std::io;
+use std::path::Path;
+
+use crate::values::input;
+
+/// Puts the file's name into an error.
+fn about(path: &Path) -> impl FnOnce(io::Error) -> io::Error {
+    move |error| {
+        let text = format!("{}: {}", path.display(), input::reason(&error));
+        io::Error::new(error.kind(), text)
+    }
+}

@@ -1,0 +1,96 @@
+//! Archives that pass between the server and a local file or a standard stream.
+
+use std::fs::{self, File};
+use std::io::{self, Read, Write};
+use std::path::Path;
+
+use http_body_util::BodyExt as _;
+use hyper::body::Incoming;
+
+use crate::app::App;
+use crate::attach::until_terminated;
+use crate::client::Query;
+use crate::error::{CliError, Outcome};
+use crate::flags::{Flag, Kind, Matches, flag};
+
+/// The name of standard input or output.
+pub(super) const STANDARD: &str = "-";
+
+/// `--output` of [`download`].
+pub(super) const OUTPUT: Flag =
+    flag("output", Kind::Text, "Write to a file, instead of STDOUT").short('o');
+
+/// Opens a file, or standard input for `-`.
+pub(super) fn open(app: &mut App, path: &str) -> Result<Box<dyn Read + Send>, CliError> {
+    if path == STANDARD {
+        return Ok(app.terminal.take_input());
+    }
+    let file = File::open(path).map_err(of_file(path))?;
+    if file.metadata().is_ok_and(|found| found.is_dir()) {
+        return Err(of_file(path)(io::ErrorKind::IsADirectory.into()));
+    }
+    Ok(Box::new(file))
+}
+
+/// Writes the archive at `path` to the file of `--output`, or else to standard output.
+pub(super) async fn download(
+    app: &mut App,
+    matches: &Matches,
+    path: &str,
+    query: Query<'_>,
+) -> Outcome {
+    let output = matches.text("output");
+    if output.is_empty() && app.terminal.screen.is_some() {
+        let text = "cowardly refusing to save to a terminal. Use the -o flag or redirect";
+        return Err(CliError::refused(text));
+    }
+    if !is_replaceable(output) {
+        let text = format!("{output} is not a regular file: redirect standard output to it");
+        return Err(CliError::refused(text));
+    }
+    let body = app.client.stream(path, query).await?.into_body();
+    match output {
+        "" => copy("archive", body, &mut app.terminal.out, CliError::Output).await,
+        file => until_terminated(save("archive", body, file)).await,
+    }
+}
+
+/// Whether [`save`] may take this name. It would replace a device, or a link such as `/dev/stdout`.
+pub(super) fn is_replaceable(output: &str) -> bool {
+    !fs::symlink_metadata(output).is_ok_and(|found| !found.is_file())
+}
+
+/// Writes the file with mode 0600. It gets its name only when it is complete and synced.
+pub(super) async fn save(what: &str, body: Incoming, output: &str) -> Outcome {
+    let path = Path::new(output);
+    let dir = path.parent().filter(|dir| !dir.as_os_str().is_empty());
+    let file = tempfile::NamedTempFile::new_in(dir.unwrap_or_else(|| Path::new(".")));
+    let mut file = file.map_err(of_file(output))?;
+    copy(what, body, &mut file, of_file(output)).await?;
+    let synced = file.as_file().sync_all();
+    let renamed = synced.and_then(|()| file.persist(path).map_err(|failed| failed.error));
+    let kept = renamed.and_then(|_file| swarm_disk::sync_parent(path));
+    kept.map_err(of_file(output))
+}
+
+pub(super) async fn copy(
+    what: &str,
+    mut body: Incoming,
+    to: &mut impl Write,
+    unwritten: impl Fn(io::Error) -> CliError,
+) -> Outcome {
+    while let Some(frame) = body.frame().await {
+        let broken = |error| CliError::refused(format!("the {what} is incomplete: {error}"));
+        let data = frame.map_err(broken)?.into_data().unwrap_or_default();
+        to.write_all(&data).map_err(&unwritten)?;
+    }
+    to.flush().map_err(unwritten)
+}
+
+/// Puts the file's name into an error.
+pub(super) fn of_file(path: &str) -> impl Fn(io::Error) -> CliError {
+    move |source| {
+        let path = path.to_owned();
+        CliError::Input { path, source }
+    }
+}
