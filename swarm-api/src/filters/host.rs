@@ -1,5 +1,6 @@
 //! Filters of the lists of a host: images and volumes, and of the calls that remove unused objects.
 
+use serde_json::Value;
 use swarm_core::{model::Labels, time::Timestamp};
 
 use super::Filters;
@@ -41,6 +42,26 @@ fn matches_glob(pattern: &str, text: &str) -> bool {
             splits.any(|at| matches_glob(rest, &after[at..]))
         }),
     }
+}
+
+/// Filters of `/images/search`.
+pub const SEARCH: &[&str] = &["is-automated", "is-official", "stars"];
+
+/// Those of a registry's results that match the filters.
+pub fn search(filters: &Filters, results: &Value) -> Result<Vec<Value>, HttpError> {
+    let mut stars = 0;
+    for text in filters.values("stars").into_iter().flatten() {
+        let invalid = |_| HttpError::invalid(format!("invalid filter 'stars={text}'"));
+        stars = stars.max(text.parse::<u64>().map_err(invalid)?);
+    }
+    let has = |result: &Value, kind: &str| {
+        let is_set = result[kind.replace('-', "_")] == true;
+        filters.any(kind, |value| matches!(value, "true" | "1") == is_set)
+    };
+    let results = results.as_array().into_iter().flatten();
+    let results = results.filter(|it| it["star_count"].as_u64().unwrap_or_default() >= stars);
+    let results = results.filter(|it| has(it, "is-official") && has(it, "is-automated"));
+    Ok(results.cloned().collect())
 }
 
 /// Filters of `/volumes`.
@@ -86,6 +107,8 @@ pub(crate) fn time(text: &str, now: Timestamp) -> Result<Timestamp, HttpError> {
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::*;
 
     fn filters(text: &str, known: &[&str]) -> Filters {
@@ -113,6 +136,14 @@ mod tests {
                 "{text}"
             );
         }
+    }
+
+    #[test]
+    fn the_results_of_a_search_are_filtered() {
+        let wanted = json!({"star_count": 5, "is_official": true});
+        let results = json!([{"star_count": 5}, wanted, {"star_count": 1, "is_official": true}]);
+        let filters = filters(r#"{"stars":["2"],"is-official":["true"]}"#, SEARCH);
+        assert_eq!(search(&filters, &results), Ok(vec![wanted]));
     }
 
     #[test]

@@ -17,7 +17,7 @@ mod swarm;
 
 pub use containers::{CONTAINERS, ContainerFilters};
 pub(crate) use host::time;
-pub use host::{IMAGES, PRUNE, VOLUMES, image, prunable, volume};
+pub use host::{IMAGES, PRUNE, SEARCH, VOLUMES, image, prunable, search, volume};
 pub use swarm::{FILES, NODES, SERVICES, TASKS, TaskFilters, file, node, service};
 
 /// The values of one filter in both JSON forms.

@@ -1,14 +1,12 @@
 //! The parameters of tag, push, save, import, commit and search.
 
 use serde::Deserialize;
-use serde_json::Value;
 use swarm_core::image_reference::ImageReference;
 
 use super::{Image, settings::Settings};
 use crate::{
     HttpError,
     container::{Container, view},
-    filters::Filters,
     json::parse_response,
     version,
 };
@@ -135,9 +133,6 @@ pub struct Search {
 }
 
 impl Search {
-    /// The filters of a search.
-    pub const FILTERS: &[&str] = &["is-automated", "is-official", "stars"];
-
     /// A term that begins with a registry searches that one, any other Docker Hub.
     pub fn new(term: &str, limit: &str) -> Result<Self, HttpError> {
         let limit = match limit {
@@ -154,29 +149,10 @@ impl Search {
             limit: limit.ok_or_else(range)?,
         })
     }
-
-    /// Those of a registry's results that match the filters.
-    pub fn filter(results: &Value, filters: &Filters) -> Result<Vec<Value>, HttpError> {
-        let mut stars = 0;
-        for text in filters.values("stars").into_iter().flatten() {
-            let invalid = |_| HttpError::invalid(format!("invalid filter 'stars={text}'"));
-            stars = stars.max(text.parse::<u64>().map_err(invalid)?);
-        }
-        let has = |result: &Value, kind: &str| {
-            let is_set = result[kind.replace('-', "_")] == true;
-            filters.any(kind, |value| matches!(value, "true" | "1") == is_set)
-        };
-        let results = results.as_array().into_iter().flatten();
-        let results = results.filter(|it| it["star_count"].as_u64().unwrap_or_default() >= stars);
-        let results = results.filter(|it| has(it, "is-official") && has(it, "is-automated"));
-        Ok(results.cloned().collect())
-    }
 }
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
-
     use super::*;
 
     #[test]
@@ -199,7 +175,7 @@ mod tests {
     }
 
     #[test]
-    fn a_search_names_its_registry_and_filters_the_results() {
+    fn a_search_names_its_registry() {
         let search = |term, limit| {
             let search = Search::new(term, limit).ok()?;
             Some(format!(
@@ -210,10 +186,5 @@ mod tests {
         assert_eq!(search("a/b", "").unwrap(), "docker.io a/b 25");
         assert_eq!(search("r:5000/b", "3").unwrap(), "r:5000 b 3");
         assert_eq!(search("a", "101"), None);
-        let wanted = json!({"star_count": 5, "is_official": true});
-        let results = json!([{"star_count": 5}, wanted, {"star_count": 1, "is_official": true}]);
-        let filters = r#"{"stars":["2"],"is-official":["true"]}"#;
-        let filters = Filters::parse(Some(filters), Search::FILTERS).unwrap();
-        assert_eq!(Search::filter(&results, &filters), Ok(vec![wanted]));
     }
 }

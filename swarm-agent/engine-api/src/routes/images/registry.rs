@@ -5,7 +5,7 @@ use std::future::ready;
 use axum::{extract::State, http::HeaderMap};
 use futures::{Stream, StreamExt as _, stream};
 use swarm_api::{
-    HttpError,
+    HttpError, filters,
     image::{
         pull::PullMessage,
         repository,
@@ -114,10 +114,10 @@ pub(super) async fn search(
     parameters: Parameters,
     headers: HeaderMap,
 ) -> HandlerResult {
-    let filters = parameters.filters(Search::FILTERS)?;
+    let wanted = parameters.filters(filters::SEARCH)?;
     let search = Search::new(parameters.text("term"), parameters.text("limit"))?;
     let results = api.images.search(&search, &registry_auth(&headers)).await?;
-    ok(&Search::filter(&results, &filters)?)
+    ok(&filters::search(&wanted, &results)?)
 }
 
 /// What a name and the parameter `tag`, which may be a digest, mean together.
