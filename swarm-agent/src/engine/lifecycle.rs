@@ -160,6 +160,13 @@ impl Lifecycle for LocalHost {
         .await
     }
 
+    async fn remove_link(&self, id: &str, alias: String) -> Result<(), HostError> {
+        self.change(id, OF_TASK, |all, one| async move {
+            all.remove_link(&one, &alias).await
+        })
+        .await
+    }
+
     async fn rename_container(&self, id: &str, name: String) -> Result<(), HostError> {
         self.change(id, OF_TASK, |all, one| async move {
             all.rename(&one, &name).await

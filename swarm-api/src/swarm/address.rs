@@ -111,13 +111,24 @@ pub fn data_path_address(
     }
 }
 
-/// The host's address, if it has only one. Loopback and link-local addresses do not count.
+/// Whether an interface is a bridge of a dockerd beside us, which dockerd does not count either.
+fn is_docker_bridge(interface: &str) -> bool {
+    let is_short_id = |id: &str| id.len() == 12 && id.bytes().all(|it| it.is_ascii_hexdigit());
+    matches!(interface, "docker0" | "docker_gwbridge")
+        || interface.strip_prefix("br-").is_some_and(is_short_id)
+}
+
+/// The host's address, if it has only one. Loopback and link-local addresses do not count, nor do
+/// Docker's bridges.
 fn only_address(host: &[InterfaceAddress]) -> Result<IpAddr, HttpError> {
     let usable = |address: &&InterfaceAddress| match address.address {
         IpAddr::V4(address) => !address.is_loopback() && !address.is_link_local(),
         IpAddr::V6(_) => false,
     };
-    let mut candidates = host.iter().filter(usable);
+    let mut candidates = host
+        .iter()
+        .filter(usable)
+        .filter(|address| !is_docker_bridge(&address.interface));
     let none = || HttpError::invalid("could not find the system's IP address");
     let first = candidates.next().ok_or_else(none)?;
     let Some(second) = candidates.next() else {
@@ -172,7 +183,12 @@ mod tests {
     fn the_advertised_address_follows_dockers_rules() {
         let any: SocketAddr = "0.0.0.0:2377".parse().unwrap();
         let fixed: SocketAddr = "10.0.0.9:2400".parse().unwrap();
-        let one = host(&[("lo", "127.0.0.1"), ("eth0", "10.0.0.5")]);
+        let one = host(&[
+            ("lo", "127.0.0.1"),
+            ("eth0", "10.0.0.5"),
+            ("docker0", "172.18.0.1"),
+            ("br-0123456789ab", "172.19.0.1"),
+        ]);
         let two = host(&[("eth0", "10.0.0.5"), ("eth1", "10.1.0.5")]);
         let same = host(&[("eth0", "10.0.0.5"), ("eth0", "10.0.0.6")]);
         let bad = "advertise address must be a non-zero IP address or network interface (with optional port number)";

@@ -78,6 +78,9 @@ pub trait Lifecycle: Send + Sync + 'static {
     /// Removes a container.
     async fn remove_container(&self, id: &str, options: RemoveOptions) -> Result<(), HostError>;
 
+    /// Removes one `--link` of a container.
+    async fn remove_link(&self, id: &str, alias: String) -> Result<(), HostError>;
+
     /// Gives a container another name.
     async fn rename_container(&self, id: &str, name: String) -> Result<(), HostError>;
 

@@ -139,6 +139,24 @@ impl Containers {
         }
     }
 
+    /// Removes the link with this alias on every network.
+    pub(crate) async fn remove_link(
+        &self,
+        entry: &Arc<Entry>,
+        alias: &str,
+    ) -> Result<(), HostError> {
+        let _alone = entry.lock().await?;
+        let mut record = entry.record();
+        for endpoint in &mut record.networking.endpoints {
+            endpoint.links.retain(|link| link.alias != alias);
+        }
+        if record == entry.record() {
+            let text = format!("No such container: {}/{alias}", record.name);
+            return Err(HttpError::new(404, text).into());
+        }
+        self.reconnect(entry, record).await
+    }
+
     /// Which of a container's endpoints is on the network that a user names.
     fn position(&self, state: &State, network: &str) -> Option<usize> {
         let id = |reference: &str| self.networks.resolve(reference).map(|(id, _)| id);

@@ -18,7 +18,8 @@ impl Containers {
             };
             variables.extend(variables_of(&record.name, &link.alias, &other));
         }
-        if variables.is_empty() {
+        // After the removal of its last link, a container loses the variables.
+        if variables.is_empty() && record.request.host_config.links.is_empty() {
             return Ok(());
         }
         let (mut definition, _) = record.request.definition()?;

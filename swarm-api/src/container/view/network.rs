@@ -59,10 +59,11 @@ pub(super) fn settings(container: &Container, version: ApiVersion) -> Value {
         "Ports": port_map(container),
         "Networks": networks(container, version),
     });
-    if version >= V1_52 {
+    if version >= V1_52 && container.standalone.is_none() {
         return settings;
     }
-    // Earlier versions repeat the address on the network `bridge`.
+    // Earlier versions repeat the address on the network `bridge`. Scripts and SDKs that negotiate
+    // the newest version still read it there for a standalone container.
     let legacy = json!({
         "Bridge": "", "HairpinMode": false, "LinkLocalIPv6Address": "", "LinkLocalIPv6PrefixLen": 0,
         "SecondaryIPAddresses": null, "SecondaryIPv6Addresses": null, "EndpointID": "",

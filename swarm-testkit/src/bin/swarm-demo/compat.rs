@@ -36,6 +36,7 @@ const FILES: &[(&str, &str)] = &[
     ),
     ("etc/config/uhttpd", "config uhttpd main\n"),
     ("www/index.html", "uhttpd\n"),
+    ("var/opt/.keep", ""),
     (
         "etc/passwd",
         "root:x:0:0:root:/root:/bin/sh\nnobody:x:65534:65534:nobody:/:/bin/false\npostgres:x:70:70::/:/bin/sh\n",

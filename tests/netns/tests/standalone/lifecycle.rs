@@ -109,6 +109,12 @@ fn a_container_is_started_changed_and_removed_with_dockers_codes_and_events() {
     docker.until("exec site ps -o comm", "COMMAND\nstart\nhttpd\nps");
     docker.ok("restart site");
     assert_eq!(docker.ok("exec site cat /tmp/file"), "kept");
+    assert_eq!(docker.ok("diff site").matches("/etc").count(), 0);
+    docker.ok("create --name=linked --link=site:db IMAGE env");
+    assert!(docker.ok("start -a linked").contains("DB_NAME=/linked/db"));
+    docker.ok("rm --link linked/db");
+    docker.fails("rm --link linked/db", 1, "No such container: linked/db");
+    assert!(!docker.ok("start -a linked").contains("DB_NAME"));
     docker.ok("rm --force site");
     let expected =
         "create start pause unpause rename update kill stop die start restart kill die destroy";
@@ -269,4 +275,6 @@ fn the_container_of_a_task_is_changed_only_through_its_service() {
         docker.ok("ps -a --format={{.Names}},{{.State}}"),
         "alone,running"
     );
+    // The gateways of containers are no addresses to advertise.
+    docker.ok("swarm init");
 }

@@ -34,6 +34,7 @@ pub(super) fn routes() -> Router<Api> {
         .route("/containers/create", post(create))
         .route("/containers/prune", post(prune))
         .route("/containers/{id}", delete(remove))
+        .route("/containers/{id}/{alias}", delete(remove_link))
         .route("/containers/{id}/start", post(start))
         .route("/containers/{id}/stop", post(stop))
         .route("/containers/{id}/restart", post(restart))
@@ -167,7 +168,11 @@ async fn wait(State(api): State<Api>, Path(id): Path<String>, query: Query) -> H
 
 async fn remove(State(api): State<Api>, Path(id): Path<String>, query: Query) -> HandlerResult {
     if flag(&query, "link") {
-        return Err(HttpError::unsupported("removing a link").into());
+        return Err(HttpError::new(
+            500,
+            "Conflict, cannot remove the default link name of the container",
+        )
+        .into());
     }
     let container = find(&*api.containers, &id).await?;
     let options = RemoveOptions {
@@ -186,6 +191,20 @@ async fn remove(State(api): State<Api>, Path(id): Path<String>, query: Query) ->
     }
     let removed = api.lifecycle.remove_container(&container.id, options);
     removed.await?;
+    empty(StatusCode::NO_CONTENT)
+}
+
+/// A link is named `CONTAINER/ALIAS`.
+async fn remove_link(
+    State(api): State<Api>,
+    Path((id, alias)): Path<(String, String)>,
+    query: Query,
+) -> HandlerResult {
+    if !flag(&query, "link") {
+        return Err(HttpError::no_route().into());
+    }
+    let container = find(&*api.containers, &id).await?;
+    api.lifecycle.remove_link(&container.id, alias).await?;
     empty(StatusCode::NO_CONTENT)
 }
 

@@ -75,6 +75,11 @@ fn changes(upper: &Path, lower: &[PathBuf]) -> io::Result<Vec<Change>> {
             .iter()
             .any(|own| change.path == Path::new(own))
     });
+    // Those files alone do not make their directory a change.
+    let etc = Path::new("/etc");
+    if !changes.iter().any(|it| it.path.parent() == Some(etc)) {
+        changes.retain(|change| change.path != etc || change.kind == ChangeKind::Deleted);
+    }
     changes.sort_by(|a, b| a.path.cmp(&b.path));
     Ok(changes)
 }

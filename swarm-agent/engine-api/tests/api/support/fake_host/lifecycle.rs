@@ -69,6 +69,10 @@ impl Lifecycle for FakeHost {
         Ok(())
     }
 
+    async fn remove_link(&self, _id: &str, _alias: String) -> Result<()> {
+        only_tasks()
+    }
+
     async fn rename_container(&self, _id: &str, _name: String) -> Result<()> {
         only_tasks()
     }
