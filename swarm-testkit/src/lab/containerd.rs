@@ -141,6 +141,10 @@ address = "{directory}/containerd.sock"
 
 [ttrpc]
 address = "{directory}/containerd.sock.ttrpc"
+
+# Each namespace stands for a host of its own, which knows nothing of the others' blobs.
+[plugins."io.containerd.metadata.v1.bolt"]
+content_sharing_policy = "isolated"
 "#
     )
 }

@@ -14,10 +14,8 @@ use swarm_proto::{
     client::{AgentsClient, ReplySender},
     tls::Identity,
 };
-use tokio::{
-    sync::{Semaphore, mpsc, watch},
-    task::JoinSet,
-};
+use tokio::sync::{Semaphore, mpsc, watch};
+use tokio_util::sync::CancellationToken;
 use tracing::debug;
 
 use super::{context::Parts, leader_stream};
@@ -64,15 +62,20 @@ impl CallHandler {
         managers: watch::Receiver<Vec<KnownManager>>,
     ) {
         self.leader.open(Arc::clone(&identity), managers.clone());
-        let listen = |channel| self.listen(AgentsClient::new(channel));
+        let stop = CancellationToken::new();
+        let _when_dropped = stop.clone().drop_guard();
+        let listen = |channel| self.listen(AgentsClient::new(channel), &stop);
         leader_stream::keep_open("calls", &identity, managers, listen).await;
     }
 
-    async fn listen(&self, client: AgentsClient) -> Result<(), ControlError> {
+    /// Calls that have begun go on after a change of the leader, until `stop`.
+    async fn listen(
+        &self,
+        client: AgentsClient,
+        stop: &CancellationToken,
+    ) -> Result<(), ControlError> {
         let mut calls = client.listen().await?;
-        let mut running = JoinSet::new();
         while let Some(mut call) = calls.next().await? {
-            while running.try_join_next().is_some() {}
             if call.is_stream() {
                 call = call.through(self.leader.connect()?);
             }
@@ -81,11 +84,11 @@ impl CallHandler {
                 let handled = handler.handle(request, reply, input).await;
                 handled.map_err(|error| CallFailure::Error(format!("{error:#}")))
             };
-            running.spawn(async {
+            tokio::spawn(stop.clone().run_until_cancelled_owned(async {
                 if let Err(error) = call.serve(handle).await {
                     debug!(%error, "cannot reply to a manager's call");
                 }
-            });
+            }));
         }
         Ok(())
     }

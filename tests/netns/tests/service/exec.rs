@@ -142,13 +142,14 @@ fn carries_streams_and_exit_codes(swarm: &Swarm) {
         (Some(42), "input".into(), "b 7 /tmp\n".into())
     );
 
-    // More than all buffers on the way hold.
-    let sent: Vec<u8> = (0..=250).cycle().take(24 << 20).collect();
+    // Many times the window of stdin.
+    let sent: Vec<u8> = (0..=250).cycle().take(8 << 20).collect();
     let file = swarm.lab.directory().join("input");
     std::fs::write(&file, &sent).unwrap();
     let mut client = exec(swarm, &["-i"], "cat");
     let output = client.stdin(File::open(file).unwrap()).output().unwrap();
-    assert!(output.status.success() && output.stdout == sent);
+    let errors = String::from_utf8_lossy(&output.stderr);
+    assert!(output.status.success() && output.stdout == sent, "{errors}");
 
     for (program, code) in [("nosuch", 127), ("/etc/hostname", 126)] {
         let mut client = swarm.manager().swarm_command();

@@ -29,10 +29,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Status, Streaming};
 
 use super::images::TransferSlots;
-use crate::{
-    clock::SystemRandom,
-    daemon::{Running, api::agent_stream::deposed},
-};
+use crate::{clock::SystemRandom, daemon::Running};
 
 /// How long an agent may take to accept a call. It does so before it starts the work.
 pub(super) const ACCEPT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -118,7 +115,7 @@ fn why_absent(node: Option<&Node>) -> CallFailure {
 }
 
 /// The response to a caller, to which `relay` sends the reply. `relay` is dropped when the caller
-/// has gone or this manager no longer leads.
+/// has gone or this manager stops. A call that has begun needs no leadership.
 pub(super) fn respond<F>(
     running: Arc<Running>,
     relay: impl FnOnce(Arc<Running>, Outgoing<wire::ReplyPart>) -> F,
@@ -129,12 +126,11 @@ where
     let (caller, parts) = mpsc::channel(CALL_QUEUE);
     let relay = relay(Arc::clone(&running), caller.clone());
     tokio::spawn(async move {
-        let ended = |text: &str| Err(CallFailure::Error(text.to_owned()));
+        let stopping = || CallFailure::Error("the leader is stopping".to_owned());
         let outcome = tokio::select! {
             outcome = relay => outcome,
             () = caller.closed() => Ok(()),
-            () = running.stop.cancelled() => ended("the leader is stopping"),
-            () = deposed(&running) => ended("the leader has changed"),
+            () = running.stop.cancelled() => Err(stopping()),
         };
         if let Err(failure) = outcome {
             tracing::debug!(%failure, "call to an agent failed");

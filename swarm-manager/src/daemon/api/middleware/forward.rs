@@ -142,30 +142,35 @@ impl MiddlewareLayer {
         }
     }
 
-    /// Returns when a stream that `leader` serves has to end: the leader was replaced, or this
-    /// manager stops.
-    fn aborted(&self, leader: &Member) -> impl Future<Output = &'static str> + Send + use<> {
+    /// Returns when a stream that `leader` serves has to end: this manager stops, or the leader was
+    /// replaced and the stream `needs_leader`.
+    fn aborted(
+        &self,
+        leader: &Member,
+        needs_leader: bool,
+    ) -> impl Future<Output = &'static str> + Send + use<> {
         let (replaced, running) = (self.replaced(leader), self.manager.running());
         async move {
             let Ok(running) = running else {
                 return STOPPING;
             };
             tokio::select! {
-                () = replaced => REPLACED,
+                () = replaced, if needs_leader => REPLACED,
                 () = running.stop.cancelled() => STOPPING,
             }
         }
     }
 
     /// Forwards a stream. It ends when the leader is replaced, so that no session stays with a
-    /// partitioned leader.
+    /// partitioned leader. A command or a transfer that has begun lasts as long as its connection.
     pub(super) async fn forward_stream(
         &self,
+        route: Route,
         channel: Channel,
         leader: Member,
         request: http::Request<Body>,
     ) -> http::Response<Body> {
-        let aborted = self.aborted(&leader);
+        let aborted = self.aborted(&leader, true);
         tokio::pin!(aborted);
         let response = tokio::select! {
             response = channel.oneshot(request) => response,
@@ -175,7 +180,7 @@ impl MiddlewareLayer {
             Ok(response) => response.map(|body| {
                 let until = UntilAborted {
                     body,
-                    aborted: Box::pin(self.aborted(&leader)),
+                    aborted: Box::pin(self.aborted(&leader, !route.bulk)),
                 };
                 Body::new(until)
             }),

@@ -179,7 +179,7 @@ impl MiddlewareLayer {
         match self.decide(route, &mut request, LEADER_WAIT_TIMEOUT).await {
             Ok(Target::Here) => inner.call(request).await,
             Ok(Target::Leader(channel, leader)) => {
-                Ok(self.forward_stream(channel, leader, request).await)
+                Ok(self.forward_stream(route, channel, leader, request).await)
             }
             Err(refusal) => Ok(refuse(refusal).into_http()),
         }
