@@ -3,13 +3,17 @@
 use std::{io, time::Duration};
 
 use axum::{
+    Extension,
     body::Bytes,
     extract::Request,
     http::{StatusCode, header},
     response::{IntoResponse as _, Response},
 };
 use futures::{Stream, StreamExt as _, future::ready, stream::BoxStream};
-use hyper::upgrade::{OnUpgrade, Upgraded};
+use hyper::{
+    ext::ReasonPhrase,
+    upgrade::{OnUpgrade, Upgraded},
+};
 use hyper_util::rt::TokioIo;
 use swarm_api::{
     container::detach::DetachKeys,
@@ -57,14 +61,15 @@ pub(crate) fn encode(terminal: bool, source: LogSource, bytes: Bytes) -> Bytes {
     }
 }
 
-/// The response after which the connection is the handler's.
+/// The response after which the connection is the handler's, with Docker's status line.
 pub(crate) fn switch(terminal: bool) -> Response {
     let headers = [
         (header::CONTENT_TYPE, content_type(terminal)),
         (header::CONNECTION, "Upgrade"),
         (header::UPGRADE, "tcp"),
     ];
-    (StatusCode::SWITCHING_PROTOCOLS, headers).into_response()
+    let reason = Extension(ReasonPhrase::from_static(b"UPGRADED"));
+    (StatusCode::SWITCHING_PROTOCOLS, headers, reason).into_response()
 }
 
 /// The sending side of a hijacked connection.

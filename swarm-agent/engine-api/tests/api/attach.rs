@@ -36,7 +36,7 @@ async fn output_is_framed_with_and_without_an_upgrade_and_goes_on_after_a_half_c
     let target = format!("{name}/attach?stream=1&stdin=1&stdout=1");
     let (head, rest) = exchange(&engine, &target, UPGRADE, b"\x10\x11").await;
     assert!(
-        head.starts_with("HTTP/1.1 101 ") && head.contains("multiplexed-stream"),
+        head.starts_with("HTTP/1.1 101 UPGRADED") && head.contains("multiplexed-stream"),
         "{head}"
     );
     let expected = b"\x01\0\0\0\0\0\0\x03out\x01\0\0\0\0\0\0\x02\x10\x11";

@@ -10,7 +10,7 @@ mod stats;
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use futures::{StreamExt, stream::BoxStream};
+use futures::stream::BoxStream;
 use swarm_agent_engine_api::{
     AttachSession, Containers, ExecSession, FileStream, HostError, LogStream, Volumes as _,
 };
@@ -25,10 +25,9 @@ use swarm_api::{
         find,
         stats::{ResourceUsage, Top},
     },
-    logs::{LogLine, LogQuery},
+    logs::LogQuery,
     system::events::Event,
 };
-use swarm_core::control::{Code, ControlError};
 use swarm_core::datapath::Owner;
 use tokio::sync::mpsc;
 
@@ -111,21 +110,7 @@ impl Containers for LocalHost {
     }
 
     async fn container_logs(&self, id: &str, query: LogQuery) -> Result<LogStream, HostError> {
-        let id = container_id(id)?;
-        let lines = self.executor().logs(&id, &query).await;
-        let lines = lines.map_err(container_error)?;
-        Ok(lines
-            .map(|line| match line {
-                Ok(line) => Ok(LogLine {
-                    timestamp: line.time,
-                    source: line.source,
-                    data: line.text.into_bytes(),
-                    origin: None,
-                    attributes: line.attributes,
-                }),
-                Err(error) => Err(ControlError::new(Code::Unknown, error.to_string())),
-            })
-            .boxed())
+        attach::logs(self, &container_id(id)?, &query).await
     }
 
     async fn container_stats(&self, id: &str) -> Result<ResourceUsage, HostError> {
@@ -152,7 +137,7 @@ impl Containers for LocalHost {
     }
 
     async fn attach(&self, id: &str, options: &AttachOptions) -> Result<AttachSession, HostError> {
-        attach::attach(self.executor(), &container_id(id)?, options).await
+        attach::attach(self, &container_id(id)?, options).await
     }
 
     async fn resize(&self, id: &str, size: [u16; 2]) -> Result<(), HostError> {

@@ -203,26 +203,27 @@ fn pipes_carry_binary_data_and_files_and_logs_outlast_a_power_cut() {
     assert!(copied == data, "{} of {} bytes", copied.len(), data.len());
 
     let script = "cat /data/note; ls -n /data/note > /tmp/seen; printf '\\377\\n'; exec cat";
-    let create = ["create", "-i", "--name", "c", "-u", "7:8", "-v", "/data"];
+    let create = ["create", "-i", "--name", "c1", "-u", "7:8", "-v", "/data"];
     host.docker(&[&create[..], &[&image, "sh", "-c", script]].concat())
         .unwrap();
     let note = lab.directory().join("note");
     fs::write(&note, "copied ").unwrap();
-    host.docker(&["cp", "-a", note.to_str().unwrap(), "c:/data"])
+    host.docker(&["cp", "-a", note.to_str().unwrap(), "c1:/data"])
         .unwrap();
-    host.docker(&["start", "c"]).unwrap();
+    host.docker(&["start", "c1"]).unwrap();
     let line = "copied \u{fffd}\n";
-    Session::on_pipes(host, &["logs", "-f", "c"]).expect(line);
+    Session::on_pipes(host, &["logs", "-f", "c1"]).expect(line);
     lab.cut_power().unwrap();
     lab.host_mut(1).spawn_agent().unwrap();
     let host = lab.host(1);
-    let seen = host.docker(&["cp", "c:/tmp/seen", "-"]).unwrap();
+    let seen = host.docker(&["cp", "c1:/tmp/seen", "-"]).unwrap();
     let words: Vec<_> = seen.split_whitespace().collect();
     assert!(words.windows(2).any(|ids| ids == ["7", "8"]), "{seen}");
-    assert!(host.docker(&["diff", "c"]).unwrap().contains("A /tmp/seen"));
-    host.docker(&["start", "c"]).unwrap();
-    let mut logs = Session::on_pipes(host, &["logs", "-f", "c"]);
+    let changes = host.docker(&["diff", "c1"]).unwrap();
+    assert_eq!(changes, "A /data\nC /tmp\nA /tmp/seen\n");
+    host.docker(&["start", "c1"]).unwrap();
+    let mut logs = Session::on_pipes(host, &["logs", "-f", "c1"]);
     logs.expect(&line.repeat(2));
-    host.docker(&["restart", "-t", "0", "c"]).unwrap();
+    host.docker(&["restart", "-t", "0", "c1"]).unwrap();
     assert_eq!(logs.exit_code(), 0, "following ends with the run");
 }

@@ -17,7 +17,7 @@ use nix::errno::Errno;
 use nix::fcntl::{OFlag, OpenHow, ResolveFlag, openat2};
 use nix::mount::{MntFlags, umount2};
 
-use super::snapshot_mount::mount;
+use super::snapshot_mount::{mount, read_only};
 use crate::Error;
 use crate::oci::user::Accounts;
 use crate::sys::dir_tree::descriptor_path;
@@ -102,7 +102,7 @@ impl Root {
     }
 }
 
-/// A mounted root file system; gone when dropped.
+/// A root file system that is mounted read-only; gone when dropped.
 pub(crate) struct Mounted {
     path: PathBuf,
 }
@@ -115,7 +115,7 @@ impl Mounted {
             path: path.to_owned(),
         };
         for entry in mounts {
-            mount(entry, path).map_err(Error::file("mount image on", path))?;
+            mount(&read_only(entry), path).map_err(Error::file("mount image on", path))?;
         }
         Ok(mounted)
     }

@@ -36,6 +36,28 @@ pub(super) fn mount(snapshot: &Mount, target: &Path) -> io::Result<()> {
     Ok(mounted.unwrap_or_else(|panic| std::panic::resume_unwind(panic))?)
 }
 
+/// The same files, read-only. An overlay gets its upper directory as the top lower one: with an
+/// upper directory, unmounting it would sync the whole file system of the snapshots.
+pub(super) fn read_only(snapshot: &Mount) -> Mount {
+    let mut options = snapshot.options.iter();
+    let upper = options.find_map(|option| option.strip_prefix("upperdir="));
+    let changed =
+        snapshot
+            .options
+            .iter()
+            .filter_map(|option| match (option.split_once('='), upper) {
+                (Some(("upperdir" | "workdir", _)), _) => None,
+                (Some(("lowerdir", lower)), Some(upper)) => {
+                    Some(format!("lowerdir={upper}:{lower}"))
+                }
+                (_, _) => Some(option.clone()),
+            });
+    Mount {
+        options: changed.chain(["ro".to_owned()]).collect(),
+        ..snapshot.clone()
+    }
+}
+
 /// The flags and the data of mount(2). The host runs nothing of an image and uses none of its
 /// devices.
 fn split_options(options: &[String]) -> (MsFlags, Vec<&str>) {
