@@ -70,11 +70,11 @@ async fn output_goes_on_after_the_end_of_the_input_and_keys_are_data_without_a_t
 }
 
 #[tokio::test]
-async fn the_detach_keys_end_a_terminals_session_and_are_not_sent() {
+async fn the_detach_keys_end_a_terminals_session_and_are_the_last_input() {
     let ended = session(b"a\x01b\x01dlater", true, async |mut server| {
         let mut input = Vec::new();
         server.read_to_end(&mut input).await.unwrap();
-        assert_eq!(input, b"a\x01b");
+        assert_eq!(input, b"a\x01b\x01d");
     });
     assert_eq!(ended.await.0, End::Detached);
 }

@@ -43,7 +43,8 @@ fn sections() -> Vec<Section> {
             flags,
         }
     };
-    PAGE.split("\n### ").skip(1).map(section).collect()
+    let (_, flags) = PAGE.split_once("\n## Flags\n").unwrap();
+    flags.split("\n### ").skip(1).map(section).collect()
 }
 
 /// The flags of a command such as `service create`.
