@@ -1,5 +1,5 @@
-//! Third-party binaries that tests use: Docker's own client with buildx and Compose, dockerd for its
-//! BuildKit, etcd, Prometheus and Traefik. They are taken out of their packages and kept below
+//! Third-party binaries that tests use: Docker's own client with buildx and Compose, dockerd for
+//! its BuildKit, etcd, Prometheus and Traefik. They are taken out of their packages and kept below
 //! `target/`; nothing of them is installed on the machine.
 
 use std::{
