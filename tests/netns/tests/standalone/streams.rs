@@ -3,6 +3,7 @@
 use std::{
     fs::{self, File},
     io::{Read, Write},
+    os::unix::net::UnixStream,
     process::{Child, Stdio},
     sync::mpsc,
     thread,
@@ -134,6 +135,12 @@ fn a_shell_is_left_with_the_detach_keys_and_found_again_after_the_agent_was_kill
         .send("A=4; echo $((A+1))x\r")
         .expect("5x");
     assert_eq!(client.send("\x10\x11").exit_code(), 0);
+    // Docker's client keeps the keys to itself; other clients leave them to the engine.
+    let mut socket = UnixStream::connect(host.socket()).unwrap();
+    let request = "POST /containers/shell/attach?stream=1&stdin=1 HTTP/1.1\r\nHost: x\r\nConnection: Upgrade\r\nUpgrade: tcp\r\n\r\n\x10\x11";
+    socket.write_all(request.as_bytes()).unwrap();
+    socket.set_read_timeout(Some(CONVERGE_TIMEOUT)).unwrap();
+    socket.read_to_end(&mut Vec::new()).unwrap();
     let exec = [
         &["exec", "-it", "--detach-keys", "ctrl-a,x", "shell"],
         &shell[..],
@@ -153,11 +160,7 @@ fn a_shell_is_left_with_the_detach_keys_and_found_again_after_the_agent_was_kill
     );
     let events = ["events", "--since", "1", "--format", "{{.Action}}."];
     let mut events = Session::on_pipes(host, &events);
-    events
-        .expect("attach.")
-        .expect("resize.")
-        .expect("\ndetach.")
-        .expect("exec_detach.");
+    events.expect("attach.").expect("resize.").expect("detach.");
 
     let run = [
         "run",

@@ -276,14 +276,13 @@ impl Run {
                 return connection.close(input).await;
             }
         };
-        let detached = self.feed_until_detached(&mut input, session.input);
+        let detached =
+            self.feed_until_detached(&mut input, session.input, session.detach.is_none());
         let kept_open = tokio::select! {
             stdin = detached.inspect(|_| detach(session.detach)) => Some(stdin),
             () = connection.send(self.encode(session.output)) => None,
         };
         if kept_open.is_some() {
-            let event = self.command.event("exec_detach".to_owned());
-            self.api.events.publish(event);
             tokio::join!(connection.close(input), self.end(session.exit));
         } else {
             // Clients ask for the exit code as soon as the connection ends.
@@ -292,19 +291,26 @@ impl Run {
         }
     }
 
-    /// Returns the command's stdin, which stays open, if the client detaches. The end of the
-    /// client's input closes it.
+    /// Returns the command's stdin, which stays open, if the client detaches. Docker's client
+    /// watches the keys itself and only closes the connection, so on this node's terminals the end
+    /// of the input is a detach too. Otherwise it closes stdin.
     async fn feed_until_detached(
         &self,
         input: &mut Input,
         stdin: Option<mpsc::Sender<Bytes>>,
+        is_local: bool,
     ) -> mpsc::Sender<Bytes> {
         let request = &self.command.request;
         let keys = request.keys().ok().filter(|_| request.tty);
-        if let Some(stdin) = stdin
-            && hijack::feed(input, &stdin, keys).await == InputEnd::Detached
-        {
-            return stdin;
+        if let Some(stdin) = stdin {
+            let has_keys = hijack::feed(input, &stdin, keys).await == InputEnd::Detached;
+            if has_keys {
+                let event = self.command.event("exec_detach".to_owned());
+                self.api.events.publish(event);
+            }
+            if has_keys || (request.tty && is_local) {
+                return stdin;
+            }
         }
         pending().await
     }
