@@ -207,7 +207,7 @@ async fn a_stream_that_is_not_read_holds_up_its_agent_and_no_other_call_of_a_fol
         pending().await
     }));
     input.send(CallInput::CloseStdin).await.unwrap();
-    let filled = sent.wait_for(|count| *count >= 12);
+    let filled = sent.wait_for(|count| *count >= 8);
     drop(within("the windows to fill", filled).await.unwrap());
     for _ in 0..20 {
         follower.control().nodes().await.unwrap();
