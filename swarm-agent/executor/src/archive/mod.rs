@@ -47,9 +47,9 @@ pub struct ContainerFiles {
     pub(crate) root: File,
     /// User and group of its process; `None` if neither the container nor its image names one.
     pub(crate) user: Option<(u32, u32)>,
-    /// Of a container that does not run: holds the mounts that were made for the copy.
-    pub(crate) mount_namespace: Option<File>,
-    /// Keeps such a container from being started or removed while files are written.
+    /// Holds the mounts that were made for the copy.
+    pub(crate) mount_namespace: File,
+    /// Keeps a container that does not run from being started or removed while files are written.
     pub(crate) lock: Option<OwnedMutexGuard<()>>,
 }
 

@@ -196,6 +196,10 @@ async fn namespaces_are_those_of_the_host_or_of_another_containers_latest_run() 
     };
     let pid = run(&executor, "host", &standalone(&setup, of_host)).await;
     assert_eq!(namespaces(pid), namespaces(std::process::id()));
+    let files = executor.files(&id("host")).await.unwrap();
+    files.stat("/bin").await.unwrap();
+    files.stat("/proc/1/root/").await.unwrap_err();
+    drop(files);
 
     let shareable = RuntimeOptions {
         shm: Shm::Shareable,

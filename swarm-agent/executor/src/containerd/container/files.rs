@@ -1,8 +1,8 @@
 //! The files of a container, for `docker cp` and `export`.
 //!
-//! A running container's are behind `/proc/PID/root`. For another, a thread mounts the snapshot and
-//! the bind mounts of the runtime specification in a mount namespace of its own. That ends with
-//! its last descriptor, so nothing stays mounted if the agent is killed.
+//! A running container's are in a copy of its mount namespace. For another, a thread mounts the
+//! snapshot and the bind mounts of the runtime specification in a new one. Either ends with its
+//! last descriptor, so nothing stays mounted if the agent is killed.
 
 use std::fs::{self, File};
 use std::io;
@@ -11,14 +11,15 @@ use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 
 use containerd_client::types::Mount;
-use nix::fcntl::OFlag;
-use nix::mount::{MsFlags, mount};
-use nix::sched::{CloneFlags, unshare};
+use nix::errno::Errno;
+use nix::fcntl::{OFlag, openat};
+use nix::mount::{MntFlags, MsFlags, mount, umount2};
+use nix::sched::{CloneFlags, setns, unshare};
+use nix::sys::stat::Mode;
 use nix::unistd::{chroot, fchdir};
 use serde_json::Value;
 
 use super::record::runtime_spec;
-use super::rootfs::Root;
 use super::snapshot_mount;
 use crate::containerd::Engine;
 use crate::executor::Status;
@@ -41,11 +42,14 @@ impl Engine {
         let user = number("uid").zip(number("gid"));
         let user = user.filter(|_| !container.spec.user.is_empty());
         if let Status::Running { pid, .. } = container.status {
-            let root = Root::open(Path::new(&format!("/proc/{pid}/root")))?;
+            let (root, namespace) = blocking(|| {
+                let copied = in_own_thread(|| without_proc(pid));
+                copied.map_err(Error::file("open", format!("/proc/{pid}/root")))
+            })?;
             return Ok(ContainerFiles {
-                root: root.into_file(),
+                root,
                 user,
-                mount_namespace: None,
+                mount_namespace: namespace,
                 lock: None,
             });
         }
@@ -56,19 +60,40 @@ impl Engine {
         let place = self.directories.directory(id).scratch();
         let (root, namespace) = blocking(|| {
             self.restore_mount_sources(id, &container.spec)?;
-            let mounted = std::thread::scope(|scope| {
-                scope.spawn(|| assemble(&snapshot, &oci, &place)).join()
-            });
-            let mounted = mounted.unwrap_or_else(|panic| std::panic::resume_unwind(panic));
+            let mounted = in_own_thread(|| assemble(&snapshot, &oci, &place));
             mounted.map_err(Error::file("mount the container's files on", &place))
         })?;
         Ok(ContainerFiles {
             root,
             user,
-            mount_namespace: Some(namespace),
+            mount_namespace: namespace,
             lock: Some(lock),
         })
     }
+}
+
+fn in_own_thread<T: Send>(work: impl FnOnce() -> T + Send) -> T {
+    let ended = std::thread::scope(|scope| scope.spawn(work).join());
+    ended.unwrap_or_else(|panic| std::panic::resume_unwind(panic))
+}
+
+/// Like [`assemble`], with the mounts of a process except `/proc`. In a shared PID namespace, a link
+/// to `/proc/1/root` would lead a copy out of the container.
+fn without_proc(pid: u32) -> io::Result<(File, File)> {
+    let theirs = File::open(format!("/proc/{pid}/ns/mnt"))?;
+    let own = File::open("/proc/thread-self/ns")?;
+    unshare(CloneFlags::CLONE_FS)?;
+    setns(theirs, CloneFlags::CLONE_NEWNS)?;
+    unshare(CloneFlags::CLONE_NEWNS)?;
+    mount(NONE, "/", NONE, MsFlags::MS_SLAVE | MsFlags::MS_REC, NONE)?;
+    match umount2("/proc", MntFlags::MNT_DETACH) {
+        // A privileged container may have unmounted it.
+        Ok(()) | Err(Errno::EINVAL | Errno::ENOENT) => {}
+        Err(error) => return Err(error.into()),
+    }
+    let flags = OFlag::O_RDONLY | OFlag::O_CLOEXEC;
+    let namespace = openat(&own, "mnt", flags, Mode::empty())?;
+    Ok((File::open("/")?, namespace.into()))
 }
 
 /// Returns the root directory and the mount namespace. The calling thread is left in both.

@@ -34,10 +34,6 @@ impl Root {
         Ok(Self(root))
     }
 
-    pub(crate) fn into_file(self) -> File {
-        self.0
-    }
-
     /// The account files, empty where there are none.
     pub(crate) fn accounts(&self) -> Result<Accounts, Error> {
         let read = |path: &str| {
