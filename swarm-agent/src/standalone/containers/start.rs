@@ -1,12 +1,13 @@
 //! Starts a container. A start that fails leaves no address or port behind.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use swarm_agent_engine_api::HostError;
 use swarm_agent_executor::{self as executor, ContainerId, Status};
 use swarm_api::HttpError;
 use swarm_core::standalone::restart::Backoff;
 use swarm_proto::now;
+use tokio::time::sleep;
 use tracing::warn;
 
 use super::{
@@ -16,6 +17,9 @@ use super::{
 
 /// Docker's exit code for a start that failed for another reason than the program.
 const EXIT_START_FAILED: u32 = 128;
+/// Between attempts to reach a containerd that has gone away during a start.
+const RECONNECT_DELAY: Duration = Duration::from_millis(200);
+const RECONNECT_ATTEMPTS: u32 = 100;
 
 /// Why a container was not started.
 pub(super) struct Failure {
@@ -140,9 +144,13 @@ impl Containers {
             Err(error) if error.exit_code().is_none() => error,
             known => return known,
         };
-        match self.executor.inspect(id).await.map(|found| found.status) {
-            Ok(Status::Running { pid, .. }) => Ok(pid),
-            Ok(_) | Err(_) => Err(error),
+        for _ in 0..RECONNECT_ATTEMPTS {
+            match self.executor.inspect(id).await.map(|found| found.status) {
+                Ok(Status::Running { pid, .. }) => return Ok(pid),
+                Err(executor::Error::Unreachable { .. }) => sleep(RECONNECT_DELAY).await,
+                Ok(_) | Err(_) => break,
+            }
         }
+        Err(error)
     }
 }

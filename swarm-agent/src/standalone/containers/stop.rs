@@ -87,7 +87,10 @@ impl Containers {
     /// exits so far.
     async fn cancel(&self, entry: &Arc<Entry>, is_stop: bool) -> Result<Option<u64>, HostError> {
         let _alone = entry.lock().await?;
-        self.set_wanted(entry, false).await?;
+        // A container whose `docker restart` is interrupted is still wanted.
+        if !is_stop || entry.read(|state| state.restarts_in_progress == 0) {
+            self.set_wanted(entry, false).await?;
+        }
         Ok(entry.change(|state| match state.phase {
             Phase::Running { .. } => {
                 state.is_stopping |= is_stop;

@@ -70,7 +70,10 @@ impl Containers {
         let before = record.supervision;
         let is_held = entry.read(|state| state.is_removing || state.restarts_in_progress > 0);
         let next = match record.supervision.after_exit(code) {
-            _ if is_held => Next::Stay,
+            _ if is_held => {
+                record.supervision = before;
+                Next::Stay
+            }
             Next::Remove => Next::Remove,
             _ if self.shutting_down.is_cancelled() => {
                 record.supervision = before;
