@@ -47,7 +47,8 @@ impl Session {
         };
         let terminal = openpty(&size, None).unwrap();
         let end = || terminal.slave.try_clone().unwrap();
-        let mut docker = host.docker_command();
+        // Clients before 23.0 send the size only after the start.
+        let mut docker = host.docker_with_plugins().unwrap();
         let child = docker
             .args(words)
             .stdin(end())
