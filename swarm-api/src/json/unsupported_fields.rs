@@ -35,7 +35,9 @@ const REFUSED_VALUES: [(&str, &str); 2] = [
 
 /// Members that are no settings. Client libraries repeat parameters and headers in the body, and
 /// tools that recreate a container send back what inspect has shown about its endpoints.
-const NO_SETTINGS: [(&str, &str); 2] = [
+const NO_SETTINGS: [(&str, &str); 3] = [
+    // The size of bollard's own buffer.
+    ("ExecStart", "OutputCapacity"),
     ("ContainerCreate", "name platform authconfig"),
     (
         "EndpointSettings",

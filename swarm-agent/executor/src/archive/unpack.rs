@@ -2,7 +2,7 @@
 
 use std::fs;
 use std::io::{self, Read};
-use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, lchown};
+use std::os::unix::fs::{PermissionsExt as _, lchown};
 use std::path::{Component, Path, PathBuf};
 
 use nix::sys::stat::{Mode, SFlag, makedev, mknod};
@@ -20,7 +20,6 @@ pub(super) fn unpack(
     }
     let mut archive = Archive::new(archive);
     archive.set_preserve_permissions(true);
-    archive.set_preserve_ownerships(owner.is_none());
     archive.set_preserve_mtime(true);
     for entry in archive.entries()? {
         let mut entry = entry?;
@@ -76,20 +75,17 @@ fn extract(
     entry.unpack_in(directory)?;
     let header = entry.header();
     // The library makes an empty file of a device or a FIFO.
-    let special = special_kind(header);
-    let owner = match special {
-        Some(kind) => {
-            let made = fs::symlink_metadata(path)?;
-            let numbers = [header.device_major(), header.device_minor()];
-            let [major, minor] = numbers.map(|number| number.ok().flatten().unwrap_or(0).into());
-            fs::remove_file(path)?;
-            mknod(path, kind, Mode::empty(), makedev(major, minor))?;
-            owner.or_else(|| Some((made.uid(), made.gid())))
-        }
-        None => owner,
-    };
-    let Some((user, group)) = owner else {
-        return Ok(());
+    if let Some(kind) = special_kind(header) {
+        let numbers = [header.device_major(), header.device_minor()];
+        let [major, minor] = numbers.map(|number| number.ok().flatten().unwrap_or(0).into());
+        fs::remove_file(path)?;
+        mknod(path, kind, Mode::empty(), makedev(major, minor))?;
+    }
+    // Some clients leave the owner's fields blank, which Docker reads as root.
+    let id = |field: io::Result<u64>| u32::try_from(field.unwrap_or(0)).map_err(io::Error::other);
+    let (user, group) = match owner {
+        Some(owner) => owner,
+        None => (id(header.uid())?, id(header.gid())?),
     };
     lchown(path, Some(user), Some(group))?;
     if header.entry_type().is_symlink() || header.entry_type().is_hard_link() {
@@ -113,7 +109,7 @@ fn special_kind(header: &Header) -> Option<SFlag> {
 
 #[cfg(test)]
 mod tests {
-    use std::os::unix::fs::FileTypeExt as _;
+    use std::os::unix::fs::{FileTypeExt as _, MetadataExt as _};
 
     use tar::EntryType;
 
@@ -178,6 +174,14 @@ mod tests {
             into(directory, archive(&[entry]), false).unwrap();
         }
         assert!(directory.join("d").is_file() && directory.join("p").is_dir());
+    }
+
+    #[test]
+    fn an_entry_without_an_owner_belongs_to_root() {
+        let directory = tempfile::tempdir().unwrap();
+        let blank = io::Cursor::new(archive(&[("f", EntryType::Regular)]));
+        unpack(blank, directory.path(), None, true).unwrap();
+        assert_eq!(directory.path().join("f").metadata().unwrap().uid(), 0);
     }
 
     #[test]

@@ -63,8 +63,10 @@ fn optional(
     let if_set = |value: Value| Some(value).filter(|value| !is_empty(value));
     let ports = exposed_ports(container).into_iter();
     let ports = ports.map(|(port, protocol)| format!("{port}/{}", protocol.api_name()));
+    // Clients look for a port without a protocol as they have sent it.
+    let bare = request.exposed_ports.keys().filter(|it| !it.contains('/'));
     [
-        ("ExposedPorts", set(ports)),
+        ("ExposedPorts", set(ports.chain(bare.cloned()))),
         ("Healthcheck", healthcheck(container)),
         ("StopSignal", if_set(json!(container.spec.stop_signal))),
         ("StopTimeout", request.stop_timeout.map(Value::from)),

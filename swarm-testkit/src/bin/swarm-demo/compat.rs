@@ -34,7 +34,7 @@ const FILES: &[(&str, &str)] = &[
         "usr/sbin/run_uhttpd",
         "#!/bin/sh\ntrap exit TERM\nhttpd \"$@\" &\nwait\n",
     ),
-    ("etc/config/uhttpd", "config uhttpd main\n"),
+    ("etc/config/uhttpd", "\nconfig uhttpd main\n"),
     ("www/index.html", "uhttpd\n"),
     ("var/opt/.keep", ""),
     (

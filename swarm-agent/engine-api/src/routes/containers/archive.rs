@@ -73,7 +73,9 @@ pub(crate) async fn changes(
     Path(id): Path<String>,
 ) -> HandlerResult {
     let container = find(&*container_host, &id).await?;
-    ok(&container_host.changes(&container).await?)
+    let changes = container_host.changes(&container).await?;
+    // Docker has `null` for none.
+    ok(&Some(changes).filter(|changes| !changes.is_empty()))
 }
 
 /// Copies into a container.
