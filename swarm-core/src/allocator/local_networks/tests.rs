@@ -92,10 +92,10 @@ fn networks_share_neither_name_nor_subnet_nor_number() {
     let overlapping = record(spec("c", Some(pool("172.19.3.0/24"))), &all);
     assert!(matches!(overlapping, Err(Refusal::Forbidden(_))));
     let name = |reference| find(&all, reference).map(NetworkRecord::name);
-    let found = ["a-id", "b", "b-", "br", "", "x"].map(name);
+    let found = ["a-id", "b", "brid", "br", "", "x"].map(name);
     assert_eq!(
         found,
-        [Some("a"), Some("b"), Some("b"), Some("bridge"), None, None]
+        [Some("a"), Some("b"), Some("bridge"), None, None, None]
     );
 }
 

@@ -180,14 +180,11 @@ fn an_attachment_survives_its_agent_and_is_back_after_a_reboot_and_a_power_cut()
 
 fn until_both_reach_each_other(swarm: &Swarm) {
     wait::until("both directions", CONVERGE_TIMEOUT, || {
-        docker(
-            swarm.lab.host(2),
-            "exec box timeout 2 wget -qO- http://web/",
-        )?;
+        ping(swarm.lab.host(2), "box", "tasks.web")?;
+        docker(swarm.lab.host(2), "exec box wget -qO- http://web/")?;
         let tasks = swarm.tasks()?;
         let task = tasks.iter().find(|task| task.host == 1);
-        task.context("no task")?
-            .exec(&["timeout", "2", "wget", "-qO-", "http://box/"])
+        ping_from(task.context("no task")?, "box")
     })
     .unwrap();
 }
