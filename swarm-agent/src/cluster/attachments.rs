@@ -109,14 +109,13 @@ impl Attacher {
             );
         }
         let with_network = |attachment: Attachment| {
-            match assigned.get(&AssignmentKey::Network(attachment.network.clone())) {
-                Some(Assignment::Network(network)) => Ok((network.clone(), attachment)),
+            let key = AssignmentKey::Network(attachment.network.clone());
+            let Some(Assignment::Network(network)) = assigned.get(&key) else {
                 // It was removed at the same time.
-                Some(_) | None => {
-                    let text = format!("network {} not found", attachment.network);
-                    Err(ControlError::new(Code::NotFound, text).into())
-                }
-            }
+                let text = format!("network {} not found", attachment.network);
+                return Err(ControlError::new(Code::NotFound, text).into());
+            };
+            Ok((network.clone(), attachment))
         };
         attached.attachments.into_iter().map(with_network).collect()
     }

@@ -45,7 +45,7 @@ impl Containers {
         entry: &Arc<Entry>,
         record: &Record,
     ) -> Result<(), HostError> {
-        let attached = self.networks.connect(&client(entry, record)).await?;
+        let attached = Box::pin(self.networks.connect(&client(entry, record))).await?;
         self.set_connected(entry, Some(attached.connected))
             .map_err(|error| failed("saving the container's addresses", &error))?;
         let (hosts, resolv_conf) = (&attached.hosts, &attached.resolv_conf);

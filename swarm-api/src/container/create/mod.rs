@@ -7,6 +7,7 @@
 //! | `host_config` | the JSON of `HostConfig` |
 //! | `mounts`, `network`, `resources`, `runtime` | its parts as core types |
 //! | `update` | `docker update` |
+#![expect(clippy::zero_sized_map_values, reason = "`Set` is the form in JSON")]
 
 mod host_config;
 mod mounts;
@@ -112,7 +113,6 @@ pub struct ContainerCreate {
 }
 
 /// Docker's form of a set: an object of empty objects.
-#[expect(clippy::zero_sized_map_values, reason = "it is the form in JSON")]
 pub type Set = BTreeMap<String, Empty>;
 
 /// The value of a member of a [`Set`].

@@ -44,8 +44,7 @@ fn a_container_becomes_an_image_that_is_pushed_saved_loaded_and_removed() {
     sh(&format!(
         "docker run --name=maker --network=none -e A=b {web} sh -c 'echo made >/file'"
     ));
-    let id =
-        sh(r#"docker commit -m why -c 'CMD cat /file; echo $A $B' -c 'ENV B=$A.' maker app:1"#);
+    let id = sh(r"docker commit -m why -c 'CMD cat /file; echo $A $B' -c 'ENV B=$A.' maker app:1");
     assert_eq!(sh("docker run --rm --network=none app:1"), "made\nb b.");
     assert_eq!(
         sh("docker image inspect -f '{{.Parent}} {{.Comment}} {{.RepoDigests}}' app:1"),

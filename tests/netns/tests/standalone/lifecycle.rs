@@ -122,7 +122,10 @@ fn a_container_is_started_changed_and_removed_with_dockers_codes_and_events() {
     // The client rounds `--until` down to a second.
     wait::until("all events", CONVERGE_TIMEOUT, || {
         let events = docker.ok(events);
-        let events = Vec::from_iter(events.lines().filter(|it| !it.starts_with("exec")));
+        let events: Vec<_> = events
+            .lines()
+            .filter(|it| !it.starts_with("exec"))
+            .collect();
         ensure!(events.join(" ") == expected, "{events:?}");
         Ok(())
     })
@@ -172,7 +175,7 @@ fn a_run_that_fails_or_removes_itself_leaves_nothing() {
     let namespaces = lab.host(1).socket().with_file_name("netns");
     wait::until("the namespaces to be gone", CONVERGE_TIMEOUT, || {
         let names = fs::read_dir(&namespaces)?.map(|file| file.unwrap().file_name());
-        let left = Vec::from_iter(names.filter(|name| name != ".host"));
+        let left: Vec<_> = names.filter(|name| name != ".host").collect();
         ensure!(left.is_empty(), "{left:?}");
         Ok(())
     })
