@@ -69,7 +69,15 @@ fn a_later_field_of_the_files_may_be_missing() {
         "NodeState.node_id",
     ];
     assert_eq!(Vec::from_iter(demands::<NodeState>().unwrap()), node);
-    let tasks = ["LocalTask.container_id", "LocalTask.status"];
+    // A lease is written whole or not at all.
+    let tasks = [
+        "LocalTask.container_id",
+        "LocalTask.status",
+        "PoolLease.address",
+        "PoolLease.config",
+        "PoolLease.network",
+        "PoolLease.prefix_len",
+    ];
     assert_eq!(Vec::from_iter(demands::<LocalTasks>().unwrap()), tasks);
     let durations = ["Duration.*", "Duration.nanos", "Duration.secs"];
     let assignments = demands::<Assignment>().unwrap();

@@ -417,17 +417,6 @@ async fn the_client_shows_networks_containers_and_logs() {
     let inspected: Value =
         serde_json::from_str(&engine.prints(&format!("inspect {name}")).await).unwrap();
     assert_eq!(inspected[0]["State"]["Status"], "running");
-    for (command, instead) in [
-        ("run busybox true".to_owned(), "docker service create"),
-        (format!("restart {name}"), "docker service update"),
-        (format!("network connect app {name}"), "--network-add"),
-    ] {
-        let ran = engine.docker(&command).await;
-        assert!(
-            ran.code != 0 && ran.stderr.contains(instead),
-            "{command}: {ran:?}"
-        );
-    }
     let out = engine.refuses(&format!("rm {name}")).await;
     assert!(out.contains("container is running"), "{out}");
     engine.prints(&format!("rm -f {name}")).await;

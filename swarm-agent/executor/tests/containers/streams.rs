@@ -161,7 +161,8 @@ async fn a_command_gets_its_console_size_and_all_capabilities() {
     let id = create(&executor, "commands", &base, "sleep 100", |_| {}).await;
     executor.start(&id).await.unwrap();
     let command = |privileged| ExecSpec {
-        command: shell("stty size; mount -t tmpfs none /tmp"),
+        // Not `mount`: the container's seccomp filter stays, as in Docker.
+        command: shell("stty size; renice -5 -p $$"),
         tty: true,
         console_size: Some([31, 97]),
         privileged,
