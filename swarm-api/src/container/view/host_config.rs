@@ -23,9 +23,11 @@ pub(super) fn shown(container: &Container) -> Value {
     };
     add_defaults(&mut host, container);
     let mut shown = json!(host);
-    // Go writes a list that was never set as `null`. Only for the paths does an empty one differ.
+    // Go writes a list that was never set as `null`. Only for the paths does an empty one differ,
+    // and dockerd always sets the ulimits.
     for (name, value) in shown.as_object_mut().into_iter().flatten() {
-        if value.as_array().is_some_and(Vec::is_empty) && !name.ends_with("Paths") {
+        let is_kept = name.ends_with("Paths") || name == "Ulimits";
+        if value.as_array().is_some_and(Vec::is_empty) && !is_kept {
             *value = Value::Null;
         }
     }
