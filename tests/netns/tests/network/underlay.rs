@@ -356,7 +356,7 @@ fn serve(swarm: &Swarm, tasks: &[Task], backends: usize) {
         wait::until("the backends", CONVERGE_TIMEOUT, || {
             let maps = host.datapath(&["show"])?;
             ensure!(
-                maps.contains(&format!("backends {backends}\nallowed")),
+                maps.contains(&format!("backends {backends}\naddress ports")),
                 "{maps}"
             );
             Ok(())
