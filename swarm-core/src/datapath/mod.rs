@@ -12,6 +12,7 @@ mod plan;
 mod published;
 mod socket_lb;
 pub mod standalone;
+mod standalone_plan;
 
 pub use diff::{MapDelta, diff};
 pub use endpoint::{

@@ -26,7 +26,8 @@ use swarm_common::{
 };
 
 use super::{
-    balancing::balancing, endpoint::StandaloneSettings, socket_lb::socket_lb_entries, standalone,
+    balancing::balancing, endpoint::StandaloneSettings, socket_lb::socket_lb_entries,
+    standalone_plan,
 };
 use crate::{
     dispatch::{Assignment, AssignmentKey, Assignments, EndpointInfo, Peer, ServiceInfo},
@@ -172,7 +173,7 @@ pub fn plan(assignments: &Assignments, facts: &LocalFacts) -> DesiredMaps {
     let view = View::new(assignments, facts);
     let mut maps = DesiredMaps::default();
     local_endpoints(&view, &mut maps);
-    standalone::plan_interfaces(&view, &mut maps);
+    standalone_plan::plan_interfaces(&view, &mut maps);
     remote_endpoints(&view, &mut maps);
     balancing(&view, &mut maps);
     socket_lb_entries(&view, &mut maps);

@@ -21,7 +21,7 @@ use super::{
     balancing::{Balanced, Tables, by_client},
     numbers::{hash_bytes, numbers},
     plan::{DesiredMaps, Owner, View},
-    standalone,
+    standalone_plan,
 };
 use crate::{
     dispatch::ServiceInfo,
@@ -54,7 +54,7 @@ pub(super) fn published(view: &View<'_>, tables: &Tables<'_>, maps: &mut Desired
         planner.host_ports(task);
     }
     let allow_list = planner.list(None);
-    standalone::plan_ports(view, tables, allow_list, planner.maps);
+    standalone_plan::plan_ports(view, tables, allow_list, planner.maps);
     planner.allow_lists();
     mark_interfaces(view, tables, maps);
 }

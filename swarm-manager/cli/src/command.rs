@@ -3,13 +3,12 @@
 
 use futures_util::future::LocalBoxFuture;
 
+use crate::BINARY;
 use crate::app::App;
 use crate::error::{CliError, Outcome};
 use crate::flags::{self, Flag, FlagError, Matches};
 use crate::format::append;
 
-/// The name of this binary.
-pub(crate) const BINARY: &str = "swarm-manager";
 /// Docker wraps help texts at this width when it does not know the terminal's.
 pub(crate) const HELP_WIDTH: usize = 80;
 

@@ -33,6 +33,9 @@ use command::Request;
 use error::{CliError, Outcome};
 use flags::{Flag, FlagError, Kind, Matches, flag};
 
+/// The name of this binary.
+const BINARY: &str = "swarm-manager";
+
 /// Where the agent listens by default.
 pub const DEFAULT_HOST: &str = "unix:///run/swarm/swarm.sock";
 

@@ -30,7 +30,7 @@ pub(crate) use self::stream::each_line;
 use self::http::{Payload, collect, refusal};
 use self::json::lost;
 use self::stream::Chunks;
-use crate::command::BINARY;
+use crate::BINARY;
 use crate::error::CliError;
 use crate::format::append;
 

@@ -6,8 +6,8 @@ use swarm_api::image::login::{LoggedIn, Login};
 
 use super::prompt::{read_key, read_line, stdin_error};
 use super::{Arguments, Command, handler, leaf, no_flags};
+use crate::BINARY;
 use crate::app::App;
-use crate::command::BINARY;
 use crate::credentials::{AUTH_VARIABLE, Credentials, Store, key};
 use crate::error::{CliError, Outcome};
 use crate::flags::{Flag, Kind, Matches, flag};

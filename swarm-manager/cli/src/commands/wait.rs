@@ -5,9 +5,9 @@ use std::time::Duration;
 use swarm_api::swarm::service::Service;
 use tokio::signal::unix::{SignalKind, signal};
 
+use crate::BINARY;
 use crate::app::App;
 use crate::client::filters;
-use crate::command::BINARY;
 use crate::error::{CliError, Outcome};
 use crate::progress::{Line, Reducer, Screen, Verdict};
 

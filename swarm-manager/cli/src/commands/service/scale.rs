@@ -1,8 +1,8 @@
 //! `service scale`.
 
 use super::{DETACH, Extras, edits, fetch, send, wait};
+use crate::BINARY;
 use crate::app::App;
-use crate::command::BINARY;
 use crate::error::{CliError, Outcome, join};
 use crate::flags::{Flag, Matches};
 use crate::values::go;

@@ -11,8 +11,8 @@ use swarm_api::swarm::service_spec::{Replicated, ServiceMode, ServiceSpec};
 use swarm_core::model::{FileKind, Labels};
 
 use super::ports::{self, Holders};
+use crate::BINARY;
 use crate::app::App;
-use crate::command::BINARY;
 use crate::compose::{NAMESPACE, Plan, Planned, Stack, is_predefined, reworded};
 use crate::error::{CliError, Outcome};
 

@@ -9,8 +9,8 @@ use swarm_core::autolock::SecretKey;
 use swarm_core::control::REJOIN_GRACE;
 
 use super::{address_flags, availability, init::with_hint};
+use crate::BINARY;
 use crate::app::App;
-use crate::command::BINARY;
 use crate::commands::files::{self, STANDARD, of_file};
 use crate::commands::prompt::read_key;
 use crate::error::{CliError, Outcome};

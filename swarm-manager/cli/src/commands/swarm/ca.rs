@@ -6,8 +6,8 @@ use swarm_api::swarm::cluster::Swarm;
 use tokio::signal::unix::{SignalKind, signal};
 
 use super::{ca_flags, fetch, merge_ca, token};
+use crate::BINARY;
 use crate::app::App;
-use crate::command::BINARY;
 use crate::commands::wait::draw;
 use crate::error::{CliError, Outcome};
 use crate::flags::{Flag, Kind, Matches, flag};

@@ -3,8 +3,8 @@
 use swarm_api::swarm::cluster::{ClusterSpec, InitRequest};
 
 use super::{address_flags, availability, merge_spec, spec_flags, token, unlock};
+use crate::BINARY;
 use crate::app::App;
-use crate::command::BINARY;
 use crate::error::{CliError, Outcome};
 use crate::flags::{Flag, Kind, Matches, flag};
 

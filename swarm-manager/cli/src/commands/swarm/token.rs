@@ -5,8 +5,8 @@ use swarm_api::swarm::node::Node;
 use swarm_api::system::info::Info;
 
 use super::fetch;
+use crate::BINARY;
 use crate::app::App;
-use crate::command::BINARY;
 use crate::error::{CliError, Outcome};
 use crate::flags::{Flag, Kind, Matches, flag};
 

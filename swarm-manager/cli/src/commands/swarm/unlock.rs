@@ -3,8 +3,8 @@
 use swarm_api::{swarm::cluster::UnlockKey, system::info::Info};
 
 use super::{fetch, token};
+use crate::BINARY;
 use crate::app::App;
-use crate::command::BINARY;
 use crate::commands::prompt::read_key;
 use crate::error::{CliError, Outcome};
 use crate::flags::{Flag, Kind, Matches, flag};

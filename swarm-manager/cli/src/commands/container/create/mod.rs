@@ -13,8 +13,8 @@ use std::net::IpAddr;
 use swarm_api::container::create::{ContainerCreate, ContainerCreated, ContainerUpdated, Words};
 
 use self::table::Row;
+use crate::BINARY;
 use crate::app::App;
-use crate::command::BINARY;
 use crate::commands::image::{self, CONTENT_TRUST, PLATFORM, messages};
 use crate::credentials::Store;
 use crate::error::{CliError, Outcome, join};

@@ -55,7 +55,7 @@ pub fn gateway_interfaces(networks: &[LocalNetwork], foreign: &[Subnet]) -> Vec<
 }
 
 /// Adds the host's veth, and completes the entries of the containers' interfaces.
-pub(in crate::datapath) fn plan_interfaces(view: &View<'_>, maps: &mut DesiredMaps) {
+pub(super) fn plan_interfaces(view: &View<'_>, maps: &mut DesiredMaps) {
     let all = view.facts.interfaces.iter();
     let mut routed = Vec::new();
     for own in all.clone().filter(|own| own.owner == Owner::Gateway) {
@@ -106,7 +106,7 @@ fn container(
 }
 
 /// Adds the published ports. A container keeps its port if a service gets the same number later.
-pub(in crate::datapath) fn plan_ports(
+pub(super) fn plan_ports(
     view: &View<'_>,
     tables: &Tables<'_>,
     allow_list: u32,
