@@ -185,7 +185,7 @@ fn copy(mut pipes: Vec<Pipe>, clients: &mut Clients, sink: &mut impl Output) -> 
         }
         sink.flush(now);
         for pipe in &pipes {
-            clients.send(pipe.source, &pipe.buffer[..pipe.filled]);
+            clients.send(pipe.source, &pipe.buffer);
         }
         pipes.retain(|pipe| !pipe.has_ended);
         if pipes.is_empty() {
@@ -211,9 +211,9 @@ struct Pipe {
     file: File,
     source: LogSource,
     lines: LineSplitter,
+    /// What the last read has brought. Its capacity is not initialised, so that a container that
+    /// writes little occupies one page of it.
     buffer: Vec<u8>,
-    /// How many bytes the last read has brought.
-    filled: usize,
     has_ended: bool,
 }
 
@@ -227,19 +227,18 @@ impl Pipe {
             file,
             source,
             lines: LineSplitter::default(),
-            buffer: vec![0; READ_BYTES],
-            filled: 0,
+            buffer: Vec::with_capacity(READ_BYTES),
             has_ended: false,
         })
     }
 
     fn read_once(&mut self) -> io::Result<()> {
-        use io::ErrorKind::{Interrupted, WouldBlock};
-        self.filled = 0;
-        match self.file.read(&mut self.buffer) {
-            Ok(0) => self.has_ended = true,
-            Ok(count) => self.filled = count,
-            Err(error) if matches!(error.kind(), WouldBlock | Interrupted) => {}
+        self.buffer.clear();
+        let mut limited = (&self.file).take(READ_BYTES as u64);
+        match limited.read_to_end(&mut self.buffer) {
+            Ok(count) => self.has_ended = count < READ_BYTES,
+            // What came before it is in the buffer.
+            Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
             Err(error) => return Err(error),
         }
         Ok(())
@@ -248,7 +247,7 @@ impl Pipe {
     /// Passes on the lines that the last read has completed.
     fn log(&mut self, sink: &mut impl Output, now: Timestamp) {
         let mut emit = |line: &[u8]| sink.push(self.source, now, line);
-        self.lines.push(&self.buffer[..self.filled], &mut emit);
+        self.lines.push(&self.buffer, &mut emit);
         if self.has_ended {
             self.lines.finish(emit);
         }
