@@ -42,6 +42,17 @@ pub(crate) struct DiskUse {
 }
 
 impl ImageRetention {
+    /// How much later than its recorded use an image may have been used: a minute for a week.
+    /// containerd syncs each update to disk, so not every use is recorded.
+    fn slack(self) -> Duration {
+        self.unused_for / 10_000
+    }
+
+    /// Whether a use at `now` has to be recorded.
+    pub(crate) fn is_outdated(self, last_used: Timestamp, now: Timestamp) -> bool {
+        now.since(last_used) >= self.slack()
+    }
+
     pub(crate) fn is_above_threshold(self, disk: DiskUse) -> bool {
         let size = u128::from(disk.used) + u128::from(disk.available);
         u128::from(disk.used) * 100 > size * u128::from(self.disk_percent)
@@ -58,7 +69,8 @@ impl ImageRetention {
             return Vec::new();
         }
         images.retain(|image| image.pullable && !image.in_use);
-        images.retain(|image| now.since(image.last_used) > self.unused_for);
+        let kept_for = self.unused_for.saturating_add(self.slack());
+        images.retain(|image| now.since(image.last_used) > kept_for);
         images.sort_by_key(|image| image.last_used);
         images
     }
@@ -99,5 +111,26 @@ mod tests {
         assert_eq!(removable(81, 19, 80), "long ago, last week");
         assert_eq!(removable(80, 20, 80), "");
         assert_eq!(removable(100, 0, 100), "", "switched off");
+    }
+
+    #[test]
+    fn an_image_stays_for_the_whole_time_after_a_use_that_is_not_recorded() {
+        const MINUTE: u64 = DAY / 24 / 60;
+        let (retention, last_used) = (ImageRetention::default(), Timestamp(0));
+        assert!(!retention.is_outdated(last_used, Timestamp(MINUTE)));
+        assert!(retention.is_outdated(last_used, Timestamp(2 * MINUTE)));
+        let removable = |now| {
+            let image = ImageUse {
+                name: "app".to_owned(),
+                last_used,
+                in_use: false,
+                pullable: true,
+            };
+            let (used, available) = (1, 0);
+            let found = retention.removable(vec![image], DiskUse { used, available }, now);
+            found.len()
+        };
+        assert_eq!(removable(Timestamp(7 * DAY + MINUTE)), 0);
+        assert_eq!(removable(Timestamp(7 * DAY + 2 * MINUTE)), 1);
     }
 }

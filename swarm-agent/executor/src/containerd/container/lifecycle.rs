@@ -150,8 +150,8 @@ impl Engine {
         } else if history.started_at.is_none() {
             return Err(Error::NotRunning { id: id.clone() });
         } else {
-            let record = self.record(id).await?;
-            let oom_killed = code == 128 + SIGKILL && cgroup::was_oom_killed(&record.cgroups_path);
+            let oom_killed = code == 128 + SIGKILL
+                && cgroup::was_oom_killed(&self.record(id).await?.cgroups_path);
             let exit = Exit {
                 oom_killed,
                 ..exit_of(code, at)
@@ -310,17 +310,15 @@ impl Engine {
 
     pub(crate) async fn delete(&self, id: &ContainerId, force: bool) -> Result<(), Error> {
         let inspecting = self.containers.lock(id.as_str()).await;
-        let stored = self.stored(id).await;
+        let (stored, task) = tokio::join!(self.stored(id), self.task(id));
         if let Err(Error::NoSuchContainer { .. }) = stored {
             // An earlier deletion may have been interrupted after containerd's object was gone.
             self.remove_files(id, &self.config.snapshotter).await?;
         }
-        let snapshotter = stored?.snapshotter;
-        let record = self.record(id).await?;
+        let stored = stored?;
+        let record = Record::of(id, &stored)?;
         drop(inspecting);
-        if let Some(task) = self.task(id).await?
-            && task.status() != TaskStatus::Stopped
-        {
+        if task?.is_some_and(|task| task.status() != TaskStatus::Stopped) {
             if !force {
                 return Err(Error::StillRunning { id: id.clone() });
             }
@@ -343,7 +341,7 @@ impl Engine {
         let delete = DeleteContainerRequest { id: id.to_string() };
         unless_missing(self.api.containers().delete(self.api.request(delete)).await)
             .map_err(self.api.failed("delete container"))?;
-        self.remove_files(id, &snapshotter).await?;
+        self.remove_files(id, &stored.snapshotter).await?;
         let mounted = self.mounted_volumes(&record.setup.spec)?;
         let _mounting = self.lock_volumes(&mounted).await;
         self.unmount_unused(&mounted).await;

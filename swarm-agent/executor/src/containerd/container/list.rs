@@ -35,9 +35,8 @@ impl Engine {
     }
 
     pub(crate) async fn inspect(&self, id: &ContainerId) -> Result<Container, Error> {
-        let record = self.record(id).await?;
-        let task = self.task(id).await?;
-        Ok(self.container(id, record, task.as_ref()))
+        let (record, task) = tokio::join!(self.record(id), self.task(id));
+        Ok(self.container(id, record?, task?.as_ref()))
     }
 
     fn container(&self, id: &ContainerId, record: Record, task: Option<&Process>) -> Container {

@@ -68,6 +68,11 @@ impl Record {
         Some(Self::parse(&extension.value).unwrap_or_else(|_| Self::salvage(stored)))
     }
 
+    /// A container that this executor has not made counts as missing.
+    pub(super) fn of(id: &ContainerId, stored: &Stored) -> Result<Self, Error> {
+        Self::from_stored(stored).ok_or_else(|| Error::NoSuchContainer { id: id.clone() })
+    }
+
     /// Why the record cannot be read, if it cannot.
     pub(crate) fn damage(stored: &Stored) -> Option<serde_json::Error> {
         Self::parse(&stored.extensions.get(EXTENSION)?.value).err()
@@ -209,8 +214,7 @@ impl Engine {
     }
 
     pub(crate) async fn record(&self, id: &ContainerId) -> Result<Record, Error> {
-        let stored = self.stored(id).await?;
-        Record::from_stored(&stored).ok_or_else(|| Error::NoSuchContainer { id: id.clone() })
+        Record::of(id, &self.stored(id).await?)
     }
 }
 

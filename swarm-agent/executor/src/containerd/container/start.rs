@@ -2,6 +2,7 @@
 //! task of containerd on the same snapshot.
 
 use containerd_client::services::v1::{CreateTaskRequest, StartRequest};
+use containerd_client::types::Mount;
 use containerd_client::types::v1::Status as TaskStatus;
 use swarm_disk::Survives;
 use tonic::Code;
@@ -89,9 +90,10 @@ impl Engine {
         before: &History,
     ) -> Result<u32, Error> {
         let directory = self.directories.directory(id);
-        let stdio = self.prepare_start(id, record, &directory).await;
-        self.create_task(id, record, stdio.map_err(|error| start_failure(&error))?)
-            .await?;
+        let preparing = self.prepare_start(id, record, &directory);
+        let (rootfs, stdio) = tokio::join!(self.snapshot_mounts(id), preparing);
+        let stdio = stdio.map_err(|error| start_failure(&error))?;
+        self.create_task(id, record, rootfs?, stdio).await?;
         let standalone = record.setup.standalone.as_ref();
         self.attachments.connect(id, &self.streams_dir(id)).await;
         let started = History {
@@ -133,11 +135,12 @@ impl Engine {
         &self,
         id: &ContainerId,
         record: &Record,
+        rootfs: Vec<Mount>,
         stdio: Stdio,
     ) -> Result<(), Error> {
         let create = CreateTaskRequest {
             container_id: id.to_string(),
-            rootfs: self.snapshot_mounts(id).await?,
+            rootfs,
             stdin: stdio.stdin,
             stdout: stdio.stdout,
             stderr: stdio.stderr,

@@ -74,8 +74,8 @@ pub(super) fn registry_digest(stored: &StoredImage) -> &str {
     pinned.or(index).unwrap_or_else(|| target(stored))
 }
 
-/// When an image was last pulled, or lost a container: each of them updates the image, and
-/// containerd notes when.
+/// When an image was last pulled, or lost a container: each of them updates the image unless
+/// that was done a moment ago, and containerd notes when.
 pub(super) fn last_used(stored: &StoredImage) -> Timestamp {
     let updated = stored.updated_at.as_ref();
     updated.map_or_else(time::now, |time| time::from_parts(time.seconds, time.nanos))
@@ -145,11 +145,10 @@ impl Engine {
 
     /// Notes that the image is used now, if the garbage collector may remove it.
     pub(crate) async fn touch_image(&self, reference: &ImageReference) -> Result<(), Error> {
-        match self
-            .stored_image(&store_name(reference))
-            .await?
-            .filter(is_pulled)
-        {
+        let retention = self.config.images;
+        let is_outdated = |it: &StoredImage| retention.is_outdated(last_used(it), time::now());
+        let stored = self.stored_image(&store_name(reference)).await?;
+        match stored.filter(is_pulled).filter(is_outdated) {
             Some(stored) => self.label_record(stored, &[("swarm.unset", "")]).await,
             None => Ok(()),
         }
