@@ -18,7 +18,7 @@ use swarm_testkit::{
 
 use crate::{
     services::floor::{Floor, at_once},
-    table::{Peer, Row, Wanted, median},
+    table::{Median, Peer, Row, Wanted},
 };
 
 const TIMEOUT: Duration = Duration::from_mins(5);
@@ -42,6 +42,7 @@ const ROWS: [(&str, &str, Option<f64>); 8] = [
 ];
 /// The target against containerd alone.
 const FLOOR_TARGET: f64 = 1.1;
+const LOG_SHIM_TARGET_MB: f64 = 1.0;
 
 pub(crate) fn measure(
     agent: PathBuf,
@@ -66,14 +67,15 @@ pub(crate) fn measure(
         Engine::start(lab.host(2), &image, &theirs, None)?,
     ];
     let floor = Floor::new(&lab, &image)?;
+    let mut log_shims = Vec::new();
     let mut floors: [Vec<f64>; ROWS.len()] = Default::default();
     let mut samples: [[Vec<f64>; ROWS.len()]; 2] = Default::default();
     for round in 1..=rounds {
         println!("round {round} of {rounds}");
-        for (engine, samples) in engines.iter().zip(&mut samples) {
-            for (sample, values) in engine.round()?.into_iter().zip(samples) {
-                values.push(sample);
-            }
+        let ours = engines[0].round(|| log_shim_mb(directory, 50).map(|mb| log_shims.push(mb)))?;
+        let turn = [ours, engines[1].round(|| Ok(()))?];
+        for (values, sample) in samples.iter_mut().flatten().zip(turn.concat()) {
+            values.push(sample);
         }
         for (row, containers) in CREATED {
             floors[row].push(floor.start(containers)?);
@@ -84,7 +86,32 @@ pub(crate) fn measure(
     }
     let [ours, theirs] = samples;
     let samples = ours.into_iter().zip(theirs).zip(floors);
-    Ok(ROWS.into_iter().zip(samples).map(row).collect())
+    let rows = ROWS.into_iter().zip(samples).map(row);
+    Ok(rows.chain([log_shim_row(&log_shims)]).collect())
+}
+
+fn log_shim_row(samples: &[f64]) -> Row {
+    Row {
+        name: "a log shim of 50 (PSS)",
+        unit: "MB",
+        ours: Median::of(samples),
+        peers: vec![Peer {
+            name: "target",
+            value: Median::fixed(LOG_SHIM_TARGET_MB),
+            target: Some((Wanted::AtMost, 1.0)),
+        }],
+    }
+}
+
+/// The mean PSS of the log shims of the lab in `directory`, which has so many tasks.
+#[expect(clippy::cast_precision_loss, reason = "far below 2^52 bytes")]
+fn log_shim_mb(directory: &Path, tasks: usize) -> anyhow::Result<f64> {
+    let mut shims = of_binary("swarm-agent", directory)?;
+    shims.retain(|row| row.arguments.iter().any(|word| word == "log-shim"));
+    ensure!(shims.len() == tasks, "{} log shims", shims.len());
+    let sizes = shims.iter().map(|shim| pss_kib(shim.pid));
+    let bytes = sizes.sum::<anyhow::Result<u64>>()? * 1024;
+    Ok(bytes as f64 / 1e6 / tasks as f64)
 }
 
 type Samples = ((Vec<f64>, Vec<f64>), Vec<f64>);
@@ -97,20 +124,20 @@ fn row(
 ) -> Row {
     let mut peers = vec![Peer {
         name: "dockerd",
-        value: median(theirs),
+        value: Median::of(&theirs),
         target: target.map(|ratio| (Wanted::AtMost, ratio)),
     }];
     if !floor.is_empty() {
         peers.push(Peer {
             name: "containerd alone",
-            value: median(floor),
+            value: Median::of(&floor),
             target: Some((Wanted::AtMost, FLOOR_TARGET)),
         });
     }
     Row {
         name,
         unit,
-        ours: median(ours),
+        ours: Median::of(&ours),
         peers,
     }
 }
@@ -170,14 +197,18 @@ impl<'a> Engine<'a> {
         Ok(engine)
     }
 
-    /// One value for each of [`ROWS`].
-    fn round(&self) -> anyhow::Result<[f64; ROWS.len()]> {
+    /// One value for each of [`ROWS`]. `with_fifty` is called while 50 replicas run.
+    fn round(
+        &self,
+        with_fifty: impl FnOnce() -> anyhow::Result<()>,
+    ) -> anyhow::Result<[f64; ROWS.len()]> {
         let memory = self.memory_mib()?;
         let one = self.create(1)?;
         self.remove()?;
         let ten = self.create(10)?;
         self.remove()?;
         let fifty = self.create(50)?;
+        with_fifty()?;
         let start = Instant::now();
         self.update(|spec| spec["Mode"]["Replicated"]["Replicas"] = json!(0))?;
         self.until("no replica", |tasks| !tasks.iter().any(runs))?;
