@@ -347,6 +347,53 @@ fn exchange(
     Ok(Rounds { times, lost: 0 })
 }
 
+/// Has a request of one byte in flight on each of so many connections, `count` times over, and
+/// returns how long that took. Each side is one thread, as a server with an event loop is.
+pub fn exchange_at_once(
+    from: &Netns,
+    frontend: Frontend,
+    to: &Endpoint,
+    connections: u32,
+    count: u32,
+) -> anyhow::Result<Duration> {
+    let listener = listen_at(to, frontend.port)?;
+    let (mut clients, mut servers) = (Vec::new(), Vec::new());
+    from.run(|| {
+        for _ in 0..connections {
+            clients.push(TcpStream::connect_timeout(
+                &frontend.address,
+                MESSAGE_TIMEOUT,
+            )?);
+            servers.push(accept(&listener)?.0);
+        }
+        Ok(())
+    })?;
+    for stream in clients.iter().chain(&servers) {
+        stream.set_nodelay(true)?;
+        stream.set_read_timeout(Some(MESSAGE_TIMEOUT))?;
+    }
+    let server = std::thread::spawn(move || {
+        let mut byte = [0];
+        for mut stream in (0..count).flat_map(|_| &servers) {
+            stream.read_exact(&mut byte)?;
+            stream.write_all(&byte)?;
+        }
+        Ok(())
+    });
+    let start = Instant::now();
+    for _ in 0..count {
+        clients
+            .iter_mut()
+            .try_for_each(|stream| stream.write_all(&[1]))?;
+        clients
+            .iter_mut()
+            .try_for_each(|stream| stream.read_exact(&mut [0]))?;
+    }
+    let took = start.elapsed();
+    join(server)?;
+    Ok(took)
+}
+
 /// Opens `count` TCP connections one after the other, each for one byte and its response, which the
 /// server closes.
 pub fn connect_often(

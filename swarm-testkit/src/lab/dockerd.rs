@@ -10,10 +10,10 @@ use std::{
     time::Duration,
 };
 
-use anyhow::Context as _;
+use anyhow::{Context as _, ensure};
 
-use super::Host;
-use crate::wait;
+use super::{Host, Lab};
+use crate::{processes, wait};
 
 /// Arguments: dockerd's binary, the directory for its files, its socket, the registry.
 const SCRIPT: &str = r#"
@@ -63,6 +63,35 @@ impl Dockerd {
         })
         .with_context(|| fs::read_to_string(log).unwrap_or_default())?;
         Ok(dockerd)
+    }
+
+    /// Starts one on every host of a lab, and makes them a swarm whose manager is host 1.
+    pub fn swarm(lab: &Lab, binary: &Path) -> anyhow::Result<Vec<Self>> {
+        let start = |host| Self::start(host, binary, lab.registry());
+        let all = lab.hosts().iter().map(start).collect::<Result<_, _>>()?;
+        let (manager, address) = (lab.host(1), lab.host(1).ip().to_string());
+        manager.docker(&["swarm", "init", "--advertise-addr", &address])?;
+        let token = manager.docker(&["swarm", "join-token", "--quiet", "worker"])?;
+        for worker in &lab.hosts()[1..] {
+            worker.docker(&["swarm", "join", "--token", token.trim(), &address])?;
+        }
+        Ok(all)
+    }
+
+    /// The ID and a process of the container that runs for a service on a host. The process is
+    /// found by its cgroup, because the PID that dockerd reports is one of its own namespace.
+    pub fn container(host: &Host, service: &str) -> anyhow::Result<(String, u32)> {
+        let filter = format!("--filter=label=com.docker.swarm.service.name={service}");
+        let id = host.docker(&["ps", "--quiet", "--no-trunc", &filter])?;
+        let id = id.trim();
+        ensure!(!id.is_empty(), "no container of {service} runs");
+        let is_inside = |row: &processes::Row| {
+            let cgroups = fs::read_to_string(format!("/proc/{}/cgroup", row.pid));
+            cgroups.is_ok_and(|cgroups| cgroups.contains(id))
+        };
+        let found = processes::table()?.into_iter().find(is_inside);
+        let process = found.with_context(|| format!("no process of {id}"))?;
+        Ok((id.to_owned(), process.pid.try_into()?))
     }
 }
 

@@ -7,7 +7,10 @@ mod datapath;
 mod services;
 mod table;
 
-use std::{path::PathBuf, process::ExitCode};
+use std::{
+    path::{Path, PathBuf},
+    process::ExitCode,
+};
 
 use anyhow::Context as _;
 use clap::{Parser, ValueEnum};
@@ -19,7 +22,10 @@ use swarm_testkit::supervise;
 
 use crate::{
     control_plane::{failover, raft, scale},
-    datapath::{baseline, encrypted, ipvs, load_balancing, overlay, programs, xdp},
+    datapath::{
+        baseline, docker, encrypted, flowtable, ipvs, load_balancing, netkit, overlay, programs,
+        xdp,
+    },
     services::{convergence, no_loss},
 };
 
@@ -39,7 +45,7 @@ struct Options {
     /// The manager that belongs to it
     #[arg(long, requires = "baseline_agent")]
     baseline_manager: Option<PathBuf>,
-    /// dockerd's binary (control, no-loss)
+    /// dockerd's binary (datapath, docker, control, no-loss)
     #[arg(long)]
     dockerd: Option<PathBuf>,
     /// Another XDP program, pinned, that balances packets to 192.0.2.1:8080 (xdp)
@@ -64,9 +70,9 @@ struct Options {
 
 #[derive(Debug, Clone, Copy, ValueEnum)]
 enum Name {
-    /// Task to task across two hosts
+    /// Task to task, across two hosts and on one
     Overlay,
-    /// All of overlay, addresses, programs and xdp
+    /// All of overlay, addresses, programs, xdp and docker
     Datapath,
     /// VIPs and published ports beside a task's own address and the kernel's NAT
     Addresses,
@@ -74,8 +80,14 @@ enum Name {
     Programs,
     /// One forwarded packet on one core, beside nftables
     Xdp,
+    /// sockperf, iperf3, wrk and dnsperf, beside a swarm of dockerd
+    Docker,
     /// A VIP beside one of IPVS
     Ipvs,
+    /// One forwarded packet beside an nftables flowtable
+    Flowtable,
+    /// Tasks on veth pairs beside tasks on netkit pairs
+    Netkit,
     /// An encrypted network beside plain WireGuard
     Encrypted,
     /// A write after the leader was killed, frozen or cut off
@@ -97,7 +109,15 @@ fn main() -> anyhow::Result<ExitCode> {
     }
     if matches!(
         options.name,
-        Name::Overlay | Name::Datapath | Name::Addresses | Name::Programs | Name::Xdp | Name::Ipvs
+        Name::Overlay
+            | Name::Datapath
+            | Name::Addresses
+            | Name::Programs
+            | Name::Docker
+            | Name::Xdp
+            | Name::Ipvs
+            | Name::Flowtable
+            | Name::Netkit
     ) {
         stay_on_one_core()?;
     }
@@ -130,14 +150,20 @@ fn measure(options: &Options) -> anyhow::Result<(String, String, bool)> {
     let dockerd = options.dockerd.as_ref().context("--dockerd is missing");
     Ok(match options.name {
         Name::Overlay => report("overlay", &overlay::measure(agent, manager, rounds)?),
-        Name::Datapath => report("datapath", &whole_data_path(options)?),
+        Name::Datapath => report("datapath", &whole_data_path(options, dockerd?)?),
         Name::Addresses => report(
             "addresses",
             &load_balancing::measure(agent, manager, rounds)?,
         ),
         Name::Programs => report("programs", &programs::measure(rounds)?),
         Name::Xdp => report("xdp", &xdp::measure(options.other.as_deref(), rounds)?),
+        Name::Docker => report(
+            "docker",
+            &docker::measure(agent, manager, dockerd?, rounds)?,
+        ),
         Name::Ipvs => report("ipvs", &ipvs::measure(rounds)?),
+        Name::Flowtable => report("flowtable", &flowtable::measure(rounds)?),
+        Name::Netkit => report("netkit", &netkit::measure(rounds)?),
         Name::Encrypted => report("encrypted", &encrypted::measure(agent, manager, rounds)?),
         Name::Raft => report("raft", &raft::measure(&manager, rounds)?),
         Name::Control => report(
@@ -162,7 +188,7 @@ fn measure(options: &Options) -> anyhow::Result<(String, String, bool)> {
     })
 }
 
-fn whole_data_path(options: &Options) -> anyhow::Result<Vec<table::Row>> {
+fn whole_data_path(options: &Options, dockerd: &Path) -> anyhow::Result<Vec<table::Row>> {
     let (agent, manager, rounds) = (&options.agent, &options.manager, options.rounds);
     let mut rows = overlay::measure(agent.clone(), manager.clone(), rounds)?;
     rows.extend(load_balancing::measure(
@@ -172,6 +198,12 @@ fn whole_data_path(options: &Options) -> anyhow::Result<Vec<table::Row>> {
     )?);
     rows.extend(programs::measure(rounds)?);
     rows.extend(xdp::measure(options.other.as_deref(), rounds)?);
+    rows.extend(docker::measure(
+        agent.clone(),
+        manager.clone(),
+        dockerd,
+        rounds,
+    )?);
     Ok(rows)
 }
 

@@ -1,6 +1,6 @@
 //! The rows of a benchmark with their targets, printed as a table and as JSON.
 
-use std::fmt::Write as _;
+use std::{fmt::Write as _, iter};
 
 use serde_json::json;
 
@@ -13,11 +13,59 @@ pub(crate) enum Wanted {
     AtMost,
 }
 
+/// A figure of the table, with the samples that it is the median of.
+#[derive(Debug, Clone)]
+pub(crate) struct Median {
+    value: f64,
+    /// In the order of the turns: the samples of one index in a row were taken side by side.
+    samples: Vec<f64>,
+}
+
+impl Median {
+    pub(crate) fn of(samples: &[f64]) -> Self {
+        Self {
+            value: quantile(samples, 2),
+            samples: samples.to_vec(),
+        }
+    }
+
+    /// A limit, which is the same in every turn.
+    pub(crate) const fn fixed(value: f64) -> Self {
+        Self {
+            value,
+            samples: Vec::new(),
+        }
+    }
+
+    /// The difference of the medians, and of the samples turn by turn.
+    pub(crate) fn minus(&self, other: &Self) -> Self {
+        Self {
+            value: self.value - other.value,
+            samples: self.turns(other).map(|(own, other)| own - other).collect(),
+        }
+    }
+
+    /// The same in another unit.
+    pub(crate) fn map(&self, convert: impl Fn(f64) -> f64) -> Self {
+        Self {
+            value: convert(self.value),
+            samples: self.samples.iter().copied().map(convert).collect(),
+        }
+    }
+
+    /// Each sample with that of `other` in the same turn.
+    fn turns<'a>(&'a self, other: &'a Self) -> impl Iterator<Item = (f64, f64)> + 'a {
+        let others = other.samples.iter().copied();
+        let others = others.chain(iter::repeat(other.value));
+        self.samples.iter().copied().zip(others)
+    }
+}
+
 /// One peer of a row.
 #[derive(Debug, Clone)]
 pub(crate) struct Peer {
     pub(crate) name: &'static str,
-    pub(crate) value: f64,
+    pub(crate) value: Median,
     /// The ratio ours/peer to reach, if one is set.
     pub(crate) target: Option<(Wanted, f64)>,
 }
@@ -27,16 +75,23 @@ pub(crate) struct Peer {
 pub(crate) struct Row {
     pub(crate) name: &'static str,
     pub(crate) unit: &'static str,
-    pub(crate) ours: f64,
+    pub(crate) ours: Median,
     pub(crate) peers: Vec<Peer>,
 }
 
 impl Peer {
-    fn ratio(&self, ours: f64) -> f64 {
-        ours / self.value
+    fn ratio(&self, ours: &Median) -> f64 {
+        ours.value / self.value.value
     }
 
-    fn is_met(&self, ours: f64) -> bool {
+    /// The first and the third quartile of the ratios of the single turns.
+    fn spread(&self, ours: &Median) -> [f64; 2] {
+        let turns = ours.turns(&self.value);
+        let ratios: Vec<f64> = turns.map(|(ours, peer)| ours / peer).collect();
+        [1, 3].map(|quarters| quantile(&ratios, quarters))
+    }
+
+    fn is_met(&self, ours: &Median) -> bool {
         self.target.is_none_or(|(wanted, ratio)| match wanted {
             Wanted::AtLeast => self.ratio(ours) >= ratio,
             Wanted::AtMost => self.ratio(ours) <= ratio,
@@ -56,32 +111,33 @@ impl Peer {
 
 impl Row {
     pub(crate) fn is_met(&self) -> bool {
-        self.peers.iter().all(|peer| peer.is_met(self.ours))
+        self.peers.iter().all(|peer| peer.is_met(&self.ours))
     }
 }
 
 /// A line per row and peer.
 pub(crate) fn text(rows: &[Row]) -> String {
     let mut text = format!(
-        "{:<24} {:>6} {:>9}   {:<20} {:>9} {:>8}   {:<9} verdict\n",
-        "row", "unit", "ours", "peer", "peer's", "ratio", "target"
+        "{:<24} {:>6} {:>9}   {:<20} {:>9} {:>8} {:^13}   {:<9} verdict\n",
+        "row", "unit", "ours", "peer", "peer's", "ratio", "quartiles", "target"
     );
     for row in rows {
         for peer in &row.peers {
             let verdict = match peer.target {
                 None => "",
-                Some(_) if peer.is_met(row.ours) => "ok",
+                Some(_) if peer.is_met(&row.ours) => "ok",
                 Some(_) => "MISSED",
             };
+            let [low, high] = peer.spread(&row.ours);
             writeln!(
                 text,
-                "{:<24} {:>6} {:>9.2}   {:<20} {:>9.2} {:>7.3}x   {:<9} {verdict}",
+                "{:<24} {:>6} {:>9.2}   {:<20} {:>9.2} {:>7.3}x {low:>6.3}-{high:<6.3}   {:<9} {verdict}",
                 row.name,
                 row.unit,
-                row.ours,
+                row.ours.value,
                 peer.name,
-                peer.value,
-                peer.ratio(row.ours),
+                peer.value.value,
+                peer.ratio(&row.ours),
                 peer.target_text()
             )
             .expect("writing to a string cannot fail");
@@ -105,9 +161,10 @@ pub(crate) fn json(bench: &str, rows: &[Row]) -> String {
             "bench": bench,
             "row": row.name,
             "unit": row.unit,
-            "ours": row.ours,
-            "peers": by_name(&|peer| json!(peer.value)),
-            "ratios": by_name(&|peer| json!(peer.ratio(row.ours))),
+            "ours": row.ours.value,
+            "peers": by_name(&|peer| json!(peer.value.value)),
+            "ratios": by_name(&|peer| json!(peer.ratio(&row.ours))),
+            "quartiles": by_name(&|peer| json!(peer.spread(&row.ours))),
             "target": by_name(&|peer| json!(peer.target_text())),
             "ok": row.is_met(),
         });
@@ -116,15 +173,16 @@ pub(crate) fn json(bench: &str, rows: &[Row]) -> String {
     text
 }
 
-/// The middle value; the mean of the two middle ones of an even number.
-pub(crate) fn median(mut values: Vec<f64>) -> f64 {
-    values.sort_unstable_by(f64::total_cmp);
-    let middle = values.len() / 2;
-    match values.as_slice() {
-        [] => f64::NAN,
-        values if values.len() % 2 == 1 => values[middle],
-        values => f64::midpoint(values[middle - 1], values[middle]),
-    }
+/// The value that so many quarters of `values` are below, interpolated between its neighbours.
+fn quantile(values: &[f64], quarters: usize) -> f64 {
+    let mut sorted = values.to_vec();
+    sorted.sort_unstable_by(f64::total_cmp);
+    let Some(last) = sorted.len().checked_sub(1) else {
+        return f64::NAN;
+    };
+    let rank = last * quarters;
+    let (below, above) = (sorted[rank / 4], sorted[rank.div_ceil(4)]);
+    below + (above - below) * [0.0, 0.25, 0.5, 0.75][rank % 4]
 }
 
 #[cfg(test)]
@@ -135,18 +193,18 @@ mod tests {
         let target = Some((Wanted::AtMost, 1.12));
         let veth = Peer {
             name: "veth",
-            value: 10.0,
+            value: Median::fixed(10.0),
             target,
         };
         let vxlan = Peer {
             name: "vxlan",
-            value: 20.0,
+            value: Median::fixed(20.0),
             target: None,
         };
         Row {
             name: "p50",
             unit: "us",
-            ours,
+            ours: Median::of(&[ours]),
             peers: vec![veth, vxlan],
         }
     }
@@ -167,8 +225,30 @@ mod tests {
     }
 
     #[test]
+    fn the_spread_is_that_of_the_ratios_within_turns() {
+        let mut row = row(0.0);
+        row.ours = Median::of(&[10.0, 40.0, 3.0, 8.0, 50.0]);
+        row.peers[0].value = Median::of(&[10.0, 20.0, 1.0, 2.0, 10.0]);
+        let rows = [row];
+        let value: serde_json::Value = serde_json::from_str(&json("overlay", &rows)).unwrap();
+        assert_eq!(value["ratios"]["veth"], json!(1.0));
+        assert_eq!(value["quartiles"]["veth"], json!([2.0, 4.0]));
+        assert_eq!(value["quartiles"]["vxlan"], json!([0.4, 2.0]));
+        assert!(text(&rows).contains("1.000x  2.000-4.000"));
+    }
+
+    #[test]
+    fn a_floor_is_taken_off_the_median_and_off_each_turn() {
+        let net = Median::of(&[5.0, 9.0, 7.0]).minus(&Median::of(&[1.0, 2.0, 4.0]));
+        assert_eq!(
+            json!([net.value, net.samples]),
+            json!([5.0, [4.0, 7.0, 3.0]])
+        );
+    }
+
+    #[test]
     fn the_median_is_the_middle() {
-        assert!((median(vec![3.0, 1.0, 2.0]) - 2.0).abs() < f64::EPSILON);
-        assert!((median(vec![4.0, 1.0, 2.0, 3.0]) - 2.5).abs() < f64::EPSILON);
+        assert!((Median::of(&[3.0, 1.0, 2.0]).value - 2.0).abs() < f64::EPSILON);
+        assert!((Median::of(&[4.0, 1.0, 2.0, 3.0]).value - 2.5).abs() < f64::EPSILON);
     }
 }

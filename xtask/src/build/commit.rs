@@ -5,32 +5,33 @@ use std::{fs, path::Path};
 
 use anyhow::Context as _;
 
-use super::Binaries;
+use super::{Binaries, Compiler};
 use crate::{phase::phase, process, workspace};
 
 /// Builds the binaries of a git revision, unless they are built.
-pub(crate) fn build(revision: &str) -> anyhow::Result<Binaries> {
+pub(crate) fn build(revision: &str, by: Compiler) -> anyhow::Result<Binaries> {
     let tree = tree_of(revision)?;
     let directory = workspace::target().join("commits");
-    let kept = directory.join(&tree);
+    let kept = directory.join(format!("{tree}-{}", by.profile()));
     if !kept.exists() {
-        phase(revision, || build_tree(&tree, &directory, &kept))?;
+        phase(revision, || build_tree(&tree, by, &directory, &kept))?;
     }
     Ok(Binaries::in_directory(&kept))
 }
 
-fn build_tree(tree: &str, directory: &Path, kept: &Path) -> anyhow::Result<()> {
+fn build_tree(tree: &str, by: Compiler, directory: &Path, kept: &Path) -> anyhow::Result<()> {
     // Not our target directory: cargo tells crates apart by version and by path in the workspace,
     // so it would take this commit's artifacts for ours, and the benchmark would compare equals.
     let (source, target) = (directory.join("source"), directory.join("target"));
     unpack(tree, &source)?;
     let mut cargo = process::cargo();
     cargo.current_dir(&source).args(["xtask", "build"]);
+    cargo.args((by == Compiler::Optimising).then_some("--release"));
     cargo.env("CARGO_TARGET_DIR", &target);
     process::run(cargo.env_remove("SWARM_EBPF_OBJECT"))?;
     let unfinished = kept.with_extension("new");
     fs::create_dir_all(&unfinished)?;
-    let built = Binaries::in_directory(&target.join("debug"));
+    let built = Binaries::in_directory(&target.join(by.profile()));
     let copies = Binaries::in_directory(&unfinished);
     fs::copy(built.agent, copies.agent)?;
     fs::copy(built.manager, copies.manager)?;

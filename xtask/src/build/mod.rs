@@ -65,6 +65,16 @@ pub(crate) enum Compiler {
     OfTests,
 }
 
+impl Compiler {
+    /// The directory of its binaries below a target directory.
+    const fn profile(self) -> &'static str {
+        match self {
+            Self::Optimising => "release",
+            Self::Plain | Self::OfTests => "debug",
+        }
+    }
+}
+
 /// Builds the product and more crates beside it; everything needed must be installed.
 pub(crate) fn build(by: Compiler, more: &[&str]) -> anyhow::Result<Binaries> {
     phase("eBPF object", ebpf::build)?;
@@ -85,10 +95,6 @@ pub(crate) fn binaries(by: Compiler, more: &[&str]) -> anyhow::Result<Binaries> 
         cargo.arg("--release");
     }
     phase("programs", || process::run(&mut cargo))?;
-    let directory = if by == Compiler::Optimising {
-        "release"
-    } else {
-        "debug"
-    };
+    let directory = by.profile();
     Ok(Binaries::in_directory(&workspace::target().join(directory)))
 }

@@ -12,10 +12,14 @@ use crate::{
     test::kernels,
 };
 
+/// The parts of `datapath` that run under an emulated kernel, because not every machine's own has
+/// what they compare with.
+const EMULATED: [&str; 3] = ["ipvs", "flowtable", "netkit"];
+
 #[derive(Debug, Args)]
 pub(crate) struct Options {
-    /// Which benchmark: datapath (the next five), overlay, addresses, programs, xdp, ipvs,
-    /// encrypted, failover, raft, control, no-loss, scale
+    /// Which benchmark: datapath (the next eight), overlay, addresses, programs, xdp, docker, ipvs,
+    /// flowtable, netkit, encrypted, failover, raft, control, no-loss, scale
     name: String,
     /// Also write the rows as JSON, one object per line
     #[arg(long, value_name = "FILE")]
@@ -40,38 +44,38 @@ pub(crate) struct Options {
     debug: bool,
 }
 
+impl Options {
+    const fn compiler(&self) -> Compiler {
+        if self.debug {
+            Compiler::Plain
+        } else {
+            Compiler::Optimising
+        }
+    }
+}
+
 pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
     refuse_against(&options.name, options.against.as_deref())?;
     setup::require_root()?;
     setup::run()?;
-    // Packets pass only the eBPF object, which is always optimised. In the other benchmarks the
-    // binaries do the measured work.
-    let optimise = ![
-        "datapath",
-        "overlay",
-        "addresses",
-        "programs",
-        "xdp",
-        "ipvs",
-    ]
-    .contains(&options.name.as_str());
-    let by = if optimise && !options.debug {
-        Compiler::Optimising
-    } else {
-        Compiler::Plain
-    };
     // The clients and simulated agents share the CPUs with what they measure, so they are compiled
     // in the same way. `swarm-tests-netns` has the server of `no-loss`.
-    let binaries = build::build(by, &["swarm-tests-bench", "swarm-tests-netns"])?;
+    let binaries = build::build(
+        options.compiler(),
+        &["swarm-tests-bench", "swarm-tests-netns"],
+    )?;
     let program = binaries.agent.with_file_name("swarm-bench");
+    if ["datapath", "docker"].contains(&options.name.as_str()) {
+        ensure_load_generators()?;
+    }
     match options.name.as_str() {
-        "ipvs" => return beside_ipvs(&program, options, ""),
+        part if EMULATED.contains(&part) => return emulate(&program, &[part], options, ""),
         "datapath" => {
             // A missed target does not keep the other rows from being measured.
             let here = process::run(&mut command(&program, binaries, options)?);
             let earlier = options.json.as_ref().map(std::fs::read_to_string);
-            let emulated =
-                beside_ipvs(&program, options, &earlier.transpose()?.unwrap_or_default());
+            let earlier = earlier.transpose()?.unwrap_or_default();
+            let emulated = emulate(&program, &EMULATED, options, &earlier);
             return here.and(emulated);
         }
         "encrypted" => {
@@ -83,31 +87,47 @@ pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
     Err(process::exec(&mut command(&program, binaries, options)?))
 }
 
-/// Measures under an emulated kernel, because not every machine's own has IPVS. `earlier` are the
-/// rows of JSON that come before these.
-fn beside_ipvs(program: &Path, options: &Options, earlier: &str) -> anyhow::Result<()> {
-    let tool = debian::ensure("ipvsadm", "ipvsadm")?;
-    let (program, tool, rounds) = (program.display(), tool.display(), options.rounds);
+/// The public tools of `docker`.
+fn ensure_load_generators() -> anyhow::Result<()> {
+    for tool in ["sockperf", "iperf3", "wrk", "dnsperf"] {
+        debian::ensure(tool, tool)?;
+    }
+    setup::third_party::ensure_nginx()
+}
+
+/// Measures these of [`EMULATED`] in one boot. `earlier` are the rows of JSON that come before
+/// theirs.
+fn emulate(program: &Path, parts: &[&str], options: &Options, earlier: &str) -> anyhow::Result<()> {
+    const START: &str = "under an emulated kernel";
+    let ipvsadm = debian::ensure("ipvsadm", "ipvsadm")?;
+    let nft = debian::ensure("nftables", "nft")?;
+    let tools = format!("{} {}", ipvsadm.display(), nft.display());
+    let (program, names, rounds) = (program.display(), parts.join(" "), options.rounds);
     let script = format!(
-        "modprobe -a vxlan ip_vs_rr; ln -s {tool} /bin/; {program} ipvs --supervised --agent - --manager - --rounds {rounds} --json /dev/console"
+        "modprobe -a vxlan ip_vs_rr nft_chain_nat nft_nat nft_flow_offload nf_flow_table_inet
+        ln -s {tools} /bin/; echo {START}
+        for part in {names}; do
+            {program} $part --supervised --agent - --manager - --rounds {rounds} --json /dev/console
+        done"
     );
     let mut machine = kernels::machine("bookworm-backports")?;
     let text = process::output(
         machine
-            .env("HELPERS", format!("{program} {tool}"))
+            .env("HELPERS", format!("{program} {tools}"))
             .env("COMMAND", script),
     )?;
     let (json, rest): (Vec<&str>, Vec<&str>) = text.lines().partition(|line| line.starts_with('{'));
-    anyhow::ensure!(!json.is_empty(), "nothing was measured:\n{text}");
-    for line in rest
-        .iter()
-        .skip_while(|line| !line.starts_with("row "))
-        .take(1 + json.len())
-    {
+    // The kernel's messages start with their time in brackets.
+    let shown = rest.iter().skip_while(|line| !line.contains(START));
+    for line in shown.filter(|line| !line.starts_with('[')) {
         println!("{line}");
     }
     if let Some(file) = &options.json {
         std::fs::write(file, format!("{earlier}{}\n", json.join("\n")))?;
+    }
+    for part in parts {
+        let has_rows = text.contains(&format!(r#""bench":"{part}""#));
+        anyhow::ensure!(has_rows, "{part} has measured nothing:\n{text}");
     }
     anyhow::ensure!(!text.contains("MISSED"), "a target was missed");
     Ok(())
@@ -128,11 +148,11 @@ fn command(
         bench.arg("--other").arg(std::path::absolute(path)?);
     }
     if let Some(against) = &options.against {
-        let baseline = baseline(against)?;
+        let baseline = baseline(against, options.compiler())?;
         bench.arg("--baseline-agent").arg(baseline.agent);
         bench.arg("--baseline-manager").arg(baseline.manager);
     }
-    if ["control", "no-loss"].contains(&options.name.as_str()) {
+    if ["datapath", "docker", "control", "no-loss"].contains(&options.name.as_str()) {
         bench
             .arg("--dockerd")
             .arg(setup::third_party::ensure_dockerd()?);
@@ -152,9 +172,9 @@ fn refuse_against(name: &str, against: Option<&str>) -> anyhow::Result<()> {
 }
 
 /// The binaries that `--against` names. A directory takes precedence over a revision of its name.
-fn baseline(against: &str) -> anyhow::Result<build::Binaries> {
+fn baseline(against: &str, by: Compiler) -> anyhow::Result<build::Binaries> {
     if !Path::new(against).is_dir() {
-        return build::commit::build(against);
+        return build::commit::build(against, by);
     }
     let binaries = build::Binaries::in_directory(&std::path::absolute(against)?);
     for binary in [&binaries.agent, &binaries.manager] {
@@ -182,7 +202,7 @@ mod tests {
 
     #[test]
     fn a_baseline_that_does_not_exist_is_named() {
-        let error = |against| baseline(against).unwrap_err().to_string();
+        let error = |against| baseline(against, Compiler::Plain).unwrap_err().to_string();
         let directory = env!("CARGO_MANIFEST_DIR");
         let missing = format!("--against: {directory}/swarm-agent does not exist");
         assert_eq!(error(directory), missing);

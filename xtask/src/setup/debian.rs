@@ -93,8 +93,9 @@ pub(super) fn install(packages: &[&str]) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Installs one package from the machine's own sources.
+/// Installs one package from the machine's own sources, and starts none of its services.
 pub(crate) fn install_plain(package: &str) -> anyhow::Result<()> {
+    let _quiet = NoServices::declare()?;
     update()?;
     let words = ["install", "--yes", "--no-install-recommends", package];
     output(&mut apt_get(&[], &words)).map(drop)

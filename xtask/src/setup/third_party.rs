@@ -118,6 +118,18 @@ pub(crate) fn ensure_dockerd() -> anyhow::Result<PathBuf> {
     Ok(kept)
 }
 
+/// nginx, for a benchmark. Its package would enable a web server on port 80 for the next boot.
+pub(crate) fn ensure_nginx() -> anyhow::Result<()> {
+    if process::find("nginx").is_some() {
+        return Ok(());
+    }
+    super::require_debian()?;
+    super::debian::update()?;
+    take(&["nginx"], "usr/sbin", |directory| {
+        super::debian::unpack("nginx", directory)
+    })
+}
+
 /// Keeps binaries. `unpack` puts their package into a directory, and they are in `place` below it.
 fn take(
     programs: &[&str],

@@ -14,7 +14,7 @@ use swarm_proto::client::ControlClient;
 
 use crate::{
     control_plane::managers::Managers,
-    table::{Peer, Row, Wanted, median},
+    table::{Median, Peer, Row, Wanted},
 };
 
 /// How long each measurement of a round takes.
@@ -147,8 +147,9 @@ async fn writer(
 }
 
 fn rows(loops: &[Sample], ones: &[Sample], manys: &[Sample]) -> Vec<Row> {
-    let of =
-        |samples: &[Sample], pick: fn(&Sample) -> f64| median(samples.iter().map(pick).collect());
+    let of = |samples: &[Sample], pick: fn(&Sample) -> f64| {
+        Median::of(&samples.iter().map(pick).collect::<Vec<_>>())
+    };
     let row = |name, unit, samples: &[Sample], pick: fn(&Sample) -> f64, target| Row {
         name,
         unit,
@@ -164,7 +165,7 @@ fn rows(loops: &[Sample], ones: &[Sample], manys: &[Sample]) -> Vec<Row> {
     let mut latency = row("1 writer, p50", "ms", ones, |s| s.p50_ms, None);
     latency.peers.push(Peer {
         name: "target",
-        value: 1.0,
+        value: Median::fixed(1.0),
         target: Some((Wanted::AtMost, 1.0)),
     });
     vec![

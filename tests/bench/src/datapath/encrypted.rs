@@ -2,12 +2,7 @@
 //! Both use the kernel's WireGuard if it has one. Otherwise the agents encrypt, and `wireguard-go`
 //! does for the peer.
 
-use std::{
-    fs,
-    net::Ipv4Addr,
-    path::PathBuf,
-    process::{Child, Command, Stdio},
-};
+use std::{fs, net::Ipv4Addr, path::PathBuf, process::Command};
 
 use swarm_testkit::{
     lab::Lab,
@@ -19,8 +14,8 @@ use swarm_tests_netns::CONVERGE_TIMEOUT;
 
 use super::overlay;
 use crate::{
-    datapath::peers::{self, Path, execute},
-    table::{Peer, Row, median},
+    datapath::peers::{self, Daemons, Path, execute},
+    table::{Median, Peer, Row},
 };
 
 const BULK_BYTES: u64 = 100 << 20;
@@ -57,7 +52,7 @@ pub(crate) fn measure(agent: PathBuf, manager: PathBuf, rounds: u32) -> anyhow::
 }
 
 fn row(name: &'static str, unit: &'static str, samples: [Vec<f64>; 2]) -> Row {
-    let [ours, value] = samples.map(median);
+    let [ours, value] = samples.map(|samples| Median::of(&samples));
     Row {
         name,
         unit,
@@ -67,18 +62,6 @@ fn row(name: &'static str, unit: &'static str, samples: [Vec<f64>; 2]) -> Row {
             value,
             target: None,
         }],
-    }
-}
-
-/// Processes of `wireguard-go`, which end with this.
-#[derive(Default)]
-struct Daemons(Vec<Child>);
-
-impl Drop for Daemons {
-    fn drop(&mut self) {
-        for daemon in &mut self.0 {
-            let _ended_already = daemon.kill().and_then(|()| daemon.wait());
-        }
     }
 }
 
@@ -115,13 +98,7 @@ fn interface(place: &Endpoint) -> String {
 fn open(lab: &Lab, place: &Endpoint, daemons: &mut Daemons) -> anyhow::Result<String> {
     let (netns, name) = (&place.netns, interface(place));
     if execute(netns, &format!("ip link add {name} type wireguard")).is_err() {
-        let mut daemon = netns.command("wireguard-go");
-        daemons.0.push(
-            daemon
-                .args(["--foreground", &name])
-                .stderr(Stdio::null())
-                .spawn()?,
-        );
+        daemons.start(netns, "wireguard-go", ["--foreground", &name])?;
     }
     let file = lab.directory().join(&name);
     fs::write(&file, run(Command::new("wg").arg("genkey"))?)?;

@@ -14,20 +14,22 @@ use anyhow::Context as _;
 use swarm_testkit::{
     lab::{Lab, Plan, Underlay},
     netns::Netns,
-    traffic::{Endpoint, Frontend, Rounds, connect_often, exchange_tcp_through},
+    traffic::{Endpoint, Frontend, Rounds, connect_often, exchange_at_once, exchange_tcp_through},
     wait,
 };
 use swarm_tests_netns::{CONVERGE_TIMEOUT, Swarm, Task};
 
 use crate::{
     datapath::peers::{self, Route},
-    table::{Peer, Row, Wanted, median},
+    table::{Median, Peer, Row, Wanted},
 };
 
 /// Exchanges per turn, a tenth of a second.
 const EXCHANGES: usize = 5_000;
 /// Connections per turn. All turns of a minute together have to leave the client some ports.
 const CONNECTIONS: usize = 400;
+/// Connections that are busy at once, and the exchanges of each per turn.
+const AT_ONCE: (u32, u32) = (32, 150);
 /// How often each route is measured in a round.
 const TURNS: u32 = 4;
 /// The port that the measured tasks listen on.
@@ -41,15 +43,27 @@ pub(crate) struct Measured {
     exchange_us: Vec<f64>,
     /// Connections of one client, one after the other.
     per_second: Vec<f64>,
+    /// Requests per second of all connections of [`AT_ONCE`].
+    at_once: Vec<f64>,
 }
 
-/// Which route is compared with which, and the ratio to reach.
-const COMPARED: [(&str, &str, Option<f64>); 5] = [
-    ("VIP", "task's address", Some(1.02)),
-    ("VIP, socket LB", "task's address", Some(1.02)),
-    ("port, task here", "nftables, here", Some(1.0)),
-    ("port, elsewhere", "nftables, VXLAN", Some(1.0)),
-    ("port, DSR", "nftables, VXLAN", Some(1.0)),
+/// A route, its peer, and the ratios to reach: the time of a request at most, and connections per
+/// second at least.
+type Compared = (&'static str, &'static str, Option<(f64, f64)>);
+
+const COMPARED: [Compared; 5] = [
+    ("VIP", "task's address", Some((1.01, 0.99))),
+    ("VIP, per packet", "task's address", None),
+    ("port, task here", "nftables, here", Some((0.95, 1.1))),
+    ("port, elsewhere", "nftables, VXLAN", Some((0.8, 1.25))),
+    ("port, DSR", "nftables, VXLAN", Some((1.0, 1.0))),
+];
+
+/// The rows of [`AT_ONCE`]: name, route and peer.
+const COMPARED_AT_ONCE: [[&str; 3]; 3] = [
+    ["32: VIP", "VIP", "task's address"],
+    ["32: port, task here", "port, task here", "nftables, here"],
+    ["32: port, elsewhere", "port, elsewhere", "nftables, VXLAN"],
 ];
 
 pub(crate) fn measure(agent: PathBuf, manager: PathBuf, rounds: u32) -> anyhow::Result<Vec<Row>> {
@@ -69,7 +83,31 @@ pub(crate) fn measure(agent: PathBuf, manager: PathBuf, rounds: u32) -> anyhow::
         wait::until(&what, CONVERGE_TIMEOUT, || one.exchange(100))?;
     }
     repeat(&mut all, rounds)?;
-    rows(&all, &COMPARED)
+    let mut rows = rows(&all, &COMPARED)?;
+    rows.extend(at_once(&mut all, rounds)?);
+    Ok(rows)
+}
+
+fn at_once(all: &mut [Measured], rounds: u32) -> anyhow::Result<Vec<Row>> {
+    println!("the same with {} connections at once", AT_ONCE.0);
+    let names = COMPARED_AT_ONCE.as_flattened();
+    for _ in 0..rounds * TURNS {
+        let mut compared = all.iter_mut().filter(|one| names.contains(&one.name));
+        compared.try_for_each(Measured::measure_at_once)?;
+    }
+    let row = |[name, ours, peer]: [&'static str; 3]| {
+        Ok(Row {
+            name,
+            unit: "req/s",
+            ours: Median::of(&find(all, ours)?.at_once),
+            peers: vec![Peer {
+                name: peer,
+                value: Median::of(&find(all, peer)?.at_once),
+                target: None,
+            }],
+        })
+    };
+    COMPARED_AT_ONCE.into_iter().map(row).collect()
 }
 
 pub(crate) fn repeat(all: &mut [Measured], rounds: u32) -> anyhow::Result<()> {
@@ -89,6 +127,7 @@ impl Measured {
             route,
             exchange_us: Vec::new(),
             per_second: Vec::new(),
+            at_once: Vec::new(),
         }
     }
 
@@ -105,6 +144,15 @@ impl Measured {
         self.per_second.push(1e6 / middle(&connected));
         Ok(())
     }
+
+    fn measure_at_once(&mut self) -> anyhow::Result<()> {
+        let Route { from, frontend, to } = &self.route;
+        let (connections, count) = AT_ONCE;
+        let took = exchange_at_once(from, *frontend, to, connections, count).context(self.name)?;
+        self.at_once
+            .push(f64::from(connections * count) / took.as_secs_f64());
+        Ok(())
+    }
 }
 
 pub(crate) fn middle(rounds: &Rounds) -> f64 {
@@ -112,30 +160,27 @@ pub(crate) fn middle(rounds: &Rounds) -> f64 {
     time.as_secs_f64() * 1e6
 }
 
-pub(crate) fn rows(
-    all: &[Measured],
-    compared: &[(&'static str, &'static str, Option<f64>)],
-) -> anyhow::Result<Vec<Row>> {
-    let find = |name| {
-        let mut all = all.iter();
-        all.find(|one| one.name == name)
-            .with_context(|| format!("no route is called `{name}`"))
-    };
+fn find<'a>(all: &'a [Measured], name: &str) -> anyhow::Result<&'a Measured> {
+    let found = all.iter().find(|one| one.name == name);
+    found.with_context(|| format!("no route is called `{name}`"))
+}
+
+pub(crate) fn rows(all: &[Measured], compared: &[Compared]) -> anyhow::Result<Vec<Row>> {
     let mut rows = Vec::new();
-    for &(ours, peer, ratio) in compared {
-        let (one, other) = (find(ours)?, find(peer)?);
+    for &(ours, peer, ratios) in compared {
+        let (one, other) = (find(all, ours)?, find(all, peer)?);
         let row = |unit, pick: fn(&Measured) -> &Vec<f64>, target| Row {
             name: ours,
             unit,
-            ours: median(pick(one).clone()),
+            ours: Median::of(pick(one)),
             peers: vec![Peer {
                 name: peer,
-                value: median(pick(other).clone()),
+                value: Median::of(pick(other)),
                 target,
             }],
         };
-        let at_most = ratio.map(|ratio| (Wanted::AtMost, ratio));
-        let at_least = ratio.map(|ratio| (Wanted::AtLeast, 1.0 / ratio));
+        let at_most = ratios.map(|(time, _)| (Wanted::AtMost, time));
+        let at_least = ratios.map(|(_, rate)| (Wanted::AtLeast, rate));
         rows.push(row("us/req", |one| &one.exchange_us, at_most));
         rows.push(row("con/s", |one| &one.per_second, at_least));
     }
@@ -178,24 +223,27 @@ fn ours(swarm: &Swarm) -> anyhow::Result<Vec<Measured>> {
 fn from_task(swarm: &Swarm) -> anyhow::Result<Vec<Measured>> {
     let client = on_host(swarm, "asker", 1, &[])?;
     let server = on_host(swarm, "server", 2, &[])?;
-    let short = on_host(
+    let packets = on_host(
         swarm,
-        "short",
+        "packets",
         2,
-        &["--label=swarm.traffic.translate=connect"],
+        &["--label=swarm.traffic.translate=packet"],
     )?;
-    let vip = |name| {
-        wait::until("the service's name", CONVERGE_TIMEOUT, || {
-            client.resolve(name)?.first().copied().context("no address")
-        })
-    };
+    let vip = |name| resolve(&client, name);
     let measured =
         |name, address, task| Measured::new(name, route(client.netns(), (address, PORT), task));
     Ok(vec![
         measured("task's address", server.on_app()?.address, &server),
         measured("VIP", vip("server")?, &server),
-        measured("VIP, socket LB", vip("short")?, &short),
+        measured("VIP, per packet", vip("packets")?, &packets),
     ])
+}
+
+/// Waits until a service's name has an address in a task.
+pub(super) fn resolve(client: &Task, name: &str) -> anyhow::Result<Ipv4Addr> {
+    wait::until("the service's name", CONVERGE_TIMEOUT, || {
+        client.resolve(name)?.first().copied().context("no address")
+    })
 }
 
 fn route(from: Netns, address: (Ipv4Addr, u16), to: &Task) -> Route {
@@ -218,7 +266,13 @@ fn everywhere(netns: Netns) -> Endpoint {
     }
 }
 
-fn on_host(swarm: &Swarm, name: &str, host: usize, flags: &[&str]) -> anyhow::Result<Task> {
+/// The only task of a new service on the network `app`.
+pub(super) fn on_host(
+    swarm: &Swarm,
+    name: &str,
+    host: usize,
+    flags: &[&str],
+) -> anyhow::Result<Task> {
     let before = swarm.tasks()?;
     let place = format!("node.hostname=={}", swarm.lab.host(host).name());
     let networks = ["--network", "app"];

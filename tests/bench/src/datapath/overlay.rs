@@ -2,21 +2,25 @@
 //! paths in turn; the table shows medians.
 //!
 //! Everything is measured twice: with GSO packets of up to 64 KiB, which a veth pair carries
-//! unsegmented, and with frames of 1,500 bytes, as a physical link carries them.
+//! unsegmented, and with frames of 1,500 bytes, as a physical link carries them. Two tasks on one
+//! host have rows of their own.
 
 use std::{path::PathBuf, thread, time::Duration};
 
 use anyhow::Context as _;
 use swarm_testkit::{
     lab::{Lab, Plan, Underlay},
-    traffic::{bulk_unchecked, exchange_tcp},
+    traffic::{Endpoint, bulk_unchecked, exchange_tcp},
     wait,
 };
 use swarm_tests_netns::{CONVERGE_TIMEOUT, Swarm};
 
 use crate::{
-    datapath::peers::{self, Path},
-    table::{Peer, Row, Wanted, median},
+    datapath::{
+        load_balancing::on_host,
+        peers::{self, Path},
+    },
+    table::{Median, Peer, Row, Wanted},
 };
 
 /// Length of a transfer, divided among its streams. It takes a quarter of a second, for the same
@@ -28,6 +32,8 @@ const BULK_GIGABITS: f64 = 2.147_483_648;
 const EXCHANGES: usize = 5_000;
 /// How often each path is measured in a round.
 const TURNS: u32 = 4;
+/// The same on one host, where no target depends on the last percent.
+const LOCAL_TURNS: u32 = 2;
 
 /// The samples of one path with one frame size.
 #[derive(Debug, Default)]
@@ -67,6 +73,14 @@ pub(super) const ROWS: [[&str; 5]; 2] = [
         "1500: request/resp. p99",
     ],
 ];
+/// The same for two tasks on one host.
+const LOCAL_ROWS: [&str; 5] = [
+    "local: one stream",
+    "local: four streams",
+    "local: CPU time",
+    "local: request/resp. p50",
+    "local: request/resp. p99",
+];
 /// The unit of each row, and in which direction its target points.
 const UNITS: [(&str, Wanted); 5] = [
     ("Gb/s", Wanted::AtLeast),
@@ -79,7 +93,8 @@ const UNITS: [(&str, Wanted); 5] = [
 /// A peer's name, and for each row the ratio to it that ours must reach.
 pub(super) type Targets = (&'static str, [Option<f64>; 5]);
 
-const VETH: Targets = ("veth", [None, None, None, Some(1.18), None]);
+const VETH: Targets = ("veth", [Some(0.92), None, None, Some(1.17), None]);
+const VETH_1500: Targets = (VETH.0, [None, None, None, Some(1.17), None]);
 const VXLAN: Targets = (
     "kernel VXLAN+bridge",
     [Some(1.2), None, None, Some(0.75), None],
@@ -94,13 +109,39 @@ pub(crate) fn measure(agent: PathBuf, manager: PathBuf, rounds: u32) -> anyhow::
         peers::vxlan_on_bridge(&swarm.lab)?,
     ];
     paths.iter().try_for_each(until_open)?;
-    let [own, veth, vxlan] = measure_frames(&paths, rounds)?;
+    let [own, veth, vxlan] = measure_frames(paths.each_ref(), rounds, TURNS)?;
     let mut all = rows(ROWS[0], &own, &[(VETH, veth), (VXLAN, vxlan)]);
+    let local = on_one_host(&swarm, &paths[0].from, &paths[1], rounds)?;
     paths.iter().try_for_each(Path::shorten_frames)?;
     println!("the same with frames of 1,500 bytes");
-    let [own, veth, vxlan] = measure_frames(&paths, rounds)?;
-    all.extend(rows(ROWS[1], &own, &[(VETH, veth), (VXLAN_1500, vxlan)]));
+    let [own, veth, vxlan] = measure_frames(paths.each_ref(), rounds, TURNS)?;
+    all.extend(rows(
+        ROWS[1],
+        &own,
+        &[(VETH_1500, veth), (VXLAN_1500, vxlan)],
+    ));
+    all.extend(local);
     Ok(all)
+}
+
+/// The rows from a task on host 1 to a new one beside it.
+fn on_one_host(
+    swarm: &Swarm,
+    from: &Endpoint,
+    veth: &Path,
+    rounds: u32,
+) -> anyhow::Result<Vec<Row>> {
+    println!("the same on one host");
+    let own = Path::direct(from.clone(), on_host(swarm, "local", 1, &[])?.on_app()?);
+    let bridge = peers::bridge(&swarm.lab)?;
+    let paths = [&own, veth, &bridge];
+    paths.into_iter().try_for_each(until_open)?;
+    let [own, veth, bridge] = measure_frames(paths, rounds, LOCAL_TURNS)?;
+    let peers = [
+        ((VETH.0, [None; 5]), veth),
+        (("Linux bridge", [None; 5]), bridge),
+    ];
+    Ok(rows(LOCAL_ROWS, &own, &peers))
 }
 
 /// A swarm of two hosts on one veth pair.
@@ -120,11 +161,11 @@ pub(super) fn until_open(path: &Path) -> anyhow::Result<()> {
     })
 }
 
-fn measure_frames(paths: &[Path; 3], rounds: u32) -> anyhow::Result<[Samples; 3]> {
+fn measure_frames(paths: [&Path; 3], rounds: u32, turns: u32) -> anyhow::Result<[Samples; 3]> {
     let mut samples: [Samples; 3] = Default::default();
     for round in 1..=rounds {
         println!("round {round} of {rounds}");
-        for _ in 0..TURNS {
+        for _ in 0..turns {
             for (path, samples) in paths.iter().zip(&mut samples) {
                 STEPS.iter().try_for_each(|step| step(samples, path))?;
             }
@@ -180,7 +221,7 @@ impl Samples {
     }
 
     /// The median of one of [`ROWS`].
-    fn median(&self, row: usize) -> f64 {
+    fn median(&self, row: usize) -> Median {
         let rows = [
             &self.one_stream,
             &self.four_streams,
@@ -188,7 +229,7 @@ impl Samples {
             &self.p50_us,
             &self.p99_us,
         ];
-        median(rows[row].clone())
+        Median::of(rows[row])
     }
 }
 

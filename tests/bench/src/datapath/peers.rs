@@ -1,7 +1,10 @@
-//! The paths that ours is compared with: a bare cable, and the kernel's VXLAN device on a bridge
-//! with a veth per container, as Docker builds its overlay.
+//! The paths that ours is compared with: a bare cable, a bridge, and the kernel's VXLAN device on
+//! a bridge with a veth per container, as Docker builds its overlay.
 
-use std::net::Ipv4Addr;
+use std::{
+    net::Ipv4Addr,
+    process::{Child, Stdio},
+};
 
 use swarm_testkit::{
     lab::Lab,
@@ -31,6 +34,12 @@ pub(crate) struct Path {
 }
 
 impl Path {
+    /// Endpoints with no underlay between them.
+    pub(crate) fn direct(from: Endpoint, to: Endpoint) -> Self {
+        let cable = [from.netns.clone(), to.netns.clone()];
+        Self { from, to, cable }
+    }
+
     /// Has both ends send frames of 1,500 bytes.
     pub(crate) fn shorten_frames(&self) -> anyhow::Result<()> {
         let mut ends = self.cable.iter();
@@ -46,12 +55,57 @@ pub(crate) struct Route {
     pub(crate) to: Endpoint,
 }
 
+/// Processes that end with this.
+#[derive(Debug, Default)]
+pub(crate) struct Daemons(Vec<Child>);
+
+impl Daemons {
+    pub(crate) fn start<const N: usize>(
+        &mut self,
+        netns: &Netns,
+        program: &str,
+        arguments: [&str; N],
+    ) -> anyhow::Result<()> {
+        let mut daemon = netns.command(program);
+        daemon.args(arguments).stdin(Stdio::null());
+        self.0
+            .push(daemon.stdout(Stdio::null()).stderr(Stdio::null()).spawn()?);
+        Ok(())
+    }
+}
+
+impl Drop for Daemons {
+    fn drop(&mut self) {
+        for daemon in &mut self.0 {
+            let _ended_already = daemon.kill().and_then(|()| daemon.wait());
+        }
+    }
+}
+
 /// Two namespaces on one cable, MTU 1500.
 pub(crate) fn cable(lab: &Lab) -> anyhow::Result<Path> {
     let addresses = [Ipv4Addr::new(10, 78, 1, 1), Ipv4Addr::new(10, 78, 1, 2)];
     let [from, to] = joined(lab, ["cable-a", "cable-b"], addresses)?.map(|(_, place)| place);
-    let cable = [from.netns.clone(), to.netns.clone()];
-    Ok(Path { from, to, cable })
+    Ok(Path::direct(from, to))
+}
+
+/// Two containers of one host, each with a veth on its bridge, MTU 1500.
+pub(crate) fn bridge(lab: &Lab) -> anyhow::Result<Path> {
+    let (host, _) = lab.namespace("bridge")?;
+    ip(&host, "link add br0 up type bridge forward_delay 0")?;
+    let container = |number: u8| -> anyhow::Result<Endpoint> {
+        let (task, netns) = lab.namespace(&format!("bridge-task-{number}"))?;
+        let address = Ipv4Addr::new(10, 78, 6, number);
+        let pair = format!("type veth peer name eth0 netns {task}");
+        ip(
+            &host,
+            &format!("link add port{number} up master br0 {pair}"),
+        )?;
+        ip(&task, &format!("addr add {address}/24 dev eth0"))?;
+        ip(&task, "link set eth0 up")?;
+        Ok(Endpoint { netns, address })
+    };
+    Ok(Path::direct(container(1)?, container(2)?))
 }
 
 /// Two hosts on a cable, each with bridge and VXLAN device, each with a container, MTU 1450.
@@ -178,7 +232,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn both_peers_carry_small_and_large_packets() {
+    fn the_peers_carry_small_and_large_packets() {
         let none = PathBuf::from("/nonexistent");
         let plan = Plan {
             hosts: 2,
@@ -187,7 +241,7 @@ mod tests {
             manager: none,
         };
         let lab = Lab::start(&plan).unwrap();
-        for path in [cable(&lab).unwrap(), vxlan_on_bridge(&lab).unwrap()] {
+        for path in [cable(&lab), bridge(&lab), vxlan_on_bridge(&lab)].map(Result::unwrap) {
             let rounds = exchange_tcp(&path.from.netns, &path.to, 100).unwrap();
             assert_eq!(rounds.times.len(), 100);
             bulk(&path.from.netns, &path.to, 10_000_000).unwrap();

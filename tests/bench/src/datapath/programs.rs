@@ -15,7 +15,7 @@ use crate::{
         load_balancing::{Measured, middle},
         peers::Route,
     },
-    table::{Peer, Row, Wanted, median},
+    table::{Median, Peer, Row, Wanted},
 };
 
 const PORT: u16 = 7000;
@@ -58,20 +58,20 @@ pub(crate) fn measure(rounds: u32) -> Result<Vec<Row>> {
     let requests = [hundred, many].map(|variant| Row {
         name: variant.name,
         unit: "us/req",
-        ours: median(variant.exchange_us.clone()),
+        ours: Median::of(&variant.exchange_us),
         peers: vec![Peer {
             name: plain.name,
-            value: median(plain.exchange_us.clone()),
+            value: Median::of(&plain.exchange_us),
             target: Some((Wanted::AtMost, 1.05)),
         }],
     });
     let packets = PROGRAMS.iter().enumerate().map(|(index, program)| Row {
         name: program.text(),
         unit: "ns",
-        ours: median(plain.packet_ns[index].clone()),
+        ours: Median::of(&plain.packet_ns[index]),
         peers: Vec::from([many, logging].map(|variant| Peer {
             name: variant.name,
-            value: median(variant.packet_ns[index].clone()),
+            value: Median::of(&variant.packet_ns[index]),
             target: None,
         })),
     });
