@@ -36,6 +36,10 @@ pub const PORTS_CLIENT: [u8; 4] = [169, 254, 255, 6];
 /// the one of the interface (`nics`).
 pub const ROUTE_WITH_SOURCE: u32 = 4 | 16;
 
+/// [`Config::remote_flows_per_second`] with maps of their full size. `port_opening` has room for
+/// three times as many flows.
+pub const REMOTE_FLOWS_PER_SECOND: u32 = 10_000;
+
 /// Configuration of all programs of one node.
 #[repr(C)]
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
@@ -77,6 +81,10 @@ pub struct Config {
     pub kept_ports_end: u32,
     /// Whether outbound flows get a port from [`FIRST_HIGH_PORT`] up while one is free.
     pub prefers_high_ports: u32,
+    /// How many new flows to other nodes a CPU tracks in a second.
+    pub remote_flows_per_second: u32,
+    /// Zero.
+    pub pad: u32,
 }
 
 /// Offsets in the kernel's `struct sk_buff`, in bits. They differ from kernel to kernel, and the
@@ -125,5 +133,7 @@ impl Config {
         logs: 0,
         kept_ports_end: 0,
         prefers_high_ports: 0,
+        remote_flows_per_second: REMOTE_FLOWS_PER_SECOND,
+        pad: 0,
     };
 }

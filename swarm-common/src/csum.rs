@@ -36,9 +36,22 @@ pub const fn replace(csum: u16, from: u16, to: u16) -> u16 {
     !fold(!csum as u32 + !from as u32 + to as u32)
 }
 
+/// What a sum gains when a 32-bit word changes. [`replace`] takes it as `to`.
+#[inline(always)]
+pub const fn diff(from: u32, to: u32) -> u16 {
+    fold(fold(!from) as u32 + fold(to) as u32)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_difference_updates_a_checksum() {
+        let (from, to) = ([10, 0, 0, 255], [192, 168, 255, 1]);
+        let gained = diff(u32::from_ne_bytes(from), u32::from_ne_bytes(to));
+        assert_eq!(replace(checksum(&from), 0, gained), checksum(&to));
+    }
     use proptest::prelude::*;
 
     #[test]

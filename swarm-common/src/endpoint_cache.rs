@@ -124,8 +124,9 @@ impl PathIn {
 }
 
 impl Stamp {
+    /// As `==`, without a call.
     #[inline(always)]
-    const fn is(self, other: Self) -> bool {
+    pub const fn is(self, other: Self) -> bool {
         self.generation == other.generation && self.moment == other.moment
     }
 }

@@ -16,7 +16,8 @@ use crate::maps::{
     InterfaceKey, InterfaceValue, LocalAddressKey, LocalAddressValue, LruCounters, MAGLEV_SIZE,
     MaglevKey, MaglevTable, Meta, NicKey, NicValue, PeerKey, PeerValue, PublishedKey,
     PublishedValue, QuotaKey, QuotaUsage, ServiceKey, ServiceStats, ServiceStatsKey, ServiceValue,
-    SocketLbKey, SocketLbState, SocketLbValue, SourceKey, SourceValue, Step, Traced, VipClient,
+    SocketLbKey, SocketLbRecord, SocketLbState, SocketLbValue, SourceKey, SourceValue, Step,
+    Traced, VipClient,
 };
 use crate::verdict;
 
@@ -66,9 +67,10 @@ layout! { LAYOUT:
     SourceValue { vni: u32 = 0 } = 4;
     ServiceKey { vni: u32 = 0, addr: Addr = 4, port_be: u16 = 20, proto: u8 = 22, pad: u8 = 23 } = 24;
     ServiceValue { service: u32 = 0, backend_count: u32 = 4, flags: u32 = 8 } = 12;
-    SocketLbKey { netns: u64 = 0, addr: Addr = 8 } = 24;
-    SocketLbValue { service: ServiceValue = 0, client: Addr = 12 } = 28;
-    SocketLbState { vip: Addr = 0, backend: Addr = 16, former: Addr = 32, number: u32 = 48, slot: u16 = 52, port_be: u16 = 54 } = 56;
+    SocketLbKey { netns: u64 = 0, position: u32 = 8, pad: u32 = 12 } = 16;
+    SocketLbValue { vni: u32 = 0, client: Addr = 4 } = 20;
+    SocketLbState { vip: Addr = 0, backend: Addr = 16, former: Addr = 32, number: u32 = 48, slot: u16 = 52, port_be: u16 = 54, client: Addr = 56, vni: u32 = 72, service: u32 = 76, opened_s: u32 = 80, proto: u8 = 84, is_replied: u8 = 85, pad: u16 = 86 } = 88;
+    SocketLbRecord { state: SocketLbState = 0, seen_s: u32 = 88, port: u16 = 92, tcp_state: u16 = 94 } = 96;
     BackendKey { backend: u32 = 0 } = 4;
     BackendValue { vni: u32 = 0, addr: Addr = 4, flags: u32 = 20 } = 24;
     MaglevKey { service: u32 = 0 } = 4;
@@ -131,8 +133,8 @@ layout! { LAYOUT:
         masquerade_port_min: u16 = 30, masquerade_port_max: u16 = 32, packet_id: u16 = 34, skb: SkbLayout = 36, tunnel_ifindex: u32 = 44,
         flows_per_client: u32 = 48,
         announced_addr: Addr = 52, random_ports: u16 = 68, logs: u16 = 70,
-        kept_ports_end: u32 = 72, prefers_high_ports: u32 = 76,
-    } = 80;
+        kept_ports_end: u32 = 72, prefers_high_ports: u32 = 76, remote_flows_per_second: u32 = 80, pad: u32 = 84,
+    } = 88;
 }
 
 /// FNV-1a over every size and offset, the numbers of counters and the schema version.

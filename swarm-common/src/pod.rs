@@ -5,8 +5,8 @@ use crate::maps::{
     EndpointValue, Event, FlowKey, FlowValue, HostFlowKey, HostFlowValue, InterfaceKey,
     InterfaceValue, LocalAddressKey, LocalAddressValue, LruCounters, MaglevKey, MaglevTable, Meta,
     NicKey, NicValue, PeerKey, PeerValue, PublishedKey, PublishedValue, QuotaKey, QuotaUsage,
-    ServiceKey, ServiceStats, ServiceStatsKey, ServiceValue, SocketLbKey, SocketLbValue, SourceKey,
-    SourceValue, Step, Traced, VipClient,
+    ServiceKey, ServiceStats, ServiceStatsKey, ServiceValue, SocketLbKey, SocketLbRecord,
+    SocketLbValue, SourceKey, SourceValue, Step, Traced, VipClient,
 };
 
 macro_rules! pod {
@@ -50,6 +50,7 @@ pod!(
     QuotaUsage,
     QuotaKey,
     SocketLbKey,
+    SocketLbRecord,
     SocketLbValue,
     BackendNodeKey,
     BackendNodeValue,

@@ -15,6 +15,7 @@ use alloc::format;
 
 use crate::{
     error::{Code, ControlError},
+    labels::traffic,
     logs::driver,
     model::{
         FeatureLevel, FileKind, FileReference, LogDriver, Mount, MountKind, NetworkSpec,
@@ -63,8 +64,8 @@ pub const ATTACHMENTS: FeatureLevel = FeatureLevel(3);
 /// The first level with macvlan networks.
 const MACVLAN: FeatureLevel = FeatureLevel(3);
 
-/// The first level with log options such as `mode` and `compress`, and with `..` in the target of a
-/// secret or config.
+/// The first level with log options such as `mode` and `compress`, with `..` in the target of a
+/// secret or config, and with the label `swarm.traffic.translate=packet`.
 const MORE_OPTIONS: FeatureLevel = FeatureLevel(3);
 
 /// The state is of a later release.
@@ -85,6 +86,9 @@ fn needed_by(object: &Object) -> FeatureLevel {
     match object {
         Object::Network(network) => needed_for_network(&network.spec),
         Object::Node(node) if !node.containers.is_empty() => ATTACHMENTS,
+        Object::Service(service) if traffic::is_per_packet(&service.spec.annotations.labels) => {
+            MORE_OPTIONS
+        }
         Object::Service(service) => needed_for_options(&service.spec.task),
         Object::Cluster(cluster) => needed_for_logs(cluster.spec.task_log_driver.as_ref()),
         Object::Node(_) | Object::Task(_) => FIRST,

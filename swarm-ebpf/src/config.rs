@@ -98,6 +98,12 @@ pub fn flows_per_client() -> u32 {
     read!(flows_per_client)
 }
 
+/// How many new flows to other nodes a CPU tracks in a second.
+#[inline(always)]
+pub fn remote_flows_per_second() -> u32 {
+    read!(remote_flows_per_second)
+}
+
 /// Whether flows other than TCP's get random source ports.
 #[inline(always)]
 pub fn has_random_ports() -> bool {

@@ -23,14 +23,15 @@
 //! | module | subject |
 //! |---|---|
 //! | `programs` | the entry points, one file for each hook |
+//! | `flow_cache` | the fast path: repeats what was done with a flow's last packet |
 //! | `nat`, `socket_lb` | VIPs, the routing mesh and masquerading: per packet, and per socket |
-//! | `forward` | delivery, VXLAN encapsulation, path MTU, the caches of the fast paths |
+//! | `forward` | delivery, VXLAN encapsulation, path MTU, caches of endpoints and of XDP |
 //! | `policy` | access checks and anti-spoofing |
 //! | `lb` | backend selection (Maglev) |
 //! | `conntrack` | flows, TCP state, SNAT ports, quotas, rewriting of packets |
 //! | `reply`, `route` | ARP, echo and reject replies; FIB lookups |
 //! | `observe`, `rate_limit` | counters and traces; limits for replies, new flows and probes |
-//! | `maps`, `socket` | the maps that the agent knows; socket addresses and lookups |
+//! | `maps`, `socket` | the maps that the agent knows; socket addresses, lookups and storage |
 //! | `ip` | the IP family, and the only place that narrows an address |
 //! | `packet` | bounds-checked access to packet data |
 //! | `config`, `scratch` | load-time constants; the per-CPU scratch maps and their lifetimes |
@@ -69,6 +70,7 @@ extern crate swarm_fake_kernel as aya_ebpf;
 
 pub mod config;
 mod conntrack;
+mod flow_cache;
 mod forward;
 mod ip;
 mod lb;

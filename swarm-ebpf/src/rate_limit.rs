@@ -11,6 +11,7 @@ use aya_ebpf::macros::btf_map;
 use swarm_common::Addr;
 use swarm_common::verdict::DropReason;
 
+use crate::config;
 use crate::ip::{Family, Ip, RawAddr};
 
 /// Replies to one address in a second.
@@ -23,8 +24,6 @@ const BUCKETS: usize = 1_024;
 const ALL_CLIENTS: u32 = BUCKETS as u32;
 /// The bucket of the flows that lead to other nodes.
 const REMOTE_FLOWS: u32 = ALL_CLIENTS + 1;
-/// How many of those are tracked in a second. Their map has room for three times as many.
-const REMOTE_FLOWS_LIMIT: u32 = 10_000;
 
 /// The bucket of the flows that are left to the node's own network stack.
 const HOST_FLOWS: u32 = REMOTE_FLOWS + 1;
@@ -87,19 +86,11 @@ pub fn admits_host_flow() -> bool {
 #[inline(never)]
 extern "C" fn rate_limit_flow(is_host: u32) -> u32 {
     let (index, limit) = if is_host == 0 {
-        (REMOTE_FLOWS, REMOTE_FLOWS_LIMIT)
+        (REMOTE_FLOWS, config::remote_flows_per_second())
     } else {
         (HOST_FLOWS, HOST_FLOWS_LIMIT)
     };
     consume(index, second(), 1, limit).into()
-}
-
-/// Whether [`admits_remote_flow`] would say no for the rest of this second.
-#[cfg(target_arch = "bpf")]
-#[inline(always)]
-pub fn is_flooded() -> bool {
-    let bucket = RATE_LIMITS.get(REMOTE_FLOWS);
-    bucket.is_some_and(|bucket| bucket.used >= REMOTE_FLOWS_LIMIT && bucket.second == second())
 }
 
 /// Counts a further probe for a connection, unless there were too many in this second. Otherwise

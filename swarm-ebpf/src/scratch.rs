@@ -13,6 +13,8 @@
 //! | `ct_scratch` | lookups and creation in `conntrack` | see `conntrack::Scratch` for each field |
 //! | `fib_params` | `route::fib::prepare`, then the kernel | the next FIB lookup |
 //! | `egress_route` | `route::source`, `send`, `with_macs` | the next of these calls |
+//! | `flow_arrived` | `flow_cache::forward` | the program returns |
+//! | `flow_notes` | the slow path, after a miss in the flow cache | the program returns |
 //! | `skb_copy` | `policy::check_csum_offload` | that function returns |
 //! | `saved_head` | `Packet::clear_csum_offload` | that function returns |
 //! | `trace_tuples` | `trace::save_tuple`, only while tracing | the packet is reported |

@@ -13,16 +13,16 @@ use std::time::Duration;
 use aya::Ebpf;
 use swarm_common::config::{Config, ROUTE_WITH_SOURCE};
 use swarm_common::conntrack::timeout::Expiry;
-use swarm_common::maps::names;
-use swarm_core::datapath::{DesiredMaps, Nic};
+use swarm_common::maps::{ENDPOINT_DRAINING, EndpointKey, EndpointValue, SocketLbRecord, names};
+use swarm_core::datapath::{DesiredMaps, Nic, delays_drain};
 
 use crate::bpf::{bpffs, syscall};
-use crate::conntrack::half_open;
+use crate::conntrack::half_open::{self, Keepalive};
 use crate::error::{DataPathError, StoreError};
 use crate::host::feature_probe::probe;
 use crate::host::snat_ports::{self, Reserved, SnatRange};
 use crate::host::xdp::IngressHook;
-use crate::host::{ethtool, fib_lookup};
+use crate::host::{ethtool, fib_lookup, neighbours};
 use crate::inspect::{observer::Observer, trace};
 use crate::maps::counters::Counters;
 use crate::maps::kernel::KernelMaps;
@@ -30,8 +30,8 @@ use crate::maps::pressure::MapPressure;
 use crate::maps::store::{MapStore, read_all};
 use crate::programs::links::{self, AttachMode, Hook, Links};
 use crate::programs::loader;
-use crate::reconcile::Reconciler;
 use crate::reconcile::report::{ApplyReport, VerifyReport};
+use crate::reconcile::{MAX_KEEPALIVES, Reconciler};
 use crate::upgrade::release_0_1::Migration;
 use crate::upgrade::vip_clients;
 
@@ -90,6 +90,7 @@ impl DataPath {
             AttachMode::Tcx => true,
             AttachMode::Clsact => false,
         };
+        neighbours::raise_limits();
         bpffs::ensure(&config.bpffs)?;
         for layout in bpffs::LAYOUTS {
             bpffs::create(&config.bpffs.join(layout))?;
@@ -248,6 +249,9 @@ impl DataPath {
 
     /// Changes the maps to the contents of the plan.
     pub fn apply(&mut self, desired: &DesiredMaps) -> Result<ApplyReport, DataPathError> {
+        let is_lost = |key| !desired.endpoints.contains_key(key);
+        let known = self.reconciler.known();
+        let has_lost_endpoints = known.is_none_or(|maps| maps.endpoints.keys().any(is_lost));
         let report = self.reconciler.apply(&mut self.maps, desired)?;
         if !self.active {
             self.activate()?;
@@ -255,7 +259,46 @@ impl DataPath {
         let published = desired.published.keys();
         let published = published.map(|key| u16::from_be(key.port_be)).collect();
         self.reserved.follow(published);
+        if has_lost_endpoints {
+            self.sweep_sockets()?;
+        }
         Ok(report)
+    }
+
+    /// Has the sockets whose backend is gone send a segment, which the programs reply to with a
+    /// reset. Removes the records of tasks that are gone: another program on the cgroup can keep
+    /// ours from learning that a socket was closed.
+    fn sweep_sockets(&self) -> Result<(), StoreError> {
+        let Some(maps) = self.reconciler.known() else {
+            return Ok(());
+        };
+        let all = self.maps.sockets(names::TCP_SOCKETS)?;
+        let lost = all
+            .iter()
+            .filter_map(|(_, it)| half_open::for_socket(it, maps));
+        send_keepalives(&lost.take(MAX_KEEPALIVES).collect::<Vec<_>>());
+        let is_orphan = |(_, socket): &&(u64, SocketLbRecord)| {
+            let (vni, addr) = (socket.state.vni, socket.state.client);
+            !maps.endpoints.contains_key(&EndpointKey { vni, addr })
+        };
+        let orphans: Vec<u64> = all.iter().filter(is_orphan).map(|it| it.0).collect();
+        self.maps.remove_sockets(&orphans)
+    }
+
+    /// Whether a task's socket is still connecting to a backend that is draining.
+    pub fn delays_drain(&self) -> Result<bool, DataPathError> {
+        let is_draining = |task: &EndpointValue| task.flags & ENDPOINT_DRAINING != 0;
+        let maps = self.reconciler.known();
+        let Some(maps) = maps.filter(|maps| maps.endpoints.values().any(is_draining)) else {
+            return Ok(false);
+        };
+        let (all, now_s) = (
+            self.maps.sockets(names::TCP_SOCKETS)?,
+            syscall::monotonic_s(),
+        );
+        Ok(all
+            .iter()
+            .any(|(_, socket)| delays_drain(socket, maps, now_s)))
     }
 
     /// Compares the maps with the plan, and repairs them if `repair` is set.
@@ -276,9 +319,8 @@ impl DataPath {
             connection_s: u32::try_from(idle).unwrap_or(u32::MAX),
         };
         let swept = self.reconciler.sweep_flows(&mut self.maps, expiry)?;
-        if let Err(error) = half_open::send(&self.reconciler.take_keepalives()) {
-            tracing::warn!(%error, "cannot send keepalives; clients of a lost backend may wait until they time out");
-        }
+        send_keepalives(&self.reconciler.take_keepalives());
+        self.sweep_sockets()?;
         Ok(swept)
     }
 
@@ -377,6 +419,9 @@ impl DataPath {
             path: path.clone(),
             source,
         })?;
+        let tracker = loader::socket_tracker(&mut self.ebpf)?;
+        self.links
+            .attach_cgroup(tracker, loader::TRACK_SOCKETS, &cgroup)?;
         for name in loader::CGROUP {
             let program = loader::cgroup_program(&mut self.ebpf, name)?;
             self.links.attach_cgroup(program, name, &cgroup)?;
@@ -388,5 +433,11 @@ impl DataPath {
         let name = loader::TASK_INGRESS;
         self.links
             .attach(loader::classifier(&mut self.ebpf, name)?, name, hook)
+    }
+}
+
+fn send_keepalives(keepalives: &[Keepalive]) {
+    if let Err(error) = half_open::send(keepalives) {
+        tracing::warn!(%error, "cannot send keepalives; clients of a lost backend may wait until they time out");
     }
 }

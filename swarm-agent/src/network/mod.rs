@@ -43,13 +43,13 @@ use swarm_core::{
 };
 use tokio::sync::watch;
 
-pub(crate) use self::connect::{Dns, Endpoint};
 use self::{
-    connect::Connection,
-    datapath::{DataPlane, DataPlaneError},
-    dns_standby::Standby,
-    gateway::Gateway,
+    connect::Connection, datapath::DataPlaneError, dns_standby::Standby, gateway::Gateway,
     load::Loaded,
+};
+pub(crate) use self::{
+    connect::{Dns, Endpoint},
+    datapath::DataPlane,
 };
 use crate::config::Options;
 

@@ -3,6 +3,7 @@
 //! reports the tasks' states. While no manager is reachable, it continues with the last
 //! assignments.
 
+mod acknowledge;
 mod admission;
 mod adoption;
 mod leader_link;
@@ -17,17 +18,17 @@ mod sweep;
 #[cfg(test)]
 mod tests;
 
-use std::{collections::BTreeMap, net::Ipv4Addr, path::PathBuf, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, path::PathBuf, sync::Arc, time::Duration};
 
 pub(crate) use adoption::restore_leases;
 pub(crate) use leader_link::LeaderLink;
 use persist::Persister;
 use shutdown::Shutdown;
 use swarm_agent_executor::{Container, Executor};
-use swarm_agent_net::{dns::SharedNames, netlink::sock_diag::abort_connections};
+use swarm_agent_net::dns::SharedNames;
 pub(crate) use swarm_agent_session::WorkerCommand as Command;
 use swarm_core::{
-    datapath::{self, Owner},
+    datapath::Owner,
     dispatch::{
         self, Assignment, AssignmentKey, Assignments, Delta, Notification, PeerNotifications,
     },
@@ -120,7 +121,8 @@ pub(crate) struct Worker {
     /// Exchanges both with the other nodes.
     _exchange: AbortOnDropHandle<()>,
     started: Instant,
-    socket_lb_backends: datapath::SocketLbBackends,
+    /// Waits to acknowledge the last assignments, see [`acknowledge`].
+    acknowledgement: Option<AbortOnDropHandle<()>>,
     /// The sweep that is in progress, or was last.
     sweep: Option<AbortOnDropHandle<()>>,
     /// Notified when the last runner has ended.
@@ -162,7 +164,7 @@ impl Worker {
             peer_notifications: PeerNotifications::default(),
             _exchange: AbortOnDropHandle::new(tokio::spawn(exchange)),
             started: Instant::now(),
-            socket_lb_backends: datapath::SocketLbBackends::default(),
+            acknowledgement: None,
             sweep: None,
             clearing: None,
             shutdown: None,
@@ -273,8 +275,9 @@ impl Worker {
         } else {
             self.adopt_tasks().await
         };
-        if programmed {
-            self.send_event(AgentEvent::Programmed(index));
+        if programmed && let Some(session) = self.session.clone() {
+            let plane = self.host.network.plane().clone();
+            self.acknowledgement = acknowledge::send(plane, session, index).await;
         }
         if snapshot {
             self.start_sweep();
@@ -357,13 +360,6 @@ impl Worker {
                 false
             }
         };
-        for (owner, backends) in self.socket_lb_backends.follow(&self.assignments) {
-            tokio::spawn(abort_connections_to(
-                backends,
-                owner,
-                Arc::clone(&self.host),
-            ));
-        }
         let tasks: Vec<Task> = dispatch::tasks(&self.assignments).cloned().collect();
         for task in tasks {
             self.set_desired_state(task);
@@ -456,15 +452,6 @@ impl Worker {
 fn is_finished(task: &LocalTask) -> bool {
     let container = task.status.container.as_ref();
     task.status.state.is_terminal() || container.is_some_and(|container| container.unhealthy)
-}
-
-/// Resets a container's connections to lost backends that socket-level load balancing has chosen.
-async fn abort_connections_to(backends: Vec<Ipv4Addr>, owner: Owner, host: Arc<WorkerContext>) {
-    if let Ok(Some(namespace)) = host.network.namespace(&owner)
-        && let Err(error) = abort_connections(&namespace, &backends).await
-    {
-        warn!(owner = owner.name(), %error, "cannot reset the connections to a lost backend");
-    }
 }
 
 /// What a file held; `None` if it cannot be read.

@@ -9,7 +9,7 @@ pub const SOURCES: usize = 8_192;
 /// Entries of `services`.
 pub const SERVICES: usize = 16_384;
 /// Entries of `shortcuts`.
-pub const SOCKET_LB: usize = 65_536;
+pub const SOCKET_LB: usize = INTERFACES;
 /// Entries of `backends`.
 pub const BACKENDS: usize = 65_536;
 /// Entries of `maglev`.
@@ -42,6 +42,8 @@ pub const VIP_CLIENTS: usize = 4_096;
 pub const QUOTAS: usize = 16_384;
 /// Entries of `host_flows`.
 pub const HOST_FLOWS: usize = 16_384;
+/// Entries of `udp_sockets`. `tcp_sockets` has as many as a map of established flows.
+pub const UDP_SOCKETS: usize = 8_192;
 /// Entries of `service_stats`.
 pub const SERVICE_STATS: usize = SERVICES + BACKENDS;
 /// Bytes of `events` (a power of two of pages).

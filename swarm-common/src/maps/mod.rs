@@ -30,10 +30,12 @@ pub use endpoints::{
 };
 pub use services::{
     BackendKey, BackendNodeKey, BackendNodeValue, BackendValue, CLIENT_AFFINITY, DSR, HOST_MODE,
-    MAGLEV_SIZE, MaglevKey, MaglevTable, PublishedKey, PublishedValue, STANDALONE, ServiceKey,
-    ServiceValue,
+    MAGLEV_SIZE, MaglevKey, MaglevTable, PER_PACKET, PublishedKey, PublishedValue, STANDALONE,
+    ServiceKey, ServiceValue,
 };
-pub use socket_lb::{SocketLbKey, SocketLbState, SocketLbValue};
+pub use socket_lb::{
+    SOCKET_LB_NETWORKS, SocketLbKey, SocketLbRecord, SocketLbState, SocketLbValue,
+};
 pub use trace::{FRAME_BYTES, Frame, Step, Traced};
 pub use underlay::{
     LocalAddressKey, LocalAddressValue, NIC_UNTRUSTED, NIC_WIREGUARD, NicKey, NicValue, PEER_GRO,

@@ -8,7 +8,7 @@ pub const INTERFACES: &str = "interfaces";
 pub const SOURCES: &str = "sources";
 /// `Hash<ServiceKey, ServiceValue>`: VIPs. Agent.
 pub const SERVICES: &str = "services";
-/// `Hash<SocketLbKey, SocketLbValue>`: VIPs that are translated when a socket connects. Agent.
+/// `Hash<SocketLbKey, SocketLbValue>`: the networks of each task, for its sockets. Agent.
 pub const SOCKET_LB: &str = "shortcuts";
 /// `Hash<BackendKey, BackendValue>`: what the numbers in a Maglev table mean. Agent.
 pub const BACKENDS: &str = "backends";
@@ -64,6 +64,10 @@ pub const PATHS_IN: &str = "paths_in";
 pub const HOST_FLOWS: &str = "host_flows";
 /// `SkStorage<SocketLbState>`: the original destinations of the tasks' sockets. Programs.
 pub const SOCKET_LB_STATE: &str = "connected";
+/// `Hash<u64, SocketLbRecord>`: those of TCP that are open, by cookie, for the agent. Programs.
+pub const TCP_SOCKETS: &str = "tcp_sockets";
+/// `LruHash<u64, SocketLbRecord>`: those of UDP that have sent most recently. Programs.
+pub const UDP_SOCKETS: &str = "udp_sockets";
 /// `PerCpuHash<ServiceStatsKey, ServiceStats>`. Programs.
 pub const SERVICE_STATS: &str = "service_stats";
 /// `PerCpuArray<DropCount>`, index [`crate::verdict::DropReason`]. Programs.
@@ -95,8 +99,11 @@ pub const FLOWS: [&str; 6] = [
     NAT_UNCONFIRMED,
 ];
 
+/// The maps of the sockets that have got a backend.
+pub const SOCKETS: [&str; 3] = [SOCKET_LB_STATE, TCP_SOCKETS, UDP_SOCKETS];
+
 /// Every map, in the order above: what the loader pins.
-pub const ALL: [&str; 36] = [
+pub const ALL: [&str; 38] = [
     ENDPOINTS,
     INTERFACES,
     SOURCES,
@@ -125,6 +132,8 @@ pub const ALL: [&str; 36] = [
     PATHS_IN,
     HOST_FLOWS,
     SOCKET_LB_STATE,
+    TCP_SOCKETS,
+    UDP_SOCKETS,
     SERVICE_STATS,
     DROPS,
     COUNTERS,

@@ -30,13 +30,15 @@ pub struct ServiceValue {
     pub service: u32,
     /// Backends that take new flows; 0 refuses them.
     pub backend_count: u32,
-    /// [`CLIENT_AFFINITY`].
+    /// [`CLIENT_AFFINITY`], [`PER_PACKET`].
     pub flags: u32,
 }
 
 /// [`ServiceValue::flags`], [`PublishedValue::flags`]: all flows of a client's address go to the
 /// same backend.
 pub const CLIENT_AFFINITY: u32 = 1;
+/// [`ServiceValue::flags`]: the VIP is translated in each packet, and never in a socket.
+pub const PER_PACKET: u32 = 2;
 
 /// `backends` key; 0 is never used, it marks an empty Maglev slot.
 #[repr(C)]

@@ -1,25 +1,30 @@
 //! Entries for VIPs that are translated once, when a task's socket connects.
 
-use super::ServiceValue;
 use crate::addr::Addr;
 
-/// `shortcuts` key: a VIP as one task knows it.
+/// Socket-level load balancing works on so many networks of a task. On further ones each packet is
+/// translated.
+pub const SOCKET_LB_NETWORKS: u32 = 16;
+
+/// `shortcuts` key: one of a task's networks.
 #[repr(C)]
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
 pub struct SocketLbKey {
     /// Cookie of the task's network namespace.
     pub netns: u64,
-    /// The VIP.
-    pub addr: Addr,
+    /// From 0, without gaps.
+    pub position: u32,
+    /// Zero.
+    pub pad: u32,
 }
 
 /// `shortcuts` value.
 #[repr(C)]
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
 pub struct SocketLbValue {
-    /// As in `services`.
-    pub service: ServiceValue,
-    /// The task's address on the service's network.
+    /// The network.
+    pub vni: u32,
+    /// The task's address on it.
     pub client: Addr,
 }
 
@@ -29,7 +34,8 @@ pub struct SocketLbValue {
 pub struct SocketLbState {
     /// The VIP that the process has named.
     pub vip: Addr,
-    /// The address that the socket has got.
+    /// The address that the socket has got. If that is `client`, the socket keeps the VIP, and each
+    /// packet is translated.
     pub backend: Addr,
     /// The backend that its datagrams had before, which may still reply.
     pub former: Addr,
@@ -37,7 +43,34 @@ pub struct SocketLbState {
     pub number: u32,
     /// A slot in which the service's table had that number.
     pub slot: u16,
-    /// The port that the process has named; 0 once its datagrams are no longer translated in the
-    /// socket.
+    /// The port that the process has named; 0 once the socket is no longer translated.
     pub port_be: u16,
+    /// The task's address on the VIP's network.
+    pub client: Addr,
+    /// That network.
+    pub vni: u32,
+    /// [`super::ServiceValue::service`].
+    pub service: u32,
+    /// When the socket got its backend, seconds of the monotonic clock.
+    pub opened_s: u32,
+    /// IP protocol.
+    pub proto: u8,
+    /// 1 once a datagram of the backend was received.
+    pub is_replied: u8,
+    /// Zero.
+    pub pad: u16,
+}
+
+/// `tcp_sockets` and `udp_sockets` value. The key is the socket's cookie.
+#[repr(C)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
+pub struct SocketLbRecord {
+    /// The value in `connected`.
+    pub state: SocketLbState,
+    /// When the socket last sent a packet, seconds of the monotonic clock.
+    pub seen_s: u32,
+    /// The socket's own port.
+    pub port: u16,
+    /// The kernel's state of a TCP socket (`TCP_ESTABLISHED` and so on, net/tcp_states.h).
+    pub tcp_state: u16,
 }

@@ -8,7 +8,7 @@ use swarm_common::{
     Addr,
     maps::{
         BackendKey, BackendValue, CLIENT_AFFINITY, ENDPOINT_DRAINING, EndpointKey, INGRESS_VNI,
-        MAGLEV_SIZE, ServiceKey, ServiceValue,
+        MAGLEV_SIZE, PER_PACKET, ServiceKey, ServiceValue,
     },
 };
 
@@ -247,7 +247,9 @@ fn vips(
     tables: &Tables<'_>,
     maps: &mut DesiredMaps,
 ) {
-    let flags = by_client(&service.labels);
+    // The packet path rejects new connections to a removed service.
+    let is_per_packet = service.per_packet || service.removed;
+    let flags = by_client(&service.labels) | if is_per_packet { PER_PACKET } else { 0 };
     for vip in virtual_ips {
         let entry = tables.get(&Balanced::Service(&service.id, &vip.network));
         if let (Some(vni), Some((number, backend_count))) = (view.vnis.get(&vip.network), entry) {

@@ -23,4 +23,4 @@ pub use maintenance::{MaintenanceJob, MaintenanceSchedule};
 pub use names::{NetworkNames, TaskNames, names, standalone_names};
 pub use numbers::numbers;
 pub use plan::{DesiredMaps, HostNetwork, LocalFacts, LocalInterface, Nic, Owner, plan};
-pub use socket_lb::SocketLbBackends;
+pub use socket_lb::{SocketPhase, delays_drain, has_lost_backend};

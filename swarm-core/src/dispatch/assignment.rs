@@ -165,6 +165,8 @@ pub struct ServiceInfo {
     pub ports: Vec<PortConfig>,
     /// The labels that concern its connections, see [`crate::labels::traffic`].
     pub labels: Labels,
+    /// Whether its VIPs are translated in each packet, and not in the clients' sockets.
+    pub per_packet: bool,
     /// The stack that it belongs to, or empty.
     pub stack: String,
     /// The networks on which the service has no virtual IP, with its aliases.

@@ -6,7 +6,8 @@
 //! | `swarm.traffic.affinity=client-ip` | all connections of a client's address reach the same task |
 //! | `swarm.traffic.return=direct` | direct server return (DSR): replies bypass the ingress node |
 //! | `swarm.traffic.prefer=local` | a node gives connections to its own tasks of the service as long as it has one |
-//! | `swarm.traffic.translate=connect` | socket-level load balancing: tasks' TCP sockets connect straight to a backend |
+//! | `swarm.traffic.translate=packet` | the VIP is translated in each packet, not once in the client's socket |
+//! | `swarm.traffic.translate=connect` | socket-level load balancing, which is the default |
 //! | `swarm.traffic.drain-timeout=30s` | a task is stopped after this time even if some nodes still send it new connections |
 //! | `swarm.traffic.allow=10.0.0.0/8,192.0.2.7` | only these sources reach the service's published ports |
 //! | `swarm.traffic.allow.8080=...`, `swarm.traffic.allow.53/udp=...` | the same for one published port, instead of the list above |
@@ -43,8 +44,9 @@ const PREFER: &str = "prefer";
 const LOCAL: &str = "local";
 /// Behind [`PREFIX`]: when the VIP is translated.
 const TRANSLATE: &str = "translate";
-/// The value of [`TRANSLATE`].
+/// The values of [`TRANSLATE`].
 const CONNECT: &str = "connect";
+const PACKET: &str = "packet";
 /// Behind [`PREFIX`], for nodes: how many connections its tasks get.
 const WEIGHT: &str = "weight";
 /// The highest value of [`WEIGHT`]. A table of backends has ten times as many slots.
@@ -79,8 +81,10 @@ pub enum InvalidRule {
     /// The only value is `direct`.
     #[error("label {PREFIX}{RETURN}: {0:?} is not supported, only \"{DIRECT}\"")]
     Return(String),
-    /// The only value is `connect`.
-    #[error("label {PREFIX}{TRANSLATE}: {0:?} is not supported, only \"{CONNECT}\"")]
+    /// The values are `connect` and `packet`.
+    #[error(
+        "label {PREFIX}{TRANSLATE}: {0:?} is not supported, only \"{CONNECT}\" and \"{PACKET}\""
+    )]
     Translation(String),
     /// Clients of published ports have their sockets elsewhere.
     #[error(
@@ -131,6 +135,23 @@ pub fn labels(all: &Labels) -> Labels {
         .collect()
 }
 
+/// Whether the VIPs of a service with these labels are translated in each packet.
+pub fn is_per_packet(all: &Labels) -> bool {
+    all.iter().any(says_per_packet)
+}
+
+fn says_per_packet((name, value): (&String, &String)) -> bool {
+    name.strip_prefix(PREFIX) == Some(TRANSLATE) && value == PACKET
+}
+
+/// The labels that agents get. Those of earlier releases would take [`is_per_packet`] for a
+/// mistake, and close the service's ports. They translate each packet anyway.
+pub fn labels_for_agents(all: &Labels) -> Labels {
+    let mut ours = labels(all);
+    ours.retain(|name, value| !says_per_packet((name, value)));
+    ours
+}
+
 /// Longest time that a task of a service with these labels drains before it is stopped.
 pub fn drain_timeout(labels: Option<&Labels>) -> Duration {
     /// An agent that restarts acknowledges within a second or two. A node that is down is not
@@ -151,8 +172,8 @@ pub struct Rules {
     pub prefer_local: bool,
     /// Whether published ports use direct server return (DSR).
     pub direct: bool,
-    /// Whether socket-level load balancing is used: the VIP is translated at `connect`.
-    pub at_connect: bool,
+    /// Whether a label says where the VIP is translated.
+    names_translation: bool,
     /// How long a task that is to stop waits for the nodes to take it out of service, if not the
     /// usual time.
     pub drain_timeout: Option<Duration>,
@@ -178,7 +199,9 @@ impl Rules {
                 None if name == PREFER => return Err(InvalidRule::Preference(value.clone())),
                 None if name == RETURN && value == DIRECT => rules.direct = true,
                 None if name == RETURN => return Err(InvalidRule::Return(value.clone())),
-                None if name == TRANSLATE && value == CONNECT => rules.at_connect = true,
+                None if name == TRANSLATE && [CONNECT, PACKET].contains(&value.as_str()) => {
+                    rules.names_translation = true;
+                }
                 None if name == TRANSLATE => return Err(InvalidRule::Translation(value.clone())),
                 None if name == DRAIN_TIMEOUT => {
                     let invalid = || InvalidRule::DrainTimeout(value.clone());
@@ -248,7 +271,7 @@ pub fn check(spec: &ServiceSpec) -> Result<(), InvalidRule> {
             return Err(InvalidRule::NoVip(label));
         }
     }
-    if rules.at_connect && (spec.task.networks.is_empty() || !has_vip(spec)) {
+    if rules.names_translation && (spec.task.networks.is_empty() || !has_vip(spec)) {
         return Err(InvalidRule::NothingTranslated);
     }
     let mut published = ports.iter().map(|port| port.publish_mode);

@@ -1,5 +1,6 @@
 //! Source-port collisions: the replies of a new flow must not have the 5-tuple of another flow's.
 
+use core::ffi::c_void;
 use swarm_common::conntrack::timeout;
 use swarm_common::hdr::{ipproto, tcp};
 use swarm_common::maps::INGRESS_RETURN_VNI;
@@ -8,7 +9,6 @@ use super::ct_scratch::Scratch;
 use super::table::{Kind, read_established, read_unconfirmed};
 use super::unconfirmed;
 use crate::ip::{Family, Ip};
-use crate::packet::Packet;
 use crate::socket::sk_lookup;
 use crate::{config, maps};
 
@@ -118,7 +118,7 @@ fn take_over<K: Kind>(scratch: &mut Scratch, now_s: u32) -> bool {
 /// something else: a published one, whose clients would reach the task instead (if
 /// `spares_published`), the data path's, or that of one of the node's own processes.
 #[inline(always)]
-pub fn is_host_port(packet: Packet, scratch: &mut Scratch, spares_published: bool) -> bool {
+pub fn is_host_port(context: *mut c_void, scratch: &mut Scratch, spares_published: bool) -> bool {
     let (proto, value) = (scratch.this.key.proto, &scratch.this.value);
     if value.sport_be == config::data_path_port_be()
         || (spares_published && maps::is_published(proto, value.sport_be))
@@ -126,5 +126,5 @@ pub fn is_host_port(packet: Packet, scratch: &mut Scratch, spares_published: boo
         return true;
     }
     scratch.sock_tuple = Ip::sock_tuple(value.dst, value.src, value.dport_be, value.sport_be);
-    sk_lookup::receives(packet.context(), proto, &mut scratch.sock_tuple)
+    sk_lookup::receives(context, proto, &mut scratch.sock_tuple)
 }

@@ -1,5 +1,6 @@
 //! Creates a flow, and allocates a source port for it if it needs one.
 
+use core::ffi::c_void;
 use swarm_common::Addr;
 use swarm_common::conntrack::tcp_state;
 use swarm_common::hdr::ipproto;
@@ -28,12 +29,7 @@ pub fn create<K: Kind>(
     scratch: &mut Scratch,
     parsed: &Parsed,
 ) -> Result<(), DropReason> {
-    scratch.this.value.acked = if scratch.this.value.state & FLOW_DSR == 0 {
-        parsed.acked
-    } else {
-        parsed.seq
-    };
-    scratch.note_segment(parsed);
+    note_first_segment(scratch, parsed);
     if !K::KEEPS_PORT {
         scratch.has_port = snat_preferred::prepare(packet);
     }
@@ -47,9 +43,31 @@ pub fn create<K: Kind>(
     Ok(())
 }
 
-/// Returns `false` if no port is free.
+/// The same for the XDP program: a flow to a published port, from a packet that is no fragment.
+#[cfg(target_arch = "bpf")]
 #[inline(always)]
-pub fn insert<K: Kind>(packet: Packet, scratch: &mut Scratch, tcp_flags: u8) -> bool {
+pub fn create_early(scratch: &mut Scratch, parsed: &Parsed) -> Result<(), DropReason> {
+    note_first_segment(scratch, parsed);
+    if super::table::port_create_early(parsed.tcp_flags.into()) == 0 {
+        return Err(DropReason::PortsExhausted);
+    }
+    Reason::Opened.note_with(u16::from_be(scratch.this.value.sport_be).into(), 0);
+    Ok(())
+}
+
+#[inline(always)]
+fn note_first_segment(scratch: &mut Scratch, parsed: &Parsed) {
+    scratch.this.value.acked = if scratch.this.value.state & FLOW_DSR == 0 {
+        parsed.acked
+    } else {
+        parsed.seq
+    };
+    scratch.note_segment(parsed);
+}
+
+/// Returns `false` if no port is free. `context`: of the running program.
+#[inline(always)]
+pub fn insert<K: Kind>(context: *mut c_void, scratch: &mut Scratch, tcp_flags: u8) -> bool {
     let now_s = now_s();
     if K::KEEPS_PORT {
         collision::remove_previous::<K>(scratch); // `snat_preferred::prepare` does it for the others
@@ -70,7 +88,7 @@ pub fn insert<K: Kind>(packet: Packet, scratch: &mut Scratch, tcp_flags: u8) -> 
         }
         let spares_others = attempt < ATTEMPTS_BEFORE_EVICTION;
         let is_taken =
-            !K::KEEPS_PORT && is_chosen && collision::is_host_port(packet, scratch, spares_others);
+            !K::KEEPS_PORT && is_chosen && collision::is_host_port(context, scratch, spares_others);
         let judged_at_s = if spares_others { now_s } else { u32::MAX };
         if !is_taken && collision::claim::<K>(scratch, judged_at_s) {
             unconfirmed::insert::<K>(&scratch.this);

@@ -35,10 +35,13 @@ mod table;
 mod tcp_seq;
 pub mod unconfirmed;
 
+#[cfg(target_arch = "bpf")]
+pub use self::create::create_early;
 pub use self::create::{create, set_ingress_node};
 pub use self::ct_scratch::{Scratch, scratch};
 pub use self::lookup::{find, is_replied, lookup_forward, lookup_reply};
 pub use self::table::{Kind, Nat, Port, Vip};
+pub use self::tcp_seq::acknowledge;
 
 use aya_ebpf::helpers::bpf_ktime_get_coarse_ns;
 

@@ -75,7 +75,7 @@ extern "C" fn keep_source_port(skb: *mut __sk_buff) -> u32 {
         return 0;
     };
     let is_kept = may_keep(packet.ifindex(), scratch.this.key.sport_be)
-        && !collision::is_host_port(packet, scratch, false)
+        && !collision::is_host_port(packet.context(), scratch, false)
         && !has_client(scratch)
         && free_reply_direction(scratch);
     is_kept.into()
@@ -166,7 +166,7 @@ extern "C" fn try_high_port(skb: *mut __sk_buff) -> u32 {
     };
     let is_taken = is_used
         || Nat::established().get_ptr(&scratch.other.key).is_some()
-        || collision::is_host_port(packet, scratch, true);
+        || collision::is_host_port(packet.context(), scratch, true);
     (!is_taken).into()
 }
 

@@ -59,8 +59,8 @@ macro_rules! kind {
         #[unsafe(no_mangle)]
         #[inline(never)]
         extern "C" fn $create(skb: *mut __sk_buff, tcp_flags: u32) -> u32 {
-            let packet = Packet::new(black_box(skb));
-            scratch().map_or(0, |scratch| create::insert::<$name>(packet, scratch, tcp_flags as u8).into())
+            let context = black_box(skb).cast();
+            scratch().map_or(0, |scratch| create::insert::<$name>(context, scratch, tcp_flags as u8).into())
         }
 
         #[unsafe(no_mangle)]
@@ -116,6 +116,16 @@ kind!(
     /// Masqueraded flows: from tasks to the outside, with the node's address as source.
     Nat, 2, NAT_FLOWS, NAT_UNCONFIRMED, false, nat_forward, nat_reply, nat_create, nat_related
 );
+
+/// `port_create` for the XDP program, whose context is of another type. A flow to a published port
+/// needs none.
+#[cfg(target_arch = "bpf")]
+#[unsafe(no_mangle)]
+#[inline(never)]
+pub(super) extern "C" fn port_create_early(tcp_flags: u32) -> u32 {
+    let create = |scratch| create::insert::<Port>(ptr::null_mut(), scratch, tcp_flags as u8);
+    scratch().is_ok_and(create).into()
+}
 
 macro_rules! reader {
     ($visibility:vis $name:ident, $map:ty) => {

@@ -2,23 +2,41 @@
 
 use aya_ebpf::bindings::__sk_buff;
 use core::hint::black_box;
+use swarm_common::Addr;
 use swarm_common::hdr::EthHdr;
 use swarm_common::maps::{ENDPOINT_HOST, EndpointKey, EndpointValue};
 use swarm_common::verdict::{DropReason, Verdict};
 
+use super::flow_notes::{self, Egress};
 use super::path_mtu;
 use crate::ip::{Family, Ip};
-use crate::packet::{Packet, Parsed};
+use crate::packet::{L3, Packet, Parsed};
 use crate::{conntrack, maps, policy, route};
 
 /// Delivers to an endpoint of this node.
 #[inline(always)]
 pub fn local(packet: Packet, parsed: &Parsed, endpoint: &EndpointValue) -> Result<(), DropReason> {
+    local_from(packet, parsed.tuple.src, endpoint)?;
+    flow_notes::egress(egress_of(endpoint), endpoint.ifindex);
+    Ok(())
+}
+
+#[inline(always)]
+fn egress_of(endpoint: &EndpointValue) -> Egress {
+    if endpoint.flags & ENDPOINT_HOST == 0 {
+        Egress::Task
+    } else {
+        Egress::Other
+    }
+}
+
+#[inline(always)]
+fn local_from(packet: Packet, src: Addr, endpoint: &EndpointValue) -> Result<(), DropReason> {
     packet.store(
         0,
         &EthHdr {
             dst: endpoint.mac,
-            src: Ip::mac(parsed.tuple.src),
+            src: Ip::mac(src),
             ether_type_be: Ip::ETHER_TYPE_BE,
         },
     )?;
@@ -49,7 +67,7 @@ pub fn to_task(packet: Packet) -> Result<(), DropReason> {
 #[inline(never)]
 extern "C" fn deliver_to_task(skb: *mut __sk_buff) -> u32 {
     let packet = Packet::new(black_box(skb));
-    let (Ok(scratch), Ok(parsed)) = (conntrack::scratch(), Ip::parse(packet)) else {
+    let Ok(scratch) = conntrack::scratch() else {
         return 3;
     };
     let value = &scratch.this.value;
@@ -63,7 +81,13 @@ extern "C" fn deliver_to_task(skb: *mut __sk_buff) -> u32 {
     if !endpoint.node.is_none() {
         return 2;
     }
-    local(packet, &parsed, &endpoint).map_or(3, |()| 0)
+    // Without a call, for which no stack is left.
+    if let Some(notes) = flow_notes::get() {
+        (notes.egress, notes.ifindex) = (egress_of(&endpoint), endpoint.ifindex);
+    }
+    let src_be = Ip::load_addr(packet, L3 + Ip::SRC_OFFSET);
+    let delivered = src_be.and_then(|src_be| local_from(packet, Ip::widen(src_be), &endpoint));
+    delivered.map_or(3, |()| 0)
 }
 
 /// Sends a packet to the outside by the node's routes. Returns `sent`, or that the sender gets an
@@ -73,7 +97,9 @@ pub fn to_outside(packet: Packet, parsed: &Parsed, sent: Verdict) -> Result<Verd
     policy::check_egress(parsed)?;
     let length = path_mtu::segment_len(packet, parsed)?;
     let mtu = route::send(packet, &parsed.tuple, length)?;
-    if mtu != 0 && path_mtu::reject_on_egress(packet, parsed, length, mtu)? {
+    if mtu == 0 {
+        flow_notes::egress(Egress::Outside, 0);
+    } else if path_mtu::reject_on_egress(packet, parsed, length, mtu)? {
         return Ok(Verdict::FragNeeded);
     }
     Ok(sent)

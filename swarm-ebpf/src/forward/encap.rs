@@ -5,12 +5,13 @@ use aya_ebpf::bindings::{
     bpf_tunnel_key__bindgen_ty_2 as Extension, bpf_tunnel_key__bindgen_ty_3 as Local,
 };
 use core::hint::black_box;
-use swarm_common::Addr;
 use swarm_common::flow::{self, FiveTuple};
-use swarm_common::hdr::{Encap, EthHdr, OuterHdr, eth, ipv4};
+use swarm_common::hdr::{ENCAP_LEN, Encap, EthHdr, OuterHdr, eth, ipv4};
 use swarm_common::maps::{INGRESS_RETURN_VNI, PEER_GRO, PeerValue, is_encrypted};
 use swarm_common::verdict::{DropReason, Verdict};
+use swarm_common::{Addr, csum};
 
+use super::flow_notes::{self, Egress};
 use super::path_mtu;
 use crate::ip::{Family, Ip, RawNode, Underlay};
 use crate::packet::{L3, Packet, Parsed};
@@ -32,9 +33,11 @@ pub fn to_node(
     let _cached = route::to_node(packet, node)?;
     let (start, rest) = split_mac(inner_dst);
     match encapsulate_packet(packet.skb(), vni, Underlay::narrow(node), start, rest) {
-        0 => Ok(()),
-        _ => via_vxlan_device(packet, vni, node, inner_dst),
+        0 if is_encrypted(vni) => {}
+        0 => flow_notes::egress(Egress::Node, 0),
+        _ => via_vxlan_device(packet, vni, node, inner_dst)?,
     }
+    Ok(())
 }
 
 /// A MAC address as arguments of a global BPF function, which takes only numbers.
@@ -85,7 +88,9 @@ pub fn fast_path(
         return path_mtu::reject(packet, parsed, vni, node, Sender::Task);
     }
     let _cached = route::to_node(packet, node)?;
-    if encapsulate::<true>(packet, parsed, vni, node, inner_dst).is_err() {
+    if encapsulate::<true>(packet, parsed, vni, node, inner_dst).is_ok() {
+        flow_notes::egress(Egress::Node, 0);
+    } else {
         via_vxlan_device(packet, vni, node, inner_dst)?;
     }
     Ok(Verdict::Encapsulate)
@@ -126,6 +131,19 @@ fn encapsulate<const PLAIN: bool>(
         route::send_to_node(packet, node)?;
     }
     Ok(())
+}
+
+/// Corrects outer headers that were copied from another packet, for an inner one of this length.
+#[inline(always)]
+pub fn set_lengths(packet: Packet, inner_len: u16) -> Result<(), DropReason> {
+    const IP_LEN: usize = L3 + 2;
+    const UDP_LEN: usize = Underlay::L4 + 4;
+    const CSUM: usize = L3 + ipv4::CSUM_OFFSET;
+    let len = inner_len.wrapping_add(ENCAP_LEN as u16);
+    let sum = csum::replace(packet.load(CSUM)?, packet.load(IP_LEN)?, len.to_be());
+    packet.store(UDP_LEN, &len.wrapping_sub(ipv4::LEN as u16).to_be())?;
+    packet.store(IP_LEN, &len.to_be())?;
+    packet.store(CSUM, &sum)
 }
 
 /// What the headers around a packet to another node say.

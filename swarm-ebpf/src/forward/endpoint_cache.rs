@@ -19,6 +19,17 @@ pub fn stamp() -> Stamp {
     }
 }
 
+/// The same for the caches of flows. They hold routes, so their clock has steps of 32 kernel ticks,
+/// 0.03 to 0.3 seconds.
+#[inline(always)]
+pub fn flow_stamp() -> Stamp {
+    Stamp {
+        generation: META.get(0).map_or(0, |meta| meta.generation),
+        // SAFETY: no arguments.
+        moment: (unsafe { bpf_jiffies64() }) >> 5,
+    }
+}
+
 /// The valid cache entry for packets that a task sends, if there is one.
 #[inline(always)]
 pub fn find_out(stamp: Stamp, ifindex: u32, src: Addr, dst: Addr) -> Option<&'static PathOut> {

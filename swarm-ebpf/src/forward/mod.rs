@@ -4,11 +4,13 @@
 //! - `host_route`: between the host and a standalone container, untranslated;
 //! - `encap`: in VXLAN to another node;
 //! - `path_mtu`, `fragment`: packets that do not fit;
-//! - `endpoint_cache`, `xdp_cache`: the caches of the tc and the XDP fast path.
+//! - `endpoint_cache`, `xdp_cache`: the caches of pairs of endpoints, and of the XDP program;
+//! - `flow_notes`: what was done with a packet, for the flow cache.
 
 pub mod deliver;
 pub mod encap;
 pub mod endpoint_cache;
+pub mod flow_notes;
 pub mod fragment;
 pub mod host_route;
 pub mod path_mtu;

@@ -25,7 +25,7 @@ use crate::{config, maps, route};
 /// encryption 80.
 const MIN_MTU: u32 = 682;
 /// Length of an inner packet that fits every path.
-const ALWAYS_FITS: u16 = MIN_MTU as u16 - ENCAP_LEN as u16 - WIREGUARD_LEN as u16;
+pub const ALWAYS_FITS: u16 = MIN_MTU as u16 - ENCAP_LEN as u16 - WIREGUARD_LEN as u16;
 /// A reported MTU expires after ten minutes, as in Linux (`net.ipv4.route.mtu_expires`).
 const EXPIRY_NS: u64 = 600_000_000_000;
 
@@ -85,7 +85,6 @@ fn learned(node: Addr) -> Option<u32> {
 }
 
 /// Length of the longest IP packet that fits the tunnel to a node.
-#[cfg(target_arch = "bpf")]
 #[inline(always)]
 pub fn inner_mtu_by_route(node: Addr, route: &route::Route) -> u32 {
     let mtu = learned(node).map_or(route.mtu, |learned| learned.min(route.mtu));
@@ -113,12 +112,23 @@ pub fn is_too_long(
 /// Length of the IP packet, or of each segment of a GSO one.
 #[inline(always)]
 pub fn segment_len(packet: Packet, parsed: &Parsed) -> Result<u32, DropReason> {
+    segment_len_at(packet, Ip::L4, parsed.tuple.proto, parsed.ip_len)
+}
+
+/// The same for a packet whose transport header is at `l4`.
+#[inline(always)]
+pub fn segment_len_at(
+    packet: Packet,
+    l4: usize,
+    proto: u8,
+    ip_len: u16,
+) -> Result<u32, DropReason> {
     let payload = packet.gso_size();
     if payload == 0 {
-        return Ok(parsed.ip_len.into());
+        return Ok(ip_len.into());
     }
-    let header = if parsed.tuple.proto == ipproto::TCP {
-        let data_offset: u8 = packet.load(Ip::L4 + tcp::DATA_OFFSET)?;
+    let header = if proto == ipproto::TCP {
+        let data_offset: u8 = packet.load(l4 + tcp::DATA_OFFSET)?;
         u32::from(data_offset >> 4) * 4
     } else {
         udp::LEN as u32

@@ -6,7 +6,6 @@
 //! A change of the agent's maps counts at once.
 
 use aya_ebpf::btf_maps::PerCpuArray;
-use aya_ebpf::helpers::bpf_jiffies64;
 use aya_ebpf::macros::btf_map;
 use swarm_common::endpoint_cache::Stamp;
 use swarm_common::flow::FiveTuple;
@@ -14,7 +13,6 @@ use swarm_common::hdr::Encap;
 use swarm_common::maps::ServiceStatsKey;
 
 use crate::ip::{Family, Ip, RawAddr, RawNode};
-use crate::maps::META;
 use crate::route::Route;
 
 /// Entries on each CPU (a power of two). Two flows with the same index replace each other.
@@ -76,16 +74,6 @@ impl FastPath {
 #[btf_map(name = "xdp_cache")]
 static XDP_CACHE: PerCpuArray<FastPath, CAPACITY> = PerCpuArray::new();
 
-/// The stamp for a new entry. The clock has steps of 32 kernel ticks, 0.03 to 0.3 seconds.
-#[inline(always)]
-pub fn stamp() -> Stamp {
-    Stamp {
-        generation: META.get(0).map_or(0, |meta| meta.generation),
-        // SAFETY: no arguments.
-        moment: (unsafe { bpf_jiffies64() }) >> 5,
-    }
-}
-
 #[inline(always)]
 fn slot(key: &CacheKey<'_>) -> Option<&'static mut FastPath> {
     const GOLDEN: u32 = 0x9e37_79b1; // 2^32 divided by the golden ratio, made odd
@@ -114,8 +102,7 @@ pub fn find(key: &CacheKey<'_>, stamp: Stamp) -> Option<&'static mut FastPath> {
         && path.proto == tuple.proto
         && path.node_be == key.node_be
         && path.ifindex == key.ifindex;
-    let is_valid = path.stamp.generation == stamp.generation && path.stamp.moment == stamp.moment;
-    if !is_theirs || !is_valid || path.uses == 0 {
+    if !is_theirs || !path.stamp.is(stamp) || path.uses == 0 {
         return None;
     }
     path.uses -= 1;

@@ -43,6 +43,17 @@ pub struct UdpPeek<Raw> {
     pub has_options: bool,
 }
 
+/// What the flow cache reads of an IP header.
+#[derive(Clone, Copy)]
+pub struct IpPeek<Raw> {
+    pub src: Raw,
+    pub dst: Raw,
+    /// As [`Parsed::ip_len`].
+    pub len: u16,
+    pub ttl: u8,
+    pub proto: u8,
+}
+
 /// An IP family. Offsets count from the Ethernet header unless they say otherwise.
 pub trait Family {
     /// An address as it lies in a packet. An [`Addr`] often takes more stack than is left.
@@ -119,7 +130,20 @@ pub trait Family {
     fn peek_is_reply(packet: Packet, start: usize) -> Result<bool, DropReason>;
     /// The headers at `start`, if they are those of a UDP packet or of its first fragment.
     fn peek_udp(packet: Packet, start: usize) -> Option<UdpPeek<Self::Raw>>;
+    /// The header at `start`, unless it has options or is that of a fragment.
+    fn peek(packet: Packet, start: usize) -> Option<IpPeek<Self::Raw>>;
 
+    /// What a checksum's sum gains when source and destination change.
+    fn csum_diff(from: [Self::Raw; 2], to: [Self::Raw; 2]) -> u16;
+    /// Writes source and destination into the header at `start`, and decrements its TTL by `hops`.
+    /// `diff` is from [`Self::csum_diff`]. The transport checksum is left to the caller.
+    fn write_addrs(
+        packet: Packet,
+        start: usize,
+        addrs: [Self::Raw; 2],
+        diff: u16,
+        hops: u8,
+    ) -> Result<(), DropReason>;
     /// Changes the address at `offset`, and updates the checksums that cover it.
     fn rewrite_addr(
         packet: Packet,

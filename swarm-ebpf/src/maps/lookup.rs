@@ -21,12 +21,13 @@ use swarm_common::maps::{
     BackendKey, BackendNodeKey, BackendNodeValue, BackendValue, EndpointKey, EndpointValue,
     HostFlowKey, HostFlowValue, InterfaceKey, InterfaceValue, LocalAddressKey, LocalAddressValue,
     MaglevKey, MaglevTable, NIC_WIREGUARD, NicKey, NicValue, PeerKey, PeerValue, PublishedKey,
-    PublishedValue, ServiceKey, ServiceValue, SourceKey, SourceValue, vip_client,
+    PublishedValue, ServiceKey, ServiceValue, SocketLbKey, SocketLbValue, SourceKey, SourceValue,
+    vip_client,
 };
 
 use super::{
     ADDRESS_PORTS, ALLOWED, BACKEND_NODES, BACKENDS, ENDPOINTS, HOST_FLOWS, INTERFACES,
-    LOCAL_ADDRESSES, MAGLEV, NICS, PEERS, PUBLISHED, SERVICES, SOURCES, VIP_CLIENTS,
+    LOCAL_ADDRESSES, MAGLEV, NICS, PEERS, PUBLISHED, SERVICES, SOCKET_LB, SOURCES, VIP_CLIENTS,
 };
 use crate::ip::{Family, Ip, RawAddr};
 
@@ -82,13 +83,7 @@ getter!(
     BackendNodeKey,
     BackendNodeValue
 );
-#[cfg(target_arch = "bpf")]
-getter!(
-    socket_lb,
-    super::SOCKET_LB,
-    swarm_common::maps::SocketLbKey,
-    swarm_common::maps::SocketLbValue
-);
+getter!(socket_lb, SOCKET_LB, SocketLbKey, SocketLbValue);
 getter!(nic, NICS, NicKey, NicValue);
 getter!(host_flow, HOST_FLOWS, HostFlowKey, HostFlowValue);
 

@@ -7,12 +7,10 @@ pub(crate) use self::addresses::{
     client_seen_by, gateway_endpoint, gateway_of, host_endpoint, host_endpoint_for, host_interface,
     is_host_address, is_local_address, is_node, is_on_ingress_network, is_own_node,
 };
-#[cfg(target_arch = "bpf")]
-pub(crate) use self::lookup::socket_lb;
 pub(crate) use self::lookup::{
     backend, backend_node, endpoint, host_flow, insert_lru, interface, is_on_list, is_peer,
     is_published, is_vip_client, is_wireguard, local_address, maglev, nic, note_vip_client, peer,
-    published_at, published_port, read, service, source,
+    published_at, published_port, read, service, socket_lb, source,
 };
 
 use aya_ebpf::bindings::BPF_F_NO_PREALLOC;
@@ -26,8 +24,8 @@ use swarm_common::maps::{
     EndpointValue, Event, FlowKey, FlowValue, Frame, HostFlowKey, HostFlowValue, InterfaceKey,
     InterfaceValue, LocalAddressKey, LocalAddressValue, LruCounters, MaglevKey, MaglevTable, Meta,
     NicKey, NicValue, PeerKey, PeerValue, PublishedKey, PublishedValue, QuotaKey, QuotaUsage,
-    ServiceKey, ServiceStats, ServiceStatsKey, ServiceValue, SocketLbKey, SocketLbValue, SourceKey,
-    SourceValue, Step, Traced, VipClient, capacity,
+    ServiceKey, ServiceStats, ServiceStatsKey, ServiceValue, SocketLbKey, SocketLbRecord,
+    SocketLbValue, SourceKey, SourceValue, Step, Traced, VipClient, capacity,
 };
 use swarm_common::verdict;
 
@@ -141,6 +139,13 @@ pub static PATHS_IN: PerCpuArray<PathIn, { endpoint_cache::CAPACITY }> = PerCpuA
 
 #[btf_map(name = "host_flows")]
 pub static HOST_FLOWS: LruHashMap<HostFlowKey, HostFlowValue, { capacity::HOST_FLOWS }> =
+    LruHashMap::new();
+
+#[btf_map(name = "tcp_sockets")]
+pub static TCP_SOCKETS: HashMap<u64, SocketLbRecord, { capacity::FLOWS }, SPARSE> = HashMap::new();
+
+#[btf_map(name = "udp_sockets")]
+pub static UDP_SOCKETS: LruHashMap<u64, SocketLbRecord, { capacity::UDP_SOCKETS }> =
     LruHashMap::new();
 
 #[btf_map(name = "service_stats")]

@@ -12,9 +12,10 @@
 //! host's firewall, so nothing comes in but replies, and the notifications of other agents.
 
 use swarm_common::flow;
+use swarm_common::hdr::tcp;
 use swarm_common::maps::{
-    CLIENT_AFFINITY, ENDPOINT_HOST, EndpointKey, EndpointValue, FLOW_FORWARD, FLOW_REPLY,
-    InterfaceValue, ServiceValue,
+    BackendValue, CLIENT_AFFINITY, ENDPOINT_HOST, EndpointKey, EndpointValue, FLOW_FORWARD,
+    FLOW_REPLY, InterfaceValue, ServiceValue,
 };
 use swarm_common::verdict::{DropReason, Verdict};
 
@@ -25,6 +26,7 @@ use crate::observe::service_stats;
 use crate::packet::{Packet, Parsed};
 use crate::rate_limit::Sender;
 use crate::reply::reject;
+use crate::socket::state as socket_state;
 use crate::{lb, maps, policy};
 
 /// A packet from a client to a VIP.
@@ -104,7 +106,15 @@ fn create_flow(
     } else {
         parsed.tuple.hash_client()
     };
-    let backend = lb::select(service.service, service.backend_count, hash)?;
+    let backend = if service.backend_count != 0 && socket_state::has_chosen_itself(packet) {
+        BackendValue {
+            vni: interface.vni,
+            addr: interface.addr,
+            flags: 0,
+        }
+    } else {
+        lb::select(service.service, service.backend_count, hash)?
+    };
     let endpoint = lb::endpoint_of(&backend)?;
     policy::check_vip_backend(&endpoint)?;
     // A client that is the backend itself would drop a packet from its own address.
@@ -159,6 +169,9 @@ pub fn deliver(
         }
     } else if maps::is_vip_client(endpoint.ifindex) {
         translate_reply(packet, parsed, vni)?;
+    }
+    if tcp::is_syn_ack(parsed.tcp_flags) {
+        service_stats::accepted_socket(parsed.acked);
     }
     deliver::local(packet, parsed, endpoint)?;
     Ok(if parsed.tuple.src == addr {

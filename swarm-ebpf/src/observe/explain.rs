@@ -30,7 +30,6 @@ macro_rules! reasons {
 
 reasons! {
     Framed = "tc_tunnel_ingress has added an Ethernet header",
-    NotMidFlow = "the packet is not in the middle of a TCP or UDP flow",
     Forged = "neither sequence number # nor acknowledgement # fits the flow",
     OwnSocket = "a socket of the node has this port",
     NoBackend = "no task of the service takes new connections",

@@ -31,6 +31,14 @@ use swarm_common::verdict::DropReason;
 
 use crate::scratch;
 
+/// For BPF the compiler splits an access that it knows to be unaligned into bytes.
+mod unaligned {
+    #[cfg(not(target_arch = "bpf"))]
+    pub use core::ptr::{read_unaligned as read, write_unaligned as write};
+    #[cfg(target_arch = "bpf")]
+    pub use core::ptr::{read_volatile as read, write_volatile as write};
+}
+
 /// Offset of the IP header.
 pub const L3: usize = eth::LEN;
 
@@ -151,14 +159,14 @@ impl Packet {
         (unsafe { (*self.skb).pkt_type }) == PACKET_HOST
     }
 
-    /// Whether a socket has sent the packet. One that a host has forwarded has none, whatever
-    /// addresses it was given (`ip_forward`, net/ipv4/ip_forward.c).
+    /// The socket that has sent the packet, or null. One that a host has forwarded has none,
+    /// whatever addresses it was given (`ip_forward`, net/ipv4/ip_forward.c).
     #[inline(always)]
-    pub fn has_socket(self) -> bool {
+    pub fn socket(self) -> *mut c_void {
         // SAFETY: the kernel passes a valid context.
         let saved = unsafe { &raw const (*self.skb).__bindgen_anon_2 };
         // SAFETY: as above; this pointer is all that the union has.
-        !unsafe { *saved.cast::<*const c_void>() }.is_null()
+        unsafe { *saved.cast::<*mut c_void>() }
     }
 
     /// EtherType, network byte order.
@@ -236,6 +244,40 @@ impl Packet {
         // SAFETY: inside the packet, as the verifier proves again; headers start at even addresses,
         // and `Wire` has no padding.
         unsafe { ptr::copy_nonoverlapping(value, at as *mut T, 1) };
+        Ok(())
+    }
+
+    /// Reads words. Unlike [`Self::load`], it takes one instruction for each, although they are
+    /// aligned to two bytes only. The verifier allows that on x86-64 and arm64.
+    #[inline(always)]
+    pub fn load_words<const N: usize>(self, offset: usize) -> Option<[u32; N]> {
+        let (start, end) = self.linear_bounds();
+        let at = start + offset;
+        if at + 4 * N > end {
+            return None;
+        }
+        // SAFETY: inside the packet, as the verifier proves again.
+        Some(core::array::from_fn(|word| unsafe {
+            unaligned::read((at + 4 * word) as *const u32)
+        }))
+    }
+
+    /// Writes words of 32 or 64 bits in the same way. See [`Self::store`] for checksums.
+    #[inline(always)]
+    pub fn store_words<W: Copy + Into<u64>, const N: usize>(
+        self,
+        offset: usize,
+        words: &[W; N],
+    ) -> Result<(), DropReason> {
+        let (start, end) = self.linear_bounds();
+        let at = start + offset;
+        if at + size_of::<[W; N]>() > end {
+            return Err(DropReason::Rewrite);
+        }
+        for (index, word) in words.iter().enumerate() {
+            // SAFETY: inside the packet, as the verifier proves again.
+            unsafe { unaligned::write((at + index * size_of::<W>()) as *mut W, *word) };
+        }
         Ok(())
     }
 

@@ -36,6 +36,12 @@ pub fn check_csum_offload(packet: Packet, parsed: &Parsed) -> Result<(), DropRea
     } else {
         parsed.tuple.proto
     };
+    check_csum_offload_of(packet, proto)
+}
+
+/// The same for a packet with a header of this protocol.
+#[inline(always)]
+pub fn check_csum_offload_of(packet: Packet, proto: u8) -> Result<(), DropReason> {
     match is_csum_misplaced(packet.skb(), proto.into()) {
         0 => Ok(()),
         _ => Err(DropReason::Checksum),

@@ -20,7 +20,7 @@ pub use self::access::{
     check_peer_to_restricted, check_task_to_endpoint, check_unicast, check_unsolicited_to_node,
     check_vip_backend, is_allowed_from_own_node, is_restricted,
 };
-pub use self::csum_offload::check_csum_offload;
+pub use self::csum_offload::{check_csum_offload, check_csum_offload_of};
 pub use self::source::{
     check_client_source, check_icmp_error, check_probe_result, check_source_network,
     check_task_source, check_untracked_reply,

@@ -65,5 +65,5 @@ fn is_from_peer(packet: Packet, src: Addr) -> bool {
 /// not sent by one of its processes. Only replies to masqueraded flows may then pass.
 #[inline(always)]
 pub fn is_forwarded_by_host(packet: Packet, interface: &InterfaceValue) -> bool {
-    interface.flags & ENDPOINT_HOST != 0 && !packet.has_socket()
+    interface.flags & ENDPOINT_HOST != 0 && packet.socket().is_null()
 }

@@ -1,5 +1,6 @@
 //! What a task sends (and the node itself, through `swhost1`).
 //!
+//! - a packet of a cached flow follows the one before it (`flow_cache`);
 //! - ARP: answered for every address that exists in the network;
 //! - a checksum that the NIC would write over the headers is refused;
 //! - a pair of addresses that goes to another node and is cached takes the fast path
@@ -25,22 +26,26 @@ use swarm_common::maps::{
 };
 use swarm_common::verdict::{DropReason, Program, Verdict};
 
-use crate::forward::{encap, endpoint_cache, host_route, path_mtu};
+use crate::forward::{encap, endpoint_cache, flow_notes, host_route, path_mtu};
 use crate::ip::{Family, Ip};
 use crate::nat::{masquerade, mesh, related_dispatch, vip};
 use crate::observe::{counters, trace};
 use crate::packet::{Packet, Parsed};
 use crate::rate_limit::Sender;
 use crate::reply::{arp, echo, reject};
-use crate::{maps, policy};
+use crate::{flow_cache, maps, policy, socket_lb};
 
 #[classifier]
 #[inline(always)]
 pub fn tc_task_ingress(context: TcContext) -> i32 {
     let packet = Packet::new(context.skb.skb);
+    if let Some(action) = flow_cache::forward(packet, Program::TaskIngress) {
+        return action;
+    }
     let length = packet.len();
     trace::enter(packet, Program::TaskIngress);
     let outcome = handle(packet);
+    flow_cache::learn(packet, outcome);
     trace::leave(packet, Program::TaskIngress, length, outcome);
     counters::finish(packet, Program::TaskIngress, length, outcome)
 }
@@ -63,9 +68,11 @@ fn handle(packet: Packet) -> Result<Verdict, DropReason> {
     let parsed = Ip::parse(packet)?;
     policy::check_csum_offload(packet, &parsed)?;
     policy::check_icmp_error(packet, &parsed, ifindex)?;
+    socket_lb::count_packet(packet);
     let stamp = endpoint_cache::stamp();
     if let Some(path) = endpoint_cache::find_out(stamp, ifindex, parsed.tuple.src, parsed.tuple.dst)
     {
+        flow_notes::untracked();
         return encap::fast_path(packet, &parsed, path.vni, path.node, path.mac);
     }
     let interface = interface(ifindex)?;
@@ -121,8 +128,8 @@ fn route(
             Err(DropReason::NoEndpoint) => {}
             outcome => return outcome,
         }
-    } else if is_inside && is_own {
-        // A process of the node is connected to a task that is gone.
+    } else if is_inside && (is_own || socket_lb::is_balanced(packet)) {
+        // A socket that was connected to a backend, which is gone.
         return reject::send(packet, parsed, Sender::Task);
     } else if is_inside {
         return Err(DropReason::NoEndpoint);
@@ -186,10 +193,14 @@ fn to_endpoint(
     } else {
         policy::check_task_to_endpoint(parsed, endpoint)?;
     }
+    // The caches track no flows here and check nothing. So they are not for the node's own packets,
+    // or for restricted endpoints.
+    let is_untracked = !is_own && !policy::is_restricted(endpoint);
+    if is_untracked {
+        flow_notes::untracked();
+    }
     if !endpoint.node.is_none() {
-        // The fast path tracks no flows and checks nothing. So it is not for the node's own
-        // packets, for restricted endpoints, or for encrypted networks.
-        if !is_own && !policy::is_restricted(endpoint) && !is_encrypted(vni) {
+        if is_untracked && !is_encrypted(vni) {
             endpoint_cache::insert_out(stamp, packet.ifindex(), &parsed.tuple, vni, endpoint);
         }
         if path_mtu::is_too_long(packet, parsed, vni, endpoint.node)? {

@@ -6,8 +6,8 @@
 //! agent enables it. If it is disabled again, packets leave through the interface that has the
 //! node's address.
 //!
-//! Unlike packets to other nodes (`peer_cache`), packets to the outside need a lookup each, because
-//! policy rules may depend on ports.
+//! Routes to other nodes are cached for each node (`peer_cache`). Those to the outside are cached
+//! for each flow (`flow_cache`), because policy rules may depend on ports.
 
 use aya_ebpf::bindings::{__sk_buff, bpf_fib_lookup, bpf_fib_lookup__bindgen_ty_1};
 use aya_ebpf::btf_maps::PerCpuArray;
@@ -249,7 +249,7 @@ extern "C" fn send_by_route(skb: *mut __sk_buff, length: u32) -> u32 {
 
 /// The route that [`send`] has found last.
 #[inline(always)]
-fn found() -> Result<&'static Route, DropReason> {
+pub fn found() -> Result<&'static Route, DropReason> {
     let route = EGRESS_ROUTE.get_ptr(0).ok_or(DropReason::NoRoute)?;
     // SAFETY: this CPU's own element; programs of one CPU do not interrupt each other here.
     Ok(unsafe { &*route })

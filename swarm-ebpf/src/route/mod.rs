@@ -4,8 +4,8 @@ mod fib;
 mod peer_cache;
 
 #[cfg(target_arch = "bpf")]
-pub use self::fib::{Route, with_macs};
-pub use self::fib::{interface_mtu, is_own, loop_back, send, send_anyway, source};
+pub use self::fib::with_macs;
+pub use self::fib::{Route, found, interface_mtu, is_own, loop_back, send, send_anyway, source};
 #[cfg(target_arch = "bpf")]
 pub use self::peer_cache::to_node_with_macs;
-pub use self::peer_cache::{leads_to, send_to_node, to_node};
+pub use self::peer_cache::{cached_to_node, leads_to, send_to_node, to_node};

@@ -62,6 +62,13 @@ pub fn to_node(packet: Packet, node: Addr) -> Result<&'static Route, DropReason>
     Ok(&entry.route)
 }
 
+/// The same without a lookup; `None` if it is not cached.
+#[inline(always)]
+pub fn cached_to_node(node_be: RawNode) -> Option<&'static Route> {
+    let entry = slot(node_be).ok()?;
+    (entry.node_be == node_be && entry.epoch == epoch()).then_some(&entry.route)
+}
+
 /// The route to another node with MAC addresses. `context`: of the running program.
 #[cfg(target_arch = "bpf")]
 #[inline(always)]

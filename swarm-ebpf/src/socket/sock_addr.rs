@@ -104,7 +104,7 @@ impl SockAddr {
     }
 
     #[inline(always)]
-    fn socket(self) -> Option<&'static bpf_sock> {
+    pub fn socket(self) -> Option<&'static bpf_sock> {
         // SAFETY: the kernel passes a valid context.
         let place = unsafe { &raw const (*self.context).__bindgen_anon_1 };
         // SAFETY: as above; this pointer is all that the union has, and it is null or valid while
@@ -124,7 +124,6 @@ impl SockAddr {
 
     /// Whether a datagram socket takes replies from any address, and is not itself a server on the
     /// port that it names.
-    #[cfg(target_arch = "bpf")]
     #[inline(always)]
     pub fn is_open_client(self) -> bool {
         let port = u16::from_be(self.port_be());

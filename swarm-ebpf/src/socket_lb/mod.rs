@@ -1,7 +1,7 @@
 //! Socket-level load balancing: cgroup programs change the address that a process passes to
 //! `connect` or `sendmsg`, and restore it in `getpeername` and `recvmsg`.
 //!
-//! - `vip`: a task connects to a VIP;
+//! - `vip`: a task connects to a VIP; `packets`: what such a socket sends;
 //! - `published_ports`: a host process connects to a published port;
 //! - `dns`: a task queries its resolver.
 //!
@@ -9,12 +9,13 @@
 //! What counts is the network namespace of the socket.
 
 mod dns;
+mod packets;
 mod published_ports;
-#[cfg(target_arch = "bpf")]
 mod vip;
 
 use swarm_common::verdict::{Program, Verdict};
 
+pub use self::packets::{count_packet, is_balanced};
 use crate::socket::SockAddr;
 
 /// What a program returns to let the process proceed, or to have its call fail with `EPERM`.
@@ -26,7 +27,6 @@ const REFUSED: i32 = 0;
 #[inline(always)]
 pub fn to_backend(sock: SockAddr, program: Program) -> i32 {
     if dns::redirect_query(sock) || !sock.is_in_host_netns() {
-        #[cfg(target_arch = "bpf")]
         vip::to_backend(sock, program);
         return ALLOWED;
     }
@@ -41,7 +41,6 @@ pub fn to_backend(sock: SockAddr, program: Program) -> i32 {
 #[inline(always)]
 pub fn from_backend(sock: SockAddr, program: Program) {
     if dns::restore_reply(sock) || !sock.is_in_host_netns() {
-        #[cfg(target_arch = "bpf")]
         vip::restore_vip(sock);
         return;
     }

@@ -3,100 +3,121 @@
 //!
 //! Whatever is not translated here is translated in each packet (`nat::vip`): pings, services
 //! without backends, connected datagram sockets, which could not follow when their backend goes,
-//! and all but the first address and port that a datagram socket names.
+//! and all but the first address and port that a datagram socket names. So are the packets of a
+//! task that is its own backend, because no program would see them on the loopback interface.
 
-use aya_ebpf::btf_maps::SkStorage;
 use aya_ebpf::helpers::bpf_get_prandom_u32;
-use aya_ebpf::macros::btf_map;
-use aya_ebpf::programs::SockAddrContext;
 use core::hint::black_box;
+use core::ptr;
 use swarm_common::Addr;
 use swarm_common::hdr::ipproto;
 use swarm_common::lb::maglev_slot;
 use swarm_common::maps::{
-    BackendKey, CLIENT_AFFINITY, FlowKey, MAGLEV_SIZE, MaglevKey, ServiceStatsKey, SocketLbKey,
-    SocketLbState, SocketLbValue,
+    BackendKey, CLIENT_AFFINITY, FlowKey, MAGLEV_SIZE, MaglevKey, PER_PACKET, SOCKET_LB_NETWORKS,
+    ServiceKey, ServiceValue, SocketLbKey, SocketLbState, SocketLbValue,
 };
 use swarm_common::verdict::{Program, Verdict};
 
 use crate::ip::{Family, Ip};
 use crate::observe::{counters, service_stats, trace};
-use crate::socket::SockAddr;
-use crate::{lb, maps};
+use crate::socket::{SockAddr, state};
+use crate::{conntrack, lb, maps};
 
-#[btf_map(name = "connected")]
-static SOCKET_LB_STATE: SkStorage<SocketLbState> = SkStorage::new();
-
-/// What is kept with a socket. `CREATE`: zeros if nothing is yet.
+/// What is kept with a socket. `create`: zeros if nothing is yet.
 #[inline(always)]
-fn storage<const CREATE: bool>(sock: SockAddr) -> Option<&'static mut SocketLbState> {
-    let context = SockAddrContext::new(sock.context().cast());
-    let element = if CREATE {
-        // SAFETY: the context of the running program.
-        unsafe { SOCKET_LB_STATE.get_or_insert_ptr_mut(&context, None) }
-    } else {
-        // SAFETY: as above.
-        unsafe { SOCKET_LB_STATE.get_ptr_mut(&context) }
+fn storage(sock: SockAddr, create: bool) -> Option<&'static mut SocketLbState> {
+    state::get(ptr::from_ref(sock.socket()?).cast_mut().cast(), create)
+}
+
+/// Whether the socket's address is one that stands for a VIP.
+#[inline(always)]
+fn is_backend(sock: SockAddr, state: &SocketLbState) -> bool {
+    let addr = sock.addr();
+    state.port_be == sock.port_be() && (state.backend == addr || state.former == addr)
+}
+
+/// The service whose VIP a socket names, and the task's place on its network.
+#[inline(always)]
+fn find_service(sock: SockAddr) -> Option<(ServiceValue, SocketLbValue)> {
+    let mut task = SocketLbKey {
+        netns: sock.netns(),
+        ..SocketLbKey::default()
     };
-    // SAFETY: null, or memory of the socket, which is locked while a program writes to it.
-    unsafe { element.as_mut() }
+    let mut vip = ServiceKey {
+        addr: sock.addr(),
+        ..ServiceKey::default()
+    };
+    while task.position < SOCKET_LB_NETWORKS {
+        let network = maps::socket_lb(&task)?;
+        vip.vni = network.vni;
+        if let Some(service) = maps::service(&vip) {
+            return Some((service, network));
+        }
+        task.position += 1;
+    }
+    None
 }
 
-/// The same, if the socket's address is one that stands for a VIP.
-#[inline(always)]
-fn of_backend(sock: SockAddr) -> Option<&'static mut SocketLbState> {
-    let (state, addr) = (storage::<false>(sock)?, sock.addr());
-    (state.port_be == sock.port_be() && (state.backend == addr || state.former == addr))
-        .then_some(state)
-}
-
-/// Points a socket whose destination is such a VIP at a backend.
+/// Points a socket whose destination is a VIP at a backend.
 #[inline(always)]
 pub fn to_backend(sock: SockAddr, program: Program) {
-    if let Some(state) = of_backend(sock) {
-        // The process names the backend itself, and has to see the replies come from there.
+    let is_datagram = program == Program::Sendmsg4;
+    // A process that names the backend itself has to see the replies come from there. One that
+    // connects its socket has no more use for the last backend.
+    if let Some(state) = storage(sock, false)
+        && (sock.proto() == ipproto::TCP || is_backend(sock, state))
+    {
         state.port_be = 0;
     }
-    let is_datagram = program == Program::Sendmsg4;
-    if sock.proto()
-        != if is_datagram {
-            ipproto::UDP
-        } else {
-            ipproto::TCP
-        }
-    {
+    let is_translated = if is_datagram {
+        sock.proto() == ipproto::UDP && sock.is_open_client()
+    } else {
+        sock.proto() == ipproto::TCP
+    };
+    if !is_translated {
         return;
     }
-    let (netns, addr) = (sock.netns(), sock.addr());
-    let entry = maps::socket_lb(&SocketLbKey { netns, addr });
-    let Some(entry) = entry.filter(|found| found.service.backend_count != 0) else {
+    let Some((service, network)) = find_service(sock) else {
         return;
     };
-    let backend = if is_datagram {
-        for_datagram(sock, &entry)
-    } else {
-        for_connection(sock, &entry)
+    if service.backend_count == 0 || service.flags & PER_PACKET != 0 {
+        return;
+    }
+    let Some(state) = storage(sock, true) else {
+        return;
     };
-    if let Some(backend) = backend {
-        sock.set(backend, sock.port_be());
+    let original = (sock.addr(), sock.port_be());
+    let backend = if is_datagram {
+        for_datagram(state, original, &service, network.client)
+    } else {
+        for_connection(state, original, &service, network.client)
+    };
+    let Some(backend) = backend else {
+        return;
+    };
+    let is_itself = backend == network.client;
+    if !is_datagram || backend != state.backend {
+        (state.former, state.backend) = (state.backend, backend);
+        (state.vni, state.client) = (network.vni, network.client);
+        (state.service, state.proto) = (service.service, sock.proto());
+        (state.opened_s, state.is_replied) = (conntrack::now_s(), 0);
+        if !is_itself {
+            service_stats::connected(service.service, Ip::narrow(backend));
+        }
+    }
+    if !is_itself {
+        sock.set(backend, original.1);
         counters::verdict(program, Verdict::Shortcut, 0);
-        trace::socket(
-            sock,
-            program,
-            entry.client,
-            (addr, sock.port_be()),
-            Verdict::Shortcut,
-        );
+        trace::socket(sock, program, network.client, original, Verdict::Shortcut);
     }
 }
 
 #[inline(always)]
-fn hash(entry: &SocketLbValue) -> u32 {
-    if entry.service.flags & CLIENT_AFFINITY == 0 {
+fn hash(service: &ServiceValue, src: Addr) -> u32 {
+    if service.flags & CLIENT_AFFINITY == 0 {
         // SAFETY: no arguments.
         return unsafe { bpf_get_prandom_u32() };
     }
-    let src = entry.client;
     FlowKey {
         src,
         ..FlowKey::default()
@@ -106,28 +127,32 @@ fn hash(entry: &SocketLbValue) -> u32 {
 }
 
 #[inline(always)]
-fn for_connection(sock: SockAddr, entry: &SocketLbValue) -> Option<Addr> {
-    let (state, service) = (storage::<true>(sock)?, &entry.service);
-    let backend = lb::select(service.service, service.backend_count, hash(entry))
-        .ok()?
-        .addr;
-    (state.vip, state.port_be, state.backend) = (sock.addr(), sock.port_be(), backend);
-    service_stats::connected(service.service, Ip::narrow(backend));
-    Some(backend)
+fn for_connection(
+    state: &mut SocketLbState,
+    original: (Addr, u16),
+    service: &ServiceValue,
+    client: Addr,
+) -> Option<Addr> {
+    let hash = hash(service, client);
+    let backend = lb::select(service.service, service.backend_count, hash).ok()?;
+    (state.vip, state.port_be) = original;
+    Some(backend.addr)
 }
 
 /// A socket keeps its backend as long as that one is in the service's table.
 #[inline(always)]
-fn for_datagram(sock: SockAddr, entry: &SocketLbValue) -> Option<Addr> {
-    if !sock.is_open_client() {
-        return None;
-    }
-    let (state, service) = (storage::<true>(sock)?, entry.service.service);
+fn for_datagram(
+    state: &mut SocketLbState,
+    original: (Addr, u16),
+    value: &ServiceValue,
+    client: Addr,
+) -> Option<Addr> {
     if state.vip.is_none() {
-        (state.vip, state.port_be) = (sock.addr(), sock.port_be());
-    } else if state.vip != sock.addr() || state.port_be != sock.port_be() {
+        (state.vip, state.port_be) = original;
+    } else if state.vip != original.0 || state.port_be != original.1 {
         return None;
     }
+    let service = value.service;
     let in_slot = |slot: u16| {
         let slot = black_box(usize::from(slot));
         (slot < MAGLEV_SIZE).then(|| maps::maglev(&MaglevKey { service }, slot))?
@@ -135,31 +160,14 @@ fn for_datagram(sock: SockAddr, entry: &SocketLbValue) -> Option<Addr> {
     if in_slot(state.slot)? != state.number {
         let found = slot_of(service, state.number);
         state.slot = if found == NOWHERE {
-            maglev_slot(hash(entry)) as u16
+            maglev_slot(hash(value, client)) as u16
         } else {
             found as u16
         };
         state.number = in_slot(state.slot)?;
     }
-    let backend = maps::backend(&BackendKey {
-        backend: state.number,
-    })?
-    .addr;
-    let is_new = backend != state.backend;
-    if is_new {
-        (state.former, state.backend) = (state.backend, backend);
-    }
-    let backend_be = Ip::narrow(backend);
-    service_stats::packet(
-        ServiceStatsKey {
-            service,
-            backend_be,
-        },
-        0,
-        is_new,
-        true,
-    );
-    Some(backend)
+    let backend = state.number;
+    Some(maps::backend(&BackendKey { backend })?.addr)
 }
 
 const NOWHERE: u32 = u32::MAX;
@@ -185,7 +193,10 @@ extern "C" fn slot_of(service: u32, backend: u32) -> u32 {
 /// Shows the process the VIP as the peer of its socket, or as the sender of a datagram.
 #[inline(always)]
 pub fn restore_vip(sock: SockAddr) {
-    if let Some(state) = of_backend(sock) {
+    if let Some(state) = storage(sock, false)
+        && is_backend(sock, state)
+    {
+        state.is_replied = 1;
         sock.set(state.vip, sock.port_be());
     }
 }

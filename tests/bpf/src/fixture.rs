@@ -4,7 +4,7 @@
 use anyhow::{Context as _, Result, anyhow};
 use aya::maps::lpm_trie::{Key, LpmTrie};
 use aya::maps::{Array, HashMap, Map, MapData, PerCpuArray, PerCpuValues};
-use aya::programs::{CgroupSockAddr, SchedClassifier, TestRun as _, TestRunOptions, Xdp};
+use aya::programs::{CgroupSockAddr, SchedClassifier, SockOps, TestRun as _, TestRunOptions, Xdp};
 use aya::{Ebpf, EbpfLoader, Pod};
 use swarm_common::allow_list::{AllowedClient, AllowedKey, AllowedValue};
 use swarm_common::config::{CONFIG_GLOBAL, Config};
@@ -25,7 +25,9 @@ pub const CLASSIFIERS: [&str; 3] = [
 ];
 /// The program in NICs' drivers.
 pub const XDP: &str = "xdp_underlay_ingress";
-/// Programs at the root cgroup.
+/// The program for the states of TCP sockets.
+pub const SOCK_OPS: &str = "track_sockets";
+/// Programs for the addresses of sockets, at the root cgroup.
 pub const CGROUP: [&str; 7] = [
     "connect4",
     "sendmsg4",
@@ -82,6 +84,7 @@ impl Fixture {
         if program.fd().is_err() {
             let loaded = match name {
                 XDP => <&mut Xdp>::try_from(&mut *program)?.load(),
+                SOCK_OPS => <&mut SockOps>::try_from(&mut *program)?.load(),
                 _ if CGROUP.contains(&name) => {
                     <&mut CgroupSockAddr>::try_from(&mut *program)?.load()
                 }

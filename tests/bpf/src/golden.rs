@@ -1,6 +1,9 @@
 //! One row of a test table: a packet, the expected result and the expected counters.
 
-use nix::sched::{CloneFlags, unshare};
+use std::time::{Duration, Instant};
+
+use nix::sched::{CloneFlags, CpuSet, sched_setaffinity, unshare};
+use nix::unistd::Pid;
 use swarm_common::Addr;
 use swarm_common::config::Config;
 use swarm_common::flow::FlowEntry;
@@ -36,6 +39,14 @@ impl Bench {
     /// look for sockets of the node.
     pub fn new(program: Program) -> Self {
         Self::configured(program, world::config(world::NODE_A, 0))
+    }
+
+    /// The same for tests of caches, of which each CPU has its own: pins the thread to one.
+    pub fn on_one_cpu(program: Program) -> Self {
+        let mut one = CpuSet::new();
+        one.set(0).expect("the first CPU");
+        sched_setaffinity(Pid::from_raw(0), &one).expect("the thread can be pinned");
+        Self::new(program)
     }
 
     /// The same with another configuration.
@@ -151,5 +162,13 @@ impl Bench {
             "{name}\n{}",
             diff(&outcome.packet, packet)
         );
+    }
+}
+
+/// Repeats a step until it says that the clock of the programs' caches has not ticked meanwhile.
+pub fn while_the_clock_stands(mut step: impl FnMut() -> bool) {
+    let end = Instant::now() + Duration::from_secs(20);
+    while !step() {
+        assert!(Instant::now() < end, "the clock ticked in every step");
     }
 }

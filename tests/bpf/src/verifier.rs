@@ -163,6 +163,7 @@ fn types(section: &ProgramSection) -> Result<(bpf_prog_type, u32)> {
             bpf_prog_type::BPF_PROG_TYPE_CGROUP_SOCK_ADDR,
             bpf_attach_type::from(*attach_type) as u32,
         ),
+        ProgramSection::SockOps => (bpf_prog_type::BPF_PROG_TYPE_SOCK_OPS, 0),
         other => bail!("unexpected kind of program: {other:?}"),
     })
 }

@@ -5,40 +5,26 @@
     reason = "helpers of tests: a failure ends the test"
 )]
 
-use std::time::{Duration, Instant};
-
-use nix::sched::{CpuSet, sched_setaffinity};
-use nix::unistd::Pid;
 use swarm_common::endpoint_cache::{PathIn, PathOut, Stamp};
 use swarm_common::maps::{
     EndpointKey, EndpointValue, InterfaceKey, InterfaceValue, PeerKey, PeerValue, names,
 };
 use swarm_common::verdict::{DropReason, Program, Verdict};
 use swarm_common::{Addr, mac};
-use swarm_tests_bpf::golden::Bench;
-use swarm_tests_bpf::packet::{ACK, Body, Ip, ip};
+use swarm_tests_bpf::golden::{Bench, while_the_clock_stands};
+use swarm_tests_bpf::packet::{ACK, Body, Ip, SYN, ip};
 use swarm_tests_bpf::world::{CLIENT, FAR, NODE_A, NODE_B, ONE, TWO, VNI, endpoint};
-
-/// Deadline for one step to run between two ticks of the slow clock.
-const DEADLINE: Duration = Duration::from_secs(20);
 
 /// A node that is in no map: a packet sent to it proves that the cache was used.
 const FORGED: [u8; 4] = [192, 0, 2, 99];
 
-/// Pins the test to one CPU, because each CPU has a cache of its own.
-fn bench(program: Program) -> Bench {
-    let mut one = CpuSet::new();
-    one.set(0).unwrap();
-    sched_setaffinity(Pid::from_raw(0), &one).unwrap();
-    Bench::new(program)
-}
-
+/// A SYN, so that the flow cache does not take it first.
 fn to_far() -> Ip {
-    ip(ONE, FAR, Body::Tcp(1000, 80, ACK))
+    ip(ONE, FAR, Body::Tcp(1000, 80, SYN))
 }
 
 fn from_far() -> Ip {
-    ip(FAR, TWO, Body::Tcp(80, 1000, ACK))
+    ip(FAR, TWO, Body::Tcp(80, 1000, SYN | ACK))
 }
 
 fn index_out() -> u32 {
@@ -80,7 +66,7 @@ fn arrive(bench: &mut Bench, name: &str) {
 
 #[test]
 fn a_lookup_for_a_remote_destination_is_cached() {
-    let mut bench = bench(Program::TaskIngress);
+    let mut bench = Bench::on_one_cpu(Program::TaskIngress);
     send(&mut bench, "first");
     let path = cached_out(&bench);
     let expected = PathOut {
@@ -101,7 +87,7 @@ fn a_lookup_for_a_remote_destination_is_cached() {
 
 #[test]
 fn a_cached_remote_destination_is_used() {
-    let mut bench = bench(Program::TaskIngress);
+    let mut bench = Bench::on_one_cpu(Program::TaskIngress);
     let expected = to_far().encapsulated(VNI, NODE_A, FORGED, FAR);
     while_the_clock_stands(|| {
         send(&mut bench, "from the maps");
@@ -126,7 +112,7 @@ fn a_cached_remote_destination_is_used() {
 
 #[test]
 fn a_lookup_for_a_packet_from_a_peer_is_cached() {
-    let mut bench = bench(Program::UnderlayIngress);
+    let mut bench = Bench::on_one_cpu(Program::UnderlayIngress);
     arrive(&mut bench, "first");
     let path = cached_in(&bench);
     let expected = PathIn {
@@ -160,7 +146,7 @@ fn a_lookup_for_a_packet_from_a_peer_is_cached() {
 
 #[test]
 fn a_cached_local_destination_is_used() {
-    let mut bench = bench(Program::UnderlayIngress);
+    let mut bench = Bench::on_one_cpu(Program::UnderlayIngress);
     while_the_clock_stands(|| {
         arrive(&mut bench, "from the maps");
         let mut forged = cached_in(&bench);
@@ -182,7 +168,7 @@ fn a_cached_local_destination_is_used() {
 
 #[test]
 fn a_new_generation_invalidates_the_caches() {
-    let mut sender = bench(Program::TaskIngress);
+    let mut sender = Bench::on_one_cpu(Program::TaskIngress);
     send(&mut sender, "known");
     let removed = InterfaceKey { ifindex: 1 };
     sender
@@ -198,7 +184,7 @@ fn a_new_generation_invalidates_the_caches() {
         DropReason::UnknownInterface,
     );
 
-    let mut receiver = bench(Program::UnderlayIngress);
+    let mut receiver = Bench::on_one_cpu(Program::UnderlayIngress);
     arrive(&mut receiver, "known");
     let packet = from_far().tunnelled(VNI, TWO);
     receiver
@@ -209,7 +195,7 @@ fn a_new_generation_invalidates_the_caches() {
         .unwrap();
     receiver.drops("the endpoint is gone", &packet, DropReason::UnknownVni);
 
-    let mut receiver = bench(Program::UnderlayIngress);
+    let mut receiver = Bench::on_one_cpu(Program::UnderlayIngress);
     arrive(&mut receiver, "known");
     receiver
         .fixture
@@ -228,7 +214,7 @@ fn a_tick_of_the_slow_clock_invalidates_the_caches() {
         moment: stamp.moment - 1,
         ..stamp
     };
-    let mut sender = bench(Program::TaskIngress);
+    let mut sender = Bench::on_one_cpu(Program::TaskIngress);
     send(&mut sender, "known");
     let known = cached_out(&sender);
     let old = PathOut {
@@ -243,7 +229,7 @@ fn a_tick_of_the_slow_clock_invalidates_the_caches() {
     send(&mut sender, "from the maps again");
     assert_eq!(cached_out(&sender).node, Addr::v4(NODE_B));
 
-    let mut receiver = bench(Program::UnderlayIngress);
+    let mut receiver = Bench::on_one_cpu(Program::UnderlayIngress);
     arrive(&mut receiver, "known");
     let mut old = cached_in(&receiver);
     old.stamp = earlier(old.stamp);
@@ -254,12 +240,4 @@ fn a_tick_of_the_slow_clock_invalidates_the_caches() {
         .unwrap();
     arrive(&mut receiver, "from the maps again");
     assert_eq!(cached_in(&receiver).endpoint.mac, mac::of(TWO));
-}
-
-/// Repeats a step until the slow clock has not ticked during it; the step returns whether it has.
-fn while_the_clock_stands(mut step: impl FnMut() -> bool) {
-    let end = Instant::now() + DEADLINE;
-    while !step() {
-        assert!(Instant::now() < end, "the clock ticked in every step");
-    }
 }

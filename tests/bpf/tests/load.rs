@@ -13,8 +13,8 @@ use swarm_common::maps::{
     EndpointValue, FlowKey, FlowValue, HostFlowKey, HostFlowValue, InterfaceKey, InterfaceValue,
     LocalAddressKey, LocalAddressValue, LruCounters, MaglevKey, MaglevTable, Meta, NicKey,
     NicValue, PeerKey, PeerValue, PublishedKey, PublishedValue, QuotaKey, QuotaUsage, ServiceKey,
-    ServiceStats, ServiceStatsKey, ServiceValue, SocketLbKey, SocketLbState, SocketLbValue,
-    SourceKey, SourceValue, Traced, VipClient, names,
+    ServiceStats, ServiceStatsKey, ServiceValue, SocketLbKey, SocketLbRecord, SocketLbState,
+    SocketLbValue, SourceKey, SourceValue, Traced, VipClient, names,
 };
 use swarm_tests_bpf::fixture::{CGROUP, CLASSIFIERS, Fixture, OBJECT};
 use swarm_tests_bpf::stack;
@@ -64,6 +64,8 @@ fn every_program_loads_and_every_map_has_its_sizes() {
         (names::PATHS_IN, sizes::<u32, PathIn>()),
         (names::HOST_FLOWS, sizes::<HostFlowKey, HostFlowValue>()),
         (names::SOCKET_LB_STATE, sizes::<i32, SocketLbState>()),
+        (names::TCP_SOCKETS, sizes::<u64, SocketLbRecord>()),
+        (names::UDP_SOCKETS, sizes::<u64, SocketLbRecord>()),
         (
             names::SERVICE_STATS,
             sizes::<ServiceStatsKey, ServiceStats>(),
@@ -86,7 +88,7 @@ fn every_program_loads_and_every_map_has_its_sizes() {
 #[test]
 fn the_stack_of_old_kernels_suffices() {
     let programs = stack::deepest(OBJECT).unwrap();
-    assert_eq!(programs.len(), CLASSIFIERS.len() + CGROUP.len() + 1);
+    assert_eq!(programs.len(), CLASSIFIERS.len() + CGROUP.len() + 2);
     let too_deep: Vec<_> = programs
         .iter()
         .filter(|(_, deepest)| deepest.bytes > stack::LIMIT)
@@ -192,7 +194,7 @@ fn no_program_takes_more_than_two_fifths_of_the_verifiers_limit() {
 fn the_statistics_agree_with_the_kernels_program_info() {
     let mut fixture = Fixture::load(&verifier::full_config().unwrap()).unwrap();
     let stats = verifier::stats(OBJECT, &fixture.ebpf).unwrap();
-    assert_eq!(stats.len(), CLASSIFIERS.len() + CGROUP.len() + 1);
+    assert_eq!(stats.len(), CLASSIFIERS.len() + CGROUP.len() + 2);
     let info = fixture.program(CGROUP[0]).unwrap().info().unwrap();
     let Stats {
         instructions,

@@ -9,7 +9,7 @@ use std::io::{Read as _, Write as _};
 use std::net::{TcpStream, UdpSocket};
 
 use aya::programs::{Xdp, XdpMode};
-use swarm_common::maps::{DSR, PublishedKey, PublishedValue, names};
+use swarm_common::maps::{DSR, FlowKey, FlowValue, PublishedKey, PublishedValue, names};
 use swarm_common::verdict::{Program, Verdict};
 use swarm_testkit::connection::{Connection, DEADLINE, at, listen};
 use swarm_testkit::netns::offload;
@@ -78,6 +78,39 @@ fn most_packets_of_a_forwarded_connection_never_reach_the_kernel() {
         let late = packets(&cluster, Program::UnderlayIngress, verdict);
         assert!(early > 10 * late, "{verdict}: {early} early, {late} late");
     }
+}
+
+#[test]
+fn the_driver_opens_establishes_and_closes_flows() {
+    let mut cluster = cluster("o");
+    let listener = listen(&cluster.far, TARGET).unwrap();
+    let open = |cluster: &Cluster, port| {
+        let opened = Connection::open(&cluster.client, port, at(NODE_A, PUBLISHED), &listener);
+        let mut connection = opened.unwrap();
+        connection.check(1).unwrap();
+        connection
+    };
+    let established = |cluster: &mut Cluster| {
+        let flows = cluster
+            .node_a
+            .map_quietly::<FlowKey, FlowValue>(names::PORT_FLOWS);
+        flows.unwrap().keys().count()
+    };
+    let late = |cluster: &Cluster| {
+        [Verdict::PublishedForward, Verdict::PublishedReply]
+            .map(|verdict| packets(cluster, Program::UnderlayIngress, verdict))
+    };
+    // The kernel learns the MAC addresses of the neighbours.
+    let _first = open(&cluster, 40_000);
+    let before = (late(&cluster), established(&mut cluster));
+    let connection = open(&cluster, 40_001);
+    assert_eq!(established(&mut cluster), before.1 + 2);
+    drop(connection);
+    wait::until_true("the flow to close", DEADLINE, || {
+        established(&mut cluster) == before.1
+    })
+    .unwrap();
+    assert_eq!(late(&cluster), before.0);
 }
 
 #[test]

@@ -40,10 +40,10 @@ pub(crate) fn ensure(directory: &Path) -> Result<(), DataPathError> {
     create(directory)
 }
 
-/// Path of a pinned map. The conntrack maps have a directory of their own, so that connections
-/// survive an upgrade that changes the layout of other maps.
+/// Path of a pinned map. The conntrack maps and those of the sockets have a directory of their own,
+/// so that connections survive an upgrade that changes the layout of other maps.
 pub(crate) fn pin_of(directory: &Path, map: &str) -> PathBuf {
-    let layout = if is_conntrack(map) {
+    let layout = if is_conntrack(map) || names::SOCKETS.contains(&map) {
         FLOW_PIN_DIRECTORY
     } else {
         PIN_DIRECTORY

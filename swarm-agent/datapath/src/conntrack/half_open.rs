@@ -4,7 +4,7 @@
 //! not, and a client that waits for a response sends nothing that could be rejected. So each client
 //! gets a keepalive: a segment from the address it is connected to, with a sequence number outside
 //! its window. Its stack replies with the right numbers (RFC 9293, section 3.10.7.4). By then the
-//! connection has no conntrack entry, so the receiver of that reply resets it.
+//! connection has no conntrack entry or no endpoint, so the receiver of that reply resets it.
 //!
 //! The same segment checks a connection that seems to be closing before its entry expires, because
 //! an off-path sender can spoof a FIN or RST. If the connection is alive, the reply passes the
@@ -24,19 +24,33 @@ use swarm_common::conntrack::timeout::Expiry;
 use swarm_common::flow::FlowEntry;
 use swarm_common::hdr::{Ipv4Hdr, eth, ipv4, tcp};
 use swarm_common::maps::{
-    EndpointKey, FLOW_FIN_REPLY, FLOW_FORWARD, INGRESS_FORWARD_VNI, INGRESS_VNI,
+    EndpointKey, FLOW_FIN_REPLY, FLOW_FORWARD, INGRESS_FORWARD_VNI, INGRESS_VNI, SocketLbRecord,
 };
 use swarm_common::{Addr, csum, mac};
-use swarm_core::datapath::DesiredMaps;
+use swarm_core::datapath::{DesiredMaps, has_lost_backend};
 
 /// A keepalive to send: to a client whose backend is gone, or to one end of a closing connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Keepalive {
     client: SocketAddrV4,
-    /// What it is connected to: a VIP, or a published port of this node.
+    /// What it is connected to: a VIP or its backend, or a published port of this node.
     server: SocketAddrV4,
     /// The host's end of the task's veth; `None` for an external client.
     ifindex: Option<u32>,
+    /// Whether the programs no longer answer ARP for `server`. The client then gets a request from
+    /// that address first, in case it has forgotten the MAC address.
+    needs_arp: bool,
+}
+
+/// The keepalive for a socket that is connected to a backend that was removed.
+pub(crate) fn for_socket(socket: &SocketLbRecord, maps: &DesiredMaps) -> Option<Keepalive> {
+    let state = &socket.state;
+    Some(Keepalive {
+        ifindex: Some(has_lost_backend(socket, maps)?),
+        client: SocketAddrV4::new(state.client.to_ipv4()?, socket.port),
+        server: SocketAddrV4::new(state.backend.to_ipv4()?, u16::from_be(state.port_be)),
+        needs_arp: true,
+    })
 }
 
 /// The keepalive for the client of an established flow whose backend was removed, if the client is
@@ -77,6 +91,7 @@ pub(crate) fn for_lost_backend(
         client: end(key.src, key.sport_be)?,
         server: end(key.dst, key.dport_be)?,
         ifindex,
+        needs_arp: false,
     })
 }
 
@@ -101,6 +116,7 @@ pub(crate) fn for_closing(
             client: end(key.src, key.sport_be)?,
             server: end(key.dst, key.dport_be)?,
             ifindex: Some(client.ifindex),
+            needs_arp: false,
         });
     }
     let task = of_this_node(value.vni, value.dst)?;
@@ -108,6 +124,7 @@ pub(crate) fn for_closing(
         client: end(value.dst, value.dport_be)?,
         server: end(value.src, value.sport_be)?,
         ifindex: Some(task.ifindex),
+        needs_arp: false,
     })
 }
 
@@ -130,7 +147,13 @@ pub(crate) fn send(keepalives: &[Keepalive]) -> io::Result<()> {
                 sendto(outside.as_raw_fd(), &packet, &to, MsgFlags::empty())?;
                 Ok(())
             }
-            Some(ifindex) => send_frame(&inside, ifindex, &keepalive.frame(&packet)),
+            Some(ifindex) => {
+                if keepalive.needs_arp {
+                    let request = keepalive.frame(eth::ARP_BE, &keepalive.arp_request());
+                    send_frame(&inside, ifindex, &request)?;
+                }
+                send_frame(&inside, ifindex, &keepalive.frame(eth::IPV4_BE, &packet))
+            }
         }
     };
     let mut last = Ok(());
@@ -159,10 +182,24 @@ impl Keepalive {
         [&header.bytes()[..], &segment].concat()
     }
 
+    /// The server's request for the client's MAC address (RFC 826).
+    fn arp_request(&self) -> Vec<u8> {
+        const ETHERNET_IPV4_REQUEST: [u8; 8] = [0, 1, 8, 0, 6, 4, 0, 1];
+        let (from, to) = (self.server.ip().octets(), self.client.ip().octets());
+        [
+            &ETHERNET_IPV4_REQUEST[..],
+            &mac::of(from),
+            &from,
+            &[0; 6],
+            &to,
+        ]
+        .concat()
+    }
+
     /// The packet as it reaches a task.
-    fn frame(&self, packet: &[u8]) -> Vec<u8> {
+    fn frame(&self, ether_type_be: u16, packet: &[u8]) -> Vec<u8> {
         let [to, from] = [self.client, self.server].map(|end| mac::of(end.ip().octets()));
-        [&to[..], &from, &eth::IPV4_BE.to_ne_bytes(), packet].concat()
+        [&to[..], &from, &ether_type_be.to_ne_bytes(), packet].concat()
     }
 }
 

@@ -1,4 +1,5 @@
-//! The conntrack entries as a list of connections, for `datapath flows` and `datapath top`.
+//! The conntrack entries and the balanced sockets as a list of connections, for `datapath flows`
+//! and `datapath top`.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -6,9 +7,10 @@ use std::time::Duration;
 use swarm_common::flow::FlowEntry;
 use swarm_common::maps::{
     FLOW_FIN_FORWARD, FLOW_FIN_REPLY, FLOW_FORWARD, FLOW_REPLIED, FLOW_RST, INGRESS_RETURN_VNI,
-    INGRESS_VNI, LocalAddressKey, LocalAddressValue, names,
+    INGRESS_VNI, LocalAddressKey, LocalAddressValue, SocketLbRecord, names,
 };
 use swarm_common::{Addr, mac};
+use swarm_core::datapath::SocketPhase;
 
 use crate::bpf::syscall;
 use crate::error::StoreError;
@@ -107,6 +109,28 @@ impl Connection {
             idle: Duration::from_secs(now_s.saturating_sub(value.seen_s).into()),
         }
     }
+
+    /// `None` if the socket is no longer in use.
+    fn of_socket(socket: &SocketLbRecord, now_s: u32) -> Option<Self> {
+        let known = &socket.state;
+        let (vni, port) = (known.vni, u16::from_be(known.port_be));
+        let address = |addr, port| Address { vni, addr, port };
+        Some(Self {
+            kind: Kind::Vip,
+            proto: known.proto,
+            client: address(known.client, socket.port),
+            original: address(known.vip, port),
+            translated: address(known.backend, port),
+            state: match SocketPhase::of(socket, now_s) {
+                SocketPhase::Opening => State::Opening,
+                SocketPhase::Open => State::Open,
+                SocketPhase::HalfClosed | SocketPhase::Closing => State::Closing,
+                SocketPhase::Over => return None,
+            },
+            is_forwarded: false,
+            idle: Duration::from_secs(now_s.saturating_sub(socket.seen_s).into()),
+        })
+    }
 }
 
 /// The node's own addresses.
@@ -127,6 +151,10 @@ pub(crate) fn connections(maps: &KernelMaps) -> Result<Vec<Connection>, StoreErr
     let now_s = syscall::monotonic_s();
     let own = maps.entries::<LocalAddresses>()?;
     let mut found = Vec::new();
+    for map in [names::TCP_SOCKETS, names::UDP_SOCKETS] {
+        let sockets = maps.sockets(map)?.into_iter();
+        found.extend(sockets.filter_map(|(_, socket)| Connection::of_socket(&socket, now_s)));
+    }
     for (kind, of_kind) in MAPS {
         for map in of_kind {
             maps.for_each_flow(map, &mut |half| {

@@ -3,7 +3,9 @@
 use std::fmt;
 
 use swarm_common::allow_list::{ROUTED_SUBNETS, TASK_SUBNETS};
-use swarm_common::maps::{ENDPOINT_HOST, NIC_UNTRUSTED, PublishedKey, PublishedValue};
+use swarm_common::maps::{
+    ENDPOINT_DRAINING, ENDPOINT_HOST, NIC_UNTRUSTED, PublishedKey, PublishedValue,
+};
 use swarm_core::datapath::DesiredMaps;
 
 /// Prints every map of a plan or of the kernel.
@@ -27,15 +29,17 @@ impl Dump<'_> {
         writeln!(f, "endpoints ({})", self.0.endpoints.len())?;
         for (key, value) in &self.0.endpoints {
             write!(f, "  {:>6} {:<16} ", key.vni, key.addr)?;
-            let host = if value.flags & ENDPOINT_HOST != 0 {
+            let note = if value.flags & ENDPOINT_HOST != 0 {
                 " (the node itself)"
+            } else if value.flags & ENDPOINT_DRAINING != 0 {
+                " (draining)"
             } else {
                 ""
             };
             if value.node.is_none() {
-                writeln!(f, "here, interface {}{host}", value.ifindex)?;
+                writeln!(f, "here, interface {}{note}", value.ifindex)?;
             } else {
-                writeln!(f, "on {}{host}", value.node)?;
+                writeln!(f, "on {}{note}", value.node)?;
             }
         }
         Ok(())
@@ -76,7 +80,8 @@ impl Dump<'_> {
         }
         writeln!(f, "shortcuts ({})", self.0.shortcuts.len())?;
         for (key, value) in &self.0.shortcuts {
-            writeln!(f, "  {:<16} for sockets of {}", key.addr, value.client)?;
+            let (netns, vni) = (key.netns, value.vni);
+            writeln!(f, "  namespace {netns:<10} {vni:>6} {}", value.client)?;
         }
         writeln!(f, "backends ({})", self.0.backends.len())?;
         for (key, value) in &self.0.backends {

@@ -9,7 +9,7 @@ use aya::maps::{Array, HashMap, Map, MapData, MapError, PerCpuArray, PerCpuHashM
 use swarm_common::flow::FlowEntry;
 use swarm_common::maps::{
     Counter, DropCount, FlowKey, FlowValue, Meta, QuotaKey, QuotaUsage, ServiceStats,
-    ServiceStatsKey, names,
+    ServiceStatsKey, SocketLbRecord, names,
 };
 use swarm_common::verdict::{DropReason, Program, Verdict, counter_index};
 
@@ -69,6 +69,26 @@ impl KernelMaps {
             return Err(missing(name));
         };
         Ok(data)
+    }
+
+    /// The records in [`names::TCP_SOCKETS`] or [`names::UDP_SOCKETS`], each with its key.
+    pub(crate) fn sockets(
+        &self,
+        name: &'static str,
+    ) -> Result<Vec<(u64, SocketLbRecord)>, StoreError> {
+        let mut all = Vec::new();
+        let map = self.hash_data(name)?.fd().as_fd();
+        let read = syscall::for_each_entry(map, |cookie, record| all.push((cookie, record)));
+        read.map_err(|error| failed(name, "read")(MapError::IoError(error)))?;
+        Ok(all)
+    }
+
+    /// Removes records of TCP sockets; a missing one is fine.
+    pub(crate) fn remove_sockets(&self, cookies: &[u64]) -> Result<(), StoreError> {
+        let name = names::TCP_SOCKETS;
+        let removed = syscall::remove_entries(self.hash_data(name)?.fd().as_fd(), cookies);
+        removed.map_err(|error| failed(name, "remove from")(MapError::IoError(error)))?;
+        Ok(())
     }
 
     /// The capacity of a hash map.

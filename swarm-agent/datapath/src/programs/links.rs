@@ -16,12 +16,12 @@ use std::path::{Path, PathBuf};
 use aya::programs::links::{FdLink, Link};
 use aya::programs::tc::{self, NlOptions, SchedClassifierLink, TcAttachOptions, TcHandle};
 use aya::programs::{
-    CgroupAttachMode, CgroupSockAddr, LinkOrder, ProgramError, SchedClassifier, TcAttachType, Xdp,
-    XdpMode,
+    CgroupAttachMode, CgroupSockAddr, LinkOrder, ProgramError, SchedClassifier, SockOps,
+    TcAttachType, Xdp, XdpMode, cgroup_sock_addr::CgroupSockAddrLink, sock_ops::SockOpsLink,
 };
 use nix::libc::{EEXIST, ENODEV, ENOENT, ENOLINK};
 use nix::net::if_::{if_indextoname, if_nameindex};
-use std::os::fd::AsFd;
+use std::os::fd::{AsFd, BorrowedFd};
 
 use crate::bpf::bpffs;
 use crate::bpf::syscall;
@@ -109,6 +109,34 @@ impl Hook {
     }
 }
 
+/// What aya's kinds of programs for cgroups have in common.
+pub(crate) trait CgroupProgram {
+    type Link;
+    fn descriptor(&self) -> Result<BorrowedFd<'_>, ProgramError>;
+    fn link(&mut self, cgroup: &File) -> Result<Self::Link, ProgramError>;
+}
+
+macro_rules! cgroup_programs {
+    ($($program:ty => $link:ty),*) => {$(
+        impl CgroupProgram for $program {
+            type Link = $link;
+
+            fn descriptor(&self) -> Result<BorrowedFd<'_>, ProgramError> {
+                Ok(self.fd()?.as_fd())
+            }
+
+            fn link(&mut self, cgroup: &File) -> Result<$link, ProgramError> {
+                // A link always shares the hook with others (BPF_F_ALLOW_MULTI is implied, and
+                // refused when given: cgroup_bpf_link_attach in kernel/bpf/cgroup.c); the mode
+                // "single" stands for no flags.
+                let id = self.attach(cgroup, CgroupAttachMode::Single)?;
+                self.take_link(id)
+            }
+        }
+    )*};
+}
+cgroup_programs!(CgroupSockAddr => CgroupSockAddrLink, SockOps => SockOpsLink);
+
 impl Links {
     /// Uses `<bpffs>/links`, which is created if needed.
     pub(crate) fn open(bpffs_directory: &Path, tcx: bool) -> Result<Self, DataPathError> {
@@ -187,30 +215,25 @@ impl Links {
     }
 
     /// Puts a program on the cgroup, beside those of others, replacing our older one in place.
-    pub(crate) fn attach_cgroup(
+    pub(crate) fn attach_cgroup<P: CgroupProgram>(
         &self,
-        program: &mut CgroupSockAddr,
+        program: &mut P,
         name: &'static str,
         cgroup: &File,
-    ) -> Result<(), DataPathError> {
+    ) -> Result<(), DataPathError>
+    where
+        FdLink: TryFrom<P::Link, Error: std::error::Error + Send + Sync + 'static>,
+    {
         let failed = |source| DataPathError::Program {
             action: "attach",
             program: name,
             source,
         };
         let pin = self.directory.join(name);
-        let descriptor = program.fd().map_err(failed)?.as_fd();
-        if replace_pinned(&pin, descriptor)? {
+        if replace_pinned(&pin, program.descriptor().map_err(failed)?)? {
             return Ok(());
         }
-        // A link always shares the hook with others (BPF_F_ALLOW_MULTI is implied, and refused
-        // when given: cgroup_bpf_link_attach in kernel/bpf/cgroup.c); the mode "single" stands
-        // for no flags.
-        let id = program
-            .attach(cgroup, CgroupAttachMode::Single)
-            .map_err(failed)?;
-        let link = program.take_link(id).map_err(failed)?;
-        pin_link(link, &pin)
+        pin_link(program.link(cgroup).map_err(failed)?, &pin)
     }
 
     /// Takes the program off an interface; neither the program nor the interface need exist.
@@ -272,7 +295,7 @@ impl Links {
 
 /// Replaces the program behind a pinned link. `false` if there is none any more: no pin, or a
 /// pin whose interface or cgroup is gone (the kernel says ENOLINK), which is removed.
-fn replace_pinned(pin: &Path, program: std::os::fd::BorrowedFd<'_>) -> Result<bool, DataPathError> {
+fn replace_pinned(pin: &Path, program: BorrowedFd<'_>) -> Result<bool, DataPathError> {
     match syscall::replace_program(pin, program) {
         Ok(()) => Ok(true),
         Err(error) if error.raw_os_error() == Some(ENOENT) => Ok(false),

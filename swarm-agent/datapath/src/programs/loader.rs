@@ -5,7 +5,7 @@ use std::fs;
 use std::path::Path;
 
 use aya::maps::MapInfo;
-use aya::programs::{CgroupSockAddr, Program, ProgramError, SchedClassifier, Xdp};
+use aya::programs::{CgroupSockAddr, Program, ProgramError, SchedClassifier, SockOps, Xdp};
 use aya::{Ebpf, EbpfLoader};
 use aya_obj::Object;
 use swarm_common::config::{CONFIG_GLOBAL, Config};
@@ -13,6 +13,7 @@ use swarm_common::maps::names;
 
 use crate::bpf::bpffs;
 use crate::error::DataPathError;
+use crate::programs::sizes::Sizes;
 
 /// The object made by `cargo xtask ebpf`, found by the build script.
 static OBJECT: &[u8] = aya::include_bytes_aligned!(env!("SWARM_EBPF_OBJECT_PATH"));
@@ -23,6 +24,8 @@ pub(crate) const UNDERLAY_INGRESS: &str = "tc_underlay_ingress";
 pub(crate) const TUNNEL_INGRESS: &str = "tc_tunnel_ingress";
 /// In the drivers of NICs.
 pub(crate) const XDP_INGRESS: &str = "xdp_underlay_ingress";
+/// On the cgroup, before [`CGROUP`].
+pub(crate) const TRACK_SOCKETS: &str = "track_sockets";
 /// The programs for the cgroup in the order in which they are attached. The programs that translate
 /// replies must be attached before those that translate requests.
 pub(crate) const CGROUP: [&str; 7] = [
@@ -39,14 +42,11 @@ pub(crate) const CGROUP: [&str; 7] = [
 pub(crate) fn load(bpffs: &Path, config: &Config) -> Result<Ebpf, DataPathError> {
     discard_foreign_maps(bpffs)?;
     let mut loader = EbpfLoader::new();
-    let flows = flow_capacity(&fs::read_to_string("/proc/meminfo").unwrap_or_default());
-    let config = Config {
-        flows_per_client: flows / (ENTRIES_PER_FLOW * CLIENTS),
-        ..*config
-    };
+    let sizes = Sizes::of_host();
+    let config = sizes.configure(config);
     loader.override_global(CONFIG_GLOBAL, &config, true);
-    for name in names::ESTABLISHED {
-        loader.map_max_entries(name, flows);
+    for (name, entries) in sizes.maps() {
+        loader.map_max_entries(name, entries);
     }
     let pins = names::ALL.map(|name| (name, bpffs::pin_of(bpffs, name)));
     for (name, pin) in &pins {
@@ -63,7 +63,15 @@ pub(crate) fn load(bpffs: &Path, config: &Config) -> Result<Ebpf, DataPathError>
             .load()
             .map_err(load_failed(name))?;
     }
+    socket_tracker(&mut ebpf)?
+        .load()
+        .map_err(load_failed(TRACK_SOCKETS))?;
     Ok(ebpf)
+}
+
+pub(crate) fn socket_tracker(ebpf: &mut Ebpf) -> Result<&mut SockOps, DataPathError> {
+    let name = TRACK_SOCKETS;
+    program(ebpf, name)?.try_into().map_err(load_failed(name))
 }
 
 pub(crate) fn classifier<'a>(
@@ -98,31 +106,17 @@ fn program<'a>(ebpf: &'a mut Ebpf, name: &'static str) -> Result<&'a mut Program
     })
 }
 
-/// One for each direction.
-const ENTRIES_PER_FLOW: u32 = 2;
-/// How many clients it takes to fill a map of established flows.
-const CLIENTS: u32 = 8;
-
-/// Capacity of each map of established flows: one entry for every 64 KiB of the host's memory. A
-/// full map then takes 0.3 % of the memory.
-fn flow_capacity(meminfo: &str) -> u32 {
-    const KIB_PER_ENTRY: u32 = 64;
-    const MIN: u32 = 65_536;
-    const MAX: u32 = 1_048_576;
-    let total = meminfo.split_whitespace().nth(1); // "MemTotal:  24681284 kB"
-    let kib: Option<u32> = total.and_then(|total| total.parse().ok());
-    kib.map_or(MIN, |kib| (kib / KIB_PER_ENTRY).clamp(MIN, MAX))
-}
-
 /// Removes pinned maps that do not match the object. aya 0.14 re-uses a pinned map without
 /// comparing type and sizes, and would read beyond the end of its values. The name of the directory
 /// already depends on the structs; this function detects another kind of map or another capacity.
 fn discard_foreign_maps(bpffs: &Path) -> Result<(), DataPathError> {
-    let (flows, others): (Vec<_>, Vec<_>) = names::ALL
+    let (flows, mut others): (Vec<_>, Vec<_>) = names::ALL
         .into_iter()
         .partition(|name| bpffs::is_conntrack(name));
+    others.retain(|name| !names::SOCKETS.contains(name));
     let object = Object::parse(OBJECT)?;
     discard_if_foreign(&object, bpffs, &flows)?;
+    discard_if_foreign(&object, bpffs, &names::SOCKETS)?;
     discard_if_foreign(&object, bpffs, &others)
 }
 
@@ -139,9 +133,8 @@ fn discard_if_foreign(
             .get(name)
             .ok_or(DataPathError::MissingPart { kind: "map", name })?;
         let pin = bpffs::pin_of(bpffs, name);
-        // Established flows have as many entries as the host's memory allowed when the map was
-        // made.
-        let is_sized_here = names::ESTABLISHED.contains(&name);
+        // Such a map keeps the capacity that the host's memory allowed when it was made.
+        let is_sized_here = Sizes::has(name);
         if pin.exists() && !matches_pin(wanted, &pin, is_sized_here) {
             foreign = Some(name);
         }
@@ -174,22 +167,5 @@ fn load_failed(program: &'static str) -> impl FnOnce(ProgramError) -> DataPathEr
         action: "load",
         program,
         source,
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_conntrack_capacity_follows_the_hosts_memory() {
-        for (meminfo, expected) in [
-            ("MemTotal:        1000000 kB\nMemFree: 5 kB", 65_536),
-            ("MemTotal:       24681284 kB\n", 385_645),
-            ("MemTotal:     2113929216 kB\n", 1_048_576),
-            ("", 65_536),
-        ] {
-            assert_eq!(flow_capacity(meminfo), expected, "{meminfo}");
-        }
     }
 }

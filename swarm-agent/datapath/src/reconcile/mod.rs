@@ -29,7 +29,7 @@ use crate::reconcile::report::{ApplyReport, DifferenceKind, VerifyReport};
 
 /// The limit of keepalives in one sweep. Further clients of a lost backend notice with their next
 /// packet.
-const MAX_KEEPALIVES: usize = 10_000;
+pub(crate) const MAX_KEEPALIVES: usize = 10_000;
 
 /// Applies plans to a store. It remembers the contents of the store, so that a small change needs
 /// only a few system calls.
@@ -155,6 +155,11 @@ impl Reconciler {
     /// [`Self::sweep_flows`].
     pub(crate) fn pressure(&self) -> &[MapPressure] {
         &self.pressure
+    }
+
+    /// The contents of the store, unless no plan was applied yet or the last one has failed.
+    pub(crate) fn known(&self) -> Option<&DesiredMaps> {
+        self.known.as_ref()
     }
 
     /// The keepalives that are due since the last call. Those of the last call are returned once

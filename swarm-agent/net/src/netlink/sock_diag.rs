@@ -1,24 +1,18 @@
 //! The listening ports and the connections of a namespace, from the kernel's list of sockets
 //! (sock_diag(7)).
 
-use std::{
-    collections::BTreeSet,
-    fs::File,
-    io::{self, Read as _, Write as _},
-    net::Ipv4Addr,
-};
+use std::{collections::BTreeSet, io};
 
 use futures::StreamExt as _;
-use netlink_packet_core::{NLM_F_ACK, NLM_F_DUMP, NLM_F_REQUEST, NetlinkMessage, NetlinkPayload};
+use netlink_packet_core::{NLM_F_DUMP, NLM_F_REQUEST, NetlinkMessage, NetlinkPayload};
 use netlink_packet_sock_diag::{
-    AF_INET, AF_INET6, IPPROTO_TCP, IPPROTO_UDP, SOCK_DESTROY, SockDiagMessage,
+    AF_INET, AF_INET6, IPPROTO_TCP, IPPROTO_UDP, SockDiagMessage,
     inet::{ExtensionFlags, InetRequest, InetResponse, SocketId, StateFlags, nlas::Nla},
 };
 use netlink_proto::{
     ConnectionHandle, NetlinkProtoError, new_connection,
     sys::{SocketAddr, protocols::NETLINK_SOCK_DIAG},
 };
-use nix::sys::socket::{self, AddressFamily, SockFlag, SockProtocol, SockType};
 
 use crate::{error::NetError, netns::Netns};
 
@@ -138,66 +132,6 @@ impl Sockets {
         }
         Ok(sockets)
     }
-}
-
-/// Aborts the TCP connections of a namespace that wait for one of these peers. Their processes get
-/// `ECONNABORTED`. They can still read what has arrived, and its end if the peer has closed the
-/// connection.
-pub async fn abort_connections(namespace: &Netns, peers: &[Ipv4Addr]) -> Result<(), NetError> {
-    let waiting = StateFlags::SYN_SENT
-        | StateFlags::ESTABLISHED
-        | StateFlags::CLOSE_WAIT
-        | StateFlags::FIN_WAIT1
-        | StateFlags::FIN_WAIT2;
-    let sockets = Sockets::open_in(namespace).await?;
-    let mut found = sockets.list(AF_INET, IPPROTO_TCP, waiting.clone()).await?;
-    found.extend(sockets.list(AF_INET6, IPPROTO_TCP, waiting).await?);
-    found.retain(|socket| {
-        let peer = socket.header.socket_id.destination_address.to_canonical();
-        socket.header.inode != 0 && peers.iter().any(|lost| peer == *lost)
-    });
-    let aborted = namespace
-        .run_in_async(|| found.into_iter().try_for_each(abort))
-        .await?;
-    aborted.map_err(|source| NetError::System {
-        action: "abort a connection (needs CONFIG_INET_DIAG_DESTROY)",
-        source,
-    })
-}
-
-/// The library has no message for this. It differs from a request to list the socket only by its
-/// type.
-fn abort(socket: InetResponse) -> io::Result<()> {
-    let mut request = NetlinkMessage::from(SockDiagMessage::InetRequest(InetRequest {
-        family: socket.header.family,
-        protocol: IPPROTO_TCP,
-        extensions: ExtensionFlags::empty(),
-        states: StateFlags::all(),
-        socket_id: socket.header.socket_id,
-    }));
-    request.finalize();
-    (request.header.message_type, request.header.flags) = (SOCK_DESTROY, NLM_F_REQUEST | NLM_F_ACK);
-    let mut bytes = vec![0; request.buffer_len()];
-    request.serialize(&mut bytes);
-    let mut kernel = File::from(socket::socket(
-        AddressFamily::Netlink,
-        SockType::Datagram,
-        SockFlag::SOCK_CLOEXEC,
-        SockProtocol::NetlinkSockDiag,
-    )?);
-    kernel.write_all(&bytes)?;
-    let mut response = [0; 1024];
-    let length = kernel.read(&mut response)?;
-    let response = NetlinkMessage::<SockDiagMessage>::deserialize(&response[..length])
-        .map_err(io::Error::other)?;
-    // A socket that is not found was closed meanwhile.
-    if let NetlinkPayload::Error(error) = response.payload
-        && error.code.is_some()
-        && error.to_io().kind() != io::ErrorKind::NotFound
-    {
-        return Err(error.to_io());
-    }
-    Ok(())
 }
 
 fn reachable_ports(sockets: &[InetResponse]) -> impl Iterator<Item = u16> {

@@ -62,6 +62,7 @@ enum Request {
     Load(Box<(DataPathConfig, LocalFacts)>, Reply),
     Change(Change, Reply),
     Verify(oneshot::Sender<Result<(VerifyReport, usize), DataPlaneError>>),
+    DelaysDrain(oneshot::Sender<Result<bool, DataPlaneError>>),
     Unload(Reply),
 }
 
@@ -173,6 +174,11 @@ impl DataPlane {
         self.call(Request::Verify).await
     }
 
+    /// Whether a container's socket is still connecting to a backend that is draining.
+    pub(crate) async fn delays_drain(&self) -> Result<bool, DataPlaneError> {
+        self.call(Request::DelaysDrain).await
+    }
+
     /// Removes programs, maps and links, if they are loaded.
     pub(crate) async fn unload(&self) -> Result<(), DataPlaneError> {
         self.call(Request::Unload).await
@@ -212,15 +218,15 @@ impl DataPlane {
         let (requests, inbox) = channel();
         let results: Vec<_> = results.into_iter().collect();
         std::thread::spawn(move || {
-            for result in results {
+            let mut results = results.into_iter().peekable();
+            while results.peek().is_some() {
                 match inbox.recv() {
                     Ok(
                         Request::Load(_, reply)
                         | Request::Change(_, reply)
                         | Request::Unload(reply),
-                    ) => {
-                        respond(reply, result);
-                    }
+                    ) => respond(reply, results.next().unwrap()),
+                    Ok(Request::DelaysDrain(reply)) => respond(reply, Ok(false)),
                     Ok(Request::Verify(_)) | Err(_) => return,
                 }
             }

@@ -49,6 +49,7 @@ pub(super) fn run(inbox: &Receiver<Request>, outputs: &Outputs, verify_period: D
             }
             Request::Change(_, reply) => respond(reply, Err(DataPlaneError::Down)),
             Request::Verify(reply) => respond(reply, Err(DataPlaneError::Down)),
+            Request::DelaysDrain(reply) => respond(reply, Ok(false)),
         }
     }
 }
@@ -143,6 +144,10 @@ impl Plane {
                         Err(error) => respond(reply, Err(kernel(&error))),
                     },
                     Request::Verify(reply) => respond(reply, self.verify()),
+                    Request::DelaysDrain(reply) => {
+                        let delays = self.datapath.delays_drain();
+                        respond(reply, delays.map_err(|error| kernel(&error)));
+                    }
                     Request::Unload(reply) => return respond(reply, self.unload()),
                 }
             }

@@ -1,11 +1,11 @@
 //! Reads and writes the IPv4 header.
 
-use swarm_common::Addr;
 use swarm_common::flow::FiveTuple;
 use swarm_common::hdr::{IcmpHdr, Ipv4Hdr, TcpHdr, UdpHdr, icmp, ipproto, ipv4, tcp, udp};
 use swarm_common::verdict::DropReason;
+use swarm_common::{Addr, csum};
 
-use crate::ip::{Family, UdpPeek, V4};
+use crate::ip::{Family, IpPeek, UdpPeek, V4};
 use crate::packet::{Bytes, CsumChange, L3, Packet, Parsed};
 
 /// `version_ihl` of a header without options.
@@ -130,6 +130,39 @@ pub fn peek_udp(packet: Packet, start: usize) -> Option<UdpPeek<u32>> {
         udp: packet.load(start + ipv4::LEN).ok()?,
         has_options: header.version_ihl != WITHOUT_OPTIONS,
     })
+}
+
+#[inline(always)]
+pub fn peek(packet: Packet, start: usize) -> Option<IpPeek<u32>> {
+    let [first, second, third, src, dst] = packet.load_words(start)?;
+    let [version_ihl, _, len @ ..] = first.to_ne_bytes();
+    let [_, _, fragment @ ..] = second.to_ne_bytes();
+    let [ttl, proto, ..] = third.to_ne_bytes();
+    let is_whole = u16::from_ne_bytes(fragment) & ipv4::FRAGMENT_BE == 0;
+    (version_ihl == WITHOUT_OPTIONS && is_whole).then_some(IpPeek {
+        src,
+        dst,
+        len: u16::from_be_bytes(len),
+        ttl,
+        proto,
+    })
+}
+
+#[inline(always)]
+pub fn write_addrs(
+    packet: Packet,
+    start: usize,
+    [src, dst]: [u32; 2],
+    diff: u16,
+    hops: u8,
+) -> Result<(), DropReason> {
+    let at = start + ipv4::TTL_OFFSET;
+    let [word] = packet.load_words(at).ok_or(DropReason::Truncated)?;
+    let [ttl, proto, sum @ ..] = word.to_ne_bytes();
+    let sum = csum::replace(u16::from_ne_bytes(sum), u16::from_ne_bytes([hops, 0]), diff);
+    let [first, second] = sum.to_ne_bytes();
+    let word = u32::from_ne_bytes([ttl.wrapping_sub(hops), proto, first, second]);
+    packet.store_words(at, &[word, src, dst])
 }
 
 #[inline(always)]

@@ -16,9 +16,9 @@ use swarm_common::flow::FiveTuple;
 use swarm_common::hdr::{IcmpHdr, Ipv4Hdr, eth, icmp, ipproto, ipv4};
 use swarm_common::maps::InterfaceValue;
 use swarm_common::verdict::DropReason;
-use swarm_common::{Addr, mac};
+use swarm_common::{Addr, csum, mac};
 
-use super::{Family, UdpPeek};
+use super::{Family, IpPeek, UdpPeek};
 use crate::packet::{Bytes, CsumChange, L3, Packet, Parsed};
 
 /// IPv4 without options.
@@ -126,6 +126,28 @@ impl Family for V4 {
     #[inline(always)]
     fn peek_udp(packet: Packet, start: usize) -> Option<UdpPeek<u32>> {
         header::peek_udp(packet, start)
+    }
+
+    #[inline(always)]
+    fn peek(packet: Packet, start: usize) -> Option<IpPeek<u32>> {
+        header::peek(packet, start)
+    }
+
+    #[inline(always)]
+    fn csum_diff(from: [u32; 2], to: [u32; 2]) -> u16 {
+        let [src, dst] = [csum::diff(from[0], to[0]), csum::diff(from[1], to[1])];
+        csum::fold(u32::from(src) + u32::from(dst))
+    }
+
+    #[inline(always)]
+    fn write_addrs(
+        packet: Packet,
+        start: usize,
+        addrs: [u32; 2],
+        diff: u16,
+        hops: u8,
+    ) -> Result<(), DropReason> {
+        header::write_addrs(packet, start, addrs, diff, hops)
     }
 
     #[inline(always)]

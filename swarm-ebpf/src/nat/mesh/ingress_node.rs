@@ -11,7 +11,7 @@ use swarm_common::{Addr, mac};
 
 use super::{accepts_reopen, backend_of, client_of, probe, translate_to};
 use crate::conntrack::{self, Kind, Port, Scratch, fragments, rewrite, unconfirmed};
-use crate::forward::{deliver, encap, fragment, path_mtu};
+use crate::forward::{deliver, encap, flow_notes, fragment, path_mtu};
 use crate::ip::{Family, Ip};
 use crate::observe::explain::Reason;
 use crate::observe::service_stats;
@@ -110,6 +110,7 @@ fn serve(
     let backend = service_stats::key(published.service, endpoint.mac);
     scratch.note_segment(parsed);
     service_stats::segment(backend, packet.len(), is_new, &scratch.segment);
+    flow_notes::counted(backend);
     if endpoint.node.is_none() {
         if !scratch.this.value.node.is_none() {
             conntrack::set_ingress_node::<Port>(scratch, Addr::NONE);
@@ -207,6 +208,20 @@ pub fn create_remote_flow(
     published: &PublishedValue,
     task: &EndpointValue,
 ) -> Result<(), DropReason> {
+    if !prepare_remote_flow(scratch, parsed, published, task) {
+        return Ok(());
+    }
+    conntrack::create::<Port>(packet, scratch, parsed)
+}
+
+/// Writes such a flow into the scratch memory. Returns whether it gets an entry.
+#[inline(always)]
+pub fn prepare_remote_flow(
+    scratch: &mut Scratch,
+    parsed: &Parsed,
+    published: &PublishedValue,
+    task: &EndpointValue,
+) -> bool {
     let tuple = &parsed.tuple;
     let ports_be = (tuple.sport_be, tuple.dport_be);
     scratch.translate_to(INGRESS_RETURN_VNI, (tuple.src, tuple.dst), ports_be);
@@ -217,7 +232,7 @@ pub fn create_remote_flow(
     }
     if !parsed.fragment && !rate_limit::admits_remote_flow() {
         Reason::Flood.note();
-        return Ok(());
+        return false;
     }
-    conntrack::create::<Port>(packet, scratch, parsed)
+    true
 }

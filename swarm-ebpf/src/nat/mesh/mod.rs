@@ -21,7 +21,7 @@ mod replies;
 pub use self::backend_node::from_ingress_node;
 pub use self::ingress_node::from_client;
 #[cfg(target_arch = "bpf")]
-pub use self::ingress_node::keeps_backend;
+pub use self::ingress_node::{keeps_backend, prepare_remote_flow};
 pub use self::replies::{from_backend_node, from_task, to_client};
 
 use swarm_common::Addr;

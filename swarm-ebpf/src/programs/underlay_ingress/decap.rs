@@ -8,7 +8,7 @@ use swarm_common::mac::MeshProbe;
 use swarm_common::maps::{EndpointKey, EndpointValue, INGRESS_FORWARD_VNI, INGRESS_RETURN_VNI};
 use swarm_common::verdict::{DropReason, Verdict};
 
-use crate::forward::endpoint_cache;
+use crate::forward::{endpoint_cache, flow_notes};
 use crate::ip::{Family, Ip, RawAddr, Underlay};
 use crate::nat::mesh::probe::{self, Next};
 use crate::nat::{mesh, vip};
@@ -46,6 +46,9 @@ pub(super) fn decapsulate(packet: Packet, node: Addr) -> Result<Verdict, DropRea
     packet.shrink_after_decapsulation()?;
     let mut parsed = Ip::parse(packet)?;
     if let Some(endpoint) = endpoint {
+        if !policy::is_restricted(&endpoint) {
+            flow_notes::untracked();
+        }
         return vip::deliver(packet, &mut parsed, vni, &endpoint);
     }
     let parsed = parsed.keep()?;

@@ -1,5 +1,6 @@
 //! What arrives from outside of the overlay, through any interface.
 //!
+//! - a packet of a cached flow follows the one before it (`flow_cache`);
 //! - VXLAN to this node's data path address: from peers only, through an interface that leads to
 //!   them, and from a peer only what an endpoint behind it may have sent; decapsulated and
 //!   delivered, replies translated back to their VIP; forwarded and returned packets of published
@@ -24,15 +25,19 @@ use crate::ip::{Family, Ip};
 use crate::nat::{masquerade, mesh, related_dispatch};
 use crate::observe::{counters, trace};
 use crate::packet::{Packet, Parsed};
-use crate::{config, maps, policy, route};
+use crate::{config, flow_cache, maps, policy, route};
 
 #[classifier]
 #[inline(always)]
 pub fn tc_underlay_ingress(context: TcContext) -> i32 {
     let packet = Packet::new(context.skb.skb);
+    if let Some(action) = flow_cache::forward(packet, Program::UnderlayIngress) {
+        return action;
+    }
     let length = packet.len();
     trace::enter(packet, Program::UnderlayIngress);
     let outcome = handle(packet);
+    flow_cache::learn(packet, outcome);
     trace::leave(packet, Program::UnderlayIngress, length, outcome);
     counters::finish(packet, Program::UnderlayIngress, length, outcome)
 }

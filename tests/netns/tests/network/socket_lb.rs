@@ -2,12 +2,15 @@
 
 use std::{
     io::{ErrorKind, Read as _, Write as _},
-    net::{IpAddr, SocketAddr, TcpStream, UdpSocket},
+    net::{IpAddr, Ipv4Addr, SocketAddr, TcpStream, UdpSocket},
+    thread,
+    time::{Duration, Instant},
 };
 
 use anyhow::Context as _;
 use swarm_testkit::{
-    connection::listen,
+    connection::{Connection, at, listen},
+    netns::run,
     traffic::{UdpEcho, udp_round_trip},
     wait,
 };
@@ -15,8 +18,91 @@ use swarm_tests_netns::{CONVERGE_TIMEOUT, Swarm, Task, page};
 
 use crate::network::underlay::ip;
 
-const LABEL: &str = "--label=swarm.traffic.translate=connect";
+const PER_PACKET: &str = "--label=swarm.traffic.translate=packet";
 const PORT: u16 = 7000;
+
+/// How many entries the first host has for flows to VIPs.
+fn conntrack_entries(swarm: &Swarm) -> u64 {
+    let table = swarm.manager().datapath(&["counters"]).unwrap();
+    let rows = table.lines().filter(|row| row.starts_with("vip_"));
+    let entries: Vec<u64> = rows
+        .map(|row| row.split_whitespace().nth(1).unwrap().parse().unwrap())
+        .collect();
+    assert_eq!(entries.len(), 2, "{table}");
+    entries.iter().sum()
+}
+
+/// A swarm of one host with a client, and the tasks and the VIP of the service `web`.
+fn client_and_web(replicas: usize, flags: &[&str]) -> (Swarm, Task, Vec<Task>, Ipv4Addr) {
+    let swarm = Swarm::up(1).unwrap();
+    let create = ["network", "create", "--driver=overlay", "app"];
+    swarm.manager().swarm(&create).unwrap();
+    let client = swarm.create("asker", 1, &["--network=app"]).unwrap();
+    let flags = [&["--network=app"], flags].concat();
+    let mut servers = swarm.create("web", replicas, &flags).unwrap();
+    servers.retain(|task| !client.contains(task));
+    let client = client.into_iter().next().unwrap();
+    let vip = client.resolve("web").unwrap()[0];
+    (swarm, client, servers, vip)
+}
+
+#[test]
+fn the_label_selects_the_packet_path_and_open_sockets_keep_their_backend() {
+    let (swarm, client, servers, vip) = client_and_web(1, &[]);
+    let listener = listen(&servers[0].netns(), PORT).unwrap();
+    let open = || Connection::open(&client.netns(), 0, at(vip.octets(), PORT), &listener).unwrap();
+    let mut before = open();
+    assert_eq!(conntrack_entries(&swarm), 0);
+    let label = "--label-add=swarm.traffic.translate=packet";
+    let update = ["service", "update", "--detach", label, "web"];
+    swarm.manager().swarm(&update).unwrap();
+    wait::until_true("a flow", CONVERGE_TIMEOUT, || {
+        open().check(1).unwrap();
+        conntrack_entries(&swarm) > 0
+    })
+    .unwrap();
+    before.check(1).unwrap();
+}
+
+#[test]
+fn a_task_is_not_stopped_before_a_lost_syn_is_repeated() {
+    /// The client's node waits for four seconds. An attempt that takes longer shows nothing.
+    const IN_TIME: Duration = Duration::from_millis(2500);
+    let (swarm, client, _, vip) = client_and_web(1, &[]);
+    let manager = swarm.manager();
+    let nft = |task: &Task, rules: &str| run(task.netns().command("nft").arg(rules));
+    let attempt = || {
+        manager.swarm(&["service", "scale", "web=2"]).unwrap();
+        let mut servers = swarm.tasks().unwrap();
+        servers.retain(|task| *task != client);
+        let lose = "add table ip lose; \
+            add chain ip lose in { type filter hook input priority 0; policy drop; }";
+        for task in &servers {
+            nft(task, lose).unwrap();
+        }
+        let start = Instant::now();
+        thread::scope(|scope| {
+            let get = || client.netns().run(|| page((vip, 80).into()));
+            let requests = [(); 20].map(|()| scope.spawn(get));
+            let shows = |what, text, count| {
+                let shown = || manager.datapath(&[what]).unwrap().matches(text).count() >= count;
+                wait::until_true(text, CONVERGE_TIMEOUT, shown).unwrap();
+            };
+            shows("flows", "opening", requests.len());
+            let scale = ["service", "scale", "--detach", "web=1"];
+            manager.swarm(&scale).unwrap();
+            shows("show", "draining", 1);
+            for task in &servers {
+                let _stopped_meanwhile = nft(task, "delete table ip lose");
+            }
+            let is_in_time = start.elapsed() < IN_TIME;
+            let pages: Vec<_> = requests.map(|request| request.join().unwrap()).into();
+            assert!(!is_in_time || pages.iter().all(Result::is_ok), "{pages:?}");
+            is_in_time
+        })
+    };
+    wait::until_true("an attempt in time", 4 * CONVERGE_TIMEOUT, attempt).unwrap();
+}
 
 #[test]
 fn a_socket_gets_its_backend_without_a_flow_and_learns_when_it_is_lost() {
@@ -29,7 +115,7 @@ fn a_socket_gets_its_backend_without_a_flow_and_learns_when_it_is_lost() {
         .create(
             "web",
             1,
-            &["--network=app", "--constraint=node.hostname==host2", LABEL],
+            &["--network=app", "--constraint=node.hostname==host2"],
         )
         .unwrap();
     let tasks = swarm
@@ -46,7 +132,13 @@ fn a_socket_gets_its_backend_without_a_flow_and_learns_when_it_is_lost() {
     let waiting = asked.map(|to| connect(to).unwrap());
     asker.run(|| page((vip, 80).into())).unwrap();
     let flows = swarm.manager().datapath(&["flows"]).unwrap();
-    assert!(!flows.contains("tcp"), "{flows}");
+    let is_listed = |line: &&str| {
+        ["asker.1", "web.1", "open"]
+            .iter()
+            .all(|it| line.contains(it))
+    };
+    assert_eq!(flows.lines().filter(is_listed).count(), 2, "{flows}");
+    assert_eq!(conntrack_entries(&swarm), 0);
     let _echo = UdpEcho::start(&tasks[1].on_app().unwrap(), PORT).unwrap();
     udp_round_trip(&asker, asked[0]).unwrap();
 
@@ -61,7 +153,7 @@ fn a_socket_gets_its_backend_without_a_flow_and_learns_when_it_is_lost() {
         stream.set_read_timeout(Some(CONVERGE_TIMEOUT)).unwrap();
         assert_eq!(
             stream.read(&mut [0]).unwrap_err().kind(),
-            ErrorKind::ConnectionAborted
+            ErrorKind::ConnectionReset
         );
     }
     let refused = connect(asked[0]).unwrap_err();
@@ -76,7 +168,7 @@ fn after_a_backend_has_ended_its_last_bytes_are_read_and_writing_fails() {
         .swarm(&["network", "create", "--driver=overlay", "app"])
         .unwrap();
     let server = swarm
-        .create("web", 1, &["--network=app", LABEL])
+        .create("web", 1, &["--network=app"])
         .unwrap()
         .remove(0);
     let tasks = swarm.create("asker", 1, &["--network=app"]).unwrap();
@@ -94,12 +186,15 @@ fn after_a_backend_has_ended_its_last_bytes_are_read_and_writing_fails() {
         .manager()
         .swarm(&["service", "scale", "--detach", "web=0"])
         .unwrap();
-    wait::until_true("the socket to be aborted", CONVERGE_TIMEOUT, || {
-        stream.peer_addr().is_err()
+    wait::until_true("the backend to be gone", CONVERGE_TIMEOUT, || {
+        swarm.tasks().unwrap().len() == 1
+    })
+    .unwrap();
+    wait::until_true("the socket to be reset", CONVERGE_TIMEOUT, || {
+        stream.write(b"lost").is_err()
     })
     .unwrap();
     assert_eq!(std::io::read_to_string(&stream).unwrap(), "bye");
-    assert!(stream.write(b"lost").is_err());
 }
 
 #[test]
@@ -109,7 +204,13 @@ fn sockets_are_spread_over_all_backends_and_other_tasks_get_no_socket_lb() {
         .manager()
         .swarm(&["network", "create", "--driver=overlay", "app"])
         .unwrap();
-    let tasks = swarm.create("web", 3, &["--network=app", LABEL]).unwrap();
+    let tasks = swarm
+        .create(
+            "web",
+            3,
+            &["--network=app", "--label=swarm.traffic.translate=connect"],
+        )
+        .unwrap();
     swarm.create("stranger", 1, &[]).unwrap();
     let maps = swarm.manager().datapath(&["show"]).unwrap();
     assert!(maps.contains("shortcuts (3)"), "{maps}");
@@ -120,7 +221,7 @@ fn sockets_are_spread_over_all_backends_and_other_tasks_get_no_socket_lb() {
         reached.len() == 3
     };
     wait::until_true("every backend to respond", CONVERGE_TIMEOUT, all).unwrap();
-    let refused = swarm.create("alone", 1, &[LABEL]).unwrap_err();
+    let refused = swarm.create("alone", 1, &[PER_PACKET]).unwrap_err();
     assert!(
         format!("{refused:#}").contains("needs a network"),
         "{refused:#}"
@@ -172,7 +273,7 @@ fn datagrams_need_no_flow_and_keep_their_backend_until_it_goes() {
             }
         }
     };
-    swarm.create("web", 1, &["--network=app", LABEL]).unwrap();
+    swarm.create("web", 1, &["--network=app"]).unwrap();
     serve(&mut servers);
     let vip = SocketAddr::from((asker.resolve("web").unwrap()[0], PORT));
     let clients = [(); 20].map(|()| bind(&asker, 0));
@@ -200,7 +301,9 @@ fn datagrams_need_no_flow_and_keep_their_backend_until_it_goes() {
         now.iter().all(|server| *server >= 3) && now != [now[0]; 20],
         "{now:?}"
     );
-    assert!(!manager.datapath(&["flows"]).unwrap().contains("udp"));
+    let flows = manager.datapath(&["flows"]).unwrap();
+    assert_eq!(flows.matches("udp").count(), clients.len(), "{flows}");
+    assert_eq!(conntrack_entries(&swarm), 0);
     // `round_trip` checks from where each response seems to come.
     round_trip(&clients[0], (known[now[0] + 1], PORT).into(), &servers);
     round_trip(&clients[0], vip, &servers);

@@ -1,0 +1,83 @@
+//! What socket-level load balancing keeps with a task's socket.
+
+use aya_ebpf::bindings::__sk_buff;
+use core::ffi::c_void;
+use core::hint::black_box;
+use swarm_common::Addr;
+use swarm_common::maps::SocketLbState;
+
+use crate::ip::{Family, Ip};
+use crate::packet::Packet;
+
+#[cfg(target_arch = "bpf")]
+mod storage {
+    use aya_ebpf::btf_maps::SkStorage;
+    use aya_ebpf::helpers::generated::bpf_sk_storage_get;
+    use aya_ebpf::macros::btf_map;
+    use core::ffi::c_void;
+    use core::ptr;
+    use swarm_common::maps::SocketLbState;
+
+    #[btf_map(name = "connected")]
+    static SOCKET_LB_STATE: SkStorage<SocketLbState> = SkStorage::new();
+
+    /// `create`: zeros if nothing is kept yet. aya has this call for socket programs only.
+    #[inline(always)]
+    pub fn get(socket: *mut c_void, create: bool) -> Option<&'static mut SocketLbState> {
+        let map = (&raw const SOCKET_LB_STATE).cast_mut().cast();
+        // SAFETY: the socket of the program's context. The flag to create is 1 (linux/bpf.h).
+        let state = unsafe { bpf_sk_storage_get(map, socket, ptr::null_mut(), create.into()) };
+        // SAFETY: null, or plain data that lives as long as the socket.
+        unsafe { state.cast::<SocketLbState>().as_mut() }
+    }
+}
+
+/// The host has no sockets.
+#[cfg(not(target_arch = "bpf"))]
+mod storage {
+    pub fn get(_: *mut super::c_void, _: bool) -> Option<&'static mut super::SocketLbState> {
+        None
+    }
+}
+
+pub use self::storage::get;
+
+/// The state of the socket that has sent a packet, if it has got a backend.
+#[inline(always)]
+pub fn of_packet(packet: Packet) -> Option<&'static mut SocketLbState> {
+    of_socket(packet.socket())
+}
+
+/// The same for a socket, which may be null.
+#[inline(always)]
+pub fn of_socket(socket: *mut c_void) -> Option<&'static mut SocketLbState> {
+    if socket.is_null() {
+        return None;
+    }
+    get(socket, false).filter(|state| state.port_be != 0)
+}
+
+/// Whether the sender of a packet to a VIP has got its own task as the backend.
+#[inline(always)]
+pub fn has_chosen_itself(packet: Packet) -> bool {
+    is_own_backend(packet.skb()) != 0
+}
+
+/// A global BPF function, for a stack frame of its own.
+#[unsafe(no_mangle)]
+#[inline(never)]
+extern "C" fn is_own_backend(skb: *mut __sk_buff) -> u32 {
+    let packet = Packet::new(black_box(skb));
+    let is_own = |state: &mut SocketLbState| {
+        state.backend == state.client && is_sent_to(packet, state.vip, state.port_be)
+    };
+    of_packet(packet).is_some_and(is_own).into()
+}
+
+/// Whether a TCP or UDP packet has this destination.
+#[inline(always)]
+pub fn is_sent_to(packet: Packet, addr: Addr, port_be: u16) -> bool {
+    Ip::parse(packet).is_ok_and(|parsed| {
+        Ip::narrow(parsed.tuple.dst) == Ip::narrow(addr) && parsed.tuple.dport_be == port_be
+    })
+}

@@ -1,0 +1,139 @@
+//! The flow cache of the tc programs: a packet gets from it what the slow path would give it, and
+//! is still checked, tracked and counted.
+#![expect(
+    clippy::unwrap_used,
+    reason = "helpers of tests: a failure ends the test"
+)]
+
+use swarm_common::maps::{
+    FLOW_FIN_FORWARD, FLOW_REPLIED, FlowKey, FlowValue, INGRESS_FORWARD_VNI, INGRESS_VNI,
+    LocalAddressKey, LocalAddressValue, PublishedKey, names,
+};
+use swarm_common::verdict::{DropReason, Program, Verdict};
+use swarm_common::{Addr, lb};
+use swarm_tests_bpf::golden::{Bench, while_the_clock_stands};
+use swarm_tests_bpf::packet::{ACK, Body, FIN, Ip, SYN, ip, too_long};
+use swarm_tests_bpf::world::{
+    self, CLIENT, FAR_INGRESS, NODE_A, NODE_B, PUBLISHED, TARGET, TWO_INGRESS, UNDERLAY,
+};
+
+/// A client's segment for which the hash selects the local backend (0) or the remote one (1).
+fn segment(backend: u64, flags: u8) -> Ip {
+    (40_000..50_000)
+        .map(|sport| ip(CLIENT, NODE_A, Body::Tcp(sport, PUBLISHED, flags)))
+        .find(|packet| lb::maglev_slot(packet.tuple().hash_published()) % 2 == backend)
+        .unwrap()
+}
+
+fn at_target(packet: Ip, port: u16, flags: u8) -> Ip {
+    let sport = u16::from_be(packet.tuple().sport_be);
+    packet
+        .to(TWO_INGRESS)
+        .with(Body::Tcp(sport, port, flags))
+        .routed()
+}
+
+fn key(packet: &Ip) -> FlowKey {
+    packet.tuple().forward_key(INGRESS_FORWARD_VNI)
+}
+
+/// Makes the flow of this packet an established one that leads to `to`.
+fn establish(bench: &mut Bench, packet: &Ip, to: &Ip) {
+    bench.know(names::PORT_FLOWS, key(packet), INGRESS_VNI, to, Addr::NONE);
+    change(bench, packet, |flow| flow.state = FLOW_REPLIED);
+}
+
+/// Changes a conntrack entry as the programs do: without raising the generation.
+fn change(bench: &mut Bench, packet: &Ip, how: impl FnOnce(&mut FlowValue)) -> FlowValue {
+    let mut flows = bench.fixture.map_quietly(names::PORT_FLOWS).unwrap();
+    let mut flow: FlowValue = flows.get(&key(packet), 0).unwrap();
+    how(&mut flow);
+    flows.insert(key(packet), flow, 0).unwrap();
+    flow
+}
+
+/// Runs a packet after `first`, while the slow path would leave it to the host.
+fn from_the_cache(bench: &mut Bench, first: &Ip, next: &Ip) -> Vec<u8> {
+    let mut sent = Vec::new();
+    while_the_clock_stands(|| {
+        world::add_address(&mut bench.fixture, NODE_A, UNDERLAY).unwrap();
+        bench.run(&first.sent());
+        let addresses = bench
+            .fixture
+            .map_quietly::<LocalAddressKey, LocalAddressValue>(names::LOCAL_ADDRESSES);
+        let addr = Addr::v4(NODE_A);
+        addresses
+            .unwrap()
+            .remove(&LocalAddressKey { addr })
+            .unwrap();
+        let outcome = bench.run(&next.sent());
+        sent = outcome.packet;
+        outcome.verdicts != [(Program::UnderlayIngress, Verdict::Pass)]
+    });
+    world::add_address(&mut bench.fixture, NODE_A, UNDERLAY).unwrap();
+    sent
+}
+
+#[test]
+fn a_cached_flow_gets_the_headers_of_the_slow_path_for_its_own_length() {
+    let mut bench = Bench::on_one_cpu(Program::UnderlayIngress);
+    let near = segment(0, ACK);
+    establish(&mut bench, &near, &at_target(near, TARGET, ACK));
+    let longer = |packet| Ip {
+        payload: 1001,
+        ttl: 9,
+        ..packet
+    };
+    let sent = from_the_cache(&mut bench, &near, &longer(near));
+    assert_eq!(sent, at_target(longer(near), TARGET, ACK).delivered());
+
+    let far = segment(1, ACK);
+    let sent = from_the_cache(&mut bench, &far, &longer(far));
+    let expected = longer(far).encapsulated(INGRESS_FORWARD_VNI, NODE_A, NODE_B, FAR_INGRESS);
+    assert_eq!(sent[12..], expected[12..]);
+}
+
+#[test]
+fn a_cached_flow_is_checked_for_length_and_ttl_and_allow_list() {
+    let mut bench = Bench::on_one_cpu(Program::UnderlayIngress);
+    let (near, far) = (segment(0, ACK), segment(1, ACK));
+    establish(&mut bench, &near, &at_target(near, TARGET, ACK));
+    bench.run(&near.sent());
+    let expiring = Ip { ttl: 1, ..near };
+    bench.drops("TTL 1", &expiring.sent(), DropReason::TtlExpired);
+
+    bench.run(&segment(1, SYN).sent());
+    let large = Ip {
+        payload: 1451 - 40,
+        ..far
+    };
+    let expected = too_long(&large, 1450);
+    bench.sends("too long", &large.sent(), Verdict::FragNeeded, &expected);
+
+    bench.run(&near.sent());
+    let port = PublishedKey {
+        port_be: PUBLISHED.to_be(),
+        proto: 6,
+        pad: 0,
+    };
+    bench.fixture.allow(port, &[(NODE_B, 32)]).unwrap();
+    bench.drops("no longer allowed", &near.sent(), DropReason::NotAllowed);
+}
+
+#[test]
+fn a_cached_flow_follows_and_updates_its_conntrack_entry() {
+    let mut bench = Bench::on_one_cpu(Program::UnderlayIngress);
+    let near = segment(0, ACK);
+    establish(&mut bench, &near, &at_target(near, TARGET, ACK));
+    bench.run(&near.sent());
+    change(&mut bench, &near, |flow| flow.dport_be = 81_u16.to_be());
+    let expected = at_target(near, 81, ACK).delivered();
+    bench.sends("changed", &near.sent(), Verdict::PublishedLocal, &expected);
+
+    establish(&mut bench, &near, &at_target(near, TARGET, ACK));
+    let last = segment(0, FIN | ACK);
+    let sent = from_the_cache(&mut bench, &near, &last);
+    assert_eq!(sent, at_target(last, TARGET, FIN | ACK).delivered());
+    let flow = change(&mut bench, &near, |_| {});
+    assert_eq!(flow.state, FLOW_REPLIED | FLOW_FIN_FORWARD);
+}
