@@ -45,7 +45,10 @@ impl Leader {
             ObjectId::Service(id) => {
                 self.tracker.remove(id);
                 self.dirty.addresses = true;
-                self.dirty.room |= store.service(id).is_none();
+                if store.service(id).is_none() {
+                    self.dirty.room = true;
+                    self.placements.forget_service(id);
+                }
                 self.dirty.services.insert(id.clone());
             }
             ObjectId::Node(id) => self.note_node(store, id),
@@ -102,6 +105,9 @@ impl Leader {
             Some(task) => self.placements.account(task),
             None => self.placements.forget(id),
         };
+        if store.service(service).is_none() {
+            self.placements.forget_service(service);
+        }
     }
 
     /// Marks everything as dirty: at the first step of a leader, and when the store no longer

@@ -75,7 +75,7 @@ struct Failure {
 pub(crate) struct Placements {
     nodes: BTreeMap<NodeId, Usage>,
     tasks: BTreeMap<TaskId, Footprint>,
-    failures: BTreeMap<(NodeId, ServiceId), Vec<Failure>>,
+    failures: BTreeMap<ServiceId, BTreeMap<NodeId, Vec<Failure>>>,
     unused: Usage,
 }
 
@@ -153,12 +153,17 @@ impl Placements {
         true
     }
 
+    /// Forgets the failures of a service that was removed.
+    pub(crate) fn forget_service(&mut self, service: &ServiceId) {
+        self.failures.remove(service);
+    }
+
     fn remember_failure(&mut self, task: &Task) {
         if !matches!(task.status.state, TaskState::Failed | TaskState::Rejected) {
             return;
         }
-        let key = (task.node.clone(), task.service.clone());
-        let failures = self.failures.entry(key).or_default();
+        let of_service = self.failures.entry(task.service.clone()).or_default();
+        let failures = of_service.entry(task.node.clone()).or_default();
         if failures.iter().any(|known| known.task == task.id) {
             return;
         }
@@ -173,7 +178,10 @@ impl Placements {
 
     /// Recent failures of the task's service in this version on a node, or zero if there are few.
     pub(super) fn failures(&self, task: &Task, node: &NodeId, now: Timestamp) -> u64 {
-        let known = self.failures.get(&(node.clone(), task.service.clone()));
+        let known = self
+            .failures
+            .get(&task.service)
+            .and_then(|all| all.get(node));
         let recent = known.into_iter().flatten().filter(|failure| {
             failure.spec_version == task.spec_version && now.since(failure.at) <= FAILURE_MEMORY
         });

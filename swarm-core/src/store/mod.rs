@@ -297,6 +297,12 @@ impl Store {
             | Object::Network(_)
             | Object::File(_) => (None, None, 0),
         };
+        // Room is made first, or the ring would double and use all of its memory in turn.
+        if self.recent.len() >= RECENT_CHANGES
+            && let Some(oldest) = self.recent.pop_front()
+        {
+            self.forgotten = oldest.index;
+        }
         self.recent.push_back(Touched {
             index,
             id: object.id(),
@@ -304,11 +310,6 @@ impl Store {
             node,
             slot,
         });
-        while self.recent.len() > RECENT_CHANGES {
-            if let Some(oldest) = self.recent.pop_front() {
-                self.forgotten = oldest.index;
-            }
-        }
     }
 
     /// The objects that changed after the entry `index`. `None` if the list does not reach back

@@ -172,11 +172,16 @@ fn servers(swarm: &Swarm, tasks: &[Task]) -> anyhow::Result<Servers> {
 }
 
 /// Changes the second service, and kills the agents in turn, apart from the one whose memory is
-/// looked at. Returns how many.
+/// looked at and printed each minute. Returns how many.
 fn change_until(swarm: &mut Swarm, end: Instant) -> anyhow::Result<u32> {
     const STAYING: usize = 3;
-    let mut killed = 0;
+    let (began, mut printed, mut killed) = (Instant::now(), 0, 0);
     while Instant::now() < end {
+        let minute = began.elapsed().as_secs() / 60;
+        if std::mem::replace(&mut printed, minute) < minute {
+            let [agent, manager] = memory(swarm)?;
+            println!("  minute {minute}: host1's agent has {agent} KiB, its manager {manager} KiB");
+        }
         for (replicas, host) in [(6, 2), (1, 3)] {
             let scale = format!("change={replicas}");
             swarm

@@ -45,7 +45,7 @@ const EPOCH: TableDefinition<'_, (), u64> = TableDefinition::new("epoch");
 const FILE: &str = "raft.redb";
 /// Size of the page cache. A manager reads its log only for followers that are behind, so more
 /// would not help; redb's default is 1 GiB, which a running manager gradually fills.
-const CACHE_BYTES: usize = 16 << 20;
+const CACHE_BYTES: usize = 2 << 20;
 /// Keys of the table `meta`.
 pub(crate) mod key {
     pub(crate) const MEMBER: &str = "member";
