@@ -182,10 +182,10 @@ impl Leader {
         if !self.programmed.take_advanced() {
             return;
         }
-        let is_over = |wait: &Wait| self.programmed.is_over(wait);
+        let is_over = |wait: &mut Wait| self.programmed.is_over(wait);
         let drained = self
             .draining
-            .extract_if(.., |_service, waits| waits.iter().any(is_over));
+            .extract_if(.., |_service, waits| waits.iter_mut().any(is_over));
         self.dirty.services.extend(drained.map(|(id, _waits)| id));
     }
 

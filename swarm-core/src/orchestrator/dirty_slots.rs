@@ -3,7 +3,7 @@
 //!
 //! A slot is *stable* if its one task runs where it should. Nothing happens to it until its tasks,
 //! its node or the service change, or an update comes to it. Decisions that depend on all slots,
-//! such as scaling and the end of an update, are still made by a pass over all of them.
+//! such as scaling down and the end of an update, are still made by a pass over all of them.
 
 use alloc::{collections::BTreeSet, vec::Vec};
 
@@ -39,8 +39,6 @@ pub(super) struct SlotSubset {
     pub(super) keys: BTreeSet<SlotKey>,
     /// The committed tasks in these slots.
     tasks: Vec<TaskId>,
-    /// How many other slots there are. All of them are stable.
-    pub(super) others: usize,
 }
 
 impl SlotTracker {
@@ -81,6 +79,11 @@ impl SlotTracker {
         self.dirty.insert(key.clone());
     }
 
+    /// The slots that the last [`part`](Self::part) has left out.
+    pub(super) const fn stable(&self) -> &BTreeSet<SlotKey> {
+        &self.stable
+    }
+
     /// The dirty slots, and those whose turn may have come.
     pub(super) fn part(&mut self, service: &Service) -> SlotSubset {
         let next = self.outdated.iter().take(update::max_batch(service));
@@ -95,7 +98,6 @@ impl SlotTracker {
         SlotSubset {
             keys: self.dirty.clone(),
             tasks: tasks.collect(),
-            others: self.stable.len(),
         }
     }
 

@@ -36,6 +36,9 @@ use barrier::Barrier;
 use dirty_slots::SlotSubset;
 use slots::{SlotKey, Slots};
 
+/// A service is large if its slots fill this many transactions.
+const LARGE_SERVICE: usize = 4;
+
 /// One decision about a service's tasks.
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Action {
@@ -202,16 +205,18 @@ fn decide(
     if let Some(tracker) = tracker {
         let part = tracker.part(service);
         let slots = Slots::of(dirty_slots::tasks(draft, &service.id, Some(&part)), service);
-        if let Some(plan) = decide_subset(context, &slots, &part) {
+        if let Some(plan) = decide_subset(context, &slots, &part, tracker.stable()) {
             tracker.learn(context, &slots, &plan);
             return (plan, Some(part));
         }
     }
     let slots = Slots::of(dirty_slots::tasks(draft, &service.id, None), service);
     let plan = decide_all(context, &slots);
-    // While a service is scaled, the next pass covers all slots again.
-    let is_worth_it =
-        !service.spec.mode.is_job() && plan.created.is_empty() && !plan.changes_service();
+    // Most slots of a small service that grows are dirty anyway, so its next pass covers all.
+    let is_large = slots.by_key.len() / LARGE_SERVICE >= draft.capacity().objects;
+    let is_worth_it = !service.spec.mode.is_job()
+        && (plan.created.is_empty() || is_large)
+        && !plan.changes_service();
     *tracker = is_worth_it.then(|| SlotTracker::new(draft, service));
     if let Some(tracker) = tracker {
         tracker.learn(context, &slots, &plan);
@@ -220,7 +225,12 @@ fn decide(
 }
 
 /// `None` if the decision depends on the other slots.
-fn decide_subset(context: Context<'_>, slots: &Slots<'_>, part: &SlotSubset) -> Option<Plan> {
+fn decide_subset(
+    context: Context<'_>,
+    slots: &Slots<'_>,
+    part: &SlotSubset,
+    stable: &BTreeSet<SlotKey>,
+) -> Option<Plan> {
     let mut plan = Plan::default();
     if let ServiceMode::Replicated { replicas } = context.service.spec.mode {
         let filled = slots
@@ -228,10 +238,10 @@ fn decide_subset(context: Context<'_>, slots: &Slots<'_>, part: &SlotSubset) -> 
             .values()
             .filter(|slot| restart::is_filled(slot))
             .count();
-        if usize::try_from(replicas) != Ok(filled + part.others) {
+        if usize::try_from(replicas).ok()? < filled + stable.len() {
             return None;
         }
-        mode::replicated::decide(context, slots, u64::try_from(filled).ok()?, &mut plan);
+        mode::replicated::decide(context, slots, stable, replicas, &mut plan);
     } else {
         mode::global::decide(context, slots, Some(part), &mut plan);
     }
@@ -243,7 +253,7 @@ fn decide_all(context: Context<'_>, slots: &Slots<'_>) -> Plan {
     mode::job::remove_earlier_runs(context, &mut plan);
     match context.service.spec.mode {
         ServiceMode::Replicated { replicas } => {
-            mode::replicated::decide(context, slots, replicas, &mut plan);
+            mode::replicated::decide(context, slots, &BTreeSet::new(), replicas, &mut plan);
         }
         ServiceMode::ReplicatedJob {
             max_concurrent,

@@ -90,9 +90,12 @@ impl Programmed {
         (!nodes.is_empty()).then_some(Wait { index, nodes })
     }
 
-    /// Whether a wait is over.
-    pub(crate) fn is_over(&self, wait: &Wait) -> bool {
-        let mut nodes = wait.nodes.iter();
-        nodes.all(|node| self.reached(node) >= wait.index)
+    /// Whether a wait is over. It forgets the nodes that are found to have reached its state, so
+    /// that checking it after each acknowledgement does not cost the square of their number.
+    pub(crate) fn is_over(&self, wait: &mut Wait) -> bool {
+        let is_late = |node: &NodeId| self.reached(node) < wait.index;
+        let last = wait.nodes.iter().rposition(is_late);
+        wait.nodes.truncate(last.map_or(0, |last| last + 1));
+        last.is_none()
     }
 }

@@ -14,9 +14,11 @@ use crate::orchestrator::{
 };
 use crate::{id::NodeId, limits, model::TaskState};
 
+/// `stable` are the service's other slots. They are filled, and stay.
 pub(in crate::orchestrator) fn decide(
     context: Context<'_>,
     slots: &Slots<'_>,
+    stable: &BTreeSet<SlotKey>,
     replicas: u64,
     plan: &mut Plan,
 ) {
@@ -35,7 +37,7 @@ pub(in crate::orchestrator) fn decide(
     for (key, slot) in &kept_slots {
         restart::reconcile_slot(context, key, slot, true, plan);
     }
-    add_missing(context, &kept, replicas, plan);
+    add_missing(context, &kept, stable, replicas, plan);
     for (key, slot) in &slots.by_key {
         // Removes all tasks of slots that were scaled away, and of dead slots whose number was not
         // used again.
@@ -108,8 +110,14 @@ impl KeepPriority {
     }
 }
 
-fn add_missing(context: Context<'_>, kept: &BTreeSet<SlotKey>, replicas: u64, plan: &mut Plan) {
-    let have = u64::try_from(kept.len()).unwrap_or(u64::MAX);
+fn add_missing(
+    context: Context<'_>,
+    kept: &BTreeSet<SlotKey>,
+    stable: &BTreeSet<SlotKey>,
+    replicas: u64,
+    plan: &mut Plan,
+) {
+    let have = u64::try_from(kept.len() + stable.len()).unwrap_or(u64::MAX);
     if have >= replicas {
         return;
     }
@@ -118,7 +126,7 @@ fn add_missing(context: Context<'_>, kept: &BTreeSet<SlotKey>, replicas: u64, pl
     let missing = usize::try_from(replicas.saturating_sub(have)).unwrap_or(usize::MAX);
     let free = (1..=u64::MAX)
         .map(SlotKey::Number)
-        .filter(|key| !kept.contains(key));
+        .filter(|key| !stable.contains(key) && !kept.contains(key));
     // The next step adds the rest, so that no transaction is too large.
     for key in free.take(missing.min(context.draft.capacity().objects)) {
         plan.create(NewTask::at_once(key));

@@ -8,6 +8,7 @@ use proptest::prelude::*;
 use crate::{
     id::ServiceId,
     model::{Availability, FailureAction, ServiceMode, Task, TaskState, UpdateConfig, UpdateOrder},
+    store::{Capacity, Draft},
     testing::{Cluster, healthy, id, port, publish, service_spec},
 };
 
@@ -111,11 +112,35 @@ fn an_update_examines_few_slots_of_a_large_service() {
     });
     cluster.pass(Duration::from_secs(20));
     let stored = cluster.store.service(&service).unwrap();
-    let part = cluster
-        .leader
-        .tracker
-        .get_mut(&service)
-        .unwrap()
-        .part(stored);
-    assert_eq!((part.keys.len(), part.others), (2, 198));
+    let tracker = cluster.leader.tracker.get_mut(&service).unwrap();
+    let part = tracker.part(stored);
+    assert_eq!((part.keys.len(), tracker.stable().len()), (2, 198));
+}
+
+#[test]
+fn a_large_service_grows_without_examining_its_stable_slots() {
+    let mut cluster = Cluster::new(&NODES);
+    let service = cluster.create(service_spec("web", 40)).unwrap();
+    cluster.run();
+    cluster.set_capacity(Capacity {
+        objects: 5,
+        ..Capacity::default()
+    });
+    let mut stored = cluster.service(&service).clone();
+    stored.spec.mode = ServiceMode::Replicated { replicas: 60 };
+    let mut draft = Draft::new(&cluster.store, cluster.now);
+    draft.put_service(stored.clone());
+    cluster.commit(draft.into_transaction());
+    for _ in 0..2 {
+        let transaction = cluster.propose().unwrap();
+        cluster.commit(transaction);
+        let tracker = cluster.leader.tracker.get_mut(&service).unwrap();
+        assert!(tracker.part(&stored).keys.len() <= 10);
+        assert_eq!(tracker.stable().len(), 40);
+    }
+    cluster.run();
+    let tasks = cluster.store.tasks_of_service(&service);
+    let mut slots: Vec<u64> = tasks.map(|task| task.slot).collect();
+    slots.sort_unstable();
+    assert_eq!(slots, Vec::from_iter(1..=60));
 }
