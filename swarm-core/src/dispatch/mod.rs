@@ -5,6 +5,7 @@
 mod assignment;
 mod attach;
 mod feed;
+mod pace;
 mod progress;
 mod view;
 
@@ -16,6 +17,7 @@ pub use attach::{AttachRequest, WantedNetwork, corrections};
 pub use delta::{apply, key_of, snapshot};
 pub use feed::{Cursor, Feed, assignments_for};
 pub use notifications::{Notification, PeerNotifications, withdraw};
+pub use pace::RoundPace;
 pub use progress::Progress;
 
 mod delta;

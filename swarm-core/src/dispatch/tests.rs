@@ -285,12 +285,17 @@ struct AgentSession {
     cursor: Cursor<Assignment>,
     held: Assignments,
     deltas: usize,
+    /// The store's index at the last update.
+    index: Option<u64>,
 }
 
 impl AgentSession {
-    /// Sends the node what has changed for it.
+    /// Sends the node what has changed for it, if the feed says that something may have.
     fn update(&mut self, feed: &mut Feed<Assignment>, store: &Store, node: &NodeId) {
-        if let Some(delta) = feed.next(store, node, &mut self.cursor) {
+        feed.sync(store);
+        let since = self.index.replace(store.index());
+        let is_due = since.is_none_or(|since| feed.audience(since)(node));
+        if is_due && let Some(delta) = feed.next(store, node, &mut self.cursor) {
             self.deltas += 1;
             apply(&mut self.held, delta);
         }
@@ -358,6 +363,28 @@ fn a_node_is_not_sent_the_states_that_it_has_reported() {
         agent.update(&mut feed, &cluster.store, &id("n1"));
         assert_eq!(agent.deltas, deltas, "{state:?}");
     }
+}
+
+#[test]
+fn a_task_without_networks_concerns_only_its_node() {
+    let mut cluster = Cluster::new(&["n1", "n2"]);
+    let service = cluster.create(service_spec("alone", 1)).unwrap();
+    cluster.run();
+    let mut feed = Feed::new(Assignment::clone);
+    feed.sync(&cluster.store);
+    let since = cluster.store.index();
+    let task = cluster.running(&service)[0].clone();
+    let failed = TaskStatus {
+        state: TaskState::Failed,
+        timestamp: cluster.now,
+        ..TaskStatus::default()
+    };
+    let decided = cluster.decide(&task.node, &Report::Tasks([(task.id, failed)].into()));
+    cluster.commit(decided.transaction);
+    feed.sync(&cluster.store);
+    let nodes = ["n1", "n2", "removed"].map(id::<NodeId>).into_iter();
+    let due: Vec<NodeId> = nodes.filter(feed.audience(since)).collect();
+    assert_eq!(due, [task.node, id("removed")]);
 }
 
 #[test]

@@ -65,6 +65,8 @@ pub const HAND_OVER_TIMEOUT: Duration = Duration::from_secs(2);
 pub const TRANSFER_TARGET_CONTACT: Duration = Duration::from_millis(500);
 /// Pause after a refused proposal, to avoid a busy loop when other writes keep coming first.
 pub const RETRY_PAUSE: Duration = Duration::from_millis(50);
+/// For how long after a step of the leader heartbeats of agents cause no other one.
+pub const STEP_PAUSE: Duration = Duration::from_millis(10);
 /// Pause of those who watch Raft's metrics and are in no hurry. The metrics change several times in
 /// each write, and waking their watchers delays it.
 pub const METRICS_PAUSE: Duration = Duration::from_millis(10);

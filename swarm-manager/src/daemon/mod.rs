@@ -21,13 +21,11 @@ use std::{
 };
 
 use arc_swap::ArcSwapOption;
-use bytes::Bytes;
 use futures::{Stream, StreamExt as _};
 use openraft::{Instant as _, async_runtime::watch::WatchReceiver as _};
 use swarm_core::{
     autolock::SecretKey,
     control::{Code, ControlError, Reason},
-    dispatch::Feed,
     id::NodeId,
     model::{Node, Reachability},
     store::Store,
@@ -39,7 +37,7 @@ use swarm_manager_replica::{
 };
 use swarm_proto::{
     Wire as _,
-    client::{ManagerState, Phase, session},
+    client::{ManagerState, Phase},
     tls::{CredentialsError, Identity, TlsError},
     wire,
 };
@@ -56,6 +54,7 @@ use crate::{
     daemon::{
         api::{
             agent_calls::Relay,
+            dispatcher::Rounds,
             listener::{Remote, accept_remote},
             logs::Broker,
         },
@@ -184,8 +183,7 @@ pub(crate) struct Running {
     pub(crate) identity: Arc<Identity>,
     pub(crate) logs: Broker,
     pub(crate) agents: Relay,
-    /// What the sessions of agents send.
-    pub(crate) feed: Mutex<Feed<Bytes>>,
+    pub(crate) rounds: Arc<Rounds>,
     pub(crate) stop: CancellationToken,
 }
 
@@ -472,13 +470,16 @@ impl Manager {
         })?;
         let (drive, leading) = drive::new((*raft).clone());
         tokio::spawn(stop.clone().run_until_cancelled_owned(leading.run()));
+        let rounds = Arc::new(Rounds::new(raft.store().clone()));
+        let dispatch = Arc::clone(&rounds).run(drive.awaited());
+        tokio::spawn(stop.clone().run_until_cancelled_owned(dispatch));
         let running = Arc::new(Running {
             drive,
             raft,
             identity,
             logs: Broker::default(),
             agents: Relay::default(),
-            feed: Mutex::new(Feed::new(session::encode)),
+            rounds,
             stop: stop.clone(),
         });
         self.running.store(Some(Arc::clone(&running)));
@@ -496,16 +497,21 @@ impl Manager {
                 manager.note(Some(error.to_string()));
             }
         });
+        self.spawn_upkeep(&running);
+        Ok(running)
+    }
+
+    /// Starts the tasks that compact the log, rotate the disk's keys and notice a failure of Raft.
+    fn spawn_upkeep(self: &Arc<Self>, running: &Arc<Running>) {
         let compaction = compaction::run((*running.raft).clone());
         tokio::spawn(running.stop.clone().run_until_cancelled_owned(compaction));
-        let keep = autolock::keep(Arc::clone(self), Arc::clone(&running));
+        let keep = autolock::keep(Arc::clone(self), Arc::clone(running));
         tokio::spawn(running.stop.clone().run_until_cancelled_owned(keep));
         let (manager, raft) = (Arc::clone(self), running.raft.clone());
         let watch = async move {
             manager.fail(raft.until_failed().await);
         };
         tokio::spawn(running.stop.clone().run_until_cancelled_owned(watch));
-        Ok(running)
     }
 
     /// Stops being a member. The state on disk is deleted only if `forget` is set.

@@ -157,7 +157,8 @@ impl<T: Clone + PartialEq> Feed<T> {
         let is_same = since.is_some_and(|since| !self.concerns(node, since));
         let fresh = (!is_same).then(|| self.own(store, node, &cursor.own));
         let now = fresh.as_ref().unwrap_or(&cursor.own);
-        let changes = since.and_then(|since| self.changes(node, since, &cursor.own, now));
+        let changes =
+            since.and_then(|since| self.changes(node, since, &cursor.own, fresh.as_ref()));
         let delta = match changes {
             None => Some(self.snapshot(node, now)),
             Some(changes) if changes.is_empty() => None,
@@ -171,6 +172,20 @@ impl<T: Clone + PartialEq> Feed<T> {
             cursor.own = fresh;
         }
         delta
+    }
+
+    /// A filter for the nodes whose sessions may have something to send after `index`, as of the
+    /// last [`sync`](Self::sync). A node that was removed is among them.
+    pub fn audience(&self, index: u64) -> impl Fn(&NodeId) -> bool {
+        let on_network =
+            |on: &OnNetwork<T>| on.items.has_changed(index) || on.services.has_changed(index);
+        let is_shared = self.has_new_settings(index)
+            || self.peers.has_changed(index)
+            || self.services.has_changed(index)
+            || self.networks.values().any(on_network);
+        move |node: &NodeId| {
+            is_shared || self.concerns(node, index) || !self.touched.contains_key(node)
+        }
     }
 
     /// Whether a node's own part may have changed after `index`.
@@ -253,25 +268,17 @@ impl<T: Clone + PartialEq> Feed<T> {
         }
     }
 
-    /// The changes after `since` for a node, whose own part was `before` then and is `now`. `None`
-    /// if a log does not reach back that far.
+    /// The changes after `since` for a node, whose own part was `before` then, and still is
+    /// unless there is a `fresh` one. `None` if a log does not reach back that far.
     fn changes(
         &self,
         node: &NodeId,
         since: u64,
         before: &NodeView<T>,
-        now: &NodeView<T>,
+        fresh: Option<&NodeView<T>>,
     ) -> Option<Changes<T>> {
-        let mut changes = Changes::new();
-        for (key, item) in &now.items {
-            let known = before.items.get(key);
-            if known.is_none_or(|known| known.fingerprint != item.fingerprint) {
-                changes.insert(key.clone(), Some(item.sent.clone()));
-            }
-        }
-        let gone = before.items.keys();
-        let gone = gone.filter(|key| !now.items.contains_key(*key));
-        changes.extend(gone.map(|key| (key.clone(), None)));
+        let mut changes = fresh.map_or_else(Changes::new, |fresh| own_changes(before, fresh));
+        let now = fresh.unwrap_or(before);
         let this = AssignmentKey::Peer(node.clone());
         for key in self.peers.since(since)? {
             if *key != this {
@@ -355,6 +362,20 @@ impl<T: Clone + PartialEq> Feed<T> {
         info.virtual_ips.retain(|vip| carried(&vip.network));
         (self.encode)(&Assignment::Service(info))
     }
+}
+
+fn own_changes<T: Clone>(before: &NodeView<T>, now: &NodeView<T>) -> Changes<T> {
+    let mut changes = Changes::new();
+    for (key, item) in &now.items {
+        let known = before.items.get(key);
+        if known.is_none_or(|known| known.fingerprint != item.fingerprint) {
+            changes.insert(key.clone(), Some(item.sent.clone()));
+        }
+    }
+    let gone = before.items.keys();
+    let gone = gone.filter(|key| !now.items.contains_key(*key));
+    changes.extend(gone.map(|key| (key.clone(), None)));
+    changes
 }
 
 fn delta<T>(changes: Changes<T>) -> Delta<T> {

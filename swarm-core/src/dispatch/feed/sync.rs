@@ -12,8 +12,9 @@ use crate::{
 };
 
 impl<T: Clone + PartialEq> Feed<T> {
-    /// Reads what has changed in the store since the last call.
-    pub(super) fn sync(&mut self, store: &Store) {
+    /// Reads what has changed in the store since the last call. If the store no longer remembers
+    /// that, every session gets a snapshot.
+    pub fn sync(&mut self, store: &Store) {
         let seen = self.seen.replace(store.index());
         if seen == self.seen {
             return;

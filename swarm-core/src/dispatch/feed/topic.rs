@@ -48,6 +48,11 @@ impl<K: Ord + Clone, V: PartialEq> Topic<K, V> {
         self.items.iter()
     }
 
+    /// Whether an item may have changed after `index`.
+    pub(super) fn has_changed(&self, index: u64) -> bool {
+        self.log.back().map_or(self.forgotten, |(at, _)| *at) > index
+    }
+
     /// The keys of the items that changed after `index`. `None` if the log does not reach back that
     /// far.
     pub(super) fn since(&self, index: u64) -> Option<BTreeSet<&K>> {

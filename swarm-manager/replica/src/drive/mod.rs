@@ -21,7 +21,7 @@ use self::reports::Reports;
 use crate::{
     node::{Leadership, RaftNode},
     platform::Platform,
-    timing::{AWAY_AFTER, QUORUM_CHECK, RETRY_PAUSE},
+    timing::{AWAY_AFTER, QUORUM_CHECK, RETRY_PAUSE, STEP_PAUSE},
 };
 
 /// Maximal number of events that wait during a commit.
@@ -58,13 +58,6 @@ pub struct Drive<P: Platform> {
     awaits: watch::Sender<u64>,
     /// See [`DriveHandle::until_programmed`].
     waits: Vec<Awaited>,
-}
-
-/// Why the loop runs its next round.
-enum Wake {
-    Changed,
-    Event(Event),
-    Ended,
 }
 
 impl<P: Platform> Drive<P> {
@@ -148,22 +141,32 @@ impl<P: Platform> Drive<P> {
             let now = self.raft.now();
             let due = reports.due(now).map(|due| due.since(now));
             let rest = [step.rest, due].into_iter().flatten().min();
-            let wake = tokio::select! {
+            let is_alive = tokio::select! {
                 biased;
-                event = self.events.recv(), if !reports.is_full() => {
-                    event.map_or(Wake::Ended, Wake::Event)
-                }
-                changed = applied.changed() => changed.map_or(Wake::Ended, |()| Wake::Changed),
-                changed = metrics.changed() => changed.map_or(Wake::Ended, |()| Wake::Changed),
-                changed = levels.changed() => changed.map_or(Wake::Ended, |()| Wake::Changed),
-                () = sleep::<P>(rest) => Wake::Changed,
+                is_open = self.await_event(&mut leader, &mut reports), if !reports.is_full() => is_open,
+                changed = applied.changed() => changed.is_ok(),
+                changed = metrics.changed() => changed.is_ok(),
+                changed = levels.changed() => changed.is_ok(),
+                () = sleep::<P>(rest) => true,
             };
-            match wake {
-                Wake::Changed => {}
-                Wake::Event(event) => self.handle(&mut leader, &mut reports, event),
-                Wake::Ended => return,
+            if !is_alive {
+                return;
             }
         }
+    }
+
+    /// Handles events until one calls for a step. A heartbeat only moves a deadline, and a large
+    /// swarm sends thousands a second. Returns false if no more events can come. Cancel safe.
+    async fn await_event(&mut self, leader: &mut Leader, reports: &mut Reports) -> bool {
+        let until = self.raft.uptime() + STEP_PAUSE;
+        while let Some(event) = self.events.recv().await {
+            let is_heartbeat = matches!(event, Event::Heartbeat { .. });
+            self.handle(leader, reports, event);
+            if !is_heartbeat || self.raft.uptime() >= until {
+                return true;
+            }
+        }
+        false
     }
 
     /// Ends the waits that are over, and publishes the index that the sessions have to report.

@@ -2,6 +2,7 @@
 //! snapshot and deltas, and receives reports. It ends when the node is removed, the leader changes
 //! or a new session of the node replaces it.
 
+mod rounds;
 mod session;
 
 use std::{pin::Pin, sync::Arc, time::Duration};
@@ -18,6 +19,7 @@ use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
 
+pub(crate) use self::rounds::Rounds;
 use self::session::{Session, heartbeat_interval};
 use super::{caller, malformed, refuse};
 use crate::{clock::SystemRandom, daemon::Manager};

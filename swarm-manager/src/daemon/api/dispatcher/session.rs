@@ -1,12 +1,7 @@
 //! An open session of an agent: sends it what changes in the store, and passes its reports on to
 //! the leader's loop.
 
-use std::{
-    collections::BTreeMap,
-    net::SocketAddr,
-    sync::{Arc, PoisonError},
-    time::Duration,
-};
+use std::{collections::BTreeMap, net::SocketAddr, pin::pin, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use swarm_core::{
@@ -24,21 +19,13 @@ use swarm_proto::{
     tls, wire,
 };
 use tokio::{
-    sync::{
-        mpsc::{self, error::SendTimeoutError},
-        watch,
-    },
+    sync::mpsc::{self, error::SendTimeoutError},
     task::JoinHandle,
-    time::{Instant, sleep_until},
 };
 use tonic::{Status, Streaming};
 
 use crate::{daemon::Running, daemon::api::refuse};
 
-/// After reading the store, a session pauses this long for each node of the swarm, and sends the
-/// changes of that time together. A message takes the leader a third of this time, so the sessions
-/// leave it time for its decisions however many they are.
-const PAUSE_PER_NODE: Duration = Duration::from_micros(200);
 /// How long a full queue may take to accept the reason why the session ends.
 const CLOSE_TIMEOUT: Duration = Duration::from_millis(15);
 /// How long a full queue may take to accept another message. After that the session is closed, and
@@ -69,8 +56,6 @@ struct Sent {
 struct Update {
     /// Index of the store that this reflects.
     index: u64,
-    /// The size of the swarm.
-    nodes: u32,
     settings: Option<Settings>,
     /// See [`Sent::desired`].
     desired: (Role, Availability, Option<u64>),
@@ -85,7 +70,6 @@ struct Settings {
 
 pub(super) struct Session {
     running: Arc<Running>,
-    applied: watch::Receiver<u64>,
     node: NodeId,
     id: SessionId,
     sender: mpsc::Sender<Result<wire::ManagerMessage, Status>>,
@@ -111,7 +95,6 @@ impl Session {
         sender: mpsc::Sender<Result<wire::ManagerMessage, Status>>,
     ) -> Self {
         Self {
-            applied: running.raft.store().watch(),
             running,
             node: welcome.node_id.clone(),
             id: SessionId(welcome.session_id.clone()),
@@ -165,12 +148,13 @@ impl Session {
     ) -> Result<std::convert::Infallible, End> {
         let welcome = wire::manager_message::Kind::Welcome(welcome.to_wire());
         self.send(welcome).await?;
-        let mut leading = self.running.drive.leading();
-        let stop = self.running.stop.clone();
-        let mut awaited = self.running.drive.awaited();
-        let mut next_update = self.update().await?;
+        let mut ended = pin!(until_ended(Arc::clone(&self.running)));
+        let awaited = self.running.drive.awaited();
+        let mut turns = self.running.rounds.join(self.node.clone(), self.id.clone());
+        let first = self.collect()?;
+        self.send_update(first).await?;
         loop {
-            let wanted = *awaited.borrow_and_update();
+            let wanted = *awaited.borrow();
             self.report_programmed(wanted).await?;
             tokio::select! {
                 message = incoming.message() => self.receive(message).await?,
@@ -180,26 +164,18 @@ impl Session {
                         return Err(replaced());
                     }
                 }
-                changed = awaited.changed() => changed.map_err(|_| stopping())?,
-                changed = changed_after(&mut self.applied, next_update) => {
-                    changed?;
-                    next_update = self.update().await?;
+                turn = turns.next() => {
+                    let update = self.collect()?;
+                    drop(turn);
+                    self.send_update(update).await?;
                 }
-                ended = async { leading.wait_for(|leads| !leads).await.map(drop) } => {
-                    ended.map_err(|_| stopping())?;
-                    let text = "this manager no longer leads";
-                    return Err(End::Manager(ControlError::new(Code::Unavailable, text)));
-                }
-                () = stop.cancelled() => return Err(stopping()),
+                end = &mut ended => return Err(end),
             }
         }
     }
 
-    /// Sends the agent everything that has changed for it since the last message. Returns the
-    /// earliest time for the next update.
-    async fn update(&mut self) -> Result<Instant, End> {
-        let applied = *self.applied.borrow_and_update();
-        let update = self.collect()?;
+    /// Sends the agent everything that has changed for it since the last message.
+    async fn send_update(&mut self, update: Update) -> Result<(), End> {
         if let Some(settings) = update.settings {
             self.send_settings(settings).await?;
         }
@@ -220,8 +196,8 @@ impl Session {
         } else {
             self.sent.progress.unchanged(update.index);
         }
-        self.sent.index = Some(applied);
-        Ok(Instant::now() + PAUSE_PER_NODE * update.nodes)
+        self.sent.index = Some(update.index);
+        Ok(())
     }
 
     /// What the agent does not know yet.
@@ -236,11 +212,7 @@ impl Session {
         // from the number, and lets the manager join again.
         let member = node.manager.as_ref().map(|manager| manager.raft_id);
         let desired = (node.role_now(), node.spec.availability, member);
-        let mut feed = self
-            .running
-            .feed
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
+        let mut feed = self.running.rounds.feed();
         let delta = feed.next(&store, &self.node, &mut self.sent.cursor);
         let is_known = |since| !feed.has_new_settings(since);
         let settings = (!self.sent.index.is_some_and(is_known)).then(|| Settings {
@@ -252,7 +224,6 @@ impl Session {
         });
         Ok(Update {
             index: store.index(),
-            nodes: u32::try_from(store.nodes().len()).unwrap_or(u32::MAX),
             settings,
             desired,
             delta,
@@ -387,15 +358,15 @@ fn named_issuer(trust: Trust) -> Result<Trust, End> {
     Ok(Trust { issuer, ..trust })
 }
 
-/// Returns when the store has changed, but not before a time. Cancel safe.
-async fn changed_after(
-    applied: &mut watch::Receiver<u64>,
-    next_update: Instant,
-) -> Result<(), End> {
-    if next_update > Instant::now() {
-        sleep_until(next_update).await;
+/// Returns when this manager no longer leads, or stops.
+async fn until_ended(running: Arc<Running>) -> End {
+    let mut leading = running.drive.leading();
+    let deposed = async { leading.wait_for(|leads| !leads).await.is_ok() };
+    if running.stop.run_until_cancelled(deposed).await != Some(true) {
+        return stopping();
     }
-    applied.changed().await.map_err(|_| stopping())
+    let text = "this manager no longer leads";
+    End::Manager(ControlError::new(Code::Unavailable, text))
 }
 
 /// Whether the session was the current one when the leader counted its heartbeat.
