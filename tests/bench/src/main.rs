@@ -60,6 +60,9 @@ struct Options {
     /// Numbers of nodes, in ascending order
     #[arg(long, value_delimiter = ',', default_values_t = [100, 300, 1000])]
     nodes: Vec<usize>,
+    /// The swarm's --dispatcher-heartbeat, instead of the default (scale)
+    #[arg(long, value_name = "SECONDS")]
+    heartbeat: Option<u64>,
     /// Also write the rows as JSON, one object per line
     #[arg(long, value_name = "FILE")]
     json: Option<PathBuf>,
@@ -181,7 +184,8 @@ fn measure(options: &Options) -> anyhow::Result<(String, String, bool)> {
             (no_loss::text(&rows), no_loss::json(&rows), met)
         }
         Name::Scale => {
-            let all = scale::measure(&manager, &options.nodes)?;
+            let heartbeat = options.heartbeat.map(std::time::Duration::from_secs);
+            let all = scale::measure(&manager, &options.nodes, heartbeat)?;
             let met = all.iter().all(scale::Figure::is_met);
             (scale::text(&all), scale::json(&all), met)
         }

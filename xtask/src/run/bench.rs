@@ -33,6 +33,9 @@ pub(crate) struct Options {
     /// Numbers of nodes, in ascending order (scale)
     #[arg(long, default_value = "100,300,1000")]
     nodes: String,
+    /// The swarm's --dispatcher-heartbeat, instead of the default (scale)
+    #[arg(long, value_name = "SECONDS")]
+    heartbeat: Option<u64>,
     /// Another XDP program, pinned, that balances packets to 192.0.2.1:8080 (xdp)
     #[arg(long, value_name = "PATH")]
     other: Option<PathBuf>,
@@ -144,6 +147,9 @@ fn command(
     bench.arg("--rounds").arg(options.rounds.to_string());
     bench.arg("--trials").arg(options.trials.to_string());
     bench.arg("--nodes").arg(&options.nodes);
+    if let Some(seconds) = options.heartbeat {
+        bench.arg("--heartbeat").arg(seconds.to_string());
+    }
     if let Some(path) = &options.other {
         bench.arg("--other").arg(std::path::absolute(path)?);
     }

@@ -12,7 +12,11 @@ use std::{
 };
 
 use anyhow::Context as _;
-use swarm_core::model::{EndpointSpec, PortConfig, Role, ServiceMode, ServiceSpec};
+use swarm_core::{
+    control::TokenRotation,
+    limits::MAX_REPLICAS,
+    model::{EndpointSpec, PortConfig, Role, ServiceMode, ServiceSpec},
+};
 use swarm_proto::tls::Identity;
 use tokio::{task::JoinSet, time::timeout};
 
@@ -35,8 +39,12 @@ const JOINING: usize = 16;
 /// Largest number of open files of this process and the managers: each session is one.
 const OPEN_FILES: u64 = 65_536;
 
-/// The benchmark of all sizes.
-pub(crate) fn measure(binary: &Path, sizes: &[usize]) -> anyhow::Result<Vec<Figure>> {
+/// The benchmark of all sizes. `heartbeat` replaces the swarm's default heartbeat period.
+pub(crate) fn measure(
+    binary: &Path,
+    sizes: &[usize],
+    heartbeat: Option<Duration>,
+) -> anyhow::Result<Vec<Figure>> {
     use nix::sys::resource::{Resource, getrlimit, setrlimit};
     let (_soft, hard) = getrlimit(Resource::RLIMIT_NOFILE)?;
     setrlimit(Resource::RLIMIT_NOFILE, OPEN_FILES.min(hard), hard)?;
@@ -47,12 +55,19 @@ pub(crate) fn measure(binary: &Path, sizes: &[usize]) -> anyhow::Result<Vec<Figu
             .worker_threads(2)
             .enable_all()
             .build()?;
-        runtime.block_on(all_sizes(&managers, sizes))
+        runtime.block_on(all_sizes(&managers, sizes, heartbeat))
     })
 }
 
-async fn all_sizes(managers: &Managers, sizes: &[usize]) -> anyhow::Result<Vec<Figure>> {
+async fn all_sizes(
+    managers: &Managers,
+    sizes: &[usize],
+    heartbeat: Option<Duration>,
+) -> anyhow::Result<Vec<Figure>> {
     managers.form().await?;
+    if let Some(period) = heartbeat {
+        Box::pin(set_heartbeat(managers, period)).await?;
+    }
     let mut swarm = Swarm {
         managers,
         board: Arc::default(),
@@ -67,6 +82,23 @@ async fn all_sizes(managers: &Managers, sizes: &[usize]) -> anyhow::Result<Vec<F
         figures.extend(Box::pin(swarm.measure(*size)).await?);
     }
     Ok(figures)
+}
+
+async fn set_heartbeat(managers: &Managers, period: Duration) -> anyhow::Result<()> {
+    let control = managers.all[0].control();
+    loop {
+        let mut cluster = control.cluster().await?;
+        cluster.spec.heartbeat_period = period;
+        let (version, rotation) = (cluster.meta.version, TokenRotation::default());
+        match control
+            .update_cluster(version, &cluster.spec, rotation, None)
+            .await
+        {
+            // The leader has raised the feature level in between.
+            Err(stale) if stale.message == "update out of sequence" => {}
+            updated => return Ok(updated.map(drop)?),
+        }
+    }
 }
 
 fn publishing(published_port: u16) -> EndpointSpec {
@@ -163,10 +195,13 @@ impl Swarm<'_> {
         let before = *self.board.counts.borrow();
         let wanted = nodes * TASKS_PER_NODE;
         let new = wanted.saturating_sub(before.started - before.stopped);
-        let name = format!("filling-{nodes}");
-        let spec = ServiceSpec::replicated(&name, "none", u64::try_from(new)?);
         let began = Instant::now();
-        Box::pin(self.managers.all[0].control().create_service(&spec)).await?;
+        for first in (0..new).step_by(usize::try_from(MAX_REPLICAS)?) {
+            let replicas = u64::try_from(new - first)?.min(MAX_REPLICAS);
+            let name = format!("filling-{nodes}-{first}");
+            let spec = ServiceSpec::replicated(&name, "none", replicas);
+            Box::pin(self.managers.all[0].control().create_service(&spec)).await?;
+        }
         let all = before.assigned + new;
         self.wait("all placements", |seen| seen.assigned >= all)
             .await?;
