@@ -143,7 +143,7 @@ impl<P: Platform> Drive<P> {
             let rest = [step.rest, due].into_iter().flatten().min();
             let is_alive = tokio::select! {
                 biased;
-                is_open = self.await_event(&mut leader, &mut reports), if !reports.is_full() => is_open,
+                open = self.await_event(&mut leader, &mut reports), if !reports.is_full() => open,
                 changed = applied.changed() => changed.is_ok(),
                 changed = metrics.changed() => changed.is_ok(),
                 changed = levels.changed() => changed.is_ok(),
