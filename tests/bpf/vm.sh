@@ -20,7 +20,7 @@ add() {
         cp -Ln "$library" "$root/$library"
     done
 }
-for tool in busybox ethtool ip modprobe; do add "$(command -v $tool)" bin/$tool; done
+for tool in busybox ethtool ip modprobe nsenter; do add "$(command -v $tool)" bin/$tool; done
 for test in "$@"; do
     add "$test" tests/
     strip "$root/tests/${test##*/}"

@@ -181,16 +181,38 @@ fn task(
 ) -> Result<Attachment> {
     let host_side = format!("sw{}", addr.map(|octet| format!("{octet:02x}")).concat());
     veth(node, &host_side, task, name)?;
+    configure_pair((node, &host_side), (task, name), vni, addr, mtu)
+}
+
+/// Sets up a pair of interfaces between a node and a further task of the overlay network, whose end
+/// is `eth0`. The caller fills the maps and attaches the program.
+pub fn connect(node: &Netns, host_side: &str, task: &Netns, addr: [u8; 4]) -> Result<Attachment> {
+    configure_pair(
+        (node, host_side),
+        (task, "eth0"),
+        VNI,
+        addr,
+        &Mtu::of(1500)?,
+    )
+}
+
+fn configure_pair(
+    (node, host_side): (&Netns, &str),
+    (task, name): (&Netns, &str),
+    vni: u32,
+    addr: [u8; 4],
+    mtu: &Mtu,
+) -> Result<Attachment> {
     configure(task, name, addr, mtu)?;
     if name == "eth0" {
         let gateway = dotted([addr[0], addr[1], addr[2], 1]);
         task.ip(&["route", "add", "default", "via", &gateway])?;
     }
-    node.ip(&["link", "set", &host_side, "mtu", &mtu.overlay, "up"])?;
+    node.ip(&["link", "set", host_side, "mtu", &mtu.overlay, "up"])?;
     Ok(Attachment {
         vni,
         addr,
-        ifindex: node.ifindex(&host_side)?,
+        ifindex: node.ifindex(host_side)?,
         flags: 0,
     })
 }

@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::io;
+use std::net::{Ipv4Addr, UdpSocket};
 use std::os::fd::{AsRawFd as _, FromRawFd as _, OwnedFd};
 use std::time::{Duration, Instant};
 
@@ -11,6 +12,8 @@ use aya::programs::{ProgramInfo, Xdp, XdpMode, loaded_programs};
 use aya_obj::programs::xdp::XdpAttachType;
 use nix::errno::Errno;
 use nix::libc;
+use nix::sys::socket::{setsockopt, sockopt};
+use swarm_testkit::netns::{ip, run};
 
 use crate::netns::Netns;
 use crate::packet::Ip;
@@ -66,6 +69,50 @@ pub fn per_frame_in_bursts(
     let payload = packet.payload * usize::try_from(BURST)?;
     let whole = [Ip { payload, ..packet }.unfinished()];
     Ok(per_message(netns, interface, header, &whole, count / BURST)? / BURST)
+}
+
+/// Sends frames that differ, such as SYNs, so that the receiver finds a [`BURST`] each time it is
+/// woken. The kernel segments one UDP datagram (GSO) into VXLAN packets, decapsulates all of them,
+/// and bridges them to the interface.
+#[derive(Debug)]
+pub struct Bursts(UdpSocket);
+
+impl Bursts {
+    /// For frames to the MAC address `to`, through an interface that becomes a port of a new bridge.
+    pub fn new(netns: &Netns, interface: &str, to: &str) -> Result<Self> {
+        const PORT: u16 = 4790;
+        for words in [
+            "link add bursts up type bridge".to_owned(),
+            format!(
+                "link add bursts-in up master bursts type vxlan id 0 dstport {PORT} nolearning"
+            ),
+            format!("link set {interface} master bursts"),
+        ] {
+            ip(netns.name(), &words)?;
+        }
+        let entry = ["fdb", "replace", to, "dev", interface, "master", "static"];
+        run(netns.command("bridge").args(entry))?;
+        let socket = netns.run(|| Ok(UdpSocket::bind((Ipv4Addr::LOCALHOST, 0))?))?;
+        socket.connect((Ipv4Addr::LOCALHOST, PORT))?;
+        Ok(Self(socket))
+    }
+
+    /// Sends frames of one length. Gives the time that each took, as [`per_frame`] does.
+    pub fn per_frame(&self, frames: &[Vec<u8>]) -> Result<Duration> {
+        /// With VNI 0 (RFC 7348, section 5).
+        const VXLAN: [u8; 8] = [8, 0, 0, 0, 0, 0, 0, 0];
+        let packets = frames.iter().map(|frame| [&VXLAN[..], frame].concat());
+        let packets: Vec<_> = packets.collect();
+        let size = i32::try_from(packets.first().context("no frames")?.len())?;
+        setsockopt(&self.0, sockopt::UdpGsoSegment, &size)?;
+        let bursts = packets.chunks(usize::try_from(BURST)?);
+        let datagrams: Vec<_> = bursts.map(<[_]>::concat).collect();
+        let start = Instant::now();
+        for datagram in &datagrams {
+            self.0.send(datagram)?;
+        }
+        Ok(start.elapsed() / u32::try_from(frames.len())?)
+    }
 }
 
 #[expect(unsafe_code, reason = "no crate here sends many frames at once")]
