@@ -8,8 +8,9 @@ image=$2
 work=$image.new
 root=$work/root
 
+# The cloud kernel has no igb.
 packages=(
-    linux-image-cloud-amd64 linux-sysctl-defaults kmod udev e2fsprogs zstd
+    linux-image-amd64 linux-sysctl-defaults kmod udev e2fsprogs zstd
     systemd-sysv systemd-resolved dbus apparmor containerd runc ca-certificates
     openssh-server iproute2 procps curl bpftool ethtool tcpdump
 )

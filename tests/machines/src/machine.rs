@@ -22,14 +22,23 @@ use crate::run::{Run, until};
 const CPU: &str = "qemu64,-svm,+ssse3,+sse4.1,+sse4.2,+popcnt,+aes,+pclmulqdq";
 /// Without self-tests, watchdogs and start timeouts, which emulation would trip. The stop timeouts
 /// are systemd's own, because the time of a power-off is measured. Without the BPF LSM, systemd
-/// loads no program of its own at boot.
+/// loads no program of its own at boot. Only [`Machine::use_nic`] loads the other NICs' drivers.
 const KERNEL_ARGUMENTS: &str = "root=/dev/vda ro console=ttyS0 loglevel=5 net.ifnames=0 \
     systemd.show_status=auto mitigations=off cryptomgr.notests no_timer_check tsc=reliable \
     systemd.service_watchdogs=0 systemd.default_timeout_start_sec=900 \
-    systemd.default_device_timeout_sec=900 lsm=landlock,lockdown,yama,integrity,apparmor";
+    systemd.default_device_timeout_sec=900 lsm=landlock,lockdown,yama,integrity,apparmor \
+    modprobe.blacklist=igb,vmxnet3";
 const SSH_OPTIONS: &str = "-F /dev/null -o IdentitiesOnly=yes -o IdentityAgent=none \
     -o BatchMode=yes -o LogLevel=ERROR -o StrictHostKeyChecking=no -o UserKnownHostsFile=/dev/null \
     -o ConnectTimeout=30 -o KexAlgorithms=curve25519-sha256 -c aes128-gcm@openssh.com";
+
+/// Each machine's NICs, as (driver, QEMU's device). They have one MAC address, and only one driver
+/// is loaded at a time: the last one at boot.
+pub(crate) const NICS: [(&str, &str); 3] = [
+    ("igb", "igb"),
+    ("vmxnet3", "vmxnet3"),
+    ("virtio_net", "virtio-net-pci"),
+];
 
 #[derive(Debug)]
 pub(crate) struct Machine {
@@ -65,14 +74,38 @@ impl Machine {
         };
         machine.write_ssh_script()?;
         machine.make_disk(run.address(1), &[&[&*run.options.deb], files].concat())?;
-        let tap = &machine.name;
-        for words in [
-            format!("tuntap add {tap} mode tap vnet_hdr"),
-            format!("link set {tap} master switch up"),
-        ] {
-            netns::run(machine.switch.command("ip").args(words.split(' ')))?;
+        for (driver, _) in NICS {
+            let tap = machine.tap(driver);
+            for words in [
+                format!("tuntap add {tap} mode tap vnet_hdr"),
+                format!("link set {tap} master switch up"),
+            ] {
+                netns::run(machine.switch.command("ip").args(words.split(' ')))?;
+            }
         }
         Ok(machine)
+    }
+
+    /// The switch's port for the NIC with this driver.
+    fn tap(&self, driver: &str) -> String {
+        format!("{}-{driver}", self.name)
+    }
+
+    /// QEMU's arguments for one of [`NICS`].
+    fn nic(&self, (driver, device): (&str, &str)) -> String {
+        let (tap, mac) = (self.tap(driver), self.address.octets()[3]);
+        format!(
+            "-netdev tap,id={driver},ifname={tap},script=no,downscript=no,vhost=off \
+             -device {device},netdev={driver},romfile=,mac=52:54:00:00:00:{mac:02x}"
+        )
+    }
+
+    /// Replaces `eth0` with another of [`NICS`]. networkd gives that the same address, so the
+    /// connection of the commands survives.
+    pub(crate) fn use_nic(&self, driver: &str) -> anyhow::Result<()> {
+        const DRIVER: &str = "ethtool -i eth0 | sed -n 's/^driver: //p'";
+        let script = format!("modprobe -r $({DRIVER}); modprobe {driver}; {DRIVER}");
+        self.prints(&script, driver)
     }
 
     /// The script `ssh` serves the test and whoever debugs it.
@@ -140,8 +173,8 @@ impl Machine {
         if self.is_on()? {
             return Ok(());
         }
-        let (name, registry) = (&self.name, &self.registry);
-        let (directory, mac) = (self.directory.display(), self.address.octets()[3]);
+        let (directory, registry) = (self.directory.display(), &self.registry);
+        let nics = NICS.map(|nic| self.nic(nic)).join(" ");
         // In every unit's environment: /etc/default/swarm-agent stays as the package makes it.
         let arguments = format!(
             "{KERNEL_ARGUMENTS} systemd.setenv=SWARM_REGISTRY_MIRRORS=http://{registry} \
@@ -152,9 +185,7 @@ impl Machine {
         let hardware = format!(
             "-accel tcg -machine q35,sata=off,smbus=off,i8042=off -cpu {CPU} -m 1536 -nodefaults -no-reboot -display none \
              -serial stdio -device virtio-rng-pci \
-             -drive file={directory}/disk.img,format=raw,if=virtio,cache=unsafe \
-             -netdev tap,id=lab,ifname={name},script=no,downscript=no,vhost=off \
-             -device virtio-net-pci,netdev=lab,romfile=,mac=52:54:00:00:00:{mac:02x}"
+             -drive file={directory}/disk.img,format=raw,if=virtio,cache=unsafe {nics}"
         );
         let console = File::options()
             .create(true)

@@ -3,15 +3,13 @@
 
 use anyhow::ensure;
 
+use super::hook::{self, Forwarded, XDP_MODE};
 use crate::{
     machine::Machine,
     report::{Aborted, note},
     run::Run,
     swarm::{MANUAL_TASKS, Swarm, visit},
 };
-
-/// `xdp` for a program in the driver, `xdpgeneric` for one behind it, nothing without a program.
-const XDP_MODE: &str = "ip link show eth0 | grep -ow 'xdp[a-z]*' | head -n 1";
 
 pub(super) fn run(run: &Run, swarm: &Swarm) -> Result<(), Aborted> {
     run.report.check(
@@ -28,8 +26,7 @@ pub(super) fn run(run: &Run, swarm: &Swarm) -> Result<(), Aborted> {
         run.report.step(
             &format!("{hook}: the agents restart with this hook"),
             || {
-                let block = swarm.block("options")?.replace("=xdp", &format!("={hook}"));
-                swarm.both(|machine| machine.sh(&block))?;
+                swarm.both(|machine| hook::set(machine, hook))?;
                 swarm.until_converged(run, MANUAL_TASKS)
             },
         )?;
@@ -50,9 +47,8 @@ pub(super) fn run(run: &Run, swarm: &Swarm) -> Result<(), Aborted> {
 }
 
 fn xdp_forwards(run: &Run, machine: &Machine) -> anyhow::Result<()> {
-    let before = forwarded_by_xdp(machine)?;
-    visit(run, machine)?;
-    let packets = forwarded_by_xdp(machine)?.saturating_sub(before);
+    let (forwarded, _) = Forwarded::during(machine, || visit(run, machine))?;
+    let packets = forwarded.xdp_requests.packets + forwarded.xdp_replies.packets;
     note(&format!("{packets} packets of one visit"));
     ensure!(packets > 0, "XDP has forwarded nothing");
     Ok(())
@@ -71,11 +67,4 @@ pub(super) fn visits(run: &Run, swarm: &Swarm) -> anyhow::Result<()> {
         );
     }
     Ok(())
-}
-
-/// The packets of published ports that the XDP program has sent on, in both directions.
-fn forwarded_by_xdp(machine: &Machine) -> anyhow::Result<u64> {
-    const SUM: &str = "swarm-agent datapath counters |
-        awk '/^xdp_underlay_ingress +published/ {sum += $(NF-1)} END {print sum + 0}'";
-    Ok(machine.sh(SUM)?.parse()?)
 }

@@ -5,7 +5,8 @@ use anyhow::ensure;
 
 use crate::{
     load::Load,
-    report::Aborted,
+    machine::Machine,
+    report::{Aborted, note},
     run::Run,
     swarm::{MANUAL_TASKS, Swarm},
 };
@@ -18,6 +19,10 @@ const MANAGER: &str = "manager=$(pgrep -ox swarm-manager)";
 
 pub(super) fn run(run: &Run, swarm: &Swarm) -> Result<(), Aborted> {
     check_host(run, swarm);
+    run.report
+        .check("the memory of maps and log processes is read", || {
+            swarm.both(memory).map(|both| note(&both.join("\n")))
+        });
     run.report
         .check("a member of the group swarm needs no root", || {
             operator(swarm)
@@ -98,6 +103,22 @@ fn check_host(run: &Run, swarm: &Swarm) {
         "",
     );
     check_manager(run, swarm);
+}
+
+/// Figures, without an assertion.
+fn memory(machine: &Machine) -> anyhow::Result<String> {
+    // A map's second line has its size. Two maps are networkd's.
+    const MAPS: &str = r"bpftool map show | sed -E '/name (cgroup_map|written_sysctls) /,+1d' |
+        grep -o 'memlock [0-9]*' | awk '{sum += $2} END {if (!NR) exit 1; print int(sum / 1024)}'";
+    // The brackets keep the pattern from matching this script.
+    const LOGS: &str = r"for pid in $(pgrep -f 'log-shi[m]'); do
+        awk '/^Pss:/ {print $2}' /proc/$pid/smaps_rollup; done | sort -n | xargs | grep .";
+    let maps = machine.sh(MAPS)?.parse::<f64>()? / 1024.0;
+    Ok(format!(
+        "{}: the BPF maps lock {maps:.1} MiB (target: 24); the log processes have {} KiB of PSS",
+        machine.name,
+        machine.sh(LOGS)?
+    ))
 }
 
 fn operator(swarm: &Swarm) -> anyhow::Result<()> {

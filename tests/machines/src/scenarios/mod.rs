@@ -2,6 +2,8 @@
 
 mod application;
 mod backup;
+mod drivers;
+mod hook;
 mod host;
 mod install;
 mod power;
@@ -27,6 +29,8 @@ pub(crate) enum Scenario {
     PowerOff,
     /// A power cut of both machines just after a task's start
     PowerCut,
+    /// XDP in the drivers igb, vmxnet3 and `virtio_net`
+    Drivers,
     /// A backup, restored on a new machine with another address
     Backup,
     /// Removal of the package, then of everything
@@ -83,6 +87,7 @@ impl State {
             Scenario::Reboot => power::reboot_worker(run, self.converged(run)?),
             Scenario::PowerOff => power::power_off_manager(run, self.converged(run)?),
             Scenario::PowerCut => power::cut(run, self.converged(run)?),
+            Scenario::Drivers => drivers::run(run, self.converged(run)?),
             Scenario::Backup => backup::run(run, self.converged(run)?),
             Scenario::Removal => removal::run(run, self.booted(run)?),
             Scenario::Upgrade => upgrade::run(run, self.replace(run, || upgrade::machines(run))?),
