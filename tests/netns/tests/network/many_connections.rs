@@ -47,7 +47,9 @@ fn scene() -> Scene {
     // The port opens only when the test listens there.
     let flags = ["--detach", "--network", "app"];
     let ports = ["--publish", &publish[0], "--publish", &publish[1]];
-    let flags = [&flags[..], &ports].concat();
+    // These tests are about conntrack.
+    let per_packet = ["--label=swarm.traffic.translate=packet"];
+    let flags = [&flags[..], &ports, &per_packet].concat();
     let mut tasks = swarm.create("answering", 1, &flags).unwrap();
     tasks.retain(|task| !asking.contains(task));
     let server_task = tasks.remove(0);

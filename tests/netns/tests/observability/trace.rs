@@ -6,6 +6,7 @@ use std::{
     net::{Ipv4Addr, SocketAddr, TcpStream},
 };
 
+use anyhow::Context as _;
 use aya::maps::{Array, Map, MapData};
 use swarm_common::{
     layout::PIN_DIRECTORY,
@@ -23,7 +24,14 @@ use super::{Running, web};
 #[test]
 fn a_trace_explains_decisions_and_keeps_to_its_program_and_network() {
     let swarm = Swarm::up(2).unwrap();
-    let (tasks, vip) = web(&swarm);
+    let (tasks, _) = web(&swarm);
+    let per_packet = ["--network=app", "--label=swarm.traffic.translate=packet"];
+    swarm.create("db", 1, &per_packet).unwrap();
+    let vip = wait::until("the service to respond", CONVERGE_TIMEOUT, || {
+        let vip = SocketAddr::from((*tasks[0].resolve("db")?.first().context("no VIP")?, 80));
+        tasks[0].netns().run(|| page(vip)).map(|_| vip)
+    })
+    .unwrap();
     let mut earlier = tasks[0]
         .netns()
         .run(|| Ok(TcpStream::connect(vip)?))
@@ -107,7 +115,7 @@ fn the_program_in_the_driver_forwards_and_reports_when_a_trace_names_it() {
     swarm.page_from_outside(1).unwrap();
     trace.until(&[
         "xdp_underlay_ingress: tcp",
-        "not in the middle",
+        "a new flow begins",
         "went on as udp",
     ]);
 }
