@@ -370,11 +370,13 @@ mod tests {
             client: SocketAddrV4::new(CLIENT.into(), 4000),
             server: SocketAddrV4::new(VIP.into(), 80),
             ifindex: None,
+            needs_arp: false,
         };
         let packet = keepalive.packet();
         assert_eq!(csum::checksum(&packet[..20]), 0);
         let pseudo = [&VIP[..], &CLIENT, &[0, 6, 0, 20], &packet[20..]].concat();
         assert_eq!(csum::checksum(&pseudo), 0);
-        assert_eq!(keepalive.frame(&packet).len(), 54);
+        assert_eq!(keepalive.frame(eth::IPV4_BE, &packet).len(), 54);
+        assert_eq!(keepalive.arp_request().len(), 28);
     }
 }
