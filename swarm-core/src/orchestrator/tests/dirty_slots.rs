@@ -142,5 +142,5 @@ fn a_large_service_grows_without_examining_its_stable_slots() {
     let tasks = cluster.store.tasks_of_service(&service);
     let mut slots: Vec<u64> = tasks.map(|task| task.slot).collect();
     slots.sort_unstable();
-    assert_eq!(slots, Vec::from_iter(1..=60));
+    assert_eq!(slots, (1..=60).collect::<Vec<_>>());
 }
