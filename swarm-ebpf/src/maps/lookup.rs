@@ -225,7 +225,7 @@ fn find_published(addr_be: RawAddr, proto: u8, port_be: u16) -> *const Published
     let entry = ADDRESS_PORTS.get_ptr(&at_address);
     entry
         .or_else(|| PUBLISHED.get_ptr(&at_all))
-        .unwrap_or(ptr::null())
+        .unwrap_or_default()
 }
 
 /// Whether a port is published, at any address. Not inlined: the callers' stacks have no room for

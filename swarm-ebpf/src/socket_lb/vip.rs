@@ -47,13 +47,14 @@ fn find_service(sock: SockAddr) -> Option<(ServiceValue, SocketLbValue)> {
         addr: sock.addr(),
         ..ServiceKey::default()
     };
-    while task.position < SOCKET_LB_NETWORKS {
+    // Linux 6.1 follows a counter on the stack only if it has 64 bits.
+    for position in 0..u64::from(SOCKET_LB_NETWORKS) {
+        task.position = position as u32;
         let network = maps::socket_lb(&task)?;
         vip.vni = network.vni;
         if let Some(service) = maps::service(&vip) {
             return Some((service, network));
         }
-        task.position += 1;
     }
     None
 }
