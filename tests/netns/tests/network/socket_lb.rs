@@ -37,7 +37,7 @@ fn client_and_web(replicas: usize, flags: &[&str]) -> (Swarm, Task, Vec<Task>, I
     let swarm = Swarm::up(1).unwrap();
     let create = ["network", "create", "--driver=overlay", "app"];
     swarm.manager().swarm(&create).unwrap();
-    let client = swarm.create("asker", 1, &["--network=app"]).unwrap();
+    let client = swarm.create("client", 1, &["--network=app"]).unwrap();
     let flags = [&["--network=app"], flags].concat();
     let mut servers = swarm.create("web", replicas, &flags).unwrap();
     servers.retain(|task| !client.contains(task));
@@ -120,7 +120,7 @@ fn a_socket_gets_its_backend_without_a_flow_and_learns_when_it_is_lost() {
         .unwrap();
     let tasks = swarm
         .create(
-            "asker",
+            "client",
             1,
             &["--network=app", "--constraint=node.hostname==host1"],
         )
@@ -133,7 +133,7 @@ fn a_socket_gets_its_backend_without_a_flow_and_learns_when_it_is_lost() {
     asker.run(|| page((vip, 80).into())).unwrap();
     let flows = swarm.manager().datapath(&["flows"]).unwrap();
     let is_listed = |line: &&str| {
-        ["asker.1", "web.1", "open"]
+        ["client.1", "web.1", "open"]
             .iter()
             .all(|it| line.contains(it))
     };
@@ -171,7 +171,7 @@ fn after_a_backend_has_ended_its_last_bytes_are_read_and_writing_fails() {
         .create("web", 1, &["--network=app"])
         .unwrap()
         .remove(0);
-    let tasks = swarm.create("asker", 1, &["--network=app"]).unwrap();
+    let tasks = swarm.create("client", 1, &["--network=app"]).unwrap();
     let asker = tasks.iter().find(|task| **task != server).unwrap();
     let (listener, vip) = (
         listen(&server.netns(), PORT).unwrap(),
@@ -259,7 +259,7 @@ fn datagrams_need_no_flow_and_keep_their_backend_until_it_goes() {
         .swarm(&["network", "create", "--driver=overlay", "app"])
         .unwrap();
     let asker = swarm
-        .create("asker", 1, &["--network=app"])
+        .create("client", 1, &["--network=app"])
         .unwrap()
         .remove(0);
     let mut known = vec![asker.on_app().unwrap().address];
