@@ -13,6 +13,8 @@ use tokio::sync::RwLock;
 
 use crate::error::NetError;
 use crate::host_pair;
+pub use crate::ifname::host_ifname;
+use crate::ifname::is_task_interface;
 use crate::netlink::Netlink;
 use crate::netlink::link::{Link, Mac, VethEnds, VethPair};
 use crate::netlink::macvlan::{Macvlan, MacvlanLink};
@@ -390,23 +392,8 @@ async fn route_replies(
     Ok(())
 }
 
-/// Name of the interface on the host: `sw` and eleven hexadecimal digits of a hash of the task and
-/// the interface. The kernel permits fifteen bytes. The hash is FNV-1a, so that it is the same in
-/// every build.
-pub fn host_ifname(sandbox: &str, ifname: &str) -> String {
-    let bytes = sandbox.bytes().chain([b'/']).chain(ifname.bytes());
-    let hash = bytes.fold(0xcbf2_9ce4_8422_2325_u64, |hash, byte| {
-        (hash ^ u64::from(byte)).wrapping_mul(0x0000_0100_0000_01b3)
-    });
-    format!("sw{:011x}", hash >> 20)
-}
-
 /// Whether an interface of the host belongs to the overlay: a task's, or the host's own.
 pub fn is_overlay_interface(ifname: &str) -> bool {
-    let is_tasks = || {
-        let digits = ifname.strip_prefix("sw").filter(|rest| rest.len() == 11);
-        digits.is_some_and(|rest| rest.bytes().all(|byte| byte.is_ascii_hexdigit()))
-    };
     let own = [
         host_pair::HOST_NAME,
         host_pair::DATAPATH_NAME,
@@ -414,7 +401,7 @@ pub fn is_overlay_interface(ifname: &str) -> bool {
         host_pair::GATEWAY_DATAPATH_NAME,
         vxlan::NAME,
     ];
-    own.contains(&ifname) || is_tasks()
+    own.contains(&ifname) || is_task_interface(ifname)
 }
 
 async fn set_address(task: &Netlink, link: &Link, attachment: &Attachment) -> Result<(), NetError> {

@@ -248,6 +248,8 @@ fn an_address_or_interface_that_comes_or_goes_is_reported() {
         assert!(changes.next().await);
         netlink.remove_address(address).await.unwrap();
         assert!(changes.next().await);
+        // A monitor of its own, which has no earlier notification to report.
+        let mut changes = NetlinkMonitor::open().unwrap();
         std::fs::write("/proc/sys/net/ipv4/ip_forward", "1").unwrap();
         assert!(changes.next().await);
     });

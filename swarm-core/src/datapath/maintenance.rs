@@ -4,6 +4,8 @@ use core::time::Duration;
 
 /// The interval of the garbage collection of conntrack entries.
 const SWEEP_PERIOD: Duration = Duration::from_secs(30);
+/// The least time between two sweeps. Each walks all buckets of the maps, for milliseconds.
+const MIN_SWEEP_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Work that is due.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -18,6 +20,7 @@ pub enum MaintenanceJob {
 #[derive(Clone, Copy, Debug)]
 pub struct MaintenanceSchedule {
     verify_period: Duration,
+    swept_at: Duration,
     sweep_at: Duration,
     verify_at: Duration,
 }
@@ -27,9 +30,15 @@ impl MaintenanceSchedule {
     pub fn new(verify_period: Duration, now: Duration) -> Self {
         Self {
             verify_period,
+            swept_at: now,
             sweep_at: now + SWEEP_PERIOD,
             verify_at: now + verify_period,
         }
+    }
+
+    /// Makes the next sweep due as early as possible. Containers that end together share one.
+    pub fn hasten_sweep(&mut self) {
+        self.sweep_at = self.swept_at + MIN_SWEEP_INTERVAL;
     }
 
     /// How long there is nothing to do.
@@ -41,7 +50,7 @@ impl MaintenanceSchedule {
     /// was.
     pub fn due(&mut self, now: Duration) -> Option<MaintenanceJob> {
         if self.sweep_at <= now {
-            self.sweep_at = now + SWEEP_PERIOD;
+            (self.swept_at, self.sweep_at) = (now, now + SWEEP_PERIOD);
             Some(MaintenanceJob::SweepFlows)
         } else if self.verify_at <= now {
             self.verify_at = now + self.verify_period;
@@ -55,6 +64,18 @@ impl MaintenanceSchedule {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_hastened_sweep_is_due_at_once_unless_one_has_just_run() {
+        let mut schedule = MaintenanceSchedule::new(Duration::from_mins(1), Duration::ZERO);
+        let now = Duration::from_secs(5);
+        schedule.hasten_sweep();
+        assert_eq!(schedule.due(now), Some(MaintenanceJob::SweepFlows));
+        assert_eq!(schedule.until_due(now), SWEEP_PERIOD);
+        schedule.hasten_sweep();
+        schedule.hasten_sweep();
+        assert_eq!(schedule.until_due(now), MIN_SWEEP_INTERVAL);
+    }
 
     #[test]
     fn every_job_comes_back_after_its_period() {

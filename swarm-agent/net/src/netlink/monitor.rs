@@ -1,28 +1,28 @@
-//! Netlink notifications about the interfaces and addresses of a namespace, and about their
-//! forwarding setting.
+//! Netlink notifications about the interfaces and addresses of a namespace, and about the
+//! forwarding setting of its loopback interface.
 
 use std::time::Duration;
 use std::{fmt, io};
 
 use futures::{StreamExt as _, channel::mpsc::UnboundedReceiver};
-use rtnetlink::packet_core::NetlinkMessage;
-use rtnetlink::packet_route::RouteNetlinkMessage;
+use rtnetlink::packet_core::{NetlinkMessage, NetlinkPayload};
+use rtnetlink::packet_route::{RouteNetlinkMessage, link::LinkAttribute};
 use rtnetlink::sys::protocols::NETLINK_ROUTE;
 use rtnetlink::sys::{AsyncSocket as _, AsyncSocketExt as _, SocketAddr, TokioSocket};
 use rtnetlink::{Handle, MulticastGroup};
 
 use crate::error::NetError;
+use crate::ifname::is_task_interface;
 
 /// Changes within this time of the first one are reported together with it: a veth pair alone makes
 /// half a dozen.
 const DEBOUNCE: Duration = Duration::from_millis(10);
 
-/// Reports changes of the interfaces, their forwarding and IPv4 addresses of one namespace, from
-/// the moment on at which it was opened.
+/// Reports the changes in one namespace, from the moment on at which it was opened. Those of tasks'
+/// interfaces are left out.
 pub struct NetlinkMonitor {
     messages: UnboundedReceiver<(NetlinkMessage<RouteNetlinkMessage>, SocketAddr)>,
-    /// Notifications about forwarding, which `netlink-packet-route` cannot parse. That one has
-    /// arrived is enough.
+    /// Notifications about forwarding, which `netlink-packet-route` cannot parse.
     forwarding: TokioSocket,
     /// Without it the connection ends.
     _handle: Handle,
@@ -54,12 +54,18 @@ impl NetlinkMonitor {
     /// Notifications that were lost in a full socket buffer count as a change, too
     /// (`NLMSG_OVERRUN`).
     pub async fn next(&mut self) -> bool {
-        let goes_on = tokio::select! {
-            message = self.messages.next() => message.is_some(),
-            message = self.forwarding.recv_from_full() => message.is_ok(),
-        };
-        if !goes_on {
-            return false;
+        loop {
+            let is_change = tokio::select! {
+                message = self.messages.next() => message.map(|(it, _)| !is_about_task(&it)),
+                message = self.forwarding.recv_from_full() => {
+                    message.ok().map(|(it, _)| is_about_loopback(&it))
+                }
+            };
+            match is_change {
+                None => return false,
+                Some(true) => break,
+                Some(false) => {}
+            }
         }
         tokio::time::sleep(DEBOUNCE).await;
         while let Ok(message) = self.messages.try_recv() {
@@ -67,6 +73,24 @@ impl NetlinkMonitor {
         }
         true
     }
+}
+
+fn is_about_task(message: &NetlinkMessage<RouteNetlinkMessage>) -> bool {
+    let NetlinkPayload::InnerMessage(
+        RouteNetlinkMessage::NewLink(link) | RouteNetlinkMessage::DelLink(link),
+    ) = &message.payload
+    else {
+        return false;
+    };
+    let mut attributes = link.attributes.iter();
+    attributes.any(|it| matches!(it, LinkAttribute::IfName(name) if is_task_interface(name)))
+}
+
+/// `message`: `RTM_NEWNETCONF`. Its first attribute is `NETCONFA_IFINDEX`, after `struct nlmsghdr`
+/// and `struct netconfmsg`. A change for all interfaces is reported for each of them.
+fn is_about_loopback(message: &[u8]) -> bool {
+    const LOOPBACK: u32 = 1;
+    message.get(24..28) == Some(&LOOPBACK.to_ne_bytes())
 }
 
 fn subscribe_failed(source: io::Error) -> NetError {

@@ -66,8 +66,8 @@ struct Plane {
     repaired: usize,
     /// Maps that are almost full, or too small for the last plan.
     crowded: Vec<MapPressure>,
-    /// Whether a standalone container was detached since the last sweep. The next one gets its
-    /// address, and would have to wait until its flows are removed.
+    /// Whether a standalone container was detached just now. The next one gets its address, and
+    /// would have to wait until its flows are removed.
     is_sweep_due: bool,
     outputs: Outputs,
 }
@@ -125,7 +125,7 @@ impl Plane {
             while let Some(chore) = upkeep.due(start.elapsed()) {
                 self.run_chore(chore);
             }
-            let first = match self.receive(inbox, upkeep.until_due(start.elapsed())) {
+            let first = match inbox.recv_timeout(upkeep.until_due(start.elapsed())) {
                 Ok(first) => first,
                 Err(RecvTimeoutError::Timeout) => continue,
                 Err(RecvTimeoutError::Disconnected) => return,
@@ -154,28 +154,15 @@ impl Plane {
             if !waiting.is_empty() {
                 self.apply(waiting);
             }
-        }
-    }
-
-    /// Waits for the next request. A sweep that is due runs only while none is waiting.
-    fn receive(
-        &mut self,
-        inbox: &Receiver<Request>,
-        timeout: Duration,
-    ) -> Result<Request, RecvTimeoutError> {
-        if self.is_sweep_due {
-            if let Ok(request) = inbox.try_recv() {
-                return Ok(request);
+            if std::mem::take(&mut self.is_sweep_due) {
+                upkeep.hasten_sweep();
             }
-            self.run_chore(MaintenanceJob::SweepFlows);
         }
-        inbox.recv_timeout(timeout)
     }
 
     fn run_chore(&mut self, chore: MaintenanceJob) {
         match chore {
             MaintenanceJob::SweepFlows => {
-                self.is_sweep_due = false;
                 if let Err(error) = self.datapath.sweep_flows() {
                     warn!(%error, "cannot sweep the conntrack maps; expired entries stay");
                 }
