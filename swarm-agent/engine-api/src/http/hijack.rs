@@ -1,6 +1,6 @@
 //! Connections that a client upgrades to a raw stream (`Upgrade: tcp`), for attach and exec.
 
-use std::{io, time::Duration};
+use std::{io, pin::pin, time::Duration};
 
 use axum::{
     Extension,
@@ -9,7 +9,11 @@ use axum::{
     http::{StatusCode, header},
     response::{IntoResponse as _, Response},
 };
-use futures::{Stream, StreamExt as _, future::ready, stream::BoxStream};
+use futures::{
+    FutureExt as _, Stream, StreamExt as _,
+    future::{FusedFuture as _, pending, ready},
+    stream::BoxStream,
+};
 use hyper::{
     ext::ReasonPhrase,
     upgrade::{OnUpgrade, Upgraded},
@@ -31,8 +35,8 @@ const INPUT_BYTES: usize = 32 * 1024;
 /// How often a connection without output is checked. The end of its input says nothing, because
 /// clients half-close.
 const PROBE_INTERVAL: Duration = Duration::from_secs(5);
-/// How long input is discarded after the end. Closing with unread input resets the connection,
-/// which clients report as an error.
+/// How long input is read after the end of the output. Closing with unread input resets the
+/// connection, which clients report as an error.
 const LINGER: Duration = Duration::from_secs(2);
 
 /// What a client sends.
@@ -92,15 +96,34 @@ pub(crate) fn until_error<E: Send + 'static>(
 }
 
 impl Output {
-    /// Returns when the chunks have ended or the client has left.
-    pub(crate) async fn send(&mut self, chunks: impl Stream<Item = Bytes>) {
-        if let Err(error) = self.try_send(chunks).await {
-            tracing::debug!(%error, "the client of a stream has left");
+    /// Sends `chunks` while `feeding` reads the input. Returns when `feeding` has a value, the
+    /// chunks have ended, or the client has left.
+    pub(crate) async fn send_while<T>(
+        &mut self,
+        mut chunks: impl Stream<Item = Bytes> + Unpin,
+        feeding: impl Future<Output = Option<T>>,
+    ) -> Option<T> {
+        let mut feeding = pin!(feeding.fuse());
+        let error = tokio::select! {
+            Some(value) = &mut feeding => return Some(value),
+            sent = self.send(&mut chunks) => sent.err()?,
+        };
+        tracing::debug!(%error, "the client of a stream has left");
+        if feeding.is_terminated() {
+            return None;
+        }
+        // A client leaves right after its detach keys, which may not have been read yet.
+        tokio::select! {
+            value = timeout(LINGER, feeding) => value.ok()?,
+            never = chunks.count().then(|_| pending()) => never,
         }
     }
 
-    async fn try_send(&mut self, chunks: impl Stream<Item = Bytes>) -> io::Result<()> {
-        let mut chunks = std::pin::pin!(chunks);
+    /// Fails if the client leaves before the chunks end.
+    pub(crate) async fn send(
+        &mut self,
+        mut chunks: impl Stream<Item = Bytes> + Unpin,
+    ) -> io::Result<()> {
         loop {
             match timeout(PROBE_INTERVAL, chunks.next()).await {
                 Ok(Some(chunk)) => self.0.write_all(&chunk).await?,

@@ -12,15 +12,26 @@ use crate::support::{Engine, refused, with_web};
 
 const UPGRADE: &str = "Connection: Upgrade\r\nUpgrade: tcp\r\n";
 
+async fn read_through(socket: &mut UnixStream, end: &str) -> String {
+    let mut text = String::new();
+    while !text.ends_with(end) {
+        text.push(socket.read_u8().await.unwrap().into());
+    }
+    text
+}
+
+/// Sends a request, and returns the head of the response with the connection.
+async fn open(engine: &Engine, line: &str, headers: &str, body: &str) -> (String, UnixStream) {
+    let mut socket = UnixStream::connect(&engine.socket).await.unwrap();
+    let request = format!("{line} HTTP/1.1\r\nHost: x\r\n{headers}\r\n{body}");
+    socket.write_all(request.as_bytes()).await.unwrap();
+    (read_through(&mut socket, "\r\n\r\n").await, socket)
+}
+
 /// Sends a request and `input`, and returns the head of the response and all that follows.
 async fn exchange(engine: &Engine, target: &str, headers: &str, input: &[u8]) -> (String, Vec<u8>) {
-    let mut socket = UnixStream::connect(&engine.socket).await.unwrap();
-    let request = format!("POST /containers/{target} HTTP/1.1\r\nHost: x\r\n{headers}\r\n");
-    socket.write_all(request.as_bytes()).await.unwrap();
-    let (mut head, mut rest) = (String::new(), Vec::new());
-    while !head.ends_with("\r\n\r\n") {
-        head.push(socket.read_u8().await.unwrap().into());
-    }
+    let (head, mut socket) = open(engine, &format!("POST /containers/{target}"), headers, "").await;
+    let mut rest = Vec::new();
     if !input.is_empty() {
         socket.write_all(input).await.unwrap();
         socket.shutdown().await.unwrap();
@@ -48,6 +59,28 @@ async fn output_is_framed_with_and_without_an_upgrade_and_goes_on_after_a_half_c
         "{head}"
     );
     assert_eq!(rest, b"\x02\0\0\0\0\0\0\x03err");
+}
+
+#[tokio::test]
+async fn detach_keys_count_although_their_client_no_longer_takes_output() {
+    let engine = with_web().await;
+    let name = engine.world.lock().containers()[0].name.clone();
+    let (_, mut events) = open(&engine, "GET /events?since=1", "", "").await;
+    let exec = json!({"Cmd": ["sh"], "Tty": true, "AttachStdin": true, "AttachStderr": true});
+    let exec = engine.post(&format!("/containers/{name}/exec"), exec).await;
+    let line = format!("POST /exec/{}/start", exec.json()["Id"].as_str().unwrap());
+    let headers = format!("{UPGRADE}Content-Type: application/json\r\nContent-Length: 2\r\n");
+    let (head, socket) = open(&engine, &line, &headers, "{}").await;
+    assert!(head.contains(" 101 "), "{head}");
+    let socket = socket.into_std().unwrap();
+    socket.shutdown(std::net::Shutdown::Read).unwrap();
+    // More than the command takes without printing, so that a write fails before the keys arrive.
+    let input = [&vec![b'a'; 1 << 20][..], b"\x10\x11"].concat();
+    let mut socket = UnixStream::from_std(socket).unwrap();
+    socket.write_all(&input).await.unwrap();
+    drop(socket);
+    let seen = read_through(&mut events, "exec_die").await;
+    assert!(seen.contains("exec_detach"), "{seen}");
 }
 
 #[tokio::test]

@@ -9,11 +9,7 @@ use axum::{
     http::{StatusCode, Version, header},
     response::{IntoResponse as _, Response},
 };
-use futures::{
-    FutureExt as _, SinkExt as _, StreamExt as _,
-    future::{pending, ready},
-    stream::BoxStream,
-};
+use futures::{FutureExt as _, SinkExt as _, StreamExt as _, future::ready, stream::BoxStream};
 use hyper::upgrade::OnUpgrade;
 use hyper_util::rt::TokioIo;
 use swarm_api::{
@@ -175,11 +171,11 @@ impl Client {
         let output = self
             .output
             .map(|(source, bytes)| hijack::encode(terminal, source, bytes));
-        let sending = tokio::time::sleep(HEAD_START).then(|()| connection.send(output));
-        tokio::select! {
-            () = self.feeder.run(&mut input).then(|()| pending()) => {}
-            () = sending => {}
-        }
+        let output = tokio::time::sleep(HEAD_START).map(|()| output);
+        let feeding = self.feeder.run(&mut input).map(|()| None::<()>);
+        connection
+            .send_while(output.flatten_stream().boxed(), feeding)
+            .await;
         connection.close(input).await;
     }
 

@@ -12,7 +12,7 @@ use axum::{
 };
 use futures::{
     FutureExt as _, Stream, StreamExt as _,
-    future::{BoxFuture, pending, ready},
+    future::{BoxFuture, ready},
     stream::{self, BoxStream},
 };
 use hyper::upgrade::OnUpgrade;
@@ -270,18 +270,17 @@ impl Run {
             Ok(session) => session,
             Err(error) => {
                 let text = (LogSource::Stdout, Bytes::from(format!("{error}\r\n")));
-                connection
-                    .send(self.encode(stream::iter([text]).boxed()))
-                    .await;
+                let text = self.encode(stream::iter([text]).boxed());
+                drop(connection.send(text).await); // the client may have left
                 return connection.close(input).await;
             }
         };
         let detached =
             self.feed_until_detached(&mut input, session.input, session.detach.is_none());
-        let kept_open = tokio::select! {
-            stdin = detached.inspect(|_| detach(session.detach)) => Some(stdin),
-            () = connection.send(self.encode(session.output)) => None,
-        };
+        // Dropping the output ends a task's command, unless it was told of the detach before.
+        let detached = detached.inspect(|stdin| detach(stdin.as_ref().and(session.detach)));
+        let output = self.encode(session.output);
+        let kept_open = connection.send_while(output, detached).await;
         if kept_open.is_some() {
             tokio::join!(connection.close(input), self.end(session.exit));
         } else {
@@ -299,19 +298,15 @@ impl Run {
         input: &mut Input,
         stdin: Option<mpsc::Sender<Bytes>>,
         is_local: bool,
-    ) -> mpsc::Sender<Bytes> {
+    ) -> Option<mpsc::Sender<Bytes>> {
         let request = &self.command.request;
         let keys = request.keys().ok().filter(|_| request.tty);
-        if let Some(stdin) = stdin {
-            let has_keys = hijack::feed(input, &stdin, keys).await == InputEnd::Detached;
-            if has_keys {
-                let event = self.command.event("exec_detach".to_owned());
-                self.api.events.publish(event);
-            }
-            if has_keys || (request.tty && is_local) {
-                return stdin;
-            }
+        let stdin = stdin?;
+        let has_keys = hijack::feed(input, &stdin, keys).await == InputEnd::Detached;
+        if has_keys {
+            let event = self.command.event("exec_detach".to_owned());
+            self.api.events.publish(event);
         }
-        pending().await
+        (has_keys || (request.tty && is_local)).then_some(stdin)
     }
 }
