@@ -13,7 +13,10 @@ mod recover;
 use std::{io::IsTerminal, net::SocketAddr, path::PathBuf, process::ExitCode};
 
 use clap::Parser;
-use tokio::signal::unix::{SignalKind, signal};
+use tokio::{
+    runtime::{Handle, Runtime},
+    signal::unix::{SignalKind, signal},
+};
 use tokio_util::sync::CancellationToken;
 use tracing_subscriber::EnvFilter;
 
@@ -58,14 +61,14 @@ fn main() -> ExitCode {
     }
     let args = DaemonArgs::parse_from(rest);
     start_logging(&args);
-    let runtime = match tokio::runtime::Runtime::new() {
-        Ok(runtime) => runtime,
-        Err(error) => {
+    let (raft, runtime) = match (raft::node::runtime(), Runtime::new()) {
+        (Ok(raft), Ok(runtime)) => (raft, runtime),
+        (Err(error), _) | (_, Err(error)) => {
             tracing::error!(%error, "cannot start the async runtime");
             return ExitCode::FAILURE;
         }
     };
-    match runtime.block_on(run(args)) {
+    match runtime.block_on(run(args, raft.handle().clone())) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             tracing::error!("{error:#}");
@@ -90,7 +93,7 @@ fn start_logging(args: &DaemonArgs) {
     }
 }
 
-async fn run(args: DaemonArgs) -> anyhow::Result<()> {
+async fn run(args: DaemonArgs, raft_runtime: Handle) -> anyhow::Result<()> {
     let stop = CancellationToken::new();
     let mut terminate = signal(SignalKind::terminate())?;
     let mut interrupt = signal(SignalKind::interrupt())?;
@@ -110,6 +113,7 @@ async fn run(args: DaemonArgs) -> anyhow::Result<()> {
         listen_addr: args.listen_addr,
         advertise_addr: args.advertise_addr,
         failure_file: failure_file.clone(),
+        raft_runtime,
     };
     let ended = daemon::run(settings, &args.socket, stop).await;
     Ok(ended.inspect_err(|error| failure_file.write(error))?)

@@ -41,7 +41,7 @@ use swarm_proto::{
     tls::{CredentialsError, Identity, TlsError},
     wire,
 };
-use tokio::net::TcpListener;
+use tokio::{net::TcpListener, runtime::Handle};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use tonic::Status;
 
@@ -69,7 +69,7 @@ use crate::{
     },
 };
 
-/// Paths and addresses from the command line.
+/// What the process gives a manager: mostly paths and addresses from the command line.
 #[derive(Clone, Debug)]
 pub(crate) struct Settings {
     /// Directory of the Raft state.
@@ -82,6 +82,8 @@ pub(crate) struct Settings {
     pub(crate) advertise_addr: Option<SocketAddr>,
     /// Takes the reason why the process ends.
     pub(crate) failure_file: FailureFile,
+    /// See [`crate::raft::node::runtime`].
+    pub(crate) raft_runtime: Handle,
 }
 
 impl Settings {
@@ -446,7 +448,13 @@ impl Manager {
             db.put_meta(key::MEMBER, &this)
                 .map_err(|error| db.damaged(error))?;
         }
-        let raft = RaftNode::start(&db, this, Arc::clone(&identity)).await?;
+        let raft = RaftNode::start(
+            &self.settings.raft_runtime,
+            &db,
+            this,
+            Arc::clone(&identity),
+        )
+        .await?;
         let running = self.serve(raft, identity, listener)?;
         let announce = Self::announce_address(Arc::clone(&running));
         tokio::spawn(running.stop.clone().run_until_cancelled_owned(announce));

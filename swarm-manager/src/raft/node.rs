@@ -6,12 +6,27 @@ use std::{io, ops::Deref, sync::Arc};
 pub(crate) use swarm_manager_replica::Leadership;
 use swarm_manager_replica::config;
 use swarm_proto::tls;
+use tokio::{
+    runtime::{Builder, Handle, Runtime},
+    task::JoinError,
+};
+use tokio_util::task::AbortOnDropHandle;
 
 use super::{
     platform::{Process, StateMachine},
     storage::{StateDb, ThisMember, log_store, snapshot::SnapshotDir},
     transport::{Transport, removed_nodes::RemovalSync},
 };
+
+/// Makes the runtime of Raft's tasks. Behind the sessions of a thousand agents, heartbeats would be
+/// late, and the next leader would fall to the same load when all agents reconnect.
+pub(crate) fn runtime() -> io::Result<Runtime> {
+    Builder::new_multi_thread()
+        .worker_threads(2) // one may apply entries, or wait for the store's readers
+        .thread_name("raft")
+        .enable_all()
+        .build()
+}
 
 /// Why Raft could not start.
 #[derive(Debug, thiserror::Error)]
@@ -45,9 +60,20 @@ impl Deref for RaftNode {
 }
 
 impl RaftNode {
-    /// Starts Raft with the state on disk.
+    /// Starts Raft with the state on disk, on a [`runtime`].
     pub(crate) async fn start(
+        runtime: &Handle,
         db: &StateDb,
+        this: ThisMember,
+        identity: Arc<tls::Identity>,
+    ) -> Result<Self, StartError> {
+        let started = runtime.spawn(Self::start_here(db.clone(), this, identity));
+        let failed = |error: JoinError| StartError::Raft(error.to_string());
+        AbortOnDropHandle::new(started).await.map_err(failed)?
+    }
+
+    async fn start_here(
+        db: StateDb,
         this: ThisMember,
         identity: Arc<tls::Identity>,
     ) -> Result<Self, StartError> {
@@ -72,7 +98,7 @@ impl RaftNode {
         Ok(Self {
             node,
             this,
-            db: db.clone(),
+            db,
             removal_sync,
         })
     }
@@ -94,5 +120,60 @@ impl RaftNode {
 
     pub(crate) fn this(&self) -> &ThisMember {
         &self.this
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::{sync::mpsc, time::Duration};
+
+    use swarm_core::{
+        id::{ClusterId, NodeId},
+        model::{Role, RootCa},
+    };
+    use swarm_proto::tls::{Credentials, new_csr};
+
+    use super::*;
+    use crate::{
+        ca::{NodeSubject, new_root, sign},
+        clock::SystemRandom,
+        raft::storage::tests::fixture::this_member,
+    };
+
+    fn identity() -> Arc<tls::Identity> {
+        let (keys, csr) = (new_root().unwrap(), new_csr().unwrap());
+        let root = RootCa {
+            cert_pem: keys.cert_pem.clone(),
+            key_pem: keys.key_pem,
+            ..RootCa::default()
+        };
+        let subject = NodeSubject {
+            node: NodeId::random(&mut SystemRandom),
+            role: Role::Manager,
+            cluster: ClusterId::random(&mut SystemRandom),
+            lifetime: Duration::from_hours(1),
+        };
+        let credentials = Credentials {
+            cert_chain_pem: sign(&root, &csr.csr_pem, &subject).unwrap(),
+            key_pem: csr.key_pem,
+            ca_pem: keys.cert_pem,
+        };
+        tls::Identity::new(&credentials).unwrap()
+    }
+
+    #[test]
+    fn raft_elects_and_commits_while_the_other_runtime_runs_nothing() {
+        let (raft, dir) = (runtime().unwrap(), tempfile::tempdir().unwrap());
+        let other = Builder::new_current_thread().enable_all().build().unwrap();
+        let db = StateDb::open(dir.path()).unwrap();
+        let node = RaftNode::start(raft.handle(), &db, this_member(), identity());
+        let node = other.block_on(node).unwrap();
+        let (sender, committed) = mpsc::channel();
+        raft.spawn(async move {
+            node.initialize().await.unwrap();
+            let mut applied = node.store().watch();
+            sender.send(applied.wait_for(|index| *index > 0).await.is_ok())
+        });
+        assert_eq!(committed.recv_timeout(Duration::from_secs(30)), Ok(true));
     }
 }

@@ -284,7 +284,7 @@ impl Manager {
         // them.
         db.note_removed(|| removed.clone()).map_err(refused)?;
         db.put_meta(key::MEMBER, &this).map_err(refused)?;
-        RaftNode::start(&db, this, Arc::clone(identity))
+        RaftNode::start(&self.settings.raft_runtime, &db, this, Arc::clone(identity))
             .await
             .map_err(refused)
     }

@@ -79,7 +79,13 @@ impl Manager {
         let (dir, request) = (self.settings.state_dir.clone(), request.clone());
         let stored = spawn_blocking(move || store_state(&dir, store, node, &request)).await;
         let (db, this) = stored.map_err(refused)??;
-        let raft = RaftNode::start(&db, this, Arc::clone(&identity)).await;
+        let raft = RaftNode::start(
+            &self.settings.raft_runtime,
+            &db,
+            this,
+            Arc::clone(&identity),
+        )
+        .await;
         let running = self.serve(raft.map_err(refused)?, identity, listener)?;
         await_election(&running).await?;
         autolock::followed(self, &running).await;
