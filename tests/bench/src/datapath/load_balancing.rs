@@ -12,7 +12,7 @@ use std::{
 
 use anyhow::Context as _;
 use swarm_testkit::{
-    lab::{Lab, Plan, Underlay},
+    lab::{Lab, Underlay},
     netns::Netns,
     traffic::{Endpoint, Frontend, Rounds, connect_often, exchange_at_once, exchange_tcp_through},
     wait,
@@ -20,7 +20,10 @@ use swarm_testkit::{
 use swarm_tests_netns::{CONVERGE_TIMEOUT, Swarm, Task};
 
 use crate::{
-    datapath::peers::{self, Route},
+    datapath::{
+        overlay,
+        peers::{self, Route},
+    },
     table::{Median, Peer, Row, Wanted},
 };
 
@@ -67,12 +70,7 @@ const COMPARED_AT_ONCE: [[&str; 3]; 3] = [
 ];
 
 pub(crate) fn measure(agent: PathBuf, manager: PathBuf, rounds: u32) -> anyhow::Result<Vec<Row>> {
-    let plan = Plan {
-        hosts: 2,
-        underlay: Underlay::Switch,
-        agent,
-        manager,
-    };
+    let plan = overlay::plan(Underlay::Switch, agent, manager);
     let swarm = Swarm::on(Lab::start(&plan)?)?;
     let mut all = ours(&swarm)?;
     let [here, elsewhere] = peers::translated(&swarm.lab)?;

@@ -146,12 +146,17 @@ fn on_one_host(
 
 /// A swarm of two hosts on one veth pair.
 pub(super) fn two_hosts(agent: PathBuf, manager: PathBuf) -> anyhow::Result<Swarm> {
-    Swarm::on(Lab::start(&Plan {
+    Swarm::on(Lab::start(&plan(Underlay::Cable, agent, manager))?)
+}
+
+/// Two hosts with these binaries.
+pub(super) const fn plan(underlay: Underlay, agent: PathBuf, manager: PathBuf) -> Plan {
+    Plan {
         hosts: 2,
-        underlay: Underlay::Cable,
+        underlay,
         agent,
         manager,
-    })?)
+    }
 }
 
 /// Waits until a path carries packets.

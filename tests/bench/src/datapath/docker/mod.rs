@@ -16,14 +16,17 @@ use std::{
 use anyhow::{Context as _, Result};
 use swarm_testkit::{
     http,
-    lab::{Dockerd, Lab, Plan, Underlay},
+    lab::{Dockerd, Lab, Underlay},
     netns::Netns,
     wait,
 };
 use swarm_tests_netns::{CONVERGE_TIMEOUT, Swarm, Task};
 
 use crate::{
-    datapath::load_balancing::{on_host, resolve},
+    datapath::{
+        load_balancing::{on_host, resolve},
+        overlay,
+    },
     table::{Median, Peer, Row, Wanted},
 };
 
@@ -89,12 +92,7 @@ pub(crate) fn measure(
     dockerd: &Path,
     rounds: u32,
 ) -> Result<Vec<Row>> {
-    let plan = Plan {
-        hosts: 2,
-        underlay: Underlay::Switch,
-        agent,
-        manager,
-    };
+    let plan = overlay::plan(Underlay::Switch, agent, manager);
     let swarm = Swarm::on(Lab::start(&plan)?)?;
     let [client, server] = our_tasks(&swarm)?;
     let _ours = tools::serve(&server.netns(), swarm.lab.directory())?;
